@@ -29,6 +29,12 @@ interface Outcome {
 }
 
 const SOURCES = ["main.ts", "src", "tests", "scripts"];
+/** Source has type annotations. Tests need none. */
+const RETURN_TYPES = [
+  "--rules-tags=",
+  "--rules-include=explicit-function-return-type",
+  "--ignore=**/*_test.ts,**/generated,tests,lib",
+];
 const DENO_TEST = ["test", "-A", "--no-prompt", "--no-check"];
 
 const BUILD: Job = {
@@ -39,6 +45,7 @@ const BUILD: Job = {
 const CHECKS: readonly Job[] = [
   { name: "format", args: ["fmt", "--check", ...SOURCES] },
   { name: "lint", args: ["lint", ...SOURCES] },
+  { name: "return types", args: ["lint", ...RETURN_TYPES] },
   { name: "types", args: ["run", "-A", "--no-prompt", "scripts/types.ts"] },
 ];
 

@@ -1,10 +1,10 @@
 /**
  * Assertions, enabled in production. They report bugs in Dust, never bad input from users, peers or
- * disks. A failed assertion must terminate the process (exit status 70); no code may catch it and
- * continue.
+ * disks. A failed assertion terminates the process (exit status 70), or fails one request if only
+ * that request's code has run (internal_errors.ts).
  */
 
-/** A violated invariant. Caught only by the outermost handler, which exits with status 70. */
+/** A violated invariant. Only the outermost handlers catch it. */
 export class AssertionError extends Error {
   override readonly name = "AssertionError";
 }

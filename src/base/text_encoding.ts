@@ -31,3 +31,14 @@ export function decodeText(bytes: Uint8Array): { readonly text: string; readonly
   const line = bytes.subarray(0, at).filter((byte) => byte === 0x0a).length + 1;
   return { text, fault: `it is not UTF-8 text (line ${line}); save it as UTF-8` };
 }
+
+/** The size of `text` in UTF-8. A lone surrogate counts as the U+FFFD that replaces it. */
+export function utf8Length(text: string): number {
+  let sizeBytes = text.length;
+  for (let at = text.search(/[^\0-\x7f]/); at >= 0 && at < text.length; at++) {
+    const code = text.codePointAt(at) ?? 0;
+    if (code >= 0x80) sizeBytes += code >= 0x800 ? 2 : 1;
+    if (code > 0xffff) at++;
+  }
+  return sizeBytes;
+}

@@ -109,7 +109,7 @@ export interface StreamCall {
   /** How often it has been forwarded already. */
   readonly hops: number;
   /** Aborted when the client disconnects. */
-  readonly signal: AbortSignal;
+  readonly signal: AbortSignal | undefined;
 }
 
 /** The consistency level of a read. */

@@ -19,6 +19,7 @@ import type {
   RunningWrite,
   StreamCall,
 } from "../command/request.ts";
+import type { RelayLeases } from "../node/transaction/relay_leases.ts";
 import type { Transaction } from "../node/transaction/transaction.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
@@ -71,9 +72,20 @@ export interface StreamsPort {
    */
   callNode(nodeId: number, call: StreamCall): Promise<string>;
   /** Like `callNode`, and waits for a leader. @returns undefined if that is this node. */
-  callLeader(call: StreamCall): Promise<string | undefined>;
+  callLeader(call: StreamCall, onAttempt: (leader: number) => void): Promise<string | undefined>;
+  /** Like `callNode`, and retries for a while. @returns whether the call has arrived. */
+  revoke(nodeId: number, call: StreamCall): Promise<boolean>;
+  /**
+   * Waits a few seconds for proof that a transaction on a lost node can no longer commit.
+   * @param evidence.isRelay Whether the transaction's previous request went through this node.
+   */
+  isOver(
+    nodeId: number,
+    evidence: { readonly revoked: Promise<boolean>; readonly isRelay: boolean },
+  ): Promise<boolean>;
+  readonly relayLeases: Pick<RelayLeases, "grant" | "isSilent" | "poll">;
   /** Sets the handler for the calls of other nodes. */
-  onCall(serve: (call: StreamCall) => Promise<string>): void;
+  onCall(serve: (call: StreamCall, from: number) => Promise<string>): void;
 }
 
 /** Status, administration and leader lookup. Implemented by server/database_service.ts. */

@@ -2,15 +2,15 @@
  * Takes a request to its endpoint. The order of the steps is part of the API contract: common
  * headers, OPTIONS, query string, route, permissions, method, endpoint.
  *
- * Expected failures become responses, here or in the endpoints. Any other exception goes to
- * `crash`, because Deno would turn it into a 500 and keep running.
+ * Expected failures become responses, here or in the endpoints. Any other exception fails the
+ * request with status 500 (base/internal_errors.ts).
  */
 import type { Users } from "../auth/users.ts";
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
+import { requestFailure } from "../base/internal_errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../base/limits.ts";
 import type { Clock } from "../os/clock.ts";
-import { isOutOfFiles } from "../os/deno_workarounds/deno_out_of_files.ts";
 import type { Counters } from "./counters.ts";
 import {
   type Client,
@@ -52,8 +52,6 @@ export interface DispatcherOptions extends DispatcherSettings {
   readonly responses: Responses;
   readonly counters: Counters;
   readonly clock: Clock;
-  /** Called with a bug or a fatal error; the process should exit. Must not throw. */
-  readonly crash: (error: unknown) => void;
 }
 
 /** One per thread that serves HTTP. */
@@ -68,7 +66,6 @@ export class Dispatcher {
   readonly #ownHosts: readonly string[] | undefined;
   /** The last Host header that passed validation. Cached because clients repeat it. */
   #lastValidHost = "";
-  readonly #crash: (error: unknown) => void;
   readonly #inFlightMax: number;
   readonly #inFlight: Int32Array<SharedArrayBuffer>;
 
@@ -85,7 +82,6 @@ export class Dispatcher {
     this.#users = options.users;
     this.#allowOrigin = options.allowOrigin;
     this.#ownHosts = options.ownHosts;
-    this.#crash = options.crash;
     this.#inFlightMax = requestsInFlightMax;
     this.#inFlight = options.inFlight;
   }
@@ -99,7 +95,7 @@ export class Dispatcher {
       const message = `Too many requests: ${inFlight} are in flight`;
       return this.#responses.error({ status: 503, message });
     } catch (error) {
-      return this.#fail(error);
+      return this.#fail(request, requestFailure(error));
     } finally {
       Atomics.sub(this.#inFlight, 0, 1);
     }
@@ -108,7 +104,9 @@ export class Dispatcher {
   #dispatch(request: ClientRequest, client: Client | undefined): Response | Promise<Response> {
     const startedMs = this.#clock.monotonicMs();
     const { method } = request;
-    if (method === "OPTIONS") return this.#responses.empty({ status: 200 });
+    if (method === "OPTIONS" && !this.#isProbe(request)) {
+      return this.#responses.empty({ status: 200 });
+    }
     const host = request.headers.get("host") ?? "";
     if (host !== this.#lastValidHost && !this.#isValidHost(host, request)) {
       return this.#responses.error({ status: 403, message: UNKNOWN_HOST_MESSAGE });
@@ -124,6 +122,12 @@ export class Dispatcher {
     return this.#users === undefined
       ? this.#serve(route.endpoint, method, exchange)
       : this.#serveUser(this.#users, { route, exchange });
+  }
+
+  /** Whether an OPTIONS request comes from a load balancer, and is not a CORS preflight. */
+  #isProbe({ url, headers }: ClientRequest): boolean {
+    return this.#routes.find(splitUrl(url).path)?.endpoint.isHealthCheck === true &&
+      !headers.has("access-control-request-method");
   }
 
   #isValidHost(host: string, request: ClientRequest): boolean {
@@ -167,13 +171,13 @@ export class Dispatcher {
     return endpoint.handle(exchange);
   }
 
-  #fail(error: unknown): Response {
-    if (error instanceof OperatingError) return this.#responses.error(adminErrorResponse(error));
-    // Connections have used up the file descriptors. server/server.ts closes them and recovers.
-    if (isOutOfFiles(error)) {
-      return this.#responses.error({ status: 503, message: "Request failed: too many open files" });
-    }
-    this.#crash(error);
-    return this.#responses.error({ status: 500, message: "Request failed: the node is stopping" });
+  #fail({ method, url }: ClientRequest, error: OperatingError): Response {
+    const { status, message } = adminErrorResponse(error);
+    const isRead = method === "GET" || method === "HEAD" || splitUrl(url).path === "/db/query";
+    const isUnknown = error.code === "server_error" && !isRead;
+    return this.#responses.error({
+      status,
+      message: isUnknown ? `${message}; its outcome is unknown` : message,
+    });
   }
 }

@@ -4,9 +4,9 @@
  */
 import type { Permission } from "../auth/permission.ts";
 import type { Origin } from "../auth/users.ts";
-import type { SocketUpgrade } from "../os/websocket.ts";
 import { deletePermissionsOf, permissionsOf } from "./permissions.ts";
 import type { RequestOptions } from "./request/query_string.ts";
+import type { SocketUpgrade } from "./server/websocket.ts";
 
 /**
  * The subset of `Request` that the API uses, so that a server can supply a cheaper implementation
@@ -14,7 +14,7 @@ import type { RequestOptions } from "./request/query_string.ts";
  */
 export interface ClientRequest
   extends Pick<Request, "method" | "url" | "signal" | "body" | "bytes"> {
-  readonly headers: Pick<Headers, "get" | "has">;
+  readonly headers: Pick<Headers, "get" | "has"> & { entries(): Iterable<[string, string]> };
 }
 
 /** The client that sent a request. */
@@ -28,7 +28,7 @@ export interface Client extends Origin {
    * Accepts the request as a WebSocket handshake. The endpoint must return the response unchanged.
    * @throws {OperatingError} `bad_request`
    */
-  readonly upgrade?: (upgrade: SocketUpgrade) => Response;
+  readonly upgrade?: ((upgrade: SocketUpgrade) => Response) | undefined;
 }
 
 /** A routed request with a valid query string. */
@@ -50,6 +50,8 @@ export interface Exchange {
 export interface Endpoint {
   /** The allowed methods. Others get 405. */
   readonly methods: readonly string[] | "any";
+  /** Load balancers probe it, some with OPTIONS, which must then be answered as GET is. */
+  readonly isHealthCheck?: boolean;
   /** The content type to set even on an empty 401 or 405; undefined for none. */
   readonly contentType?: string;
   /** @throws {OperatingError} which `adminErrorResponse` turns into a response. */

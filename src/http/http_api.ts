@@ -62,8 +62,6 @@ export interface HttpApiOptions extends Omit<DispatcherSettings, "inFlight"> {
   readonly streamIdleMsMax?: number;
   /** The process's command line, for /debug/vars. */
   readonly commandLine: readonly string[];
-  /** Called with a bug or a fatal error; the process should exit. Must not throw. */
-  readonly crash: (error: unknown) => void;
 }
 
 /** A node's HTTP API. */
@@ -74,17 +72,17 @@ export class HttpApi {
   readonly #dispatcher: Dispatcher;
   readonly #bodies: BodyReader;
   readonly #sockets: SocketEndpoint;
+  readonly #queue: WriteQueue;
 
   constructor(options: HttpApiOptions) {
-    const { database, admin, clock, users, crash } = options;
+    const { database, admin, clock, users } = options;
     const counters = this.#counters;
     this.#admin = admin;
     const responses = new Responses({ ...options, hasUsers: options.users !== undefined });
-    const queue = new WriteQueue({
+    const queue = this.#queue = new WriteQueue({
       database,
       clock,
       counters,
-      crash,
       settings: options.writeQueue,
     });
     const bodies = new BodyReader({
@@ -97,6 +95,7 @@ export class HttpApi {
     const dataResponses = new DataResponses({ admin, clock, responses, counters, servedBy });
     const { streamIdleMsMax: idleMsMax = STREAM_IDLE_MS_DEFAULT } = options;
     const pipelines = new Pipelines({ ...options, nextId, idleMsMax });
+    const { unread } = dataResponses;
     this.#bodies = bodies;
     const { bodyBytesMax, version } = options;
     this.#sockets = new SocketEndpoint({
@@ -106,9 +105,9 @@ export class HttpApi {
       bodies,
       users,
       bodyBytesMax,
-      crash,
+      unread,
     });
-    const uploads = new Uploads({ database, clock, responses, bodies, crash });
+    const uploads = new Uploads({ database, clock, responses, bodies });
     const routes = routeTable({
       responses,
       version,
@@ -119,7 +118,7 @@ export class HttpApi {
       boot: new BootEndpoint({ admin, responses, counters, uploads }),
       data: new DataEndpoints({ database, clock, dataResponses, bodies, counters, nextId }),
       queue: new QueueEndpoint({ admin, clock, responses, dataResponses, bodies, counters, queue }),
-      hrana: new HranaEndpoint({ pipelines, clock, counters, responses, bodies, users }),
+      hrana: new HranaEndpoint({ pipelines, clock, counters, responses, unread, bodies, users }),
       load: new LoadEndpoint({ database, admin, dataResponses, bodies, uploads, counters }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({
@@ -143,7 +142,13 @@ export class HttpApi {
   /** Must be called before the server shuts down. Resolves as `closeSockets` does. */
   onShutdown(): Promise<void> {
     this.#bodies.onShutdown();
+    this.#queue.onShutdown();
     return this.#sockets.stop();
+  }
+
+  /** @see WriteQueue.flush */
+  flushQueue(timeoutMs: number): Promise<number> {
+    return this.#queue.flush(timeoutMs);
   }
 
   /** Closes each WebSocket after its running requests, and rolls back its transactions. */
@@ -204,6 +209,7 @@ function routeTable(endpoints: {
   const post = ["POST"];
   const getAndPost = ["GET", "POST"];
   const contentType = JSON_TYPE;
+  const healthCheck = { methods: ["GET", "HEAD", "OPTIONS"], isHealthCheck: true };
   const profiler: Endpoint = {
     methods: "any",
     handle: () =>
@@ -248,7 +254,7 @@ function routeTable(endpoints: {
     .exact("/v3/cursor", { methods: post, handle: (each) => hrana.cursor(each) })
     .exact("/v3-protobuf/pipeline", { methods: post, handle: (each) => hrana.binaryPipeline(each) })
     .exact("/v3-protobuf/cursor", { methods: post, handle: (each) => hrana.binaryCursor(each) })
-    .exact("/health", { methods: ["GET", "HEAD"], handle: () => responses.empty({ status: 200 }) })
+    .exact("/health", { ...healthCheck, handle: () => responses.empty({ status: 200 }) })
     .exact("/version", { methods: get, handle: () => responses.text(`dust ${version}`) })
     .exact("/dump", { methods: get, handle: (each) => backup.dump(each) })
     .exact("", root)
@@ -284,7 +290,7 @@ function routeTable(endpoints: {
     })
     .prefix("/status", { methods: get, contentType, handle: (each) => admin.status(each) })
     .prefix("/nodes", { methods: get, contentType, handle: (each) => admin.nodes(each) })
-    .prefix("/readyz", { methods: get, handle: (each) => admin.readyz(each) })
+    .prefix("/readyz", { ...healthCheck, handle: (each) => admin.readyz(each) })
     .prefix("/debug/pprof", profiler)
     .exact("/info", replica)
     .prefix("/export/", replica)

@@ -2,6 +2,7 @@ import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { AssertionError } from "../base/assert.ts";
 import { type ErrorCode, OperatingError } from "../base/errors.ts";
 import { LARGE_BODY_CHARACTERS, REQUESTS_IN_FLIGHT_MAX } from "../base/limits.ts";
+import { expectInternalErrors } from "../base/testing/internal_errors.ts";
 import { FORMAT } from "../command/request.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
@@ -13,7 +14,6 @@ interface Setup {
   readonly api: HttpApi;
   readonly database: FakeDatabase;
   readonly clock: FakeClock;
-  readonly crashes: unknown[];
 }
 
 function setUp(options: {
@@ -24,7 +24,6 @@ function setUp(options: {
 } = {}): Setup {
   const database = new FakeDatabase();
   const clock = new FakeClock();
-  const crashes: unknown[] = [];
   const api = new HttpApi({
     database,
     admin: database,
@@ -40,9 +39,8 @@ function setUp(options: {
     bodyBytesMax: options.bodyBytesMax ?? BODY_BYTES_MAX,
     requestsInFlightMax: options.requestsInFlightMax ?? REQUESTS_IN_FLIGHT_MAX,
     commandLine: ["serve", "data"],
-    crash: (error) => crashes.push(error),
   });
-  return { api, database, clock, crashes };
+  return { api, database, clock };
 }
 
 function call(
@@ -180,7 +178,7 @@ Deno.test("HttpApi.handle() responds to a wrong method with an empty 405", async
     GET: ["/db/execute", "/boot", "/db/load", "/remove", "/snapshot", "/db/request", "/reap"],
     POST: ["/remove", "/db/backup", "/status", "/nodes", "/licenses", "/console/", "/readyz"],
     DELETE: ["/leader", "/licenses", "/db/sql", "/db/query"],
-    HEAD: ["/status", "/db/query", "/readyz", "/db/backup"],
+    HEAD: ["/status", "/db/query", "/db/backup"],
     PUT: ["/db/execute", "/db/query"],
   };
   for (const [method, paths] of Object.entries(wrong)) {
@@ -482,27 +480,31 @@ Deno.test("each error code maps to its response", async () => {
     index_not_reached: text(408),
     quarantined: text(503),
     internal: envelope,
+    server_error: text(500),
   };
   for (const [code, expected] of Object.entries(answers)) {
     for (const path of ["/db/execute", "/db/query", "/db/request"]) {
       const setup = setUp();
       setup.database.answer = new OperatingError(code as ErrorCode, "the <cause>");
       const response = await call(setup, path, post("[]"));
-      deepStrictEqual({ status: response.status, text: await response.text() }, expected, code);
+      const text = (await response.text()).replace("; its outcome is unknown", "");
+      deepStrictEqual({ status: response.status, text }, expected, code);
       strictEqual(response.headers.get("X-RQLITE-SERVED-BY"), null);
-      deepStrictEqual(setup.crashes, []);
     }
   }
 });
 
-Deno.test("an unexpected exception goes to the crash handler", async () => {
+Deno.test("an unexpected exception fails its request, and a write's outcome is unknown", async () => {
   const setup = setUp();
-  const bug = new AssertionError("broken promise");
-  setup.database.answer = bug;
-  strictEqual((await call(setup, "/db/execute", post("[]"))).status, 500);
-  setup.database.sections = bug;
-  strictEqual((await call(setup, "/status")).status, 500);
-  deepStrictEqual(setup.crashes, [bug, bug]);
+  using bugs = expectInternalErrors();
+  const bug = setup.database.answer = setup.database.sections = new AssertionError("a bug");
+  const answers = [];
+  for (const path of ["/db/execute", "/db/request", "/db/query", "/status"]) {
+    const response = await call(setup, path, path === "/status" ? undefined : post("[]"));
+    answers.push([response.status, /outcome is unknown/.test(await response.text())]);
+  }
+  deepStrictEqual(answers, [[500, true], [500, true], [500, false], [500, false]]);
+  deepStrictEqual(bugs.errors, [bug, bug, bug, bug]);
 });
 
 Deno.test("redirect points to the leader's address, if it is known", async () => {
@@ -530,7 +532,7 @@ Deno.test("a body over the limit is rejected by its Content-Length, without bein
   }, { highWaterMark: 0 });
   const headers = { "content-length": String(BODY_BYTES_MAX + 1) };
   const response = await call(setup, "/db/execute", post(body, headers));
-  deepStrictEqual([response.status, setup.database.calls, setup.crashes], [413, [], []]);
+  deepStrictEqual([response.status, setup.database.calls], [413, []]);
 });
 
 Deno.test("a configured body limit is exact, with and without Content-Length", async () => {

@@ -43,8 +43,11 @@ export const BACKUP_STALL_MS_MAX = 15 * 60_000;
 export const RESPONSE_TEXT_CHARACTERS_MAX = 256 * 1024;
 export const RESPONSE_CHUNK_CHARACTERS = 256 * 1024;
 
-/** Total length of the long responses that clients have not finished reading. One may exceed it. */
-export const LONG_TEXTS_CHARACTERS_MAX = 128 * 1024 * 1024;
+/**
+ * Total size of the long responses that clients have not finished reading, for HTTP and again for
+ * WebSockets. One response may exceed it.
+ */
+export const UNREAD_BYTES_MAX = 128 * 1024 * 1024;
 
 /** Bytes of a response that are pretty-printed at a time: arrays of short numbers grow 20-fold. */
 export const INDENTED_BYTES_MAX = 64 * 1024;
@@ -59,12 +62,12 @@ export const STREAM_IDLE_MS_DEFAULT = 10_000;
 export const SOCKET_STREAMS_MAX = 1024;
 export const SOCKET_REQUESTS_MAX = 4096;
 
+/** The size of a WebSocket's first message, which comes before any password was checked. */
+export const SOCKET_HELLO_BYTES_MAX = 64 * 1024;
+
 /** The number of SQL texts that a WebSocket may store, and their total length. */
 export const SOCKET_TEXTS_MAX = 1024;
 export const SOCKET_TEXTS_CHARACTERS_MAX = 4 * 1024 * 1024;
-
-/** Responses and cursor entries that a WebSocket's client may leave unread. */
-export const SOCKET_UNREAD_BYTES_MAX = 128 * 1024 * 1024;
 
 /** Size of the cache of parsed query strings, and the longest string that is cached. */
 export const QUERY_STRINGS_CACHED_MAX = 64;

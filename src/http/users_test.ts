@@ -35,9 +35,6 @@ function setUp(perms: readonly Permission[] = []): Setup {
     bodyBytesMax: 1000,
     requestsInFlightMax: 10,
     commandLine: [],
-    crash: (error) => {
-      throw error;
-    },
   });
   return { api, database };
 }

@@ -1,7 +1,7 @@
 /**
  * Queued writes: requests that are acknowledged before they are written, and batched into few log
  * entries. The queue is in memory only, so a write that the client did not wait for is lost if the
- * process exits.
+ * process is killed. A clean stop flushes the queue.
  *
  * Invariants: sequence numbers increase by one per request, and batches run one at a time, in
  * order. Every accepted request settles: it is written, or rejected QUEUE_ATTEMPTS_MAX times, or
@@ -10,6 +10,7 @@
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
 import { OperatingError } from "../base/errors.ts";
+import { requestFailure } from "../base/internal_errors.ts";
 import { STATEMENTS_MAX } from "../command/limits.ts";
 import { type BodyText, type DatabaseResponse, decodeBody } from "../command/request.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
@@ -97,7 +98,6 @@ export class WriteQueue {
   readonly #clock: Clock;
   readonly #settings: WriteQueueSettings;
   readonly #counters: Counters;
-  readonly #crash: (error: unknown) => void;
   #queue: QueuedWrite[] = [];
   /** Total length of the queued statements, including requests with a reserved slot. */
   #characters = 0;
@@ -109,21 +109,40 @@ export class WriteQueue {
   #lastWritten = 0n;
   #timer: Timer | undefined;
   #running = false;
+  /** Accepted requests that have not settled, plus those that have failed during the shutdown. */
+  #unwrittenCount = 0;
+  #isStopping = false;
+  #onIdle: (() => void) | undefined;
 
   constructor(options: {
     readonly database: DatabasePort;
     readonly clock: Clock;
     readonly settings: WriteQueueSettings;
     readonly counters: Counters;
-    /** Called with any exception that is not an OperatingError. */
-    readonly crash: (error: unknown) => void;
   }) {
     this.#database = options.database;
     this.#clock = options.clock;
     this.#settings = options.settings;
     this.#counters = options.counters;
-    this.#crash = options.crash;
     this.#nextSequenceNumber = BigInt(this.#clock.wallMs()) * 1_000_000n;
+  }
+
+  /** From now on no batch waits for more requests. */
+  onShutdown(): void {
+    this.#isStopping = true;
+    this.#schedule();
+  }
+
+  /** Waits until the queue is empty. @returns the number of requests that may not be written. */
+  async flush(timeoutMs: number): Promise<number> {
+    this.onShutdown();
+    if (!this.#running) return this.#unwrittenCount;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = this.#clock.startTimer(timeoutMs, resolve);
+    this.#onIdle = resolve;
+    await promise;
+    timer.cancel();
+    return this.#unwrittenCount;
   }
 
   /** The queue's section of /status. */
@@ -175,6 +194,7 @@ export class WriteQueue {
       done,
     };
     this.#queue.push(queued);
+    this.#unwrittenCount++;
     this.#counters.add("queued_executions_num_stmts_rx", stats.statementCount);
     EXPVAR.queue.objects_rx += stats.statementCount;
     this.#schedule();
@@ -242,9 +262,11 @@ export class WriteQueue {
 
   #schedule(): void {
     const [first] = this.#queue;
-    if (this.#running || first === undefined) return;
+    if (this.#running) return;
+    if (first === undefined) return this.#onIdle?.();
     const { batchSize, timeoutMs } = this.#settings;
-    if (this.#queue.length >= batchSize || this.#characters >= QUEUE_BATCH_BYTES_MAX) {
+    const isFull = this.#queue.length >= batchSize || this.#characters >= QUEUE_BATCH_BYTES_MAX;
+    if (isFull || this.#isStopping) {
       this.#timer?.cancel();
       this.#timer = undefined;
       this.#start();
@@ -261,7 +283,7 @@ export class WriteQueue {
   #start(): void {
     assert(!this.#running, "WriteQueue: a batch is already running");
     this.#running = true;
-    runInBackground(this.#run(this.#takeBatch()), this.#crash);
+    runInBackground(this.#run(this.#takeBatch()), requestFailure);
   }
 
   #takeBatch(): readonly QueuedWrite[] {
@@ -302,6 +324,7 @@ export class WriteQueue {
     }
     for (const { done, sequenceNumber, statementCount } of batch) {
       this.#lastWritten = sequenceNumber;
+      if (failure === undefined || !this.#isStopping) this.#unwrittenCount--;
       if (failure === undefined) {
         this.#counters.add("queued_executions_ok");
         this.#counters.add("queued_executions_num_stmts_tx", statementCount);
@@ -334,8 +357,8 @@ export class WriteQueue {
         });
         const maySplit = batch.length > 1 && !this.#settings.transaction;
         return maySplit && isAborted(batch, result) ? "aborted" : undefined;
-      } catch (error) {
-        if (!(error instanceof OperatingError)) throw error;
+      } catch (thrown) {
+        const error = requestFailure(thrown);
         this.#counters.add(
           FAILED_ATTEMPT_COUNTERS[error.code] ?? "queued_executions_unknown_error",
         );

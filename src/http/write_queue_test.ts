@@ -1,5 +1,6 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../base/errors.ts";
+import { expectInternalErrors } from "../base/testing/internal_errors.ts";
 import { decodeBody, type ExecuteRequest } from "../command/request.ts";
 import { Counters } from "./counters.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
@@ -18,7 +19,6 @@ interface Setup {
   readonly database: FakeDatabase;
   readonly clock: FakeClock;
   readonly counters: Counters;
-  readonly crashes: unknown[];
 }
 
 function setUp(settings: Partial<WriteQueueSettings> = {}): Setup {
@@ -26,15 +26,13 @@ function setUp(settings: Partial<WriteQueueSettings> = {}): Setup {
   const clock = new FakeClock();
   clock.advance(1_785_000_000_000);
   const counters = new Counters();
-  const crashes: unknown[] = [];
   const queue = new WriteQueue({
     database,
     clock,
     counters,
     settings: { capacity: 8, batchSize: 3, timeoutMs: 50, transaction: false, ...settings },
-    crash: (error) => crashes.push(error),
   });
-  return { queue, database, clock, counters, crashes };
+  return { queue, database, clock, counters };
 }
 
 async function settle(): Promise<void> {
@@ -290,12 +288,30 @@ Deno.test("WriteQueue does not retry a write with an unknown outcome, and contin
   deepStrictEqual(batches(database), ['["a"]', '["b"]']);
 });
 
-Deno.test("WriteQueue passes an unexpected exception to the crash handler", async () => {
-  const { queue, database, crashes } = setUp({ batchSize: 1 });
-  database.answer = new Error("bug");
+Deno.test("WriteQueue reports a bug, fails that batch and writes the next", async () => {
+  const { queue, database } = setUp({ batchSize: 1 });
+  using bugs = expectInternalErrors();
+  const [answer, bug] = [database.answer, new Error("bug")];
+  database.answer = bug;
+  const failed = await queue.submit({ text: '["a"]', ...now });
+  await rejects(failed.done.promise, { code: "server_error" });
+  database.answer = answer;
+  await (await queue.submit({ text: '["b"]', ...now })).done.promise;
+  deepStrictEqual(bugs.errors, [bug]);
+});
+
+Deno.test("WriteQueue.flush writes a partial batch at once, and counts what it could not", async () => {
+  const { queue, database, clock } = setUp({ batchSize: 100, timeoutMs: 60_000 });
   await queue.submit({ text: '["a"]', ...now });
+  strictEqual(await queue.flush(1000), 0);
+  strictEqual(database.calls.length, 1);
+  database.answer = new OperatingError("not_leader", "No leader");
+  await queue.submit({ text: '["b"]', ...now });
+  await queue.submit({ text: '["c"]', ...now });
+  const flushed = queue.flush(1000);
   await settle();
-  deepStrictEqual(crashes, [database.answer]);
+  clock.advance(1000);
+  strictEqual(await flushed, 2);
 });
 
 Deno.test("WriteQueue batches only requests with the same credentials, because the leader checks them per entry", async () => {

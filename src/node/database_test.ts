@@ -9,7 +9,8 @@ import { FakeClock } from "../os/testing/fake_clock.ts";
 import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
 import { NO_NODE } from "../raft/types.ts";
 import { Database } from "./database.ts";
-import { FORWARD_RETRY_MS, Forwarding } from "./forwarding/forwarding.ts";
+import { Forwarding } from "./forwarding/forwarding.ts";
+import { FORWARD_RETRY_MS } from "./forwarding/leader_call.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
 import type { Node } from "./node.ts";
 import type { PeersPort, QueryOutcome, QueryPort } from "./ports.ts";
@@ -209,7 +210,7 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
     return Promise.resolve(1);
   };
   const node = {
-    ...{ id: 1, isLeader: true, assertWritable: () => {}, write },
+    ...{ id: 1, clock, isLeader: true, assertWritable: () => {}, write },
     loop: { configuration: votersOnly([1, 2, 3].map(nodeId)), hardState: { commit: 1 } },
     leaderWaiters: {
       get present() {
@@ -221,7 +222,7 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
   } as unknown as Node;
   const forwarding = new Forwarding({
     ...{ node, clock, bootNonce: new Uint8Array(8) },
-    calls: { forward: () => Promise.reject(new Error("no other leader")) },
+    calls: { forward: () => Promise.reject(new Error("no other leader")), silentMs: () => 0 },
     onBug: () => {},
   });
   const database = new Database();
@@ -252,12 +253,18 @@ Deno.test("Database.executeForwarded() rejects a command that this build cannot 
   const known = new Uint8Array(writePayload());
   const newer = new Uint8Array(known);
   newer[0] = 255;
-  await rejects(database.executeForwarded({ kind: "execute", format: 0 }, newer, { signal }), {
-    code: "bad_request",
-  });
+  await rejects(
+    database.executeForwarded({ kind: "execute", format: 0 }, newer, { from: nodeId(2), signal }),
+    {
+      code: "bad_request",
+    },
+  );
   const both = new Uint8Array([...newer, ...known]);
   const writes = [newer, known].map(({ length }) => ({ format: 0, sizeBytes: length }));
-  const answer = await database.executeForwarded({ kind: "executes", writes }, both, { signal });
+  const answer = await database.executeForwarded({ kind: "executes", writes }, both, {
+    from: nodeId(2),
+    signal,
+  });
   const results = String(answer.results);
   match(results, /^\[\{"code":"bad_request".*\},\{"results":"\[1\]","index":9\}\]$/);
   deepStrictEqual(proposed, [known]);
@@ -274,7 +281,10 @@ Deno.test("Database.executeForwarded() rejects commands that only the leader its
   const commands = [{ kind: "raise_level", level: 999 }, { kind: "set_time", nowMs: 0 }] as const;
   for (const command of commands) {
     const payload = new Uint8Array(encodeCommand(command));
-    const written = database.executeForwarded({ kind: "execute", format: 0 }, payload, { signal });
+    const written = database.executeForwarded({ kind: "execute", format: 0 }, payload, {
+      from: nodeId(2),
+      signal,
+    });
     await rejects(written, { code: "bad_request" });
   }
 });
@@ -294,8 +304,14 @@ Deno.test("Database.executeForwarded() accepts a forwarded strong-read barrier w
   const { signal } = new AbortController();
   const barrier = new Uint8Array(encodeCommand({ kind: "barrier" }));
   const work = { kind: "execute", format: 0 } as const;
-  strictEqual((await database.executeForwarded(work, barrier, { signal })).raftIndex, 9);
-  await rejects(database.executeForwarded(work, new Uint8Array(writePayload()), { signal }), full);
+  strictEqual(
+    (await database.executeForwarded(work, barrier, { from: nodeId(2), signal })).raftIndex,
+    9,
+  );
+  await rejects(
+    database.executeForwarded(work, new Uint8Array(writePayload()), { from: nodeId(2), signal }),
+    full,
+  );
 });
 
 Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a local one", async () => {
@@ -314,8 +330,14 @@ Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a
   const { signal } = new AbortController();
   const work = { kind: "query", bodyKind: "sql", request } as const;
   await database.query({ ...WEAK, level: "none" });
-  await database.executeForwarded(work, new TextEncoder().encode("SELECT 2"), { signal });
-  await database.executeForwarded(work, new TextEncoder().encode("SELECT 3"), { signal });
+  await database.executeForwarded(work, new TextEncoder().encode("SELECT 2"), {
+    from: nodeId(2),
+    signal,
+  });
+  await database.executeForwarded(work, new TextEncoder().encode("SELECT 3"), {
+    from: nodeId(2),
+    signal,
+  });
   deepStrictEqual(queries.items(), ["SELECT 1", "SELECT 2", "SELECT 3"]);
 });
 

@@ -3,12 +3,13 @@
  * travels as one message, because a message costs as much as ten of its calls. Calls start in the
  * order in which they were made.
  *
- * An `OperatingError` of a handler reaches the caller. Any other exception is a bug or fatal, and
- * goes to `onFatal` on the handler's thread.
+ * An `OperatingError` of a handler reaches the caller. Any other exception fails only that call
+ * (base/internal_errors.ts), or goes to `onFatal` on the handler's thread if no caller waits.
  */
 import { assertDefined } from "../base/assert.ts";
 import { type ErrorCode, OperatingError } from "../base/errors.ts";
 import { InFlightMap } from "../base/in_flight_map.ts";
+import { requestFailure } from "../base/internal_errors.ts";
 import type { Clock } from "./clock.ts";
 
 /** What one thread offers the other. Arguments and results must survive a structured clone. */
@@ -118,8 +119,9 @@ export class ThreadChannel<Remote extends Methods<Remote>, Local extends Methods
   }
 
   #fail(id: number, error: unknown): void {
-    if (id === NO_ID || !(error instanceof OperatingError)) return this.#options.onFatal(error);
-    this.#send(id, FAILURE, { code: error.code, message: error.message } satisfies Failure);
+    if (id === NO_ID) return this.#options.onFatal(error);
+    const { code, message } = requestFailure(error);
+    this.#send(id, FAILURE, { code, message } satisfies Failure);
   }
 }
 

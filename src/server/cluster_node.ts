@@ -158,9 +158,8 @@ export class ClusterNode {
         const { health } = response;
         return { apiUrl, version, leader: response.leader?.nodeId === row.nodeId, health };
       },
-      order: async (leader, order, { timeoutMs, credentials }) => {
-        const request = { ...order, credentials };
-        await port.call(port.addressOf(leader), request, { timeoutMs });
+      order: async (leader, order, { credentials, ...options }) => {
+        await port.call(port.addressOf(leader), { ...order, credentials }, options);
       },
       cancelWrite: cancelCall(port),
     });
@@ -297,7 +296,7 @@ function makeLongWrites({ data, clock, logger }: ClusterNodeOptions, node: Node)
 }
 
 function cancelCall(port: PeerPort): ClusterViewOptions["cancelWrite"] {
-  return async (leader, index, { timeoutMs, credentials }) => {
+  return async (leader, index, { credentials, ...options }) => {
     const level = port.peers().find(({ nodeId: id }) => id === leader.nodeId)?.featureLevel;
     if (level === FEATURE_LEVEL_FIRST) {
       const text =
@@ -306,9 +305,7 @@ function cancelCall(port: PeerPort): ClusterViewOptions["cancelWrite"] {
       throw new OperatingError("conflict", text);
     }
     const request = { kind: "cancel_write", index, credentials } as const;
-    const response = await port.call<"cancel_write">(port.addressOf(leader), request, {
-      timeoutMs,
-    });
+    const response = await port.call<"cancel_write">(port.addressOf(leader), request, options);
     return { index: response.index, outcome: response.outcome };
   };
 }
@@ -461,6 +458,7 @@ function desiredMemberRow(port: PeerPort, config: Config): Omit<MemberRow, "node
 /** A request that never reached the leader fails with `not_leader`, so it can be retried safely. */
 function leaderCalls(port: PeerPort): LeaderCalls {
   return {
+    silentMs: (member) => port.silentMs(member),
     forward: async (
       leader: NodeId,
       forwarded: {

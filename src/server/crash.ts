@@ -1,7 +1,7 @@
 /**
  * Exits the process after an unrecoverable error: prints the error with its cause and picks the
- * exit status from its kind. `Deno.serve` and gRPC would turn a thrown error into a response, so
- * their outermost handlers call `crash`.
+ * exit status from its kind. Also reports the bugs that fail only a request
+ * (base/internal_errors.ts).
  */
 import { AssertionError } from "../base/assert.ts";
 import {
@@ -14,6 +14,7 @@ import {
 import { SqliteError } from "../sqlite/errors.ts";
 import { sqliteFailed } from "../state_machine/fatal_reply.ts";
 import type { Logger } from "../telemetry/logger.ts";
+import { counter } from "../telemetry/prometheus.ts";
 import { tryWrite } from "./output.ts";
 
 /** EX_SOFTWARE: a bug in Dust. */
@@ -89,6 +90,25 @@ export function printFatal(error: unknown): void {
 export function crash(error: unknown): never {
   printFatal(error);
   Deno.exit(exitStatusOf(error));
+}
+
+let internalErrorCount = 0;
+
+export function logInternalError(error: Error, logger: Logger): void {
+  internalErrorCount += 1;
+  const stack = error.stack ?? error.message;
+  logger.error(
+    "Internal error; a request has failed, and the node serves on. Please report this bug",
+    { stack },
+  );
+}
+
+export function internalErrorsMetric(): string {
+  return counter(
+    "dust_internal_errors_total",
+    internalErrorCount,
+    "Requests failed by a bug in Dust",
+  );
 }
 
 /** Classifies an unhandled SQLite error as worker threads do (state_machine/fatal_reply.ts). */

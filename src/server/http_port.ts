@@ -6,9 +6,14 @@ import { isLoopback } from "../config/address.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
 import { HttpApi, type HttpApiOptions } from "../http/http_api.ts";
-import { type HttpServer, type ServerCertificate, startHttpServer } from "../http/server/server.ts";
+import { ConnectionCount } from "../http/server/connection_count.ts";
+import type { HttpServer, ServerCertificate } from "../http/server/http_server.ts";
+import { startHttpServer } from "../http/server/server.ts";
+import type { Clock } from "../os/clock.ts";
+import { connectionLimits } from "../os/deno_connection_limits.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
 import { memoryBytesMax } from "../os/deno_memory.ts";
+import { refusalWarning } from "../telemetry/refusal_warning.ts";
 import type { TlsFiles, TlsMaterial } from "../transport/tls/tls_files.ts";
 import { crash } from "./crash.ts";
 import type { HttpThreads } from "./http_threads/http_threads.ts";
@@ -19,6 +24,9 @@ import type { NodeParts } from "./node_start.ts";
 const SECRET_FLAG = /^--?(?:cdc|disco)-config$/;
 const SECRET_ARGUMENT = /^(--?(?:cdc|disco)-config=).*/s;
 const HIDDEN = "...";
+
+/** How long to wait for another node that is opening the same port. */
+const PORT_LOCK_MS_MAX = 30_000;
 
 export interface HttpPort {
   readonly api: HttpApi;
@@ -47,6 +55,7 @@ export async function listenForClients(
 ): Promise<HttpPort | undefined> {
   const { config: { http }, clock, logger } = parts;
   try {
+    using _lock = await lockPort(http.listen.port, clock);
     const port = await startServer(parts, tls && pemOf(tls.material));
     tls?.onChange((material) => port.server.updateCertificates(pemOf(material)));
     tls?.startReloading({ clock, logger, onBug: crash });
@@ -86,11 +95,9 @@ async function startServer(
     streamIdleMsMax: http.streamIdleMsMax,
     requestsInFlightMax: http.requestsInFlightMax,
     commandLine: withoutSecrets(Deno.args),
-    crash,
   };
   const { host: hostname, port } = http.listen;
   const api = new HttpApi(apiOptions);
-  const options = { api, hostname, port, certificate, clock, crash };
   service.setTraffic(() => api.traffic());
   const { count, warning } = httpThreadCount(http, {
     os: Deno.build.os,
@@ -98,17 +105,43 @@ async function startServer(
     memoryBytes: memoryBytesMax(),
   });
   if (warning !== undefined) logger.warn(warning);
+  const limits = connectionLimits(count > 1 ? count : 0);
+  const onRefused = refusalWarning({ logger, clock }, {
+    port: "clients",
+    ...limits,
+    countMax: limits.clients,
+  });
+  const connections = new ConnectionCount({ countMax: limits.clients }, onRefused);
+  const options = { api, hostname, port, certificate, connections, clock, crash };
   if (count > 1) {
     const { HttpThreads } = await import("./http_threads/http_threads.ts");
-    const threads = await HttpThreads.start({ ...options, apiOptions, count });
+    const threads = await HttpThreads.start({ ...options, apiOptions, count, onRefused });
     return { api, server: threads, threads };
   }
   if (http.clientCertificates === undefined && !http.acceptsUpgrades) {
     return { api, server: startHttpServer(options) };
   }
-  // Imported lazily: only client certificates and protocol upgrades need it.
+  // Imported lazily: few nodes need it.
   const { startNodejsServer } = await import("../http/server/nodejs_server.ts");
   return { api, server: await startNodejsServer({ ...options, clients: http.clientCertificates }) };
+}
+
+/**
+ * HTTP threads and TLS listeners share their port, and would as readily share it with another node.
+ * Each node therefore checks that the port is free and then listens, while it holds this lock: a
+ * socket in Linux's abstract namespace, which like a port belongs to the network namespace.
+ */
+async function lockPort(port: number, clock: Clock): Promise<Disposable | undefined> {
+  if (Deno.build.os !== "linux" || port === 0) return undefined;
+  for (const untilMs = clock.monotonicMs() + PORT_LOCK_MS_MAX;; await clock.sleep(20)) {
+    try {
+      return Deno.listen({ transport: "unix", path: `\0dust-port-${port}` });
+    } catch (error) {
+      // A sandbox may forbid Unix sockets, which must not keep the node from starting.
+      if (!(error instanceof Deno.errors.AddrInUse)) return undefined;
+      if (clock.monotonicMs() >= untilMs) throw error;
+    }
+  }
 }
 
 /** The host names that browsers may use. Undefined if the API is open to other hosts or origins. */

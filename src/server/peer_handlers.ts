@@ -4,6 +4,7 @@
  */
 import { notLeader, OperatingError } from "../base/errors.ts";
 import { logIndex, type NodeId, nodeId } from "../base/ids.ts";
+import { requestFailure } from "../base/internal_errors.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { isSameIdentity } from "../command/member_table.ts";
 import { makeIncomingFolder } from "../state_machine/storage/state_folders.ts";
@@ -237,7 +238,9 @@ export class PeerHandlers implements PeerServices {
       case "entry_status":
         return { kind: request.kind, ...this.#require().node.entryStatus(logIndex(request.index)) };
       case "forward":
-        return await this.#forward(request, context);
+        return await this.#forward(request, context).catch((error) => {
+          throw requestFailure(error);
+        });
       case "pledge":
         EXPVAR.cluster.num_notify_req += 1;
         return { kind: "pledge", outcome: await this.#givePromise(request) };
@@ -350,12 +353,16 @@ export class PeerHandlers implements PeerServices {
     }));
   }
 
-  async #forward(request: ForwardRequest, { signal }: CallContext): Promise<ForwardResponse> {
+  async #forward(
+    request: ForwardRequest,
+    { caller, signal }: CallContext,
+  ): Promise<ForwardResponse> {
     const { database } = this.#require();
     const { work, body } = request;
     await this.#access.authorizeRead(request);
     const authorize = this.#access.authorizeWrite;
     const answer = await database.executeForwarded(work, body as Uint8Array<ArrayBuffer>, {
+      from: caller.nodeId,
       signal,
       authorize,
       credentials: request.credentials,

@@ -184,7 +184,12 @@ export class PeerPort implements PeerTransport {
 
   /** Whether the control connection to a member is up. */
   isConnected(member: NodeId): boolean {
-    return this.peers().some(({ nodeId, control }) => nodeId === member && control.isConnected);
+    return this.silentMs(member) < Infinity;
+  }
+
+  /** The time since a member last answered on the control connection; Infinity if that is down. */
+  silentMs(member: NodeId): number {
+    return this.#network?.silentMs(member) ?? Infinity;
   }
 
   /** Connection status and counters of each peer. */

@@ -10,6 +10,7 @@
  * request has been acknowledged.
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
+import { handleInternalErrors, requestFailure } from "../base/internal_errors.ts";
 import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { runInBackground } from "../base/background.ts";
 import { shellWord } from "../base/shell_word.ts";
@@ -28,7 +29,15 @@ import { Logger } from "../telemetry/logger.ts";
 import { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { loadAccess } from "./access.ts";
 import { banner, readyLine } from "./banner.ts";
-import { crash, exitStatusOf, logFatalErrors, printFatal, readingSettings } from "./crash.ts";
+import type { Registration } from "./bootstrap/registration.ts";
+import {
+  crash,
+  exitStatusOf,
+  logFatalErrors,
+  logInternalError,
+  printFatal,
+  readingSettings,
+} from "./crash.ts";
 import { DatabaseService } from "./database_service.ts";
 import { openDiscovery } from "../discovery/discovery.ts";
 import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
@@ -40,7 +49,6 @@ import {
   type RunningNode,
   untilStopped,
 } from "./node_start.ts";
-import type { Registration } from "./bootstrap/registration.ts";
 import type { OtlpOptions } from "./services/otlp_export.ts";
 import { closeNode, shutDown } from "./shutdown.ts";
 import { describeBuild } from "./sqlite_fingerprint.ts";
@@ -49,6 +57,8 @@ import { tryWrite } from "./output.ts";
 
 /** How often a joining node checks whether it has been promoted to voter. */
 const PROMOTION_POLL_MS = 50;
+
+const SERVICE_RESTART_MS = 10_000;
 
 const LOCALTIME_IS_UTC =
   "This node's time zone is ignored: 'localtime' in SQL means UTC, so that all replicas compute the same results";
@@ -67,6 +77,10 @@ export async function runNode(
     wallClockMs: () => clock.wallMs(),
   });
   if (config.log.format === "json") logFatalErrors(logger);
+  handleInternalErrors({
+    onFatal: crash,
+    onInternalError: (error) => logInternalError(error, logger),
+  });
   for (const notice of notices) logger.warn(notice);
   const zone = nonUtcZone(environment["TZ"], clock.wallMs());
   if (zone !== undefined) logger.warn(LOCALTIME_IS_UTC, { zone });
@@ -136,7 +150,7 @@ async function runUntilStopped(
   };
   const port = await listenForClients(parts, tls);
   if (port === undefined) return 1;
-  const { server, threads: httpThreads } = port;
+  const { threads: httpThreads } = port;
   const stopExport = await readingSettings(() => openOtlp(parts, () => port.api.variables()));
   let running = await new NodeStart({ ...parts, httpThreads }).run();
   if (running?.isRemoved === true && discovery.isConfigured) {
@@ -148,15 +162,16 @@ async function runUntilStopped(
   let [backups, changes, maintaining] = [Promise.resolve(), Promise.resolve(), Promise.resolve()];
   if (running !== undefined) {
     if (changeFeed !== undefined) {
-      changes = service.runChangeFeed(changeFeed, stop);
+      changes = keepRunning(() => service.runChangeFeed(changeFeed, stop), parts);
       runInBackground(changes, crash);
     }
-    maintaining = service.runMaintenance(maintenance, stop);
+    maintaining = keepRunning(() => service.runMaintenance(maintenance, stop), parts);
     runInBackground(maintaining, crash);
     await untilPromoted(running, { clock, stop });
     if (!stop.aborted) await deletePromise(new DenoFileSystem(), config.dataDirectory);
     if (autoBackup !== undefined) {
-      backups = service.runBackups(autoBackup, { ...running.data.log.identity, stop });
+      const { clusterId } = running.data.log.identity;
+      backups = keepRunning(() => service.runBackups(autoBackup, { clusterId, stop }), parts);
       runInBackground(backups, crash);
     }
     if (!running.isRemoved && !stop.aborted) {
@@ -172,11 +187,26 @@ async function runUntilStopped(
   tls?.close();
   const services = [backups, maintaining];
   const lastExport = stopExport?.();
-  await shutDown({ config, running, server, changes, services, manager, logger, clock });
+  await shutDown({ config, running, port, changes, services, manager, logger, clock });
   await lastExport;
   await writeProfiles?.();
   manager.close();
   return 0;
+}
+
+/** Runs a service that only uses the database, as a client does, and restarts it after a bug. */
+async function keepRunning(
+  run: () => Promise<void>,
+  { clock, stop }: Pick<NodeParts, "clock" | "stop">,
+): Promise<void> {
+  while (!stop.aborted) {
+    try {
+      return await run();
+    } catch (error) {
+      requestFailure(error);
+    }
+    await Promise.race([clock.sleep(SERVICE_RESTART_MS), untilStopped(stop)]);
+  }
 }
 
 /** SQLite's users expect to name a database file here. @throws {FatalError} (2) */

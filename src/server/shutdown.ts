@@ -5,11 +5,11 @@
  */
 import { isCode, OperatingError } from "../base/errors.ts";
 import type { Config } from "../config/config.ts";
-import type { HttpServer } from "../http/server/server.ts";
 import type { DenoClock } from "../os/deno_clock.ts";
 import type { ServiceManager } from "../os/deno_service_manager.ts";
 import { removeGeneration } from "../state_machine/storage/state_folders.ts";
 import type { Logger } from "../telemetry/logger.ts";
+import type { HttpPort } from "./http_port.ts";
 import type { RunningNode } from "./node_start.ts";
 
 /** The limit without the last snapshot: init systems and scripts allow a process 10 s. */
@@ -22,7 +22,7 @@ const SNAPSHOT_BYTES_PER_MS_MIN = 1_000;
 /** How much longer the service manager is asked to wait, so that the node can log its timeout. */
 const MANAGER_MARGIN_MS = 5_000;
 
-/** How long in-flight requests may take to finish once shutdown has begun. */
+/** How long in-flight requests and queued writes may take to finish once shutdown has begun. */
 const DRAIN_MS_MAX = 5_000;
 
 /** How long the writer may take to finish its batches after that, and to close the database. */
@@ -43,14 +43,14 @@ interface Tools {
 export async function shutDown(options: {
   readonly config: Config;
   readonly running: RunningNode | undefined;
-  readonly server: HttpServer;
+  readonly port: HttpPort;
   readonly changes: Promise<void>;
   readonly services: readonly Promise<void>[];
   readonly manager: ServiceManager;
   readonly logger: Logger;
   readonly clock: DenoClock;
 }): Promise<void> {
-  const { config, running, server, changes, services, manager, logger, clock } = options;
+  const { config, running, port, changes, services, manager, logger, clock } = options;
   const onTimeout = (): void => {
     logger.error("Shutdown timed out; exiting. The next start may replay the log");
     Deno.exit(1);
@@ -65,7 +65,15 @@ export async function shutDown(options: {
   // Record the CDC delivery position while still leader, or the next leader resends those events.
   await Promise.race([changes, clock.sleep(LEAVE_MS_MAX)]);
   if (running !== undefined) await warnOnFailure(transferLeadership(running, config), logger);
-  await Promise.race([Promise.all([server.shutdown(), ...services]), clock.sleep(DRAIN_MS_MAX)]);
+  const drainedMs = clock.monotonicMs() + DRAIN_MS_MAX;
+  await Promise.race([
+    Promise.all([port.server.shutdown(), ...services]),
+    clock.sleep(DRAIN_MS_MAX),
+  ]);
+  const count = await port.api.flushQueue(Math.max(0, drainedMs - clock.monotonicMs()));
+  if (count > 0) {
+    logger.error("Stopping with queued writes that may not have been written", { count });
+  }
   if (running !== undefined) {
     // Only after draining: in-flight requests may need the leader, which serves members only.
     if (config.raft.leavesOnShutdown) await warnOnFailure(leave(running, config), logger);

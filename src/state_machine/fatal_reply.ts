@@ -2,7 +2,7 @@
  * Carries a fatal error from a state machine thread to the main thread. Exceptions do not cross
  * threads, so the error is sent as a message and rebuilt.
  */
-import { FatalError } from "../base/errors.ts";
+import { asError, FatalError } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 
 /** Exit status for a failed assertion or an unknown error, that is, a bug in Dust. */
@@ -32,6 +32,17 @@ export function fatalReply(caught: unknown): FatalReply {
 export function errorOfReply({ message, exitStatus, isStateDamaged }: FatalReply): Error {
   if (exitStatus === BUG_EXIT_STATUS) return new Error(message);
   return new FatalError(exitStatus, message, { isStateDamaged });
+}
+
+/**
+ * Rethrows an error of a reader that must stop the node. A reader has changed nothing, so that is
+ * only corruption. Any other surprise fails just its query.
+ * @returns the error for that query, which survives a structured clone.
+ */
+export function readFailure(caught: unknown): Error {
+  const error = caught instanceof SqliteError ? sqliteFailed("read", caught) : asError(caught);
+  if (error instanceof FatalError && error.isStateDamaged) throw error;
+  return Object.assign(new Error(error.message), { stack: error.stack });
 }
 
 /** Wraps a SQLite failure that is caused by the node and not by a statement (error classes, A3). */

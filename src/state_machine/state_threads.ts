@@ -4,7 +4,6 @@
  */
 import { FatalError } from "../base/errors.ts";
 import type { Clock } from "../os/clock.ts";
-import type { FileReserve } from "../os/deno_workarounds/deno_file_reserve.ts";
 import { Comparisons } from "./integrity/comparisons.ts";
 import { NO_ENTRY, Watchdog, WriterHeartbeat } from "./runaway/watchdog.ts";
 import { type LoadedExtensions, loadExtensionsOf } from "./extensions/extensions.ts";
@@ -57,21 +56,20 @@ export interface Threads {
 export async function startThreads(
   options: StateMachineOptions & {
     readonly writer: Worker;
-    readonly files: FileReserve;
     readonly pending: PendingWrite;
   },
 ): Promise<Threads> {
-  const { live, crashes, readers, clock, files, pending, onFatal } = options;
+  const { live, crashes, readers, clock, pending, onFatal } = options;
   const { library, location, path, isRam } = live;
   const gate = ReadGate.allocate();
   const setup = { library, location, path, gate };
-  const pool = new ReaderPool({ setup, readers, clock, files, onFatal });
+  const pool = new ReaderPool({ setup, readers, clock, onFatal });
   const readGate = new ReadGate(gate);
-  const snapshots = new ReadSnapshots({ location, path, gate: readGate, clock, files, onFatal });
-  const comparisons = new Comparisons({ location, path, gate, files, onFatal });
+  const snapshots = new ReadSnapshots({ location, path, gate: readGate, clock, onFatal });
+  const comparisons = new Comparisons({ location, path, gate, onFatal });
   const { dataDirectory } = live;
   const extensions = await loadExtensionsOf(library, { ...live, library: location, crashes });
-  const scans = new StateScans({ location, gate, files, extensions: extensions.list });
+  const scans = new StateScans({ location, gate, extensions: extensions.list });
   const watch = WriterHeartbeat.allocate();
   const onHung = (index: number): void => {
     // The statement is not in the log, so there is nothing to record for the next start.
@@ -104,7 +102,7 @@ export async function startThreads(
   const { state } = await writer.ask("opened", (id) => ({ ...opening, counters, id }));
   const readingThreads = shortReadThreads(live, extensions.list);
   const shortReads = new ShortReads({
-    ...{ live, pool, clock, files, onFatal },
+    ...{ live, pool, clock, onFatal },
     isPossible: readingThreads === "all",
     gate: readGate,
   });

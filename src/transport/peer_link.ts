@@ -109,6 +109,11 @@ export class PeerLink {
     return this.#name;
   }
 
+  /** The time since the peer last answered on the control stream; Infinity while that is down. */
+  get silentMs(): number {
+    return this.#outbound.control.silentMs;
+  }
+
   get status(): PeerStatus {
     return {
       nodeId: this.nodeId,

@@ -7,6 +7,7 @@ import type { DatabaseResponse } from "../../src/command/request.ts";
 import { FakeDatabase } from "../../src/http/testing/fake_database.ts";
 import { HttpApi } from "../../src/http/http_api.ts";
 import { startHttpServer } from "../../src/http/server/server.ts";
+import { serverOptions } from "../../src/http/testing/server_options.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";
 import { DenoEntropy } from "../../src/os/deno_entropy.ts";
 import {
@@ -111,33 +112,24 @@ Deno.test("a node serves HTTPS, advertises it, and reloads a changed certificate
 });
 
 for (const more of [[], ["-http-take-upgrades"]]) {
-  Deno.test(`a node with HTTPS ${more} that runs out of file descriptors drops its connections and serves again (P11)`, async () => {
+  Deno.test(`a node with HTTPS ${more} refuses connections beyond its limit, and keeps the others (P11)`, async () => {
     const signed = makeSigned();
     await using folder = new CertificateFolder(signed);
     const flags = [...folder.flags, ...more];
-    await using node = await startNode({ flags, isNotAwaited: true, openFilesMax: 160 });
+    await using node = await startNode({ flags, isNotAwaited: true, openFilesMax: 256 });
     const url = `https://${node.httpAddress}/readyz`;
-    await eventually(() => isTrusted(url, signed), "a ready node");
+    using working = trusting(signed);
+    await eventually(async () => await statusOf(url, working) === 200, "a ready node");
     const [hostname = "", port] = node.httpAddress.split(":");
     const connections: Deno.Conn[] = [];
     for (let count = 0; count < 300; count++) {
-      try {
-        connections.push(await Deno.connect({ hostname, port: Number(port) }));
-      } catch (error) {
-        // The listener is briefly closed, and connections waiting to be accepted are dropped too.
-        const isLetGo = error instanceof Deno.errors.ConnectionRefused ||
-          error instanceof Deno.errors.ConnectionReset || error instanceof Deno.errors.NotConnected;
-        if (!isLetGo) throw error;
-      }
+      connections.push(await Deno.connect({ hostname, port: Number(port) }));
     }
-    // The drop must not depend on the node starting a thread, for which it reserves some file
-    // descriptors. Check the first connection: the last ones may have reached the new server.
-    ok(connections[0] !== undefined);
-    strictEqual(await endOf(connections[0]), "ended");
-    // Those may use up the descriptors once more, and cause a second drop.
-    using client = trusting(signed);
-    await eventually(async () => await statusOf(url, client) === 200, "the node to serve again");
+    strictEqual(await endOf(connections.at(-1) as Deno.Conn), "ended");
+    strictEqual(await statusOf(url, working), 200);
+    match(node.log(), /ulimit -n/);
     for (const connection of connections) connection.close();
+    await eventually(() => isTrusted(url, signed), "a new connection");
   });
 }
 
@@ -200,9 +192,6 @@ Deno.test("an unusable certificate fails startup with a one-sentence error", asy
 
 Deno.test("HttpServer.renew() lets in-flight requests finish, and keeps its certificate if the new one is invalid", async () => {
   const database = new FakeDatabase();
-  const crash = (error: unknown): void => {
-    throw error;
-  };
   const clock = new DenoClock();
   const api = new HttpApi({
     database,
@@ -218,11 +207,9 @@ Deno.test("HttpServer.renew() lets in-flight requests finish, and keeps its cert
     bodyBytesMax: 1000,
     requestsInFlightMax: 100,
     commandLine: [],
-    crash,
   });
   const [first, second] = [makeSigned(), makeSigned()];
-  const options = { api, hostname: "127.0.0.1", port: 0, clock, crash };
-  const server = startHttpServer({ ...options, certificate: first.own });
+  const server = startHttpServer({ ...serverOptions(api), certificate: first.own });
   const url = `https://127.0.0.1:${server.port}/db/query?q=x`;
   using old = trusting(first);
   const answer = Promise.withResolvers<DatabaseResponse>();

@@ -5,6 +5,7 @@
  * With `bare`, the server only reads the request body, as a baseline.
  */
 import { REQUESTS_IN_FLIGHT_MAX } from "../../src/base/limits.ts";
+import { serverOptions } from "../../src/http/testing/server_options.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";
 import { DenoEntropy } from "../../src/os/deno_entropy.ts";
 import type { AdminPort, DatabasePort } from "../../src/http/database_port.ts";
@@ -48,9 +49,6 @@ const database: DatabasePort & AdminPort = {
 if (import.meta.main) {
   const port = Number(Deno.args[0]);
   const hostname = "127.0.0.1";
-  const crash = (error: unknown): void => {
-    throw error;
-  };
   if (Deno.args[1] === "bare") {
     Deno.serve({ port, hostname }, async (request) => {
       await request.text();
@@ -74,8 +72,7 @@ if (import.meta.main) {
       bodyBytesMax: BODY_BYTES_MAX,
       requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
       commandLine: [],
-      crash,
     });
-    startHttpServer({ api, hostname, port, clock, crash });
+    startHttpServer({ ...serverOptions(api), port });
   }
 }

@@ -5,11 +5,10 @@
  */
 import { match, ok, strictEqual } from "node:assert/strict";
 import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
-import { RESERVE_FILES } from "../../src/os/deno_workarounds/deno_file_reserve.ts";
 import { bodyCases, ENDLESS_CASES, sendBody } from "./bodies.ts";
 import { ENDLESS, execute, post, query } from "./client.ts";
 import { connectionsProblem, holdConnections } from "./idle_connections.ts";
-import { measureCpuShare, MIB, readFigures, waitUntil } from "./process_figures.ts";
+import { measureCpuShare, MIB, waitUntil } from "./process_figures.ts";
 import { RawClient } from "./raw_client.ts";
 import { sleep, startNode, type TestNode } from "../support/process.ts";
 
@@ -94,7 +93,7 @@ Deno.test("large, deep, many-statement and endless bodies are handled or refused
 });
 
 /** File descriptor limit for nodes that are meant to reach it. */
-const FILES_MAX = 200;
+const FILES_MAX = 256;
 
 const problem = connectionsProblem(CONNECTIONS);
 const suffix = problem === undefined ? "" : ` (skipped: ${problem})`;
@@ -136,65 +135,45 @@ Deno.test("slowly sent headers and bodies do not block other clients", async () 
   for (const client of clients) client.close();
 });
 
-Deno.test("a node that runs out of file descriptors drops its connections and serves again", async () => {
-  await using node = await startNode({ openFilesMax: FILES_MAX });
+/** Opens working connections until the node refuses one. */
+async function takeAllConnections(node: TestNode): Promise<RawClient[]> {
   const clients: RawClient[] = [];
-  for (let count = 0; count < 300; count++) {
-    try {
-      clients.push(await RawClient.open(node.httpAddress));
-    } catch (error) {
-      // The listener is briefly closed, and connections waiting to be accepted are dropped too.
-      const isLetGo = error instanceof Deno.errors.ConnectionRefused ||
-        error instanceof Deno.errors.ConnectionReset ||
-        error instanceof Deno.errors.NotConnected;
-      if (!isLetGo) throw error;
-      await new Promise((resolve) => setTimeout(resolve, 20));
-    }
-  }
-  // The node may be temporarily unreachable or unable to open files, but it must recover.
-  let complaint: unknown = "";
-  await waitUntil(async () => {
-    try {
-      return (await query(node.url, ["SELECT 1"])).includes("[[1]]");
-    } catch (error) {
-      complaint = error;
-      return false;
-    }
-  }, () => `the node serves again: ${complaint}\n${node.log()}`);
-  await execute(node.url, ["CREATE TABLE t(x)", "INSERT INTO t VALUES(randomblob(1000000))"]);
-  ok((await query(node.url, ["SELECT count(*) FROM t"])).includes("[[1]]"));
-  for (const client of clients) client.close();
-});
-
-/**
- * Opens connections until the node has only `free` file descriptors left. One connection too many
- * would make it drop them all.
- */
-async function takeFilesBut(free: number, node: TestNode): Promise<RawClient[]> {
-  const clients: RawClient[] = [];
-  while (readFigures(node.pid).openFiles < FILES_MAX - free) {
-    ok(clients.length < FILES_MAX, "the node does not keep its connections");
+  while (clients.length < FILES_MAX) {
     const client = await RawClient.open(node.httpAddress);
-    clients.push(client);
-    // The kernel accepts before the node does. Only a response proves that a descriptor is used.
-    await client.send("GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n");
-    match(await client.read(1), /^HTTP\/1\.1 200 /);
+    await client.send(READYZ);
+    const answer = await client.read(1);
+    if (answer.startsWith("HTTP/1.1 200 ")) clients.push(client);
+    else {
+      // The server on node:http only closes the connection.
+      match(answer, /^HTTP\/1\.1 503 [^]*limit of open files|^$/);
+      client.close();
+      return clients;
+    }
   }
-  return clients;
+  throw new Error("the node refuses no connection");
 }
 
-/** Counts the file descriptors that a node holds in reserve. */
-function countKeptFiles({ pid }: TestNode): number {
-  const folder = `/proc/${pid}/fd`;
-  return [...Deno.readDirSync(folder)].filter(({ name }) => {
-    try {
-      return Deno.readLinkSync(`${folder}/${name}`) === "/dev/null";
-    } catch (error) {
-      // Closed since it was listed.
-      if (error instanceof Deno.errors.NotFound) return false;
-      throw error;
+const READYZ = "GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n";
+
+for (const flags of [[], ["--http-threads=2"], ["--http-take-upgrades"]]) {
+  Deno.test(`a node ${flags} refuses connections beyond its limit of open files, and keeps the others (P11)`, async () => {
+    await using node = await startNode({ openFilesMax: FILES_MAX, flags });
+    const clients = await takeAllConnections(node);
+    const open = (): Promise<RawClient> => RawClient.open(node.httpAddress);
+    const silent = await Promise.all(Array.from({ length: 2 * FILES_MAX }, open));
+    await sleep(1_500);
+    for (const client of clients) {
+      await client.send(READYZ);
+      match(await client.read(1), /HTTP\/1\.1 200 /);
     }
-  }).length;
+    match(node.log(), new RegExp(`limit of ${FILES_MAX} open files.*ulimit -n`));
+    for (const client of [...clients, ...silent]) client.close();
+    await waitUntil(async () => {
+      using client = await open();
+      await client.send(READYZ);
+      return (await client.read(1)).startsWith("HTTP/1.1 200 ");
+    }, "a new connection is served");
+  });
 }
 
 /** A query that returns `value` and is too long to run on the main thread. */
@@ -202,62 +181,31 @@ function slowCount(value: number): string {
   return `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT 300000) SELECT ${value} FROM c LIMIT 1 OFFSET 299999`;
 }
 
-Deno.test("threads start even if connections hold nearly all file descriptors (P11)", async () => {
-  for (const free of [2, 6, 10]) {
-    await using node = await startNode({ openFilesMax: FILES_MAX });
-    const clients = await takeFilesBut(free, node);
-    // The first long query starts a thread, as does each query that finds the other threads busy. A
-    // query may fail if its own connection exceeds the limit.
-    await Promise.allSettled([1, 2, 3].map((value) => query(node.url, [slowCount(value)])));
-    for (const sql of [slowCount(1), "SELECT 1"]) {
-      const answer = await query(node.url, [sql]);
-      match(answer, /\[\[1\]\]/, `${free} files left`);
-    }
-    for (const client of clients) client.close();
-  }
-});
-
-// Without snapshots, because during a snapshot the log can use the file descriptors that were
-// reserved for the snapshot thread.
-Deno.test("the log creates new segments and backups are sent even if connections hold all file descriptors (P11)", async () => {
-  await writeWithoutFiles([]);
-});
-
-Deno.test("snapshots are taken and old ones removed even if connections hold all file descriptors (P11)", async () => {
-  await writeWithoutFiles(["--raft-snap=2", "--raft-snap-int=100ms"]);
-});
-
-async function writeWithoutFiles(flags: readonly string[]): Promise<void> {
+Deno.test("threads, log segments, snapshots and backups work while all connections are taken (P11)", async () => {
+  const flags = ["--raft-snap=2", "--raft-snap-int=100ms"];
   await using node = await startNode({ openFilesMax: FILES_MAX, flags });
   const address = node.httpAddress;
-  const writer = await BenchConnection.open(address);
-  using reader = await RawClient.open(address);
-  const write = async (statement: unknown): Promise<void> => {
-    const body = JSON.stringify([statement]);
-    const request = encodeRequest({ address, path: "/db/execute", body });
-    const answer = await writer.exchange(request).catch((error) => {
-      throw new Error(node.log(), { cause: error });
-    });
-    strictEqual(answer.status, 200);
+  const connections = await Promise.all([1, 2, 3].map(() => BenchConnection.open(address)));
+  const send = async (index: number, path: string, statement: unknown): Promise<void> => {
+    const request = encodeRequest({ address, path, body: JSON.stringify([statement]) });
+    const answer = await connections[index]?.exchange(request);
+    ok(answer?.status === 200 && !answer.body.includes('"error"'), node.log());
   };
-  await write("CREATE TABLE t(x)");
-  // Reserved descriptors are lent to the threads that this starts. Connections must not get them.
-  await sleep(2_000);
-  await waitUntil(() => countKeptFiles(node) >= RESERVE_FILES, "the files for threads are back");
-  const clients = await takeFilesBut(1, node);
+  for (const index of connections.keys()) await send(index, "/db/query", "SELECT 1");
+  const clients = await takeAllConnections(node);
+  await Promise.all(connections.map((_, index) => send(index, "/db/query", slowCount(index))));
+  await send(0, "/db/execute", "CREATE TABLE t(x)");
   for (let count = 0; count < 5; count++) {
-    await write(["INSERT INTO t VALUES(?)", "a".repeat(400_000)]);
-    await sleep(300);
+    await send(0, "/db/execute", ["INSERT INTO t VALUES(?)", "a".repeat(400_000)]);
+    await sleep(150);
   }
-  await reader.send("GET /db/backup?fmt=sql&tables=t HTTP/1.1\r\nHost: x\r\n\r\n");
-  match(await reader.read(1), /^HTTP\/1\.1 200 /);
-  await sleep(300);
-  await write("DELETE FROM t");
-  writer.close();
-  for (const client of clients) client.close();
-}
+  await clients[0]?.send("GET /db/backup?fmt=sql&tables=t HTTP/1.1\r\nHost: x\r\n\r\n");
+  match(await clients[0]?.read(1) ?? "", /HTTP\/1\.1 200 /);
+  await send(0, "/db/execute", "DELETE FROM t");
+  for (const client of [...clients, ...connections]) client.close();
+});
 
-Deno.test("nodes can join a node that ran out of file descriptors through silent connections to its peer port", async () => {
+Deno.test("nodes can join a node after a flood of silent connections to its peer port", async () => {
   await using node = await startNode({ nodeId: "a", openFilesMax: FILES_MAX });
   const [hostname = "", port] = node.raftAddress.split(":");
   const connect = (): Promise<Deno.Conn> => Deno.connect({ hostname, port: Number(port) });

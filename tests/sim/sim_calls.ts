@@ -37,7 +37,10 @@ export class SimCalls {
     this.forwarding = new Forwarding({
       node,
       clock: process.clock,
-      calls: { forward: (leader, { work, body }) => this.#call(leader, work, body.slice()) },
+      calls: {
+        forward: (leader, { work, body }) => this.#call(leader, work, body.slice()),
+        silentMs: () => 0,
+      },
       bootNonce: this.#chance.bytes(8),
       onBug: (error) => process.failed(error),
     });
@@ -58,6 +61,7 @@ export class SimCalls {
       if (process === undefined || calls === undefined) return back(() => reject(notLeader()));
       process.plan(0, () => {
         const answer = calls.#database.executeForwarded(work, body, {
+          from: this.#process.machine.id,
           signal: new AbortController().signal,
         });
         answer.then((done) => {

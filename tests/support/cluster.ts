@@ -144,8 +144,9 @@ export class TestCluster implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const { node } of this.members) await node.stop("SIGKILL");
+    const stops = await Promise.allSettled(this.members.map(({ node }) => node.stop("SIGKILL")));
     await Deno.remove(this.#folder, { recursive: true });
+    for (const stop of stops) if (stop.status === "rejected") throw stop.reason;
   }
 }
 

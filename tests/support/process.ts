@@ -50,6 +50,8 @@ export interface StartOptions {
   readonly under?: readonly string[];
   /** Skips waiting for readiness, for a node that will not become ready. */
   readonly isNotAwaited?: boolean;
+  /** Otherwise `stop` fails if the node has logged an internal error. */
+  readonly hasPlantedBug?: boolean;
   /** Extra environment variables. */
   readonly environment?: Readonly<Record<string, string>>;
   /** Defaults to "1". */
@@ -99,6 +101,11 @@ export async function startNode(options: StartOptions = {}): Promise<TestNode> {
     kill(process, signal);
     const status = await end.done;
     await output.done;
+    // A request that a bug has failed may look like any other error to its test.
+    const bug = options.hasPlantedBug === true
+      ? undefined
+      : /^.*Internal error; .*/m.exec(output.text());
+    if (bug) throw new Error(`Node ${nodeId} has logged ${bug[0]}`);
     return status;
   };
   const node: TestNode = {

@@ -29,9 +29,6 @@ function setUp(): Setup {
     bodyBytesMax: BODY_BYTES_MAX,
     requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
     commandLine: ["serve", "data"],
-    crash: (error) => {
-      throw error;
-    },
   });
   return { api, database };
 }
@@ -92,12 +89,6 @@ Deno.test("GET /status shows the node's sections and the API's, sorted", async (
     (await call(setup, "/status?pretty")).text,
     /^\{\n {4}"build": \{\},\n {4}"http": \{\n {8}/,
   );
-});
-
-Deno.test("GET /status fails without crashing the node when file descriptors run out", async () => {
-  const setup = setUp();
-  setup.database.sections = new Error("Too many open files (os error 24)");
-  strictEqual((await call(setup, "/status")).status, 503);
 });
 
 Deno.test("GET /status?key= selects a subtree", async () => {

@@ -37,9 +37,6 @@ function setUp({ bodyBytesMax = BODY_BYTES_MAX } = {}): Setup {
     bodyBytesMax,
     requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
     commandLine: ["serve", "data"],
-    crash: (error) => {
-      throw error;
-    },
   });
   return { api, database, clock };
 }

@@ -22,9 +22,6 @@ function setUp(): { readonly database: FakeDatabase; readonly api: HttpApi } {
     bodyBytesMax: 1000,
     requestsInFlightMax: 10,
     commandLine: [],
-    crash: (error) => {
-      throw error;
-    },
   });
   return { database, api };
 }

@@ -1,6 +1,7 @@
 /** What /db/load and /boot share: the streamed body, its hand-off to the database, and refusals. */
 import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import { unpack, type UnpackedStream } from "../../os/unpacked_stream.ts";
 import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
@@ -23,7 +24,6 @@ export interface UploadsOptions {
   readonly clock: Clock;
   readonly responses: Responses;
   readonly bodies: BodyReader;
-  readonly crash: (error: unknown) => void;
 }
 
 /** One per API. */
@@ -44,7 +44,7 @@ export class Uploads {
     { request }: Exchange,
     respond: (body: UnpackedStream, bodyBytes: number) => Promise<Response>,
   ): Promise<Response> {
-    const { bodies, responses, crash } = this.#options;
+    const { bodies, responses } = this.#options;
     const body = bodies.stream(request);
     let response: Response;
     try {
@@ -60,7 +60,7 @@ export class Uploads {
     // sent everything would never see the response.
     const { isOver } = body;
     const drained = body.drain().then(() => body.close());
-    runInBackground(drained, crash);
+    runInBackground(drained, requestFailure);
     // HTTP/2 has no Host header.
     return isOver || request.headers.has("host") ? response : await heldOpen(response, drained);
   }

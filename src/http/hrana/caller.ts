@@ -9,6 +9,8 @@ export interface CallerOptions {
   readonly mayWrite: boolean;
   /** How often other nodes have forwarded the pipeline. */
   readonly hops?: number;
+  /** The node that has forwarded it last. */
+  readonly relay?: number;
 }
 
 /** One per pipeline. */
@@ -16,11 +18,13 @@ export class Caller {
   readonly credentials: string | undefined;
   readonly mayWrite: boolean;
   readonly hops: number;
+  readonly relay: number | undefined;
   #isDisconnected = false;
   #cancel: (() => void) | undefined;
   #characters = 0;
 
-  constructor({ credentials, mayWrite, hops = 0 }: CallerOptions) {
+  constructor({ credentials, mayWrite, hops = 0, relay }: CallerOptions) {
+    this.relay = relay;
     this.credentials = credentials;
     this.mayWrite = mayWrite;
     this.hops = hops;

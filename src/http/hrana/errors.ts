@@ -32,6 +32,12 @@ export function protocolErrorOf(error: unknown): HranaError | undefined {
   return { message: error.message, code };
 }
 
+/** Whether an error is the outcome of one statement. Any other error ends the stream. */
+export function isStatementFailure(error: unknown): error is OperatingError {
+  return error instanceof OperatingError && error.code !== "bad_request" &&
+    error.code !== "server_error";
+}
+
 /** The outcome of empty SQL. */
 export const NO_STATEMENT = {
   kind: "error",
@@ -116,6 +122,9 @@ export function statementError(
 
 /** Converts the error of a whole request: `not_leader` becomes `NOT_LEADER`, and so on. */
 export function requestError({ code, message }: OperatingError): HranaError {
+  if (code === "server_error") {
+    return { message: `${message}; its outcome is unknown`, code: "OUTCOME_UNKNOWN" };
+  }
   if (message === LOCKED_MESSAGE) return { message, code: "SQLITE_BUSY" };
   // Deferred foreign keys are checked after the last statement, so they fail the whole request.
   const isConstraint = code === "internal" && message.endsWith(" constraint failed");

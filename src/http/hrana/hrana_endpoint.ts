@@ -4,9 +4,10 @@ import { type BodyText, decodeBody } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
 import type { Exchange } from "../exchange.ts";
-import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
+import { DISCONNECT_WATCH_DELAY_MS, RESPONSE_TEXT_CHARACTERS_MAX } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
-import type { Responses } from "../response/responses.ts";
+import { JSON_TYPE, type Responses, TEXT_TYPE } from "../response/responses.ts";
+import type { UnreadResponses } from "../response/result_stream.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
 import { Caller } from "./caller.ts";
@@ -27,6 +28,7 @@ export interface HranaEndpointOptions {
   readonly clock: Clock;
   readonly counters: Counters;
   readonly responses: Responses;
+  readonly unread: UnreadResponses;
   readonly bodies: BodyReader;
   /** Undefined if authentication is off. */
   readonly users: Users | undefined;
@@ -60,7 +62,7 @@ export class HranaEndpoint {
       );
       const head = `{"type":"ok","response":{"type":"${type}",`;
       if (result.startsWith(head)) {
-        return responses.text(`{${result.slice(head.length, -1)}`, { contentType: BARE_JSON_TYPE });
+        return this.#text(`{${result.slice(head.length, -1)}`, BARE_JSON_TYPE);
       }
       const { error } = JSON.parse(result);
       const status = CLIENT_ERROR.test(error.code) ? 400 : 500;
@@ -70,25 +72,24 @@ export class HranaEndpoint {
 
   /** POST /v2/pipeline and /v3/pipeline: runs requests on one stream, with one result for each. */
   pipeline(exchange: Exchange): Promise<Response> {
-    const { pipelines, responses } = this.#options;
+    const { pipelines } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
       const { baton = null, results } = await pipelines.run(readPipeline(decodeBody(body)), caller);
-      return responses.json(
-        `{"baton":${JSON.stringify(baton)},"base_url":null,"results":[${results.join()}]}`,
-      );
+      const head = `{"baton":${JSON.stringify(baton)},"base_url":null`;
+      return this.#text(`${head},"results":[${results.join()}]}`, JSON_TYPE);
     });
   }
 
   /** POST /v3/cursor: runs one batch, and returns its results as JSON lines. */
   cursor(exchange: Exchange): Promise<Response> {
-    const { pipelines, responses } = this.#options;
+    const { pipelines } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
       const { baton = null, results } = await pipelines.run(
         cursorPipeline(decodeBody(body)),
         caller,
       );
       const head = `{"baton":${JSON.stringify(baton)},"base_url":null}`;
-      return responses.text(`${[head, ...cursorEntriesOf(results[0] ?? "")].join("\n")}\n`);
+      return this.#text(`${[head, ...cursorEntriesOf(results[0] ?? "")].join("\n")}\n`, TEXT_TYPE);
     });
   }
 
@@ -111,8 +112,17 @@ export class HranaEndpoint {
     });
   }
 
+  #text(text: string, contentType: string): Response {
+    const { responses, unread } = this.#options;
+    if (text.length > RESPONSE_TEXT_CHARACTERS_MAX) {
+      return responses.bytes(unread.stream(text), contentType);
+    }
+    return contentType === JSON_TYPE ? responses.json(text) : responses.text(text, { contentType });
+  }
+
   #binary(bytes: Uint8Array): Response {
-    const response = this.#options.responses.bytes(ReadableStream.from([bytes]), PROTOBUF_TYPE);
+    const { responses, unread } = this.#options;
+    const response = responses.bytes(unread.stream(bytes), PROTOBUF_TYPE);
     // Protobuf does not mark its end, so a truncated response could look complete.
     response.headers.append("Content-Length", String(bytes.length));
     return response;

@@ -29,9 +29,6 @@ class Setup {
     bodyBytesMax: BODY_BYTES_MAX,
     requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
     commandLine: [],
-    crash: (error) => {
-      throw error;
-    },
   });
 
   constructor() {

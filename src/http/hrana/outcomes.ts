@@ -6,6 +6,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { StepOutcome } from "./batch.ts";
 import { statementError } from "./errors.ts";
+import { endOfString } from "./json_shape.ts";
 
 /** Limit on the total results of one HTTP request, because the response is built in memory. */
 export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
@@ -33,13 +34,14 @@ export function membersOf(array: string): readonly string[] {
   const members: string[] = [];
   let from = 1;
   let depth = 0;
-  for (const { 0: { [0]: first }, index } of array.matchAll(/"(?:[^"\\]+|\\.)*"|[[{\]}]/g)) {
-    if (first === "[" || first === "{") depth++;
-    if (first !== "]" && first !== "}") continue;
-    depth--;
-    if (depth !== 1) continue;
-    members.push(array.slice(from, index + 1));
-    from = index + 2;
+  for (let at = 0; at < array.length; at++) {
+    const character = array[at];
+    if (character === '"') at = endOfString(array, at);
+    else if (character === "[" || character === "{") depth++;
+    else if ((character === "]" || character === "}") && --depth === 1) {
+      members.push(array.slice(from, at + 1));
+      from = at + 2;
+    }
   }
   return members;
 }

@@ -3,34 +3,24 @@
  *
  * A stream without a transaction or SQL texts is held by no node: its baton has all its state. A
  * request that begins a transaction moves the stream to the leader. Any node passes a later
- * pipeline on to the node that the baton names, so a load balancer needs no affinity.
+ * pipeline on to the node that the baton names, so a load balancer needs no affinity
+ * (pipeline_relay.ts).
  */
 import type { Users } from "../../auth/users.ts";
 import { formatDuration } from "../../base/duration.ts";
-import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
+import { notLeader } from "../../base/errors.ts";
 import type { StreamCall } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { DatabasePort, StreamsPort } from "../database_port.ts";
-import { type Baton, heldBaton, parseBaton, statelessBaton } from "./baton.ts";
+import { heldBaton, parseBaton, statelessBaton } from "./baton.ts";
 import { Caller } from "./caller.ts";
 import { HranaProtocolError, protocolErrorOf } from "./errors.ts";
-import { membersOf } from "./outcomes.ts";
+import { encodeResponse, PipelineRelay, type PipelineResponse } from "./pipeline_relay.ts";
 import { type Pipeline, readPipeline, readRequests } from "./request.ts";
-import { beginsTransactionFirst, mayCommit } from "./retry_safety.ts";
 import { HranaSql } from "./sql.ts";
 import { HranaStream } from "./stream.ts";
 import { StreamRegistry } from "./stream_registry.ts";
-
-/** Nodes that disagree on the leader could otherwise pass a stream around without end. */
-const HOPS_MAX = 3;
-
-export interface PipelineResponse {
-  /** Undefined if the stream is closed. */
-  readonly baton: string | undefined;
-  /** One StreamResult in JSON for each request. */
-  readonly results: readonly string[];
-}
 
 export interface PipelinesOptions {
   readonly database: DatabasePort;
@@ -52,13 +42,15 @@ export class Pipelines {
   readonly #host: StreamsPort;
   readonly #sql: HranaSql;
   readonly #registry: StreamRegistry;
+  readonly #relay: PipelineRelay;
 
   constructor(options: PipelinesOptions) {
     this.#options = options;
     this.#host = options.database.streams;
     this.#sql = new HranaSql(options);
-    this.#registry = new StreamRegistry(options);
-    this.#host.onCall((call) => this.#serveCall(call));
+    this.#registry = new StreamRegistry({ ...options, host: this.#host });
+    this.#relay = new PipelineRelay(this.#host);
+    this.#host.onCall((call, from) => this.#serveCall(call, from));
   }
 
   /**
@@ -69,12 +61,16 @@ export class Pipelines {
   async run(pipeline: Pipeline, caller: Caller): Promise<PipelineResponse> {
     const baton = parseBaton(pipeline.baton, this.#host);
     if (baton.kind !== "stateless" && baton.nodeId !== this.#host.nodeId) {
-      return await this.#passOn(pipeline, baton, caller);
+      return await this.#relay.toHolder(pipeline, baton, caller);
     }
     const stream = baton.kind === "stateless"
       ? new HranaStream(this.#sql, baton.connection)
       : this.#registry.take(baton.text);
     if (stream === undefined) throw this.#expired();
+    const { relay } = caller;
+    if (relay !== undefined) {
+      this.#registry.beginRelay(stream, { baton: pipeline.baton ?? "", relay });
+    }
     try {
       const requests = readRequests(pipeline);
       const isLeaving = Object(requests.at(-1)).type === "close";
@@ -83,6 +79,8 @@ export class Pipelines {
     } catch (error) {
       stream.close();
       throw error;
+    } finally {
+      if (stream.isClosed || !stream.isInTransaction) this.#registry.endRelay(stream);
     }
   }
 
@@ -132,53 +130,43 @@ export class Pipelines {
   ): Promise<PipelineResponse | undefined> {
     const stores = stream.storeRequests();
     const baton = statelessBaton(stream.connection, this.#host, this.#options.entropy);
-    const requests = [...stores, ...rest];
-    try {
-      const text = await this.#host.callLeader(callOf({ baton, requests }, caller));
-      const response = text === undefined ? undefined : decodeResponse(text);
-      return response && { ...response, results: response.results.slice(stores.length) };
-    } catch (error) {
-      throw lostError(error, {
-        isInTransaction: true,
-        mayHaveWritten: () => !beginsTransactionFirst(requests) || mayCommit(requests),
-      });
-    }
-  }
-
-  async #passOn(
-    pipeline: Pipeline,
-    { kind, nodeId }: Baton & { readonly kind: "held" | "open" },
-    caller: Caller,
-  ): Promise<PipelineResponse> {
-    try {
-      return decodeResponse(await this.#host.callNode(nodeId, callOf(pipeline, caller)));
-    } catch (error) {
-      const isInTransaction = kind === "open";
-      const mayHaveWritten = (): boolean => !isInTransaction || mayCommit(readRequests(pipeline));
-      throw lostError(error, { isInTransaction, mayHaveWritten });
-    }
+    const response = await this.#relay.toLeader({ baton, requests: [...stores, ...rest] }, caller);
+    return response && { ...response, results: response.results.slice(stores.length) };
   }
 
   /** Serves a pipeline that another node has passed on. */
-  async #serveCall({ body, credentials, hops, signal }: StreamCall): Promise<string> {
+  async #serveCall(
+    { body, credentials, hops, signal }: StreamCall,
+    relay: number,
+  ): Promise<string> {
     const { users } = this.#options;
     const refusal = "remote query not authorized";
     await users?.assertAllows(credentials, { permissions: ["query"], refusal });
     const mayWrite = await users?.allows(credentials, ["execute"]) ?? true;
-    const caller = new Caller({ credentials, mayWrite, hops });
+    const caller = new Caller({ credentials, mayWrite, hops, relay });
     const onAbort = (): void => caller.disconnect();
-    signal.addEventListener("abort", onAbort);
+    signal?.addEventListener("abort", onAbort);
     try {
-      if (signal.aborted) onAbort();
-      const { baton = "", results } = await this.run(readPipeline(body), caller);
-      return `${baton}\n[${results.join()}]`;
+      if (signal?.aborted === true) onAbort();
+      const pipeline = readPipeline(body);
+      const { baton = "" } = pipeline;
+      if (pipeline.revokes) this.#registry.revoke(baton);
+      else if (this.#isLate(baton, relay)) throw notLeader();
+      return encodeResponse(await this.run(pipeline, caller));
     } catch (error) {
       const known = protocolErrorOf(error);
       if (known === undefined) throw error;
       return JSON.stringify(known);
     } finally {
-      signal.removeEventListener("abort", onAbort);
+      signal?.removeEventListener("abort", onAbort);
     }
+  }
+
+  /** A request that the network has held back must not take the lock for a client that is gone. */
+  #isLate(baton: string, relay: number): boolean {
+    return this.#registry.isRevoked(baton) ||
+      parseBaton(baton || undefined, this.#host).kind === "stateless" &&
+        this.#host.relayLeases.isSilent(relay);
   }
 
   #expired(): HranaProtocolError {
@@ -189,46 +177,4 @@ export class Pipelines {
       "STREAM_EXPIRED",
     );
   }
-}
-
-function callOf({ baton, requests }: Pipeline, caller: Caller): StreamCall {
-  if (caller.hops >= HOPS_MAX) throw notLeader();
-  const abort = new AbortController();
-  caller.begin(() => abort.abort());
-  const { credentials } = caller;
-  const body = JSON.stringify({ baton, requests });
-  return { body, credentials, hops: caller.hops + 1, signal: abort.signal };
-}
-
-/** Decodes the output of `#serveCall`. @throws {HranaProtocolError} */
-function decodeResponse(text: string): PipelineResponse {
-  if (text.startsWith("{")) {
-    const { message, code } = JSON.parse(text);
-    throw new HranaProtocolError(message, code);
-  }
-  const end = text.indexOf("\n");
-  return { baton: text.slice(0, end) || undefined, results: membersOf(text.slice(end + 1)) };
-}
-
-/**
- * The error for a stream whose node did not respond. A transaction that cannot have committed gets
- * SQLITE_BUSY, on which programs begin it again.
- */
-function lostError(
-  error: unknown,
-  stream: { readonly isInTransaction: boolean; readonly mayHaveWritten: () => boolean },
-): unknown {
-  const isUnknown = isCode(error, "outcome_unknown");
-  if (!(error instanceof OperatingError) || !isUnknown && !isCode(error, "not_leader")) {
-    return error;
-  }
-  if (isUnknown && stream.mayHaveWritten()) {
-    const message =
-      `The stream was lost, and its last request may have committed: ${error.message}`;
-    return new HranaProtocolError(message, "OUTCOME_UNKNOWN");
-  }
-  const cause = "the node that held it cannot be reached";
-  return stream.isInTransaction
-    ? new HranaProtocolError(`The transaction was rolled back: ${cause}`, "SQLITE_BUSY")
-    : new HranaProtocolError(`The stream has expired: ${cause}`, "STREAM_EXPIRED");
 }

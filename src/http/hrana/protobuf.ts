@@ -4,7 +4,7 @@
  */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as wire from "./generated/hrana.ts";
-import type { PipelineResponse } from "./pipelines.ts";
+import type { PipelineResponse } from "./pipeline_relay.ts";
 import { type Pipeline, protocolError } from "./request.ts";
 import type { SocketEncoding } from "./socket_messages.ts";
 

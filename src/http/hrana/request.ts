@@ -4,6 +4,7 @@
  * null is treated as absent.
  */
 import { OperatingError } from "../../base/errors.ts";
+import { utf8Length } from "../../base/text_encoding.ts";
 import { assertShape } from "./json_shape.ts";
 
 /** Maximum requests in a pipeline, and steps in a batch. */
@@ -62,6 +63,19 @@ export function protocolError(message: string): OperatingError {
   return new OperatingError("bad_request", message);
 }
 
+/** @throws {OperatingError} `too_large` if the SQL of a batch exceeds `bytesMax`. */
+export function assertBatchSize(stmts: readonly Stmt[], bytesMax: number): void {
+  let sizeBytes = 0;
+  for (const { sql } of stmts) {
+    sizeBytes += utf8Length(sql);
+    if (sizeBytes <= bytesMax) continue;
+    throw new OperatingError(
+      "too_large",
+      `Request too large: a batch has over ${bytesMax} bytes of SQL`,
+    );
+  }
+}
+
 /** Parses a client's JSON. @throws {OperatingError} `bad_request`; `too_large` */
 export function parseJson(text: string, what: "body" | "message"): Unchecked {
   assertShape(text);
@@ -73,12 +87,18 @@ export function parseJson(text: string, what: "body" | "message"): Unchecked {
   }
 }
 
-/** Parses a body. A cursor's has `batch`. @throws {OperatingError} `bad_request`; `too_large` */
-export function readPipeline(text: string): Pipeline & { readonly batch: unknown } {
+/**
+ * Parses a body. A cursor's has `batch`, and `revokes` counts only between nodes.
+ * @throws {OperatingError} `bad_request`; `too_large`
+ */
+export function readPipeline(
+  text: string,
+): Pipeline & { readonly batch: unknown; readonly revokes: boolean } {
   const body = parseJson(text, "body");
   const { baton = null } = body;
   if (baton !== null && typeof baton !== "string") throw protocolError("A baton must be a string");
-  return { baton: baton ?? undefined, batch: body.batch, requests: body.requests };
+  const { batch, requests } = body;
+  return { baton: baton ?? undefined, batch, requests, revokes: body.revokes === true };
 }
 
 /** @throws {OperatingError} `bad_request` */

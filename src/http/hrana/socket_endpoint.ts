@@ -1,6 +1,7 @@
 /** Hrana over WebSocket: accepts handshakes, and tracks the open sockets of a node. */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import type { Exchange } from "../exchange.ts";
 import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
@@ -63,7 +64,7 @@ export class SocketEndpoint {
   #open(peer: SocketPeer): SocketSession {
     const session = new SocketSession(this.#options, peer);
     this.#sessions.add(session);
-    runInBackground(session.ended.then(() => this.#sessions.delete(session)), this.#options.crash);
+    runInBackground(session.ended.then(() => this.#sessions.delete(session)), requestFailure);
     // Its handshake was in flight when the others were closed.
     if (this.#isStopping) session.drain(new OperatingError("not_ready", STOPPING));
     return session;

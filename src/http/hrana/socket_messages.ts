@@ -1,5 +1,5 @@
 /** The messages of Hrana over WebSocket, and their JSON encoding. */
-import type { SocketMessage } from "../../os/websocket.ts";
+import type { SocketMessage } from "../server/websocket.ts";
 import type { HranaError } from "./errors.ts";
 import { parseJson, protocolError } from "./request.ts";
 

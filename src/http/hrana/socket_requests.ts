@@ -1,10 +1,9 @@
 /** Runs the requests of one WebSocket, which owns streams, cursors and SQL texts. */
-import { OperatingError } from "../../base/errors.ts";
 import { SOCKET_STREAMS_MAX, SOCKET_TEXTS_CHARACTERS_MAX, SOCKET_TEXTS_MAX } from "../limits.ts";
 import type { CallerOptions } from "./caller.ts";
 import { cursorEntriesOf } from "./cursor.ts";
 import type { HranaError } from "./errors.ts";
-import { protocolError, readRequest } from "./request.ts";
+import { assertBatchSize, protocolError, readRequest } from "./request.ts";
 import {
   errorResult,
   integerOf,
@@ -112,11 +111,7 @@ export class SocketRequests {
     const request = readRequest(value, this.#texts);
     if (!("steps" in request)) return request;
     const { type, steps } = request;
-    const { bodyBytesMax } = this.#options;
-    if (steps.reduce((sum, { stmt }) => sum + stmt.sql.length, 0) > bodyBytesMax) {
-      const message = `Request too large: a batch has over ${bodyBytesMax} bytes of SQL`;
-      throw new OperatingError("too_large", message);
-    }
+    assertBatchSize(steps.map(({ stmt }) => stmt), this.#options.bodyBytesMax);
     return { type, batch: { steps } };
   }
 

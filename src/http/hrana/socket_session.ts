@@ -6,9 +6,12 @@ import { Buffer } from "node:buffer";
 import type { Origin, Users } from "../../auth/users.ts";
 import { runInBackground } from "../../base/background.ts";
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
-import type { ServerSocket, SocketListener, SocketMessage } from "../../os/websocket.ts";
-import { SOCKET_REQUESTS_MAX, SOCKET_UNREAD_BYTES_MAX } from "../limits.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
+import type { Timer } from "../../os/clock.ts";
+import { BODY_IDLE_MS_MAX, SOCKET_REQUESTS_MAX, UNREAD_BYTES_MAX } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
+import type { UnreadResponses } from "../response/result_stream.ts";
+import type { ServerSocket, SocketListener, SocketMessage } from "../server/websocket.ts";
 import type { CallerOptions } from "./caller.ts";
 import { protocolErrorOf, requestError } from "./errors.ts";
 import { protocolError } from "./request.ts";
@@ -25,6 +28,7 @@ const CLOSE_CODES: { readonly [code in ErrorCode]?: number } = {
   not_ready: 1001,
   bad_request: 1002,
   too_large: 1009,
+  server_error: 1011,
 };
 const POLICY_VIOLATION = 1008;
 const REASON_BYTES_MAX = 123;
@@ -37,7 +41,8 @@ export interface SocketSessionOptions extends SocketRequestsOptions {
   readonly users: Users | undefined;
   /** Messages in flight share the node's budget for request bodies. */
   readonly bodies: BodyReader;
-  readonly crash: (error: unknown) => void;
+  /** So do cursor entries, with the responses that clients have not read. */
+  readonly unread: UnreadResponses;
 }
 
 export interface SocketPeer {
@@ -56,7 +61,9 @@ export class SocketSession implements SocketListener {
   #user: CallerOptions | undefined;
   /** Messages start in order. Only `hello` makes the next one wait. */
   #started: Promise<void> = Promise.resolve();
+  readonly #helloTimer: Timer;
   #inFlight = 0;
+  #unfetchedCharacters = 0;
   /** While `draining`, running requests still get their responses, and no other one starts. */
   #state: "open" | "draining" | "closed" = "open";
 
@@ -64,6 +71,9 @@ export class SocketSession implements SocketListener {
     this.#options = options;
     this.#peer = peer;
     this.#requests = new SocketRequests(options);
+    this.#helloTimer = options.clock.startTimer(BODY_IDLE_MS_MAX, () => {
+      this.#abort(new OperatingError("timeout", "Timed out waiting for a hello"));
+    });
   }
 
   /** Resolves when the socket and all its streams are closed. */
@@ -85,7 +95,8 @@ export class SocketSession implements SocketListener {
   drain(cause: OperatingError): void {
     if (this.#state !== "open") return;
     this.#state = "draining";
-    runInBackground(this.#end(cause), this.#options.crash);
+    this.#helloTimer.cancel();
+    runInBackground(this.#end(cause).finally(this.#ended.resolve), requestFailure);
   }
 
   async #serve(message: SocketMessage): Promise<void> {
@@ -133,6 +144,7 @@ export class SocketSession implements SocketListener {
     if (users !== undefined) counters.add("auth_ok");
     const mayWrite = await users?.allows(credentials, ["execute"], origin) ?? true;
     this.#user = { credentials, mayWrite };
+    this.#helloTimer.cancel();
     this.#send('{"type":"hello_ok"}');
   }
 
@@ -148,38 +160,42 @@ export class SocketSession implements SocketListener {
   #send(json: string): void {
     if (this.#state === "closed") return;
     const { socket, encoding } = this.#peer;
-    if (socket.bufferedAmount + this.#requests.unfetchedCharacters <= SOCKET_UNREAD_BYTES_MAX) {
+    const { unfetchedCharacters } = this.#requests;
+    if (unfetchedCharacters !== this.#unfetchedCharacters) {
+      this.#options.unread.hold(this.#abort, this.#unfetchedCharacters = unfetchedCharacters);
+    }
+    if (socket.bufferedAmount + unfetchedCharacters <= UNREAD_BYTES_MAX) {
       return socket.send(encoding.encode(json));
     }
-    const message = `The client has left over ${SOCKET_UNREAD_BYTES_MAX} bytes of results unread`;
+    const message = `The client has left over ${UNREAD_BYTES_MAX} bytes of results unread`;
     this.#abort(new OperatingError("overloaded", message));
   }
 
-  #fail(error: unknown): void {
-    if (!(error instanceof OperatingError)) return this.#options.crash(error);
+  #fail(thrown: unknown): void {
+    const error = requestFailure(thrown);
     if (error.code !== "overloaded") return this.#abort(error);
     if (this.#state === "open") this.#options.counters.add("overloaded");
     this.drain(error);
   }
 
   /** Closes the socket at once, and cancels its running requests. */
-  #abort(cause: OperatingError): void {
+  readonly #abort = (cause: OperatingError): void => {
     if (this.#state === "closed") return;
     this.drain(cause);
     this.#closeSocket(cause);
     this.#requests.cancelAll();
-  }
+  };
 
   async #end(cause: OperatingError): Promise<void> {
     await this.#requests.closeAll(protocolErrorOf(cause) ?? requestError(cause));
     this.#closeSocket(cause);
     await Promise.race([this.#disconnected.promise, this.#options.clock.sleep(CLOSE_MS_MAX)]);
-    this.#ended.resolve();
   }
 
   #closeSocket({ code, message }: OperatingError): void {
     if (this.#state === "closed") return;
     this.#state = "closed";
+    this.#options.unread.hold(this.#abort, 0);
     const reason = message.slice(0, REASON_BYTES_MAX).replaceAll(/[^ -~]/g, "?");
     this.#peer.socket.close(CLOSE_CODES[code] ?? POLICY_VIOLATION, reason);
   }

@@ -1,5 +1,6 @@
 /** A stream of a WebSocket: a baton that the socket keeps for its client, and a queue of work. */
 import { OperatingError } from "../../base/errors.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
@@ -36,7 +37,8 @@ export class SocketStream {
   /** Runs `task` after all earlier ones. `run` and `close` must be called from a task. */
   enqueue<Result>(task: () => Result | Promise<Result>): Promise<Result> {
     const result = this.#last.then(task);
-    this.#last = result;
+    // The caller handles a failure, after which the stream must still be closed.
+    this.#last = Promise.allSettled([result]);
     return result;
   }
 
@@ -54,8 +56,7 @@ export class SocketStream {
       this.#baton = baton;
       return result;
     } catch (error) {
-      if (!(error instanceof OperatingError)) throw error;
-      this.#failure = protocolErrorOf(error) ?? requestError(error);
+      this.#failure = protocolErrorOf(error) ?? requestError(requestFailure(error));
       return errorResult(this.#failure);
     } finally {
       this.#running = undefined;

@@ -1,5 +1,4 @@
 /** Connects Hrana streams to the database. */
-import { OperatingError } from "../../base/errors.ts";
 import { type DatabaseResponse, FORMAT, type QueryRequest } from "../../command/request.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { DatabasePort } from "../database_port.ts";
@@ -8,9 +7,9 @@ import type { StepOutcome } from "./batch.ts";
 import type { Caller } from "./caller.ts";
 import { HranaConnection } from "./connection.ts";
 import { isReadOnly } from "./control.ts";
-import { NO_STATEMENT, requestError, withPermission } from "./errors.ts";
+import { isStatementFailure, NO_STATEMENT, requestError, withPermission } from "./errors.ts";
 import { textOf } from "./outcomes.ts";
-import type { Stmt } from "./request.ts";
+import { assertBatchSize, type Stmt } from "./request.ts";
 import { HranaTransaction } from "./transaction.ts";
 
 export interface HranaSqlOptions {
@@ -77,11 +76,7 @@ export class HranaSql {
     const { database, bodyBytesMax } = this.#options;
     const { caller, transaction, readsOnly = false } = options;
     // Statements can refer to stored texts, so their total can far exceed the size of the body.
-    const characters = stmts.reduce((sum, { sql }) => sum + sql.length, 0);
-    if (transaction && characters > bodyBytesMax) {
-      const message = `Request too large: a batch has over ${bodyBytesMax} bytes of SQL`;
-      throw new OperatingError("too_large", message);
-    }
+    if (transaction) assertBatchSize(stmts, bodyBytesMax);
     const method = readsOnly || !caller.mayWrite ? "query" : "request";
     const outcomes = await this.#outcomes(
       stmts,
@@ -131,7 +126,7 @@ export class HranaSql {
       caller.reserveSpace(text.length, { isWritten: result.raftIndex > 0 });
       return outcomes;
     } catch (error) {
-      if (!(error instanceof OperatingError) || error.code === "bad_request") throw error;
+      if (!isStatementFailure(error)) throw error;
       return [{ kind: "error", error: requestError(error) }];
     }
   }

@@ -1,4 +1,5 @@
 /** Executes the requests of a Hrana stream. */
+import type { OperatingError } from "../../base/errors.ts";
 import {
   type CompleteTransaction,
   evaluateCondition,
@@ -64,6 +65,11 @@ export class HranaStream {
   close(): void {
     this.#isClosed = true;
     this.#transaction?.rollback();
+  }
+
+  /** Rolls back its transaction, if any, whose next statement then fails with `cause`. */
+  abortTransaction(cause: OperatingError): void {
+    if (this.isInTransaction) this.#transaction?.abort(cause);
   }
 
   get isClosed(): boolean {

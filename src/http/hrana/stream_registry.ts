@@ -1,10 +1,21 @@
-/** The streams that this node holds between their requests, by baton. An idle one expires. */
+/**
+ * The streams that this node holds between their requests, by baton. An idle one expires. So does the
+ * transaction of one whose latest request came through a node that is lost or has given up on it.
+ */
+import { addBounded } from "../../base/bounded_set.ts";
+import { OperatingError } from "../../base/errors.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
+import type { StreamsPort } from "../database_port.ts";
 import type { HranaStream } from "./stream.ts";
 
 /** Limits on the number of held streams, and on the total length of their SQL texts. */
 export const STREAMS_MAX = 10_000;
 const CHARACTERS_MAX = 64 * 1024 * 1024;
+
+/** How many revoked batons are remembered. Their requests arrive within seconds, or never. */
+const REVOKED_MAX = 10_000;
+
+const RELAY_LOST = "the node that served its client was lost: begin it again";
 
 interface Waiting {
   readonly stream: HranaStream;
@@ -17,10 +28,22 @@ export class StreamRegistry {
   readonly #idleMsMax: number;
   readonly #waiting = new Map<string, Waiting>();
   #characters = 0;
+  readonly #host: Pick<StreamsPort, "relayLeases">;
+  /** The streams whose latest request came through another node, with the baton of that request. */
+  readonly #relayed = new Map<
+    HranaStream,
+    { readonly baton: string; readonly endLease: () => void }
+  >();
+  readonly #revoked = new Set<string>();
 
-  constructor({ clock, idleMsMax }: { readonly clock: Clock; readonly idleMsMax: number }) {
+  constructor({ clock, idleMsMax, host }: {
+    readonly clock: Clock;
+    readonly idleMsMax: number;
+    readonly host: Pick<StreamsPort, "relayLeases">;
+  }) {
     this.#clock = clock;
     this.#idleMsMax = idleMsMax;
+    this.#host = host;
   }
 
   /** Whether a stream that is not held yet must not begin to need it. */
@@ -30,7 +53,10 @@ export class StreamRegistry {
 
   keep(baton: string, stream: HranaStream): void {
     const { characters } = stream;
-    const timer = this.#clock.startTimer(this.#idleMsMax, () => this.take(baton)?.close());
+    const timer = this.#clock.startTimer(this.#idleMsMax, () => {
+      this.take(baton);
+      stream.close();
+    });
     this.#waiting.set(baton, { stream, characters, timer });
     this.#characters += characters;
   }
@@ -39,9 +65,39 @@ export class StreamRegistry {
   take(baton: string): HranaStream | undefined {
     const found = this.#waiting.get(baton);
     if (found === undefined) return undefined;
+    if (this.#relayed.has(found.stream)) this.#host.relayLeases.poll();
+    this.endRelay(found.stream);
     found.timer.cancel();
     this.#waiting.delete(baton);
     this.#characters -= found.characters;
     return found.stream;
   }
+
+  /** Ties the stream's transaction to `relay` until `endRelay`, or until the stream is taken again. */
+  beginRelay(
+    stream: HranaStream,
+    { baton, relay }: { readonly baton: string; readonly relay: number },
+  ): void {
+    const endLease = this.#host.relayLeases.grant(relay, () => abort(stream));
+    this.#relayed.set(stream, { baton, endLease });
+  }
+
+  endRelay(stream: HranaStream): void {
+    this.#relayed.get(stream)?.endLease();
+    this.#relayed.delete(stream);
+  }
+
+  /** Rolls back what a relayed request with this baton has begun, or refuses it if it is late. */
+  revoke(baton: string): void {
+    addBounded(this.#revoked, baton, REVOKED_MAX);
+    for (const [stream, relayed] of this.#relayed) if (relayed.baton === baton) abort(stream);
+  }
+
+  isRevoked(baton: string): boolean {
+    return this.#revoked.has(baton);
+  }
+}
+
+function abort(stream: HranaStream): void {
+  stream.abortTransaction(new OperatingError("conflict", RELAY_LOST));
 }

@@ -1,12 +1,18 @@
 /** Interactive transactions over Hrana. */
-import { OperatingError } from "../../base/errors.ts";
+import type { OperatingError } from "../../base/errors.ts";
 import { FORMAT, type TransactionRequest } from "../../command/request.ts";
 import type { Transaction } from "../../node/transaction/transaction.ts";
 import type { StepOutcome } from "./batch.ts";
 import type { Caller } from "./caller.ts";
 import type { HranaConnection } from "./connection.ts";
 import { accessOf } from "./control.ts";
-import { NO_STATEMENT, NOT_PERMITTED, transactionError, withPermission } from "./errors.ts";
+import {
+  isStatementFailure,
+  NO_STATEMENT,
+  NOT_PERMITTED,
+  transactionError,
+  withPermission,
+} from "./errors.ts";
 import type { Stmt } from "./request.ts";
 
 type Outcome = StepOutcome & object;
@@ -76,6 +82,13 @@ export class HranaTransaction {
     this.#transaction.rollback();
   }
 
+  /** Rolls it back without the client, which learns of that at its next statement. */
+  abort(cause: OperatingError): void {
+    if (!this.#transaction.isOpen) return;
+    this.#failure ??= { kind: "error", error: transactionError(cause) };
+    this.#transaction.rollback(cause);
+  }
+
   async #send(
     stmt: Stmt,
     caller: Caller,
@@ -103,7 +116,7 @@ export class HranaTransaction {
 
   #fail(error: unknown): Outcome {
     this.#transaction.rollback();
-    if (!(error instanceof OperatingError) || error.code === "bad_request") throw error;
+    if (!isStatementFailure(error)) throw error;
     this.#failure = { kind: "error", error: transactionError(error) };
     return this.#failure;
   }

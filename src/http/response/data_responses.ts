@@ -5,7 +5,7 @@ import type { BodyText, DatabaseResponse, ReadLevel, RequestBody } from "../../c
 import { bodyErrorDetail, ERROR_DETAIL_HEADER } from "./body_error_detail.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
-import { LongTexts, resultStream } from "./result_stream.ts";
+import { resultStream, UnreadResponses } from "./result_stream.ts";
 import type { Counters } from "../counters.ts";
 import type { AdminPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
@@ -31,7 +31,7 @@ export class DataResponses {
   readonly #counters: Counters;
   readonly #servedBy: string;
   readonly #stalls: DelayedCalls;
-  readonly #longTexts = new LongTexts();
+  readonly unread: UnreadResponses;
 
   constructor(options: {
     readonly admin: Pick<AdminPort, "leaderUrlFor">;
@@ -48,6 +48,7 @@ export class DataResponses {
     this.#counters = options.counters;
     this.#servedBy = options.servedBy;
     this.#stalls = new DelayedCalls({ clock, delayMs: RESPONSE_STALL_MS_MAX });
+    this.unread = new UnreadResponses(this.#stalls);
   }
 
   /**
@@ -81,11 +82,11 @@ export class DataResponses {
   }
 
   /**
-   * Builds the response to a request that failed. Rethrows anything but an OperatingError.
+   * Builds the response to a request that failed. Leaves a bug to the dispatcher.
    * @param body The request body, to explain why it is malformed.
    */
   respondWithError(exchange: Exchange, error: unknown, body?: BodyText): Response {
-    if (!(error instanceof OperatingError)) throw error;
+    if (!(error instanceof OperatingError) || error.code === "server_error") throw error;
     if (error.code === "not_leader") this.#counters.add("leader_not_found");
     const result = dataErrorResponse(error);
     if (result.kind !== "text") {
@@ -114,7 +115,7 @@ export class DataResponses {
       return this.#responses.results(pretty ? prettyJson(text) : text, exchange.request);
     }
     const stalls = this.#stalls;
-    const stream = typeof results === "string" ? this.#longTexts.stream(results) : results;
+    const stream = typeof results === "string" ? this.unread.stream(results) : results;
     return this.#responses.json(
       resultStream({ head: ENVELOPE_HEAD, results: stream, tail, pretty, stalls }),
     );

@@ -33,6 +33,7 @@ const OUTCOME: { readonly [code in ErrorCode]: Outcome } = {
   session_refused: { status: 503 },
   index_not_reached: { status: 408 },
   quarantined: { status: 503 },
+  server_error: { status: 500 },
   internal: "envelope",
 };
 

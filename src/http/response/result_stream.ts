@@ -10,14 +10,11 @@ import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
-import {
-  INDENTED_BYTES_MAX,
-  LONG_TEXTS_CHARACTERS_MAX,
-  RESPONSE_CHUNK_CHARACTERS,
-} from "../limits.ts";
+import { INDENTED_BYTES_MAX, RESPONSE_CHUNK_CHARACTERS, UNREAD_BYTES_MAX } from "../limits.ts";
 import { PrettyPrinter } from "./pretty_json.ts";
 
 const UTF8 = new TextEncoder();
+const STALLED_MESSAGE = "Response aborted: the client has stopped reading";
 const EVICTED_MESSAGE =
   "Response aborted: too many large responses are pending, and this client was idle the longest";
 
@@ -33,50 +30,73 @@ export function resultStream(options: {
 }
 
 /**
- * Encodes long strings as byte streams, because encoding one at once would block the event loop.
- * When the pending strings exceed LONG_TEXTS_CHARACTERS_MAX, aborts the stream whose client has
- * been idle the longest. Otherwise a few dozen of them would make Deno run out of memory.
+ * The long responses that clients have not finished reading. When they exceed UNREAD_BYTES_MAX, the
+ * one whose client has been idle the longest is aborted. Otherwise a few dozen of them would make Deno
+ * run out of memory.
  */
-export class LongTexts {
-  /** Maps each stream's abort function to its string's length, least recently read first. */
-  readonly #lengths = new Map<() => void, number>();
+export class UnreadResponses {
+  readonly #stalls: DelayedCalls;
+  /** By abort function, least recently read first. */
+  readonly #held = new Map<(cause: OperatingError) => void, { length: number; stall: number }>();
 
-  /** Returns a stream of the UTF-8 bytes of `text`. */
-  stream(text: string): ReadableStream<Uint8Array> {
+  /** The delay of `stalls` is how long a client may read nothing. */
+  constructor(stalls: DelayedCalls) {
+    this.#stalls = stalls;
+  }
+
+  /** Records that a client has just read, and what is left for it; 0 for nothing. */
+  hold(abort: (cause: OperatingError) => void, length: number): void {
+    const before = this.#held.get(abort);
+    if (before !== undefined) this.#stalls.cancel(before.stall);
+    this.#held.delete(abort);
+    if (length === 0) return;
+    const stall = this.#stalls.add(() =>
+      this.#abort(abort, new OperatingError("canceled", STALLED_MESSAGE))
+    );
+    this.#held.set(abort, { length, stall });
+    if (length > (before?.length ?? 0)) this.#evictIdle();
+  }
+
+  /** Streams `content`. Text is encoded in chunks, so that it does not block the event loop. */
+  stream(content: string | Uint8Array): ReadableStream<Uint8Array> {
     let from = 0;
-    let rest = text;
-    let end = (): void => {};
+    let rest = content;
+    let abort = (_: OperatingError): void => {};
     return new ReadableStream({
       start: (controller) => {
-        end = () => {
+        abort = (cause) => {
           rest = "";
-          controller.error(new OperatingError("overloaded", EVICTED_MESSAGE));
+          controller.error(cause);
         };
-        this.#lengths.set(end, text.length);
-        this.#evictIdle();
+        this.hold(abort, rest.length);
       },
       pull: (controller) => {
-        this.#lengths.delete(end);
         let to = Math.min(from + RESPONSE_CHUNK_CHARACTERS, rest.length);
-        // Do not split a surrogate pair.
-        if (to < rest.length && isHighSurrogate(rest.charCodeAt(to - 1))) to += 1;
-        controller.enqueue(UTF8.encode(rest.substring(from, to)));
+        if (typeof rest === "string") {
+          // Do not split a surrogate pair.
+          if (to < rest.length && isHighSurrogate(rest.charCodeAt(to - 1))) to += 1;
+          controller.enqueue(UTF8.encode(rest.substring(from, to)));
+        } else controller.enqueue(rest.slice(from, to));
         from = to;
         if (from === rest.length) controller.close();
-        else this.#lengths.set(end, rest.length);
+        this.hold(abort, from === rest.length ? 0 : rest.length);
       },
-      cancel: () => void this.#lengths.delete(end),
+      cancel: () => this.hold(abort, 0),
     }, { highWaterMark: 0 });
   }
 
   #evictIdle(): void {
-    let all = this.#lengths.values().reduce((sum, length) => sum + length, 0);
-    for (const [end, length] of this.#lengths) {
-      if (all <= LONG_TEXTS_CHARACTERS_MAX || this.#lengths.size === 1) return;
+    let all = this.#held.values().reduce((sum, { length }) => sum + length, 0);
+    for (const [abort, { length }] of this.#held) {
+      if (all <= UNREAD_BYTES_MAX || this.#held.size === 1) return;
       all -= length;
-      this.#lengths.delete(end);
-      end();
+      this.#abort(abort, new OperatingError("overloaded", EVICTED_MESSAGE));
     }
+  }
+
+  #abort(abort: (cause: OperatingError) => void, cause: OperatingError): void {
+    this.hold(abort, 0);
+    abort(cause);
   }
 }
 
@@ -149,7 +169,7 @@ class ResultSource {
     this.#stall = undefined;
     const reason = new OperatingError(
       "canceled",
-      "Response aborted: the client has stopped reading",
+      STALLED_MESSAGE,
     );
     controller.error(reason);
     runInBackground(this.#reader.cancel(reason), () => {

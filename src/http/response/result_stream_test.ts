@@ -1,8 +1,8 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { LongTexts, resultStream } from "./result_stream.ts";
+import { resultStream, UnreadResponses } from "./result_stream.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { LONG_TEXTS_CHARACTERS_MAX, RESPONSE_STALL_MS_MAX } from "../limits.ts";
+import { RESPONSE_STALL_MS_MAX, UNREAD_BYTES_MAX } from "../limits.ts";
 import { prettyJson } from "./pretty_json.ts";
 
 interface Source {
@@ -120,9 +120,11 @@ Deno.test("resultStream() fails when the results fail", async () => {
   deepStrictEqual(seen, ['{"results":', "[1"]);
 });
 
-Deno.test("LongTexts.stream() aborts the least recently read stream when the total exceeds the limit", async () => {
-  const texts = new LongTexts();
-  const text = `${"x".repeat(LONG_TEXTS_CHARACTERS_MAX / 2 - 2)}\u{1f600}`;
+Deno.test("UnreadResponses.stream() aborts the least recently read stream when the total exceeds the limit", async () => {
+  const texts = new UnreadResponses(
+    new DelayedCalls({ clock: new FakeClock(), delayMs: RESPONSE_STALL_MS_MAX }),
+  );
+  const text = `${"x".repeat(UNREAD_BYTES_MAX / 2 - 2)}\u{1f600}`;
   const [first, second] = [texts.stream(text).getReader(), texts.stream(text).getReader()];
   await first.read();
   const third = texts.stream(text);

@@ -6,77 +6,36 @@
  * silent until the response is sent, so long queries would keep running without a client.
  */
 import type { Clock, Timer } from "../../os/clock.ts";
-import { hungUpPorts } from "../../os/deno_workarounds/deno_connections.ts";
-import { upgradeRequest } from "../../os/deno_websocket.ts";
-import type { SocketUpgrade } from "../../os/websocket.ts";
-import type { Client } from "../exchange.ts";
+import type { TcpSocket } from "../../os/deno_sockets.ts";
 
-/** Poll interval while any client is watched. A poll takes 1 ms, a bit more at 500 connections. */
+/** Poll interval while any client is watched. */
 const POLL_INTERVAL_MS = 1_000;
 
 /** Polls for disconnected clients of one server. */
 export class HangUpPoller {
   readonly #clock: Clock;
-  readonly #serverPort: number;
-  /** Maps each callback to its client's port. */
-  readonly #watched = new Map<() => void, number>();
+  readonly #watched = new Map<() => void, TcpSocket>();
   #timer: Timer | undefined;
 
-  constructor(options: { readonly clock: Clock; readonly serverPort: number }) {
-    this.#clock = options.clock;
-    this.#serverPort = options.serverPort;
+  constructor(clock: Clock) {
+    this.#clock = clock;
   }
 
   /** Implements `Client.watch`. */
-  watch(clientPort: number, onHangUp: () => void): () => void {
-    this.#watched.set(onHangUp, clientPort);
+  watch(socket: TcpSocket, onHangUp: () => void): () => void {
+    this.#watched.set(onHangUp, socket);
     this.#timer ??= this.#clock.startTimer(POLL_INTERVAL_MS, () => this.#poll());
-    return () => {
-      this.#watched.delete(onHangUp);
-      if (this.#watched.size > 0) return;
-      this.#timer?.cancel();
-      this.#timer = undefined;
-    };
+    return () => void this.#watched.delete(onHangUp);
   }
 
   #poll(): void {
-    const ports = hungUpPorts(this.#serverPort);
-    for (const [onHangUp, port] of this.#watched) {
-      if (!ports.has(port)) continue;
+    for (const [onHangUp, socket] of this.#watched) {
+      if (!socket.hasHungUp) continue;
       this.#watched.delete(onHangUp);
       onHangUp();
     }
     this.#timer = this.#watched.size === 0
       ? undefined
       : this.#clock.startTimer(POLL_INTERVAL_MS, () => this.#poll());
-  }
-}
-
-/** The `Client` of a `Deno.serve` request. */
-export class WatchedClient implements Client {
-  readonly #request: Request;
-  readonly #info: { readonly remoteAddr: Deno.NetAddr };
-  readonly #hangUpPoller: HangUpPoller;
-
-  constructor(
-    request: Request,
-    info: { readonly remoteAddr: Deno.NetAddr },
-    hangUpPoller: HangUpPoller,
-  ) {
-    this.#request = request;
-    this.#info = info;
-    this.#hangUpPoller = hangUpPoller;
-  }
-
-  get remoteAddr(): Deno.NetAddr {
-    return this.#info.remoteAddr;
-  }
-
-  watch(onHangUp: () => void): () => void {
-    return this.#hangUpPoller.watch(this.remoteAddr.port, onHangUp);
-  }
-
-  upgrade(upgrade: SocketUpgrade): Response {
-    return upgradeRequest(this.#request, upgrade);
   }
 }

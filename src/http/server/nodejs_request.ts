@@ -24,6 +24,10 @@ export class NodejsRequest implements ClientRequest {
     this.headers = {
       get: (name) => incoming.headersDistinct[name]?.join(", ") ?? null,
       has: (name) => name in headers,
+      entries: () =>
+        Object.entries(incoming.headersDistinct).map((
+          [name, values = []],
+        ): [string, string] => [name, values.join(", ")]),
     };
     this.#incoming = incoming;
     this.#outgoing = outgoing;

@@ -1,10 +1,11 @@
 /**
- * An alternative HTTP server on `node:http`, which costs more per request than `Deno.serve`
- * (server.ts). It works around two defects of `Deno.serve`:
+ * The HTTP server on `node:http`, which serves less than half as many requests as Deno's (server.ts).
+ * It has the whole port or single connections, for what Deno's cannot do:
  *
- * - It cannot require client certificates (mutual TLS).
- * - It rejects a request that has both a body and an `Upgrade` header. Java's HttpClient sends such
- *   requests (`Upgrade: h2c`) when it does not use TLS.
+ * - require client certificates (mutual TLS);
+ * - serve a request that has both a body and an `Upgrade` header, as Java's HttpClient sends
+ *   without TLS (`Upgrade: h2c`);
+ * - stop reading a WebSocket message at a limit.
  *
  * An exception in one of the event listeners here terminates the node.
  */
@@ -18,20 +19,18 @@ import {
   type ServerResponse,
 } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
-import { type AddressInfo, Server as NetServer, type Socket } from "node:net";
+import { type AddressInfo, Server as NetServer, Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
-import type { Clock } from "../../os/clock.ts";
-import { AcceptWatch } from "../../os/deno_workarounds/deno_accept_watch.ts";
-import { endConnections } from "../../os/deno_workarounds/deno_connections.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import { ResumedSessions } from "../../os/deno_workarounds/deno_resumed_sessions.ts";
-import type { HttpApi } from "../http_api.ts";
 import { HEAD_BYTES_MAX } from "../limits.ts";
+import type { HttpServer, HttpServerOptions, ServerCertificate } from "./http_server.ts";
 import { NodejsRequest } from "./nodejs_request.ts";
 import { isHandshake, serveHandshake } from "./nodejs_websocket.ts";
 import { StreamedResponse } from "../response/responses.ts";
-import type { HttpServer, ServerCertificate } from "./server.ts";
+import { SocketGuard } from "./socket_guard.ts";
 
 /** Which client certificates to accept. */
 export interface ClientCertificates {
@@ -39,17 +38,9 @@ export interface ClientCertificates {
   readonly commonName: string | undefined;
 }
 
-export interface NodejsServerOptions {
-  readonly api: HttpApi;
-  readonly hostname: string;
-  /** 0 picks a free port. */
-  readonly port: number;
-  /** Undefined for plain HTTP. */
-  readonly certificate?: ServerCertificate | undefined;
+export interface NodejsServerOptions extends Omit<HttpServerOptions, "sharesPort"> {
   /** Requires `certificate`. If undefined, clients need no certificate. */
   readonly clients?: ClientCertificates | undefined;
-  readonly clock: Clock;
-  readonly crash: (error: unknown) => void;
 }
 
 /** Pipelined requests per connection. Beyond it the connection is closed: Node would buffer all. */
@@ -76,15 +67,20 @@ export async function startNodejsServer(options: NodejsServerOptions): Promise<H
   server.once("error", reject);
   server.listen({ host, port }, resolve);
   await promise;
-  return new NodejsServer(server, options);
+  server.on("connection", (socket: Socket) => {
+    if (options.connections.admit()) socket.once("close", () => options.connections.release());
+    else socket.destroy();
+  });
+  const bound = server.address() as AddressInfo;
+  const guard = new SocketGuard(options.clock);
+  return new NodejsServer({ ...options, hostname: bound.address, port: bound.port, guard }, server);
 }
 
-class NodejsServer implements HttpServer {
+export class NodejsServer implements HttpServer {
   readonly hostname: string;
   readonly port: number;
   readonly #options: NodejsServerOptions;
   readonly #server: Server | TlsServer;
-  readonly #watch: AcceptWatch;
   /** The connections that may carry further requests. */
   readonly #sockets = new Set<Socket>();
   readonly #waitingCounts = new WeakMap<Socket, number>();
@@ -93,25 +89,18 @@ class NodejsServer implements HttpServer {
   /** Set when shutdown starts; resolves once all requests in flight are finished. */
   #end: PromiseWithResolvers<void> | undefined;
 
-  constructor(server: Server | TlsServer, options: NodejsServerOptions) {
-    const { address, port } = server.address() as AddressInfo;
-    const { clock, clients, crash } = options;
+  /** Without `server`, it serves only the connections that are passed to `adopt`. */
+  constructor(
+    options: NodejsServerOptions & { readonly guard: SocketGuard },
+    server: Server | TlsServer = createServer(SERVER_OPTIONS),
+  ) {
+    const { clients, crash } = options;
     const isSecure = options.certificate !== undefined;
-    this.hostname = address;
-    this.port = port;
+    this.hostname = options.hostname;
+    this.port = options.port;
     this.#options = options;
     this.#server = server;
     this.#sessions = new ResumedSessions(options.certificate?.clientAuthorities ?? "");
-    this.#watch = new AcceptWatch({
-      listener: server,
-      clock,
-      dropAll: () => {
-        server.closeAllConnections();
-        // Connections that have not completed the TLS handshake are not HTTP connections yet.
-        if (isSecure) endConnections(port);
-      },
-      onBug: crash,
-    });
     server.on("request", (incoming: IncomingMessage, outgoing: ServerResponse) => {
       if (outgoing.socket === null) this.#wait(incoming, outgoing);
       else this.#startRequest(incoming, outgoing);
@@ -119,13 +108,20 @@ class NodejsServer implements HttpServer {
     server.on("upgrade", (incoming: IncomingMessage, socket: Socket, head: Buffer) => {
       // From here on the API closes the connection. One that is not in the set is being closed.
       if (!this.#sockets.delete(socket)) socket.destroy();
-      else runInBackground(serveHandshake(options.api, { incoming, socket, head }), crash);
+      else runInBackground(serveHandshake(options, { incoming, socket, head }), crash);
     });
     server.on(isSecure ? "secureConnection" : "connection", (socket: Socket | TLSSocket) => {
       this.#sockets.add(socket);
       socket.once("close", () => this.#sockets.delete(socket));
       if (clients !== undefined && !this.#isTrusted(socket as TLSSocket, clients)) socket.destroy();
     });
+  }
+
+  /** Takes over a connection without TLS. Resolves when it is closed. */
+  adopt(descriptor: number): Promise<void> {
+    const socket = new Socket({ fd: descriptor, allowHalfOpen: true }).setNoDelay();
+    this.#server.emit("connection", socket);
+    return new Promise((resolve) => socket.once("close", () => resolve()));
   }
 
   updateCertificates(certificate: ServerCertificate): void {
@@ -144,9 +140,8 @@ class NodejsServer implements HttpServer {
   async shutdown(): Promise<void> {
     this.#end = Promise.withResolvers<void>();
     const sockets = this.#options.api.onShutdown();
-    this.#watch.end();
     // http.Server.close() would also close connections that are still waiting for a response.
-    NetServer.prototype.close.call(this.#server);
+    if (this.#server.listening) NetServer.prototype.close.call(this.#server);
     this.#closeConnections();
     // Reject requests whose body is still arriving, as Deno.serve does.
     for (const incoming of this.#inFlight) {
@@ -193,7 +188,10 @@ class NodejsServer implements HttpServer {
       if (!this.#sockets.has(socket)) socket.end();
       if (this.#inFlight.size === 0) this.#end?.resolve();
     });
-    runInBackground(this.#respond(incoming, outgoing), this.#options.crash);
+    runInBackground(this.#respond(incoming, outgoing), (error) => {
+      requestFailure(error);
+      socket.destroy();
+    });
   }
 
   async #respond(incoming: IncomingMessage, outgoing: ServerResponse): Promise<void> {

@@ -4,10 +4,13 @@ import { type IncomingMessage, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 // @ts-types="@types/ws"
 import { WebSocketServer } from "ws";
-import type { SocketUpgrade } from "../../os/websocket.ts";
+import { TcpSocket } from "../../os/deno_sockets.ts";
 import { asksForWebSocket, splitUrl } from "../exchange.ts";
-import type { HttpApi } from "../http_api.ts";
+import { SOCKET_HELLO_BYTES_MAX } from "../limits.ts";
+import type { ServedApi } from "./http_server.ts";
 import { NodejsRequest } from "./nodejs_request.ts";
+import type { SocketGuard } from "./socket_guard.ts";
+import type { SocketUpgrade } from "./websocket.ts";
 
 /** After this much silence, TCP starts to probe whether the client still exists. */
 const KEEP_ALIVE_MS = 60_000;
@@ -28,14 +31,17 @@ export function isHandshake(incoming: IncomingMessage): boolean {
 }
 
 /** Passes the handshake to the API, which accepts it or responds with an error. */
-export async function serveHandshake(api: HttpApi, handshake: Handshake): Promise<void> {
+export async function serveHandshake(
+  { api, guard }: { readonly api: ServedApi; readonly guard: SocketGuard },
+  handshake: Handshake,
+): Promise<void> {
   const { incoming, socket } = handshake;
   socket.on("error", () => socket.destroy());
   const accepted = new Response();
   const reply = await api.handle(new NodejsRequest(incoming, socket), {
     remoteAddr: { hostname: socket.remoteAddress ?? "" },
     upgrade: (upgrade) => {
-      accept(handshake, upgrade);
+      accept(handshake, upgrade, guard);
       return accepted;
     },
   });
@@ -51,16 +57,26 @@ export async function serveHandshake(api: HttpApi, handshake: Handshake): Promis
 }
 
 /** `ws` itself responds to a malformed handshake. */
-function accept({ incoming, socket, head }: Handshake, upgrade: SocketUpgrade): void {
+function accept(
+  { incoming, socket, head }: Handshake,
+  upgrade: SocketUpgrade,
+  guard: SocketGuard,
+): void {
   const server = new WebSocketServer({
     noServer: true,
     clientTracking: false,
-    maxPayload: upgrade.messageBytesMax,
+    maxPayload: Math.min(SOCKET_HELLO_BYTES_MAX, upgrade.messageBytesMax),
     handleProtocols: () => upgrade.protocol ?? false,
   });
   server.handleUpgrade(incoming, socket, head, (webSocket) => {
     socket.setKeepAlive(IS_ENABLED, KEEP_ALIVE_MS);
-    const listener = upgrade.onOpen(webSocket);
+    const { localPort = 0, remoteAddress: hostname = "", remotePort: port = 0 } = socket;
+    const listener = guard.open(upgrade, webSocket, new TcpSocket(localPort, { hostname, port }));
+    // `ws` has no public way to change the limit.
+    webSocket.once(
+      "message",
+      () => Reflect.get(webSocket, "_receiver")._maxPayload = upgrade.messageBytesMax,
+    );
     webSocket.on("message", (data: Buffer, isBinary) => {
       listener.onMessage(isBinary ? data : data.toString());
     });

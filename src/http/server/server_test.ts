@@ -12,23 +12,20 @@ import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
 import { HttpApi } from "../http_api.ts";
 import { BODY_BYTES_MAX } from "../limits.ts";
+import { serverOptions } from "../testing/server_options.ts";
+import type { HttpServer } from "./http_server.ts";
 import { startNodejsServer } from "./nodejs_server.ts";
-import { type HttpServer, startHttpServer } from "./server.ts";
+import { startHttpServer } from "./server.ts";
 
 interface Setup extends AsyncDisposable {
   readonly server: HttpServer;
   readonly database: FakeDatabase;
-  readonly crashes: unknown[];
 }
 
 type Kind = "deno" | "node";
 
 async function setUp(kind: Kind): Promise<Setup> {
   const database = new FakeDatabase();
-  const crashes: unknown[] = [];
-  const crash = (error: unknown): void => {
-    crashes.push(error);
-  };
   const api = new HttpApi({
     database,
     admin: database,
@@ -43,11 +40,10 @@ async function setUp(kind: Kind): Promise<Setup> {
     bodyBytesMax: BODY_BYTES_MAX,
     requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
     commandLine: [],
-    crash,
   });
-  const options = { api, hostname: "127.0.0.1", port: 0, clock: new DenoClock(), crash };
+  const options = serverOptions(api);
   const server = kind === "node" ? await startNodejsServer(options) : startHttpServer(options);
-  return { server, database, crashes, [Symbol.asyncDispose]: () => server.shutdown() };
+  return { server, database, [Symbol.asyncDispose]: () => server.shutdown() };
 }
 
 /** Sends raw bytes, then reads until the server closes the connection or `done` returns true. */
@@ -105,7 +101,7 @@ for (const kind of ["deno", "node"] as const) {
       match(text, /^HTTP\/1\.1 400 Bad Request\r\n/, request);
       strictEqual(text.match(/HTTP\/1\.1/g)?.length, 1, text);
     }
-    deepStrictEqual([setup.database.calls, setup.crashes], [[], []]);
+    deepStrictEqual(setup.database.calls, []);
   });
 
   Deno.test(`${kind}: accepts 64 KB of URL and headers, which limits queries sent by GET`, async () => {
@@ -125,7 +121,7 @@ for (const kind of ["deno", "node"] as const) {
       "5\r\n[1234\r\nzz\r\n";
     const text = await exchange(setup, request);
     ok(text === "" || text.startsWith("HTTP/1.1 400 "), text);
-    deepStrictEqual([setup.database.calls, setup.crashes], [[], []]);
+    deepStrictEqual(setup.database.calls, []);
   });
 
   Deno.test(`${kind}: a Content-Length over the limit is rejected before any of the body is sent`, async () => {
@@ -244,7 +240,6 @@ for (const kind of ["deno", "node"] as const) {
         line,
       );
     }
-    deepStrictEqual(setup.crashes, []);
   });
 
   Deno.test(`${kind}: a pipelined request runs only after the previous one has its response`, async () => {
@@ -283,9 +278,8 @@ for (const kind of ["deno", "node"] as const) {
     });
     setup.database.answer = { results, raftIndex: 0 };
     const request = head("GET /db/query?q=x HTTP/1.1");
-    await exchange(setup, request, (text) => text.includes("results"));
+    match(await exchange(setup, request, (text) => text.includes("results")), /^HTTP\/1.1 200 /);
     await cancelled.promise;
-    deepStrictEqual(setup.crashes, []);
   });
 
   Deno.test(`${kind}: a large response follows the client's pace, and is canceled on disconnect`, async () => {
@@ -315,7 +309,6 @@ for (const kind of ["deno", "node"] as const) {
     ok(chunks < 400, `${chunks} pieces were taken`);
     connection.close();
     await cancelled.promise;
-    deepStrictEqual(setup.crashes, []);
   });
 }
 
@@ -369,11 +362,8 @@ Deno.test("deno: SQL that the client aborts midway is not run, although over HTT
   deepStrictEqual(sent.map(({ text }) => decodeBody(text)), [half + rest, half + rest]);
 });
 
-/**
- * Java's HttpClient sends such requests over plain HTTP. Once a newer Deno accepts them, the manual
- * no longer needs to tell Java users to set --http-take-upgrades.
- */
-Deno.test("a body with an Upgrade header is rejected by Deno's server and accepted by Node's", async () => {
+// Java's HttpClient sends such requests over plain HTTP.
+Deno.test("a first request with both a body and an Upgrade header is served", async () => {
   const upgrade = [
     "Connection: Upgrade, HTTP2-Settings",
     "HTTP2-Settings: AAEAAEAA",
@@ -381,9 +371,9 @@ Deno.test("a body with an Upgrade header is rejected by Deno's server and accept
   ];
   const length = ["Content-Length: 5", "Connection: close"];
   const request = head("POST /db/query HTTP/1.1", ...upgrade, ...length) + '["x"]';
-  for (const [kind, status] of [["deno", 400], ["node", 200]] as const) {
+  for (const kind of ["deno", "node"] as const) {
     await using setup = await setUp(kind);
-    match(await exchange(setup, request), new RegExp(`^HTTP/1.1 ${status} `));
-    deepStrictEqual([setup.database.calls.length, setup.crashes], [status === 200 ? 1 : 0, []]);
+    match(await exchange(setup, request), /^HTTP\/1.1 200 /, kind);
+    strictEqual(setup.database.calls.length, 1);
   }
 });

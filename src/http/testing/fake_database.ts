@@ -42,6 +42,9 @@ export class FakeDatabase implements DatabasePort, AdminPort {
     },
     callNode: () => Promise.reject(notLeader()),
     callLeader: () => Promise.resolve(undefined),
+    revoke: () => Promise.resolve(false),
+    isOver: () => Promise.resolve(true),
+    relayLeases: { grant: () => () => {}, isSilent: () => false, poll: () => {} },
     onCall: () => {},
   };
   leaderKnown = true;

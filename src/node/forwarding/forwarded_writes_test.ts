@@ -1,4 +1,5 @@
-import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, fail, ok, rejects, strictEqual } from "node:assert/strict";
+import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
@@ -9,9 +10,9 @@ import {
   FORWARD_CALLS_MAX,
   FORWARD_LINGER_MS,
   ForwardedWrites,
-  type WatchLeader,
   type WriteInCall,
 } from "./forwarded_writes.ts";
+import { Attempt } from "./leader_call.ts";
 
 const LEADER = nodeId(1);
 
@@ -21,16 +22,11 @@ interface Call {
   readonly settle: PromiseWithResolvers<DatabaseResponse>;
 }
 
-type Watch = Parameters<WatchLeader>[1];
-
 function setUp(): {
   readonly writes: ForwardedWrites;
   readonly calls: Call[];
   readonly clock: FakeClock;
-  /** The currently registered leader watch. */
-  readonly watches: Set<Watch>;
 } {
-  const watches = new Set<Watch>();
   const calls: Call[] = [];
   const clock = new FakeClock();
   const writes = new ForwardedWrites({
@@ -40,19 +36,15 @@ function setUp(): {
       calls.push({ ...call, settle });
       return settle.promise;
     },
-    whileLeading: (_leader, watch) => {
-      watches.add(watch);
-      return () => void watches.delete(watch);
-    },
     onBug: (error) => {
       throw error;
     },
   });
-  return { writes, calls, clock, watches };
+  return { writes, calls, clock };
 }
 
-function send(writes: ForwardedWrites, byte: number): Promise<DatabaseResponse> {
-  return writes.send(LEADER, { payload: Uint8Array.of(byte), format: byte, timeoutMs: 1000 });
+function send(writes: ForwardedWrites, byte: number, attempt = new Attempt(1000)) {
+  return writes.send(LEADER, { payload: Uint8Array.of(byte), format: byte, attempt });
 }
 
 /** Runs the work that is due in this turn. */
@@ -123,34 +115,34 @@ Deno.test("ForwardedWrites sends no call behind a larger one until that complete
 });
 
 Deno.test("ForwardedWrites waits only briefly behind a larger call that is stalled", async () => {
-  const { writes, calls, clock, watches } = setUp();
+  const { writes, calls, clock } = setUp();
   const sent = [send(writes, 1), send(writes, 2)];
   await turn();
   sent.push(send(writes, 3));
   for (const [passedMs, callCount] of [[FORWARD_LINGER_MS - 1, 1], [1, 2]] as const) {
     clock.advance(passedMs);
-    for (const { onPoll } of watches) onPoll(clock.monotonicMs());
     strictEqual(calls.length, callCount);
   }
   for (const call of calls) await answer(call);
   await Promise.all(sent);
 });
 
-Deno.test("ForwardedWrites does not send expired writes", async () => {
-  const { writes, calls, clock } = setUp();
+Deno.test("ForwardedWrites does not send abandoned writes", async () => {
+  const { writes, calls } = setUp();
   const sent = [send(writes, 1)];
   await turn();
   sent.push(send(writes, 2));
   await turn();
-  const late = rejects(send(writes, 3), { code: "timeout" });
-  clock.advance(999);
+  const late = new Attempt(1000);
+  const unsent = send(writes, 3, late);
   sent.push(send(writes, 4));
-  clock.advance(1);
+  strictEqual(late.isSent, false);
+  late.abandon();
   await answer(calls[0]);
-  await late;
   await answer(calls[1]);
   await answer(calls[2]);
   deepStrictEqual((await Promise.all(sent)).map(({ raftIndex }) => raftIndex), [1, 2, 4]);
+  strictEqual(await Promise.race([unsent, "unanswered"]), "unanswered");
   strictEqual(calls.length, 3);
 });
 
@@ -175,37 +167,18 @@ Deno.test("ForwardedWrites redirects writes rejected by a stopping leader to the
   await refused;
 });
 
-Deno.test("ForwardedWrites abandons a silent leader after a leader change, and can use it again later", async () => {
-  const { writes, calls, watches } = setUp();
-  const lost = { code: "outcome_unknown", message: "leadership lost while committing log" };
-  const silent = [rejects(send(writes, 1), lost)];
-  await turn();
-  silent.push(rejects(send(writes, 2), lost));
-  await turn();
-  const refused = rejects(send(writes, 3), { code: "not_leader" });
-  strictEqual(calls.length, FORWARD_CALLS_MAX);
-  for (const { onOther } of watches) onOther();
-  await refused;
-  await Promise.all(silent);
+Deno.test("ForwardedWrites can use a leader again whose abandoned calls never returned", async () => {
+  const { writes, calls, clock } = setUp();
+  for (let byte = 1; byte <= FORWARD_CALLS_MAX; byte++) {
+    const attempt = new Attempt(1000);
+    runInBackground(send(writes, byte, attempt), (error) => fail(String(error)));
+    await turn();
+    attempt.abandon();
+  }
   const later = send(writes, 4);
-  await turn();
-  strictEqual(calls.length, FORWARD_CALLS_MAX + 1);
-  for (const call of calls) await answer(call);
+  clock.advance(FORWARD_LINGER_MS);
+  await answer(calls[FORWARD_CALLS_MAX]);
   strictEqual((await later).raftIndex, 4);
-  strictEqual(watches.size, 0);
-});
-
-Deno.test("ForwardedWrites enforces each write's own deadline within a call", async () => {
-  const { writes, calls, clock, watches } = setUp();
-  const write = { payload: Uint8Array.of(5), format: 0 };
-  const hasty = writes.send(LEADER, { ...write, timeoutMs: 100 });
-  const patient = writes.send(LEADER, { ...write, timeoutMs: 1000 });
-  await turn();
-  clock.advance(100);
-  for (const { onPoll } of watches) onPoll(clock.monotonicMs());
-  await rejects(hasty, { code: "outcome_unknown" });
-  await answer(calls[0]);
-  strictEqual((await patient).raftIndex, 5);
 });
 
 Deno.test("executeWrites() limits the total size of results: twenty of 30 MB would crash the leader", async () => {

@@ -7,58 +7,55 @@ import type { DatabaseResponse } from "../../command/request.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { NO_NODE } from "../../raft/types.ts";
-import { FORWARD_RETRY_MS, Forwarding } from "./forwarding.ts";
+import { Forwarding, type LeaderCalls } from "./forwarding.ts";
 import { LeaderWaiters } from "../membership/leader_waiters.ts";
 import type { Node } from "../node.ts";
 import { settle, writePayload } from "../testing/fakes.ts";
+import { FORWARD_RETRY_MS } from "./leader_call.ts";
 
 const TICK_MS = 50;
 
 const LEADER = nodeId(2);
 
 /**
- * A fake follower of node 2, with only what forwarding uses. Its apply lags behind the commit
- * index.
+ * Forwarding on a fake follower of node 2, whose apply lags behind the commit index. A test may
+ * change the node.
  */
-function follower(clock: Clock): Node {
-  return {
-    id: 1,
-    isLeader: false,
-    appliedIndex: 3,
-    leaderWaiters: {
-      present: LEADER,
-      untilOther: (_: number, timeoutMs: number) => clock.sleep(timeoutMs),
-      whileLeading: (_: number, watch: { readonly onPoll: (nowMs: number) => void }) => {
-        const poll = (): Timer =>
-          clock.startTimer(TICK_MS, () => {
-            watch.onPoll(clock.monotonicMs());
-            timer = poll();
-          });
-        let timer = poll();
-        return () => timer.cancel();
-      },
+function follower(clock: Clock, forward: LeaderCalls["forward"], more: Partial<Node> = {}) {
+  const leadership = () => {
+    return { leaderId: node.leaderId, isKnown: node.leaderId !== NO_NODE, isStopping: false };
+  };
+  const node: { leaderId: NodeId; wasStalled: boolean; leaderWaiters: LeaderWaiters } = {
+    ...{ id: 1, clock, isLeader: false, leaderId: LEADER, wasStalled: false, appliedIndex: 3 },
+    ...{ loop: { hardState: { commit: 9 }, members: { nextNodeId: 2, members: [] } } },
+    leaderWaiters: new LeaderWaiters(clock, leadership),
+    ...more as object,
+  };
+  const tick = (): Timer =>
+    clock.startTimer(TICK_MS, () => {
+      node.leaderWaiters.poll();
+      tick();
+    });
+  tick();
+  const forwarding = new Forwarding({
+    node: node as unknown as Node,
+    clock,
+    calls: { forward, silentMs: () => 0 },
+    bootNonce: new Uint8Array(8),
+    onBug: (error) => {
+      throw error;
     },
-    loop: { hardState: { commit: 9 }, members: { nextNodeId: 2, members: [] } },
-  } as unknown as Node;
+  });
+  return { forwarding, node };
 }
 
 /** Forwards a write with an idempotency key. Its attempts fail with `codes`, in order. */
 async function forwardWrite(codes: readonly ErrorCode[]): Promise<number> {
   const clock = new FakeClock();
   let attempts = 0;
-  const forwarding = new Forwarding({
-    node: follower(clock),
-    clock,
-    calls: {
-      forward: () => {
-        const code = codes[attempts++] ?? "internal";
-        return Promise.reject(new OperatingError(code, code));
-      },
-    },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
+  const { forwarding } = follower(clock, () => {
+    const code = codes[attempts++] ?? "internal";
+    return Promise.reject(new OperatingError(code, code));
   });
   const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true, timeoutMs: 10_000 };
   const code = codes.at(-1);
@@ -81,27 +78,12 @@ Deno.test("Forwarding.write() reports no rejection if an earlier attempt may hav
 
 Deno.test("Forwarding.write() retries with the next leader as soon as it is known (E5)", async () => {
   const clock = new FakeClock();
-  let leaderId = LEADER;
-  const leaderWaiters = new LeaderWaiters(
-    clock,
-    () => ({ leaderId, isKnown: true, isStopping: false }),
-  );
   const asked: NodeId[] = [];
-  const forwarding = new Forwarding({
-    node: { ...follower(clock), leaderWaiters } as unknown as Node,
-    clock,
-    calls: {
-      forward: (leader) => {
-        asked.push(leader);
-        return leader === LEADER
-          ? Promise.reject(new OperatingError("not_leader", "It hands over"))
-          : Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
-      },
-    },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
+  const { forwarding, node } = follower(clock, (leader) => {
+    asked.push(leader);
+    return leader === LEADER
+      ? Promise.reject(new OperatingError("not_leader", "It hands over"))
+      : Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
   });
   const answer = forwarding.write({
     payload: writePayload(),
@@ -111,28 +93,18 @@ Deno.test("Forwarding.write() retries with the next leader as soon as it is know
   });
   await settle();
   deepStrictEqual(asked, [LEADER]);
-  leaderId = nodeId(3);
-  leaderWaiters.poll();
+  node.leaderId = nodeId(3);
+  node.leaderWaiters.poll();
   await settle();
-  deepStrictEqual(asked, [LEADER, leaderId]);
+  deepStrictEqual(asked, [LEADER, 3]);
   strictEqual((await answer).raftIndex, 10);
 });
 
 Deno.test("Forwarding.write() reaches a leader whose join is not applied here yet", async () => {
   const asked: NodeId[] = [];
-  const forwarding = new Forwarding({
-    node: follower(new FakeClock()),
-    clock: new FakeClock(),
-    calls: {
-      forward: (leader) => {
-        asked.push(leader);
-        return Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
-      },
-    },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
+  const { forwarding } = follower(new FakeClock(), (leader) => {
+    asked.push(leader);
+    return Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
   });
   const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true, timeoutMs: 1_000 };
   strictEqual((await forwarding.write(write)).raftIndex, 10);
@@ -142,19 +114,9 @@ Deno.test("Forwarding.write() reaches a leader whose join is not applied here ye
 Deno.test("Forwarding.write() replaces the previous process's session, even before this node has applied it (X1)", async () => {
   const clock = new FakeClock();
   const sent: Command[] = [];
-  const forwarding = new Forwarding({
-    node: follower(clock),
-    clock,
-    calls: {
-      forward: (_, { body }) => {
-        sent.push(decodeCommand(body));
-        return Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
-      },
-    },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
+  const { forwarding } = follower(clock, (_, { body }) => {
+    sent.push(decodeCommand(body));
+    return Promise.resolve({ results: '[{"results":"[]","index":10}]', raftIndex: 0 });
   });
   const write = { payload: writePayload(), format: 0, hasIdempotencyKey: false, timeoutMs: 1_000 };
   await forwarding.write(write);
@@ -166,24 +128,12 @@ Deno.test("Forwarding.write() opens its session even before this node's log cont
   const clock = new FakeClock();
   const sent: Command[] = [];
   const lastOpenedIndex = 15;
-  const forwarding = new Forwarding({
-    node: follower(clock),
-    clock,
-    calls: {
-      forward: (_, { body }) => {
-        const command = decodeCommand(body);
-        const index = 20 + sent.push(command);
-        const isLate = command.kind === "open_session" && command.seenIndex < lastOpenedIndex;
-        const answer = isLate
-          ? { code: "session_refused", error: "late" }
-          : { results: "[]", index };
-        return Promise.resolve({ results: JSON.stringify([answer]), raftIndex: 0 });
-      },
-    },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
+  const { forwarding } = follower(clock, (_, { body }) => {
+    const command = decodeCommand(body);
+    const index = 20 + sent.push(command);
+    const isLate = command.kind === "open_session" && command.seenIndex < lastOpenedIndex;
+    const answer = isLate ? { code: "session_refused", error: "late" } : { results: "[]", index };
+    return Promise.resolve({ results: JSON.stringify([answer]), raftIndex: 0 });
   });
   const write = { payload: writePayload(), format: 0, hasIdempotencyKey: false, timeoutMs: 1_000 };
   strictEqual((await forwarding.write(write)).raftIndex, 24);
@@ -198,20 +148,10 @@ Deno.test("Forwarding.write() opens its session even before this node's log cont
 Deno.test("Forwarding.barrier() shares one entry among waiting reads, and uses a new one for later reads (A5)", async () => {
   const calls: PromiseWithResolvers<DatabaseResponse>[] = [];
   const clock = new FakeClock();
-  const forwarding = new Forwarding({
-    node: follower(clock),
-    clock,
-    calls: {
-      forward: () => {
-        const call = Promise.withResolvers<DatabaseResponse>();
-        calls.push(call);
-        return call.promise;
-      },
-    },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
+  const { forwarding } = follower(clock, () => {
+    const call = Promise.withResolvers<DatabaseResponse>();
+    calls.push(call);
+    return call.promise;
   });
   const answer = (index: number): void =>
     calls.at(-1)?.resolve({ results: JSON.stringify([{ results: "", index }]), raftIndex: 0 });
@@ -230,39 +170,16 @@ Deno.test("Forwarding.barrier() shares one entry among waiting reads, and uses a
 
 /** Sends a request to a leader that dies while handling it and has no successor. */
 async function askDying(ask: (forwarding: Forwarding) => Promise<unknown>): Promise<void> {
-  let leaderId: NodeId = LEADER;
   const clock = new FakeClock();
-  const { leaderWaiters, ...rest } = follower(clock);
-  const node = {
-    ...rest,
-    leaderWaiters: {
-      ...leaderWaiters,
-      get present() {
-        return leaderId || undefined;
-      },
-      untilKnown: () => Promise.resolve(leaderId),
-    },
-    get leaderId() {
-      return leaderId;
-    },
-  } as unknown as Node;
-  const forwarding = new Forwarding({
-    node,
-    clock,
-    calls: {
-      forward: () => {
-        leaderId = NO_NODE;
-        return Promise.reject(new OperatingError("outcome_unknown", "The connection is gone"));
-      },
-    },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
+  const { forwarding, node } = follower(clock, () => {
+    node.leaderId = NO_NODE;
+    return Promise.reject(new OperatingError("outcome_unknown", "The connection is gone"));
   });
   const ended = rejects(ask(forwarding), { code: "not_leader" });
-  await settle();
-  clock.advance(FORWARD_RETRY_MS);
+  for (const passedMs of [FORWARD_RETRY_MS, 1000]) {
+    await settle();
+    clock.advance(passedMs);
+  }
   await ended;
 }
 
@@ -277,15 +194,7 @@ Deno.test("Forwarding.write() is rejected when the opening of its session is los
 
 Deno.test("Forwarding.write() times out at its own deadline, regardless of the other writes in its call", async () => {
   const clock = new FakeClock();
-  const forwarding = new Forwarding({
-    node: follower(clock),
-    clock,
-    calls: { forward: () => new Promise(() => undefined) },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
-  });
+  const { forwarding } = follower(clock, () => new Promise(() => undefined));
   const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true };
   const patient = forwarding.write({ ...write, timeoutMs: 30_000 }).catch(() =>
     clock.monotonicMs()
@@ -302,21 +211,11 @@ Deno.test("Forwarding.write() times out at its own deadline, regardless of the o
 /** @returns when a write to a leader that never responds fails, if apply stalls until 70 s. */
 async function failsAfterMs(timeoutMs: number | undefined): Promise<number> {
   const clock = new FakeClock();
-  const node = { ...follower(clock), wasStalled: true };
-  const forwarding = new Forwarding({
-    node: node as unknown as Node,
-    clock,
-    calls: {
-      forward: async (_leader, _request, options) => {
-        await clock.sleep(options.timeoutMs);
-        throw new OperatingError("outcome_unknown", "no response");
-      },
-    },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
+  const { forwarding, node } = follower(clock, async (_leader, _request, options) => {
+    await clock.sleep(options.timeoutMs);
+    throw new OperatingError("outcome_unknown", "no response");
   });
+  node.wasStalled = true;
   let hasFailed = false;
   const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true, timeoutMs };
   const failed = rejects(forwarding.write(write).finally(() => hasFailed = true), {
@@ -343,15 +242,11 @@ Deno.test("Forwarding.write() keeps the client's timeout when this node has beco
     timeouts.push(timeoutMs);
     return Promise.resolve({ results: "[]", raftIndex: logIndex(10) });
   };
-  const forwarding = new Forwarding({
-    node: { ...follower(clock), id: LEADER, write } as unknown as Node,
+  const { forwarding } = follower(
     clock,
-    calls: { forward: () => Promise.reject(new Error("The leader forwards nothing")) },
-    bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
-  });
+    () => Promise.reject(new Error("The leader forwards nothing")),
+    { id: LEADER, write },
+  );
   for (const timeoutMs of [undefined, 90_000]) {
     await forwarding.write({
       payload: writePayload(),

@@ -14,7 +14,7 @@ import { parseStagedName } from "../../command/load_name.ts";
 import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { NO_NODE } from "../../raft/types.ts";
-import { FORWARD_RETRY_MS } from "../forwarding/forwarding.ts";
+import { FORWARD_RETRY_MS } from "../forwarding/leader_call.ts";
 import { LEADER_WAIT_MS_MAX } from "../limits.ts";
 import type { Node } from "../node.ts";
 import {
@@ -113,9 +113,8 @@ export class Loads {
       const leader = await node.leaderWaiters.untilKnown(LEADER_WAIT_MS_MAX);
       if (leader === NO_NODE) throw notLeader();
       const deposed = new AbortController();
-      const endWatch = node.leaderWaiters.whileLeading(leader, {
-        onOther: () => deposed.abort(),
-        onPoll: () => {},
+      const endWatch = node.leaderWaiters.watch(({ leaderId }) => {
+        if (leaderId !== leader && leaderId !== NO_NODE) deposed.abort();
       });
       try {
         if (leader === node.id) return await this.#leader.run(run, signal);

@@ -9,7 +9,7 @@ import type { MemberRow } from "../../command/member_table.ts";
 import type { AdminRequestOptions, Cancellation } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import { allVoters } from "../../raft/membership/configuration.ts";
-import { LEADER_WAIT_MS_MAX } from "../limits.ts";
+import { callLeader } from "../forwarding/leader_call.ts";
 import type { Membership } from "./membership.ts";
 import type { Node } from "../node.ts";
 import { cancelRunningWrite } from "../runaway/cancellation.ts";
@@ -56,24 +56,23 @@ export interface ClusterViewOptions {
   readonly order: (
     leader: MemberRow,
     order: LeaderOperation,
-    options: AdminRequestOptions,
+    options: LeaderCallOptions,
   ) => Promise<void>;
   /** Sends a cancellation to the leader. @throws {OperatingError} as `order`. */
   readonly cancelWrite: (
     leader: MemberRow,
     index: number | undefined,
-    options: AdminRequestOptions,
+    options: LeaderCallOptions,
   ) => Promise<Cancellation>;
 }
+
+type LeaderCallOptions = AdminRequestOptions & { readonly signal: AbortSignal };
 
 /** A cluster operation that only the leader can perform. */
 export type LeaderOperation =
   | { readonly kind: "remove"; readonly name: string }
   | { readonly kind: "transfer_leader"; readonly to: NodeId | undefined }
   | { readonly kind: "set_time" };
-
-/** The maximum number of attempts for an operation while the leader changes. */
-const OPERATION_ATTEMPTS_MAX = 4;
 
 /**
  * How long an otherwise complete node waits for its SQLite extensions to be adopted. They may have
@@ -196,44 +195,39 @@ export class ClusterView {
    */
   cancelWrite(index: number | undefined, options: AdminRequestOptions): Promise<Cancellation> {
     const { node, cancelWrite } = this.#options;
-    // A leader that was elected during the write is not ready until the write ends.
-    if (node.isLeader) return cancelRunningWrite(node, index);
-    return this.#onLeader(
-      options,
-      (leader) =>
-        node.isLeader ? cancelRunningWrite(node, index) : cancelWrite(leader, index, options),
-    );
+    return this.#onLeader(options, {
+      local: () => cancelRunningWrite(node, index),
+      remote: (leader, call) => cancelWrite(leader, index, call),
+    });
   }
 
   #order(order: LeaderOperation, options: AdminRequestOptions): Promise<void> {
-    return this.#onLeader(
-      options,
-      (leader) =>
-        this.#options.node.isLeader
-          ? this.#executeLocally(order)
-          : this.#options.order(leader, order, options),
-    );
+    return this.#onLeader(options, {
+      local: () => this.#executeLocally(order),
+      remote: (leader, call) => this.#options.order(leader, order, call),
+    });
   }
 
-  /** Runs an operation once a leader is known, and again if that node turns out not to lead. */
-  async #onLeader<T>(
-    options: AdminRequestOptions,
-    run: (leader: MemberRow) => Promise<T>,
-  ): Promise<T> {
+  #onLeader<Result>({ timeoutMs, credentials }: AdminRequestOptions, { local, remote }: {
+    readonly local: () => Promise<Result>;
+    readonly remote: (leader: MemberRow, options: LeaderCallOptions) => Promise<Result>;
+  }): Promise<Result> {
     const { clock, node, membership } = this.#options;
-    for (let attempt = 1;; attempt++) {
-      await node.leaderWaiters.untilKnown(Math.min(options.timeoutMs, LEADER_WAIT_MS_MAX));
-      const { leader } = membership;
-      if (leader === undefined) throw notLeader();
-      try {
-        return await run(leader);
-      } catch (error) {
-        // The node is no longer the leader, or was not reached and may have just died.
-        const isRefused = isCode(error, "not_leader") || isCode(error, "not_ready");
-        if (!isRefused || attempt >= OPERATION_ATTEMPTS_MAX) throw error;
-        await clock.sleep(50);
-      }
-    }
+    return callLeader(node, {
+      deadlineMs: clock.monotonicMs() + timeoutMs,
+      isRepeatable: false,
+      local,
+      remote: async (_, { timeoutMs, signal }) => {
+        const { leader } = membership;
+        if (leader === undefined) throw notLeader();
+        try {
+          return await remote(leader, { timeoutMs, credentials, signal });
+        } catch (error) {
+          // The leader was not reached, and may have just died.
+          throw isCode(error, "not_ready") ? notLeader({ cause: error }) : error;
+        }
+      },
+    });
   }
 
   async #executeLocally(order: LeaderOperation): Promise<void> {

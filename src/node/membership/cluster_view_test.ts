@@ -4,6 +4,7 @@ import { nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { votersOnly } from "../../raft/membership/configuration.ts";
 import { ClusterView, EXTENSIONS_MS_MAX } from "./cluster_view.ts";
+import { LeaderWaiters } from "./leader_waiters.ts";
 import type { Membership } from "./membership.ts";
 import type { Node } from "../node.ts";
 import { settle } from "../testing/fakes.ts";
@@ -39,8 +40,10 @@ Deno.test("ClusterView retries with the next leader an operation that did not re
   const asked: number[] = [];
   const view = new ClusterView({
     node: {
-      isLeader: false,
-      leaderWaiters: { untilKnown: () => Promise.resolve() },
+      ...{ id: 1, clock, isLeader: false, leaderId: 2 },
+      leaderWaiters: new LeaderWaiters(clock, () => {
+        return { leaderId: nodeId(membership.leader.nodeId), isKnown: true, isStopping: false };
+      }),
     } as unknown as Node,
     membership: membership as unknown as Membership,
     clock,

@@ -53,18 +53,13 @@ export class LeaderWaiters {
   }
 
   /**
-   * Watches `leader`. On each tick and possible leadership change, calls `onOther` if another node
-   * is the leader, and otherwise `onPoll` with the monotonic time.
+   * Calls `onPoll` on each tick and possible leadership change.
    * @returns a function that stops watching.
    */
-  whileLeading(leader: NodeId, watch: {
-    readonly onOther: () => void;
-    readonly onPoll: (nowMs: number) => void;
-  }): () => void {
-    return this.#add(({ leaderId }) => {
-      if (leaderId !== leader && leaderId !== NO_NODE) watch.onOther();
-      else watch.onPoll(this.#clock.monotonicMs());
-    });
+  watch(onPoll: (leadership: Leadership) => void): () => void {
+    const number = ++this.#lastNumber;
+    this.#waits.set(number, onPoll);
+    return () => void this.#waits.delete(number);
   }
 
   /** Re-checks all waiters. */
@@ -77,18 +72,11 @@ export class LeaderWaiters {
   async #until(isOver: (leadership: Leadership) => boolean, timeoutMs: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = this.#clock.startTimer(timeoutMs, resolve);
-    const endWait = this.#add((leadership) => {
+    const endWait = this.watch((leadership) => {
       if (isOver(leadership)) resolve();
     });
     await promise;
     timer.cancel();
     endWait();
-  }
-
-  /** @returns a function that removes the waiter. */
-  #add(wait: (leadership: Leadership) => void): () => void {
-    const number = ++this.#lastNumber;
-    this.#waits.set(number, wait);
-    return () => void this.#waits.delete(number);
   }
 }

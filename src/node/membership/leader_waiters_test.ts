@@ -1,4 +1,4 @@
-import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { strictEqual } from "node:assert/strict";
 import { nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { NO_NODE } from "../../raft/types.ts";
@@ -7,28 +7,6 @@ import { settle } from "../testing/fakes.ts";
 
 const FOLLOWING = { leaderId: nodeId(2), isKnown: true, isStopping: false };
 const ALONE = { leaderId: NO_NODE, isKnown: false, isStopping: false };
-
-Deno.test("LeaderWaiters.whileLeading() reports a new leader, but not the lack of one, until it is stopped (E5)", () => {
-  const clock = new FakeClock();
-  let leadership: Leadership = FOLLOWING;
-  const waits = new LeaderWaiters(clock, () => leadership);
-  const events: string[] = [];
-  const watch = (name: string): () => void =>
-    waits.whileLeading(nodeId(2), {
-      onOther: () => events.push(`${name} other`),
-      onPoll: (nowMs) => events.push(`${name} ${nowMs}`),
-    });
-  const endFirst = watch("first");
-  watch("second");
-  leadership = ALONE;
-  clock.advance(99);
-  waits.poll();
-  deepStrictEqual(events, ["first 99", "second 99"]);
-  endFirst();
-  leadership = { ...FOLLOWING, leaderId: nodeId(3) };
-  waits.poll();
-  deepStrictEqual(events, ["first 99", "second 99", "second other"]);
-});
 
 Deno.test("LeaderWaiters.untilKnown() resolves on an available leader, on timeout or on shutdown", async () => {
   const clock = new FakeClock();

@@ -117,7 +117,8 @@ class Cluster {
       clock,
       calls: {
         forward: (leader, { work, body }) =>
-          this.at(leader).database.executeForwarded(work, body.slice(), { signal }),
+          this.at(leader).database.executeForwarded(work, body.slice(), { from: node.id, signal }),
+        silentMs: () => 0,
       },
       bootNonce: new Uint8Array(8),
       onBug: (error) => {

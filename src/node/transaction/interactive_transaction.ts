@@ -55,6 +55,8 @@ export interface InteractiveTransactionOptions {
 
 export class InteractiveTransaction implements Transaction {
   readonly #options: InteractiveTransactionOptions;
+  /** It can write only in the term in which it began. Other nodes rely on that (stream_host.ts). */
+  readonly #term: number;
   #snapshot: ReadSnapshot | undefined;
   /** The entry as of which the snapshot was taken; undefined before the first query. */
   #snapshotIndex: number | undefined;
@@ -72,6 +74,7 @@ export class InteractiveTransaction implements Transaction {
 
   constructor(options: InteractiveTransactionOptions) {
     this.#options = options;
+    this.#term = options.node.loop.raft.term;
   }
 
   get isOpen(): boolean {
@@ -95,8 +98,8 @@ export class InteractiveTransaction implements Transaction {
     });
   }
 
-  rollback(): void {
-    this.#end(new OperatingError("canceled", "the transaction has ended"));
+  rollback(cause = new OperatingError("canceled", "the transaction has ended")): void {
+    this.#end(cause);
   }
 
   async #guarded<Result>(work: () => Promise<Result>): Promise<Result> {
@@ -158,6 +161,7 @@ export class InteractiveTransaction implements Transaction {
     if (usesLock) {
       node.assertWritable();
       const lost = new OperatingError("conflict", "the leader has changed: begin it again");
+      if (node.loop.raft.term !== this.#term) throw lost;
       this.#ticket = node.writeLock.acquire(() => this.#end(lost));
       await this.#ticket.granted;
       this.#assertAlive();

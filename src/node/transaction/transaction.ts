@@ -1,4 +1,5 @@
 /** The interface through which src/http runs an interactive transaction. */
+import type { OperatingError } from "../../base/errors.ts";
 import type { TransactionRequest } from "../../command/request.ts";
 
 /** An interactive transaction (F2). It runs one request at a time. */
@@ -16,6 +17,6 @@ export interface Transaction {
    * the transaction may succeed. With `outcome_unknown`, it may have committed.
    */
   run(request: TransactionRequest): Promise<string>;
-  /** Rolls it back, and stops its running request. Idempotent. */
-  rollback(): void;
+  /** Rolls it back, and fails its running request with `cause`. Idempotent. */
+  rollback(cause?: OperatingError): void;
 }

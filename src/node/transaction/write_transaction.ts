@@ -9,6 +9,7 @@
  */
 import { parseEntryChain } from "../../base/entry_chain.ts";
 import { OperatingError } from "../../base/errors.ts";
+import { utf8Length } from "../../base/text_encoding.ts";
 import type { ExecuteOptions, Replay, Statement } from "../../command/command.ts";
 import { CommandEncoder } from "../../command/command_encoder.ts";
 import { STATEMENT_BYTES_MIN } from "../../command/command_format.ts";
@@ -129,9 +130,11 @@ export class WriteTransaction {
 
 /** About the bytes that a statement takes in a request or an entry. */
 export function sizeOf({ sql, positional, named }: Statement): number {
-  let size = STATEMENT_BYTES_MIN + sql.length;
+  let size = STATEMENT_BYTES_MIN + utf8Length(sql);
+  for (const { name } of named) size += utf8Length(name);
   for (const value of [...positional, ...named.map((each) => each.value)]) {
-    size += typeof value === "string" || value instanceof Uint8Array ? 5 + value.length : 9;
+    if (typeof value === "string") size += 5 + utf8Length(value);
+    else size += value instanceof Uint8Array ? 5 + value.length : 9;
   }
   return size;
 }

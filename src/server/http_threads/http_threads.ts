@@ -5,9 +5,14 @@
  */
 import { assertDefined } from "../../base/assert.ts";
 import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { HttpApi, HttpApiOptions } from "../../http/http_api.ts";
-import type { HttpServer, ServerCertificate } from "../../http/server/server.ts";
+import type {
+  HttpServer,
+  HttpServerOptions,
+  ServerCertificate,
+} from "../../http/server/http_server.ts";
 import type { Node } from "../../node/node.ts";
 import { startWorker } from "../../os/deno_embedded_files.ts";
 import { ThreadChannel } from "../../os/thread_channel.ts";
@@ -18,15 +23,13 @@ import { RelayServer } from "./relay_server.ts";
 import type { ChannelToThread, MainService, Results, ThreadService } from "./services.ts";
 import { OfferedStreams } from "./streams.ts";
 
-export interface HttpThreadsOptions {
+export interface HttpThreadsOptions extends HttpServerOptions {
   readonly count: number;
   readonly api: HttpApi;
   /** What `api` was built from. */
   readonly apiOptions: HttpApiOptions;
-  readonly hostname: string;
-  /** 0 picks a free port. */
-  readonly port: number;
-  readonly certificate: ServerCertificate | undefined;
+  /** A thread has refused a connection. */
+  readonly onRefused: () => void;
 }
 
 export class HttpThreads implements HttpServer, OutsideReaders {
@@ -45,7 +48,7 @@ export class HttpThreads implements HttpServer, OutsideReaders {
     this.hostname = probe.addr.hostname;
     this.port = probe.addr.port;
     this.#options = options;
-    this.#onFatal = options.apiOptions.crash;
+    this.#onFatal = options.crash;
     this.#threads = Array.from({ length: options.count }, () => this.#startThread());
   }
 
@@ -88,20 +91,20 @@ export class HttpThreads implements HttpServer, OutsideReaders {
   }
 
   async #listen(): Promise<void> {
-    const { api, apiOptions, hostname, certificate } = this.#options;
+    const { api, apiOptions, hostname, certificate, connections } = this.#options;
     const { version, advertisedAddress, allowOrigin, ownHosts, users } = apiOptions;
     const { bodyBytesMax, requestsInFlightMax } = apiOptions;
     await Promise.all(this.#threads.map((thread, place) =>
       thread.call("listen", {
         ...{ number: place + 1, hostname, port: this.port, certificate, users: users?.list },
         ...{ version, advertisedAddress, allowOrigin, ownHosts, bodyBytesMax, requestsInFlightMax },
-        ...{ ...api.addThread(), permit: this.#permitMemory },
+        ...{ ...api.addThread(), permit: this.#permitMemory, connections: connections.settings },
       })
     ));
   }
 
   #startThread(): ChannelToThread {
-    const { api, apiOptions: { database, admin, users, clock, crash } } = this.#options;
+    const { api, apiOptions: { database, admin, users }, clock, crash, onRefused } = this.#options;
     const worker = startWorker(new URL("./http_worker.ts", import.meta.url), "dust-http");
     worker.onerror = (event) => {
       event.preventDefault();
@@ -130,6 +133,8 @@ export class HttpThreads implements HttpServer, OutsideReaders {
         relay.socket(id)?.onMessage(message, unsentBytes),
       onSocketClose: (id) => relay.onSocketClose(id),
       closeSockets: (reason) => api.closeSockets(reason),
+      onRefused,
+      onInternalError: (error) => void requestFailure(error),
       onFatal: (reply) => this.#onFatal(errorOfReply(reply)),
     };
     const options = { end: worker, service, clock, onFatal: crash };

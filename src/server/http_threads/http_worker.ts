@@ -1,8 +1,11 @@
 /** Entry point of an HTTP thread. It listens on the client port together with its siblings. */
 import { assertDefined } from "../../base/assert.ts";
 import { messageOf, OperatingError } from "../../base/errors.ts";
+import { handleInternalErrors } from "../../base/internal_errors.ts";
 import { Counters } from "../../http/counters.ts";
-import { type HttpServer, startHttpServer } from "../../http/server/server.ts";
+import { ConnectionCount } from "../../http/server/connection_count.ts";
+import type { HttpServer } from "../../http/server/http_server.ts";
+import { startHttpServer } from "../../http/server/server.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { ThreadChannel } from "../../os/thread_channel.ts";
 import { fatalReply } from "../../state_machine/fatal_reply.ts";
@@ -43,12 +46,20 @@ const main: ChannelToMain = new ThreadChannel<MainService, ThreadService>({
 });
 
 function listen(setup: ThreadSetup): Listening {
+  handleInternalErrors({
+    onFatal: crash,
+    onInternalError: (error) => main.notify("onInternalError", error),
+  });
+  const connections = new ConnectionCount(
+    setup.connections,
+    () => main.notify("onRefused", undefined),
+  );
   const permit = new ReadPermit(setup.permit);
   const counters = new Counters(setup.counters);
   const database = new ThreadDatabase({ main, permit, counters, clock, onFatal: crash });
-  const api = new ThreadApi(setup, { main, database, counters, clock, crash });
+  const api = new ThreadApi(setup, { main, database, counters, clock });
   try {
-    const server = startHttpServer({ ...setup, api, sharesPort: true, clock, crash });
+    const server = startHttpServer({ ...setup, api, connections, sharesPort: true, clock, crash });
     return { server, api, database };
   } catch (error) {
     throw new OperatingError("conflict", messageOf(error));

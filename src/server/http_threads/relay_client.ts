@@ -3,22 +3,24 @@
  * the state that all clients share, such as libSQL streams and the write queue. The connection
  * stays here.
  */
+import { assertDefined } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
-import type { Client } from "../../http/exchange.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
+import type { Client, ClientRequest } from "../../http/exchange.ts";
 import { DISCONNECT_WATCH_DELAY_MS } from "../../http/limits.ts";
 import { unreadable } from "../../http/request/body_stream.ts";
 import { adminErrorResponse } from "../../http/response/error_response.ts";
-import type { Responses } from "../../http/response/responses.ts";
+import { type Responses, StreamedResponse } from "../../http/response/responses.ts";
 import { DelayedCalls } from "../../http/server/delayed_calls.ts";
 import { DisconnectWatch } from "../../http/server/disconnect_watch.ts";
+import type { ServerSocket, SocketMessage, SocketUpgrade } from "../../http/server/websocket.ts";
 import type { Clock } from "../../os/clock.ts";
 import { forSending } from "../../os/thread_channel.ts";
-import type { ServerSocket, SocketMessage, SocketUpgrade } from "../../os/websocket.ts";
 import type { ChannelToMain, RelayedResponse } from "./services.ts";
 import { nextChunk, receiveContent } from "./streams.ts";
 
 interface Body {
-  readonly request: Request;
+  readonly request: ClientRequest;
   reader?: ReadableStreamDefaultReader<Uint8Array> | undefined;
 }
 
@@ -41,7 +43,7 @@ export class RelayClient {
     this.#delays = new DelayedCalls({ clock, delayMs: DISCONNECT_WATCH_DELAY_MS });
   }
 
-  async handle(request: Request, client: Required<Client>): Promise<Response> {
+  async handle(request: ClientRequest, client: Client): Promise<Response> {
     const id = ++this.#lastId;
     const { method, url } = request;
     const { hostname } = client.remoteAddr;
@@ -51,15 +53,21 @@ export class RelayClient {
     this.#bodies.set(id, { request });
     let reply: RelayedResponse;
     try {
-      const headers = [...request.headers];
-      reply = await this.#main.call("relay", { id, method, url, headers, hostname });
+      const head = { id, method, url, hostname, headers: [...request.headers.entries()] };
+      reply = await this.#main.call("relay", { ...head, mayUpgrade: client.upgrade !== undefined });
+    } catch (error) {
+      this.#bodies.delete(id);
+      return this.#responses.error(adminErrorResponse(requestFailure(error)));
     } finally {
       watch.end();
     }
     if (reply.kind === "upgrade" || !reply.isReading) this.#bodies.delete(id);
     if (reply.kind === "upgrade") return this.#upgrade(id, client, reply);
     const body = reply.body === "" ? null : receiveContent(this.#main, reply.body);
-    return new Response(body, { status: reply.status, headers: reply.headers });
+    return new (body instanceof ReadableStream ? StreamedResponse : Response)(body, {
+      status: reply.status,
+      headers: reply.headers,
+    });
   }
 
   readBody(id: number): Promise<Uint8Array<ArrayBuffer>> {
@@ -105,7 +113,7 @@ export class RelayClient {
 
   #upgrade(
     id: number,
-    client: Required<Client>,
+    client: Client,
     settings: Pick<SocketUpgrade, "protocol" | "messageBytesMax">,
   ): Response {
     const onClose = (): void => {
@@ -122,7 +130,11 @@ export class RelayClient {
       return { onMessage, onClose };
     };
     try {
-      return client.upgrade({ ...settings, onOpen, onFailure: onClose });
+      return assertDefined(client.upgrade, "RelayClient: no upgrade")({
+        ...settings,
+        onOpen,
+        onFailure: onClose,
+      });
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       onClose();

@@ -3,13 +3,13 @@ import { runInBackground } from "../../base/background.ts";
 import type { Client, ClientRequest } from "../../http/exchange.ts";
 import type { HttpApi } from "../../http/http_api.ts";
 import { StreamedResponse } from "../../http/response/responses.ts";
-import { forSending } from "../../os/thread_channel.ts";
 import type {
   ServerSocket,
   SocketListener,
   SocketMessage,
   SocketUpgrade,
-} from "../../os/websocket.ts";
+} from "../../http/server/websocket.ts";
+import { forSending } from "../../os/thread_channel.ts";
 import type { ChannelToThread, RelayedResponse, RequestHead } from "./services.ts";
 import { type OfferedStreams, remoteStream } from "./streams.ts";
 
@@ -37,7 +37,10 @@ export class RelayServer {
       this.#sockets.set(id, new RelayedSocket({ id, upgrade, thread, crash }));
       return new Response();
     };
-    const client: Client = { remoteAddr: { hostname: head.hostname }, upgrade };
+    const client: Client = {
+      remoteAddr: { hostname: head.hostname },
+      upgrade: head.mayUpgrade ? upgrade : undefined,
+    };
     this.#requests.set(id, request);
     const response = await api.handle(request, client);
     this.#requests.delete(id);
@@ -82,7 +85,11 @@ class RelayedRequest implements ClientRequest {
     const headers = new Map(head.headers);
     this.method = head.method;
     this.url = head.url;
-    this.headers = { get: (name) => headers.get(name) ?? null, has: (name) => headers.has(name) };
+    this.headers = {
+      get: (name) => headers.get(name) ?? null,
+      has: (name) => headers.has(name),
+      entries: () => headers,
+    };
     this.#id = head.id;
     this.#thread = thread;
   }

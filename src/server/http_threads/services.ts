@@ -6,9 +6,10 @@ import type { HashCheck } from "../../auth/bcrypt_worker.ts";
 import type { User } from "../../auth/user_file.ts";
 import type { ExecuteRequest, MixedRequest, ReadLevel } from "../../command/request.ts";
 import type { DispatcherSettings } from "../../http/dispatcher.ts";
-import type { ServerCertificate } from "../../http/server/server.ts";
+import type { ConnectionCountSettings } from "../../http/server/connection_count.ts";
+import type { ServerCertificate } from "../../http/server/http_server.ts";
+import type { SocketMessage, SocketUpgrade } from "../../http/server/websocket.ts";
 import type { ThreadChannel } from "../../os/thread_channel.ts";
-import type { SocketMessage, SocketUpgrade } from "../../os/websocket.ts";
 import type { FatalReply } from "../../state_machine/fatal_reply.ts";
 import type { SharedFile } from "../../state_machine/reader/shared_file.ts";
 
@@ -26,6 +27,7 @@ export interface ThreadSetup extends DispatcherSettings {
   readonly counters: SharedArrayBuffer;
   /** The memory of the node's `ReadPermit`. */
   readonly permit: SharedArrayBuffer;
+  readonly connections: ConnectionCountSettings;
 }
 
 /** A string, or the id of a stream for `readStream`. */
@@ -46,6 +48,7 @@ export interface RequestHead {
   readonly url: string;
   readonly headers: readonly (readonly [string, string])[];
   readonly hostname: string;
+  readonly mayUpgrade: boolean;
 }
 
 export type RelayedResponse =
@@ -82,6 +85,8 @@ export interface MainService {
   /** Also called for a handshake that failed. */
   onSocketClose(id: number): void;
   closeSockets(reason: string): Promise<void>;
+  onRefused(argument: undefined): void;
+  onInternalError(error: Error): void;
   onFatal(reply: FatalReply): void;
 }
 

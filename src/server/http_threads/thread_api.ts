@@ -7,13 +7,13 @@ import type { Counters } from "../../http/counters.ts";
 import type { DataPort } from "../../http/database_port.ts";
 import { Dispatcher } from "../../http/dispatcher.ts";
 import { addDataRoutes, DataEndpoints } from "../../http/endpoints/data_endpoints.ts";
-import { type Client, Routes, splitUrl } from "../../http/exchange.ts";
+import { type Client, type ClientRequest, Routes, splitUrl } from "../../http/exchange.ts";
 import { BODY_IDLE_MS_MAX, SMALL_BODY_BYTES_MAX } from "../../http/limits.ts";
 import { BodyReader } from "../../http/request/request_body.ts";
 import { DataResponses } from "../../http/response/data_responses.ts";
 import { Responses } from "../../http/response/responses.ts";
 import { DelayedCalls } from "../../http/server/delayed_calls.ts";
-import type { ServedApi } from "../../http/server/server.ts";
+import type { ServedApi } from "../../http/server/http_server.ts";
 import type { Clock } from "../../os/clock.ts";
 import { RelayClient } from "./relay_client.ts";
 import type { ChannelToMain, ThreadSetup } from "./services.ts";
@@ -30,12 +30,11 @@ export class ThreadApi implements ServedApi {
   readonly #bodies: BodyReader;
   readonly #dispatcher: Dispatcher;
 
-  constructor(setup: ThreadSetup, { main, database, counters, clock, crash }: {
+  constructor(setup: ThreadSetup, { main, database, counters, clock }: {
     readonly counters: Counters;
     readonly main: ChannelToMain;
     readonly database: DataPort;
     readonly clock: Clock;
-    readonly crash: (error: unknown) => void;
   }) {
     const users = setup.users && new Users(setup.users, {
       check: (check, address) => main.call("checkHash", { check, address }),
@@ -56,11 +55,11 @@ export class ThreadApi implements ServedApi {
     this.#bodies = bodies;
     this.#dispatcher = new Dispatcher({
       ...setup,
-      ...{ routes, users, responses, counters, clock, crash },
+      ...{ routes, users, responses, counters, clock },
     });
   }
 
-  handle(request: Request, client: Required<Client>): Promise<Response> {
+  handle(request: ClientRequest, client: Client): Promise<Response> {
     return isServedHere(request)
       ? this.#dispatcher.handle(request, client)
       : this.relay.handle(request, client);
@@ -78,7 +77,7 @@ export class ThreadApi implements ServedApi {
 }
 
 /** Large bodies are relayed, so that one budget limits them all. */
-function isServedHere(request: Request): boolean {
+function isServedHere(request: ClientRequest): boolean {
   const { path, query = "" } = splitUrl(request.url);
   const isData = path === "/db/query" || path === "/db/request" ||
     path === "/db/execute" && !MAY_QUEUE.test(query);

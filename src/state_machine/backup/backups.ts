@@ -10,7 +10,6 @@ import { OperatingError } from "../../base/errors.ts";
 import type { Backup, BackupRequest } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
-import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { callThread } from "../thread_call.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
@@ -29,7 +28,6 @@ const FILE_NAME = "db.sqlite";
 
 /** One instance per state machine. */
 export class Backups {
-  readonly #files: FileReserve;
   readonly #copy: (path: string) => Promise<CopiedState>;
   readonly #downloads: BackupDownloads;
   #lastNumber = 0;
@@ -37,11 +35,9 @@ export class Backups {
 
   constructor(options: {
     readonly clock: Clock;
-    readonly files: FileReserve;
     /** Copies the current state of the live file to `path`, which must not exist. */
     readonly copy: (path: string) => Promise<CopiedState>;
   }) {
-    this.#files = options.files;
     this.#copy = options.copy;
     this.#downloads = new BackupDownloads(options.clock);
   }
@@ -61,13 +57,9 @@ export class Backups {
       const { index } = await this.#copy(path);
       const job: BackupJob = { library: live.location, path, request };
       const worker = new URL("./backup_worker.ts", import.meta.url);
-      const made = await this.#files.lend(
-        () => callThread<BackupReply>(worker, job),
-        (each) => each,
-      );
+      const made = await callThread<BackupReply>(worker, job);
       const sizeBytes = fileBytes(made.path);
-      const open = (): ReadableStream<Uint8Array> => fileStream(made.path, end);
-      const content = this.#downloads.watch(this.#files.lend(open, () => Promise.resolve()));
+      const content = this.#downloads.watch(fileStream(made.path, end));
       return { content, sizeBytes, stateIndex: index };
     } catch (error) {
       await end();
@@ -86,8 +78,7 @@ export class Backups {
     this.#inFlight += 1;
     const end = async (): Promise<void> => {
       this.#inFlight -= 1;
-      // Removing the folder lists it first, which needs a file descriptor.
-      await this.#files.lend(() => removeUnused(folder), (removed) => removed);
+      await removeUnused(folder);
     };
     return { folder, end };
   }

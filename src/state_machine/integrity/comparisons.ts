@@ -8,7 +8,6 @@ import { FatalError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry, StateDigest } from "../../node/ports.ts";
-import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { cellOf, type DigestReply, type DigestRequest, STOPPED } from "./digest_messages.ts";
 import { errorOfReply } from "../fatal_reply.ts";
@@ -19,8 +18,6 @@ export interface ComparisonsOptions {
   readonly path: string;
   /** Shared memory of the read gate (reader/read_gate.ts). */
   readonly gate: SharedArrayBuffer;
-  /** Lends the file descriptors that a starting thread needs. */
-  readonly files: FileReserve;
   readonly onFatal: (error: Error) => void;
 }
 
@@ -106,20 +103,15 @@ export class Comparisons {
   }
 
   #start(): Worker {
-    const { files, onFatal, location: library, path, gate } = this.#options;
+    const { onFatal, location: library, path, gate } = this.#options;
     const worker = startWorker(new URL("./digest_worker.ts", import.meta.url), "dust-digest");
-    const started = Promise.withResolvers<void>();
-    worker.onmessage = ({ data }: MessageEvent<DigestReply>) => {
-      started.resolve();
-      this.#onReply(data);
-    };
+    worker.onmessage = ({ data }: MessageEvent<DigestReply>) => this.#onReply(data);
     worker.onerror = (event) => {
       event.preventDefault();
-      started.resolve();
       onFatal(new FatalError(74, `The digest thread failed: ${event.message}`));
     };
     worker.postMessage({ kind: "open", library, path, gate, wanted: this.#wanted.buffer });
-    return files.lend(() => worker, () => started.promise);
+    return worker;
   }
 
   #post(request: DigestRequest): void {

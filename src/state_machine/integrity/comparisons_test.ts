@@ -9,7 +9,6 @@ import type { Command } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import type { ApplyEntry, StateDigest } from "../../node/ports.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
-import { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { hasRowDigest } from "../../sqlite/row_digest.ts";
 import {
@@ -191,7 +190,6 @@ function assertCanceledOrCorrect(digest: StateDigest | undefined): void {
 /** A state file to digest, with its read gate. */
 class ComparisonsTest implements Disposable {
   readonly #folder = new TemporaryFolder();
-  readonly #files = new FileReserve(new DenoClock());
   readonly gate: ReadGate;
   readonly comparisons: Comparisons;
 
@@ -206,7 +204,6 @@ class ComparisonsTest implements Disposable {
       location: testLibraryLocation(),
       path,
       gate,
-      files: this.#files,
       onFatal: (error) => {
         throw error;
       },
@@ -214,7 +211,6 @@ class ComparisonsTest implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#files[Symbol.dispose]();
     this.#folder[Symbol.dispose]();
   }
 }

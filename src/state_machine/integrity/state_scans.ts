@@ -3,7 +3,6 @@
  * (state_scan_worker.ts).
  */
 import { FatalError } from "../../base/errors.ts";
-import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { errorOfReply } from "../fatal_reply.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
@@ -20,7 +19,6 @@ export class StateScans {
   readonly #options: {
     readonly location: LibraryLocation;
     readonly gate: SharedArrayBuffer;
-    readonly files: FileReserve;
     readonly extensions: string;
   };
   readonly #stop = new Int32Array(new SharedArrayBuffer(4));
@@ -32,8 +30,6 @@ export class StateScans {
       readonly location: LibraryLocation;
       /** Shared memory of the read gate (reader/read_gate.ts). */
       readonly gate: SharedArrayBuffer;
-      /** Lends the file descriptors that a starting thread needs. */
-      readonly files: FileReserve;
       /** The loaded SQLite extensions (command/extension_list.ts). */
       readonly extensions: string;
     },
@@ -49,7 +45,7 @@ export class StateScans {
   async scan(path: string, copy: GenerationPlace | undefined): Promise<ScannedFile | undefined> {
     await this.#running;
     if (Atomics.load(this.#stop, 0) === STOPPED) return undefined;
-    const reply = this.#options.files.lend(() => this.#onThread(path, copy), (replied) => replied);
+    const reply = this.#onThread(path, copy);
     this.#running = reply.catch(() => {});
     const result = await reply;
     if (result.kind === "fatal") throw errorOfReply(result);

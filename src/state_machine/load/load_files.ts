@@ -13,7 +13,6 @@ import { parseStagedName } from "../../command/load_name.ts";
 import type { LoadControl, LoadPort, ScriptOutcome, Upload } from "../../node/load/load_port.ts";
 import type { ApplyEntry } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
-import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { joinPath } from "../../os/files/file_system.ts";
@@ -39,7 +38,6 @@ const PROGRESS_POLL_MS = 200;
 
 export interface LoadFilesOptions {
   readonly clock: Clock;
-  readonly files: FileReserve;
   readonly live: () => LiveState;
   /** Copies the current state of the live file to `path`, which must not exist. */
   readonly copy: (path: string) => Promise<unknown>;
@@ -143,7 +141,7 @@ export class LoadFiles implements LoadPort {
       : this.#uploadPath(uploadIdOf(name));
     if (!existsSync(path) || this.#changed.has(name)) throw noSuchFile();
     const open = (): ReadableStream<Uint8Array> => fileStream(path, () => Promise.resolve());
-    const reader = this.#options.files.lend(open, () => Promise.resolve()).getReader();
+    const reader = open().getReader();
     const end = (): Promise<void> => {
       this.#readers.delete(end);
       return cancelQuietly(reader);
@@ -213,12 +211,12 @@ export class LoadFiles implements LoadPort {
     url: URL,
     job: PrepareJob | InstallJob,
   ): ReturnType<typeof callThread<Reply>> {
-    return this.#options.files.lend(() => callThread<Reply>(url, job), (thread) => thread);
+    return callThread<Reply>(url, job);
   }
 
   /** Removing a folder lists it first, which needs a file descriptor. */
   #remove(folder: string): Promise<void> {
-    return this.#options.files.lend(() => removeUnused(folder), (removed) => removed);
+    return removeUnused(folder);
   }
 
   #newUpload(id: string): string {

@@ -4,10 +4,10 @@
  */
 import { assert } from "../../base/assert.ts";
 import { FatalError, OperatingError } from "../../base/errors.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import type { ReadSnapshot, SnapshotAnswer, SnapshotQuery } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { startWorker } from "../../os/deno_embedded_files.ts";
-import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { errorOfReply } from "../fatal_reply.ts";
 import {
@@ -25,7 +25,6 @@ export interface ReadSnapshotsOptions {
   readonly path: string;
   readonly gate: ReadGate;
   readonly clock: Clock;
-  readonly files: FileReserve;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -36,11 +35,10 @@ class SnapshotThread {
   /** When the oldest unanswered query started. Infinity while the thread itself starts. */
   #sinceMs = Infinity;
 
-  constructor({ location, path, clock, files, onFatal }: ReadSnapshotsOptions) {
+  constructor({ location, path, clock, onFatal }: ReadSnapshotsOptions) {
     this.#clock = clock;
-    const opened = Promise.withResolvers<unknown>();
     const url = new URL("./snapshot_worker.ts", import.meta.url);
-    this.#worker = files.lend(() => startWorker(url, "dust-snapshot"), () => opened.promise);
+    this.#worker = startWorker(url, "dust-snapshot");
     this.#worker.onmessage = ({ data }: MessageEvent<SnapshotReply>) => {
       if (data.kind === "fatal") return onFatal(errorOfReply(data));
       this.#sinceMs = clock.monotonicMs();
@@ -50,7 +48,7 @@ class SnapshotThread {
       event.preventDefault();
       onFatal(new FatalError(74, `A thread for read transactions failed: ${event.message}`));
     };
-    this.#waiting.push(opened.resolve);
+    this.#waiting.push(() => {});
     this.post({ kind: "open", library: location, path });
   }
 
@@ -92,6 +90,7 @@ class Snapshot implements ReadSnapshot {
     this.#assertOpen();
     const reply = await this.#thread.ask({ kind: "query", id: this.#id, query, stop: this.#stop });
     if (reply.kind === "answer" || reply.kind === "write") return reply;
+    if (reply.kind === "bug") throw requestFailure(reply.error);
     assert(reply.kind === "failed", "Snapshot: unexpected reply");
     this.#assertOpen();
     throw new OperatingError(reply.code, reply.message);

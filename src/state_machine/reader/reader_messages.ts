@@ -87,6 +87,7 @@ export type ReaderReply =
     readonly code: ErrorCode;
     readonly message: string;
   }
+  | { readonly kind: "bug"; readonly ticket: number; readonly error: Error }
   /** `payload` is empty when there is nothing to run. */
   | { readonly kind: "write"; readonly ticket: number; readonly payload: Uint8Array<ArrayBuffer> }
   | {

@@ -13,10 +13,10 @@
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import type { BodyText, ChangesRequest, QueryRequest, RequestBody } from "../../command/request.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
-import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { errorOfReply } from "../fatal_reply.ts";
 import {
   EXPRESS_ALL_MS_MAX,
@@ -56,8 +56,6 @@ export interface ReaderPoolOptions {
   /** Number of threads under normal load; at least 1. */
   readonly readers: number;
   readonly clock: Clock;
-  /** Lends the file descriptors that a starting thread needs. */
-  readonly files: FileReserve;
   readonly onFatal: (error: Error) => void;
 }
 
@@ -305,10 +303,9 @@ export class ReaderPool {
   }
 
   #startThread(): ReaderThread {
-    const { setup, files, onFatal } = this.#options;
+    const { setup, onFatal } = this.#options;
     const listener = { onReply: (reply: ReaderReply) => this.#onReply(thread, reply), onFatal };
-    const start = (): ReaderThread => new ReaderThread(setup, listener);
-    const thread = files.lend(start, ({ opened }) => opened);
+    const thread: ReaderThread = new ReaderThread(setup, listener);
     this.#threads.push(thread);
     return thread;
   }
@@ -340,6 +337,10 @@ export class ReaderPool {
       case "failed":
         this.#takeFrom(thread, reply.ticket)?.fail(new OperatingError(reply.code, reply.message));
         return;
+      case "bug": {
+        const failure = requestFailure(reply.error);
+        return this.#takeFrom(thread, reply.ticket)?.fail(failure);
+      }
       case "write":
         this.#takeFrom(thread, reply.ticket)?.write(reply.payload);
         return;

@@ -6,7 +6,6 @@ import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import type { QueryOutcome } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
-import { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import {
   TemporaryFolder,
@@ -57,7 +56,6 @@ class TestPool implements AsyncDisposable {
   readonly failures: Error[] = [];
   readonly #folder = new TemporaryFolder();
   readonly path = this.#folder.file("db.sqlite");
-  readonly #files = new FileReserve(this.clock);
   #ticker: ReturnType<typeof setInterval> | undefined;
 
   /** `clock` drives the pool's polling of its threads. */
@@ -69,7 +67,6 @@ class TestPool implements AsyncDisposable {
       setup: { library: testLibrary(), location, path, gate },
       readers: 1,
       clock,
-      files: this.#files,
       onFatal: (error) => this.failures.push(error),
     });
   }
@@ -105,7 +102,7 @@ class TestPool implements AsyncDisposable {
    * Waits until the pool sees `count` threads as blocked and has requeued the queries behind them.
    */
   async untilBlocked(pollClock: FakeClock, count: number): Promise<void> {
-    while (this.pool.readers < count || this.#files.size === 0) await this.clock.sleep(5);
+    while (this.pool.readers < count) await this.clock.sleep(5);
     for (let poll = 0; poll < 20; poll++) {
       pollClock.advance(READER_BLOCKED_MS);
       await this.clock.sleep(5);
@@ -120,7 +117,6 @@ class TestPool implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.pool.close();
     clearInterval(this.#ticker);
-    this.#files[Symbol.dispose]();
     this.#folder[Symbol.dispose]();
     deepStrictEqual(this.failures, []);
   }

@@ -32,7 +32,6 @@ export class ReaderThread {
   readonly #cells: Int32Array<SharedArrayBuffer>;
   /** Address of its connection; undefined before it opens and once closing has been requested. */
   #address: bigint | undefined;
-  readonly #opened = Promise.withResolvers<void>();
   readonly #closed = Promise.withResolvers<void>();
 
   constructor(
@@ -47,10 +46,7 @@ export class ReaderThread {
     this.#cells = new Int32Array(cells);
     this.#worker = startWorker(new URL("./reader_worker.ts", import.meta.url), "dust-reader");
     this.#worker.onmessage = ({ data }: MessageEvent<ReaderReply>) => {
-      if (data.kind === "opened") {
-        this.#address = data.address;
-        this.#opened.resolve();
-      }
+      if (data.kind === "opened") this.#address = data.address;
       if (data.kind === "closed") this.#closed.resolve();
       listener.onReply(data);
     };
@@ -60,11 +56,6 @@ export class ReaderThread {
     };
     const { location: library, path, gate } = setup;
     this.#post({ kind: "open", library, path, cells, gate, counters: STATEMENT_COUNTER_MEMORY });
-  }
-
-  /** Resolves once it is ready for queries. */
-  get opened(): Promise<void> {
-    return this.#opened.promise;
   }
 
   /** Ticket of the running query, 0 for none. */

@@ -18,9 +18,8 @@ import {
 } from "../../command/request.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
-import { SqliteError } from "../../sqlite/errors.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
-import { fatalReply, sqliteFailed } from "../fatal_reply.ts";
+import { fatalReply, readFailure } from "../fatal_reply.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
   READ_GATE_MS_MAX,
@@ -295,8 +294,9 @@ function fail(error: unknown): void {
   if (error instanceof QueryStopped) {
     return reply({ kind: "failed", ticket, code: "canceled", message: error.message });
   }
-  if (error instanceof SqliteError && error.isCorruption) throw sqliteFailed("read", error);
-  if (!(error instanceof OperatingError)) throw error;
+  if (!(error instanceof OperatingError)) {
+    return reply({ kind: "bug", ticket, error: readFailure(error) });
+  }
   const { message } = error;
   const code: ErrorCode = error.code;
   reply({ kind: "failed", ticket, code, message });

@@ -4,15 +4,15 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import type { Statement } from "../../command/command.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import type { QueryRequest } from "../../command/request.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
-import type { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
-import { sqliteFailed } from "../fatal_reply.ts";
+import { readFailure, sqliteFailed } from "../fatal_reply.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
   LONG_READS_CACHED_MAX,
@@ -43,8 +43,6 @@ export type ShortReadOutcome = QueryOutcome | OperatingError | undefined;
 interface ShortReaderOptions {
   readonly live: Pick<LiveState, "library" | "path">;
   readonly clock: Clock;
-  /** Lends the file descriptors that opening the connection needs. */
-  readonly files?: FileReserve;
 }
 
 interface Opened {
@@ -113,15 +111,14 @@ export class ShortReader {
    * @throws {SqliteError} also if the deadline passes.
    */
   #open(): Opened {
-    const { live, clock, files } = this.#options;
+    const { live, clock } = this.#options;
     const { library, path } = live;
     const shouldContinue = (): boolean => {
       const isInTime = this.#freePolls-- > 0 || clock.monotonicMs() < this.#untilMs;
       if (!isInTime) this.#wasInterrupted = true;
       return isInTime;
     };
-    const open = (): SqlSession => openReader(library, { path, shouldContinue });
-    const session = files?.lend(open, () => Promise.resolve()) ?? open();
+    const session = openReader(library, { path, shouldContinue });
     const passToPool = (): never => {
       // Lift the deadline, so that ending the read transaction is not interrupted.
       this.#untilMs = Infinity;
@@ -153,9 +150,7 @@ export class ShortReader {
     try {
       return this.#run(runner, read, nowMs);
     } catch (error) {
-      throwDamage(error);
-      if (error instanceof OperatingError) return error;
-      throw error;
+      return error instanceof OperatingError ? error : requestFailure(readFailure(error));
     }
   }
 

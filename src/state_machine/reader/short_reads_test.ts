@@ -9,7 +9,6 @@ import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import type { RequestBody } from "../../command/request.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
-import { FileReserve } from "../../os/deno_workarounds/deno_file_reserve.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import {
@@ -49,7 +48,6 @@ class Bench implements Disposable {
   /** SQL that was passed to the pool. */
   readonly left: string[] = [];
   readonly #folder = new TemporaryFolder();
-  readonly #files = new FileReserve(this.clock);
   readonly writer: TestWriter;
 
   constructor(
@@ -64,7 +62,6 @@ class Bench implements Disposable {
       isPossible: options.isPossible ?? true,
       gate: this.gate,
       clock: this.clock,
-      files: this.#files,
       pool: {
         query: ({ body }) => {
           this.left.push(String(body.text));
@@ -103,7 +100,6 @@ class Bench implements Disposable {
 
   [Symbol.dispose](): void {
     this.reads.close();
-    this.#files[Symbol.dispose]();
     this.writer[Symbol.dispose]();
     this.#folder[Symbol.dispose]();
   }

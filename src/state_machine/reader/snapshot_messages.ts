@@ -23,4 +23,5 @@ export type SnapshotReply =
   | { readonly kind: "answer"; readonly results: string; readonly index: number }
   | { readonly kind: "write" }
   | { readonly kind: "failed"; readonly code: ErrorCode; readonly message: string }
+  | { readonly kind: "bug"; readonly error: Error }
   | FatalReply;

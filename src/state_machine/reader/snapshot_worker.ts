@@ -10,7 +10,7 @@ import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
-import { fatalReply, sqliteFailed } from "../fatal_reply.ts";
+import { fatalReply, readFailure, sqliteFailed } from "../fatal_reply.ts";
 import { PROGRESS_STEPS, SNAPSHOT_CONNECTIONS_IDLE_MAX } from "../limits.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
@@ -83,7 +83,7 @@ function failure(error: unknown): SnapshotReply {
   if (error instanceof QueryStopped) {
     return { kind: "failed", code: "canceled", message: error.message };
   }
-  if (!(error instanceof SqliteError)) throw error;
+  if (!(error instanceof SqliteError)) return { kind: "bug", error: readFailure(error) };
   if (error.isCorruption) throw sqliteFailed("read", error);
   return { kind: "failed", code: "overloaded", message: `Cannot read: ${error.message}` };
 }

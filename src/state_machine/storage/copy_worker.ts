@@ -5,9 +5,8 @@
  */
 import { rmSync } from "node:fs";
 import { messageOf, OperatingError } from "../../base/errors.ts";
-import { isOutOfFiles } from "../../os/deno_workarounds/deno_out_of_files.ts";
 import { Connection } from "../../sqlite/connection.ts";
-import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
+import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { type CopiedState, copiedState } from "./copied_state.ts";
@@ -22,12 +21,6 @@ import {
 } from "./state_folders.ts";
 import { copyState } from "./state_file.ts";
 import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
-
-/** Number of retries, and the delay between them, when the process is out of file descriptors. */
-const FILES_TRIES = 200;
-const FILES_RETRY_MS = 50;
-
-const SLEEPER = new Int32Array(new SharedArrayBuffer(4));
 
 export type CopyRequest = { readonly library: LibraryLocation; readonly from: string } & CopyTarget;
 
@@ -62,31 +55,7 @@ interface State {
 }
 
 function runJob(request: CopyRequest): CopyReply {
-  return copiedState(runWithRetries(openLibrary(request.library), request));
-}
-
-/**
- * Retries while the process is out of file descriptors. Incoming connections may have taken those
- * that were lent for the copy (os/deno_workarounds/deno_file_reserve.ts). When they have taken all,
- * the server drops connections, which frees some for a moment.
- */
-function runWithRetries(library: Library, request: CopyRequest): State {
-  for (let triesLeft = FILES_TRIES;; triesLeft--) {
-    try {
-      return run(library, request);
-    } catch (error) {
-      if (triesLeft === 0 || !mayBeOutOfDescriptors(error)) throw error;
-    }
-    Atomics.wait(SLEEPER, 0, 0, FILES_RETRY_MS);
-    if (request.to === "file") rmSync(request.path, { force: true });
-  }
-}
-
-/** SQLite reports CANTOPEN for every failure to open a file, whatever the cause. */
-function mayBeOutOfDescriptors(error: unknown): boolean {
-  return error instanceof SqliteError
-    ? (error.extendedCode & 0xff) === ResultCode.CANTOPEN
-    : isOutOfFiles(error);
+  return copiedState(run(openLibrary(request.library), request));
 }
 
 function run(library: Library, request: CopyRequest): State {

@@ -51,14 +51,9 @@ export class ShutdownWithoutGoaway {
     }
   }
 
-  /** Drops all connections. The server keeps listening. */
-  dropAll(): void {
-    this.#sockets.destroy();
-  }
-
   /** Drops all connections, then shuts the server down. */
   end(): void {
-    this.dropAll();
+    this.#sockets.destroy();
     this.#server.forceShutdown();
   }
 }

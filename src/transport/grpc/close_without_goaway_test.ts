@@ -55,10 +55,8 @@ async function frames(
     host: "127.0.0.1",
     port: 0,
     tls: undefined,
-    clock: new DenoClock(),
-    onBug: (error) => {
-      throw error;
-    },
+    connectionsMax: 100,
+    onRefused: () => {},
   });
   const proxy = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const [there, back]: [number[], number[]] = [[], []];

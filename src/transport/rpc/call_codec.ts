@@ -328,6 +328,7 @@ const CODES: Readonly<Record<ErrorCode, true>> = {
   session_refused: true,
   index_not_reached: true,
   quarantined: true,
+  server_error: true,
   internal: true,
 };
 

@@ -1,8 +1,9 @@
 /**
- * WebSockets of `Deno.serve`. Deno has no setting for the size of a message: it drops the
- * connection at a frame of 64 MiB, and otherwise delivers the message whole.
+ * WebSockets of Deno's HTTP server. Deno has no setting for the size of a message: it drops the
+ * connection at a frame of 64 MiB, and otherwise delivers the message whole. socket_guard.ts makes
+ * up for that.
  */
-import { OperatingError } from "../base/errors.ts";
+import { OperatingError } from "../../base/errors.ts";
 import type { SocketUpgrade } from "./websocket.ts";
 
 /** Deno pings a silent client, and closes the socket if no pong arrives within this time. */

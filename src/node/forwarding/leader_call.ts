@@ -1,0 +1,184 @@
+/**
+ * The one way to have the leader do something: waits for a leader, calls it, gives up on a node that
+ * is no longer the leader, and tries the next one where that is safe, all within one deadline.
+ */
+import { type ErrorCode, isCode, notLeader, OperatingError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { NO_NODE } from "../../raft/types.ts";
+import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../limits.ts";
+import type { Node } from "../node.ts";
+
+/** The delay before retrying with the same leader. It ends early when another leader is known. */
+export const FORWARD_RETRY_MS = 20;
+
+/**
+ * How long a lost node may still respond. A leader that hands over, or that this node has only
+ * missed for a moment, does so within this time, which turns an unknown outcome into a known one.
+ */
+export const LOST_GRACE_MS = 250;
+
+const LATE = "timeout waiting for the leader to respond";
+
+/** Errors that mean an attempt had no effect, and that another attempt would not help. */
+const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  "disk_full",
+  "keys_full",
+  "not_ready",
+  "overloaded",
+  "session_refused",
+  "timeout",
+  "unauthorized",
+]);
+
+export type CallingNode = Pick<
+  Node,
+  "id" | "clock" | "leaderId" | "isLeader" | "leaderWaiters" | "wasStalled"
+>;
+
+export interface LeaderCall<Result> {
+  /** On the monotonic clock. */
+  readonly deadlineMs: number;
+  /** How long to wait while there is no leader. Defaults to the time that an election takes. */
+  readonly leaderWaitMs?: number;
+  /** Whether it is safe to retry after an unknown outcome. */
+  readonly isRepeatable: boolean;
+  /** Whether the deadline is renewed while a long write (A4) runs. */
+  readonly isPatient?: boolean;
+  /** The client's. It aborts the signal of each attempt. */
+  readonly signal?: AbortSignal | undefined;
+  /** Runs if this node is the leader. @throws {OperatingError} `not_leader` to try again. */
+  readonly local: (leftMs: number) => Promise<Result>;
+  /** @throws {OperatingError} as `LeaderCalls.forward`. */
+  readonly remote: (leader: NodeId, attempt: Attempt) => Promise<Result>;
+}
+
+/** One call to one node. */
+export class Attempt {
+  readonly timeoutMs: number;
+  /** The caller clears it while its request is queued, so that giving up is known to be harmless. */
+  isSent = true;
+  #isAbandoned = false;
+  readonly #clientSignal: AbortSignal | undefined;
+  #abort: AbortController | undefined;
+
+  constructor(timeoutMs: number, clientSignal?: AbortSignal) {
+    this.timeoutMs = timeoutMs;
+    this.#clientSignal = clientSignal;
+  }
+
+  /** Whether the response is no longer awaited. */
+  get isAbandoned(): boolean {
+    return this.#isAbandoned;
+  }
+
+  /** Aborts when the attempt is abandoned or the client leaves. Created on demand, as it is costly. */
+  get signal(): AbortSignal {
+    const { signal } = this.#abort ??= new AbortController();
+    return this.#clientSignal === undefined
+      ? signal
+      : AbortSignal.any([signal, this.#clientSignal]);
+  }
+
+  abandon(): void {
+    this.#isAbandoned = true;
+    this.#abort?.abort();
+  }
+}
+
+/**
+ * Runs `call` on the leader, which may be this node.
+ * @throws {OperatingError} the leader's; `not_leader` or `timeout` if no attempt has had an effect;
+ * otherwise `outcome_unknown`.
+ */
+export async function callLeader<Result>(
+  node: CallingNode,
+  call: LeaderCall<Result>,
+): Promise<Result> {
+  const { clock, leaderWaiters } = node;
+  const { isRepeatable, signal, leaderWaitMs = LEADER_WAIT_MS_MAX } = call;
+  /** The error of an earlier attempt whose outcome is unknown. */
+  let unknown: OperatingError | undefined;
+  let { deadlineMs } = call;
+  for (;;) {
+    const leftMs = deadlineMs - clock.monotonicMs();
+    if (leftMs <= 0) throw unknown ?? deadlineError(node);
+    // If elected during a long write (A4), this node is not ready until it ends, but can propose.
+    const leader = node.isLeader && node.wasStalled
+      ? node.id
+      : leaderWaiters.present ?? await leaderWaiters.untilKnown(Math.min(leftMs, leaderWaitMs));
+    if (leader === NO_NODE) throw unknown ?? deadlineError(node);
+    try {
+      if (leader === node.id) return await call.local(leftMs);
+      const lostInMs = (): number | undefined => {
+        if (node.leaderId === leader) return undefined;
+        return isRepeatable && node.leaderId !== NO_NODE ? 0 : LOST_GRACE_MS;
+      };
+      const watch = { deadlineMs, signal, lostInMs };
+      return await callWatched(node, watch, (attempt) => call.remote(leader, attempt));
+    } catch (error) {
+      const isUnknown = isCode(error, "outcome_unknown");
+      const isLate = (isUnknown || isCode(error, "timeout")) && clock.monotonicMs() >= deadlineMs;
+      if (isUnknown && isRepeatable) unknown = error;
+      if (isLate && call.isPatient === true && node.wasStalled) {
+        deadlineMs = clock.monotonicMs() + FORWARD_TIMEOUT_MS_DEFAULT;
+        continue;
+      }
+      // This attempt had no effect, but an earlier one may have.
+      if (unknown !== undefined && isRefusal(error)) throw unknown;
+      if (error !== unknown && !isCode(error, "not_leader")) throw error;
+    }
+    await leaderWaiters.untilOther(leader, FORWARD_RETRY_MS);
+  }
+}
+
+/**
+ * Makes one call to another node, and gives up at the deadline or when that node is lost. A frozen
+ * or cut-off node never responds, and the transport would wait for it much longer.
+ * @param watch.lostInMs is polled. It returns undefined while the node is fine, and otherwise how
+ * long it may still take.
+ */
+export function callWatched<Result>(
+  node: Pick<Node, "clock" | "leaderWaiters">,
+  watch: {
+    readonly deadlineMs: number;
+    readonly signal: AbortSignal | undefined;
+    readonly lostInMs: () => number | undefined;
+  },
+  send: (attempt: Attempt) => Promise<Result>,
+): Promise<Result> {
+  const { clock, leaderWaiters } = node;
+  const attempt = new Attempt(watch.deadlineMs - clock.monotonicMs(), watch.signal);
+  return new Promise((resolve, reject) => {
+    const response = send(attempt);
+    let lostMs: number | undefined;
+    const endWatch = leaderWaiters.watch(() => {
+      const nowMs = clock.monotonicMs();
+      const graceMs = watch.lostInMs();
+      lostMs = graceMs === undefined ? undefined : lostMs ?? nowMs;
+      const isLost = nowMs >= (lostMs ?? Infinity) + (graceMs ?? 0);
+      if (!isLost && nowMs < watch.deadlineMs) return;
+      endWatch();
+      const text = isLost ? "leadership lost while committing log" : LATE;
+      if (attempt.isSent) reject(new OperatingError("outcome_unknown", text));
+      else reject(isLost ? notLeader() : new OperatingError("timeout", LATE));
+      attempt.abandon();
+    });
+    response.then((result) => {
+      endWatch();
+      resolve(result);
+    }, (error) => {
+      endWatch();
+      reject(error);
+    });
+  });
+}
+
+/** The error for a request that has had no effect by its deadline. */
+export function deadlineError({ leaderId }: Pick<Node, "leaderId">): OperatingError {
+  return leaderId === NO_NODE ? notLeader() : new OperatingError("timeout", LATE);
+}
+
+/** Whether this attempt had no effect. That says nothing about earlier attempts. */
+function isRefusal(error: unknown): boolean {
+  return error instanceof OperatingError && REFUSALS.has(error.code);
+}

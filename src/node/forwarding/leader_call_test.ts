@@ -1,0 +1,71 @@
+import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import type { OperatingError } from "../../base/errors.ts";
+import { nodeId } from "../../base/ids.ts";
+import { FakeClock } from "../../os/testing/fake_clock.ts";
+import { NO_NODE } from "../../raft/types.ts";
+import { LeaderWaiters } from "../membership/leader_waiters.ts";
+import { settle } from "../testing/fakes.ts";
+import { type Attempt, callLeader, LOST_GRACE_MS } from "./leader_call.ts";
+
+/** Calls node 2, which never responds. Any other node responds with its id. */
+function callSilentLeader({ isRepeatable = false, isQueued = false } = {}) {
+  const clock = new FakeClock();
+  const leadership = () => {
+    return { leaderId: node.leaderId, isKnown: node.leaderId !== NO_NODE, isStopping: false };
+  };
+  const leaderWaiters: LeaderWaiters = new LeaderWaiters(clock, leadership);
+  const node = {
+    ...{ id: nodeId(1), clock, leaderId: nodeId(2), isLeader: false, wasStalled: false },
+    leaderWaiters,
+  };
+  const attempts: Attempt[] = [];
+  let outcome: unknown = "waiting";
+  callLeader(node, {
+    deadlineMs: 10_000,
+    isRepeatable,
+    local: () => Promise.resolve(1),
+    remote: (leader, attempt) => {
+      attempts.push(attempt);
+      attempt.isSent = !isQueued;
+      return leader === 2 ? new Promise<number>(() => {}) : Promise.resolve(leader);
+    },
+  }).then((result) => outcome = result, (error: OperatingError) => outcome = error.code);
+  const after = async (passedMs: number, leaderId: number) => {
+    node.leaderId = leaderId === 0 ? NO_NODE : nodeId(leaderId);
+    leaderWaiters.poll();
+    clock.advance(passedMs);
+    leaderWaiters.poll();
+    await settle();
+    return outcome;
+  };
+  return { after, attempts };
+}
+
+Deno.test("callLeader() gives up on a replaced or lost leader, and aborts the call (E5)", async () => {
+  for (const next of [0, 3]) {
+    const { after, attempts } = callSilentLeader();
+    const signal = attempts[0]?.signal;
+    strictEqual(await after(LOST_GRACE_MS - 1, next), "waiting");
+    strictEqual(await after(1, next), "outcome_unknown");
+    deepStrictEqual([attempts.length, signal?.aborted], [1, true]);
+  }
+});
+
+Deno.test("callLeader() keeps waiting for a leader that was missed only for a moment", async () => {
+  const { after } = callSilentLeader();
+  for (let count = 0; count < 3; count++) {
+    await after(LOST_GRACE_MS - 1, 0);
+    strictEqual(await after(1000, 2), "waiting");
+  }
+  strictEqual(await after(10_000, 2), "outcome_unknown");
+});
+
+Deno.test("callLeader() goes to the next leader if the call is repeatable or was not sent", async () => {
+  strictEqual(await callSilentLeader({ isRepeatable: true }).after(0, 3), 3);
+  strictEqual(await callSilentLeader({ isRepeatable: true }).after(0, 1), 1);
+  strictEqual(await callSilentLeader({ isQueued: true }).after(LOST_GRACE_MS, 3), 3);
+});
+
+Deno.test("callLeader() reports a plain timeout for a call that was never sent", async () => {
+  strictEqual(await callSilentLeader({ isQueued: true }).after(10_000, 2), "timeout");
+});

@@ -1,0 +1,67 @@
+/**
+ * A transaction whose client talks to another node, its relay, lives on the leader only while that
+ * node answers heartbeats. The write lock is therefore freed when the relay is lost, and a relay that
+ * has lost the leader can tell its client that the transaction is over.
+ */
+import type { Clock } from "../../os/clock.ts";
+
+/** The longest gap between two heartbeat responses that a transaction survives. */
+export const RELAY_LEASE_MS = 1_500;
+
+/**
+ * How long a relay must not have heard the leader to know that its leases have ended. Its last
+ * response may have arrived just in time, and have begun another lease.
+ */
+export const RELAY_LEASE_ENDED_MS = 2 * RELAY_LEASE_MS + 100;
+
+/** One per node. Only a leader ends leases. */
+export class RelayLeases {
+  readonly #clock: Clock;
+  readonly #heardMs = new Map<number, number>();
+  readonly #leases = new Map<number, Set<() => void>>();
+  #leadingSinceMs = Infinity;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Whether a lease of this member would end now. */
+  isSilent(relay: number): boolean {
+    const heardMs = Math.max(this.#heardMs.get(relay) ?? -Infinity, this.#leadingSinceMs);
+    return this.#clock.monotonicMs() - heardMs > RELAY_LEASE_MS;
+  }
+
+  /**
+   * Calls `onEnd` once, when `relay` has been silent for too long.
+   * @returns a function that gives the lease back.
+   */
+  grant(relay: number, onEnd: () => void): () => void {
+    const leases = this.#leases.get(relay) ?? new Set();
+    this.#leases.set(relay, leases.add(onEnd));
+    return () => void leases.delete(onEnd);
+  }
+
+  /** Ends leases first: after a pause of this node, responses are handled before the next tick. */
+  onHeard(member: number): void {
+    this.#expire(member);
+    this.#heardMs.set(member, this.#clock.monotonicMs());
+  }
+
+  /** Call on each tick, and before a transaction continues. */
+  poll(): void {
+    for (const relay of this.#leases.keys()) this.#expire(relay);
+  }
+
+  /** Call when this node begins or ends to lead. */
+  reset({ isLeader }: { readonly isLeader: boolean }): void {
+    this.#heardMs.clear();
+    this.#leadingSinceMs = isLeader ? this.#clock.monotonicMs() : Infinity;
+  }
+
+  #expire(relay: number): void {
+    const leases = this.#leases.get(relay);
+    if (leases === undefined || !this.isSilent(relay)) return;
+    this.#leases.delete(relay);
+    for (const onEnd of leases) onEnd();
+  }
+}

@@ -1,0 +1,34 @@
+/**
+ * Shares the process's file descriptors among clients, peers and files. Connections must never take
+ * the last ones: the node stops if its log cannot open a file, Deno exits if a thread cannot start,
+ * and a listener that fails to accept never accepts again.
+ */
+import { openFilesLimit } from "./deno_sockets.ts";
+
+/** For the log, the database and the threads, which need about 60 when idle. */
+const OWN_FILES = 160;
+
+/** A member needs up to four connections in each direction. */
+const PEERS = { min: 24, max: 512, share: 1 / 16 } as const;
+
+const CLIENTS_MIN = 16;
+
+/** Each HTTP thread has an event loop, a listener and a database connection. */
+const FILES_PER_HTTP_THREAD = 12;
+
+export interface ConnectionLimits {
+  /** As `ulimit -n` shows it. */
+  readonly openFiles: number;
+  readonly clients: number;
+  /** Inbound connections of the peer port. As many are left for outbound ones. */
+  readonly peers: number;
+}
+
+export function connectionLimits(
+  httpThreadCount = 0,
+  openFiles = openFilesLimit(),
+): ConnectionLimits {
+  const peers = Math.floor(Math.min(Math.max(openFiles * PEERS.share, PEERS.min), PEERS.max));
+  const others = OWN_FILES + 2 * peers + httpThreadCount * FILES_PER_HTTP_THREAD;
+  return { openFiles, peers, clients: Math.max(openFiles - others, CLIENTS_MIN) };
+}

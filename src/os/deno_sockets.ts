@@ -1,0 +1,194 @@
+/**
+ * What Deno does not tell about this process's TCP sockets, through the C library. Linux only:
+ * elsewhere no socket is found, and callers do without.
+ */
+import { openCLibrary } from "./deno_c_library.ts";
+
+const SYMBOLS = {
+  getsockname: { parameters: ["i32", "buffer", "buffer"], result: "i32" },
+  getpeername: { parameters: ["i32", "buffer", "buffer"], result: "i32" },
+  getsockopt: { parameters: ["i32", "i32", "i32", "buffer", "buffer"], result: "i32" },
+  setsockopt: { parameters: ["i32", "i32", "i32", "buffer", "u32"], result: "i32" },
+  inet_ntop: { parameters: ["i32", "buffer", "buffer", "u32"], result: "pointer" },
+  ioctl: { parameters: ["i32", "u64", "buffer"], result: "i32" },
+  recv: { parameters: ["i32", "buffer", "usize", "i32"], result: "isize" },
+  shutdown: { parameters: ["i32", "i32"], result: "i32" },
+  fcntl: { parameters: ["i32", "i32", "i32"], result: "i32" },
+  getrlimit: { parameters: ["i32", "buffer"], result: "i32" },
+} as const;
+
+const AF_INET = 2;
+const AF_INET6 = 10;
+const IPPROTO_TCP = 6;
+const TCP_DEFER_ACCEPT = 9;
+const TCP_INFO = 11;
+const FIONREAD = 0x541bn;
+const F_DUPFD_CLOEXEC = 1030;
+const MSG_PEEK = 0x02;
+const MSG_DONTWAIT = 0x40;
+const SHUT_RDWR = 2;
+const RLIMIT_NOFILE = 7;
+
+/** Offsets in `tcp_info`, and its state while both sides are open. */
+const INFO = { state: 0, bytesAcked: 120, bytesReceived: 128, size: 136 } as const;
+const ESTABLISHED = 1;
+
+/** The kernel assigns the lowest free descriptor, so no socket is expected beyond such a gap. */
+const GAP_MAX = 10_000;
+
+type Calls = Deno.DynamicLibrary<typeof SYMBOLS>["symbols"];
+
+/** An IP address as Deno and Node print it, and a port. */
+export interface SocketAddress {
+  readonly hostname: string;
+  readonly port: number;
+}
+
+let library: { readonly calls: Calls | undefined } | undefined;
+/** Where the next search begins. New sockets mostly follow the last one. */
+let lastDescriptor = 0;
+
+/** One TCP connection. Deno or Node owns it, and may close it at any time. */
+export class TcpSocket {
+  readonly #localPort: number;
+  readonly #peer: SocketAddress;
+  /** Undefined until it is needed; -1 if it was not found. */
+  #descriptor: number | undefined;
+
+  constructor(localPort: number, peer: SocketAddress, descriptor?: number) {
+    this.#localPort = localPort;
+    this.#peer = peer;
+    this.#descriptor = descriptor;
+  }
+
+  static of(connection: Deno.Conn<Deno.NetAddr>): TcpSocket {
+    // Deno sets this only without TLS.
+    const descriptor = internalOf(connection, "Deno.internal.fd");
+    return new TcpSocket(connection.localAddr.port, connection.remoteAddr, descriptor);
+  }
+
+  /** Whether the peer has closed its side. */
+  get hasHungUp(): boolean {
+    return (this.#info()?.getUint8(INFO.state) ?? ESTABLISHED) !== ESTABLISHED;
+  }
+
+  /** The bytes that this process has read so far, and those that the peer has acknowledged. */
+  get traffic(): { readonly readBytes: number; readonly deliveredBytes: number } | undefined {
+    const info = this.#info();
+    const unread = new Int32Array(1);
+    if (info === undefined || callsOf()?.ioctl(this.#find(), FIONREAD, unread) !== 0) {
+      return undefined;
+    }
+    return {
+      readBytes: Number(info.getBigUint64(INFO.bytesReceived, IS_LITTLE_ENDIAN)) - (unread[0] ?? 0),
+      deliveredBytes: Number(info.getBigUint64(INFO.bytesAcked, IS_LITTLE_ENDIAN)),
+    };
+  }
+
+  /** Copies bytes that have arrived into `buffer` without consuming them. @returns their count. */
+  peek(buffer: Uint8Array<ArrayBuffer>): number {
+    const count = callsOf()?.recv(
+      this.#find(),
+      buffer,
+      BigInt(buffer.length),
+      MSG_PEEK | MSG_DONTWAIT,
+    );
+    return Math.max(0, Number(count ?? 0));
+  }
+
+  /** Returns another descriptor of the connection, which the caller owns; -1 on failure. */
+  duplicate(): number {
+    return callsOf()?.fcntl(this.#find(), F_DUPFD_CLOEXEC, 0) ?? -1;
+  }
+
+  /** Ends the connection at once, whatever its owner still wants to send or read. */
+  shutDown(): void {
+    // The descriptor may have been closed and reused.
+    if (this.#isAt(this.#find())) callsOf()?.shutdown(this.#find(), SHUT_RDWR);
+  }
+
+  #info(): DataView | undefined {
+    const bytes = new Uint8Array(INFO.size);
+    const size = Uint32Array.of(bytes.length);
+    const status = callsOf()?.getsockopt(this.#find(), IPPROTO_TCP, TCP_INFO, bytes, size);
+    return status === 0 ? new DataView(bytes.buffer) : undefined;
+  }
+
+  #find(): number {
+    return this.#descriptor ??= findDescriptor((descriptor) => this.#isAt(descriptor));
+  }
+
+  #isAt(descriptor: number): boolean {
+    const peer = addressOf("getpeername", descriptor);
+    return peer?.port === this.#peer.port && peer.hostname === this.#peer.hostname &&
+      addressOf("getsockname", descriptor)?.port === this.#localPort;
+  }
+}
+
+/**
+ * Makes this process's listeners on `port` accept a connection only once its first bytes have
+ * arrived, or after about a second, so that `peek` finds them.
+ */
+export function deferAccepting(port: number): void {
+  findDescriptor((descriptor) => {
+    const isListener = addressOf("getsockname", descriptor)?.port === port &&
+      addressOf("getpeername", descriptor) === undefined;
+    if (isListener) {
+      callsOf()?.setsockopt(descriptor, IPPROTO_TCP, TCP_DEFER_ACCEPT, Int32Array.of(1), 4);
+    }
+    return false;
+  }, 100);
+}
+
+/** The limit on this process's file descriptors, as `ulimit -n` shows it. */
+export function openFilesLimit(): number {
+  const limits = new BigUint64Array(2);
+  return callsOf()?.getrlimit(RLIMIT_NOFILE, limits) === 0 ? Number(limits[0]) : Infinity;
+}
+
+const IS_LITTLE_ENDIAN = true;
+
+function callsOf(): Calls | undefined {
+  library ??= { calls: Deno.build.os === "linux" ? openCLibrary(SYMBOLS)?.symbols : undefined };
+  return library.calls;
+}
+
+function internalOf(object: object, description: string): number | undefined {
+  const key = Object.getOwnPropertySymbols(object).find((each) => each.description === description);
+  return key === undefined ? undefined : Reflect.get(object, key);
+}
+
+/** @returns -1 if none is wanted. */
+function findDescriptor(isWanted: (descriptor: number) => boolean, gapMax = GAP_MAX): number {
+  if (callsOf() === undefined) return -1;
+  const scan = (from: number, gapMax: number): number => {
+    for (let descriptor = from, gap = 0; gap < gapMax; descriptor++, gap++) {
+      if (addressOf("getsockname", descriptor) === undefined) continue;
+      if (isWanted(descriptor)) return lastDescriptor = descriptor;
+      gap = 0;
+    }
+    return -1;
+  };
+  const near = scan(lastDescriptor, 16);
+  return near >= 0 ? near : scan(0, gapMax);
+}
+
+/** Undefined unless the descriptor is an IP socket, and for `getpeername` a connected one. */
+function addressOf(
+  call: "getsockname" | "getpeername",
+  descriptor: number,
+): SocketAddress | undefined {
+  const calls = callsOf();
+  const address = new Uint8Array(28);
+  if (calls?.[call](descriptor, address, Uint32Array.of(address.length)) !== 0) return undefined;
+  const [family = 0] = new Uint16Array(address.buffer);
+  if (family !== AF_INET && family !== AF_INET6) return undefined;
+  return {
+    port: new DataView(address.buffer).getUint16(2),
+    get hostname(): string {
+      const text = new Uint8Array(46);
+      calls.inet_ntop(family, address.subarray(family === AF_INET ? 4 : 8), text, text.length);
+      return new TextDecoder().decode(text.subarray(0, text.indexOf(0)));
+    },
+  };
+}
