@@ -205,10 +205,12 @@ async function main(args: readonly string[]): Promise<number> {
     return 2;
   }
   const stop = new AbortController();
-  // SIGHUP arrives when the terminal is closed.
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
+  for (const signal of ["SIGINT", "SIGTERM"] as const) {
     Deno.addSignalListener(signal, () => stop.abort());
   }
+  // SIGHUP arrives when the terminal is closed. Output to a file, as under `nohup`, outlives it.
+  const isDetached = !Deno.stdout.isTerminal() && !Deno.statSync("/dev/fd/1").isFifo;
+  Deno.addSignalListener("SIGHUP", () => isDetached || stop.abort());
   // Build SQLite here, because a first build in the nodes could exceed their readiness timeout.
   const hasOwnLibrary = options.flags.some((flag) => /^--?sqlite-lib(=|$)/.test(flag));
   if (!hasOwnLibrary && await prepareLibrary({ signal: stop.signal }) === undefined) return 0;

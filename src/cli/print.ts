@@ -1,6 +1,6 @@
 /**
- * Output of the command-line tools. A node uses server/output.ts instead, because it must keep
- * serving when its output is closed.
+ * Output of the command-line tools. A node uses server/queued_output.ts instead, because it must keep
+ * serving when its output is closed or not read.
  */
 
 /** The status of a process killed by SIGPIPE. */

@@ -7,7 +7,7 @@ import { runNode } from "../server/run_node.ts";
 import { processVersion } from "./version.ts";
 
 /**
- * Runs a node until SIGINT or SIGTERM.
+ * Runs a node until a signal stops it.
  * @returns the exit status.
  */
 export async function serve(

@@ -3,8 +3,7 @@ import { shellWord } from "../base/shell_word.ts";
 import { CERTIFICATE_FILES, isFromCertificateFolder } from "../config/certificate_folder.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
-import type { Clock } from "../os/clock.ts";
-import { Logger } from "../telemetry/logger.ts";
+import type { Logger } from "../telemetry/logger.ts";
 import { nodeIdentity, type RunningNode } from "./node_start.ts";
 
 /** For people. */
@@ -32,17 +31,10 @@ export function banner(config: Config, { data: { stateMachine }, cluster }: Runn
 }
 
 /** For `--log-format json`: one log line, whatever the log level. */
-export function readyLine(config: Config, { cluster }: RunningNode, clock: Clock): string {
-  let text = "";
-  const logger = new Logger({
-    ...{ level: "INFO", format: "json", component: "dust" },
-    sink: (line) => void (text += line),
-    wallClockMs: () => clock.wallMs(),
-  });
-  logger.info(`Dust ${DUST_VERSION} is ready`, {
+export function readyLine(config: Config, { cluster }: RunningNode, logger: Logger): string {
+  return logger.formatLine("INFO", `Dust ${DUST_VERSION} is ready`, {
     url: nodeIdentity(config).apiUrl,
     members: cluster.view.members.length,
     leader: cluster.view.leader?.name ?? "",
   });
-  return text;
 }

@@ -1,6 +1,6 @@
 /**
  * Exits the process after an unrecoverable error: prints the error with its cause and picks the
- * exit status from its kind. Also reports the bugs that fail only a request
+ * exit status from its kind. A bug in code that serves one request fails only that request
  * (base/internal_errors.ts).
  */
 import { AssertionError } from "../base/assert.ts";
@@ -13,8 +13,6 @@ import {
 } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 import { sqliteFailed } from "../state_machine/fatal_reply.ts";
-import type { Logger } from "../telemetry/logger.ts";
-import { counter } from "../telemetry/prometheus.ts";
 import { tryWrite } from "./output.ts";
 
 /** EX_SOFTWARE: a bug in Dust. */
@@ -72,43 +70,22 @@ export function describeError(caught: unknown): string {
   return `fatal: ${isBug ? "this is a bug in Dust" : "unexpected error"}: ${text}${cause}\n`;
 }
 
-let fatalLogger: Pick<Logger, "error"> | undefined;
+let reportFatal = (text: string): void => void tryWrite(Deno.stderr, text);
 
-/** Makes fatal errors go through `logger` from now on, so that a log of JSON lines has no others. */
-export function logFatalErrors(logger: Pick<Logger, "error">): void {
-  fatalLogger = logger;
+/** Passes the text of fatal errors to `report` from now on, instead of printing it. */
+export function reportFatalErrorsTo(report: (text: string) => void): void {
+  reportFatal = report;
 }
 
 /** Prints an error that ends the process. */
 export function printFatal(error: unknown): void {
-  const text = describeError(error);
-  if (fatalLogger === undefined) tryWrite(Deno.stderr, text);
-  else fatalLogger.error(text.trimEnd());
+  reportFatal(describeError(error));
 }
 
 /** Prints `error` and exits immediately, without cleanup, as in a power failure. */
 export function crash(error: unknown): never {
   printFatal(error);
   Deno.exit(exitStatusOf(error));
-}
-
-let internalErrorCount = 0;
-
-export function logInternalError(error: Error, logger: Logger): void {
-  internalErrorCount += 1;
-  const stack = error.stack ?? error.message;
-  logger.error(
-    "Internal error; a request has failed, and the node serves on. Please report this bug",
-    { stack },
-  );
-}
-
-export function internalErrorsMetric(): string {
-  return counter(
-    "dust_internal_errors_total",
-    internalErrorCount,
-    "Requests failed by a bug in Dust",
-  );
 }
 
 /** Classifies an unhandled SQLite error as worker threads do (state_machine/fatal_reply.ts). */

@@ -1,6 +1,6 @@
 /**
- * A node's writes to stdout and stderr. A full disk or a closed pipe there must neither stop the
- * node from serving nor keep a process alive that has to exit.
+ * The only output of a process that runs no node: its help, its version or a fatal error. A full disk
+ * or a closed pipe must not keep it from exiting. A running node uses queued_output.ts.
  */
 
 /** Never throws. @returns whether all of `text` was written. */

@@ -10,7 +10,7 @@
  * request has been acknowledged.
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
-import { handleInternalErrors, requestFailure } from "../base/internal_errors.ts";
+import { requestFailure } from "../base/internal_errors.ts";
 import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { runInBackground } from "../base/background.ts";
 import { shellWord } from "../base/shell_word.ts";
@@ -25,19 +25,12 @@ import { ServiceManager } from "../os/deno_service_manager.ts";
 import { nonUtcZone } from "../os/deno_time_zone.ts";
 import type { Library } from "../sqlite/library.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
-import { Logger } from "../telemetry/logger.ts";
+import type { Logger } from "../telemetry/logger.ts";
 import { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { loadAccess } from "./access.ts";
 import { banner, readyLine } from "./banner.ts";
 import type { Registration } from "./bootstrap/registration.ts";
-import {
-  crash,
-  exitStatusOf,
-  logFatalErrors,
-  logInternalError,
-  printFatal,
-  readingSettings,
-} from "./crash.ts";
+import { crash, exitStatusOf, printFatal, readingSettings } from "./crash.ts";
 import { DatabaseService } from "./database_service.ts";
 import { openDiscovery } from "../discovery/discovery.ts";
 import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
@@ -53,7 +46,8 @@ import type { OtlpOptions } from "./services/otlp_export.ts";
 import { closeNode, shutDown } from "./shutdown.ts";
 import { describeBuild } from "./sqlite_fingerprint.ts";
 import { settingsStatus } from "./settings_status.ts";
-import { tryWrite } from "./output.ts";
+import { handleSignals } from "./signals.ts";
+import { NodeLog } from "./node_log.ts";
 
 /** How often a joining node checks whether it has been promoted to voter. */
 const PROMOTION_POLL_MS = 50;
@@ -63,35 +57,25 @@ const SERVICE_RESTART_MS = 10_000;
 const LOCALTIME_IS_UTC =
   "This node's time zone is ignored: 'localtime' in SQL means UTC, so that all replicas compute the same results";
 
-/** Runs a node until SIGINT or SIGTERM. @returns the exit status. */
+/** Runs a node until a signal stops it (signals.ts). @returns the exit status. */
 export async function runNode(
   { config, notices }: { readonly config: Config; readonly notices: readonly string[] },
   environment: Readonly<Record<string, string>>,
 ): Promise<number> {
   const clock = new DenoClock();
-  const logger = new Logger({
-    level: config.log.level,
-    format: config.log.format,
-    component: "dust",
-    sink: (line) => tryWrite(Deno.stderr, line),
-    wallClockMs: () => clock.wallMs(),
-  });
-  if (config.log.format === "json") logFatalErrors(logger);
-  handleInternalErrors({
-    onFatal: crash,
-    onInternalError: (error) => logInternalError(error, logger),
-  });
+  const log = new NodeLog(config.log, clock);
+  const { logger } = log;
+  const stop = handleSignals(logger, clock);
   for (const notice of notices) logger.warn(notice);
   const zone = nonUtcZone(environment["TZ"], clock.wallMs());
   if (zone !== undefined) logger.warn(LOCALTIME_IS_UTC, { zone });
-  const stop = stopSignal(logger);
   try {
     const manager = new ServiceManager({
       environment,
       clock,
       onFailure: (reason) => logger.warn("Cannot notify the service manager", { reason }),
     });
-    return await runUntilStopped({ config, clock, logger, stop }, manager);
+    return await runUntilStopped({ config, clock, logger, stop }, { manager, log });
   } catch (error) {
     printFatal(error);
     return exitStatusOf(error);
@@ -100,7 +84,7 @@ export async function runNode(
 
 async function runUntilStopped(
   { config, clock, logger, stop }: Pick<NodeParts, "config" | "clock" | "logger" | "stop">,
-  manager: ServiceManager,
+  { manager, log }: { readonly manager: ServiceManager; readonly log: NodeLog },
 ): Promise<number> {
   await assertNoFile(config.dataDirectory);
   const writeProfiles = await readingSettings(() => openProfiles(config, logger));
@@ -135,6 +119,7 @@ async function runUntilStopped(
     stop,
   });
   service.setSettings(settingsStatus(config));
+  service.setLog(log);
   const parts = {
     config,
     access,
@@ -178,8 +163,11 @@ async function runUntilStopped(
       manager.ready(`Serving ${nodeIdentity(config).apiUrl}`);
       const isJson = config.log.format === "json";
       // When change events go to stdout, their consumer expects nothing else there.
-      const stream = changeFeed?.place === "stdout" ? Deno.stderr : Deno.stdout;
-      tryWrite(stream, isJson ? readyLine(config, running, clock) : banner(config, running));
+      const stream = changeFeed?.place === "stdout" ? "stderr" : "stdout";
+      log.printBanner(
+        isJson ? readyLine(config, running, logger) : banner(config, running),
+        stream,
+      );
     }
   }
   await untilStopped(stop);
@@ -311,20 +299,4 @@ async function untilPromoted(
   while (!stop.aborted && !isRemoved && !cluster.view.isComplete) {
     await clock.sleep(PROMOTION_POLL_MS);
   }
-}
-
-/** Aborts on the first SIGINT or SIGTERM. A second signal exits immediately. */
-function stopSignal(logger: Logger): AbortSignal {
-  const stop = new AbortController();
-  for (const signal of ["SIGINT", "SIGTERM"] as const) {
-    Deno.addSignalListener(signal, () => {
-      if (stop.signal.aborted) {
-        logger.warn("Exiting on a second signal; the next start may replay the log", { signal });
-        Deno.exit(1);
-      }
-      logger.info("Stopping", { signal });
-      stop.abort();
-    });
-  }
-  return stop.signal;
 }

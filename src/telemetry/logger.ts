@@ -77,11 +77,15 @@ export class Logger {
     this.#write("DEBUG", message, fields);
   }
 
-  #write(level: LogLevel, message: string, fields: LogFields): void {
-    if (!this.isOn(level)) return;
-    const { format, component, sink, wallClockMs } = this.#options;
+  /** The line of a message, with its newline, whether or not `level` is written. */
+  formatLine(level: LogLevel, message: string, fields: LogFields): string {
+    const { format, component, wallClockMs } = this.#options;
     const line = { time: new Date(wallClockMs()).toISOString(), level, component, message, fields };
-    sink(format === "json" ? jsonLine(line) : textLine(line));
+    return format === "json" ? jsonLine(line) : textLine(line);
+  }
+
+  #write(level: LogLevel, message: string, fields: LogFields): void {
+    if (this.isOn(level)) this.#options.sink(this.formatLine(level, message, fields));
   }
 }
 

@@ -22,4 +22,10 @@ export const EXCEPTIONS: readonly Exception[] = [
     reason:
       "Bytes of the -wal of a node that does not run; its lock is held and no connection is open",
   },
+  {
+    rule: "console",
+    path: "src/server/node_log.ts",
+    count: 2,
+    reason: "Redirects what libraries print into the log",
+  },
 ];

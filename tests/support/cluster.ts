@@ -152,7 +152,7 @@ export class TestCluster implements AsyncDisposable {
 
 /** Sends statements to a member. @returns the response body. */
 export async function execute(
-  { node }: Member,
+  { node }: Pick<Member, "node">,
   statements: readonly unknown[],
   query = "",
 ): Promise<string> {
@@ -166,7 +166,7 @@ export async function execute(
 
 /** Runs one query on a member. @returns the values, as JSON. */
 export async function values(
-  { node }: Member,
+  { node }: Pick<Member, "node">,
   sql: string,
   level = "linearizable",
 ): Promise<string> {
@@ -180,7 +180,7 @@ export async function values(
 }
 
 /** The body of a GET. @throws {DOMException} on timeout. */
-export async function get({ node }: Member, path: string): Promise<string> {
+export async function get({ node }: Pick<Member, "node">, path: string): Promise<string> {
   const signal = AbortSignal.timeout(GET_MS_MAX);
   return await (await fetch(node.url + path, { signal })).text();
 }
