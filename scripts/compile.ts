@@ -10,13 +10,14 @@ import { dirname, resolve } from "node:path";
 import { platformRefusal } from "../src/os/deno_platform.ts";
 import { buildWithLauncher } from "./executable/launcher.ts";
 import { BuildError, findParts, type Parts, PROJECT, runTool } from "./executable/parts.ts";
+import { smokeRun } from "./executable/smoke_run.ts";
 
 const USAGE = "Usage: deno task compile [--output FILE] [--launcher]";
 
 export type BuildKind = "deno compile" | "the launcher";
 
 /**
- * Builds the executable. An existing file is replaced only by a complete one.
+ * Builds the executable. An existing file is replaced only by one that has served queries.
  * @throws {BuildError}
  */
 export async function compile(
@@ -35,9 +36,10 @@ export async function compile(
       showsProgress: true,
     });
     const parts = findParts(PROJECT);
-    const built = `${work}/dust`;
+    const built = resolve(work, "dust");
     const isCompiled = !mustUseLauncher && await tryDenoCompile(parts, built);
     if (!isCompiled) await buildWithLauncher(parts, { output: built, work });
+    await smokeRun(built);
     await Deno.rename(built, output);
     return isCompiled ? "deno compile" : "the launcher";
   } finally {

@@ -1,7 +1,8 @@
-import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { basename, join } from "node:path";
 import { isBaseMissing } from "./compile.ts";
 import { findParts, PROJECT, runtimeOptions } from "./executable/parts.ts";
+import { smokeRun } from "./executable/smoke_run.ts";
 
 Deno.test("findParts() has exactly the Workers that the program starts, under unique names", () => {
   const { workers } = findParts(PROJECT);
@@ -51,6 +52,23 @@ Deno.test("deno task compile names the cause of a failure in one sentence", asyn
     1,
     "Cannot build the executable: cannot write to /does/not: No such file or directory\n",
   ]);
+});
+
+Deno.test("smokeRun() refuses a file that does not start, exits, or fails a query", async () => {
+  const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
+  const run = async (script: string, mode = 0o755): Promise<void> => {
+    await Deno.writeTextFile(`${folder}/dust`, `#!/bin/sh\n${script}\n`, { mode });
+    await smokeRun(`${folder}/dust`);
+  };
+  try {
+    await rejects(run("", 0o644), /^BuildError: what was built does not start: /);
+    await rejects(run("echo No library >&2; exit 3"), /it has exited \(status 3\)\nNo library$/);
+    await rejects(run("exit 0"), /it has exited \(status 0\)$/);
+    const node = `'${Deno.execPath()}' run -A --quiet '${PROJECT}/main.ts'`;
+    await rejects(run(`DUST_HTTP_MAX_BODY=2000 exec ${node} "$@"`), /: \/db\/query returned /);
+  } finally {
+    await Deno.remove(folder, { recursive: true });
+  }
 });
 
 function* sourceFiles(folder: string): Generator<string> {

@@ -11,8 +11,6 @@ spec:
     - name: http
       port: 4001
       targetPort: http
-  # The requests of one libSQL transaction must reach the same node.
-  sessionAffinity: ClientIP
 ---
 apiVersion: v1
 kind: Service
@@ -96,6 +94,12 @@ spec:
               containerPort: 4001
             - name: raft
               containerPort: 4002
+          # The Service learns of a terminating pod only while it stops. The node keeps serving until
+          # no new connections arrive. The `sleep` action would need Kubernetes 1.30.
+          lifecycle:
+            preStop:
+              exec:
+                command: ["sleep", "5"]
           # Allows a day for a replay, a copy from the leader, or the wait for a majority.
           startupProbe:
             httpGet:

@@ -29,6 +29,12 @@ const SYMBOLS = {
 const ATTEMPTS_MAX = 20;
 const RETRY_MS = 250;
 
+/**
+ * How long a start may hold up the manager. Boot targets wait for READY=1, and a node may have to wait
+ * for other nodes indefinitely.
+ */
+const START_MS_MAX = 5_000;
+
 export interface ServiceManagerOptions {
   /** The process environment. NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID are read. */
   readonly environment: Readonly<Record<string, string>>;
@@ -42,17 +48,26 @@ export class ServiceManager {
   readonly #options: ServiceManagerOptions;
   readonly #address: Uint8Array<ArrayBuffer> | undefined;
   #watchdog: Timer | undefined;
+  #startLimit: Timer | undefined;
 
   constructor(options: ServiceManagerOptions) {
     this.#options = options;
     this.#address = socketAddress(options.environment["NOTIFY_SOCKET"] ?? "");
   }
 
+  /** Reports the start as finished, with `status`, unless `ready` or `stopping` follows soon. */
+  starting(status: string): void {
+    if (this.#address === undefined) return;
+    this.#startLimit = this.#options.clock.startTimer(START_MS_MAX, () => this.ready(status));
+  }
+
   /**
-   * Reports that the node is serving, and starts the watchdog keep-alives if the manager wants
+   * Reports that the start has finished, and starts the watchdog keep-alives if the manager wants
    * them. `status` is one human-readable line.
    */
   ready(status: string): void {
+    this.#startLimit?.cancel();
+    this.#watchdog?.cancel();
     this.#notify(`READY=1\nSTATUS=${status}\n`);
     const periodMs = watchdogMs(this.#options.environment);
     if (this.#address !== undefined && periodMs !== undefined) this.#feedEvery(periodMs / 2);
@@ -60,6 +75,7 @@ export class ServiceManager {
 
   /** Reports that shutdown has begun. */
   stopping(): void {
+    this.#startLimit?.cancel();
     this.#notify("STOPPING=1\nSTATUS=Stopping\n");
   }
 

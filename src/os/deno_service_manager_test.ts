@@ -23,8 +23,14 @@ for (const kind of ["path", "abstract"] as const) {
         const environment = { NOTIFY_SOCKET: socket.name, ...WATCHDOG };
         const manager = new ServiceManager({ environment, clock, onFailure: unexpected });
         strictEqual(clock.timerCount, 0);
+        manager.starting("Waiting");
+        if (kind === "path") {
+          clock.advance(5_000);
+          strictEqual(await socket.next(), "READY=1\nSTATUS=Waiting\n");
+        }
         manager.ready("Serving");
         strictEqual(await socket.next(), "READY=1\nSTATUS=Serving\n");
+        strictEqual(clock.timerCount, 1, "only the watchdog");
         for (let count = 0; count < 2; count++) {
           clock.advance(2_000);
           strictEqual(await socket.next(), "WATCHDOG=1\n");

@@ -75,7 +75,7 @@ export async function runNode(
       clock,
       onFailure: (reason) => logger.warn("Cannot notify the service manager", { reason }),
     });
-    return await runUntilStopped({ config, clock, logger, stop }, { manager, log });
+    return await runUntilStopped({ config, clock, logger, stop }, { manager, log, environment });
   } catch (error) {
     printFatal(error);
     return exitStatusOf(error);
@@ -84,7 +84,11 @@ export async function runNode(
 
 async function runUntilStopped(
   { config, clock, logger, stop }: Pick<NodeParts, "config" | "clock" | "logger" | "stop">,
-  { manager, log }: { readonly manager: ServiceManager; readonly log: NodeLog },
+  { manager, log, environment }: {
+    readonly manager: ServiceManager;
+    readonly log: NodeLog;
+    readonly environment: Readonly<Record<string, string>>;
+  },
 ): Promise<number> {
   await assertNoFile(config.dataDirectory);
   const writeProfiles = await readingSettings(() => openProfiles(config, logger));
@@ -135,8 +139,11 @@ async function runUntilStopped(
   };
   const port = await listenForClients(parts, tls);
   if (port === undefined) return 1;
+  manager.starting(`Not ready yet; see ${nodeIdentity(config).apiUrl}/readyz`);
   const { threads: httpThreads } = port;
-  const stopExport = await readingSettings(() => openOtlp(parts, () => port.api.variables()));
+  const stopExport = await readingSettings(() =>
+    openOtlp(parts, { environment, variables: () => port.api.variables() })
+  );
   let running = await new NodeStart({ ...parts, httpThreads }).run();
   if (running?.isRemoved === true && discovery.isConfigured) {
     // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
@@ -236,7 +243,7 @@ async function openProfiles(
 /** @returns the function that stops the export of metrics, if there is one. */
 async function openOtlp(
   { config: { otlp, nodeId }, clock, logger }: NodeParts,
-  variables: OtlpOptions["variables"],
+  sources: Pick<OtlpOptions, "environment" | "variables">,
 ): Promise<(() => Promise<void>) | undefined> {
   if (otlp === undefined) return undefined;
   // Imported lazily: the SDK is large, and most nodes do not use it.
@@ -244,7 +251,7 @@ async function openOtlp(
   const { startOtlpExport }: typeof import("./services/otlp_export.ts") = embedded === undefined
     ? await import("./services/otlp_export.ts")
     : await import(`file://${embedded}`);
-  return startOtlpExport(otlp, { nodeId, variables, clock, logger });
+  return startOtlpExport(otlp, { ...sources, nodeId, clock, logger });
 }
 
 async function openCdc(

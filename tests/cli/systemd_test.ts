@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { hasListener, NotifySocket } from "../support/fakes/notify_socket.ts";
-import { startNode } from "../support/process.ts";
+import { freePort, isReady, startNode } from "../support/process.ts";
 
 const UNIT = new URL("../../scripts/systemd/dust.service", import.meta.url);
 const SETTINGS = new URL("../../scripts/systemd/dust.env", import.meta.url);
@@ -28,6 +28,22 @@ Deno.test({
     } finally {
       await Deno.remove(folder, { recursive: true });
     }
+  },
+});
+
+Deno.test({
+  name: "a node that waits for other nodes does not hold up the boot",
+  ignore: !(await hasListener()),
+  fn: async () => {
+    await using socket = await NotifySocket.open(`@dust-test-${Deno.pid}`);
+    await using node = await startNode({
+      flags: ["-bootstrap-expect", "2", "-join", `127.0.0.1:${freePort()}`],
+      environment: { NOTIFY_SOCKET: socket.name, WATCHDOG_USEC: "100000" },
+      isNotAwaited: true,
+    });
+    strictEqual(await socket.next(), `READY=1\nSTATUS=Not ready yet; see ${node.url}/readyz\n`);
+    strictEqual(await socket.next(), "WATCHDOG=1\n");
+    strictEqual(await isReady(node.url), false);
   },
 });
 

@@ -273,6 +273,8 @@ sandboxTest(
     await until(first, ["curl", "-sfX", "DELETE", "localhost:4001/running-write"]);
     match(await write, /"error"/);
 
+    await output(first, ...container.lifecycle.preStop.exec.command);
+
     // Without a majority a pod is not ready, but must not be restarted.
     for (const pod of [second, third]) {
       const { code, stderr } = await pod.stop("SIGTERM");

@@ -43,11 +43,15 @@ function counterOf(request: Uint8Array, name: string): bigint | undefined {
 
 async function startReceiver(
   credentials: grpc.ServerCredentials,
-): Promise<Disposable & { readonly endpoint: string; readonly requests: Buffer[] }> {
+): Promise<
+  Disposable & { readonly endpoint: string; readonly requests: Buffer[]; readonly keys: unknown[] }
+> {
   const requests: Buffer[] = [];
+  const keys: unknown[] = [];
   const server = new grpc.Server();
   const same = (bytes: Buffer): Buffer => bytes;
-  const handle: grpc.handleUnaryCall<Buffer, Buffer> = ({ request }, respond) => {
+  const handle: grpc.handleUnaryCall<Buffer, Buffer> = ({ request, metadata }, respond) => {
+    keys.push(...metadata.get("x-api-key"));
     requests.push(request);
     respond(null, Buffer.alloc(0));
   };
@@ -63,6 +67,7 @@ async function startReceiver(
   return {
     endpoint: `127.0.0.1:${port}`,
     requests,
+    keys,
     [Symbol.dispose]: () => server.forceShutdown(),
   };
 }
@@ -76,6 +81,7 @@ Deno.test("a clean stop exports the last metrics and writes both profiles", asyn
   using receiver = await startReceiver(grpc.ServerCredentials.createInsecure());
   await using node = await startNode({
     nodeId: "seven",
+    environment: { OTEL_EXPORTER_OTLP_HEADERS: "X-API-Key=a%20b=,secret" },
     flags: [
       ...["-otlp-endpoint", receiver.endpoint, "-otlp-insecure", "-otlp-interval", "1h"],
       ...["-cpu-profile", `${folder.path}/cpu`, "-mem-profile", `${folder.path}/heap`],
@@ -86,6 +92,8 @@ Deno.test("a clean stop exports the last metrics and writes both profiles", asyn
   strictEqual((await node.stop("SIGTERM")).code, 0, node.log());
   const [request] = receiver.requests;
   ok(request, node.log());
+  deepStrictEqual(receiver.keys, ["a b="]);
+  match(node.log(), /invalid header.* variable=OTEL_EXPORTER_OTLP_HEADERS position=2\n/);
   strictEqual(counterOf(request, "rqlite.http.executions"), 1n);
   const resource = Object.fromEntries(
     fields(request, 1, 1, 1).map((each) => [String(fields(each, 1)), String(fields(each, 2, 1))]),

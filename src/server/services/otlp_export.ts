@@ -28,6 +28,7 @@ import { readPemSync } from "../../os/deno_pem_file.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 import { callUnary, type GrpcServer } from "../../transport/grpc/unary_call.ts";
+import { type OtlpHeaders, otlpHeaders } from "./otlp_headers.ts";
 
 const EXPORT_METHOD = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
 
@@ -47,6 +48,7 @@ type Time = [seconds: number, nanoseconds: number];
 
 export interface OtlpOptions {
   readonly nodeId: string;
+  readonly environment: Readonly<Record<string, string>>;
   /** The current content of /debug/vars. */
   readonly variables: () => Variables;
   readonly clock: Clock;
@@ -60,13 +62,17 @@ export interface OtlpOptions {
  */
 export function startOtlpExport(
   config: OtlpConfig,
-  { nodeId, variables, clock, logger }: OtlpOptions,
+  { nodeId, environment, variables, clock, logger }: OtlpOptions,
 ): (() => Promise<void>) | undefined {
   const { endpoint, intervalMs } = config;
   const collector = settingsProblem(config) ?? collectorOf(config);
   if (typeof collector === "string") {
     logger.error("Cannot export metrics to the OpenTelemetry collector", { reason: collector });
     return undefined;
+  }
+  const { headers, invalid } = otlpHeaders(environment);
+  for (const entry of invalid) {
+    logger.warn("Ignoring an invalid header for the OpenTelemetry collector", entry);
   }
   const resource = defaultResource().merge(detectResources({ detectors: [envDetector] })).merge(
     resourceFromAttributes({
@@ -78,7 +84,7 @@ export function startOtlpExport(
   const startTime = timeOf(clock.wallMs());
   let final: Variables | undefined;
   const reader = new PeriodicExportingMetricReader({
-    exporter: grpcExporter(collector, logger),
+    exporter: grpcExporter(collector, headers, logger),
     exportIntervalMillis: intervalMs,
     exportTimeoutMillis: Math.min(intervalMs, EXPORT_TIMEOUT_MS),
     metricProducers: [{
@@ -134,7 +140,11 @@ function collectorOf(config: OtlpConfig): GrpcServer | string {
  * Logs when exports begin to fail, and when they succeed again. OpenTelemetry's own gRPC exporter
  * finds grpc-js by a `require` at run time, which fails in the bundled executable.
  */
-function grpcExporter(collector: GrpcServer, logger: Logger): PushMetricExporter {
+function grpcExporter(
+  collector: GrpcServer,
+  metadata: OtlpHeaders["headers"],
+  logger: Logger,
+): PushMetricExporter {
   const endpoint = collector.address;
   let isFailing = false;
   return {
@@ -143,7 +153,7 @@ function grpcExporter(collector: GrpcServer, logger: Logger): PushMetricExporter
         ProtobufMetricsSerializer.serializeRequest(metrics),
         "grpcExporter: no request",
       );
-      const call = { path: EXPORT_METHOD, request, metadata: {}, timeoutMs: EXPORT_TIMEOUT_MS };
+      const call = { path: EXPORT_METHOD, request, metadata, timeoutMs: EXPORT_TIMEOUT_MS };
       callUnary(collector, call).then(() => {
         if (isFailing) {
           logger.warn("The OpenTelemetry collector accepts metrics again", { endpoint });
