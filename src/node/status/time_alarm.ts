@@ -6,8 +6,10 @@
 import type { Node, NodeObserver } from "../node.ts";
 import { TIME_AHEAD_MS_MAX } from "../write/proposed_time.ts";
 
-/** The interval between checks, and so between warnings. */
-const ALARM_MS = 60_000;
+const CHECK_MS = 1_000;
+
+/** The interval between warnings. */
+const REPEAT_MS = 60_000;
 
 /** One per node. */
 export class TimeAlarm implements NodeObserver {
@@ -21,9 +23,11 @@ export class TimeAlarm implements NodeObserver {
   }
 
   onTick(nowMs: number): void {
-    if (nowMs < this.#nextMs || !this.#node.isLeader) return;
-    this.#nextMs = nowMs + ALARM_MS;
+    // Until the node is ready, its database may have the time of an old entry.
+    if (nowMs < this.#nextMs || !this.#node.isLeader || !this.#node.isReady) return;
     const { timeAheadMs } = this.#node.loop;
-    if (timeAheadMs > TIME_AHEAD_MS_MAX) this.#warn(timeAheadMs);
+    const isAhead = timeAheadMs > TIME_AHEAD_MS_MAX;
+    this.#nextMs = nowMs + (isAhead ? REPEAT_MS : CHECK_MS);
+    if (isAhead) this.#warn(timeAheadMs);
   }
 }

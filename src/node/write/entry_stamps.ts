@@ -71,7 +71,12 @@ export class EntryStamps {
       this.#setBackIndex = inputs.lastIndex + 1 + setBack;
       this.#time.forget();
     }
-    const nowMs = Math.min(this.#time.next(now, this.#known(inputs)), NOW_MS_END - 1);
+    // Other entries do not move the database's time, so a clock that is wrong only for them must not.
+    const isUsed = setBack >= 0 ||
+      batch.some(({ payload }) => kindByteOf(payload) === KIND.execute);
+    const known = this.#known(inputs);
+    const timeMs = isUsed ? this.#time.next(now, known) : Math.floor(this.#time.peek(now, known));
+    const nowMs = Math.min(timeMs, NOW_MS_END - 1);
     const stampedMs = Math.floor(now.monotonicMs);
     // Only the first entry gets the elapsed time; no time passes within a batch.
     let elapsedMs = Math.min(stampedMs - this.#stampedMs, ELAPSED_MS_MAX);

@@ -49,11 +49,19 @@ export class ProposedTime {
     now: Moment,
     cluster: { readonly others: readonly NodeId[]; readonly stateMs: number },
   ): number {
-    const elapsedMs = Math.max(0, now.monotonicMs - this.#lastAtMs);
-    const advancedMs = Math.max(this.#lastMs + elapsedMs / 2, cluster.stateMs);
-    this.#lastMs = Math.max(advancedMs, this.#medianMs(now, cluster.others));
+    this.#lastMs = this.peek(now, cluster);
     this.#lastAtMs = now.monotonicMs;
     return Math.floor(this.#lastMs);
+  }
+
+  /** The time that `next` would return, before rounding. Later times may be earlier than this one. */
+  peek(
+    now: Moment,
+    cluster: { readonly others: readonly NodeId[]; readonly stateMs: number },
+  ): number {
+    const elapsedMs = Math.max(0, now.monotonicMs - this.#lastAtMs);
+    const advancedMs = Math.max(this.#lastMs + elapsedMs / 2, cluster.stateMs);
+    return Math.max(advancedMs, this.#medianMs(now, cluster.others));
   }
 
   /** How far the replicated time is ahead of the voters' clocks; 0 if it is not. */
