@@ -23,6 +23,12 @@ const PAUSE_MS = 1_000;
 /** How long the leader keeps a load's entry in its log for members that have not received it. */
 const ENTRY_KEPT_MS = 5_000;
 
+/**
+ * How long the load's client, and the writes behind it, wait for a switch. It takes longer the larger
+ * the file is; only a stalled disk needs this long.
+ */
+const SWITCH_WAIT_MS_MAX = 60 * 60 * 1000;
+
 export interface LoadSwitchOptions {
   readonly node: Node;
   readonly files: LoadPort;
@@ -46,6 +52,10 @@ export interface LoadSwitchOptions {
 export class LoadSwitch implements NodeObserver {
   readonly #options: LoadSwitchOptions;
   #isSwitching = false;
+  /** Until when the current switch suspends the deadlines of writes. */
+  #patientUntilMs = 0;
+  /** The entry whose switch was last begun. */
+  #begunIndex = 0;
   #retryMs = 0;
   #cleanUpMs = 0;
   /** For staged files whose load has ended: the index after which they are not needed. */
@@ -59,7 +69,10 @@ export class LoadSwitch implements NodeObserver {
   onTick(nowMs: number): void {
     const { node, files, onMissing, onFatal } = this.#options;
     const load = node.loop.applyQueue.awaitedLoad;
-    if (this.#isSwitching) return;
+    if (this.#isSwitching) {
+      if (nowMs < this.#patientUntilMs) node.loop.proposals.suspendDeadlines(nowMs);
+      return;
+    }
     if (load === undefined) {
       if (nowMs < this.#cleanUpMs) return;
       this.#cleanUpMs = Infinity;
@@ -70,6 +83,9 @@ export class LoadSwitch implements NodeObserver {
     if (node.isQuarantined || nowMs < this.#retryMs) return;
     if (!files.stagedNames.includes(load.name)) return onMissing(load.entry.index);
     this.#isSwitching = true;
+    // Retries on a full disk could go on for ever.
+    this.#patientUntilMs = load.entry.index === this.#begunIndex ? 0 : nowMs + SWITCH_WAIT_MS_MAX;
+    this.#begunIndex = load.entry.index;
     runInBackground(this.#switchTo(load).then(() => this.#isSwitching = false), onFatal);
   }
 

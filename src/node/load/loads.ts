@@ -7,7 +7,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { crc32c } from "../../base/crc32c.ts";
-import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
+import { isCode, messageOf, notLeader, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { FEATURE_LEVEL_LOADS } from "../../command/feature_level.ts";
 import { parseStagedName } from "../../command/load_name.ts";
@@ -17,6 +17,7 @@ import { NO_NODE } from "../../raft/types.ts";
 import { FORWARD_RETRY_MS } from "../forwarding/leader_call.ts";
 import { LEADER_WAIT_MS_MAX } from "../limits.ts";
 import type { Node } from "../node.ts";
+import { WRITE_TIMED_OUT } from "../write/proposals.ts";
 import {
   type CallMember,
   type LoadCall,
@@ -199,8 +200,9 @@ async function* withChecksum(
 }
 
 function unknownOutcome(cause: unknown): OperatingError {
-  const text =
-    "The leader was lost during the load: the database is either the old or the new one, " +
-    "so check it or repeat the load";
+  const text = messageOf(cause) === WRITE_TIMED_OUT
+    ? "The load has not finished in time, and may still take effect: see store.load in the leader's /status"
+    : "The leader was lost during the load: the database is either the old or the new one, " +
+      "so check it or repeat the load";
   return new OperatingError("outcome_unknown", text, { cause });
 }

@@ -29,7 +29,7 @@ export interface Proposal {
   readonly queueDeadlineMs: number;
   /** The monotonic deadline for the result; not before `queueDeadlineMs`. */
   readonly deadlineMs: number;
-  /** Whether that deadline is suspended while a long write (A4) runs, and for a while after it. */
+  /** Whether that deadline is suspended during and just after a long write (A4) or a load (S6). */
   readonly isPatient?: boolean | undefined;
   readonly resolve: (outcome: WriteOutcome) => void;
   readonly reject: (error: OperatingError) => void;
@@ -41,6 +41,9 @@ export interface Proposal {
    */
   readonly isUrgent?: boolean | undefined;
 }
+
+/** The message of an unknown outcome whose cause is the deadline, not a change of leader. */
+export const WRITE_TIMED_OUT = "timed out waiting for the write, which may still be applied";
 
 /** After a long write, the time in which those that waited behind it get their results. */
 const CATCH_UP_MS = 30_000;
@@ -194,12 +197,17 @@ export class Proposals {
     }
   }
 
+  /** Keeps patient writes waiting. Called at every tick while apply is busy with one entry. */
+  suspendDeadlines(nowMs: number): void {
+    this.#patientUntilMs = nowMs + CATCH_UP_MS;
+  }
+
   /**
    * Fails writes whose deadline has passed. Queue deadlines are in order of arrival; result
    * deadlines are not.
    */
   expire(nowMs: number, { hasLongWrite } = { hasLongWrite: false }): void {
-    if (hasLongWrite) this.#patientUntilMs = nowMs + CATCH_UP_MS;
+    if (hasLongWrite) this.suspendDeadlines(nowMs);
     const due = this.#queue.findIndex((proposal) => proposal.queueDeadlineMs > nowMs);
     const late = this.#queue.splice(0, due < 0 ? this.#queue.length : due);
     if (late.length > 0) {
@@ -212,7 +220,7 @@ export class Proposals {
       const { deadlineMs: ownMs = Infinity, isPatient } = this.#waiting.get(index) ?? {};
       const deadlineMs = isPatient === true ? Math.max(ownMs, this.#patientUntilMs) : ownMs;
       if (deadlineMs > nowMs) this.#dueMs = Math.min(this.#dueMs, deadlineMs);
-      else this.#lose(index, "timed out waiting for the write, which may still be applied");
+      else this.#lose(index, WRITE_TIMED_OUT);
     }
   }
 
