@@ -281,7 +281,7 @@ export class Peers implements PeersPort {
     if (!this.#health.maySendSnapshot) {
       throw new OperatingError(
         "conflict",
-        "Cannot send a snapshot: this node's database may have diverged",
+        "Cannot send a snapshot: this node is quarantined, or its database may have diverged",
       );
     }
     const snapshot = this.snapshotToSend(indexMin);

@@ -1,11 +1,18 @@
 /** Builds this node's `MemberHealth` from the status of its parts. */
+import type { QuarantineCause } from "../node/integrity/replica_health.ts";
 import type { Node } from "../node/node.ts";
 import type { MemberHealth, Traffic } from "../node/status/member_health.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 
+const QUARANTINE_ALARMS: Readonly<Record<QuarantineCause, string>> = {
+  diverged: "its database differs from the others, and must be replaced by a copy",
+  corrupt: "it found a corrupt file, and its database must be replaced by a copy",
+  missed_load: "it missed a load, and is catching up with a copy",
+};
+
 /** Sections of /status; undefined for a part that this node does not have. */
 export interface HealthSources {
-  readonly node: Pick<Node, "appliedIndex" | "hasFreeSpace" | "isQuarantined" | "isLeader">;
+  readonly node: Pick<Node, "appliedIndex" | "hasFreeSpace" | "quarantineCause" | "isLeader">;
   readonly commitIndex: number;
   readonly traffic: Traffic;
   readonly replicas: StatusTree | undefined;
@@ -26,7 +33,7 @@ export function memberHealth(sources: HealthSources): MemberHealth {
     cause !== "" && `${text}: ${cause}`;
   const alarms = [
     !node.hasFreeSpace && "its disk is full, or its database has reached the memory limit",
-    node.isQuarantined && "its database differs from the others, and must be replaced by a copy",
+    node.quarantineCause !== undefined && QUARANTINE_ALARMS[node.quarantineCause],
     textIn(replicas, "state") === "undecided" && "the replicas differ, and no majority agrees",
     withCause("its Raft log is damaged", textIn(logScrub, "damage")),
     withCause("its database file is damaged", textIn(stateScan, "damage")),

@@ -3,7 +3,12 @@ import { logIndex } from "../base/ids.ts";
 import { type HealthSources, memberHealth } from "./member_health.ts";
 
 const WELL: HealthSources = {
-  node: { appliedIndex: logIndex(1), hasFreeSpace: true, isQuarantined: false, isLeader: false },
+  node: {
+    appliedIndex: logIndex(1),
+    hasFreeSpace: true,
+    quarantineCause: undefined,
+    isLeader: false,
+  },
   commitIndex: 1,
   traffic: { reads: 0, requests: 0, requestMicroseconds: 0 },
   replicas: { state: "ok" },
@@ -16,7 +21,7 @@ Deno.test("memberHealth() has an alarm for each fault, and for a backup's only o
   deepStrictEqual(memberHealth(WELL).alarms, []);
   const { alarms } = memberHealth({
     ...WELL,
-    node: { ...WELL.node, hasFreeSpace: false, isQuarantined: true, isLeader: true },
+    node: { ...WELL.node, hasFreeSpace: false, quarantineCause: "diverged", isLeader: true },
     replicas: { state: "undecided" },
     logScrub: { damage: "a" },
     stateScan: { damage: "b" },

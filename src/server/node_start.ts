@@ -78,7 +78,7 @@ const BOOTSTRAP_NEEDS_PEERS =
   "Cannot start: -bootstrap-expect requires -join with the Raft addresses of all nodes, or -disco-mode";
 const NON_VOTER_NEEDS_JOIN = "Cannot start: -raft-non-voter requires -join";
 const CANNOT_RECOVER_QUARANTINED =
-  "Cannot recover: this node is quarantined because its database is wrong; list only the other nodes in raft/peers.json, " +
+  "Cannot recover: this node is quarantined because its database is wrong or has missed a load; list only the other nodes in raft/peers.json, " +
   "or delete state/replica to recover from this database as it is";
 
 const WAITING_FOR_DATA =
@@ -450,9 +450,12 @@ export class NodeStart {
       onRemoved: () => this.#removal.resolve(),
       isRemoved: () => this.#wasRemoved,
       onTimeAhead: (aheadMs) =>
-        logger.warn("Replicated time is ahead of the voters' clocks; POST /time resets it", {
-          aheadMs: `${aheadMs}`,
-        }),
+        logger.warn(
+          "The time that writes see is ahead of the voters' clocks; if the clocks are right, POST /time resets it",
+          {
+            aheadMs: `${aheadMs}`,
+          },
+        ),
       logger,
       onFatal: crash,
     });

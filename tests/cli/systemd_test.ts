@@ -2,7 +2,7 @@
  * Dust as a systemd service: notifications are sent at the right moments, and systemd accepts the
  * unit file. Tests are skipped if the programs they need are not installed.
  */
-import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { hasListener, NotifySocket } from "../support/fakes/notify_socket.ts";
 import { freePort, isReady, startNode } from "../support/process.ts";
 
@@ -43,7 +43,7 @@ Deno.test({
     });
     strictEqual(await socket.next(), `READY=1\nSTATUS=Not ready yet; see ${node.url}/readyz\n`);
     strictEqual(await socket.next(), "WATCHDOG=1\n");
-    strictEqual(await isReady(node.url), false);
+    ok(!await isReady(node.url));
   },
 });
 

@@ -1,7 +1,16 @@
 /** Members that lack the file of a load (S6): paused ones, new ones, and survivors of a lost majority. */
 import { doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { execute, type Member, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
-import { dust } from "../support/process.ts";
+import { fileURLToPath } from "node:url";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  STEADY_LEADER,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
+import { dust, startNode } from "../support/process.ts";
 import {
   assertEqualReplicas,
   interrupt,
@@ -33,6 +42,29 @@ Deno.test("a paused voter and a paused read replica miss a load, and copy the le
     strictEqual(await values(member, "SELECT * FROM w"), "[[1]]");
   }
   await assertEqualReplicas(cluster);
+});
+
+Deno.test("a node that has missed a load says that it is catching up, also after a restart (S6, V2)", async () => {
+  const program = fileURLToPath(new URL("../support/faulty_main.ts", import.meta.url));
+  await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER, program });
+  const { leader, other } = await roles(cluster);
+  const assertCatchingUp = async (): Promise<void> => {
+    await eventually(() => Promise.resolve(other.node.log().includes(MISSED)), "the log line");
+    const status = (): Promise<string> => get(other, "/status?key=cluster.replicas");
+    await eventually(async () => /"quarantined"/.test(await status()), "the quarantine");
+    match(await status(), /"reason":"this node is catching up/);
+    match(await values(other, "SELECT 1", "none"), /Cannot serve reads: this node is catching up/);
+    doesNotMatch(other.node.log(), /diverged|differs/);
+  };
+  await Deno.writeTextFile(`${other.dataDirectory}.behind`, "");
+  const version = await mustLoad(leader);
+  await assertCatchingUp();
+  strictEqual((await other.node.stop("SIGTERM")).code, 0);
+  const { name: nodeId, dataDirectory, flags, node: at } = other;
+  other.node = await startNode({ nodeId, dataDirectory, flags, at, program, isNotAwaited: true });
+  await assertCatchingUp();
+  await Deno.remove(`${other.dataDirectory}.behind`);
+  strictEqual(await settledVersion(cluster.members), version);
 });
 
 for (const [mode, flags] of Object.entries(MODES)) {

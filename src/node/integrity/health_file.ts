@@ -67,7 +67,8 @@ function parseRecord(text: string): HealthRecord {
   if (!isRecord(quarantine)) return unknown;
   const { index, verdictIndex } = quarantine;
   if (!isIndex(index) || !isIndex(verdictIndex)) return unknown;
-  return { cleanIndex, quarantine: { index, verdictIndex }, ...upgrade };
+  const load = quarantine.hasMissedLoad === true ? { hasMissedLoad: true } as const : {};
+  return { cleanIndex, quarantine: { index, verdictIndex, ...load }, ...upgrade };
 }
 
 function isRecord(value: unknown): value is Record<string, unknown> {

@@ -97,8 +97,6 @@ export class Quarantine implements NodeObserver {
   #leaderSeenMs = -Infinity;
   #step: QuarantineStep = "none";
   #lastError: string | undefined;
-  /** Only a copy can then end the quarantine, because apply cannot pass the load's entry. */
-  #hasMissedLoad = false;
 
   /**
    * Must be constructed before the node starts, so that no entry is applied to a quarantined
@@ -163,8 +161,8 @@ export class Quarantine implements NodeObserver {
     this.#leaderSeenMs = clock.monotonicMs();
     this.#step = "waiting_for_leader";
     this.#lastError = undefined;
-    this.#hasMissedLoad = kind === "missed_load";
-    this.#setRecord({ ...health.record, quarantine: found });
+    const quarantine = kind === "missed_load" ? { ...found, hasMissedLoad: true } as const : found;
+    this.#setRecord({ ...health.record, quarantine });
     node.loop.setAvoidsLeadership({ avoidsLeadership: true });
     node.healthChanged();
     onChanged({ kind, index: found.index });
@@ -209,7 +207,9 @@ export class Quarantine implements NodeObserver {
     // Retry a save that failed on a full disk.
     if (!this.#isSaved && nowMs >= this.#nextMs) this.#save();
     if (!health.isQuarantined) return;
-    if (!this.#hasMissedLoad && !health.mayStayQuarantined(node.id, node.loop.configuration)) {
+    // After a missed load only a copy helps, because apply cannot pass the load's entry.
+    const needsCopy = health.quarantineCause === "missed_load";
+    if (!needsCopy && !health.mayStayQuarantined(node.id, node.loop.configuration)) {
       return this.#leaveWithoutReseed();
     }
     if (nowMs >= this.#nextCensusMs) this.#pollVoters(nowMs);

@@ -20,11 +20,25 @@ import type { ConsistencyResult } from "./consistency_result.ts";
 export interface HealthRecord {
   /** The index up to which the database was copied from another node. */
   readonly cleanIndex: number;
-  /** Set if the database diverged at `index`, according to the check result at `verdictIndex`. */
-  readonly quarantine: { readonly index: number; readonly verdictIndex: number } | undefined;
+  /**
+   * Set if the database diverged at `index`, according to the check result at `verdictIndex`, or lacks
+   * the load (S6) at `index`. Both are 0 for a corrupt file.
+   */
+  readonly quarantine:
+    | { readonly index: number; readonly verdictIndex: number; readonly hasMissedLoad?: true }
+    | undefined;
   /** Set from the start of a rolling upgrade until the replicas are equal (mixed_builds.ts). */
   readonly isUpgrading?: true | undefined;
 }
+
+export type QuarantineCause = "diverged" | "corrupt" | "missed_load";
+
+/** What clients and operators are told. */
+export const QUARANTINE_REASONS: Readonly<Record<QuarantineCause, string>> = {
+  diverged: "this node has diverged from the other replicas and is being re-seeded",
+  corrupt: "this node found a corrupt file and is catching up by copying the leader's database",
+  missed_load: "this node is catching up: it missed a load and is copying the leader's database",
+};
 
 /** Persists the health record. */
 export interface HealthStore {
@@ -57,11 +71,19 @@ export class ReplicaHealth {
   }
 
   /**
-   * Whether this node's database is known to be wrong. It then serves no reads and leads only
+   * Whether this node's database is known to be wrong or to lack a load. It then serves no reads and leads only
    * briefly.
    */
   get isQuarantined(): boolean {
     return this.#record.quarantine !== undefined;
+  }
+
+  /** Undefined outside quarantine. */
+  get quarantineCause(): QuarantineCause | undefined {
+    const { quarantine } = this.#record;
+    if (quarantine === undefined) return undefined;
+    if (quarantine.hasMissedLoad === true) return "missed_load";
+    return quarantine.index === 0 ? "corrupt" : "diverged";
   }
 
   /** Whether the last check found different digests and none had a majority. */

@@ -92,6 +92,7 @@ Deno.test("HealthFile persists the record, and treats an unparsable one as quara
     Deno.writeTextFileSync(`${directory}/replica`, text);
     const { record } = await HealthFile.open(options);
     deepStrictEqual(record, { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } }, text);
+    deepStrictEqual(new ReplicaHealth(record).quarantineCause, "corrupt");
   }
   await Deno.remove(directory, { recursive: true });
 });

@@ -13,6 +13,7 @@ import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { StateMachineStats } from "../ports.ts";
 import { NO_HEALTHY_REPLICA_ADVICE } from "../integrity/quarantine_census.ts";
+import { QUARANTINE_REASONS } from "../integrity/replica_health.ts";
 import { type MemberStatus, type NodeStatus, storeStatus } from "./store_status.ts";
 
 /** How long a status request waits for fresh stats from a busy writer. */
@@ -59,7 +60,7 @@ export type ReadinessReport =
   | { readonly state: "ready" }
   | { readonly state: "no_leader" }
   | { readonly state: "leader_not_contactable"; readonly error: string }
-  | { readonly state: "store_not_ready" }
+  | { readonly state: "store_not_ready"; readonly error?: string }
   | { readonly state: "stranded"; readonly error: string }
   | { readonly state: "sync_failed"; readonly error: string }
   | { readonly state: "database_failed"; readonly error: string };
@@ -195,6 +196,8 @@ export class NodeReport {
   #obstacleOf({ node, cluster }: OpenedNode): ReadinessReport | undefined {
     if (node.hasNoHealthyReplica) return { state: "stranded", error: NO_HEALTHY_REPLICA_ADVICE };
     if (node.leaderId === NO_NODE) return { state: "no_leader" };
+    const cause = node.quarantineCause;
+    if (cause !== undefined) return { state: "store_not_ready", error: QUARANTINE_REASONS[cause] };
     if (!node.isReady || this.#stop.aborted) return { state: "store_not_ready" };
     if ((node.leaderContactAgeMs ?? Infinity) > LEADER_SILENCE_MS_MAX) {
       return { state: "leader_not_contactable", error: "timeout waiting for node to respond" };

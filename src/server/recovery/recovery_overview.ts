@@ -69,7 +69,7 @@ function unusableNodeLines(
   if (word === "removed") return [`${title} was removed from its cluster and does not count.`];
   if (word === "quarantined") {
     return [
-      `${title} is in quarantine: its database is wrong and cannot be used for a new cluster.`,
+      `${title} is in quarantine: its database is wrong or has missed a load, and cannot be used for a new cluster.`,
     ];
   }
   const damage = report.parts.find(({ status }) => status === "damaged");

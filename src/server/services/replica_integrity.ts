@@ -13,7 +13,11 @@ import { replicaMetricsText } from "../../node/status/node_metrics.ts";
 import type { Peers } from "../../node/peers.ts";
 import type { LogPort, StateDigest, StateMachinePort } from "../../node/ports.ts";
 import { Quarantine, type QuarantineChange } from "../../node/integrity/quarantine.ts";
-import type { ReplicaHealth } from "../../node/integrity/replica_health.ts";
+import {
+  QUARANTINE_REASONS,
+  type QuarantineCause,
+  type ReplicaHealth,
+} from "../../node/integrity/replica_health.ts";
 import { NO_HEALTHY_REPLICA_ADVICE } from "../../node/integrity/quarantine_census.ts";
 import { type ReplicaAlarm, ReplicaWatch } from "../../node/integrity/replica_watch.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -42,18 +46,21 @@ const UNDECIDED_STOP =
   "Stopping because of --on-divergence=stop: replicas have diverged and no majority agrees on the data; " +
   "start the nodes with --on-divergence=serve to read the data of each one";
 
-const QUARANTINED =
-  "This node's database differs from the other replicas; it is quarantined and serves no reads until it is re-seeded";
-
-const MISSED_LOAD =
-  "This node did not receive the file of a load; it is quarantined until it has copied the leader's database";
+const QUARANTINED: Readonly<Record<QuarantineCause, string>> = {
+  diverged:
+    "This node's database differs from the other replicas; it is quarantined and serves no reads until it is re-seeded",
+  corrupt:
+    "This node found a corrupt file; it is quarantined and serves no reads until it has copied the leader's database",
+  missed_load:
+    "This node did not receive the file of a load; it is catching up, and is quarantined until it has copied the leader's database",
+};
 
 const MISSED =
   "This node has missed consistency checks for minutes: its database is too large for the current write rate " +
   "and the available free space";
 
 const GIVEN_UP =
-  "This node is serving reads again although its database diverged: no healthy majority is left";
+  "This node is serving reads again although its database may be wrong: no healthy majority is left";
 
 const UPGRADE_BEGUN =
   "A rolling upgrade is in progress; replicas are compared more often until all members run one build";
@@ -176,7 +183,7 @@ export class ReplicaIntegrity {
   status(): StatusTree {
     const { health } = this.#options;
     const { last, alarmCount } = this.watch;
-    const isQuarantined = health.isQuarantined;
+    const { isQuarantined, quarantineCause: cause } = health;
     return {
       alarms: alarmCount,
       compared_at: last === undefined ? "" : new Date(last.wallMs).toISOString(),
@@ -186,8 +193,12 @@ export class ReplicaIntegrity {
       missed_comparisons: this.watch.missedCount,
       state: isQuarantined ? "quarantined" : health.isUndecided ? "undecided" : "ok",
       upgrade: this.#builds.isMixed ? "mixed" : this.#builds.isUpgrading ? "comparing" : "none",
-      ...(isQuarantined
-        ? { renewal: this.quarantine.step, renewal_error: this.quarantine.lastError ?? "" }
+      ...(cause !== undefined
+        ? {
+          reason: QUARANTINE_REASONS[cause],
+          renewal: this.quarantine.step,
+          renewal_error: this.quarantine.lastError ?? "",
+        }
         : {}),
       ...(health.hasNoHealthyReplica ? { advice: NO_HEALTHY_REPLICA_ADVICE } : {}),
     };
@@ -248,14 +259,14 @@ export class ReplicaIntegrity {
   }
 
   #logQuarantineChange(change: QuarantineChange): void {
-    const { logger } = this.#options;
+    const { logger, health: { quarantineCause: cause = "diverged" } } = this.#options;
     const status = { index: String(change.index) };
     if (change.kind === "left") {
       logger.warn("This node's database was re-seeded from a snapshot", status);
     } else if (change.kind === "given_up") logger.error(GIVEN_UP, status);
     else if (change.kind === "stranded") logger.error(NO_HEALTHY_REPLICA_ADVICE, status);
-    else if (change.kind === "missed_load") logger.warn(MISSED_LOAD, status);
-    else logger.error(QUARANTINED, status);
+    else if (cause === "missed_load") logger.warn(QUARANTINED[cause], status);
+    else logger.error(QUARANTINED[cause], status);
   }
 
   #logAlarm(alarm: ReplicaAlarm): void {
