@@ -99,6 +99,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/cli/bench_test.ts",
   "tests/cli/main_test.ts",
   "tests/cli/secure_cluster_test.ts",
+  "tests/cli/service_test.ts",
   "tests/cli/shell_test.ts",
   "tests/cli/shutdown_test.ts",
   "tests/features/auto_restore_test.ts",

@@ -114,10 +114,10 @@ Deno.test("a follower with a corrupt database exits, and is re-seeded by the lea
   const stop = writeOn(leader);
   await cluster.restart(victim);
   const { answers } = await untilRenewed(victim, WRONG);
-  for (const answer of answers) match(answer, /has diverged/);
+  for (const answer of answers) match(answer, /found a corrupt file/);
   const acknowledged = await stop();
   ok(acknowledged.length > 0);
-  match(victim.node.log(), /serves no reads until it is re-seeded/);
+  match(victim.node.log(), /found a corrupt file; .* serves no reads until it is re-seeded/);
   await untilWritten(cluster, acknowledged);
   deepStrictEqual(await everywhere(cluster, "SELECT sum(length(v)) FROM t"), new Set(["[[5000]]"]));
 });

@@ -50,7 +50,7 @@ const QUARANTINED: Readonly<Record<QuarantineCause, string>> = {
   diverged:
     "This node's database differs from the other replicas; it is quarantined and serves no reads until it is re-seeded",
   corrupt:
-    "This node found a corrupt file; it is quarantined and serves no reads until it has copied the leader's database",
+    "This node found a corrupt file; it is quarantined and serves no reads until it is re-seeded",
   missed_load:
     "This node did not receive the file of a load; it is catching up, and is quarantined until it has copied the leader's database",
 };
