@@ -1,7 +1,8 @@
 /** Interactive transactions (F2) in a cluster: through any node, across leaders, and with users. */
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import type { Client } from "@libsql/client/http";
-import { eventually, type Member, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
+import { eventually, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
+import { RoundRobinProxy } from "../support/round_robin_proxy.ts";
 import { assertWaits, connect, pipeline, summaryOf, valueOf } from "./libsql_clients.ts";
 
 const CONTENT = "SELECT group_concat(a) FROM t";
@@ -15,22 +16,9 @@ async function increment(client: Client, id: number): Promise<void> {
   await transaction.commit();
 }
 
-/** A proxy that sends each request to the next member. */
-function roundRobin(members: readonly Member[]): AsyncDisposable & { readonly url: string } {
-  let count = 0;
-  const options = { hostname: "127.0.0.1", port: 0, onListen: () => {} };
-  const server = Deno.serve(options, async (request) => {
-    const target = members[count++ % members.length]?.node.url + new URL(request.url).pathname;
-    const body = request.method === "POST" ? await request.bytes() : null;
-    return await fetch(target, { method: request.method, body });
-  });
-  const url = `http://127.0.0.1:${server.addr.port}`;
-  return { url, [Symbol.asyncDispose]: () => server.shutdown() };
-}
-
 Deno.test("write transactions through a round-robin proxy and all nodes neither fail nor lose an update, beside plain writes (F2)", async () => {
   await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER });
-  await using proxy = roundRobin(cluster.members);
+  await using proxy = new RoundRobinProxy(cluster.members.map(({ node }) => node.url));
   const balanced = connect(proxy);
   const clients = [balanced, ...cluster.members.map(({ node }) => connect(node))];
   await balanced.batch([

@@ -3,24 +3,19 @@
  * bypasses all faults.
  */
 import { ChaosNode } from "./chaos_node.ts";
-import { GOOD_LINK, type LinkState } from "./fault_proxy.ts";
+import { TestNetwork } from "../support/test_network.ts";
 
 const READY_MS_MAX = 60_000;
 const ASK_MS_MAX = 5_000;
 
 export class ChaosCluster {
   readonly nodes: ChaosNode[] = [];
-  /** Link faults by `from>to`; for clients, `client>to`. */
-  readonly #links = new Map<string, LinkState>();
+  readonly network = new TestNetwork();
 
   constructor(folder: string, modes: readonly boolean[]) {
-    const network = {
-      sourceOf: (port: number) => this.#nodeAt(port),
-      linkOf: (from: string, to: string) => this.#links.get(`${from}>${to}`) ?? GOOD_LINK,
-    };
     modes.forEach((isOnDisk, place) => {
       const name = `n${place + 1}`;
-      this.nodes.push(new ChaosNode({ name, folder, isOnDisk }, network));
+      this.nodes.push(new ChaosNode({ name, folder, isOnDisk }, this.network));
     });
   }
 
@@ -38,20 +33,26 @@ export class ChaosCluster {
    */
   startNode(node: ChaosNode, tracer?: readonly string[]): void {
     const others = this.nodes.filter((each) => each !== node && each.hasBegun);
-    const join = others.map(({ raftProxy }) => raftProxy.address).join(",");
+    const join = others.map((each) => each.advertisedRaftAddress).join(",");
     node.start({
       join: join === "" ? undefined : join,
       ...(tracer === undefined ? {} : { tracer }),
     });
   }
 
-  setLink(from: string, to: string, state: LinkState): void {
-    this.#links.set(`${from}>${to}`, state);
-  }
-
-  /** Clears all link faults. */
-  heal(): void {
-    this.#links.clear();
+  /** Whether a majority of the nodes are running voters that can all reach each other. */
+  hasConnectedMajority(): boolean {
+    const names = this.nodes
+      .filter((node) => node.isRunning && node.hasAnswered && node.membership === "voter")
+      .map(({ site }) => site.name);
+    let groups: (readonly string[])[] = [[]];
+    for (const name of names) {
+      const joinable = groups.filter((group) =>
+        group.every((other) => this.network.areConnected(name, other))
+      );
+      groups = [...groups, ...joinable.map((group) => [...group, name])];
+    }
+    return groups.some(({ length }) => length > this.nodes.length / 2);
   }
 
   /** @throws {Error} on timeout. */
@@ -76,42 +77,8 @@ export class ChaosCluster {
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.nodes.map((node) => node.close()));
-  }
-
-  /** The node whose process owns the local port of a connection. */
-  #nodeAt(port: number): string | undefined {
-    const wanted = `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`;
-    for (const line of Deno.readTextFileSync("/proc/net/tcp").split("\n")) {
-      const fields = line.trim().split(/\s+/);
-      if (fields[1] !== wanted) continue;
-      const inode = `socket:[${fields[9]}]`;
-      return this.nodes.find((node) => ownsSocket(node.pid, inode))?.site.name;
-    }
-    return undefined;
-  }
-}
-
-function ownsSocket(pid: number | undefined, inode: string): boolean {
-  if (pid === undefined) return false;
-  try {
-    for (const { name } of Deno.readDirSync(`/proc/${pid}/fd`)) {
-      if (linkOf(`/proc/${pid}/fd/${name}`) === inode) return true;
-    }
-  } catch (error) {
-    // The process has just exited.
-    if (!(error instanceof Deno.errors.NotFound)) throw error;
-  }
-  return false;
-}
-
-function linkOf(path: string): string | undefined {
-  try {
-    return Deno.readLinkSync(path);
-  } catch (error) {
-    // The file descriptor was closed in the meantime.
-    if (error instanceof Deno.errors.NotFound) return undefined;
-    throw error;
+    await Promise.all(this.nodes.map((node) => node.kill("SIGKILL")));
+    this.network[Symbol.dispose]();
   }
 }
 

@@ -1,10 +1,10 @@
 /**
  * One node of the chaos cluster: a process that is repeatedly started, killed, paused and replaced.
- * Its data is on a real file system, and each of its two ports is behind a fault proxy, whose
+ * Its data is on a real file system, and each of its two ports is behind a proxy, whose
  * address it advertises.
  */
 import { dustCommand, freePort } from "../support/process.ts";
-import { FaultProxy, type LinkOf, type SourceOf } from "./fault_proxy.ts";
+import type { TestNetwork } from "../support/test_network.ts";
 
 const STOP_MS_MAX = 20_000;
 /** Enough attempts to outlast any fault. */
@@ -21,12 +21,15 @@ export class ChaosNode {
   readonly site: NodeSite;
   readonly httpAddress = `127.0.0.1:${freePort()}`;
   readonly raftAddress = `127.0.0.1:${freePort()}`;
-  readonly httpProxy: FaultProxy;
-  readonly raftProxy: FaultProxy;
+  readonly advertisedHttpAddress: string;
+  readonly advertisedRaftAddress: string;
+  readonly #network: TestNetwork;
   readonly #logPath: string;
   #child: Deno.ChildProcess | undefined;
   #ended: Promise<void> = Promise.resolve();
-  #isPaused = false;
+  /** Undefined unless it is paused. */
+  #pausedSinceMs: number | undefined;
+  #earlierPausesMs = 0;
   /** Counts replacements; each uses a new directory. */
   #life = 1;
   /** Unexpected process exits. */
@@ -34,14 +37,22 @@ export class ChaosNode {
   #isExpected = false;
   /** Whether it was ever started. */
   hasBegun = false;
+  /** Whether the current process has answered a request, and so has finished starting. */
+  hasAnswered = false;
+  /** `unknown` after an attempt to remove it, until it is ready, which means promoted (M5). */
+  membership: "voter" | "being removed" | "unknown" = "voter";
 
-  constructor(site: NodeSite, network: { readonly sourceOf: SourceOf; readonly linkOf: LinkOf }) {
+  constructor(site: NodeSite, network: TestNetwork) {
     this.site = site;
+    this.#network = network;
     this.#logPath = `${site.folder}/${site.name}.log`;
     const { name } = site;
-    this.raftProxy = new FaultProxy({ name, target: this.raftAddress, ...network });
-    const clientNetwork = { sourceOf: () => "client", linkOf: network.linkOf };
-    this.httpProxy = new FaultProxy({ name, target: this.httpAddress, ...clientNetwork });
+    this.advertisedRaftAddress = network.expose({ name, target: this.raftAddress });
+    this.advertisedHttpAddress = network.expose({
+      name,
+      target: this.httpAddress,
+      isForClients: true,
+    });
   }
 
   get pid(): number | undefined {
@@ -49,11 +60,17 @@ export class ChaosNode {
   }
 
   get isRunning(): boolean {
-    return this.#child !== undefined && !this.#isPaused;
+    return this.#child !== undefined && this.#pausedSinceMs === undefined;
+  }
+
+  /** The total time for which it has been paused. */
+  get pausedMs(): number {
+    const nowMs = performance.now();
+    return this.#earlierPausesMs + nowMs - (this.#pausedSinceMs ?? nowMs);
   }
 
   get url(): string {
-    return `http://${this.httpProxy.address}`;
+    return `http://${this.advertisedHttpAddress}`;
   }
 
   /** Bypasses the proxy, for the judge. */
@@ -72,7 +89,8 @@ export class ChaosNode {
       ...(options.tracer ?? []),
       ...[...dustCommand(), "serve"],
       ...["--node-id", name, "--http-addr", this.httpAddress, "--raft-addr", this.raftAddress],
-      ...["--http-adv-addr", this.httpProxy.address, "--raft-adv-addr", this.raftProxy.address],
+      ...["--http-adv-addr", this.advertisedHttpAddress],
+      ...["--raft-adv-addr", this.advertisedRaftAddress],
       ...["--ram-dir", ramDirectory, ...(isOnDisk ? ["--on-disk"] : [])],
       // Makes snapshots and catch-up by snapshot happen within minutes.
       ...["--raft-snap", "500", "--raft-snap-int", "1s"],
@@ -91,6 +109,8 @@ export class ChaosNode {
       stderr: "piped",
     }).spawn();
     this.#child = child;
+    this.hasAnswered = false;
+    this.#network.setProcess(name, child.pid);
     this.#isExpected = options.tracer !== undefined;
     this.#ended = this.#watch(child, log);
   }
@@ -99,7 +119,7 @@ export class ChaosNode {
     await child.stderr.pipeTo(log.writable);
     const { code, signal } = await child.status;
     this.#child = undefined;
-    this.#isPaused = false;
+    this.resume();
     // 74: a disk failure, which the harness injected. 75: the node asks to be restarted.
     if (!this.#isExpected && code !== 0 && signal === null) {
       this.surprises.push(`${this.site.name} ended with status ${code}`);
@@ -117,14 +137,15 @@ export class ChaosNode {
   }
 
   pause(): void {
-    this.#isPaused = this.#child !== undefined;
+    if (this.isRunning) this.#pausedSinceMs = performance.now();
     this.#signal("SIGSTOP");
   }
 
   resume(): void {
-    if (!this.#isPaused) return;
+    if (this.#pausedSinceMs === undefined) return;
     this.#signal("SIGCONT");
-    this.#isPaused = false;
+    this.#earlierPausesMs = this.pausedMs;
+    this.#pausedSinceMs = undefined;
   }
 
   /** Makes the next start use an empty directory, as after removal or disk loss. */
@@ -132,12 +153,6 @@ export class ChaosNode {
     await this.kill("SIGKILL");
     await Deno.remove(`${this.site.folder}/ram-${this.site.name}`, { recursive: true });
     this.#life += 1;
-  }
-
-  async close(): Promise<void> {
-    await this.kill("SIGKILL");
-    this.httpProxy.close();
-    this.raftProxy.close();
   }
 
   #signal(signal: Deno.Signal): void {

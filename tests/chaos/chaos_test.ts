@@ -1,10 +1,10 @@
 /**
  * Tests the components of `deno task chaos`: the checkers, on histories known to be valid or
- * invalid, and the fault proxy.
+ * invalid, and the measurement of liveness.
  */
-import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
-import { FaultProxy, GOOD_LINK, type LinkState } from "./fault_proxy.ts";
+import { COMMIT_GAP_MS_MAX, Liveness, REQUEST_MS_MAX } from "./liveness.ts";
 import { checkRows } from "./judge.ts";
 import { checkLists, type ListStep, type ListTransaction } from "./list_checker.ts";
 import { checkRegister, type RegisterOperation } from "./register_checker.ts";
@@ -333,42 +333,26 @@ Deno.test("checkRows() finds rows that are lost, duplicated, refused or never se
   strictEqual(checkRows([], [["1", 1]]).length, 1);
 });
 
-Deno.test("FaultProxy forwards data, stalls one direction, and cuts connections", async () => {
-  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  let back: LinkState = GOOD_LINK;
-  const proxy = new FaultProxy({
-    name: "server",
-    target: `127.0.0.1:${listener.addr.port}`,
-    sourceOf: () => "client",
-    linkOf: (from) => from === "server" ? back : GOOD_LINK,
-  });
-  const [hostname = "", port = ""] = proxy.address.split(":");
-  const client = await Deno.connect({ hostname, port: Number(port) });
-  const server = await listener.accept();
-  const text = async (from: Deno.Conn): Promise<string> => {
-    const buffer = new Uint8Array(100);
-    const count = await from.read(buffer);
-    return new TextDecoder().decode(buffer.subarray(0, count ?? 0));
+Deno.test("Liveness counts only the time in which a connected majority does not commit", () => {
+  const liveness = new Liveness();
+  const excesses = (): boolean[] => liveness.report(0).map(({ isExcessive }) => isExcessive);
+  let nowMs = 0;
+  const pass = (durationMs: number, state: { readonly hasMajority: boolean }): void => {
+    liveness.observe({ nowMs, ...state });
+    nowMs += durationMs;
+    liveness.observe({ nowMs, ...state });
   };
-  const send = (to: Deno.Conn, words: string): Promise<number> =>
-    to.write(new TextEncoder().encode(words));
-  await send(client, "there");
-  strictEqual(await text(server), "there");
-  back = { ...GOOD_LINK, isStalled: true };
-  await send(server, "back");
-  let hasCome = false;
-  const answer = text(client).then((words) => {
-    hasCome = true;
-    return words;
-  });
-  await send(client, "again");
-  strictEqual(await text(server), "again");
-  ok(!hasCome, "a stalled direction passed something");
-  back = GOOD_LINK;
-  strictEqual(await answer, "back");
-  strictEqual(proxy.cut("client"), 1);
-  strictEqual(await text(client), "");
-  server.close();
-  client.close();
-  proxy.close();
+  pass(COMMIT_GAP_MS_MAX - 1, { hasMajority: true });
+  pass(COMMIT_GAP_MS_MAX, { hasMajority: false });
+  pass(COMMIT_GAP_MS_MAX - 1, { hasMajority: true });
+  liveness.onCommit();
+  pass(COMMIT_GAP_MS_MAX - 1, { hasMajority: true });
+  liveness.onRequest({ fromMs: 0, durationMs: REQUEST_MS_MAX - 1, what: "slow" });
+  deepStrictEqual(excesses(), [false, false]);
+  pass(1, { hasMajority: true });
+  deepStrictEqual(excesses(), [false, true]);
+  liveness.onRequest({ fromMs: 0, durationMs: REQUEST_MS_MAX, what: "stuck" });
+  liveness.onRequest({ fromMs: 0, durationMs: 1, what: "quick" });
+  deepStrictEqual(excesses(), [true, true]);
+  match(liveness.report(0)[0]?.text ?? "", /30.0 s.*stuck/);
 });

@@ -5,7 +5,9 @@
  */
 import { CRASH_REASON } from "../../src/command/command.ts";
 import { sleep } from "../support/process.ts";
-import type { ChaosCluster } from "./chaos_cluster.ts";
+import { type ChaosCluster, get } from "./chaos_cluster.ts";
+import type { ChaosNode } from "./chaos_node.ts";
+import { Liveness, REQUEST_MS_MAX } from "./liveness.ts";
 import { runInteractive } from "./interactive.ts";
 import type { ListStep, ListTransaction } from "./list_checker.ts";
 import type { SeededRandom } from "../raft_chaos/random.ts";
@@ -17,6 +19,7 @@ const KEYS = 4;
 const KEY_MS = 8_000;
 const TIMEOUT_MS = 4_000;
 const RETRIES_MAX = 6;
+const PROBE_PAUSE_MS = 200;
 
 /** The pause between long writes (A4). Only the first client sends them. */
 const LONG_WRITE_PAUSE_MS = 8_000;
@@ -42,6 +45,7 @@ export const SCHEMA = [
   "CREATE TABLE IF NOT EXISTS list(n INTEGER PRIMARY KEY, k INTEGER, element INTEGER)",
   "CREATE INDEX IF NOT EXISTS list_k ON list(k, n)",
   "CREATE TABLE IF NOT EXISTS row(id TEXT)",
+  "CREATE TABLE IF NOT EXISTS probe(node TEXT PRIMARY KEY)",
 ];
 
 /** An attempted insert and its outcome. */
@@ -57,6 +61,12 @@ interface Reply {
   readonly index: number;
 }
 
+interface Received {
+  readonly nodeName: string;
+  readonly response: Response;
+  readonly text: string;
+}
+
 const UNKNOWN: Reply = { outcome: "unknown", results: [], index: 0 };
 
 /** All recorded operations. */
@@ -69,6 +79,7 @@ export class History {
   readonly endings = new Map<string, number>();
   readonly rows: InsertedRow[] = [];
   readonly anomalies: string[] = [];
+  readonly liveness = new Liveness();
   readonly counts = {
     acknowledged: 0,
     refused: 0,
@@ -90,6 +101,8 @@ export class Client {
   readonly #random: SeededRandom;
   readonly #history: History;
   readonly #name: number;
+  /** Requests that the client no longer waits for, and that stay open to be measured. */
+  readonly #abandoned = new Set<Promise<unknown>>();
   #next = 1;
   #isOver = false;
 
@@ -131,6 +144,11 @@ export class Client {
       await works[this.#random.below(works.length)]?.();
       await sleep(this.#random.below(30));
     }
+  }
+
+  /** Waits for the requests that outlasted the client's patience. */
+  async drain(): Promise<void> {
+    await Promise.all(this.#abandoned);
   }
 
   /** Unique over all clients. */
@@ -289,8 +307,8 @@ export class Client {
   }
 
   #count({ outcome }: Reply): void {
-    if (outcome === "done") this.#history.counts.acknowledged += 1;
-    else this.#history.counts[outcome] += 1;
+    this.#history.counts[outcome === "done" ? "acknowledged" : outcome] += 1;
+    if (outcome === "done") this.#history.liveness.onCommit();
   }
 
   async #send(
@@ -320,33 +338,105 @@ export class Client {
     return { outcome: "done", results, index };
   }
 
-  /** Posts to an arbitrary node. @returns undefined if the response is missing or partial. */
+  /**
+   * Posts to an arbitrary node, and waits for TIMEOUT_MS. Half of the requests then disconnect; the
+   * others stay open, to show how long the node takes.
+   * @returns undefined if the response is late, missing or partial.
+   */
   async #post(
     path: string,
     body: unknown,
     headers: Record<string, string> = {},
-  ): Promise<{ nodeName: string; response: Response; text: string } | undefined> {
+  ): Promise<Received | undefined> {
     const node = this.#random.pick(this.#cluster.nodes);
-    try {
-      const response = await fetch(`${node.url}${path}`, {
-        client: CONNECTION_EACH,
-        method: "POST",
-        headers: { "content-type": "application/json", ...headers },
-        body: JSON.stringify(body),
-        signal: AbortSignal.timeout(TIMEOUT_MS),
-      });
-      const text = await response.text();
-      // Throws if the body was cut short.
-      if (response.ok) JSON.parse(text);
-      return { nodeName: node.site.name, response, text };
-    } catch (error) {
-      if (
-        error instanceof TypeError || error instanceof DOMException || error instanceof SyntaxError
-      ) {
-        return undefined;
-      }
-      throw error;
+    const timeoutMs = this.#random.chance(0.5) ? TIMEOUT_MS : 3 * REQUEST_MS_MAX;
+    const request = post(
+      node,
+      { url: `${node.url}${path}`, body, headers, timeoutMs },
+      this.#history.liveness,
+    );
+    const patience = Promise.withResolvers<"over">();
+    const timer = setTimeout(() => patience.resolve("over"), TIMEOUT_MS);
+    const received = await Promise.race([request, patience.promise]);
+    clearTimeout(timer);
+    if (received !== "over") return received;
+    this.#abandoned.add(request);
+    return undefined;
+  }
+}
+
+/**
+ * Keeps writing to one node without a proxy, so that a cluster that can commit does, even while all
+ * clients wait for unreachable nodes. It also notices when the node has started or is a voter.
+ */
+export async function probe(
+  node: ChaosNode,
+  { liveness, signal }: { readonly liveness: Liveness; readonly signal: AbortSignal },
+): Promise<void> {
+  const url = `${node.directUrl}/db/execute`;
+  const body = [["REPLACE INTO probe VALUES(?)", node.site.name]];
+  const write = async (): Promise<void> => {
+    const received = await post(node, { url, body, headers: {}, timeoutMs: TIMEOUT_MS }, liveness);
+    if (received?.text.includes('"rows_affected":1')) liveness.onCommit();
+  };
+  const watch = async (): Promise<void> => {
+    const { pid, directUrl } = node;
+    if (!node.hasAnswered && await get(`${directUrl}/status?key=node`) !== undefined) {
+      node.hasAnswered = node.pid === pid;
     }
+    if (node.membership !== "unknown" || await get(`${directUrl}/readyz`) === undefined) return;
+    if (node.membership === "unknown") node.membership = "voter";
+  };
+  await Promise.all([write, watch].map(async (step) => {
+    while (!signal.aborted) {
+      await step();
+      await sleep(PROBE_PAUSE_MS);
+    }
+  }));
+}
+
+/**
+ * Sends one request and records its duration, without the time for which the node was paused.
+ * @returns undefined if the response is missing or partial.
+ */
+async function post(
+  node: ChaosNode,
+  { url, body, headers, timeoutMs }: {
+    readonly url: string;
+    readonly body: unknown;
+    readonly headers: Record<string, string>;
+    readonly timeoutMs: number;
+  },
+  liveness: Liveness,
+): Promise<Received | undefined> {
+  const fromMs = performance.now();
+  const { pausedMs, site: { name } } = node;
+  let outcome = "no response";
+  try {
+    const response = await fetch(url, {
+      client: CONNECTION_EACH,
+      method: "POST",
+      headers: { "content-type": "application/json", ...headers },
+      body: JSON.stringify(body),
+      signal: AbortSignal.timeout(timeoutMs),
+    });
+    const text = await response.text();
+    // Throws if the body was cut short.
+    if (response.ok) JSON.parse(text);
+    outcome = `${response.status} ${/"(?:error|message)":"[^"]{0,80}/.exec(text)?.[0] ?? ""}`
+      .trim();
+    return { nodeName: name, response, text };
+  } catch (error) {
+    if (
+      error instanceof TypeError || error instanceof DOMException || error instanceof SyntaxError
+    ) {
+      return undefined;
+    }
+    throw error;
+  } finally {
+    const durationMs = performance.now() - fromMs - (node.pausedMs - pausedMs);
+    const what = `${url.slice(url.indexOf("/", "http://".length))} at ${name}: ${outcome}`;
+    liveness.onRequest({ fromMs, durationMs, what });
   }
 }
 

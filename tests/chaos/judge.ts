@@ -27,7 +27,7 @@ interface Content {
  * @returns one sentence per anomaly.
  */
 export async function judge(cluster: ChaosCluster, history: History): Promise<readonly string[]> {
-  cluster.heal();
+  cluster.network.heal();
   for (const node of cluster.nodes) {
     node.resume();
     if (node.pid === undefined) cluster.startNode(node);

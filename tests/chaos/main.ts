@@ -10,7 +10,7 @@ import { readCampaignOptions } from "../support/campaign_options.ts";
 import { reasonAgainstStrace } from "../crash/tracer.ts";
 import { sleep } from "../support/process.ts";
 import { ChaosCluster } from "./chaos_cluster.ts";
-import { Client, History, SCHEMA } from "./clients.ts";
+import { Client, History, probe, SCHEMA } from "./clients.ts";
 import { judge } from "./judge.ts";
 import { Nemesis } from "./nemesis.ts";
 import { SeededRandom } from "../raft_chaos/random.ts";
@@ -41,6 +41,7 @@ export async function runChaos(
   testLibrary();
   const cluster = new ChaosCluster(folder, modes);
   const history = new History();
+  const { liveness } = history;
   let isGood = false;
   try {
     await cluster.start();
@@ -56,21 +57,35 @@ export async function runChaos(
       random: stream(),
       canTrace: reason === undefined,
       note,
+      untilCommit: () => liveness.untilCommit(),
     });
     const clients = Array.from(
       { length: CLIENTS },
       (_, name) => new Client({ cluster, random: stream(), history, name }),
     );
     const reporter = setInterval(() => print(summary(history, nemesis)), REPORT_MS);
+    const probing = new AbortController();
+    const watchers = [
+      liveness.run(() => cluster.hasConnectedMajority()),
+      ...cluster.nodes.map((node) => probe(node, { liveness, signal: probing.signal })),
+    ];
     const work = [nemesis.run(), ...clients.map((client) => client.run())];
-    await Promise.race([Promise.all(work), sleep(minutes * 60_000)]);
+    await Promise.race([Promise.all([...work, ...watchers]), sleep(minutes * 60_000)]);
     nemesis.end();
     for (const client of clients) client.end();
     await Promise.all(work);
+    liveness.end();
+    probing.abort();
+    await Promise.all([...watchers, ...clients.map((client) => client.drain())]);
     clearInterval(reporter);
     trace.close();
-    const anomalies = await judge(cluster, history);
+    const measurements = liveness.report(startedMs);
+    const anomalies = [
+      ...measurements.filter(({ isExcessive }) => isExcessive).map(({ text }) => text),
+      ...await judge(cluster, history),
+    ];
     print(summary(history, nemesis));
+    for (const { text } of measurements) print(text);
     const endings = [...history.endings].map(([ending, count]) => `${ending} ${count}`);
     print(`Interactive transactions ended with: ${endings.sort().join(", ")}`);
     const missing = tooFew(history, nemesis, { minutes, canTrace: reason === undefined });

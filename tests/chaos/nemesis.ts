@@ -1,17 +1,23 @@
 /**
- * Injects faults one after another. Each round runs all kinds in a new order, so none is skipped,
+ * Injects faults one after another, some of them in pairs. Each round runs all kinds in a new order, so none is skipped,
  * and only faults that actually occurred are counted. Faults may overlap, and a majority need not
  * be alive at all times, but no acknowledged write may depend on a disk that is discarded.
  */
 import type { ChaosCluster } from "./chaos_cluster.ts";
 import type { ChaosNode } from "./chaos_node.ts";
-import { GOOD_LINK, type LinkState } from "./fault_proxy.ts";
-import type { SeededRandom } from "../raft_chaos/random.ts";
+import { HELD_LINK } from "../support/link_proxy.ts";
+import { CLIENT } from "../support/test_network.ts";
+import { sleep } from "../support/process.ts";
+import { SeededRandom } from "../raft_chaos/random.ts";
 
-const STALLED: LinkState = { ...GOOD_LINK, isStalled: true };
 const ORDER_MS_MAX = 8_000;
 /** The system calls that make files durable, in strace's syntax. */
 const SYNCS = "fdatasync,fsync";
+
+/** TCP doubles its retransmission timeout, so after seconds without a link it waits seconds more. */
+const LATE_MS_MAX = 6_000;
+
+type Fault = readonly [name: string, inject: () => Promise<void>];
 
 /** How often each fault has happened. */
 export interface FaultCounts {
@@ -23,6 +29,12 @@ export interface FaultCounts {
   pauses: number;
   partitions: number;
   oneWayPartitions: number;
+  /** Heals after which old connections delivered their data late. */
+  lateDeliveries: number;
+  /** Partitions of the only nodes that were up. */
+  bareMajorities: number;
+  /** A fault of a process during a fault of the network. */
+  pairs: number;
   cuts: number;
   slowLinks: number;
   clientFaults: number;
@@ -41,6 +53,9 @@ export class Nemesis {
     pauses: 0,
     partitions: 0,
     oneWayPartitions: 0,
+    lateDeliveries: 0,
+    bareMajorities: 0,
+    pairs: 0,
     cuts: 0,
     slowLinks: 0,
     clientFaults: 0,
@@ -53,6 +68,7 @@ export class Nemesis {
   readonly #random: SeededRandom;
   readonly #canTrace: boolean;
   readonly #note: (text: string) => void;
+  readonly #untilCommit: () => Promise<void>;
   #isOver = false;
 
   constructor(
@@ -62,12 +78,15 @@ export class Nemesis {
       /** Whether system calls can be made to fail (strace). */
       readonly canTrace: boolean;
       readonly note: (text: string) => void;
+      /** Waits for the next commit, or until its absence is an anomaly. */
+      readonly untilCommit: () => Promise<void>;
     },
   ) {
     this.#cluster = options.cluster;
     this.#random = options.random;
     this.#canTrace = options.canTrace;
     this.#note = options.note;
+    this.#untilCommit = options.untilCommit;
   }
 
   end(): void {
@@ -76,22 +95,34 @@ export class Nemesis {
 
   /** Injects faults until `end` is called. Active faults stay in place. */
   async run(): Promise<void> {
-    const faults: readonly (readonly [string, () => Promise<void>])[] = [
+    const ofProcesses: readonly Fault[] = [
       ["kill", () => this.#kill()],
-      ["kill", () => this.#kill()],
-      ["blackout", () => this.#blackout()],
       ["graceful stop", () => this.#stop()],
       ["pause", () => this.#pause()],
-      ["partition", () => this.#partition()],
-      ["one-way partition", () => this.#oneWay()],
-      ["cut", () => this.#cut()],
-      ["slow links", () => this.#slow()],
-      ["client fault", () => this.#clientFault()],
       ["disk fault", () => this.#diskFault()],
       ["transfer", () => this.#transfer()],
       ["replacement", () => this.#replace()],
       ["snapshot", () => this.#snapshot()],
+    ];
+    const ofNetwork: readonly Fault[] = [
+      ["partition", () => this.#partition()],
+      ["one-way partition", () => this.#oneWay()],
+      ["cut", () => this.#cut()],
+      ["slow links", () => this.#slow()],
+    ];
+    const twice: readonly Fault[] = [
+      ["bare majority", () => this.#bareMajority()],
+      ["pair", () => this.#pair([this.#random.pick(ofNetwork), this.#random.pick(ofProcesses)])],
+    ];
+    const faults: readonly Fault[] = [
+      ...ofProcesses,
+      ...ofNetwork,
+      ...twice,
+      ...twice,
+      ["kill", () => this.#kill()],
       ["snapshot", () => this.#snapshot()],
+      ["blackout", () => this.#blackout()],
+      ["client fault", () => this.#clientFault()],
     ];
     while (!this.#isOver) {
       for (const [name, fault] of this.#shuffled(faults)) {
@@ -141,25 +172,56 @@ export class Nemesis {
     victim.resume();
   }
 
+  async #pair(faults: readonly Fault[]): Promise<void> {
+    this.#note(faults.map(([name]) => name).join(" and "));
+    await Promise.all(faults.map(([, inject]) => inject()));
+    this.counts.pairs += 1;
+  }
+
   async #partition(): Promise<void> {
-    const group = this.#cluster.nodes.filter(() => this.#random.below(2) === 0);
-    const rest = this.#cluster.nodes.filter((node) => !group.includes(node));
-    if (group.length === 0 || rest.length === 0) return await this.#partition();
-    for (const one of group) {
-      for (const other of rest) this.#setBoth(one, other, STALLED);
-    }
+    this.#split(this.#cluster.nodes);
     this.counts.partitions += 1;
     await this.#sleep(500, 5000);
     await this.#heal();
   }
 
+  /**
+   * Partitions a majority while all other nodes are down. They stay down after the heal until the
+   * majority commits, because their return would end a stall and so hide it.
+   */
+  async #bareMajority(): Promise<void> {
+    const { nodes } = this.#cluster;
+    const leader = await this.#cluster.leader();
+    const down = this.#shuffled(nodes.filter((node) => node !== leader)).slice(
+      0,
+      Math.floor(nodes.length / 2),
+    );
+    const isKill = this.#random.chance(0.75);
+    this.#note(`${isKill ? "kill" : "pause"} of ${namesOf(down).join(", ")}`);
+    await Promise.all(down.map((node) => isKill ? node.kill("SIGKILL") : node.pause()));
+    await this.#sleep(100, 1000);
+    this.#split(nodes.filter((node) => !down.includes(node)));
+    this.counts.bareMajorities += 1;
+    await this.#sleep(2000, 8000);
+    await this.#healLate();
+    await this.#untilCommit();
+    for (const node of down) node.resume();
+  }
+
+  /** Partitions `nodes` into two groups, neither of them empty. */
+  #split(nodes: readonly ChaosNode[]): void {
+    const names = this.#shuffled(namesOf(nodes));
+    const size = 1 + this.#random.below(names.length - 1);
+    this.#note(`split ${names.slice(0, size)} | ${names.slice(size)}`);
+    this.#cluster.network.partition(names.slice(0, size), names.slice(size));
+  }
+
   async #oneWay(): Promise<void> {
-    const victim = await this.#victim();
+    const { name } = (await this.#victim()).site;
     const isDeaf = this.#random.below(2) === 0;
-    for (const { site: { name } } of this.#cluster.nodes) {
-      if (name === victim.site.name) continue;
-      if (isDeaf) this.#cluster.setLink(name, victim.site.name, STALLED);
-      else this.#cluster.setLink(victim.site.name, name, STALLED);
+    for (const other of namesOf(this.#cluster.nodes).filter((each) => each !== name)) {
+      const link = isDeaf ? { from: other, to: name } : { from: name, to: other };
+      this.#cluster.network.setLink(link, HELD_LINK);
     }
     this.counts.oneWayPartitions += 1;
     await this.#sleep(500, 4000);
@@ -168,11 +230,11 @@ export class Nemesis {
 
   /** Repeatedly breaks the connections between two nodes. */
   async #cut(): Promise<void> {
-    const one = this.#random.pick(this.#cluster.nodes);
-    const other = this.#random.pick(this.#cluster.nodes);
+    const { nodes, network } = this.#cluster;
+    const [from = "", to = ""] = this.#shuffled(namesOf(nodes));
     let count = 0;
     for (let times = 1 + this.#random.below(4); times > 0; times--) {
-      count += one.raftProxy.cut(other.site.name) + other.raftProxy.cut(one.site.name);
+      count += network.cut({ from, to }) + network.cut({ from: to, to: from });
       await this.#sleep(50, 400);
     }
     if (count > 0) this.counts.cuts += 1;
@@ -181,11 +243,11 @@ export class Nemesis {
   async #slow(): Promise<void> {
     const delayMs = 2 + this.#random.below(100);
     const bytesPerSecond = 20_000 * (1 + this.#random.below(50));
-    const state: LinkState = { isStalled: false, delayMs, bytesPerSecond };
-    for (const one of this.#cluster.nodes) {
-      for (const other of this.#cluster.nodes) {
-        if (one !== other && this.#random.below(2) === 0) this.#setBoth(one, other, state);
-      }
+    const state = { isHeld: false, delayMs, bytesPerSecond };
+    const names = namesOf(this.#cluster.nodes);
+    for (const one of names) {
+      const others = names.filter((other) => other !== one && this.#random.below(2) === 0);
+      this.#cluster.network.setLinks([one], others, state);
     }
     this.counts.slowLinks += 1;
     await this.#sleep(1000, 5000);
@@ -194,12 +256,12 @@ export class Nemesis {
 
   /** Delivers client requests but not their responses, and breaks connections in between. */
   async #clientFault(): Promise<void> {
-    const victim = await this.#victim();
-    const { name } = victim.site;
-    const [from, to] = this.#random.below(2) === 0 ? ["client", name] : [name, "client"];
-    this.#cluster.setLink(from, to, STALLED);
+    const { name } = (await this.#victim()).site;
+    const { network } = this.#cluster;
+    const [from, to] = this.#random.below(2) === 0 ? [CLIENT, name] : [name, CLIENT];
+    network.setLink({ from, to }, HELD_LINK);
     await this.#sleep(100, 1500);
-    const count = victim.httpProxy.cut("client");
+    const count = network.cut({ from: CLIENT, to: name });
     if (count > 0) this.counts.clientFaults += 1;
     await this.#heal();
   }
@@ -240,8 +302,11 @@ export class Nemesis {
     const witness = this.#cluster.nodes.find((node) => node !== victim && node.isRunning);
     if (witness === undefined) return;
     const body = JSON.stringify({ id: victim.site.name });
-    if (!await order(`${witness.directUrl}/remove`, "DELETE", body)) return;
-    await victim.wipe();
+    victim.membership = "being removed";
+    const isRemoved = await order(`${witness.directUrl}/remove`, "DELETE", body);
+    if (isRemoved) await victim.wipe();
+    victim.membership = "unknown";
+    if (!isRemoved) return;
     this.#start(victim);
     this.counts.replacements += 1;
   }
@@ -263,20 +328,31 @@ export class Nemesis {
     this.#cluster.startNode(node);
   }
 
-  #setBoth(one: ChaosNode, other: ChaosNode, state: LinkState): void {
-    this.#cluster.setLink(one.site.name, other.site.name, state);
-    this.#cluster.setLink(other.site.name, one.site.name, state);
-  }
-
-  /** Restores the links; half of the time, stalled data is discarded. */
+  /** Restores the links. Held data is lost, arrives at once, or arrives late. */
   async #heal(): Promise<void> {
-    if (this.#random.below(2) === 0) {
-      for (const node of this.#cluster.nodes) {
-        for (const { site } of this.#cluster.nodes) node.raftProxy.cut(site.name);
-      }
+    const { nodes, network } = this.#cluster;
+    const fate = this.#random.pick(["lost", "prompt", "late", "late"] as const);
+    if (fate === "late") return await this.#healLate();
+    if (fate === "lost") {
+      for (const from of namesOf(nodes)) for (const to of namesOf(nodes)) network.cut({ from, to });
       await this.#sleep(1, 20);
     }
-    this.#cluster.heal();
+    network.heal();
+  }
+
+  /** Restores the links, and waits until each old connection has resumed at a time of its own. */
+  async #healLate(): Promise<void> {
+    // The number of connections depends on timing, and must not affect the later faults.
+    const random = new SeededRandom(this.#random.below(2 ** 32));
+    let latestMs = 0;
+    const count = this.#cluster.network.heal(() => {
+      const lateMs = random.chance(0.3) ? 0 : random.below(LATE_MS_MAX);
+      latestMs = Math.max(latestMs, lateMs);
+      return lateMs;
+    });
+    this.#note(`heal, with ${count} streams up to ${latestMs} ms late`);
+    if (latestMs > 0) this.counts.lateDeliveries += 1;
+    await sleep(latestMs);
   }
 
   #shuffled<T>(list: readonly T[]): readonly T[] {
@@ -290,9 +366,12 @@ export class Nemesis {
   }
 
   async #sleep(fromMs: number, toMs: number): Promise<void> {
-    const ms = fromMs + this.#random.below(toMs - fromMs);
-    await new Promise((resolve) => setTimeout(resolve, ms));
+    await sleep(fromMs + this.#random.below(toMs - fromMs));
   }
+}
+
+function namesOf(nodes: readonly ChaosNode[]): readonly string[] {
+  return nodes.map(({ site }) => site.name);
 }
 
 /** @returns whether the node reported success. */

@@ -11,7 +11,7 @@ import {
 import { testS3Storage } from "../../src/backup/testing/test_s3_storage.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../support/cluster.ts";
-import { type Fault, type FaultyProxy, startFaultyProxy } from "../support/faulty_proxy.ts";
+import { type Fault, type HttpFaults, startHttpFaults } from "../support/http_faults.ts";
 import { installMinio, MINIO_KEYS, MINIO_REGION, startMinio } from "../support/minio.ts";
 import { startNode, type TestNode } from "../support/process.ts";
 
@@ -29,7 +29,7 @@ function s3Error(status: number, code: string): Fault {
   return { status, body: `<Error><Code>${code}</Code><Message>Injected.</Message></Error>` };
 }
 
-function storageAt({ url }: FaultyProxy, region = MINIO_REGION): S3Storage {
+function storageAt({ url }: HttpFaults, region = MINIO_REGION): S3Storage {
   const keys = { ...MINIO_KEYS, sessionToken: undefined };
   return testS3Storage({ endpoint: url, bucket: "backups", path: "a b+c/db", keys, region });
 }
@@ -49,7 +49,7 @@ async function run({ url }: TestNode, path: string, sql: string): Promise<unknow
 test("a backup and a restore succeed at their first attempt although their requests fail", async () => {
   using folder = new TemporaryFolder();
   await using minio = await startMinio();
-  await using proxy = await startFaultyProxy(minio.port);
+  await using proxy = await startHttpFaults(minio.port);
   const sub = {
     endpoint: proxy.url,
     region: MINIO_REGION,
@@ -102,7 +102,7 @@ test("a backup and a restore succeed at their first attempt although their reque
 
 test("a download never joins two versions, and a failed upload leaves the old object and no parts", async () => {
   await using minio = await startMinio();
-  await using proxy = await startFaultyProxy(minio.port);
+  await using proxy = await startHttpFaults(minio.port);
   const storage = storageAt(proxy);
   const object = { name: "db", signal };
   await rejects(storage.read(object), NotFoundError);
@@ -126,7 +126,7 @@ test("a download never joins two versions, and a failed upload leaves the old ob
 
 test("more backups than fit on one page are listed, and can be removed", async () => {
   await using minio = await startMinio();
-  await using proxy = await startFaultyProxy(minio.port);
+  await using proxy = await startHttpFaults(minio.port);
   const storage = storageAt(proxy);
   const names = Array.from({ length: 1001 }, (_, at) => `${at} <it's> & é+`);
   const queue = [...names, "sub/other"];

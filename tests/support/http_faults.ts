@@ -1,6 +1,7 @@
 /**
- * An HTTP proxy on loopback that injects faults. It forwards the Host header unchanged, so that
- * signed requests stay valid.
+ * Makes chosen requests to an HTTP server fail, such as one part of an upload to S3. It forwards the
+ * Host header unchanged, so that signed requests stay valid. For faults of the network, which know
+ * nothing of requests, see test_network.ts.
  */
 import { once } from "node:events";
 import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
@@ -15,7 +16,7 @@ export type Fault =
   | "lose request"
   | "lose response";
 
-export interface FaultyProxy extends AsyncDisposable {
+export interface HttpFaults extends AsyncDisposable {
   readonly url: string;
   /** Each fault hits the next request whose "METHOD PATH?QUERY" matches, and is then removed. */
   readonly faults: [RegExp, Fault][];
@@ -23,7 +24,7 @@ export interface FaultyProxy extends AsyncDisposable {
   readonly requests: string[];
 }
 
-export async function startFaultyProxy(port: number): Promise<FaultyProxy> {
+export async function startHttpFaults(port: number): Promise<HttpFaults> {
   const faults: [RegExp, Fault][] = [];
   const requests: string[] = [];
   const server = createServer((incoming, outgoing) => {

@@ -1,0 +1,119 @@
+/**
+ * The network between the processes of a test: a proxy in front of each address, and the state of
+ * each link. A link is one direction between two names. The source of a connection is the process
+ * that owns its socket; any other source, such as the test itself, is `CLIENT`.
+ */
+import { GOOD_LINK, HELD_LINK, LinkProxy, type LinkState } from "./link_proxy.ts";
+
+export const CLIENT = "client";
+
+export class TestNetwork implements Disposable {
+  readonly #proxies: { readonly name: string; readonly proxy: LinkProxy }[] = [];
+  /** The links with a fault, by `from>to`. */
+  readonly #links = new Map<string, LinkState>();
+  readonly #pids = new Map<string, number>();
+
+  /** Puts a proxy in front of an address of the node `name`. @returns the proxy's host:port. */
+  expose(
+    { name, target, isForClients = false }: {
+      readonly name: string;
+      readonly target: string;
+      /** Skips the search for each connection's process. */
+      readonly isForClients?: boolean;
+    },
+  ): string {
+    const proxy = new LinkProxy({
+      name,
+      target,
+      sourceOf: (connection) => isForClients ? CLIENT : this.#sourceOf(connection),
+      linkOf: (from, to) => this.#links.get(`${from}>${to}`) ?? GOOD_LINK,
+    });
+    this.#proxies.push({ name, proxy });
+    return proxy.address;
+  }
+
+  /** Names the process of a node. Call it at each start, before the process connects. */
+  setProcess(name: string, pid: number): void {
+    this.#pids.set(name, pid);
+  }
+
+  setLink({ from, to }: { readonly from: string; readonly to: string }, state: LinkState): void {
+    this.#links.set(`${from}>${to}`, state);
+  }
+
+  /** Sets both directions between each node of `group` and each of `others`. */
+  setLinks(group: readonly string[], others: readonly string[], state: LinkState): void {
+    for (const one of group) {
+      for (const other of others) {
+        this.setLink({ from: one, to: other }, state);
+        this.setLink({ from: other, to: one }, state);
+      }
+    }
+  }
+
+  /** Holds all packets between the two groups until `heal`. */
+  partition(group: readonly string[], others: readonly string[]): void {
+    this.setLinks(group, others, HELD_LINK);
+  }
+
+  /**
+   * Restores all links. New connections work at once. Each direction of an old connection that has
+   * held data delivers it after `lateMs()`, as TCP does at its next retransmission; after Infinity,
+   * at the next `heal`.
+   * @returns how many directions had held data.
+   */
+  heal(lateMs: () => number = () => 0): number {
+    const flows = this.#proxies.flatMap(({ proxy }) => proxy.flows);
+    const waiting = flows.filter(({ isWaiting }) => isWaiting);
+    for (const flow of waiting) flow.releaseMs = performance.now() + lateMs();
+    this.#links.clear();
+    return waiting.length;
+  }
+
+  /** Breaks the connections that `from` opened to `to`, losing held data. @returns their number. */
+  cut({ from, to }: { readonly from: string; readonly to: string }): number {
+    return this.#proxies.filter(({ name }) => name === to)
+      .reduce((count, { proxy }) => count + proxy.cut(from), 0);
+  }
+
+  /** Whether nothing is held between two nodes, in either direction and on any connection. */
+  areConnected(one: string, other: string): boolean {
+    const links = [`${one}>${other}`, `${other}>${one}`];
+    if (links.some((link) => this.#links.get(link)?.isHeld)) return false;
+    return this.#proxies.every(({ proxy }) =>
+      !proxy.flows.some(({ from, to, isWaiting }) => isWaiting && links.includes(`${from}>${to}`))
+    );
+  }
+
+  [Symbol.dispose](): void {
+    for (const { proxy } of this.#proxies.splice(0)) proxy.close();
+  }
+
+  /** The node whose process owns the other end of a connection. */
+  #sourceOf({ remoteAddr, localAddr }: Deno.TcpConn): string {
+    const ends = [remoteAddr, localAddr]
+      .map(({ port }) => `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`).join(" ");
+    const line = Deno.readTextFileSync("/proc/net/tcp").split("\n").find((each) =>
+      each.includes(ends)
+    );
+    const socket = `socket:[${line?.trim().split(/\s+/)[9]}]`;
+    const owner = [...this.#pids].find(([, pid]) => openFilesOf(pid).includes(socket));
+    return owner?.[0] ?? CLIENT;
+  }
+}
+
+function openFilesOf(pid: number): readonly string[] {
+  const folder = `/proc/${pid}/fd`;
+  return unlessGone(() => [...Deno.readDirSync(folder)])
+    .flatMap(({ name }) => unlessGone(() => [Deno.readLinkSync(`${folder}/${name}`)]));
+}
+
+/** @returns nothing if the process has exited, or has closed the file descriptor. */
+function unlessGone<T>(read: () => readonly T[]): readonly T[] {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound) return [];
+    throw error;
+  }
+}
