@@ -11,8 +11,8 @@ import { sleep } from "../support/process.ts";
 export const COMMIT_GAP_MS_MAX = 12_000;
 
 /**
- * Dust's default `timeout`. No fault lasts as long, so a request that does has missed the recovery
- * of the cluster.
+ * Dust's default `timeout`. No outage that the faults cause lasts as long, so a request that does
+ * has missed the recovery of the cluster.
  */
 export const REQUEST_MS_MAX = 30_000;
 
@@ -29,12 +29,12 @@ export class Liveness {
   #gap: Span = { fromMs: 0, durationMs: 0 };
   /** Since when a majority has been connected without a commit; undefined without a majority. */
   #waitingSinceMs: number | undefined;
-  #commits = 0;
+  #lastCommitMs = 0;
   #isOver = false;
 
   /** Records that a write was acknowledged. */
   onCommit(): void {
-    this.#commits += 1;
+    this.#lastCommitMs = performance.now();
     this.#waitingSinceMs = undefined;
   }
 
@@ -63,11 +63,13 @@ export class Liveness {
     this.#isOver = true;
   }
 
-  /** Waits for the next commit, or long enough for its absence to be an anomaly. */
-  async untilCommit(): Promise<void> {
-    const commits = this.#commits;
+  /**
+   * Waits until a write has committed after `sinceMs`, or long enough for the lack of one to be an
+   * anomaly.
+   */
+  async untilCommit(sinceMs: number): Promise<void> {
     const untilMs = performance.now() + COMMIT_GAP_MS_MAX + 2_000;
-    while (this.#commits === commits && performance.now() < untilMs) await sleep(POLL_MS);
+    while (this.#lastCommitMs < sinceMs && performance.now() < untilMs) await sleep(POLL_MS);
   }
 
   /** The two measurements, with their times counted from `startedMs`. */

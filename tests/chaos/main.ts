@@ -57,7 +57,7 @@ export async function runChaos(
       random: stream(),
       canTrace: reason === undefined,
       note,
-      untilCommit: () => liveness.untilCommit(),
+      untilCommit: (sinceMs) => liveness.untilCommit(sinceMs),
     });
     const clients = Array.from(
       { length: CLIENTS },

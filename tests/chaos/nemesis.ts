@@ -17,6 +17,9 @@ const SYNCS = "fdatasync,fsync";
 /** TCP doubles its retransmission timeout, so after seconds without a link it waits seconds more. */
 const LATE_MS_MAX = 6_000;
 
+/** A fault may hit a cluster that is still recovering, unless that has already taken this long. */
+const OUTAGE_MS_MAX = 4_000;
+
 type Fault = readonly [name: string, inject: () => Promise<void>];
 
 /** How often each fault has happened. */
@@ -68,7 +71,7 @@ export class Nemesis {
   readonly #random: SeededRandom;
   readonly #canTrace: boolean;
   readonly #note: (text: string) => void;
-  readonly #untilCommit: () => Promise<void>;
+  readonly #untilCommit: (sinceMs: number) => Promise<void>;
   #isOver = false;
 
   constructor(
@@ -78,8 +81,8 @@ export class Nemesis {
       /** Whether system calls can be made to fail (strace). */
       readonly canTrace: boolean;
       readonly note: (text: string) => void;
-      /** Waits for the next commit, or until its absence is an anomaly. */
-      readonly untilCommit: () => Promise<void>;
+      /** Waits for a commit after `sinceMs`, or until its absence is an anomaly. */
+      readonly untilCommit: (sinceMs: number) => Promise<void>;
     },
   ) {
     this.#cluster = options.cluster;
@@ -131,6 +134,7 @@ export class Nemesis {
         await fault();
         await this.#sleep(200, 1500);
         for (const node of this.#cluster.nodes) if (node.pid === undefined) this.#start(node);
+        await this.#untilCommit(performance.now() - OUTAGE_MS_MAX);
       }
     }
   }
@@ -204,7 +208,7 @@ export class Nemesis {
     this.counts.bareMajorities += 1;
     await this.#sleep(2000, 8000);
     await this.#healLate();
-    await this.#untilCommit();
+    await this.#untilCommit(performance.now());
     for (const node of down) node.resume();
   }
 
