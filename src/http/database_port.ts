@@ -187,7 +187,7 @@ export type Readiness =
   | { readonly state: "ready" }
   | { readonly state: "no_leader" }
   | { readonly state: "leader_not_contactable"; readonly error: string }
-  | { readonly state: "store_not_ready" }
+  | { readonly state: "store_not_ready"; readonly error?: string }
   /** No node has a healthy replica, so an operator must choose one. */
   | { readonly state: "stranded"; readonly error: string }
   | { readonly state: "sync_failed"; readonly error: string }

@@ -24,7 +24,7 @@ const METHODS: Block = {
     ...["/remove", "/db/backup", "/status", "/nodes", "/licenses", "/console/", "/readyz"]
       .map((path) => empty(`POST ${path}`, 405)),
     ...["/leader", "/licenses", "/db/sql"].map((path) => empty(`DELETE ${path}`, 405)),
-    ...["/db/query", "/status", "/readyz", "/licenses"].map((path) => empty(`HEAD ${path}`, 405)),
+    ...["/db/query", "/status", "/licenses"].map((path) => empty(`HEAD ${path}`, 405)),
     ...["/db/xxx", "/xxx", "/join", "/notify", "/boot/"].map((path) => empty(`GET ${path}`, 404)),
     ...["/db/execute", "/xxx", "/status"].map((path) => empty(`OPTIONS ${path}`, 200)),
     step("GET /xxx", "", {

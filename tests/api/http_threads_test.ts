@@ -6,7 +6,7 @@ import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/st
 import { request } from "node:http";
 import { text } from "node:stream/consumers";
 import { eventually, get, TestCluster } from "../support/cluster.ts";
-import { freePort, startNode, type TestNode } from "../support/process.ts";
+import { freePort, isReady, startNode, type TestNode } from "../support/process.ts";
 
 const FLAGS = ["--http-threads", "3"];
 const ENDLESS = "WITH RECURSIVE c(n) AS (VALUES(1) UNION ALL SELECT n FROM c) SELECT max(n) FROM c";
@@ -100,4 +100,22 @@ Deno.test("A node with HTTP threads does not share its port with another such no
   await eventually(() => Promise.resolve(second.ended() !== undefined), "its exit");
   strictEqual((await second.stop("SIGKILL")).code, 1);
   match(second.log(), /Cannot listen for clients/);
+});
+
+Deno.test("Of nodes with HTTP threads that start on one port at the same moment, one serves", async () => {
+  const httpAddress = `127.0.0.1:${freePort()}`;
+  await using nodes = new AsyncDisposableStack();
+  const all = await Promise.all([1, 2, 3].map(async () => {
+    const at = { httpAddress, raftAddress: `127.0.0.1:${freePort()}` };
+    return nodes.use(await startNode({ flags: FLAGS, at, isNotAwaited: true }));
+  }));
+  const exited = (): TestNode[] => all.filter((node) => node.ended() !== undefined);
+  await eventually(
+    async () => exited().length === 2 && await isReady(`http://${httpAddress}`),
+    "two exits",
+  );
+  for (const node of exited()) {
+    strictEqual((await node.stop("SIGKILL")).code, 1);
+    match(node.log(), new RegExp(`Cannot listen for clients.*${httpAddress}`));
+  }
 });

@@ -52,7 +52,11 @@ export async function pipeline(
   });
   const headers = authToken === undefined ? {} : { authorization: `Bearer ${authToken}` };
   const response = await fetch(`${url}/v2/pipeline`, { method: "POST", body, headers, signal });
-  return { status: response.status, ...await response.json() };
+  const text = await response.text();
+  return {
+    status: response.status,
+    ...text.startsWith("{") ? JSON.parse(text) : { message: text },
+  };
 }
 
 /** For each request, its error code, or the first value of its result, or "ok". */

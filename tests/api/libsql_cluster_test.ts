@@ -1,7 +1,14 @@
 /** Interactive transactions (F2) in a cluster: through any node, across leaders, and with users. */
-import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import type { Client } from "@libsql/client/http";
-import { eventually, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  get,
+  type Member,
+  STEADY_LEADER,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 import { RoundRobinProxy } from "../support/round_robin_proxy.ts";
 import { assertWaits, connect, pipeline, summaryOf, valueOf } from "./libsql_clients.ts";
 
@@ -85,6 +92,33 @@ Deno.test("a leadership transfer and a killed leader end a transaction with SQLI
   for (const member of cluster.others(second)) {
     strictEqual(await values(member, CONTENT), '[["waited,again"]]');
   }
+});
+
+Deno.test("BEGIN IMMEDIATE gets the lock while 48 clients read at level=strong (F2, A5)", async () => {
+  await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER });
+  const leader = await cluster.leader();
+  const client = connect(leader.node);
+  await client.execute("CREATE TABLE t(a)");
+  let isReading = true;
+  const readers = Array.from({ length: 48 }, async (_, number) => {
+    const member = cluster.members[number % 3] as Member;
+    while (isReading) strictEqual(await values(member, "SELECT 1", "strong"), "[[1]]");
+  });
+  const lastIndex = async (): Promise<number> =>
+    Number(await get(leader, "/status?key=store.raft.last_log_index"));
+  const entryCounts = [];
+  for (let round = 0; round < 9; round++) {
+    await values(leader, "SELECT 1", "strong");
+    const before = await lastIndex();
+    const transaction = await client.transaction("write");
+    await transaction.execute("INSERT INTO t VALUES(1)");
+    entryCounts.push(await lastIndex() - before);
+    await transaction.commit();
+  }
+  isReading = false;
+  await Promise.all(readers);
+  // Counted in log entries, which does not depend on the machine's speed.
+  ok(Math.max(...entryCounts) < 100, `${entryCounts}`);
 });
 
 Deno.test("a user with the permission query alone reads, and can neither write nor take the lock, on any node", async () => {

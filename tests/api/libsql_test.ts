@@ -1,5 +1,5 @@
 /** An unmodified Hrana client against one node: statements, batches, scripts and transactions. */
-import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { BatchCond, type HttpStream, openHttp } from "@libsql/hrana-client";
 import { startNode } from "../support/process.ts";
 
@@ -162,6 +162,34 @@ Deno.test("scripts and savepoints can begin and end transactions without losing 
   await stream.run("ROLLBACK");
   await rejects(transact(url, "INSERT INTO t VALUES('x')", ""), /any statement/);
   strictEqual(await kept(), "abcd");
+  stream.close();
+});
+
+Deno.test("a value of 7 MB, dense with quotes and brackets, is read whole", async () => {
+  await using node = await startNode();
+  const stream = open(node.url);
+  const { value } = await stream.queryValue(
+    "WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x FROM c LIMIT 700000) " +
+      "SELECT json_group_array(json_object('k', 'v')) FROM c",
+  );
+  ok(value === JSON.stringify(Array(700_000).fill({ k: "v" })));
+  stream.close();
+});
+
+Deno.test("the size of a transaction is counted in bytes", async () => {
+  await using node = await startNode({ flags: ["--http-max-body=100000"] });
+  const stream = open(node.url);
+  await stream.run("CREATE TABLE t(a)");
+  for (const asArgument of [true, false]) {
+    const insert = (text: string): Promise<unknown> =>
+      stream.run(
+        asArgument ? ["INSERT INTO t VALUES(?)", [text]] : `INSERT INTO t VALUES('${text}')`,
+      );
+    await stream.run("BEGIN");
+    for (let count = 0; count < 3; count++) await insert("語".repeat(11_000));
+    await rejects(insert("語".repeat(400)), /limited to .* 100000 bytes/);
+    await stream.run("ROLLBACK");
+  }
   stream.close();
 });
 

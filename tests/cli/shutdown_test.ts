@@ -5,6 +5,7 @@
  * restart.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { type Member, TestCluster, values } from "../support/cluster.ts";
 import { freePort, newDustCommand, startNode, type TestNode } from "../support/process.ts";
 
 /** Runs until it is interrupted. */
@@ -204,6 +205,29 @@ async function startAndStop(args: readonly string[]): Promise<Deno.CommandStatus
   process.kill("SIGTERM");
   return await process.status;
 }
+
+Deno.test("queued writes are written before the exit, on a leader and on a follower", async () => {
+  await using cluster = await TestCluster.start(3, { flags: ["--write-queue-timeout=1h"] });
+  const leader = await cluster.leader();
+  await post(`${leader.node.url}/db/execute`, ["CREATE TABLE t(a)"]);
+  const [follower, witness] = cluster.others(leader) as [Member, Member];
+  const queue = async ({ node }: Member): Promise<void> => {
+    for (let count = 0; count < 20; count++) {
+      await post(`${node.url}/db/execute?queue`, ["INSERT INTO t VALUES(1)"]);
+    }
+  };
+  for (const [member, expected] of [[follower, "[[20]]"], [leader, "[[40]]"]] as const) {
+    await queue(member);
+    strictEqual((await stop(member.node)).code, 0);
+    await cluster.restart(member);
+    strictEqual(await values(witness, "SELECT count(*) FROM t"), expected);
+  }
+
+  await queue(witness);
+  for (const { node } of [leader, follower]) await node.stop("SIGKILL");
+  strictEqual((await stop(witness.node)).code, 0);
+  match(witness.node.log(), /queued writes that may not have been written count=20/);
+});
 
 Deno.test("a request whose body is still arriving at SIGTERM is refused as retryable", async () => {
   await using node = await startNode();

@@ -1,7 +1,8 @@
 /**
  * Diagnostics for problems that only an operator can fix. They must be accurate and actionable.
  */
-import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { RawClient } from "../limits/raw_client.ts";
 import {
   eventually,
   execute,
@@ -29,16 +30,34 @@ Deno.test("a node that lost its directory and bootstrapped its own cluster is no
   }, "the other n1 to be told apart");
 });
 
-Deno.test("a survivor of quorum loss logs that there is no leader, which members are missing and what to do", async () => {
+Deno.test("a survivor of quorum loss fails every kind of health check, and logs which members are missing and what to do", async () => {
   await using cluster = await TestCluster.start(3);
   const [left, ...lost] = cluster.members;
   ok(left !== undefined);
+  const probe = async (method: string, path: string, headers = {}): Promise<number> => {
+    const response = await fetch(left.node.url + path, { method, headers });
+    await response.bytes();
+    return response.status;
+  };
+  const probeAll = (path: string): Promise<number[]> =>
+    Promise.all(["GET", "HEAD", "OPTIONS"].map((method) => probe(method, path)));
+  deepStrictEqual(await probeAll("/readyz"), [200, 200, 200]);
   for (const { node } of lost) await node.stop("SIGKILL");
   await eventually(() => {
     return Promise.resolve(
       /No leader, so writes are unavailable.*dust recover.*n2 at .*; n3 at /.test(left.node.log()),
     );
   }, "the warning");
+
+  deepStrictEqual(await probeAll("/readyz"), [503, 503, 503]);
+  deepStrictEqual(await probeAll("/readyz?noleader"), [200, 200, 200]);
+  deepStrictEqual(await probeAll("/health"), [200, 200, 200]);
+  const preflight = { origin: "http://a.example", "access-control-request-method": "GET" };
+  strictEqual(await probe("OPTIONS", "/readyz", preflight), 200);
+  // HAProxy's default check.
+  using haproxy = await RawClient.open(left.node.httpAddress);
+  await haproxy.send("OPTIONS /readyz HTTP/1.0\r\n\r\n");
+  match(await haproxy.read(12), /^HTTP\/1\.[01] 503/);
 });
 
 Deno.test("a member that advertises a wrong address logs that, and does not suggest dust recover", async () => {

@@ -54,6 +54,8 @@ Deno.test("a node that has missed a load says that it is catching up, also after
     await eventually(async () => /"quarantined"/.test(await status()), "the quarantine");
     match(await status(), /"reason":"this node is catching up/);
     match(await values(other, "SELECT 1", "none"), /Cannot serve reads: this node is catching up/);
+    const readiness = async (): Promise<boolean> => /catching up/.test(await get(other, "/readyz"));
+    await eventually(readiness, "the reason in /readyz");
     doesNotMatch(other.node.log(), /diverged|differs/);
   };
   await Deno.writeTextFile(`${other.dataDirectory}.behind`, "");

@@ -222,7 +222,9 @@ function readinessText(readiness: Readiness, options: { readonly sync: boolean }
     case "leader_not_contactable":
       return `[+]node ok\n[+]leader not contactable: ${readiness.error}`;
     case "store_not_ready":
-      return "[+]node ok\n[+]leader ok\n[+]store not ready";
+      return `[+]node ok\n[+]leader ok\n[+]store not ready${
+        readiness.error === undefined ? "" : `: ${readiness.error}`
+      }`;
     case "stranded":
       return `[+]node ok\n[+]store not ready: ${readiness.error}`;
     case "sync_failed":

@@ -14,8 +14,11 @@ function sqlHoldersOf(request: unknown): readonly { sql?: unknown; condition?: u
 
 /** Whether any SQL text in the requests, to be run or stored, may commit a transaction. */
 export function mayCommit(requests: readonly unknown[]): boolean {
-  return requests.flatMap(sqlHoldersOf)
-    .some(({ sql }) => typeof sql === "string" && mayEndTransaction(sql));
+  const holders = requests.filter((each) => Object(each).type !== "close").flatMap(sqlHoldersOf);
+  // Only what follows a ROLLBACK could commit.
+  const { sql: last } = holders.at(-1) ?? {};
+  if (typeof last === "string" && transactionControlOf(last) === "rollback") holders.pop();
+  return holders.some(({ sql }) => typeof sql === "string" && mayEndTransaction(sql));
 }
 
 /** Whether the first statement that the requests run is an unconditional BEGIN. */

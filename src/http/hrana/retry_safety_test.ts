@@ -19,6 +19,15 @@ Deno.test("mayCommit() finds every SQL text that may end a transaction, so that 
   ];
   const harmless = [execute("SELECT CASE WHEN 1 THEN 'commit' END"), { type: "close" }, null];
   ok(!mayCommit(harmless));
+  ok(!mayCommit([execute("INSERT INTO t VALUES(1)"), execute("ROLLBACK"), { type: "close" }]));
+  ok(mayCommit([execute("ROLLBACK"), execute("INSERT INTO t VALUES(1)")]));
+  ok(mayCommit([{ type: "sequence", sql: "ROLLBACK; INSERT INTO t VALUES(1)" }]));
+  ok(
+    mayCommit([{ type: "store_sql", sql_id: 1, sql: "ROLLBACK" }, {
+      type: "execute",
+      stmt: { sql_id: 1 },
+    }]),
+  );
   for (const request of ending) {
     ok(mayCommit([...harmless, request]), JSON.stringify(request));
   }

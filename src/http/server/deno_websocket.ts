@@ -9,6 +9,9 @@ import type { SocketUpgrade } from "./websocket.ts";
 /** Deno pings a silent client, and closes the socket if no pong arrives within this time. */
 const IDLE_SECONDS_MAX = 120;
 
+// Otherwise each socket keeps a buffer of the size of its largest response until it closes.
+if (!Deno.env.has("DENO_USE_WRITEV")) Deno.env.set("DENO_USE_WRITEV", "1");
+
 /** Accepts a handshake. @throws {OperatingError} `bad_request` if it is malformed. */
 export function upgradeRequest(request: Request, upgrade: SocketUpgrade): Response {
   const { protocol, onOpen, onFailure } = upgrade;
