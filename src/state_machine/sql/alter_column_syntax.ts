@@ -3,8 +3,8 @@
  * finds column definitions in CREATE TABLE. SQLite validates the definition later.
  */
 
-const TOKEN =
-  /\s+|--[^\n]*|\/\*.*?(?:\*\/|$)|('(?:[^']|'')*'|"(?:[^"]|"")*"|`(?:[^`]|``)*`|\[[^\]]*\]|[\w$\x80-\uffff]+|.)/gsy;
+/** Captures all but whitespace and comments. `scan` finds the rest of quoted text. */
+const TOKEN_START = /\s+|--[^\n]*|\/\*.*?(?:\*\/|$)|([\w$\x80-\uffff]+|.)/sy;
 
 /** A token outside all parentheses but those that enclose the list that is being read. */
 interface Token {
@@ -78,8 +78,8 @@ function definitionOf(sql: string, tokens: readonly Token[]): ColumnDefinition {
 }
 
 function firstTokenAt(sql: string): number {
-  for (const { 1: text, index } of matches(sql, 0)) {
-    if (text !== undefined && text !== ";") return index;
+  for (const { text, index } of scan(sql, 0)) {
+    if (text !== ";") return index;
   }
   return -1;
 }
@@ -89,8 +89,7 @@ function tokensOf(sql: string, from: number): { readonly tokens: Token[]; readon
   const tokens: Token[] = [];
   let depth = 0;
   let opened = 0;
-  for (const { 1: text, index } of matches(sql, from)) {
-    if (text === undefined) continue;
+  for (const { text, index } of scan(sql, from)) {
     if (depth === 0 && (text === ";" || text === ")")) return { tokens, end: index };
     const to = index + text.length;
     if (text === "(") opened = depth++ === 0 ? index : opened;
@@ -103,10 +102,34 @@ function tokensOf(sql: string, from: number): { readonly tokens: Token[]; readon
   return { tokens, end: sql.length };
 }
 
-function matches(sql: string, from: number): IterableIterator<RegExpExecArray> {
-  const pattern = new RegExp(TOKEN);
-  pattern.lastIndex = from;
-  return sql.matchAll(pattern);
+/** Yields the tokens other than whitespace and comments. An unclosed quote is a token by itself. */
+function* scan(
+  sql: string,
+  from: number,
+): Generator<{ readonly text: string; readonly index: number }> {
+  // Without this, each unclosed bracket would search the whole text.
+  const lastBracketAt = sql.lastIndexOf("]");
+  for (let index = from, to = from; index < sql.length; index = to) {
+    TOKEN_START.lastIndex = index;
+    const start = TOKEN_START.exec(sql)?.[1];
+    to = TOKEN_START.lastIndex;
+    if (start === undefined) continue;
+    if (start === "[" && index < lastBracketAt) to = sql.indexOf("]", index) + 1;
+    else if (start === "'" || start === '"' || start === "`") to = endOfQuoted(sql, index);
+    yield { text: sql.slice(index, to), index };
+  }
+}
+
+/** A regular expression for doubled quotes would overflow the stack on a long text. */
+function endOfQuoted(sql: string, from: number): number {
+  const quote = sql.charAt(from);
+  let end = from;
+  while (sql[end] === quote) {
+    const closeAt = sql.indexOf(quote, end + 1);
+    if (closeAt < 0) break;
+    end = closeAt + 1;
+  }
+  return Math.max(end, from + 1);
 }
 
 function unquote(text: string): string {
