@@ -24,9 +24,9 @@ const HIDDEN = { no: 0, virtual: 1 } as const;
  */
 const FULL_TEXT = /^fts[345]$/;
 const SPATIAL = /^(?:rtree|rtree_i32|geopoly)$/;
-/** Captures the module name. It skips the table name, which may itself begin with "using". */
-const MODULE =
-  /^CREATE\s+VIRTUAL\s+TABLE\s(?:"[^"]*"|'[^']*'|`[^`]*`|\[[^\]]*\]|[^"'`[])+?(?<=[\s"'`\]])USING\s*["'`[]?(\w+)/i;
+const VIRTUAL_TABLE = /^CREATE\s+VIRTUAL\s+TABLE\s/i;
+/** Matches the start of a quoted name, or else captures the module name. */
+const QUOTE_OR_MODULE = /["'`[]|(?<=[\s"'`\]])USING\s*["'`[]?(\w+)/gi;
 
 /** For each module, the suffixes that it appends to the table name to name its shadow tables. */
 const SHADOWS: readonly (readonly [module: RegExp, suffixes: readonly string[]])[] = [
@@ -41,8 +41,7 @@ const SHADOWS: readonly (readonly [module: RegExp, suffixes: readonly string[]])
  * index contentless. FTS3 always stores its own content.
  */
 const HAS_OPTIONS = /^fts[45]$/;
-const CONTENT =
-  /^content\s*=\s*(?:'((?:[^']|'')*)'|"((?:[^"]|"")*)"|`((?:[^`]|``)*)`|\[([^\]]*)\]|(.*))$/is;
+const CONTENT = /^content\s*=\s*(.*)$/is;
 
 /** Options with which a full-text index does not store document sizes. */
 const NO_SIZES = /^(?:matchinfo\s*=|columnsize\s*=\s*["'`[]?0)/i;
@@ -288,12 +287,32 @@ function failsCheck(connection: Connection, { name, sql }: Table): boolean {
 
 /** The module of a virtual table in lower case; undefined for an ordinary table. */
 function moduleOf({ sql }: Table): string | undefined {
-  return MODULE.exec(sql)?.[1]?.toLowerCase();
+  return findModule(sql)?.name.toLowerCase();
+}
+
+/**
+ * Skips the table name, which may itself begin with "using". A single regular expression would
+ * overflow the stack on a long name.
+ */
+function findModule(sql: string): { readonly name: string; readonly to: number } | undefined {
+  const nameAt = VIRTUAL_TABLE.exec(sql)?.[0].length;
+  if (nameAt === undefined) return undefined;
+  const pattern = new RegExp(QUOTE_OR_MODULE);
+  pattern.lastIndex = nameAt;
+  for (let found = pattern.exec(sql); found !== null; found = pattern.exec(sql)) {
+    const [start, name] = found;
+    if (name === undefined) {
+      pattern.lastIndex = sql.indexOf(CLOSING_DELIMITERS.get(start) ?? "", pattern.lastIndex) + 1;
+      if (pattern.lastIndex === 0) return undefined;
+    } else if (found.index > nameAt) return { name, to: pattern.lastIndex };
+    else pattern.lastIndex = nameAt + 1;
+  }
+  return undefined;
 }
 
 /** The comma-separated module arguments of a virtual table. */
 function argumentsOf({ sql }: Table): readonly string[] {
-  const text = sql.slice(sql.indexOf("(", MODULE.exec(sql)?.[0].length) + 1, sql.lastIndexOf(")"));
+  const text = sql.slice(sql.indexOf("(", findModule(sql)?.to) + 1, sql.lastIndexOf(")"));
   const found: string[] = [];
   let [from, depth] = [0, 0];
   const scanPart = (part: string, offset: number): void => {
@@ -431,9 +450,12 @@ function declaredColumns(connection: Connection, name: string): readonly string[
  */
 function contentOption(table: Table): string | undefined {
   if (!HAS_OPTIONS.test(moduleOf(table) ?? "")) return undefined;
-  return argumentsOf(table).map((each) => CONTENT.exec(each)).findLast((found) => found !== null)
-    ?.slice(1).find((name) => name !== undefined)
-    ?.replace(/(["'`])\1/g, "$1");
+  const value = argumentsOf(table).map((each) => CONTENT.exec(each)?.[1]).findLast((found) =>
+    found !== undefined
+  );
+  if (value === undefined) return undefined;
+  const isQuoted = value.length >= 2 && value.at(-1) === CLOSING_DELIMITERS.get(value.charAt(0));
+  return (isQuoted ? value.slice(1, -1) : value).replace(/(["'`])\1/g, "$1");
 }
 
 /**

@@ -375,3 +375,11 @@ Deno.test("dumpDatabase() dumps a table with the maximum number of columns", () 
   made.exec(`CREATE TABLE t(${columns}); INSERT INTO t(rowid, c0, c1999) VALUES(7, 1, 2)`);
   match(dump(made), /INSERT INTO "t" VALUES\(1,(?:NULL,){1998}2\);/);
 });
+
+Deno.test("dumpDatabase() reads a virtual table's name and options of many megabytes", () => {
+  using made = openMemory();
+  const name = "a".repeat(12e6);
+  made.exec(`CREATE VIRTUAL TABLE ${name} USING dbstat`);
+  made.exec(`CREATE TABLE ${name}b(a); CREATE VIRTUAL TABLE f USING fts4(a, content='${name}b')`);
+  ok(dump(made).includes(`INSERT INTO "f"("f") VALUES('rebuild');`));
+});
