@@ -5,11 +5,12 @@
 import { escapeControls } from "../../telemetry/log_text.ts";
 import { widthOf } from "./result_text.ts";
 
+/** The end of the text closes any token, and a bound on doubled quotes protects the stack. */
 const TOKEN =
-  /--.*|\/\*[^]*?\*\/|[xX]?'(?:[^']+|'')*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|[\w$\u0080-\uffff]+|[<>=!|]+|\S/g;
+  /--.*|\/\*[^]*?(?:\*\/|$)|[xX]?(?:'[^']*'?){1,10000}|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|[\w$\u0080-\uffff]+|[<>=!|]+|\S/g;
 const SYNTAX_ERROR = /^near "([^]*)": syntax error$|^unrecognized token: "([^]*)"$/;
 const UNKNOWN_NAME =
-  /(?:^no such (?:table|column|function|index|view)|^ambiguous column name): (?:\S+\.)?(.+)$|has no column named (.+)$/;
+  /(?:^no such (?:table|column|function|index|view)|^ambiguous column name): (?:\S+\.)?(.+)$|has no column named (.+)$/s;
 
 /** Characters shown on each side of the error. */
 const CONTEXT_MAX = 60;

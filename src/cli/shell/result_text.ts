@@ -74,7 +74,10 @@ function gridText(
   const header = headers ? [columns.map(cellLines)] : [];
   const body = rows.map((row) => columns.map((_, at) => cellLines(row[at] ?? null)));
   const widths = columns.map((_, at) =>
-    [...header, ...body].reduce((width, row) => Math.max(width, ...(row[at] ?? []).map(widthOf)), 0)
+    [...header, ...body].flatMap((row) => row[at] ?? []).reduce(
+      (width, line) => Math.max(width, widthOf(line)),
+      0,
+    )
   );
   const rule = ([left, inner, right]: string): string =>
     `${left}${widths.map((width) => border.across.repeat(width + 2)).join(inner)}${right}\n`;

@@ -84,3 +84,8 @@ Deno.test("formatTree() indents objects and arrays", () => {
   );
   strictEqual(formatTree(parseExactJson("7")), "7\n");
 });
+
+Deno.test("formatTable() draws a value of very many lines", () => {
+  const lines = table(JSON.stringify({ columns: ["a"], values: [["b\n".repeat(200_000)]] }));
+  strictEqual(formatTable(lines, "column").split("| b |").length, 200_001);
+});

@@ -25,7 +25,7 @@ export interface CompletionRequest {
 
 /** A comment, string, identifier or other character. The end of the text closes any of them. */
 const TOKEN =
-  /--.*|\/\*[^]*?(?:\*\/|$)|'[^']*'?|(?:"[^"]*"?)+|(?:`[^`]*`?)+|\[[^\]]*\]?|[\w$\u0080-\uffff]+|\S/g;
+  /--.*|\/\*[^]*?(?:\*\/|$)|'[^']*'?|(?:"[^"]*"?){1,100}|(?:`[^`]*`?){1,100}|\[[^\]]*\]?|[\w$\u0080-\uffff]+|\S/g;
 const IDENTIFIER = /^["`[\w\u0080-\uffff]/;
 const COMMENT = /^(--|\/\*)/;
 

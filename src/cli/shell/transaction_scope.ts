@@ -5,8 +5,9 @@ export type Control =
   | { readonly kind: "begin" | "commit" | "rollback" }
   | { readonly kind: "savepoint" | "release" | "rollback to"; readonly name: string };
 
-const COMMENT = /--.*|\/\*[^]*?\*\//g;
-const LAST_NAME = /(?:["'`[]([^"'`\]]*)["'`\]]|([^\s;]+))[\s;]*$/;
+const COMMENT = /--.*|\/\*[^]*?(?:\*\/|$)/g;
+/** A word or a quoted name. A bound on doubled quotes protects the stack. */
+const NAME = /(?:"[^"]*"?){1,100}|(?:'[^']*'?){1,100}|(?:`[^`]*`?){1,100}|\[[^\]]*\]?|[^\s;"'`[]+/g;
 
 /** @param sql one statement that starts with its first keyword. */
 export function controlOf(sql: string): Control | undefined {
@@ -16,8 +17,8 @@ export function controlOf(sql: string): Control | undefined {
   if (keyword === "begin") return { kind: "begin" };
   if (keyword === "commit" || keyword === "end") return { kind: "commit" };
   const code = sql.replace(COMMENT, " ").toLowerCase();
-  const [, quoted, bare] = LAST_NAME.exec(code) ?? [];
-  const name = quoted ?? bare ?? "";
+  const last = code.match(NAME)?.at(-1) ?? "";
+  const name = /^["'`[]/.test(last) ? last.slice(1, -1) : last;
   if (keyword === "savepoint" || keyword === "release") return { kind: keyword, name };
   return /\bto\b/.test(code) ? { kind: "rollback to", name } : { kind: "rollback" };
 }
