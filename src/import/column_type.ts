@@ -51,7 +51,9 @@ export class TypeInference {
   #addField(text: string): void {
     if (INTEGER.test(text)) return;
     const [match, whole = "", mark, fraction = ""] = DECIMAL.exec(text) ?? [];
-    if (match === undefined || (whole + fraction).replace(/^0+|0+$/g, "").length > DIGITS_MAX) {
+    if (
+      match === undefined || (whole + fraction).replace(/^0+|(?<!0)0+$/g, "").length > DIGITS_MAX
+    ) {
       this.#hasText = true;
       return;
     }

@@ -38,7 +38,7 @@ export function parseRecords(text: string, dialect: Dialect, line: number): Pars
     const last = fields.at(-1) ?? "";
     // The CR of a CRLF remains in an unquoted last field.
     if (last.endsWith("\r") && raw.endsWith(`${last}\n`)) {
-      fields[fields.length - 1] = last.replace(/\r+$/, "");
+      fields[fields.length - 1] = last.replace(/(?<!\r)\r+$/, "");
     }
     records.push({ line, fields, hasInvalidQuote: errors.length > 0 });
     line += countOf(dialect.newline, raw);

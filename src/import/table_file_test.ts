@@ -156,3 +156,8 @@ Deno.test("a file that changes between the passes is rejected", async () => {
     await rejects(scriptOf(file), /it changed while it was being read/);
   }
 });
+
+Deno.test("long runs of zeros or carriage returns in a field take linear time", async () => {
+  const file = await scan(`a,b\n1.5,c\n1.${"0".repeat(1e6)}1,d${"\r".repeat(1e6)}e\r\n`);
+  strictEqual(columnsOf(file), "a TEXT, b TEXT");
+});

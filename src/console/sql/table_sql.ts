@@ -31,7 +31,7 @@ export interface Selection {
 export const PAGE_ROWS = 100;
 
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
-const BLOB = /^x'([0-9a-f]{2})*'$/i;
+const BLOB = /^x'[0-9a-f]*'$/i;
 
 /** The expressions that identify a row; empty if nothing does, as in a view. */
 export function keysOf({ kind, hasRowid, columns }: Table): readonly string[] {
@@ -87,7 +87,8 @@ export function insertSql(table: Table, inputs: readonly string[]): string {
 export function inputLiteral(input: string, { type }: Column, old: Value = NULL): string {
   const isText = old.type === "text" || /char|clob|text/i.test(type);
   const isBlob = old.type === "blob" || /blob/i.test(type);
-  return !isText && NUMBER.test(input) || isBlob && BLOB.test(input) ? input : quoteText(input);
+  const isBlobLiteral = isBlob && input.length % 2 === 1 && BLOB.test(input);
+  return !isText && NUMBER.test(input) || isBlobLiteral ? input : quoteText(input);
 }
 
 function fromSql({ name, columns }: Table, filter: string): string {
