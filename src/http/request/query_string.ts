@@ -182,7 +182,7 @@ function decodeLeniently(text: string): string {
   const bytes: number[] = [];
   for (const part of text.split(/(%..)/)) {
     if (part.startsWith("%")) bytes.push(Number.parseInt(part.slice(1), 16));
-    else bytes.push(...new TextEncoder().encode(part));
+    else for (const byte of new TextEncoder().encode(part)) bytes.push(byte);
   }
   return new TextDecoder().decode(Uint8Array.from(bytes));
 }

@@ -135,3 +135,8 @@ Deno.test("QueryStrings.parse() caches its results, up to a limit", () => {
   ok(strings.parse(long) !== strings.parse(long));
   throws(() => strings.parse("q="), OperatingError);
 });
+
+Deno.test("parseQueryString() decodes a long value with an invalid byte", () => {
+  const text = "\ufffd".repeat(60_000);
+  strictEqual(parseQueryString(`q=%ff${text}`).q, `\ufffd${text}`);
+});
