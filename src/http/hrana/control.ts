@@ -10,7 +10,7 @@ const SPACE = /[\s;]+|--[^\n]*|\/\*.*?(?:\*\/|$)/sy;
 const WORD = /[a-z]*/iy;
 
 /** Comments and quoted text, in which keywords do not count. */
-const COMMENT_OR_QUOTED = /--[^\n]*|\/\*.*?(?:\*\/|$)|"[^"]*"|'[^']*'|`[^`]*`/gs;
+const COMMENT_OR_QUOTED = /--[^\n]*|\/\*.*?(?:\*\/|$)|"[^"]*"|'[^']*'|`[^`]*`|\[[^\]]*\]?/gs;
 const NEXT_STATEMENT = /;\s*[^\s;]/;
 const TRIGGER = /\bTRIGGER\b/i;
 const ENDING = /\b(?:COMMIT|END|ROLLBACK|RELEASE)\b/i;

@@ -22,8 +22,13 @@ Deno.test("SQL with many comments or quotes causes no catastrophic backtracking"
 });
 
 Deno.test("isScript() counts statements, ignoring quoted text and trigger bodies", () => {
-  const scripts = ["SELECT 1; SELECT 2", "SELECT 'a';;\n/* b */ DROP TABLE t"];
+  const scripts = [
+    "SELECT 1; SELECT 2",
+    "SELECT 'a';;\n/* b */ DROP TABLE t",
+    "SELECT 1 AS [it's]; SELECT 'a'",
+  ];
   const others = [
+    "SELECT 1 AS [a;b]",
     "SELECT 1; -- and; that\n ;",
     "SELECT ';' || \"a;b\", 'it''s; so'",
     "CREATE TEMP TRIGGER IF NOT EXISTS r AFTER INSERT ON t BEGIN SELECT 1; SELECT 2; END;",
