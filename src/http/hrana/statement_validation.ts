@@ -20,13 +20,18 @@ export function validateStatement(
 ): { readonly kind: "error"; readonly error: HranaError } | undefined {
   if (isScript(sql)) return MANY_STATEMENTS;
   if (!isFilled(named) || isFilled(args)) return undefined;
-  const names = new Set(named.map((each) => String(Object(each).name).replace(PREFIX, "")));
+  const names = new Set(named.map(nameOf));
   for (const [parameter, name] of sql.matchAll(TOKEN)) {
     if (name === undefined || names.has(name)) continue;
     const message = `There is no value for the parameter ${parameter}`;
     return { kind: "error", error: { message, code: "ARGS_INVALID" } };
   }
   return undefined;
+}
+
+function nameOf(argument: unknown): string | undefined {
+  const { name } = Object(argument);
+  return typeof name === "string" ? name.replace(PREFIX, "") : undefined;
 }
 
 function isFilled(list: unknown): list is readonly unknown[] {

@@ -18,6 +18,11 @@ Deno.test("validateStatement() finds a parameter without a value, ignoring quote
   strictEqual(validateStatement({ sql: "SELECT 1; SELECT 2" })?.error.code, "SQL_MANY_STATEMENTS");
 });
 
+Deno.test("validateStatement() leaves a name that is not a string to the parser of the values", () => {
+  const wrong = [{ name: { toString: 1 } }, null];
+  strictEqual(validateStatement({ sql: "SELECT 1", named_args: wrong }), undefined);
+});
+
 Deno.test("validateStatement() runs in linear time", () => {
   const pieces = ["'", '"', "`", "[", "/*", "/**/", "--", ":", "@a", "$a(", "a"];
   for (const piece of pieces) {
