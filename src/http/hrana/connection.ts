@@ -4,7 +4,7 @@ import type { RequestBody } from "../../command/request.ts";
 import type { StreamsPort } from "../database_port.ts";
 import type { StepOutcome } from "./batch.ts";
 import { membersOf, outcomeOf } from "./outcomes.ts";
-import type { Stmt } from "./request.ts";
+import { encodeUnchecked, type Stmt } from "./request.ts";
 
 /** One per stream. */
 export class HranaConnection {
@@ -23,7 +23,7 @@ export class HranaConnection {
 
   bodyOf(statements: readonly Stmt[]): RequestBody {
     const body = this.#host.hasConnections ? { connection: this.#state, statements } : statements;
-    return { kind: "hrana", text: JSON.stringify(body) };
+    return { kind: "hrana", text: encodeUnchecked(body) };
   }
 
   /** Splits a JSON array of results into one outcome per statement, and adopts the new state. */

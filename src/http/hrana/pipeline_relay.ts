@@ -14,7 +14,7 @@ import { type Baton, parseBaton } from "./baton.ts";
 import type { Caller } from "./caller.ts";
 import { HranaProtocolError } from "./errors.ts";
 import { membersOf } from "./outcomes.ts";
-import { type Pipeline, readRequests } from "./request.ts";
+import { encodeUnchecked, type Pipeline, readRequests } from "./request.ts";
 import { beginsTransactionFirst, mayCommit } from "./retry_safety.ts";
 import { STREAMS_MAX } from "./stream_registry.ts";
 
@@ -123,7 +123,7 @@ function callOf({ baton, requests }: Pipeline, caller: Caller): StreamCall {
   const abort = new AbortController();
   caller.begin(() => abort.abort());
   const { credentials } = caller;
-  const body = JSON.stringify({ baton, requests });
+  const body = encodeUnchecked({ baton, requests });
   return { body, credentials, hops: caller.hops + 1, signal: abort.signal };
 }
 

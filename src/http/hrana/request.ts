@@ -13,6 +13,12 @@ const ITEMS_MAX = 100_000;
 /** Maximum nesting depth of conditions. */
 const CONDITION_DEPTH_MAX = 100;
 
+/**
+ * A float's negative zero, which `JSON.stringify` would write as 0. It travels on as a string, as
+ * in protobuf.ts. The pattern cannot occur inside a JSON string, where quotes are escaped.
+ */
+const NEGATIVE_ZERO = /"value"\s*:\s*-0(?:\.0+)?(?:[eE][+-]?\d+)?(?=\s*[,}])/g;
+
 /** A statement's SQL and its unvalidated arguments. */
 export interface Stmt {
   readonly sql: string;
@@ -80,9 +86,22 @@ export function assertBatchSize(stmts: readonly Stmt[], bytesMax: number): void 
 export function parseJson(text: string, what: "body" | "message"): Unchecked {
   assertShape(text);
   try {
-    return Object(JSON.parse(text));
+    return Object(JSON.parse(text.replace(NEGATIVE_ZERO, '"value":"-0"')));
   } catch (error) {
     if (error instanceof SyntaxError) throw protocolError(`The ${what} is not valid JSON`);
+    throw error;
+  }
+}
+
+/**
+ * Encodes JSON with parts of a request that are not validated yet.
+ * @throws {OperatingError} `bad_request`
+ */
+export function encodeUnchecked(value: unknown): string {
+  try {
+    return JSON.stringify(value);
+  } catch (error) {
+    if (error instanceof RangeError) throw protocolError("The request is nested too deeply");
     throw error;
   }
 }
