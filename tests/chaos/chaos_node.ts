@@ -69,6 +69,13 @@ export class ChaosNode {
     return this.#earlierPausesMs + nowMs - (this.#pausedSinceMs ?? nowMs);
   }
 
+  /** The log lines of requests that failed by a bug. To a client they look like any other error. */
+  get internalErrors(): readonly string[] {
+    return Deno.readTextFileSync(this.#logPath).split("\n")
+      .filter((line) => line.includes("Internal error"))
+      .map((line) => `${this.site.name} logged ${line.slice(0, 500)}`);
+  }
+
   get url(): string {
     return `http://${this.advertisedHttpAddress}`;
   }

@@ -35,7 +35,7 @@ export async function judge(cluster: ChaosCluster, history: History): Promise<re
   const anomalies = [...history.anomalies];
   for (const node of cluster.nodes) {
     await cluster.untilReady(node);
-    anomalies.push(...node.surprises);
+    anomalies.push(...node.surprises, ...node.internalErrors);
   }
   const content = await untilEqual(cluster);
   if (content === undefined) return [...anomalies, "The nodes do not come to equal contents"];
