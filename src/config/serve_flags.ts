@@ -60,8 +60,8 @@ const NODE_FLAGS = {
   }),
   "http-take-upgrades": switchFlag({
     group: HTTP,
-    description: "Accept requests that combine a body with an HTTP/2 upgrade header, as Java's " +
-      "HTTP client sends without TLS; makes every request slightly more expensive",
+    description: "Accept an HTTP/2 upgrade header with a body in any request of a connection, " +
+      "not only if its first has one; halves the throughput",
   }),
   "http-max-body": sizeFlag({
     group: HTTP,

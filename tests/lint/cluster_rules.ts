@@ -123,6 +123,10 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "transferLeadership() is aborted after one election timeout, and proposals are accepted again",
     ],
   },
+  E6: {
+    what: "A connected majority commits, whichever messages arrive late",
+    tests: ["two of three nodes commit after a partition whose packets arrive a term late"],
+  },
   V1: {
     what: "Consistency check: replicas are compared at one index, and the result goes in the log",
     tests: [
@@ -242,5 +246,10 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "a connection begins with foreign keys on, and turns them off for itself alone (F4)",
       "last_insert_rowid() and changes() carry over to the connection's next request (F4)",
     ],
+  },
+  F5: {
+    what:
+      "Relay leases: a transaction ends with its client's node, and is reported as ended only then",
+    tests: ["A transaction through a follower, and an admin call, when a node is lost"],
   },
 };

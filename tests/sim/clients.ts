@@ -149,7 +149,9 @@ export class Clients {
       world.count("locksLost");
       return true;
     }
-    if (world.judge.history.ackedIndexMax > appliedIndex && world.leader() === process) {
+    // A paused leader may not know yet that another one has acknowledged writes.
+    const { ackedIndexMax } = world.judge.history;
+    if (ackedIndexMax > appliedIndex && ackedIndexMax <= node.appliedIndex && node.isLeader) {
       world.judge.fail(`node ${node.id} commits a write while a transaction has the lock`);
     }
     if (this.#chance.happens(0.2)) ticket.release();

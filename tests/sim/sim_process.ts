@@ -326,7 +326,8 @@ export class SimProcess {
   #leaderBarrier(): Promise<LogIndex> {
     const to = this.node?.leaderId ?? NO_NODE;
     return callProcess({ world: this.#world, from: this, to }, async ({ node }) => {
-      if (node?.isLeader !== true) throw notLeader();
+      // Only feature level 1 needs this call, and a real cluster has no write lock at that level.
+      if (node?.isLeader !== true || node.writeLock.isClosed) throw notLeader();
       const { raftIndex } = await node.write(encodeCommand({ kind: "barrier" }), 0);
       this.#world.count("leaderBarriers");
       return raftIndex;

@@ -2,6 +2,7 @@
 import { OperatingError } from "../../base/errors.ts";
 import { type AdminRequestOptions, decodeBody } from "../../command/request.ts";
 import type { AdminPort } from "../database_port.ts";
+import { HEAD_BYTES_MAX } from "../limits.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
@@ -108,7 +109,10 @@ export class ClusterEndpoints {
   async #text(request: ClientRequest): Promise<string> {
     const body = await this.#bodies.read(request);
     try {
-      return decodeBody(body.text);
+      // A body names one node, and must fit into a call to the leader.
+      if (body.sizeBytes <= HEAD_BYTES_MAX) return decodeBody(body.text);
+      const message = `Request too large: its body is over ${HEAD_BYTES_MAX} bytes`;
+      throw new OperatingError("too_large", message);
     } finally {
       this.#bodies.release(body.sizeBytes);
     }

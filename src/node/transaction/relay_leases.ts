@@ -1,5 +1,5 @@
 /**
- * A transaction whose client talks to another node, its relay, lives on the leader only while that
+ * Relay leases (F5). A transaction whose client talks to another node, its relay, lives on the leader only while that
  * node answers heartbeats. The write lock is therefore freed when the relay is lost, and a relay that
  * has lost the leader can tell its client that the transaction is over.
  */

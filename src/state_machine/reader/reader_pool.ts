@@ -97,9 +97,9 @@ export class ReaderPool {
     this.#options = options;
   }
 
-  /** Number of running threads. */
+  /** Number of threads that have opened their connection. */
   get readers(): number {
-    return this.#threads.length;
+    return this.#threads.filter(({ isOpen }) => isOpen).length;
   }
 
   /** Number of unfinished queries. */

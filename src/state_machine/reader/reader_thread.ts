@@ -58,6 +58,10 @@ export class ReaderThread {
     this.#post({ kind: "open", library, path, cells, gate, counters: STATEMENT_COUNTER_MEMORY });
   }
 
+  get isOpen(): boolean {
+    return this.#address !== undefined;
+  }
+
   /** Ticket of the running query, 0 for none. */
   get currentTicket(): number {
     return Atomics.load(this.#cells, CELL.current);
