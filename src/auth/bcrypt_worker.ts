@@ -1,14 +1,16 @@
 /**
- * The worker thread that compares passwords with bcrypt hashes. It replies to each `HashCheck` with
- * true or false, in request order.
+ * The worker thread that compares passwords with bcrypt hashes.
  */
 import { compareSync } from "bcryptjs";
+import { serveThread } from "../os/deno_worker_thread.ts";
 
 export interface HashCheck {
   readonly hash: string;
   readonly password: string;
 }
 
-self.onmessage = ({ data: { password, hash } }: MessageEvent<HashCheck>) => {
-  self.postMessage(compareSync(password, hash));
-};
+export function matches({ password, hash }: HashCheck): boolean {
+  return compareSync(password, hash);
+}
+
+serveThread({ service: { matches } });

@@ -3,9 +3,9 @@
  * Each comparison takes 10 ms or more and must not delay other requests. Identical concurrent
  * checks share one result.
  */
-import { FatalError, OperatingError } from "../base/errors.ts";
-import type { HashCheck } from "./bcrypt_worker.ts";
-import { startWorker } from "../os/deno_embedded_files.ts";
+import { OperatingError } from "../base/errors.ts";
+import { WorkerThread } from "../os/deno_worker_thread.ts";
+import type { HashCheck, matches } from "./bcrypt_worker.ts";
 
 /** Maximum number of queued checks; further requests get status 503. */
 const CHECKS_WAITING_MAX = 64;
@@ -13,32 +13,15 @@ const CHECKS_WAITING_MAX = 64;
 /** Maximum queued checks per client, so that one password guesser cannot lock out all others. */
 const CHECKS_PER_CLIENT_MAX = 16;
 
-interface PendingCheck extends PromiseWithResolvers<boolean> {
+interface PendingCheck {
+  readonly promise: Promise<boolean>;
   readonly client: string | undefined;
 }
 
 /** The queue of bcrypt checks and its worker thread. One per process. */
 export class HashChecks {
-  readonly #worker: Worker;
+  #thread: WorkerThread<{ readonly matches: typeof matches }> | undefined;
   readonly #waiting = new Map<string, PendingCheck>();
-  #failure: FatalError | undefined;
-
-  /** Starts the thread immediately: later the process may be out of file descriptors. */
-  constructor() {
-    this.#worker = startWorker(new URL("./bcrypt_worker.ts", import.meta.url), "dust-passwords");
-    this.#worker.onmessage = ({ data }: MessageEvent<boolean>) => {
-      // Results arrive in request order, which is also the insertion order of the map.
-      const [first] = this.#waiting;
-      if (first === undefined) return;
-      this.#waiting.delete(first[0]);
-      first[1].resolve(data);
-    };
-    this.#worker.onerror = (event) => {
-      event.preventDefault();
-      this.#failure = new FatalError(74, `The password thread crashed: ${event.message}`);
-      for (const { reject } of this.#waiting.values()) reject(this.#failure);
-    };
-  }
 
   /**
    * Returns whether the password matches the hash. `address` is the client's IP address, or
@@ -47,7 +30,6 @@ export class HashChecks {
    * @throws {FatalError}
    */
   async check(request: HashCheck, address: string | undefined): Promise<boolean> {
-    if (this.#failure !== undefined) throw this.#failure;
     const key = `${request.hash} ${request.password}`;
     const known = this.#waiting.get(key);
     if (known !== undefined) return await known.promise;
@@ -59,15 +41,15 @@ export class HashChecks {
     ) {
       throw new OperatingError("overloaded", "Cannot check password: too many checks are queued");
     }
-    const result = { ...Promise.withResolvers<boolean>(), client };
-    this.#waiting.set(key, result);
-    this.#worker.postMessage(request);
-    return await result.promise;
+    this.#thread ??= new WorkerThread(new URL("./bcrypt_worker.ts", import.meta.url));
+    const promise = this.#thread.call("matches", request).finally(() => this.#waiting.delete(key));
+    this.#waiting.set(key, { promise, client });
+    return await promise;
   }
 
   /** Terminates the thread. Pending checks never settle. */
   close(): void {
-    this.#worker.terminate();
+    this.#thread?.[Symbol.dispose]();
   }
 }
 

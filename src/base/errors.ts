@@ -109,3 +109,6 @@ export function messageOf(thrown: unknown): string {
 export function asError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }
+
+/** The exit status EX_SOFTWARE: a bug in Dust. */
+export const EXIT_BUG = 70;

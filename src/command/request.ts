@@ -73,19 +73,6 @@ export interface ExecuteRequest {
   readonly credentials?: string | undefined;
 }
 
-/** The error for a write sent as a query. The text is rqlite's. */
-export const WRITE_REFUSED = "attempt to change database via query operation";
-
-/**
- * The error for an interactive transaction whose results would differ from those that the client
- * saw. It can be the result of a replicated write, so the text must not change.
- */
-export const TRANSACTION_CONFLICT_MESSAGE =
-  "the data that this transaction has seen was changed meanwhile: begin it again";
-
-/** The error for a write that has waited too long for the write lock (F2). */
-export const LOCKED_MESSAGE = "database is locked: a transaction or a load holds the write lock";
-
 /** One SQL string of an interactive transaction. */
 export interface TransactionRequest {
   readonly body: RequestBody;

@@ -57,14 +57,6 @@ function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower
     send: (message) => void sent.push(message),
     snapshotToSend: () => undefined,
     stage: (snapshot) => Promise.resolve(markerAt(snapshot)),
-    activate: (snapshotPoint) => {
-      stateMachine.applied = {
-        ...stateMachine.applied,
-        index: snapshotPoint.index,
-        term: snapshotPoint.term,
-      };
-      return Promise.resolve();
-    },
   };
   const loop = new EventLoop({
     config: productionConfig(nodeId(1)),

@@ -61,7 +61,10 @@ export interface SnapshotSendRequest {
   readonly indexMin: LogIndex;
 }
 
-export type SnapshotFiles = Omit<SnapshotPort, "durableIndex" | "snapshot" | "close">;
+export type SnapshotFiles = Pick<
+  SnapshotPort,
+  "applied" | "exportState" | "dropExport" | "stageFile"
+>;
 
 type PeersLoop = Pick<EventLoop, "receive" | "reportSnapshot" | "activeMatchOf">;
 
@@ -317,13 +320,7 @@ export class Peers implements PeersPort {
     this.#received.delete(wanted);
     const staged = await this.#stateMachine.stageFile(path);
     assert(staged.index === wanted, "Peers.stage: the snapshot has another index");
-    const { index, term, entryChain, configuration, generation } = staged;
-    return { index, term, entryChain, configuration, generation };
-  }
-
-  async activate(snapshotPoint: SnapshotPoint): Promise<void> {
-    await this.#stateMachine.activateGeneration(snapshotPoint.generation);
-    await this.#stateMachine.releaseGenerations(snapshotPoint.generation);
+    return staged;
   }
 
   /**

@@ -132,11 +132,9 @@ export interface PeersPort {
   /**
    * Prepares a received snapshot as a new generation: complete, verified and fsynced (atomic
    * snapshot install, S2). Nothing is applied meanwhile. The live database is unchanged until
-   * `activate`.
+   * `switchDatabase`.
    */
   stage(snapshot: SnapshotMetadata): Promise<SnapshotPoint>;
-  /** Switches to the new generation. Called once the snapshot record is durable. */
-  activate(snapshotPoint: SnapshotPoint): Promise<void>;
   /**
    * Entries after this index must stay in the log, because a member is receiving a snapshot at this
    * index (snapshot transfer, N3).
@@ -195,7 +193,7 @@ export type StepOutcome =
   /** The command's precondition does not hold. */
   | { readonly kind: "changed" }
   /** The transaction was rolled back and cannot go on. */
-  | { readonly kind: "ended"; readonly reason: string };
+  | { readonly kind: "ended"; readonly reason: string; readonly isDiskFull: boolean };
 
 /** A query in a read transaction. With `isUnified`, it may turn out to be a write. */
 export interface SnapshotQuery {

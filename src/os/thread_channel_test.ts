@@ -1,11 +1,10 @@
-import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../base/errors.ts";
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { FatalError, OperatingError } from "../base/errors.ts";
 import { DenoClock } from "./deno_clock.ts";
 import { forSending, type MessageEnd, ThreadChannel } from "./thread_channel.ts";
 
 const BUG = new TypeError("a bug");
 
-// deno-lint-ignore explicit-function-return-type -- the type would repeat the service.
 function connect() {
   const log: unknown[] = [];
   const messages: unknown[] = [];
@@ -14,6 +13,8 @@ function connect() {
     note: (value: string) => void log.push(value),
     double: (value: number) => Promise.resolve(2 * value),
     refuse: (message: string) => Promise.reject(new OperatingError("conflict", message)),
+    damage: (message: string) =>
+      Promise.reject(new FatalError(74, message, { isStateDamaged: true })),
     fail: (_: undefined) => {
       throw BUG;
     },
@@ -27,9 +28,12 @@ function connect() {
   });
   const near: MessageEnd = endTo(() => far);
   const far: MessageEnd = endTo(() => near);
-  const options = { service, clock: new DenoClock(), onFatal: fatal.resolve };
-  new ThreadChannel<typeof service, typeof service>({ ...options, end: far });
-  const channel = new ThreadChannel<typeof service, typeof service>({ ...options, end: near });
+  const options = { service, clock: new DenoClock() };
+  new ThreadChannel<typeof service, typeof service>(far, options);
+  const channel = new ThreadChannel<typeof service, typeof service>(near, {
+    ...options,
+    onFatal: fatal.resolve,
+  });
   return { channel, log, messages, fatal: fatal.promise };
 }
 
@@ -42,11 +46,15 @@ Deno.test("ThreadChannel sends the calls of one turn in order and as one message
   strictEqual(messages.length, 2);
 });
 
-Deno.test("ThreadChannel returns an OperatingError to the caller, and treats others as fatal", async () => {
+Deno.test("ThreadChannel returns errors to the caller, except fatal ones and those without a caller", async () => {
   const { channel, fatal } = connect();
   await rejects(channel.call("refuse", "No"), new OperatingError("conflict", "No"));
+  await rejects(channel.call("fail", undefined), { message: BUG.message, stack: BUG.stack });
   channel.notify("fail", undefined);
-  strictEqual(await fatal, BUG);
+  strictEqual((await fatal as Error).stack, BUG.stack);
+  const other = connect();
+  const error = await Promise.race([other.channel.call("damage", "Corrupt"), other.fatal]);
+  ok(error instanceof FatalError && error.isStateDamaged && error.exitStatus === 74);
 });
 
 Deno.test("forSending() copies a partial view, and no whole buffer", () => {

@@ -5,6 +5,7 @@
  */
 import { AssertionError } from "../base/assert.ts";
 import {
+  EXIT_BUG,
   FatalError,
   isDiskFailure,
   isOutOfSpace,
@@ -12,11 +13,8 @@ import {
   OperatingError,
 } from "../base/errors.ts";
 import { SqliteError } from "../sqlite/errors.ts";
-import { sqliteFailed } from "../state_machine/fatal_reply.ts";
+import { sqliteFailed } from "../state_machine/thread_errors.ts";
 import { tryWrite } from "./output.ts";
-
-/** EX_SOFTWARE: a bug in Dust. */
-const EXIT_BUG = 70;
 
 /** EX_IOERR: a failure of the disk or the operating system. */
 const EXIT_SYSTEM = 74;

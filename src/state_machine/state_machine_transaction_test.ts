@@ -3,8 +3,9 @@
  * which has no write lock.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { reasonText } from "../base/error_reasons.ts";
 import { OperatingError } from "../base/errors.ts";
-import { FORMAT, TRANSACTION_CONFLICT_MESSAGE } from "../command/request.ts";
+import { FORMAT } from "../command/request.ts";
 import type { Node } from "../node/node.ts";
 import { InteractiveTransaction } from "../node/transaction/interactive_transaction.ts";
 import { DenoClock } from "../os/deno_clock.ts";
@@ -16,7 +17,7 @@ import { copyState } from "./storage/state_file.ts";
 import { applyOnThread, createTestState, entry, testState } from "./testing/fixtures.ts";
 import { megabytes } from "./testing/long_writes.ts";
 
-const CONFLICT = { message: TRANSACTION_CONFLICT_MESSAGE };
+const CONFLICT = { message: reasonText("transaction_conflict") };
 
 /** A state machine with tables `t(a)` and `u(a)`, and a log that applies each proposal at once. */
 class Setup implements AsyncDisposable {

@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { logIndex, term } from "../../src/base/ids.ts";
+import { runOnThread } from "../../src/os/deno_worker_thread.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { SqliteError } from "../../src/sqlite/errors.ts";
 import { ClockVfs } from "../../src/sqlite/hooks/clock_vfs.ts";
@@ -12,7 +13,7 @@ import {
   testLibrary,
   testLibraryLocation,
 } from "../../src/sqlite/testing/fixtures.ts";
-import type { BackupJob, BackupReply } from "../../src/state_machine/backup/backup_worker.ts";
+import type { BackupJob, makeBackup } from "../../src/state_machine/backup/backup_worker.ts";
 import { quoteName } from "../../src/state_machine/backup/sql_literal.ts";
 import {
   installDeterministicMath,
@@ -21,7 +22,6 @@ import {
 import { RandomSource } from "../../src/state_machine/determinism/random_source.ts";
 import { copyState } from "../../src/state_machine/storage/state_file.ts";
 import { restore, runOnState } from "../../src/state_machine/testing/loads.ts";
-import { callThread } from "../../src/state_machine/thread_call.ts";
 import { contentHashes } from "./content_hash.ts";
 import { encodeEntry, type GeneratedEntry, generateLog } from "./generated_log.ts";
 import { MANNERS } from "./manners.ts";
@@ -50,7 +50,7 @@ async function backUp(from: string, to: string, format: "binary" | "sql"): Promi
   const request = { format, vacuum: false, compress: false, tables: [] };
   const job: BackupJob = { library: testLibraryLocation(), path: to, request };
   const url = new URL("../../src/state_machine/backup/backup_worker.ts", import.meta.url);
-  return (await callThread<BackupReply>(url, job)).path;
+  return await runOnThread<typeof makeBackup>(url, job);
 }
 
 /** The results of the log's own queries, and of reading the schema, each view and each virtual table. */

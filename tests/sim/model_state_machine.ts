@@ -342,7 +342,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     return { ...appliedOf(found.state), generation };
   }
 
-  switchTo(generation: number): ModelState {
+  activateGeneration(generation: number): Promise<void> {
     const { fileSystem, directory } = this.#host;
     const file = fileSystem.openSync(joinPath(directory, String(generation)), "write");
     const bytes = new Uint8Array(file.sizeSync());
@@ -360,7 +360,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     this.#decision = undefined;
     this.#hasStopped = false;
     if (this.#host.mode === "ram") this.#host.keepInMemory(found.state);
-    return found.state;
+    return Promise.resolve(this.#host.onInstalled(found.state));
   }
 
   async releaseGenerations(generation: number): Promise<void> {

@@ -6,7 +6,6 @@ import { assertDefined } from "../../src/base/assert.ts";
 import { Peers, type SnapshotFiles } from "../../src/node/peers.ts";
 import type { AppliedState } from "../../src/node/ports.ts";
 import type { SnapshotMetadata } from "../../src/raft/types.ts";
-import type { ModelState } from "./model_state.ts";
 import type { Parcel } from "./sim_network.ts";
 import type { SimStateMachine } from "./state_host.ts";
 
@@ -18,7 +17,6 @@ export interface PeersHost
   /** How long taking a snapshot takes. */
   snapshotMs(): number;
   send(parcel: Parcel): void;
-  onInstalled(state: ModelState): void;
 }
 
 export class SimPeers {
@@ -44,7 +42,7 @@ export class SimPeers {
     this.port.onReceived(index, this.#write(content));
   }
 
-  #snapshotFiles({ stateMachine, clock, snapshotMs, onInstalled }: PeersHost): SnapshotFiles {
+  #snapshotFiles({ stateMachine, clock, snapshotMs }: PeersHost): SnapshotFiles {
     return {
       get applied(): AppliedState {
         return stateMachine.applied;
@@ -60,9 +58,6 @@ export class SimPeers {
         this.#files.delete(path);
         return stateMachine.stageContent(content);
       },
-      activateGeneration: (generation) =>
-        Promise.resolve(onInstalled(stateMachine.switchTo(generation))),
-      releaseGenerations: (generation) => stateMachine.releaseGenerations(generation),
     };
   }
 

@@ -351,6 +351,11 @@ export class SimProcess {
       later: (delayMs, work) => {
         this.plan(delayMs, work);
       },
+      onInstalled: (state) => {
+        this.#world.count("snapshotsInstalled");
+        this.#world.trace.note("installed", this.machine.id, [state.index, state.digest]);
+        this.judge.history.loaded(state, this.machine.id);
+      },
       onApplied: (entry, state) => {
         trace.note("applied", machine.id, [entry.index, entry.term, state.digest ?? 0]);
         judge.applies(entry.index, machine.facts, machine.id);
@@ -386,11 +391,6 @@ export class SimProcess {
       onFatal: (error) => this.#onFatal(error),
       snapshotMs: () => this.#chance.within(1, 100),
       send: (parcel) => this.#send(parcel),
-      onInstalled: (state) => {
-        this.#world.count("snapshotsInstalled");
-        this.#world.trace.note("installed", this.machine.id, [state.index, state.digest]);
-        this.judge.history.loaded(state, this.machine.id);
-      },
     };
   }
 

@@ -221,7 +221,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
     return { ...appliedOf(state), generation };
   }
 
-  switchTo(generation: number): ModelState {
+  activateGeneration(generation: number): Promise<void> {
     const { database } = decodeCopy(this.#generations.read(generation));
     this.#writer[Symbol.dispose]();
     putDatabase(this.#path, database);
@@ -231,7 +231,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
     this.#durableIndex = state.index;
     this.#digest = undefined;
     this.#host.keepInMemory(state);
-    return state;
+    return Promise.resolve(this.#host.onInstalled(state));
   }
 
   async releaseGenerations(generation: number): Promise<void> {

@@ -6,6 +6,7 @@
  */
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex } from "../../src/base/ids.ts";
+import type { SwitchPort } from "../../src/node/log/database_switch.ts";
 import type {
   ApplyEntry,
   ApplyPort,
@@ -55,6 +56,8 @@ export interface StateHost {
   onApplied(entry: ApplyEntry, state: AppliedHere): void;
   /** Called when an entry's decision arrives. */
   onDecision(decision: Decision): void;
+  /** The state was replaced by a snapshot. */
+  onInstalled(state: ModelState): void;
   /** Called when an entry that may need a decision is known to end. */
   onFinished(index: LogIndex): void;
   /** Called when an entry that may need a decision is applied. */
@@ -69,7 +72,8 @@ export interface SimStateMachine
   extends
     ApplyPort,
     QueryPort,
-    Pick<SnapshotPort, "durableIndex" | "snapshot" | "releaseGenerations" | "close">,
+    Pick<SnapshotPort, "durableIndex" | "snapshot" | "close">,
+    SwitchPort,
     Pick<IntegrityPort, "comparison"> {
   /** The state as reads see it. */
   readonly state: ModelState;
@@ -77,8 +81,6 @@ export interface SimStateMachine
   content(): Uint8Array;
   /** Stages a received state as a new generation: atomic snapshot install (S2). */
   stageContent(bytes: Uint8Array): Promise<SnapshotOutcome>;
-  /** Makes `generation` the current state. */
-  switchTo(generation: number): ModelState;
   /** Called when the process has died. */
   abandon(): void;
 }

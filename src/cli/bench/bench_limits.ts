@@ -2,9 +2,10 @@
  * Measures the machine's upper bounds in the same run as the load: the disk's sync rate, and the
  * throughput of a bare HTTP server that only reads request bodies. A database cannot be faster.
  */
+import { WorkerThread } from "../../os/deno_worker_thread.ts";
+import type { listen } from "./bench_bare_server_worker.ts";
 import { RequestGenerator, type Workload } from "./bench_workload.ts";
 import { type LoadResult, runLoad } from "./bench_load.ts";
-import { startWorker } from "../../os/deno_embedded_files.ts";
 
 /** About the size of the log record of one small write. */
 const RECORD_BYTES = 150;
@@ -46,19 +47,11 @@ export async function measureBareServer(options: {
   readonly warmUpSeconds: number;
 }): Promise<LoadResult> {
   const { workload, ...load } = options;
-  const worker = startWorker(
+  using server = new WorkerThread<{ readonly listen: typeof listen }>(
     new URL("./bench_bare_server_worker.ts", import.meta.url),
-    "dust-bench",
   );
-  try {
-    const { promise, resolve, reject } = Promise.withResolvers<number>();
-    worker.onmessage = (event: MessageEvent<number>) => resolve(event.data);
-    worker.onerror = (event) => reject(new Error(event.message));
-    const address = `127.0.0.1:${await promise}`;
-    const requests = (client: number): RequestGenerator =>
-      new RequestGenerator({ workload, address, client });
-    return await runLoad({ ...load, addresses: [address], requests });
-  } finally {
-    worker.terminate();
-  }
+  const address = `127.0.0.1:${await server.call("listen", undefined)}`;
+  const requests = (client: number): RequestGenerator =>
+    new RequestGenerator({ workload, address, client });
+  return await runLoad({ ...load, addresses: [address], requests });
 }

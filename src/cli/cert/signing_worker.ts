@@ -7,7 +7,8 @@ import "reflect-metadata";
 import * as x509 from "@peculiar/x509";
 import { createPrivateKey, createPublicKey } from "node:crypto";
 import { isIP } from "node:net";
-import { messageOf } from "../../base/errors.ts";
+import { FatalError, messageOf } from "../../base/errors.ts";
+import { serveThread } from "../../os/deno_worker_thread.ts";
 import type { Names } from "./host_names.ts";
 
 /** A certificate and its private key, both PEM. */
@@ -31,10 +32,6 @@ interface NodeRequest extends Omit<AuthorityRequest, "kind"> {
 
 export type SigningRequest = AuthorityRequest | NodeRequest;
 
-export type SigningResponse =
-  | { readonly kind: "signed"; readonly certificate: string }
-  | { readonly kind: "failed"; readonly reason: string };
-
 /** Certificates are valid from a day ago, for machines whose clock is behind. */
 const BACKDATE_MS = 86_400_000;
 
@@ -44,15 +41,15 @@ const COMMON_NAME_LENGTH_MAX = 64;
 const CRITICAL = true;
 const IS_CA = true;
 
-self.onmessage = async ({ data }: MessageEvent<SigningRequest>) => {
-  const respond = (response: SigningResponse): void => self.postMessage(response);
-  try {
-    const certificate = await (data.kind === "node" ? signNode(data) : signAuthority(data));
-    respond({ kind: "signed", certificate: `${certificate.toString("pem")}\n` });
-  } catch (error) {
-    respond({ kind: "failed", reason: messageOf(error) });
-  }
-};
+export async function sign(request: SigningRequest): Promise<string> {
+  const certificate = await (request.kind === "node" ? signNode(request) : signAuthority(request));
+  return `${certificate.toString("pem")}\n`;
+}
+
+serveThread({
+  service: { sign },
+  explain: (error) => new FatalError(1, `Cannot sign a certificate: ${messageOf(error)}`),
+});
 
 /** A CA's name is unique, so that an old and a new CA can be trusted side by side. */
 async function signAuthority({ key, notAfter }: AuthorityRequest): Promise<x509.X509Certificate> {

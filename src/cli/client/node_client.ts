@@ -121,7 +121,7 @@ export class NodeClient {
 
   /** Aborts the request in flight. @returns whether there was one. */
   cancel(): boolean {
-    this.#running?.abort(new ClientError("Canceled"));
+    this.#running?.abort();
     return this.#running !== undefined;
   }
 
@@ -194,7 +194,7 @@ export class NodeClient {
       const seconds = this.#options.timeoutMs / 1000;
       return new ClientError(`No response within ${seconds} s${mayHaveHappened}`);
     }
-    if (error.message === "Canceled") return new ClientError(`Canceled${mayHaveHappened}`);
+    if (error.name === "AbortError") return new ClientError(`Canceled${mayHaveHappened}`);
     if (error instanceof ClientError || !(error instanceof TypeError)) return error;
     return new ClientError(`No response: ${messageOf(error)}${mayHaveHappened}`);
   }

@@ -10,6 +10,7 @@
  * A lone surrogate in JSON (`"\ud800"`) becomes U+FFFD, as in Go. Placeholder names and counts are
  * checked later, at binding. See state_machine/sql/sql_policy.ts for which statements are allowed.
  */
+import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../command.ts";
 import { blobFromText } from "./hex_literal.ts";
@@ -99,7 +100,7 @@ class StatementScanner {
   scan(): Statement[] {
     const first = this.#skipBlank();
     if (Number.isNaN(first)) throw invalidJson();
-    if (first !== OPEN_BRACKET) throw this.#badRequest("invalid request");
+    if (first !== OPEN_BRACKET) throw this.#badRequest();
     this.#at++;
     if (this.#skipBlank() === CLOSE_BRACKET) {
       this.#at++;
@@ -125,9 +126,9 @@ class StatementScanner {
     if (first === QUOTE) {
       return { sql: checkSql(this.#string()), positional: NO_VALUES, named: NO_NAMED };
     }
-    if (first !== OPEN_BRACKET) throw this.#badRequest("invalid request");
+    if (first !== OPEN_BRACKET) throw this.#badRequest();
     this.#at++;
-    if (this.#skipBlank() !== QUOTE) throw this.#badRequest("invalid request");
+    if (this.#skipBlank() !== QUOTE) throw this.#badRequest();
     const sql = checkSql(this.#string());
     let positional = NO_VALUES;
     let named = NO_NAMED;
@@ -359,11 +360,13 @@ class StatementScanner {
   }
 
   /** The error for a body that is valid JSON so far. A syntax error further on takes precedence. */
-  #badRequest(message: string): OperatingError {
+  #badRequest(message?: string): OperatingError {
     if (this.#text.length <= REFUSED_BODY_CHECK_LENGTH_MAX && !isJson(this.#text)) {
       return invalidJson();
     }
-    return new OperatingError("bad_request", message);
+    return message === undefined
+      ? new ReasonError("invalid_request")
+      : new OperatingError("bad_request", message);
   }
 }
 
@@ -400,5 +403,5 @@ function checkSql(sql: string): string {
 }
 
 function invalidJson(): OperatingError {
-  return new OperatingError("bad_request", "invalid JSON body");
+  return new ReasonError("invalid_json");
 }

@@ -1,4 +1,5 @@
 /** The endpoints that change the cluster. */
+import { hasReason } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { type AdminRequestOptions, decodeBody } from "../../command/request.ts";
 import type { AdminPort } from "../database_port.ts";
@@ -59,7 +60,7 @@ export class ClusterEndpoints {
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       // A single node has no peer to transfer leadership to. That is an error only with `?wait`.
-      if (!options.wait && error.message === "cannot find peer") {
+      if (!options.wait && hasReason(error, "no_peer")) {
         return this.#responses.empty({ status: 200 });
       }
       const { status, message } = adminErrorResponse(error);

@@ -2,12 +2,8 @@
  * Errors in the form that libSQL clients expect: a message, and a code for programs to match.
  * SQLite errors use SQLite's code names; the other codes describe cluster failures.
  */
+import { hasReason, receivedError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
-import {
-  LOCKED_MESSAGE,
-  TRANSACTION_CONFLICT_MESSAGE,
-  WRITE_REFUSED,
-} from "../../command/request.ts";
 
 /** An error in the protocol's format. */
 export interface HranaError {
@@ -111,7 +107,7 @@ const INPUT = /^(?:near "|unrecognized token|incomplete input|no such (?:table|c
 export function statementError(
   { message, sqlite }: { readonly message: string; readonly sqlite?: { readonly code: number } },
 ): HranaError {
-  if (message === WRITE_REFUSED) return READ_ONLY.error;
+  if (hasReason(receivedError("internal", message), "write_refused")) return READ_ONLY.error;
   if (sqlite === undefined) return { message, code: "SQL_INPUT_ERROR" };
   if (sqlite.code === SQLITE_ERROR && INPUT.test(message)) {
     return { message: `SQL input error: ${message}`, code: "SQL_INPUT_ERROR" };
@@ -121,14 +117,14 @@ export function statementError(
 }
 
 /** Converts the error of a whole request: `not_leader` becomes `NOT_LEADER`, and so on. */
-export function requestError({ code, message }: OperatingError): HranaError {
+export function requestError(error: OperatingError): HranaError {
+  const { code, message } = error;
   if (code === "server_error") {
     return { message: `${message}; its outcome is unknown`, code: "OUTCOME_UNKNOWN" };
   }
-  if (message === LOCKED_MESSAGE) return { message, code: "SQLITE_BUSY" };
-  // Deferred foreign keys are checked after the last statement, so they fail the whole request.
-  const isConstraint = code === "internal" && message.endsWith(" constraint failed");
-  return { message, code: isConstraint ? "SQLITE_CONSTRAINT" : code.toUpperCase() };
+  if (hasReason(error, "locked")) return { message, code: "SQLITE_BUSY" };
+  if (hasReason(error, "foreign_key")) return { message, code: "SQLITE_CONSTRAINT" };
+  return { message, code: code.toUpperCase() };
 }
 
 /**
@@ -138,8 +134,8 @@ export function requestError({ code, message }: OperatingError): HranaError {
  */
 export function transactionError(error: OperatingError): HranaError {
   if (error.code === "outcome_unknown") return requestError(error);
-  // Match the message, because the result of a retried write carries no error code.
-  const isBusy = error.message === TRANSACTION_CONFLICT_MESSAGE || error.code === "conflict" ||
+  // The stored result of a retried write keeps the reason, but not the code.
+  const isBusy = hasReason(error, "transaction_conflict") || error.code === "conflict" ||
     error.code === "not_leader";
   const code = isBusy ? "SQLITE_BUSY" : requestError(error).code;
   return { message: `The transaction was rolled back: ${error.message}`, code };

@@ -93,7 +93,7 @@ export class DataResponses {
       return this.envelope(exchange, { results: "[]", error: result.message });
     }
     const response = this.#responses.error(result);
-    const detail = body === undefined ? undefined : bodyErrorDetail(error.message, body);
+    const detail = body === undefined ? undefined : bodyErrorDetail(error, body);
     if (detail !== undefined) response.headers.append(ERROR_DETAIL_HEADER, detail);
     return response;
   }

@@ -48,8 +48,12 @@ export interface LeaderCall<Result> {
   readonly signal?: AbortSignal | undefined;
   /** Runs if this node is the leader. @throws {OperatingError} `not_leader` to try again. */
   readonly local: (leftMs: number) => Promise<Result>;
-  /** @throws {OperatingError} as `LeaderCalls.forward`. */
-  readonly remote: (leader: NodeId, attempt: Attempt) => Promise<Result>;
+  /**
+   * Without it, `local` runs on a follower too: a read reaches the leader through Raft, which fails it
+   * when the leader changes.
+   * @throws {OperatingError} as `LeaderCalls.forward`.
+   */
+  readonly remote?: (leader: NodeId, attempt: Attempt) => Promise<Result>;
 }
 
 /** One call to one node. */
@@ -95,26 +99,26 @@ export async function callLeader<Result>(
   call: LeaderCall<Result>,
 ): Promise<Result> {
   const { clock, leaderWaiters } = node;
-  const { isRepeatable, signal, leaderWaitMs = LEADER_WAIT_MS_MAX } = call;
+  const { isRepeatable, signal, remote, leaderWaitMs = LEADER_WAIT_MS_MAX } = call;
   /** The error of an earlier attempt whose outcome is unknown. */
   let unknown: OperatingError | undefined;
   let { deadlineMs } = call;
   for (;;) {
     const leftMs = deadlineMs - clock.monotonicMs();
-    if (leftMs <= 0) throw unknown ?? deadlineError(node);
+    if (leftMs <= 0) throw unknown ?? (remote === undefined ? notLeader() : deadlineError(node));
     // If elected during a long write (A4), this node is not ready until it ends, but can propose.
     const leader = node.isLeader && node.wasStalled
       ? node.id
       : leaderWaiters.present ?? await leaderWaiters.untilKnown(Math.min(leftMs, leaderWaitMs));
     if (leader === NO_NODE) throw unknown ?? deadlineError(node);
     try {
-      if (leader === node.id) return await call.local(leftMs);
+      if (leader === node.id || remote === undefined) return await call.local(leftMs);
       const lostInMs = (): number | undefined => {
         if (node.leaderId === leader) return undefined;
         return isRepeatable && node.leaderId !== NO_NODE ? 0 : LOST_GRACE_MS;
       };
       const watch = { deadlineMs, signal, lostInMs };
-      return await callWatched(node, watch, (attempt) => call.remote(leader, attempt));
+      return await callWatched(node, watch, (attempt) => remote(leader, attempt));
     } catch (error) {
       const isUnknown = isCode(error, "outcome_unknown");
       const isLate = (isUnknown || isCode(error, "timeout")) && clock.monotonicMs() >= deadlineMs;

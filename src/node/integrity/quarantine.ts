@@ -24,6 +24,7 @@ import { isCode, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import { NO_NODE } from "../../raft/types.ts";
+import { switchDatabase, type SwitchPort } from "../log/database_switch.ts";
 import type { Node, NodeObserver } from "../node.ts";
 import type { Peers } from "../peers.ts";
 import type { LogPort, SnapshotPoint, StateMachinePort } from "../ports.ts";
@@ -53,8 +54,8 @@ export interface QuarantineOptions {
   readonly health: ReplicaHealth;
   readonly store: HealthStore;
   readonly log: LogPort;
-  readonly stateMachine: Pick<StateMachinePort, "applied">;
-  readonly peers: Pick<Peers, "receivedState" | "stageReceived" | "activate">;
+  readonly stateMachine: SwitchPort & Pick<StateMachinePort, "applied">;
+  readonly peers: Pick<Peers, "receivedState" | "stageReceived">;
   readonly clock: Clock;
   /**
    * Requests a copy of the leader's database at or after `indexMin`.
@@ -316,7 +317,7 @@ export class Quarantine implements NodeObserver {
   }
 
   async #switch(snapshotPoint: SnapshotPoint): Promise<void> {
-    const { peers, log, node, stateMachine } = this.#options;
+    const { log, node, stateMachine } = this.#options;
     const { applyQueue } = node.loop;
     await applyQueue.drain();
     // During staging the Raft core may have installed a newer snapshot, or apply may have advanced
@@ -327,11 +328,7 @@ export class Quarantine implements NodeObserver {
     ) {
       return applyQueue.resumeAt(applyQueue.appliedIndex);
     }
-    // Use the log's hard state: the node's in-memory one may commit entries that are not written
-    // yet.
-    const commit = logIndex(Math.max(log.hardState.commit, snapshotPoint.index));
-    await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...log.hardState, commit } });
-    await peers.activate(snapshotPoint);
+    await switchDatabase(this.#options, snapshotPoint);
     this.onStateReplaced(snapshotPoint.index);
     applyQueue.skipTo(snapshotPoint.index);
   }

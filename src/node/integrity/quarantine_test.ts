@@ -62,6 +62,7 @@ class Follower {
     this.log = log;
     const stateMachine = new MemoryStateMachine(log);
     this.stateMachine = stateMachine;
+    stateMachine.activateGeneration = () => this.#activate(log.snapshotPoint);
     const configuration = encodeConfiguration(votersOnly(voters.map(nodeId)));
     stateMachine.applied = { ...stateMachine.applied, configuration };
     const health = new ReplicaHealth(record);
@@ -93,7 +94,6 @@ class Follower {
       peers: {
         receivedState: (index) => this.#receivedState(index),
         stageReceived: () => Promise.resolve(this.received),
-        activate: (snapshotPoint) => this.#activate(snapshotPoint),
       },
       clock,
       requestDatabaseCopy: (_, indexMin) => Promise.resolve(void this.asked.push(indexMin)),

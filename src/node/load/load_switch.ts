@@ -1,19 +1,19 @@
 /**
  * A replica's part of a load (S6). Apply stops before the load's entry. This class then applies the
- * entry to the staged file, and switches to the result as to a snapshot (S2): one snapshot record in
- * the log makes it the database, so a crash leaves the old one or the new one. A replica without
+ * entry to the staged file, and switches to the result (log/database_switch.ts). A replica without
  * the file needs a copy of the leader's database.
  *
  * It also deletes the staged files that no entry can need any more.
  */
 import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/ids.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import type { AwaitedLoad } from "../apply/apply_queue.ts";
+import { switchDatabase, type SwitchPort } from "../log/database_switch.ts";
 import type { Node, NodeObserver } from "../node.ts";
-import type { LogPort, PeersPort, SnapshotPort } from "../ports.ts";
+import type { LogPort, SnapshotPort } from "../ports.ts";
 import type { LoadPort } from "./load_port.ts";
 import type { LoadProgress } from "./load_progress.ts";
 
@@ -33,8 +33,7 @@ export interface LoadSwitchOptions {
   readonly node: Node;
   readonly files: LoadPort;
   readonly log: LogPort;
-  readonly stateMachine: Pick<SnapshotPort, "applied">;
-  readonly peers: Pick<PeersPort, "activate">;
+  readonly stateMachine: SwitchPort & Pick<SnapshotPort, "applied">;
   readonly progress: LoadProgress;
   /** Asks the leader for the `status` of load_calls.ts. @throws {OperatingError} */
   readonly endIndexOf: (name: string) => Promise<number>;
@@ -107,18 +106,13 @@ export class LoadSwitch implements NodeObserver {
   }
 
   async #switch(load: AwaitedLoad): Promise<void> {
-    const { node, files, log, peers, onSwitched } = this.#options;
+    const { node, files, onSwitched } = this.#options;
     const { applyQueue } = node.loop;
     // A snapshot from the leader may have come first.
     if (applyQueue.awaitedLoad !== load) return;
     const { snapshot, result } = await files.install(load.entry, load.name);
-    const { index, term, entryChain, configuration, generation } = snapshot;
-    const snapshotPoint = { index, term, entryChain, configuration, generation };
-    // Use the log's hard state: the node's in-memory one may commit entries that are not written yet.
-    const commit = logIndex(Math.max(log.hardState.commit, index));
-    await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...log.hardState, commit } });
-    await files.remove(load.name);
-    await peers.activate(snapshotPoint);
+    await switchDatabase(this.#options, snapshot, { onRecorded: () => files.remove(load.name) });
+    const { index } = snapshot;
     this.#last = { index, atMs: node.clock.monotonicMs() };
     // A node may join right after the load, so the log is dropped at the next tick.
     if (this.#cleanUpMs !== Infinity) this.#cleanUpMs = 0;

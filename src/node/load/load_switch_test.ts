@@ -52,8 +52,11 @@ class Scene {
     node: this.node,
     files: this.files,
     log: this.#log,
-    stateMachine: { applied: this.applied },
-    peers: { activate: () => this.#call("activate") },
+    stateMachine: {
+      applied: this.applied,
+      activateGeneration: () => this.#call("activate"),
+      releaseGenerations: () => Promise.resolve(),
+    },
     progress: new LoadProgress(),
     endIndexOf: () =>
       this.endIndex === undefined ? Promise.reject(notLeader()) : Promise.resolve(this.endIndex),

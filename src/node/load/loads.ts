@@ -7,17 +7,15 @@
  */
 import { assert } from "../../base/assert.ts";
 import { crc32c } from "../../base/crc32c.ts";
-import { isCode, messageOf, notLeader, OperatingError } from "../../base/errors.ts";
+import { hasReason } from "../../base/error_reasons.ts";
+import { isCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { FEATURE_LEVEL_LOADS } from "../../command/feature_level.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
 import type { Entropy } from "../../os/entropy.ts";
-import { NO_NODE } from "../../raft/types.ts";
-import { FORWARD_RETRY_MS } from "../forwarding/leader_call.ts";
-import { LEADER_WAIT_MS_MAX } from "../limits.ts";
+import { callLeader } from "../forwarding/leader_call.ts";
 import type { Node } from "../node.ts";
-import { WRITE_TIMED_OUT } from "../write/proposals.ts";
 import {
   type CallMember,
   type LoadCall,
@@ -31,9 +29,6 @@ import type { LoadProgress } from "./load_progress.ts";
 
 /** Loads that one node accepts from clients at a time. */
 export const LOADS_MAX = 4;
-
-/** How many leaders a load is offered to, as long as it cannot have taken effect. */
-const ATTEMPTS_MAX = 4;
 
 const DONE: DatabaseResponse = { results: "[]", raftIndex: 0 };
 
@@ -110,29 +105,21 @@ export class Loads {
     { signal, credentials }: LoadRequest,
   ): Promise<DatabaseResponse> {
     const { node, call, progress } = this.#options;
-    for (let attempt = 1;; attempt++) {
-      const leader = await node.leaderWaiters.untilKnown(LEADER_WAIT_MS_MAX);
-      if (leader === NO_NODE) throw notLeader();
-      const deposed = new AbortController();
-      const endWatch = node.leaderWaiters.watch(({ leaderId }) => {
-        if (leaderId !== leader && leaderId !== NO_NODE) deposed.abort();
+    try {
+      return await callLeader(node, {
+        deadlineMs: node.clock.monotonicMs() + LONG_CALL_MS,
+        isRepeatable: false,
+        signal,
+        local: () => this.#leader.run(run, signal),
+        remote: (leader, { timeoutMs, signal }) =>
+          progress.during(
+            "replicating",
+            run.sizeBytes,
+            () => call(leader, run, { timeoutMs, signal, credentials }),
+          ),
       });
-      try {
-        if (leader === node.id) return await this.#leader.run(run, signal);
-        const options = { signal: AbortSignal.any([signal, deposed.signal]), credentials };
-        return await progress.during(
-          "replicating",
-          run.sizeBytes,
-          () => call(leader, run, { ...options, timeoutMs: LONG_CALL_MS }),
-        );
-      } catch (error) {
-        const isLost = isCode(error, "canceled") && deposed.signal.aborted && !signal.aborted;
-        if (isLost || isCode(error, "outcome_unknown")) throw unknownOutcome(error);
-        if (!isCode(error, "not_leader") || attempt >= ATTEMPTS_MAX) throw error;
-      } finally {
-        endWatch();
-      }
-      await node.leaderWaiters.untilOther(leader, FORWARD_RETRY_MS);
+    } catch (error) {
+      throw isCode(error, "outcome_unknown") ? unknownOutcome(error) : error;
     }
   }
 
@@ -200,7 +187,7 @@ async function* withChecksum(
 }
 
 function unknownOutcome(cause: unknown): OperatingError {
-  const text = messageOf(cause) === WRITE_TIMED_OUT
+  const text = hasReason(cause, "write_timed_out")
     ? "The load has not finished in time, and may still take effect: see store.load in the leader's /status"
     : "The leader was lost during the load: the database is either the old or the new one, " +
       "so check it or repeat the load";

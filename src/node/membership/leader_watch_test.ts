@@ -51,7 +51,6 @@ async function follow(self = SELF): Promise<Watched> {
       send: (message) => void sent.push(message),
       snapshotToSend: () => undefined,
       stage: () => Promise.reject(new Error("no snapshots here")),
-      activate: () => Promise.reject(new Error("no snapshots here")),
     },
   });
   const watch = new LeaderWatch({ node, clock, entropy });

@@ -11,6 +11,7 @@
  * The joining node's side is in server/bootstrap/join.ts.
  */
 import { runInBackground } from "../../base/background.ts";
+import { ReasonError } from "../../base/error_reasons.ts";
 import { type ErrorCode, notLeader, OperatingError } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
 import { FEATURE_LEVEL, unsupportedLevelMessage } from "../../command/feature_level.ts";
@@ -220,7 +221,7 @@ export class Membership implements NodeObserver {
     const { node, clock } = this.#options;
     if (!node.isLeader) throw notLeader();
     const target = to ?? await this.#untilSuccessor();
-    if (target === undefined) throw new OperatingError("internal", "cannot find peer");
+    if (target === undefined) throw new ReasonError("no_peer");
     if (target === node.id) {
       throw new OperatingError("internal", "cannot step down to the current Leader");
     }

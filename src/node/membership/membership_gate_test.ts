@@ -34,7 +34,6 @@ class Leader {
       send: (message) => void this.sent.push(message),
       snapshotToSend: () => undefined,
       stage: () => Promise.reject(new Error("no snapshots here")),
-      activate: () => Promise.resolve(),
     };
     this.loop = new EventLoop({
       config: productionConfig(SELF),

@@ -378,6 +378,12 @@ export class MemoryStateMachine {
     return { ...this.applied, generation: this.#generation };
   }
 
+  activateGeneration(): Promise<void> {
+    const { index, term } = this.#log.snapshotPoint;
+    this.applied = { ...this.applied, index, term };
+    return Promise.resolve();
+  }
+
   releaseGenerations(generation: number): Promise<void> {
     this.#log.calls.push(`release but ${generation}`);
     return Promise.resolve();

@@ -5,7 +5,8 @@
  */
 import { assert, assertDefined } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
-import { isCode, OperatingError } from "../../base/errors.ts";
+import { hasReason, ReasonError } from "../../base/error_reasons.ts";
+import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../../command/command.ts";
 import type { ParsedRequest } from "../../command/parsing/parsed_request.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
@@ -13,7 +14,6 @@ import {
   type DatabaseResponse,
   FORMAT,
   type ResultFormat,
-  TRANSACTION_CONFLICT_MESSAGE,
   type TransactionRequest,
 } from "../../command/request.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
@@ -203,7 +203,7 @@ export class InteractiveTransaction implements Transaction {
     const results: string[] = [];
     for (const read of this.#reads ?? []) results.push((await writes.run(read, format)).result);
     if (this.#seen.matches(results)) return writes;
-    throw new OperatingError("conflict", TRANSACTION_CONFLICT_MESSAGE);
+    throw new ReasonError("transaction_conflict");
   }
 
   /** @returns the entry's results if it failed outside any statement, as on a full-text flush. */
@@ -232,8 +232,8 @@ export class InteractiveTransaction implements Transaction {
       assert(typeof results === "string", "InteractiveTransaction: a commit returned rows");
       return results === "[]" ? undefined : results;
     } catch (error) {
-      const isStale = isCode(error, "internal") && error.message.startsWith("precondition failed");
-      const cause = isStale ? new OperatingError("conflict", TRANSACTION_CONFLICT_MESSAGE) : error;
+      const isStale = hasReason(error, "precondition_failed");
+      const cause = isStale ? new ReasonError("transaction_conflict") : error;
       if (cause instanceof OperatingError) this.#failure = cause;
       throw cause;
     }

@@ -7,8 +7,8 @@
  * neither kind starves the other. No safety property depends on the lock: a commit is verified when
  * it is applied.
  */
+import { ReasonError } from "../../base/error_reasons.ts";
 import { notLeader, OperatingError } from "../../base/errors.ts";
-import { LOCKED_MESSAGE } from "../../command/request.ts";
 
 /**
  * How long a write or a transaction waits for the lock. It is less than the default
@@ -114,7 +114,7 @@ export class WriteLock {
     let end = from;
     while ((waiters[end]?.untilMs ?? Infinity) <= this.#clockMs) end++;
     for (const { reject } of waiters.splice(from, end - from)) {
-      reject(new OperatingError("timeout", LOCKED_MESSAGE));
+      reject(new ReasonError("locked"));
     }
   }
 

@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { reasonText } from "../../base/error_reasons.ts";
 import type { OperatingError } from "../../base/errors.ts";
-import { LOCKED_MESSAGE } from "../../command/request.ts";
 import { settle } from "../testing/fakes.ts";
 import { LOCK_WAIT_MS_MAX, type LockTicket, WriteLock } from "./write_lock.ts";
 
@@ -42,7 +42,7 @@ class Setup {
 
   #onError(name: string): (error: OperatingError) => void {
     return ({ code, message }) =>
-      this.#events.push(`${name} ${message === LOCKED_MESSAGE ? "locked" : code}`);
+      this.#events.push(`${name} ${message === reasonText("locked") ? "locked" : code}`);
   }
 }
 

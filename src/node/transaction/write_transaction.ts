@@ -8,6 +8,7 @@
  * queries are verified like the writes, and a concurrent write that changes a result is a conflict.
  */
 import { parseEntryChain } from "../../base/entry_chain.ts";
+import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { utf8Length } from "../../base/text_encoding.ts";
 import type { ExecuteOptions, Replay, Statement } from "../../command/command.ts";
@@ -15,7 +16,7 @@ import { CommandEncoder } from "../../command/command_encoder.ts";
 import { STATEMENT_BYTES_MIN } from "../../command/command_format.ts";
 import type { ConnectionState } from "../../command/connection_state.ts";
 import { STATEMENTS_MAX } from "../../command/limits.ts";
-import { type ResultFormat, TRANSACTION_CONFLICT_MESSAGE } from "../../command/request.ts";
+import type { ResultFormat } from "../../command/request.ts";
 import type { QueryPort, StepOutcome } from "../ports.ts";
 import { SeenResults } from "./seen_results.ts";
 
@@ -94,7 +95,7 @@ export class WriteTransaction {
       const isSame = outcome.kind === "ran" &&
         (!isFirst || this.#seen.matches(outcome.results.slice(0, -1)));
       if (isSame) return outcome;
-      throw new OperatingError("conflict", TRANSACTION_CONFLICT_MESSAGE);
+      throw new ReasonError("transaction_conflict");
     }
   }
 

@@ -6,6 +6,7 @@
  * the deadline passed or the node stopped; it may still be applied.
  */
 import { assert } from "../../base/assert.ts";
+import { ReasonError, receivedError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
@@ -41,9 +42,6 @@ export interface Proposal {
    */
   readonly isUrgent?: boolean | undefined;
 }
-
-/** The message of an unknown outcome whose cause is the deadline, not a change of leader. */
-export const WRITE_TIMED_OUT = "timed out waiting for the write, which may still be applied";
 
 /** After a long write, the time in which those that waited behind it get their results. */
 const CATCH_UP_MS = 30_000;
@@ -142,7 +140,7 @@ export class Proposals {
     if (proposal === undefined) return;
     if (typeof result === "string") proposal.resolve({ results: result, raftIndex: index });
     else if ("error" in result) {
-      proposal.reject(new OperatingError(result.code ?? "internal", result.error));
+      proposal.reject(receivedError(result.code ?? "internal", result.error));
     } else proposal.resolve({ results: result.results, raftIndex: logIndex(result.index) });
   }
 
@@ -220,7 +218,7 @@ export class Proposals {
       const { deadlineMs: ownMs = Infinity, isPatient } = this.#waiting.get(index) ?? {};
       const deadlineMs = isPatient === true ? Math.max(ownMs, this.#patientUntilMs) : ownMs;
       if (deadlineMs > nowMs) this.#dueMs = Math.min(this.#dueMs, deadlineMs);
-      else this.#lose(index, WRITE_TIMED_OUT);
+      else this.#remove(index)?.reject(new ReasonError("write_timed_out"));
     }
   }
 

@@ -6,7 +6,7 @@
  * durable database may lack, was applied by the recorded build (build_record.ts) or a predecessor.
  */
 import { FatalError, isCode } from "../../base/errors.ts";
-import { logIndex } from "../../base/ids.ts";
+import { recordSnapshot } from "../../node/log/database_switch.ts";
 import { hasSqlEntry } from "../../node/log/sql_entries.ts";
 import type { LogPort, SnapshotPort } from "../../node/ports.ts";
 import { findAppliedMax } from "../../state_machine/runaway/crash_records.ts";
@@ -151,8 +151,7 @@ async function makeDurable(log: LogPort, state: State): Promise<boolean> {
   if (!(await hasSqlEntry(log, { after: 0, upTo: state.applied.index }))) return true;
   try {
     const snapshotPoint = await state.snapshot();
-    const commit = logIndex(Math.max(log.hardState.commit, snapshotPoint.index));
-    await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...log.hardState, commit } });
+    await recordSnapshot(log, snapshotPoint);
     await state.releaseGenerations(snapshotPoint.generation);
     return true;
   } catch (error) {

@@ -4,7 +4,7 @@
  * thread accepts none.
  */
 import { assertDefined } from "../../base/assert.ts";
-import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
+import { messageOf, OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { HttpApi, HttpApiOptions } from "../../http/http_api.ts";
@@ -14,9 +14,7 @@ import type {
   ServerCertificate,
 } from "../../http/server/http_server.ts";
 import type { Node } from "../../node/node.ts";
-import { startWorker } from "../../os/deno_embedded_files.ts";
-import { ThreadChannel } from "../../os/thread_channel.ts";
-import { errorOfReply } from "../../state_machine/fatal_reply.ts";
+import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import type { OutsideReaders, SharedFile } from "../../state_machine/reader/shared_file.ts";
 import { ReadPermit } from "./read_permit.ts";
 import { RelayServer } from "./relay_server.ts";
@@ -105,11 +103,6 @@ export class HttpThreads implements HttpServer, OutsideReaders {
 
   #startThread(): ChannelToThread {
     const { api, apiOptions: { database, admin, users }, clock, crash, onRefused } = this.#options;
-    const worker = startWorker(new URL("./http_worker.ts", import.meta.url), "dust-http");
-    worker.onerror = (event) => {
-      event.preventDefault();
-      crash(new FatalError(74, `An HTTP thread failed: ${event.message}`));
-    };
     const streams = new OfferedStreams();
     const toResults = ({ results, raftIndex, stateIndex }: DatabaseResponse): Results => [
       streams.offer(results),
@@ -135,10 +128,11 @@ export class HttpThreads implements HttpServer, OutsideReaders {
       closeSockets: (reason) => api.closeSockets(reason),
       onRefused,
       onInternalError: (error) => void requestFailure(error),
-      onFatal: (reply) => this.#onFatal(errorOfReply(reply)),
     };
-    const options = { end: worker, service, clock, onFatal: crash };
-    const thread = new ThreadChannel<ThreadService, MainService>(options);
+    const thread = new WorkerThread<ThreadService, MainService>(
+      new URL("./http_worker.ts", import.meta.url),
+      { service, clock, onFatal: (error) => this.#onFatal(error) },
+    );
     const relay = new RelayServer({ api, thread, streams, crash });
     return thread;
   }

@@ -7,10 +7,10 @@ import { ConnectionCount } from "../../http/server/connection_count.ts";
 import type { HttpServer } from "../../http/server/http_server.ts";
 import { startHttpServer } from "../../http/server/server.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
-import { ThreadChannel } from "../../os/thread_channel.ts";
-import { fatalReply } from "../../state_machine/fatal_reply.ts";
+import { serveThread } from "../../os/deno_worker_thread.ts";
+import { asFatal } from "../../state_machine/thread_errors.ts";
 import { ReadPermit } from "./read_permit.ts";
-import type { ChannelToMain, MainService, ThreadService, ThreadSetup } from "./services.ts";
+import type { MainService, ThreadService, ThreadSetup } from "./services.ts";
 import { ThreadApi } from "./thread_api.ts";
 import { ThreadDatabase } from "./thread_database.ts";
 
@@ -38,12 +38,7 @@ const service: ThreadService = {
   closeSocket: ({ id, code, reason }) => require().api.relay.closeSocket(id, code, reason),
 };
 
-const main: ChannelToMain = new ThreadChannel<MainService, ThreadService>({
-  end: self,
-  service,
-  clock,
-  onFatal: crash,
-});
+const main = serveThread<MainService>({ service, clock, explain: asFatal });
 
 function listen(setup: ThreadSetup): Listening {
   handleInternalErrors({
@@ -72,5 +67,5 @@ function require(): Listening {
 
 /** `Deno.exit` would end only this thread. */
 function crash(error: unknown): void {
-  main.notify("onFatal", fatalReply(error));
+  main.reportFatal(error);
 }

@@ -10,7 +10,6 @@ import type { ConnectionCountSettings } from "../../http/server/connection_count
 import type { ServerCertificate } from "../../http/server/http_server.ts";
 import type { SocketMessage, SocketUpgrade } from "../../http/server/websocket.ts";
 import type { ThreadChannel } from "../../os/thread_channel.ts";
-import type { FatalReply } from "../../state_machine/fatal_reply.ts";
 import type { SharedFile } from "../../state_machine/reader/shared_file.ts";
 
 export interface ThreadSetup extends DispatcherSettings {
@@ -87,7 +86,6 @@ export interface MainService {
   closeSockets(reason: string): Promise<void>;
   onRefused(argument: undefined): void;
   onInternalError(error: Error): void;
-  onFatal(reply: FatalReply): void;
 }
 
 export interface ThreadService {

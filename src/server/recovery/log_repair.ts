@@ -12,10 +12,11 @@
  *   more than the prefix        none                entries after the applied index
  */
 import { FatalError } from "../../base/errors.ts";
-import { logIndex, nodeId } from "../../base/ids.ts";
+import { nodeId } from "../../base/ids.ts";
 import { type LogPrefix, readLogPrefix } from "../../log/log_prefix.ts";
 import type { LogIdentity } from "../../log/format/record.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
+import { recordSnapshot } from "../../node/log/database_switch.ts";
 import type { SnapshotPoint } from "../../node/ports.ts";
 import { matchesLog } from "../../node/log/history_check.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -188,9 +189,7 @@ async function replaceLog(
     const log = await SegmentedLog.open({ fileSystem, directory });
     // The record of a later snapshot was lost with the damaged part.
     if (log.snapshotPoint.generation !== snapshotPoint.generation) {
-      const { hardState } = log;
-      const commit = logIndex(Math.max(hardState.commit, snapshotPoint.index));
-      await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...hardState, commit } });
+      await recordSnapshot(log, snapshotPoint);
     }
     await log.close();
   } else {

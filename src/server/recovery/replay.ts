@@ -8,6 +8,7 @@ import { FatalError } from "../../base/errors.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
 import { CRASH_REASON } from "../../command/command.ts";
+import { switchDatabase } from "../../node/log/database_switch.ts";
 import type { ApplyEntry, ApplyOutcome, Blocked, Decision } from "../../node/ports.ts";
 import { abortOf, decide } from "../../node/runaway/decision_rule.ts";
 import { DecisionSearch } from "../../node/runaway/decision_search.ts";
@@ -62,13 +63,8 @@ async function load(
         "recover from another node, or restore a backup",
     );
   }
-  const { index, term, entryChain, configuration, generation } =
-    (await loads.install(entry, name)).snapshot;
-  const commit = logIndex(Math.max(log.hardState.commit, index));
-  const snapshotPoint = { index, term, entryChain, configuration, generation };
-  await log.saveSnapshotRecord({ snapshotPoint, hardState: { ...log.hardState, commit } });
-  await loads.remove(name);
-  await stateMachine.activateGeneration(generation);
+  const { snapshot } = await loads.install(entry, name);
+  await switchDatabase({ log, stateMachine }, snapshot, { onRecorded: () => loads.remove(name) });
 }
 
 /** Applies a batch, and decides on its long write if it has one. */

@@ -8,11 +8,12 @@
  */
 import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import type { BackupRequest } from "../../command/request.ts";
+import { serveJob } from "../../os/deno_worker_thread.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
-import { type FailedReply, failedReply } from "../thread_call.ts";
+import { asRefusal } from "../thread_errors.ts";
 import { assertBackupSpace } from "./backup_space.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
@@ -28,13 +29,10 @@ export interface BackupJob {
   readonly request: BackupRequest;
 }
 
-export type BackupReply =
-  | { readonly kind: "made"; readonly path: string }
-  | FailedReply;
-
 const ENCODER = new TextEncoder();
 
-async function runJob({ library: location, path, request }: BackupJob): Promise<string> {
+/** @returns the path of the backup. */
+export async function makeBackup({ library: location, path, request }: BackupJob): Promise<string> {
   const library = openLibrary(location);
   if (request.isChecked === true) checkDatabase(library, { path });
   removeSystemTables(library, path);
@@ -123,14 +121,4 @@ class BackupFile implements Disposable {
   }
 }
 
-self.onmessage = async (event: MessageEvent<BackupJob>) => {
-  let reply: BackupReply;
-  try {
-    reply = { kind: "made", path: await runJob(event.data) };
-  } catch (error) {
-    // No error here is fatal to the node: the worker only reads a copy.
-    reply = failedReply(error);
-  }
-  self.postMessage(reply);
-  self.close();
-};
+serveJob(makeBackup, asRefusal);

@@ -9,12 +9,12 @@
 import { OperatingError } from "../../base/errors.ts";
 import type { Backup, BackupRequest } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
+import { runOnThread } from "../../os/deno_worker_thread.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { joinPath } from "../../os/files/file_system.ts";
-import { callThread } from "../thread_call.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
 import { assertBackupSpace } from "./backup_space.ts";
-import type { BackupJob, BackupReply } from "./backup_worker.ts";
+import type { makeBackup } from "./backup_worker.ts";
 import type { CopiedState } from "../storage/copied_state.ts";
 import { fileStream } from "./file_stream.ts";
 import { BACKUPS_AT_ONCE_MAX } from "../limits.ts";
@@ -55,11 +55,11 @@ export class Backups {
       assertBackupSpace(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
       const path = joinPath(folder, FILE_NAME);
       const { index } = await this.#copy(path);
-      const job: BackupJob = { library: live.location, path, request };
       const worker = new URL("./backup_worker.ts", import.meta.url);
-      const made = await callThread<BackupReply>(worker, job);
-      const sizeBytes = fileBytes(made.path);
-      const content = this.#downloads.watch(fileStream(made.path, end));
+      const job = { library: live.location, path, request };
+      const made = await runOnThread<typeof makeBackup>(worker, job);
+      const sizeBytes = fileBytes(made);
+      const content = this.#downloads.watch(fileStream(made, end));
       return { content, sizeBytes, stateIndex: index };
     } catch (error) {
       await end();

@@ -15,10 +15,9 @@ import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { loadExtensionList } from "../extensions/extensions.ts";
-import type { InstallJob, InstallReply } from "../load/install_worker.ts";
-import { JobControl, type PrepareJob, type PrepareReply } from "../load/prepare_messages.ts";
+import { installOnThread, prepareOnThread } from "../load/load_threads.ts";
+import { JobControl } from "../load/prepare_messages.ts";
 import { generationFolder, generationPath } from "../storage/state_folders.ts";
-import { callThread } from "../thread_call.ts";
 import { textLiteral } from "./sql_literal.ts";
 
 /** The made-up entry's name for the file. */
@@ -53,16 +52,13 @@ export async function fillState(
   const statePath = generationPath(place);
   configure(opened, { statePath, extensions, sortFolder: parentPath(generationFolder(place)) });
   const control = new JobControl().memory;
-  const prepare: PrepareJob = { library, path: from, script: undefined, control };
-  await callThread<PrepareReply>(new URL("../load/prepare_worker.ts", import.meta.url), prepare);
-  const install: InstallJob = {
+  await prepareOnThread({ library, path: from, script: undefined, control });
+  const { state } = await installOnThread({
     ...{ ...place, library, statePath, path: from, name: NAME },
     entry: loadEntry(snapshotPoint),
     // In RAM mode this file stays the durable copy until the next snapshot.
     isCopy: true,
-  };
-  const url = new URL("../load/install_worker.ts", import.meta.url);
-  const { state } = await callThread<InstallReply>(url, install);
+  });
   return {
     ...snapshotPoint,
     index: logIndex(state.index),

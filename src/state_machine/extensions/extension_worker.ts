@@ -5,15 +5,16 @@
  * Indexes on plain columns with BINARY collation are skipped, since the node can neither read nor
  * write during the rebuild.
  */
+import { serveJob } from "../../os/deno_worker_thread.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
-import { type FailedReply, failedReply } from "../thread_call.ts";
 import { configureForChecks, dependentIndexes } from "../integrity/database_check.ts";
 import { isDiskFull } from "../disk_full.ts";
 import { quoteName, textLiteral } from "../backup/sql_literal.ts";
+import { asRefusal } from "../thread_errors.ts";
 
 /** A database with a pending change of extensions. It must not be open elsewhere. */
 export interface ExtensionJob {
@@ -24,14 +25,6 @@ export interface ExtensionJob {
   /** True if the rebuild has crashed the process repeatedly. The change is then rejected. */
   readonly isPoison: boolean;
 }
-
-/**
- * `refusal` is why the change was rejected, which is the same on every replica. It is undefined if
- * the new extensions are now in use.
- */
-export type ExtensionReply =
-  | { readonly kind: "settled"; readonly refusal: string | undefined }
-  | FailedReply;
 
 const CHANGE = `UPDATE sqlite_dust_state SET extensions=next_extensions, next_extensions=NULL,
     extensions_replaced_at=iif(extensions='', extensions_replaced_at, applied_index)`;
@@ -47,7 +40,13 @@ const POISON_REASON = "rebuilding the indexes crashed the process repeatedly";
 /** Page cache size, which bounds how much is sorted in memory at a time. */
 const CACHE_KIB = 64 * 1024;
 
-function runJob({ library, path, dataDirectory, isPoison }: ExtensionJob): ExtensionReply {
+/**
+ * @returns why the change was rejected, which is the same on every replica; undefined if the new
+ * extensions are now in use.
+ */
+export function rebuildIndexes(
+  { library, path, dataDirectory, isPoison }: ExtensionJob,
+): string | undefined {
   using connection = Connection.open(openLibrary(library), {
     path,
     mode: "readwrite",
@@ -56,7 +55,7 @@ function runJob({ library, path, dataDirectory, isPoison }: ExtensionJob): Exten
   setSwitches(connection, { noCheckpointOnClose: true });
   if (isPoison) {
     connection.exec(REFUSE);
-    return { kind: "settled", refusal: POISON_REASON };
+    return POISON_REASON;
   }
   configureForChecks(connection);
   connection.exec(`PRAGMA query_only=OFF; PRAGMA cache_size=-${CACHE_KIB};
@@ -70,24 +69,15 @@ function runJob({ library, path, dataDirectory, isPoison }: ExtensionJob): Exten
       connection.exec(`REINDEX main.${quoteName(name)}`);
     }
     connection.exec(`${CHANGE}; COMMIT`);
-    return { kind: "settled", refusal: undefined };
+    return undefined;
   } catch (error) {
     if (!connection.isAutocommit) connection.exec("ROLLBACK");
     // The rolled-back pages still occupy the WAL, and the Raft log needs that space.
     if (isDiskFull(error)) checkpoint(connection, "truncate");
     if (!(error instanceof SqliteError) || error.class !== "result") throw error;
     connection.exec(REFUSE);
-    return { kind: "settled", refusal: error.message };
+    return error.message;
   }
 }
 
-self.onmessage = ({ data }: MessageEvent<ExtensionJob>) => {
-  let reply: ExtensionReply;
-  try {
-    reply = runJob(data);
-  } catch (error) {
-    reply = failedReply(error);
-  }
-  self.postMessage(reply);
-  self.close();
-};
+serveJob(rebuildIndexes, asRefusal);

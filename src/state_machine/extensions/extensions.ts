@@ -17,12 +17,12 @@ import { KIND, kindByteOf } from "../../command/command_format.ts";
 import { type Extension, parseExtensions } from "../../command/extension_list.ts";
 import type { CrashRecordsPort, LogEntry, UsedExtensions } from "../../node/ports.ts";
 import { findFunction } from "../../os/deno_shared_object.ts";
+import { runOnThread } from "../../os/deno_worker_thread.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
-import { callThread } from "../thread_call.ts";
-import type { ExtensionJob, ExtensionReply } from "./extension_worker.ts";
+import type { ExtensionJob, rebuildIndexes } from "./extension_worker.ts";
 import { isDiskFull } from "../disk_full.ts";
 import { NO_RUN, ProgressWriter } from "../runaway/progress_file.ts";
 import { readState, type StateRecord } from "../system_tables/state_record.ts";
@@ -121,8 +121,12 @@ async function applyChange(
   using progress = new ProgressWriter(dataDirectory);
   progress.note(index, { first: index, last: index, isLarge: true });
   try {
-    const job: ExtensionJob = { library, path, dataDirectory, isPoison };
-    return (await callThread<ExtensionReply>(url, job)).refusal;
+    return await runOnThread<typeof rebuildIndexes>(url, {
+      library,
+      path,
+      dataDirectory,
+      isPoison,
+    });
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
     if (isDiskFull(error)) return "there is not yet enough disk space to rebuild the indexes";

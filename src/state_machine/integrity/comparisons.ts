@@ -4,21 +4,21 @@
  * newer request cancels the older. The thread starts with the first request and keeps the file open
  * until `close`.
  */
-import { FatalError } from "../../base/errors.ts";
+import { runInBackground } from "../../base/background.ts";
 import { logIndex } from "../../base/ids.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry, StateDigest } from "../../node/ports.ts";
+import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
-import { cellOf, type DigestReply, type DigestRequest, STOPPED } from "./digest_messages.ts";
-import { errorOfReply } from "../fatal_reply.ts";
-import { startWorker } from "../../os/deno_embedded_files.ts";
+import type { DigestListener, DigestService } from "./digest_worker.ts";
+import { WantedDigest } from "./wanted_digest.ts";
 
 export interface ComparisonsOptions {
   readonly location: LibraryLocation;
   readonly path: string;
   /** Shared memory of the read gate (reader/read_gate.ts). */
   readonly gate: SharedArrayBuffer;
-  readonly onFatal: (error: Error) => void;
+  readonly onFatal: (error: unknown) => void;
 }
 
 interface Running {
@@ -30,8 +30,8 @@ interface Running {
 /** One instance per live file, on the main thread. */
 export class Comparisons {
   readonly #options: ComparisonsOptions;
-  readonly #wanted = new Int32Array(new SharedArrayBuffer(4));
-  #worker: Worker | undefined;
+  readonly #wanted = new WantedDigest();
+  #thread: WorkerThread<DigestService, DigestListener> | undefined;
   /** Unfinished digests by index: the newest, and older ones that are being canceled. */
   readonly #running = new Map<number, Running>();
   #newest: Running | undefined;
@@ -39,8 +39,6 @@ export class Comparisons {
    * True while the thread checkpoints the WAL. No digest starts then, or apply would have to wait.
    */
   #isCheckpointing = false;
-  readonly #closed = Promise.withResolvers<void>();
-  #isClosed = false;
 
   constructor(options: ComparisonsOptions) {
     this.#options = options;
@@ -51,9 +49,9 @@ export class Comparisons {
    * @returns a promise that resolves when entries may be applied again.
    */
   begin(index: number): Promise<void> {
-    if (this.#isClosed || this.#isCheckpointing) return Promise.resolve();
-    this.#worker ??= this.#start();
-    this.#want(cellOf(index));
+    if (this.#wanted.isStopped || this.#isCheckpointing) return Promise.resolve();
+    this.#thread ??= this.#start();
+    this.#wanted.set(index);
     const running: Running = {
       index,
       pinned: Promise.withResolvers(),
@@ -61,7 +59,8 @@ export class Comparisons {
     };
     this.#newest = running;
     this.#running.set(index, running);
-    this.#post({ kind: "pin", index });
+    const compared = this.#thread.call("compare", index).then(() => this.#isCheckpointing = false);
+    runInBackground(compared, this.#options.onFatal);
     return running.pinned.promise;
   }
 
@@ -72,72 +71,26 @@ export class Comparisons {
 
   /** Cancels any running digest and closes the file. Idempotent. */
   async close(): Promise<void> {
-    this.#isClosed = true;
-    this.#want(STOPPED);
-    if (this.#worker === undefined) return;
-    this.#post({ kind: "close" });
-    await this.#closed.promise;
-    this.#end();
+    this.#wanted.set(undefined);
+    using thread = this.#thread;
+    this.#thread = undefined;
+    await thread?.call("close", undefined);
   }
 
-  /** Terminates the thread without cleanup. Only for a process that is about to exit. */
-  abandon(): void {
-    this.#isClosed = true;
-    this.#end();
-  }
-
-  #end(): void {
-    this.#worker?.terminate();
-    this.#worker = undefined;
-    for (const { pinned, digest } of this.#running.values()) {
-      pinned.resolve();
-      digest.resolve(undefined);
-    }
-    this.#running.clear();
-    this.#closed.resolve();
-  }
-
-  #want(cell: number): void {
-    Atomics.store(this.#wanted, 0, cell);
-    Atomics.notify(this.#wanted, 0);
-  }
-
-  #start(): Worker {
+  #start(): WorkerThread<DigestService, DigestListener> {
     const { onFatal, location: library, path, gate } = this.#options;
-    const worker = startWorker(new URL("./digest_worker.ts", import.meta.url), "dust-digest");
-    worker.onmessage = ({ data }: MessageEvent<DigestReply>) => this.#onReply(data);
-    worker.onerror = (event) => {
-      event.preventDefault();
-      onFatal(new FatalError(74, `The digest thread failed: ${event.message}`));
-    };
-    worker.postMessage({ kind: "open", library, path, gate, wanted: this.#wanted.buffer });
-    return worker;
-  }
-
-  #post(request: DigestRequest): void {
-    this.#worker?.postMessage(request);
-  }
-
-  #onReply(reply: DigestReply): void {
-    switch (reply.kind) {
-      case "pinned":
-        return this.#running.get(reply.index)?.pinned.resolve();
-      case "digested": {
-        const { index, digest } = reply;
-        this.#isCheckpointing = reply.isCheckpointing;
-        const result = digest === undefined ? undefined : { index: logIndex(index), ...digest };
-        this.#running.get(index)?.digest.resolve(result);
+    const service: DigestListener = {
+      onPinned: (index) => this.#running.get(index)?.pinned.resolve(),
+      onDigest: ({ index, digest, isCheckpointing }) => {
+        this.#isCheckpointing = isCheckpointing;
+        this.#running.get(index)?.digest.resolve(digest && { index: logIndex(index), ...digest });
         this.#running.delete(index);
-        return;
-      }
-      case "checkpointed":
-        this.#isCheckpointing = false;
-        return;
-      case "closed":
-        return this.#closed.resolve();
-      case "fatal":
-        return this.#options.onFatal(errorOfReply(reply));
-    }
+      },
+    };
+    const source = new URL("./digest_worker.ts", import.meta.url);
+    const thread = new WorkerThread<DigestService, DigestListener>(source, { service, onFatal });
+    thread.notify("open", { library, path, gate, wanted: this.#wanted.memory });
+    return thread;
   }
 }
 

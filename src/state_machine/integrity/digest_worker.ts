@@ -8,15 +8,14 @@
  * waiting for readers to finish. Afterwards the thread itself checkpoints the WAL that has
  * accumulated, which would stall the writer for seconds.
  */
-import { assert, unreachable } from "../../base/assert.ts";
+import { assert } from "../../base/assert.ts";
+import { serveThread } from "../../os/deno_worker_thread.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
-import { openLibrary } from "../../sqlite/library_location.ts";
+import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { checkpoint, setAutomaticCheckpoint } from "../../sqlite/wal.ts";
-import { cellOf, type DigestReply, type DigestRequest, STOPPED } from "./digest_messages.ts";
-import { fatalReply } from "../fatal_reply.ts";
 import {
   BUSY_TIMEOUT_MS,
   DIGEST_PAUSE_FACTOR,
@@ -26,7 +25,9 @@ import {
   WAL_GATE_BYTES,
 } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
+import { asFatal } from "../thread_errors.ts";
 import { digestState } from "./state_digest.ts";
+import { WantedDigest } from "./wanted_digest.ts";
 
 const STATE = "SELECT applied_index, result_chain FROM sqlite_dust_state";
 
@@ -35,35 +36,36 @@ const STATE = "SELECT applied_index, result_chain FROM sqlite_dust_state";
  */
 const CHECKPOINT_PASSES_MAX = 4;
 
+/** What the main thread is told while `compare` runs. */
+export interface DigestListener {
+  /** The state is fixed, or the digest was canceled before. Apply may go on. */
+  onPinned(index: number): void;
+  onDigest(result: {
+    readonly index: number;
+    /** Undefined if it was canceled. */
+    readonly digest: ReturnType<typeof computeDigest>;
+    /** Whether the thread now checkpoints the grown WAL. */
+    readonly isCheckpointing: boolean;
+  }): void;
+}
+
 interface Opened {
   readonly connection: Connection;
   readonly path: string;
   readonly gate: ReadGate;
-  readonly wanted: Int32Array<SharedArrayBuffer>;
+  readonly wanted: WantedDigest;
 }
 
 let opened: Opened | undefined;
 
-function reply(message: DigestReply): void {
-  self.postMessage(message);
-}
-
-function handle(request: DigestRequest): void {
-  switch (request.kind) {
-    case "open":
-      return open(request);
-    case "pin":
-      return compare(request.index);
-    case "close":
-      opened?.connection.close();
-      opened = undefined;
-      return reply({ kind: "closed" });
-    default:
-      return unreachable(request);
-  }
-}
-
-function open(request: DigestRequest & { readonly kind: "open" }): void {
+function open(request: {
+  readonly library: LibraryLocation;
+  readonly path: string;
+  /** Shared memory of the read gate (reader/read_gate.ts). */
+  readonly gate: SharedArrayBuffer;
+  /** The memory of a `WantedDigest`. */
+  readonly wanted: SharedArrayBuffer;
+}): void {
   const { path } = request;
   // Keep SQLite's default `synchronous`, whatever the writer uses: a checkpoint without fsync could
   // leave the file torn.
@@ -80,20 +82,21 @@ function open(request: DigestRequest & { readonly kind: "open" }): void {
     connection,
     path,
     gate: new ReadGate(request.gate),
-    wanted: new Int32Array(request.wanted),
+    wanted: new WantedDigest(request.wanted),
   };
 }
 
+/** Digests the state at `index`, the last applied entry. Apply pauses until `onPinned`. */
 function compare(index: number): void {
   assert(opened !== undefined, "digest_worker: not open");
   const { connection, gate, path } = opened;
   gate.setDigesting({ isDigesting: true });
   let isPinned = false;
-  let digest: (DigestReply & { readonly kind: "digested" })["digest"];
+  let digest: ReturnType<typeof computeDigest>;
   try {
     digest = computeDigest(opened, index, () => {
       isPinned = true;
-      reply({ kind: "pinned", index });
+      main.notify("onPinned", index);
     });
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
@@ -101,13 +104,10 @@ function compare(index: number): void {
   } finally {
     if (!connection.isAutocommit) connection.exec("ROLLBACK");
   }
-  if (!isPinned) reply({ kind: "pinned", index });
+  if (!isPinned) main.notify("onPinned", index);
   const isCheckpointing = fileBytes(`${path}-wal`) >= WAL_GATE_BYTES;
-  reply({ kind: "digested", index, digest, isCheckpointing });
-  if (isCheckpointing) {
-    checkpointWal(opened);
-    reply({ kind: "checkpointed" });
-  }
+  main.notify("onDigest", { index, digest, isCheckpointing });
+  if (isCheckpointing) checkpointWal(opened);
   gate.setDigesting({ isDigesting: false });
 }
 
@@ -117,7 +117,7 @@ function compare(index: number): void {
  */
 function checkpointWal({ connection, wanted }: Opened): void {
   for (let pass = 0; pass < CHECKPOINT_PASSES_MAX; pass++) {
-    if (Atomics.load(wanted, 0) === STOPPED) return;
+    if (wanted.isStopped) return;
     try {
       const { logFrameCount, checkpointedFrameCount } = checkpoint(connection, "passive");
       if (logFrameCount - checkpointedFrameCount < WAL_CHECKPOINT_PAGES) return;
@@ -133,7 +133,7 @@ function computeDigest(
   index: number,
   onPinned: () => void,
 ): { readonly resultChain: string; readonly content: string } | undefined {
-  const shouldCancel = (): boolean => gate.isClosed || Atomics.load(wanted, 0) !== cellOf(index);
+  const shouldCancel = (): boolean => gate.isClosed || !wanted.is(index);
   if (shouldCancel()) return undefined;
   connection.exec("BEGIN");
   const [[appliedIndex, resultChain] = []] = connection.query(STATE);
@@ -146,7 +146,7 @@ function computeDigest(
     if (slice.done === true) return { resultChain: String(resultChain), content: slice.value };
     if (shouldCancel()) break;
     const pauseMs = (performance.now() - startMs) * DIGEST_PAUSE_FACTOR;
-    Atomics.wait(wanted, 0, cellOf(index), pauseMs);
+    wanted.pause(index, pauseMs);
   }
   slices.return("");
   return undefined;
@@ -160,10 +160,7 @@ function failed(error: SqliteError): ReturnType<typeof computeDigest> {
   return { resultChain: "", content: `unreadable ${crypto.randomUUID()}: ${error.message}` };
 }
 
-self.onmessage = (event: MessageEvent<DigestRequest>) => {
-  try {
-    handle(event.data);
-  } catch (error) {
-    reply(fatalReply(error));
-  }
-};
+const service = { open, compare, close: (_: undefined): void => opened?.connection.close() };
+export type DigestService = typeof service;
+
+const main = serveThread<DigestListener>({ service, explain: asFatal });

@@ -4,12 +4,13 @@
  * for readers because of the WAL size limit (D3), the scan abandons the current table and retries
  * it later. For a durable copy, the file checksum is verified first.
  */
+import { serveJob } from "../../os/deno_worker_thread.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
+import { asFatal } from "../thread_errors.ts";
 import { configureForChecks, scanTable, tablesToScan } from "./database_check.ts";
-import { type FatalReply, fatalReply } from "../fatal_reply.ts";
 import {
   BUSY_TIMEOUT_MS,
   READ_GATE_MS_MAX,
@@ -34,19 +35,16 @@ export interface ScanRequest {
   readonly extensions: string;
 }
 
-export type ScanReply =
-  | {
-    readonly kind: "scanned";
-    /** Description of the first corruption found. */
-    readonly damage: string | undefined;
-    /** Whether the whole file was read. */
-    readonly isComplete: boolean;
-  }
-  | FatalReply;
+export interface ScannedFile {
+  /** Description of the first corruption found. */
+  readonly damage: string | undefined;
+  /** Whether the whole file was read. */
+  readonly isComplete: boolean;
+}
 
 const RUNNING = 0;
 
-async function scan(request: ScanRequest): Promise<ScanReply> {
+export async function scan(request: ScanRequest): Promise<ScannedFile> {
   const gate = new ReadGate(request.gate);
   const stop = new Int32Array(request.stop);
   const throttle = new ScanThrottle({
@@ -56,7 +54,7 @@ async function scan(request: ScanRequest): Promise<ScanReply> {
     waitMs: (durationMs) => void Atomics.wait(stop, 0, RUNNING, durationMs),
   });
   const changed = await checksumMismatch(request, throttle);
-  if (changed !== undefined) return { kind: "scanned", damage: changed, isComplete: false };
+  if (changed !== undefined) return { damage: changed, isComplete: false };
   try {
     using connection = Connection.open(openLibrary(request.library), {
       path: request.path,
@@ -68,22 +66,22 @@ async function scan(request: ScanRequest): Promise<ScanReply> {
     configureForChecks(connection);
     const [[extensions] = []] = connection.query("SELECT extensions FROM sqlite_dust_state");
     if (extensions !== request.extensions) {
-      return { kind: "scanned", damage: undefined, isComplete: false };
+      return { damage: undefined, isComplete: false };
     }
     setProgressHandler(connection, SCAN_STEPS, () => throttle.shouldContinue());
     let isComplete = true;
     for (const table of tablesToScan(connection)) {
       const scanned = scanWithRetries(connection, { table, throttle, gate });
       if (scanned?.damage !== undefined || throttle.isStopped) {
-        return { kind: "scanned", damage: scanned?.damage, isComplete: false };
+        return { damage: scanned?.damage, isComplete: false };
       }
       if (scanned === undefined) isComplete = false;
     }
-    return { kind: "scanned", damage: undefined, isComplete };
+    return { damage: undefined, isComplete };
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
     const damage = error.isUnreadable ? error.message : undefined;
-    return { kind: "scanned", damage, isComplete: false };
+    return { damage, isComplete: false };
   }
 }
 
@@ -133,13 +131,4 @@ function scanWithRetries(
   return undefined;
 }
 
-self.onmessage = async (event: MessageEvent<ScanRequest>) => {
-  let reply: ScanReply;
-  try {
-    reply = await scan(event.data);
-  } catch (error) {
-    reply = fatalReply(error);
-  }
-  self.postMessage(reply);
-  self.close();
-};
+serveJob(scan, asFatal);

@@ -9,6 +9,7 @@ import { copyFileSync, linkSync, realpathSync } from "node:fs";
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { ApplyEntry, EntryResult } from "../../node/ports.ts";
+import { serveJob } from "../../os/deno_worker_thread.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
@@ -26,7 +27,7 @@ import {
   syncGeneration,
 } from "../storage/state_folders.ts";
 import { readState } from "../system_tables/state_record.ts";
-import { type FailedReply, failedReply } from "../thread_call.ts";
+import { asRefusal } from "../thread_errors.ts";
 import { ApplyBatch, packBatch } from "../writer/apply_batch.ts";
 import { Writer } from "../writer/writer.ts";
 
@@ -42,17 +43,23 @@ export interface InstallJob extends GenerationPlace {
   readonly isCopy: boolean;
 }
 
-export type InstallReply =
-  | {
-    readonly kind: "installed";
-    readonly state: CopiedState;
-    readonly result: EntryResult | undefined;
-  }
-  | FailedReply;
+export interface InstallReply {
+  readonly state: CopiedState;
+  readonly result: EntryResult | undefined;
+}
 
 const SLEEPER = new Int32Array(new SharedArrayBuffer(4));
 
-function runJob(job: InstallJob): InstallReply {
+export function install(job: InstallJob): InstallReply {
+  try {
+    return makeGeneration(job);
+  } catch (error) {
+    removeGeneration(job);
+    throw asRefusal(error);
+  }
+}
+
+function makeGeneration(job: InstallJob): InstallReply {
   const library = openLibrary(job.library);
   copySystemTables(library, job);
   const result = applyEntry(library, job);
@@ -67,7 +74,7 @@ function runJob(job: InstallJob): InstallReply {
   }
   if (job.isCopy) writeCopyChecksum(job);
   syncGeneration(job);
-  return { kind: "installed", state, result };
+  return { state, result };
 }
 
 /** A prepared file has no system tables, so any that are here come from an earlier attempt. */
@@ -114,14 +121,4 @@ function leaveWalMode(library: Library, path: string): CopiedState {
   return copiedState(readState(connection));
 }
 
-self.onmessage = ({ data }: MessageEvent<InstallJob>) => {
-  let reply: InstallReply;
-  try {
-    reply = runJob(data);
-  } catch (error) {
-    removeGeneration(data);
-    reply = failedReply(error);
-  }
-  self.postMessage(reply);
-  self.close();
-};
+serveJob(install);

@@ -26,8 +26,8 @@ import {
   removeUnused,
   syncFolder,
 } from "../storage/state_folders.ts";
-import { callThread } from "../thread_call.ts";
-import type { InstallJob, InstallReply } from "./install_worker.ts";
+import type { InstallJob } from "./install_worker.ts";
+import { installOnThread, prepareOnThread } from "./load_threads.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
 import { assertLoadSpace, writeUpload } from "./upload_file.ts";
 
@@ -107,7 +107,7 @@ export class LoadFiles implements LoadPort {
   async #prepare(
     job: Pick<PrepareJob, "path" | "script">,
     { signal, onProgress }: LoadControl,
-  ): Promise<Exclude<PrepareReply, { readonly kind: "failed" }>> {
+  ): Promise<PrepareReply> {
     const { clock, live } = this.#options;
     signal.throwIfAborted();
     const control = new JobControl();
@@ -118,11 +118,7 @@ export class LoadFiles implements LoadPort {
     };
     let timer = clock.startTimer(PROGRESS_POLL_MS, poll);
     try {
-      const whole: PrepareJob = { ...job, library: live().location, control: control.memory };
-      return await this.#onThread<PrepareReply>(
-        new URL("./prepare_worker.ts", import.meta.url),
-        whole,
-      );
+      return await prepareOnThread({ ...job, library: live().location, control: control.memory });
     } catch (error) {
       signal.throwIfAborted();
       throw error;
@@ -132,7 +128,7 @@ export class LoadFiles implements LoadPort {
   }
 
   discard(id: string): Promise<void> {
-    return this.#remove(this.#uploadFolder(id));
+    return removeUnused(this.#uploadFolder(id));
   }
 
   read(name: string): ReadableStream<Uint8Array> {
@@ -140,8 +136,7 @@ export class LoadFiles implements LoadPort {
       ? this.#stagedPath(name)
       : this.#uploadPath(uploadIdOf(name));
     if (!existsSync(path) || this.#changed.has(name)) throw noSuchFile();
-    const open = (): ReadableStream<Uint8Array> => fileStream(path, () => Promise.resolve());
-    const reader = open().getReader();
+    const reader = fileStream(path, () => Promise.resolve()).getReader();
     const end = (): Promise<void> => {
       this.#readers.delete(end);
       return cancelQuietly(reader);
@@ -186,7 +181,7 @@ export class LoadFiles implements LoadPort {
     // Renaming first keeps the invariant if the process ends in between.
     const unused = joinPath(makeIncomingFolder(this.#dataDirectory), `unused-${name}`);
     renameSync(joinPath(loadsFolder(this.#dataDirectory), name), unused);
-    await this.#remove(unused);
+    await removeUnused(unused);
   }
 
   async install(entry: ApplyEntry, name: string): ReturnType<LoadPort["install"]> {
@@ -201,22 +196,9 @@ export class LoadFiles implements LoadPort {
         entry: { ...entry, payload: entry.payload.slice() },
         isCopy: live.reseed !== undefined,
       };
-      const url = new URL("./install_worker.ts", import.meta.url);
-      const { state, result } = await this.#onThread<InstallReply>(url, job);
+      const { state, result } = await installOnThread(job);
       return { snapshot: { ...appliedState(state, state), generation }, result };
     });
-  }
-
-  #onThread<Reply extends PrepareReply | InstallReply>(
-    url: URL,
-    job: PrepareJob | InstallJob,
-  ): ReturnType<typeof callThread<Reply>> {
-    return callThread<Reply>(url, job);
-  }
-
-  /** Removing a folder lists it first, which needs a file descriptor. */
-  #remove(folder: string): Promise<void> {
-    return removeUnused(folder);
   }
 
   #newUpload(id: string): string {

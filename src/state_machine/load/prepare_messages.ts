@@ -1,7 +1,6 @@
 /** The job of prepare_worker.ts, its reply, and the memory through which the job is controlled. */
 import type { ResultFormat } from "../../command/request.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
-import type { FailedReply } from "../thread_call.ts";
 
 export interface PrepareJob {
   readonly library: LibraryLocation;
@@ -14,13 +13,11 @@ export interface PrepareJob {
 }
 
 /** `results` and `lastWriteIndex` are those of `ScriptOutcome`, or empty and 0 without a script. */
-export type PrepareReply =
-  | {
-    readonly kind: "prepared" | "script_failed";
-    readonly results: string;
-    readonly lastWriteIndex: number;
-  }
-  | FailedReply;
+export interface PrepareReply {
+  readonly kind: "prepared" | "script_failed";
+  readonly results: string;
+  readonly lastWriteIndex: number;
+}
 
 /** Each thread creates its own view. */
 export class JobControl {

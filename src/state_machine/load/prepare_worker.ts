@@ -2,16 +2,19 @@
  * Worker thread that makes an untrusted database file (fault S32) fit to become the replicated
  * database, after running a script on it if the job has one. It handles one job and exits.
  */
+import { OperatingError } from "../../base/errors.ts";
+import { serveJob } from "../../os/deno_worker_thread.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
 import { RandomSource } from "../determinism/random_source.ts";
-import { failedReply } from "../thread_call.ts";
+import { isDiskFull } from "../disk_full.ts";
+import { asRefusal } from "../thread_errors.ts";
 import { prepareFile } from "./prepare_file.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
 import { runScript } from "./script_runner.ts";
 import { WorkFile } from "./work_file.ts";
 
-function runJob({ library, path, script, control }: PrepareJob): PrepareReply {
+export function prepare({ library, path, script, control }: PrepareJob): PrepareReply {
   const file = new WorkFile({
     library: openLibrary(library),
     path,
@@ -33,19 +36,9 @@ function newRandomSource(): RandomSource {
 }
 
 /** An invalid file is reported to the client and is never fatal to the node. */
-function failure(error: unknown): PrepareReply {
-  const failed = failedReply(error);
-  if (!(error instanceof SqliteError) || failed.code === "disk_full") return failed;
-  return { kind: "failed", code: "bad_request", message: `Cannot load: ${error.message}` };
+function failure(error: unknown): OperatingError {
+  if (!(error instanceof SqliteError) || isDiskFull(error)) return asRefusal(error);
+  return new OperatingError("bad_request", `Cannot load: ${error.message}`);
 }
 
-self.onmessage = ({ data }: MessageEvent<PrepareJob>) => {
-  let reply: PrepareReply;
-  try {
-    reply = runJob(data);
-  } catch (error) {
-    reply = failure(error);
-  }
-  self.postMessage(reply);
-  self.close();
-};
+serveJob(prepare, failure);

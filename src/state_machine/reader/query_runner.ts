@@ -7,6 +7,7 @@
  * write are not started but get the error that rqlite's API specifies. Messages, streaming and flow
  * control are in reader_worker.ts.
  */
+import { reasonText } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement as RequestStatement } from "../../command/command.ts";
 import { connectionResult } from "../../command/connection_state.ts";
@@ -15,7 +16,6 @@ import {
   FORMAT,
   type RequestBody,
   type ResultFormat,
-  WRITE_REFUSED,
 } from "../../command/request.ts";
 import type { ParsedRequest } from "../../command/parsing/parsed_request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
@@ -24,11 +24,11 @@ import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { CdcReader } from "../system_tables/cdc_reader.ts";
 import { foreignKeyDefaults } from "../system_tables/state_record.ts";
-import { sqliteFailed } from "../fatal_reply.ts";
 import { hranaDescription } from "../results/hrana_result.ts";
 import type { JsonWriter } from "../results/json_writer.ts";
 import { STREAM_CHUNK_BYTES } from "../limits.ts";
 import { bindValues, type ValueList } from "../sql/parameters.ts";
+import { sqliteFailed } from "../thread_errors.ts";
 import { deadlineExceeded } from "./reader_messages.ts";
 import { ENTRY_STACK_BYTES, ENTRY_STACK_FACTOR } from "../determinism/replicated_limits.ts";
 import {
@@ -443,9 +443,9 @@ export class QueryRunner {
     if (!(error instanceof SqliteError)) throw error;
     switch (error.class) {
       case "result":
-        return isRefusedWrite(error, sql) ? WRITE_REFUSED : error.message;
+        return isRefusedWrite(error, sql) ? reasonText("write_refused") : error.message;
       case "readonly":
-        return WRITE_REFUSED;
+        return reasonText("write_refused");
       case "interrupted":
         return this.#host.stopMessage();
       case "busy":
@@ -493,7 +493,7 @@ function isReading(
  */
 function assertReading(statement: Statement, info: StatementInfo): void {
   if (statement.isReadonly || statement.explain !== 0 || info.pragma !== undefined) return;
-  throw new StatementError(WRITE_REFUSED);
+  throw new StatementError(reasonText("write_refused"));
 }
 
 /** Whether the authorizer denied a write, which then gets the same error as any other write. */

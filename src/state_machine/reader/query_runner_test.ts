@@ -3,7 +3,8 @@
  * refused, and what counts as a write on `/db/request`.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { FORMAT, WRITE_REFUSED } from "../../command/request.ts";
+import { reasonText } from "../../base/error_reasons.ts";
+import { FORMAT } from "../../command/request.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import {
@@ -156,7 +157,7 @@ Deno.test("Only the last statement of a string is run, ignoring trailing whitesp
   );
   strictEqual(
     test.sql("INSERT INTO foo VALUES(9, 'x'); SELECT 1"),
-    `[{"error":"${WRITE_REFUSED}"}]`,
+    `[{"error":"${reasonText("write_refused")}"}]`,
   );
   strictEqual(test.sql("SELECT 1; SELECT * FROM bar"), '[{"error":"no such table: bar"}]');
 });
@@ -177,7 +178,9 @@ Deno.test("A write on the query path gets the specified error and changes nothin
     "PRAGMA user_version=5",
     "BEGIN IMMEDIATE; DELETE FROM foo",
   ];
-  for (const sql of writes) strictEqual(test.sql(sql), `[{"error":"${WRITE_REFUSED}"}]`, sql);
+  for (const sql of writes) {
+    strictEqual(test.sql(sql), `[{"error":"${reasonText("write_refused")}"}]`, sql);
+  }
   strictEqual(test.sql("SELECT * FROM foo"), `[${FOO}]`);
 });
 
@@ -239,7 +242,10 @@ Deno.test("Statements that clients send when they connect are harmless and succe
     strictEqual(test.sql(sql), "[{}]", sql);
   }
   match(test.sql("PRAGMA recursive_triggers"), /"values":\[\[0\]\]/);
-  strictEqual(test.sql("PRAGMA temp.user_version=5"), `[{"error":"${WRITE_REFUSED}"}]`);
+  strictEqual(
+    test.sql("PRAGMA temp.user_version=5"),
+    `[{"error":"${reasonText("write_refused")}"}]`,
+  );
 });
 
 Deno.test("A user table may be named like a pragma function", () => {

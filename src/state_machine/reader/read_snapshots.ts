@@ -2,14 +2,13 @@
  * The snapshots of read transactions (F2) on one live file. They are spread over a few threads
  * (snapshot_worker.ts), which are started on demand, so that a long query delays few others.
  */
-import { assert } from "../../base/assert.ts";
-import { FatalError, OperatingError } from "../../base/errors.ts";
+import { runInBackground } from "../../base/background.ts";
+import { OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import type { ReadSnapshot, SnapshotAnswer, SnapshotQuery } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
-import { startWorker } from "../../os/deno_embedded_files.ts";
+import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
-import { errorOfReply } from "../fatal_reply.ts";
 import {
   READ_GATE_MS_MAX,
   SNAPSHOT_THREAD_BUSY_MS,
@@ -18,7 +17,7 @@ import {
   WAL_GATE_RETRY_MS,
 } from "../limits.ts";
 import type { ReadGate } from "./read_gate.ts";
-import type { SnapshotReply, SnapshotRequest } from "./snapshot_messages.ts";
+import type { SnapshotService } from "./snapshot_worker.ts";
 
 export interface ReadSnapshotsOptions {
   readonly location: LibraryLocation;
@@ -28,49 +27,35 @@ export interface ReadSnapshotsOptions {
   readonly onFatal: (error: unknown) => void;
 }
 
-class SnapshotThread {
-  readonly #worker: Worker;
+class SnapshotThread extends WorkerThread<SnapshotService> {
   readonly #clock: Clock;
-  readonly #waiting: ((reply: SnapshotReply) => void)[] = [];
   /** When the oldest unanswered query started. Infinity while the thread itself starts. */
   #sinceMs = Infinity;
 
-  constructor({ location, path, clock, onFatal }: ReadSnapshotsOptions) {
+  constructor({ location: library, path, clock, onFatal }: ReadSnapshotsOptions) {
+    super(new URL("./snapshot_worker.ts", import.meta.url), { onFatal });
     this.#clock = clock;
-    const url = new URL("./snapshot_worker.ts", import.meta.url);
-    this.#worker = startWorker(url, "dust-snapshot");
-    this.#worker.onmessage = ({ data }: MessageEvent<SnapshotReply>) => {
-      if (data.kind === "fatal") return onFatal(errorOfReply(data));
-      this.#sinceMs = clock.monotonicMs();
-      this.#waiting.shift()?.(data);
-    };
-    this.#worker.onerror = (event) => {
-      event.preventDefault();
-      onFatal(new FatalError(74, `A thread for read transactions failed: ${event.message}`));
-    };
-    this.#waiting.push(() => {});
-    this.post({ kind: "open", library: location, path });
+    runInBackground(this.call("open", { library, path }).then(this.#onProgress), onFatal);
   }
 
   get isBlocked(): boolean {
-    return this.#waiting.length > 0 &&
+    return this.pendingCount > 0 &&
       this.#clock.monotonicMs() - this.#sinceMs >= SNAPSHOT_THREAD_BUSY_MS;
   }
 
-  post(request: SnapshotRequest): void {
-    this.#worker.postMessage(request);
-  }
-
-  ask(request: SnapshotRequest): Promise<SnapshotReply> {
-    if (this.#waiting.length === 0) this.#sinceMs = this.#clock.monotonicMs();
-    this.post(request);
-    return new Promise((resolve) => this.#waiting.push(resolve));
+  query(call: Parameters<SnapshotService["query"]>[0]): Promise<SnapshotAnswer> {
+    if (this.pendingCount === 0) this.#onProgress();
+    return this.call("query", call).finally(this.#onProgress);
   }
 
   async close(): Promise<void> {
-    await this.ask({ kind: "close" });
-    this.#worker.terminate();
+    await this.call("close", undefined);
+    this[Symbol.dispose]();
   }
+
+  readonly #onProgress = (): void => {
+    this.#sinceMs = this.#clock.monotonicMs();
+  };
 }
 
 class Snapshot implements ReadSnapshot {
@@ -88,19 +73,20 @@ class Snapshot implements ReadSnapshot {
 
   async query(query: SnapshotQuery): Promise<SnapshotAnswer> {
     this.#assertOpen();
-    const reply = await this.#thread.ask({ kind: "query", id: this.#id, query, stop: this.#stop });
-    if (reply.kind === "answer" || reply.kind === "write") return reply;
-    if (reply.kind === "bug") throw requestFailure(reply.error);
-    assert(reply.kind === "failed", "Snapshot: unexpected reply");
-    this.#assertOpen();
-    throw new OperatingError(reply.code, reply.message);
+    try {
+      return await this.#thread.query({ id: this.#id, query, stop: this.#stop });
+    } catch (error) {
+      const failure = requestFailure(error);
+      this.#assertOpen();
+      throw failure;
+    }
   }
 
   close(reason = "the read transaction has ended"): void {
     if (this.#endReason !== undefined) return;
     this.#endReason = reason;
     Atomics.store(new Int32Array(this.#stop), 0, 1);
-    this.#thread.post({ kind: "release", id: this.#id });
+    this.#thread.notify("release", this.#id);
     this.#onEnd();
   }
 

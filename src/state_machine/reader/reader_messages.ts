@@ -6,10 +6,10 @@
  * own messages: requests that fail as a whole, requests that turn out to be writes, and large
  * results, which are sent in chunks.
  */
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors.ts";
+import type { PackedError } from "../../base/packed_error.ts";
 import type { BodyText } from "../../command/request.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
-import type { FatalReply } from "../fatal_reply.ts";
 import { STREAM_CHUNK_BYTES } from "../limits.ts";
 
 /** Cells of the shared memory, one Int32 each. */
@@ -52,50 +52,43 @@ export const FORMAT_SHIFT = 8;
 /** Number of elements per query in the flat list. */
 export const QUERY_FIELDS = 4;
 
-/** To a reader. */
-export type ReaderRequest =
-  | {
-    readonly kind: "open";
+export interface ReaderService {
+  /** @returns the address of its connection, for `interruptConnection`. Valid until `close`. */
+  open(request: {
     readonly library: LibraryLocation;
     readonly path: string;
     readonly cells: SharedArrayBuffer;
     readonly gate: SharedArrayBuffer;
     /** The counters of /debug/vars (telemetry/statement_counters.ts). */
     readonly counters: SharedArrayBuffer;
-  }
+  }): bigint;
   /** For each query: ticket, flags, timeout in milliseconds, and body (transferred if bytes). */
-  | { readonly kind: "queries"; readonly list: readonly (number | BodyText)[] }
-  | { readonly kind: "close" };
+  run(list: readonly (number | BodyText)[]): void;
+  close(_: undefined): void;
+}
 
-/** From a reader. */
-export type ReaderReply =
-  /** `address` identifies the connection for `interruptConnection`. It is valid until `closed`. */
-  | { readonly kind: "opened"; readonly address: bigint }
-  | {
-    readonly kind: "results";
-    readonly tickets: readonly number[];
-    readonly lengths: readonly number[];
-    /** For each query, the applied index that it saw. */
-    readonly indexes: readonly number[];
-    readonly text: string;
-    /** Duration of the whole batch in milliseconds; undefined if the batch is not finished. */
-    readonly batchMs: number | undefined;
-  }
-  | {
-    readonly kind: "failed";
-    readonly ticket: number;
-    readonly code: ErrorCode;
-    readonly message: string;
-  }
-  | { readonly kind: "bug"; readonly ticket: number; readonly error: Error }
+export interface ReaderResults {
+  readonly tickets: readonly number[];
+  readonly lengths: readonly number[];
+  /** For each query, the applied index that it saw. */
+  readonly indexes: readonly number[];
+  readonly text: string;
+  /** Duration of the whole batch in milliseconds; undefined if the batch is not finished. */
+  readonly batchMs: number | undefined;
+}
+
+export interface ResultPiece {
+  readonly ticket: number;
+  readonly bytes: Uint8Array<ArrayBuffer>;
+  readonly index: number;
+  readonly isLast: boolean;
+}
+
+/** What a reader reports while it runs a batch. */
+export interface ReaderListener {
+  onResults(results: ReaderResults): void;
+  onPiece(piece: ResultPiece): void;
+  onFailure(failure: { readonly ticket: number; readonly error: PackedError }): void;
   /** `payload` is empty when there is nothing to run. */
-  | { readonly kind: "write"; readonly ticket: number; readonly payload: Uint8Array<ArrayBuffer> }
-  | {
-    readonly kind: "piece";
-    readonly ticket: number;
-    readonly bytes: Uint8Array<ArrayBuffer>;
-    readonly index: number;
-    readonly isLast: boolean;
-  }
-  | { readonly kind: "closed" }
-  | FatalReply;
+  onWrite(write: { readonly ticket: number; readonly payload: Uint8Array<ArrayBuffer> }): void;
+}

@@ -14,10 +14,10 @@ import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
+import { unpackError } from "../../base/packed_error.ts";
 import type { BodyText, ChangesRequest, QueryRequest, RequestBody } from "../../command/request.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
-import { errorOfReply } from "../fatal_reply.ts";
 import {
   EXPRESS_ALL_MS_MAX,
   EXPRESS_MS_MAX,
@@ -43,7 +43,8 @@ import {
   deadlineExceeded,
   FORMAT_SHIFT,
   QUERY_FLAG,
-  type ReaderReply,
+  type ReaderResults,
+  type ResultPiece,
   STOP,
 } from "./reader_messages.ts";
 import { type ReaderSetup, ReaderThread } from "./reader_thread.ts";
@@ -56,7 +57,7 @@ export interface ReaderPoolOptions {
   /** Number of threads under normal load; at least 1. */
   readonly readers: number;
   readonly clock: Clock;
-  readonly onFatal: (error: Error) => void;
+  readonly onFatal: (error: unknown) => void;
 }
 
 /** One instance per state machine, on the main thread. */
@@ -304,8 +305,15 @@ export class ReaderPool {
 
   #startThread(): ReaderThread {
     const { setup, onFatal } = this.#options;
-    const listener = { onReply: (reply: ReaderReply) => this.#onReply(thread, reply), onFatal };
-    const thread: ReaderThread = new ReaderThread(setup, listener);
+    const thread: ReaderThread = new ReaderThread(setup, {
+      onResults: (results) => this.#onResults(thread, results),
+      onPiece: (piece) => this.#onPiece(thread, piece),
+      onWrite: ({ ticket, payload }) => this.#takeFrom(thread, ticket)?.write(payload),
+      onFailure: ({ ticket, error }) => {
+        const failure = requestFailure(unpackError(error));
+        this.#takeFrom(thread, ticket)?.fail(failure);
+      },
+    }, onFatal);
     this.#threads.push(thread);
     return thread;
   }
@@ -327,31 +335,7 @@ export class ReaderPool {
     return this.#waiting.splice(0, count);
   }
 
-  #onReply(thread: ReaderThread, reply: ReaderReply): void {
-    switch (reply.kind) {
-      case "opened":
-      case "closed":
-        return;
-      case "results":
-        return this.#onResults(thread, reply);
-      case "failed":
-        this.#takeFrom(thread, reply.ticket)?.fail(new OperatingError(reply.code, reply.message));
-        return;
-      case "bug": {
-        const failure = requestFailure(reply.error);
-        return this.#takeFrom(thread, reply.ticket)?.fail(failure);
-      }
-      case "write":
-        this.#takeFrom(thread, reply.ticket)?.write(reply.payload);
-        return;
-      case "piece":
-        return this.#onPiece(thread, reply);
-      case "fatal":
-        this.#options.onFatal(errorOfReply(reply));
-    }
-  }
-
-  #onResults(thread: ReaderThread, reply: ReaderReply & { readonly kind: "results" }): void {
+  #onResults(thread: ReaderThread, reply: ReaderResults): void {
     const { tickets, lengths, indexes, text, batchMs } = reply;
     let at = 0;
     for (let index = 0; index < tickets.length; index++) {
@@ -366,7 +350,7 @@ export class ReaderPool {
     if (this.#hasWaiting) this.#flushSoon();
   }
 
-  #onPiece(thread: ReaderThread, reply: ReaderReply & { readonly kind: "piece" }): void {
+  #onPiece(thread: ReaderThread, reply: ResultPiece): void {
     const { ticket, bytes, index, isLast } = reply;
     const query = this.#byTicket.get(ticket);
     // Two threads may be running the query. Only the one whose chunk arrived first continues.

@@ -53,7 +53,7 @@ class TestPool implements AsyncDisposable {
   readonly clock = new DenoClock();
   readonly gate = ReadGate.allocate();
   readonly pool: ReaderPool;
-  readonly failures: Error[] = [];
+  readonly failures: unknown[] = [];
   readonly #folder = new TemporaryFolder();
   readonly path = this.#folder.file("db.sqlite");
   #ticker: ReturnType<typeof setInterval> | undefined;

@@ -2,14 +2,14 @@
  * The main thread's handle for one reader thread: its Worker, the shared memory, its unfinished
  * batches, and the connection address that is used to interrupt its query (Q12).
  */
-import { FatalError } from "../../base/errors.ts";
+import { runInBackground } from "../../base/background.ts";
 import type { BodyText } from "../../command/request.ts";
+import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import { interruptConnection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { PendingQuery } from "./pending_query.ts";
-import { CELL, CELL_COUNT, type ReaderReply, type ReaderRequest } from "./reader_messages.ts";
-import { startWorker } from "../../os/deno_embedded_files.ts";
+import { CELL, CELL_COUNT, type ReaderListener, type ReaderService } from "./reader_messages.ts";
 import { STATEMENT_COUNTER_MEMORY } from "../../telemetry/statement_counters.ts";
 
 /** Settings shared by all reader threads. */
@@ -27,35 +27,23 @@ export class ReaderThread {
   idleSinceMs: number | undefined;
   #seenTicket = 0;
   #blockedMs = 0;
-  readonly #worker: Worker;
+  readonly #thread: WorkerThread<ReaderService, ReaderListener>;
   readonly #library: Library;
   readonly #cells: Int32Array<SharedArrayBuffer>;
-  /** Address of its connection; undefined before it opens and once closing has been requested. */
+  /** Address of its connection; undefined before it opens. */
   #address: bigint | undefined;
-  readonly #closed = Promise.withResolvers<void>();
+  #isClosing = false;
 
-  constructor(
-    setup: ReaderSetup,
-    listener: {
-      readonly onReply: (reply: ReaderReply) => void;
-      readonly onFatal: (error: Error) => void;
-    },
-  ) {
+  constructor(setup: ReaderSetup, service: ReaderListener, onFatal: (error: unknown) => void) {
     this.#library = setup.library;
     const cells = new SharedArrayBuffer(4 * CELL_COUNT);
     this.#cells = new Int32Array(cells);
-    this.#worker = startWorker(new URL("./reader_worker.ts", import.meta.url), "dust-reader");
-    this.#worker.onmessage = ({ data }: MessageEvent<ReaderReply>) => {
-      if (data.kind === "opened") this.#address = data.address;
-      if (data.kind === "closed") this.#closed.resolve();
-      listener.onReply(data);
-    };
-    this.#worker.onerror = (event) => {
-      event.preventDefault();
-      listener.onFatal(new FatalError(74, `A reader thread failed: ${event.message}`));
-    };
+    const source = new URL("./reader_worker.ts", import.meta.url);
+    this.#thread = new WorkerThread(source, { service, onFatal });
     const { location: library, path, gate } = setup;
-    this.#post({ kind: "open", library, path, cells, gate, counters: STATEMENT_COUNTER_MEMORY });
+    const counters = STATEMENT_COUNTER_MEMORY;
+    const opened = this.#thread.call("open", { library, path, cells, gate, counters });
+    runInBackground(opened.then((address) => this.#address = address), onFatal);
   }
 
   get isOpen(): boolean {
@@ -95,7 +83,7 @@ export class ReaderThread {
       list.push(ticket, flags, timeoutMs, text);
       if (typeof text !== "string") transfer.push(text.buffer);
     }
-    this.#post({ kind: "queries", list }, transfer);
+    this.#thread.notify("run", list, transfer);
   }
 
   /**
@@ -104,7 +92,7 @@ export class ReaderThread {
    */
   stop(ticket: number, reason: number): boolean {
     if (ticket === 0 || this.currentTicket !== ticket) return false;
-    if (this.#address === undefined) return false;
+    if (this.#address === undefined || this.#isClosing) return false;
     Atomics.store(this.#cells, CELL.stopReason, reason);
     Atomics.store(this.#cells, CELL.stopped, ticket);
     interruptConnection(this.#library, this.#address);
@@ -126,13 +114,9 @@ export class ReaderThread {
   }
 
   /** Closes the connection after the thread has finished its batches. */
-  close(): Promise<void> {
-    this.#address = undefined;
-    this.#post({ kind: "close" });
-    return this.#closed.promise;
-  }
-
-  #post(request: ReaderRequest, transfer: Transferable[] = []): void {
-    this.#worker.postMessage(request, { transfer });
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    using thread = this.#thread;
+    await thread.call("close", undefined);
   }
 }

@@ -7,9 +7,10 @@
  * query alone. The main thread stops a query by writing its ticket to shared memory and then
  * calling `sqlite3_interrupt`, so that stale interrupts (Q12) can be recognized.
  */
-import { assert, AssertionError, unreachable } from "../../base/assert.ts";
+import { assert, AssertionError } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors.ts";
+import { packError } from "../../base/packed_error.ts";
 import {
   type BodyText,
   type ChangesRequest,
@@ -18,8 +19,8 @@ import {
 } from "../../command/request.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
+import { serveThread } from "../../os/deno_worker_thread.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
-import { fatalReply, readFailure } from "../fatal_reply.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
   READ_GATE_MS_MAX,
@@ -27,6 +28,7 @@ import {
   STREAM_CHUNKS_IN_FLIGHT_MAX,
   STREAM_STALL_MS_MAX,
 } from "../limits.ts";
+import { asFatal, readFailure } from "../thread_errors.ts";
 import { type QueryHost, QueryRunner, QueryStopped } from "./query_runner.ts";
 import { ReadGate } from "./read_gate.ts";
 import { limitQueryMemory, openReader } from "./reader.ts";
@@ -37,8 +39,8 @@ import {
   FORMAT_SHIFT,
   QUERY_FIELDS,
   QUERY_FLAG,
-  type ReaderReply,
-  type ReaderRequest,
+  type ReaderListener,
+  type ReaderService,
   STOP,
 } from "./reader_messages.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
@@ -73,8 +75,7 @@ class ResultBatch {
   /** Sends the collected results. `batchMs`, the batch's duration, is given only at its end. */
   flush(batchMs?: number): void {
     if (this.#tickets.length === 0 && batchMs === undefined) return;
-    reply({
-      kind: "results",
+    main.notify("onResults", {
       tickets: this.#tickets,
       lengths: this.#lengths,
       indexes: this.#indexes,
@@ -94,15 +95,10 @@ let opened: Opened | undefined;
 let ticket = 0;
 /** Number of chunks sent for the current query. */
 let sentCount = 0;
-let isBroken = false;
 /**
  * Imported lazily: few nodes filter change events, and it loads slower than everything else here.
  */
 let filters: typeof import("../../command/table_filter.ts") | undefined;
-
-function reply(message: ReaderReply, transfer: Transferable[] = []): void {
-  self.postMessage(message, { transfer });
-}
 
 const host: QueryHost = {
   onChunk(): void {
@@ -155,36 +151,20 @@ function sendPiece(options: { readonly isLast: boolean }): void {
   const bytes = json.take();
   Atomics.sub(cells, CELL.credits, creditsOf(bytes.length));
   const { isLast } = options;
-  reply({ kind: "piece", ticket, bytes, index: runner.stateIndex, isLast }, [bytes.buffer]);
+  main.notify("onPiece", { ticket, bytes, index: runner.stateIndex, isLast }, [bytes.buffer]);
 }
 
-function handle(request: ReaderRequest): void {
-  switch (request.kind) {
-    case "open":
-      return handleOpen(request);
-    case "queries":
-      return handleQueries(request.list);
-    case "close":
-      opened?.session.connection.close();
-      opened = undefined;
-      reply({ kind: "closed" });
-      return self.close();
-    default:
-      return unreachable(request);
-  }
-}
-
-function handleOpen(request: ReaderRequest & { readonly kind: "open" }): void {
+function open(request: Parameters<ReaderService["open"]>[0]): bigint {
   shareStatementCounters(request.counters);
   const session = openReader(openLibrary(request.library), request);
   const runner = new QueryRunner(session, json, host);
   const cells = new Int32Array(request.cells);
   const memoryBytes = limitQueryMemory(session.connection.library);
   opened = { session, runner, cells, gate: new ReadGate(request.gate), memoryBytes };
-  reply({ kind: "opened", address: session.connection.address });
+  return session.connection.address;
 }
 
-function handleQueries(list: readonly (number | BodyText)[]): void {
+function run(list: readonly (number | BodyText)[]): void {
   const { cells } = require();
   const startedMs = performance.now();
   for (let at = 0; at < list.length; at += QUERY_FIELDS) {
@@ -255,7 +235,7 @@ function tablePredicate(tableFilter: string): (table: string) => boolean {
   if (tableFilter === "") return () => true;
   if (filters !== undefined) return filters.tableFilter(tableFilter);
   const loading = import("../../command/table_filter.ts").then((module) => filters = module);
-  runInBackground(loading, (error) => reply(fatalReply(error)));
+  runInBackground(loading, (error) => main.reportFatal(error));
   throw new OperatingError(
     "not_ready",
     "Cannot read change events yet: the table filter is loading",
@@ -287,19 +267,14 @@ function takeText(body: BodyText): string {
 function replyWrite(payload: Uint8Array<ArrayBuffer> = new Uint8Array(0)): void {
   const isOwn = payload.byteLength === payload.buffer.byteLength;
   const bytes = isOwn ? payload : payload.slice();
-  reply({ kind: "write", ticket, payload: bytes }, [bytes.buffer]);
+  main.notify("onWrite", { ticket, payload: bytes }, [bytes.buffer]);
 }
 
-function fail(error: unknown): void {
-  if (error instanceof QueryStopped) {
-    return reply({ kind: "failed", ticket, code: "canceled", message: error.message });
-  }
-  if (!(error instanceof OperatingError)) {
-    return reply({ kind: "bug", ticket, error: readFailure(error) });
-  }
-  const { message } = error;
-  const code: ErrorCode = error.code;
-  reply({ kind: "failed", ticket, code, message });
+function fail(caught: unknown): void {
+  const error = caught instanceof QueryStopped
+    ? new OperatingError("canceled", caught.message)
+    : readFailure(caught);
+  main.notify("onFailure", { ticket, error: packError(error) });
 }
 
 function require(): Opened {
@@ -307,12 +282,5 @@ function require(): Opened {
   return opened;
 }
 
-self.onmessage = (event: MessageEvent<ReaderRequest>) => {
-  if (isBroken) return;
-  try {
-    handle(event.data);
-  } catch (error) {
-    isBroken = true;
-    reply(fatalReply(error));
-  }
-};
+const service: ReaderService = { open, run, close: () => opened?.session.connection.close() };
+const main = serveThread<ReaderListener>({ service, explain: asFatal });

@@ -12,7 +12,6 @@ import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
-import { readFailure, sqliteFailed } from "../fatal_reply.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
   LONG_READS_CACHED_MAX,
@@ -26,6 +25,7 @@ import {
   SHORT_READS_MS_MAX,
 } from "../limits.ts";
 import type { LiveState } from "../live_state.ts";
+import { readFailure, sqliteFailed } from "../thread_errors.ts";
 import { QueryRunner, QueryStopped } from "./query_runner.ts";
 import { openReader } from "./reader.ts";
 import type { SqlSession } from "../sql/sql_session.ts";

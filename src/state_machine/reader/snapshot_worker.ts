@@ -1,22 +1,23 @@
 /**
- * Entry point of a thread that serves read transactions (snapshot_messages.ts). Each has a
+ * Entry point of a thread that serves read transactions (read_snapshots.ts). Each has a
  * connection of its own, whose SQLite read transaction stays open between its queries.
  */
-import { assertDefined, unreachable } from "../../base/assert.ts";
+import { assertDefined } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { TRANSACTION_RESULT_BYTES_MAX } from "../../base/limits.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
+import type { SnapshotAnswer, SnapshotQuery } from "../../node/ports.ts";
+import { serveThread } from "../../os/deno_worker_thread.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import type { Library } from "../../sqlite/library.ts";
-import { openLibrary } from "../../sqlite/library_location.ts";
-import { fatalReply, readFailure, sqliteFailed } from "../fatal_reply.ts";
+import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { PROGRESS_STEPS, SNAPSHOT_CONNECTIONS_IDLE_MAX } from "../limits.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
+import { asFatal, readFailure } from "../thread_errors.ts";
 import { QueryRunner, QueryStopped } from "./query_runner.ts";
 import { limitQueryMemory, openReader } from "./reader.ts";
-import type { SnapshotReply, SnapshotRequest } from "./snapshot_messages.ts";
 
 interface Reader {
   readonly session: SqlSession;
@@ -62,7 +63,25 @@ function readerOf(id: number): Reader {
   return reader;
 }
 
-function query(request: SnapshotRequest & { readonly kind: "query" }): SnapshotReply {
+interface QueryCall {
+  /** The snapshot is taken by the first query with this id. */
+  readonly id: number;
+  readonly query: SnapshotQuery;
+  /** One Int32. The main thread sets it to 1 to stop the query. */
+  readonly stop: SharedArrayBuffer;
+}
+
+function query(request: QueryCall): SnapshotAnswer {
+  try {
+    return runQuery(request);
+  } catch (error) {
+    throw failure(error);
+  } finally {
+    stop = undefined;
+  }
+}
+
+function runQuery(request: QueryCall): SnapshotAnswer {
   const { body, format, isUnified } = request.query;
   const parsed = parseRequest(body);
   const { session, runner } = readerOf(request.id);
@@ -76,16 +95,10 @@ function query(request: SnapshotRequest & { readonly kind: "query" }): SnapshotR
   return { kind: "answer", results: json.text(), index: runner.stateIndex };
 }
 
-function failure(error: unknown): SnapshotReply {
-  if (error instanceof OperatingError) {
-    return { kind: "failed", code: error.code, message: error.message };
-  }
-  if (error instanceof QueryStopped) {
-    return { kind: "failed", code: "canceled", message: error.message };
-  }
-  if (!(error instanceof SqliteError)) return { kind: "bug", error: readFailure(error) };
-  if (error.isCorruption) throw sqliteFailed("read", error);
-  return { kind: "failed", code: "overloaded", message: `Cannot read: ${error.message}` };
+function failure(error: unknown): unknown {
+  if (error instanceof QueryStopped) return new OperatingError("canceled", error.message);
+  if (!(error instanceof SqliteError) || error.isCorruption) return readFailure(error);
+  return new OperatingError("overloaded", `Cannot read: ${error.message}`);
 }
 
 function release(id: number): void {
@@ -97,34 +110,15 @@ function release(id: number): void {
   else reader.session.connection.close();
 }
 
-function handle(request: SnapshotRequest): SnapshotReply | undefined {
-  switch (request.kind) {
-    case "open":
-      file = { library: openLibrary(request.library), path: request.path };
-      return { kind: "done" };
-    case "query":
-      try {
-        return query(request);
-      } catch (error) {
-        return failure(error);
-      } finally {
-        stop = undefined;
-      }
-    case "release":
-      return void release(request.id);
-    case "close":
-      for (const { session } of [...held.values(), ...idle]) session.connection.close();
-      return { kind: "done" };
-    default:
-      return unreachable(request);
-  }
+function open(request: { readonly library: LibraryLocation; readonly path: string }): void {
+  file = { library: openLibrary(request.library), path: request.path };
 }
 
-self.onmessage = ({ data }: MessageEvent<SnapshotRequest>) => {
-  try {
-    const reply = handle(data);
-    if (reply !== undefined) self.postMessage(reply);
-  } catch (error) {
-    self.postMessage(fatalReply(error));
-  }
-};
+function close(_: undefined): void {
+  for (const { session } of [...held.values(), ...idle]) session.connection.close();
+}
+
+const service = { open, query, release, close };
+export type SnapshotService = typeof service;
+
+serveThread({ service, explain: asFatal });

@@ -6,12 +6,12 @@
  * and waits for the cluster's decision (node/runaway/crash_loop_breaker.ts). An orderly exit for
  * another reason, such as SIGTERM or a failed disk, does not count as a crash.
  */
+import { EXIT_BUG } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import type { CrashRecordsPort, LogEntry, PoisonState } from "../../node/ports.ts";
 import { bootId, onProcessExit } from "../../os/deno_process.ts";
 import type { Logger } from "../../telemetry/logger.ts";
-import { BUG_EXIT_STATUS } from "../fatal_reply.ts";
 import {
   CRASHES_MAX,
   type PoisonEntries,
@@ -53,7 +53,7 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     this.#poison = found.poison;
     this.#notes = found.notes;
     this.#exitListener = onProcessExit((status) => {
-      if (!this.#isEntryAtFault && status !== BUG_EXIT_STATUS) this.#note({ isExcused: true });
+      if (!this.#isEntryAtFault && status !== EXIT_BUG) this.#note({ isExcused: true });
     });
   }
 

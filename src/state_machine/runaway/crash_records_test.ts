@@ -6,8 +6,8 @@ import { logIndex, term } from "../../base/ids.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
+import { sqliteFailed } from "../thread_errors.ts";
 import { CrashRecords } from "./crash_records.ts";
-import { sqliteFailed } from "../fatal_reply.ts";
 import { ProgressFile, ProgressWriter } from "./progress_file.ts";
 import { entry, testLogger } from "../testing/fixtures.ts";
 import { writerFailure } from "./writer_failure.ts";
@@ -141,8 +141,8 @@ Deno.test("writerFailure() blames the entry for bugs, and the machine for disk e
   const writer = { connection, trusted: <Result>(work: () => Result): Result => work() };
   const sqlite = (code: number): Error => sqliteFailed("apply", new SqliteError(code, "text"));
   const judge = (error: Error): boolean[] => {
-    const { isEntryAtFault, isStateDamaged } = writerFailure(error, { writer, nowMs: () => 0 });
-    return [isEntryAtFault, isStateDamaged];
+    const failure = writerFailure(error, { writer, nowMs: () => 0 });
+    return [failure.isEntryAtFault, failure.error.kind === "fatal" && failure.error.isStateDamaged];
   };
   const { INTERNAL, NOMEM, CORRUPT, IOERR_WRITE, CANTOPEN } = ResultCode;
   for (const error of [new AssertionError("bug"), ...[INTERNAL, NOMEM, CORRUPT].map(sqlite)]) {

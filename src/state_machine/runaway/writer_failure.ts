@@ -3,10 +3,11 @@
  * (crash-loop breaker, A4b). Only the first kind counts toward aborting an entry.
  */
 import { FatalError, isDiskFailure, isOutOfSpace } from "../../base/errors.ts";
+import { type PackedError, packError } from "../../base/packed_error.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
-import { type FatalReply, fatalReply } from "../fatal_reply.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
+import { asFatal } from "../thread_errors.ts";
 import type { Writer } from "../writer/writer.ts";
 
 /** How long the integrity check may delay the exit. A timeout counts as corruption. */
@@ -21,7 +22,9 @@ const MACHINE_CODES: ReadonlySet<number> = new Set([
   ResultCode.CANTOPEN,
 ]);
 
-export interface WriterFailure extends FatalReply {
+export interface WriterFailure {
+  readonly kind: "fatal";
+  readonly error: PackedError;
   readonly isEntryAtFault: boolean;
 }
 
@@ -37,10 +40,12 @@ export interface FailedWriter {
  * make every replica discard its database.
  */
 export function writerFailure(caught: unknown, failed: FailedWriter | undefined): WriterFailure {
-  const reply = fatalReply(caught);
-  if (failed === undefined || isMachineFault(caught)) return { ...reply, isEntryAtFault: false };
-  const isStateDamaged = reply.isStateDamaged && !isSound(failed);
-  return { ...reply, isStateDamaged, isEntryAtFault: !isStateDamaged };
+  const kind = "fatal";
+  const error = packError(asFatal(caught));
+  if (failed === undefined || isMachineFault(caught)) return { kind, error, isEntryAtFault: false };
+  if (error.kind !== "fatal") return { kind, error, isEntryAtFault: true };
+  const isStateDamaged = error.isStateDamaged && !isSound(failed);
+  return { kind, error: { ...error, isStateDamaged }, isEntryAtFault: !isStateDamaged };
 }
 
 function isMachineFault(error: unknown): boolean {

@@ -1,5 +1,6 @@
 /** The pragmas and counters of a connection (F4), on the writer and on a reader. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { packError } from "../../base/packed_error.ts";
 import { NEW_CONNECTION } from "../../command/connection_state.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
@@ -10,9 +11,9 @@ import {
   configureForChecks,
   scanTable,
 } from "../integrity/database_check.ts";
-import { sqliteFailed } from "../fatal_reply.ts";
 import { writerFailure } from "../runaway/writer_failure.ts";
 import { type Outcome, TestDatabase } from "../testing/test_database.ts";
+import { sqliteFailed } from "../thread_errors.ts";
 
 const SCHEMA = [
   "CREATE TABLE p(a INTEGER PRIMARY KEY)",
@@ -169,8 +170,9 @@ Deno.test("Rows stored with CHECK constraints or foreign keys off are not report
   });
   const corrupt = sqliteFailed("apply", new SqliteError(ResultCode.CORRUPT, "malformed"));
   const failed = { writer: database.writer.writer, nowMs: () => 0 };
-  ok(writerFailure(corrupt, undefined).isStateDamaged);
-  ok(!writerFailure(corrupt, failed).isStateDamaged);
+  const damaged = packError(corrupt);
+  deepStrictEqual(writerFailure(corrupt, undefined).error, { ...damaged, isStateDamaged: true });
+  deepStrictEqual(writerFailure(corrupt, failed).error, { ...damaged, isStateDamaged: false });
 });
 
 Deno.test("DROP TABLE cascades only on a connection that has turned foreign keys on itself", () => {

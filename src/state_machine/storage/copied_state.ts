@@ -4,7 +4,6 @@ import { encodeMemberTable } from "../../command/member_table.ts";
 import type { readState } from "../system_tables/state_record.ts";
 
 export interface CopiedState {
-  readonly kind: "copied";
   readonly index: number;
   readonly term: number;
   readonly entryChain: string;
@@ -17,7 +16,6 @@ export interface CopiedState {
 
 export function copiedState({ record, identity }: ReturnType<typeof readState>): CopiedState {
   return {
-    kind: "copied",
     index: record.appliedIndex,
     term: record.appliedTerm,
     entryChain: entryChainText(record.entryChain),

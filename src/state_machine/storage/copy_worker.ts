@@ -4,7 +4,8 @@
  * their fsyncs must not block the writer or a reader. The thread handles one request and exits.
  */
 import { rmSync } from "node:fs";
-import { messageOf, OperatingError } from "../../base/errors.ts";
+import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
+import { serveJob } from "../../os/deno_worker_thread.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
@@ -39,23 +40,17 @@ export type CopyTarget =
     readonly extensions: string;
   } & GenerationPlace);
 
-export type CopyReply =
-  | CopiedState
-  | { readonly kind: "disk_full"; readonly message: string }
-  | {
-    readonly kind: "failed";
-    readonly message: string;
-    /** True if the source of the copy is corrupt. */
-    readonly isStateDamaged: boolean;
-  };
-
 interface State {
   readonly record: StateRecord;
   readonly identity: StateIdentity;
 }
 
-function runJob(request: CopyRequest): CopyReply {
-  return copiedState(run(openLibrary(request.library), request));
+export function copy(request: CopyRequest): CopiedState {
+  try {
+    return copiedState(run(openLibrary(request.library), request));
+  } catch (error) {
+    throw failure(request, error);
+  }
 }
 
 function run(library: Library, request: CopyRequest): State {
@@ -89,16 +84,13 @@ function stateOf(library: Library, path: string): State {
 }
 
 /** Removes the partial copy, which would use up the last space on a full disk. */
-function failure(request: CopyRequest, error: unknown): CopyReply {
+function failure(request: CopyRequest, error: unknown): Error {
   if (request.to === "file") rmSync(request.path, { force: true });
   else removeGeneration(request);
-  const message = messageOf(error);
-  if (isDiskFull(error)) return { kind: "disk_full", message };
-  return {
-    kind: "failed",
-    message,
-    isStateDamaged: request.to === "generation" && isCorruption(error),
-  };
+  const message = `Cannot copy the state: ${messageOf(error)}`;
+  if (isDiskFull(error)) return new OperatingError("disk_full", message);
+  const isStateDamaged = request.to === "generation" && isCorruption(error);
+  return new FatalError(74, message, { isStateDamaged });
 }
 
 /** Whether SQLite or `checkDatabase` reported corruption. */
@@ -106,13 +98,4 @@ function isCorruption(error: unknown): boolean {
   return error instanceof SqliteError ? error.isCorruption : error instanceof OperatingError;
 }
 
-self.onmessage = (event: MessageEvent<CopyRequest>) => {
-  let reply: CopyReply;
-  try {
-    reply = runJob(event.data);
-  } catch (error) {
-    reply = failure(event.data, error);
-  }
-  self.postMessage(reply);
-  self.close();
-};
+serveJob(copy);

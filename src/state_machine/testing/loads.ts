@@ -10,13 +10,11 @@ import {
 } from "../../sqlite/testing/fixtures.ts";
 import type { ReadValue } from "../../sqlite/values.ts";
 import { fillState } from "../backup/restore_state.ts";
+import { prepareOnThread } from "../load/load_threads.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "../load/prepare_messages.ts";
 import { createInitialState } from "../storage/initial_state.ts";
 import { generationPath } from "../storage/state_folders.ts";
-import { callThread, type FailedReply } from "../thread_call.ts";
 import { CLUSTER_ID, CONFIGURATION, createTestState, TestWriter } from "./fixtures.ts";
-
-type Prepared = Exclude<PrepareReply, FailedReply>;
 
 export function prepare(
   path: string,
@@ -24,9 +22,8 @@ export function prepare(
     readonly control?: JobControl | undefined;
     readonly script?: PrepareJob["script"];
   } = {},
-): Promise<Prepared> {
-  const job: PrepareJob = { library: testLibraryLocation(), path, script, control: control.memory };
-  return callThread<PrepareReply>(new URL("../load/prepare_worker.ts", import.meta.url), job);
+): Promise<PrepareReply> {
+  return prepareOnThread({ library: testLibraryLocation(), path, script, control: control.memory });
 }
 
 /** Runs a script on a new state, to which one write with the statements `before` was applied. */
@@ -38,7 +35,7 @@ export async function runOnState(
     readonly format?: ResultFormat;
     readonly control?: JobControl;
   } = {},
-): Promise<{ readonly path: string; readonly reply: Prepared }> {
+): Promise<{ readonly path: string; readonly reply: PrepareReply }> {
   const path = folder.file(crypto.randomUUID());
   createTestState(path);
   if (before.length > 0) {

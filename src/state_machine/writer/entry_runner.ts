@@ -10,11 +10,12 @@
  * batch_runner.ts manages transactions and restarts; statement_runner.ts runs a single statement.
  */
 import { isSameEntryChain } from "../../base/entry_chain.ts";
+import { reasonText } from "../../base/error_reasons.ts";
 import type { Replay } from "../../command/command.ts";
 import { FLAG } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import { connectionResult } from "../../command/connection_state.ts";
-import { FORMAT, type ResultFormat, TRANSACTION_CONFLICT_MESSAGE } from "../../command/request.ts";
+import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
@@ -154,7 +155,7 @@ export class EntryRunner {
   #checkPrecondition(): EntryResult | undefined {
     const limit = this.#command.lastWriteIndexMax;
     if (limit === undefined || this.#context.record.lastWriteIndex <= limit) return undefined;
-    return { error: "precondition failed: the database has changed since" };
+    return { error: reasonText("precondition_failed") };
   }
 
   #statements(): EntryResult {
@@ -194,7 +195,7 @@ export class EntryRunner {
     savepoints.rollback("entry");
     return isViolated
       ? { error: FOREIGN_KEY_MESSAGE }
-      : { error: TRANSACTION_CONFLICT_MESSAGE, code: "conflict" };
+      : { error: reasonText("transaction_conflict"), code: "conflict" };
   }
 
   /**

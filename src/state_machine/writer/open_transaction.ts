@@ -23,9 +23,6 @@ import { Interruption, type InterruptionCause } from "./interruption.ts";
 import { causeOf, isOutOfMemory, resultMessage } from "./statement_runner.ts";
 import type { WriterContext } from "./writer_context.ts";
 
-/** The reason for ending a transaction that has filled the live file's file system. */
-export const DISK_FULL_REASON = "the disk is full";
-
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** One per writer. */
@@ -191,7 +188,7 @@ function failure(error: unknown, format: ResultFormat): string {
 
 function ended(cause: Exclude<InterruptionCause, { readonly kind: "busy" }>): StepOutcome {
   const reason = cause.kind === "rolled_back" ? cause.failure.message : REASONS[cause.kind];
-  return { kind: "ended", reason };
+  return { kind: "ended", reason, isDiskFull: cause.kind === "full" };
 }
 
 const REASONS = {
@@ -200,5 +197,5 @@ const REASONS = {
   load: "it was interrupted",
   oversized: "it needs too much memory",
   outside: "cannot VACUUM from within a transaction",
-  full: DISK_FULL_REASON,
+  full: "the disk is full",
 } as const;

@@ -1,7 +1,8 @@
 /** An interactive transaction (F2) on a real writer, driven as the node drives it. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { reasonText } from "../../base/error_reasons.ts";
 import type { Value } from "../../command/value.ts";
-import { FORMAT, TRANSACTION_CONFLICT_MESSAGE } from "../../command/request.ts";
+import { FORMAT } from "../../command/request.ts";
 import {
   WriteTransaction,
   type WriteTransactionOptions,
@@ -19,7 +20,7 @@ import {
 import { ENDLESS_WRITE, SupervisedWriter } from "../testing/long_writes.ts";
 
 const START = { nowMs: Date.UTC(2025, 5, 1), seed: [1, 2] as const };
-const CONFLICT = { code: "conflict", message: TRANSACTION_CONFLICT_MESSAGE };
+const CONFLICT = { code: "conflict", message: reasonText("transaction_conflict") };
 /** A cluster at feature level 1 has no write lock. */
 const UNLOCKED = { hasLock: false };
 
@@ -167,7 +168,7 @@ Deno.test("Without the lock, a commit takes effect only if nothing that the tran
   await apart.run("INSERT INTO other VALUES(2)");
   writer.run(["INSERT INTO t(b) VALUES('new')"]);
   await rejects(stale.run("INSERT INTO other VALUES(3)"), CONFLICT);
-  strictEqual(Object(apply(writer, lateEntry)).error, TRANSACTION_CONFLICT_MESSAGE);
+  strictEqual(Object(apply(writer, lateEntry)).error, reasonText("transaction_conflict"));
   strictEqual(writer.rows("SELECT count(*) FROM other"), "[[0]]");
   await apart.run("UPDATE other SET a=a+1");
   strictEqual(apply(writer, await apart.commit()), "[]");

@@ -7,6 +7,7 @@
  * outermost level commits (batch independence, A1).
  */
 import { unreachable } from "../../base/assert.ts";
+import { reasonText } from "../../base/error_reasons.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { ResultCode } from "../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
@@ -16,7 +17,7 @@ import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 import { StatementError } from "../sql/statement_error.ts";
 
 /** SQLite's message for a foreign key violation (code 787). */
-export const FOREIGN_KEY_MESSAGE = "FOREIGN KEY constraint failed";
+export const FOREIGN_KEY_MESSAGE = reasonText("foreign_key");
 
 /** Internal savepoints around a client's statements. Their SQL is prepared on first use. */
 export class Savepoints {

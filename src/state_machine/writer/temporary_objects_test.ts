@@ -1,6 +1,6 @@
 /** Temporary tables, views, indexes and triggers last for one entry (entry isolation, Q6). */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { WRITE_REFUSED } from "../../command/request.ts";
+import { reasonText } from "../../base/error_reasons.ts";
 import { contentOf, entry, keepChangesEntry } from "../testing/fixtures.ts";
 import { TestDatabase } from "../testing/test_database.ts";
 
@@ -63,7 +63,7 @@ Deno.test("Creating a temporary object as the last statement of a request fails 
     match(String(database.write([sql])), /^a temporary object lasts only for its request/, sql);
     ok(!database.isRead([sql]), sql);
   }
-  deepStrictEqual(database.read(["CREATE TEMP TABLE x(a)"]), [WRITE_REFUSED]);
+  deepStrictEqual(database.read(["CREATE TEMP TABLE x(a)"]), [reasonText("write_refused")]);
 });
 
 Deno.test("Temporary objects leave nothing for the next entry, wherever the batch ends (Q6, S7)", () => {

@@ -3,7 +3,8 @@
  * Forwarded work also has a body of arbitrary size, which is sent in pieces. A new kind of request
  * does not compile until it has a reader here.
  */
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { receivedError } from "../../base/error_reasons.ts";
+import type { ErrorCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
@@ -338,5 +339,5 @@ function isErrorCode(code: string): code is ErrorCode {
 
 /** Decodes an error from another node. A code unknown to this build becomes `internal`. */
 export function decodeError(code: string, text: string): OperatingError {
-  return new OperatingError(isErrorCode(code) ? code : "internal", text);
+  return receivedError(isErrorCode(code) ? code : "internal", text);
 }

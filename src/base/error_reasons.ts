@@ -1,0 +1,63 @@
+/**
+ * The failures that code must tell apart from others with the same error code.
+ *
+ * Their codes and texts must never change: released nodes and rqlite's clients recognize them by
+ * their text, and some are hashed as results of replicated writes. An error from another node or from
+ * a stored result therefore gets its reason here, and no other place looks at a message.
+ */
+import { type ErrorCode, OperatingError } from "./errors.ts";
+
+const REASONS = {
+  /** A write has waited too long for the write lock (F2). */
+  locked: ["timeout", "database is locked: a transaction or a load holds the write lock"],
+  /** An interactive transaction's results would differ from those that its client saw. */
+  transaction_conflict: [
+    "conflict",
+    "the data that this transaction has seen was changed meanwhile: begin it again",
+  ],
+  /** A write has come between a transaction and its commit. */
+  precondition_failed: ["internal", "precondition failed: the database has changed since"],
+  /** A deferred foreign key has failed after the last statement. */
+  foreign_key: ["internal", "FOREIGN KEY constraint failed"],
+  /** The outcome is unknown because of the deadline, not because of a change of leader. */
+  write_timed_out: [
+    "outcome_unknown",
+    "timed out waiting for the write, which may still be applied",
+  ],
+  /** There is no other voter to take over as the leader. */
+  no_peer: ["internal", "cannot find peer"],
+  /** A write was sent as a query. */
+  write_refused: ["bad_request", "attempt to change database via query operation"],
+  /** A body is JSON, but not an array of statements. */
+  invalid_request: ["bad_request", "invalid request"],
+  invalid_json: ["bad_request", "invalid JSON body"],
+} as const satisfies Record<string, readonly [ErrorCode, string]>;
+
+export type ErrorReason = keyof typeof REASONS;
+
+const BY_TEXT: ReadonlyMap<string, ErrorReason> = new Map(
+  Object.entries(REASONS).map(([reason, [, text]]) => [text, reason as ErrorReason]),
+);
+
+export class ReasonError extends OperatingError {
+  readonly reason: ErrorReason;
+
+  constructor(reason: ErrorReason, code: ErrorCode = REASONS[reason][0]) {
+    super(code, reasonText(reason));
+    this.reason = reason;
+  }
+}
+
+export function hasReason(error: unknown, reason: ErrorReason): error is ReasonError {
+  return error instanceof ReasonError && error.reason === reason;
+}
+
+export function reasonText(reason: ErrorReason): string {
+  return REASONS[reason][1];
+}
+
+/** Rebuilds an error that comes from another node or thread, or from the result of an entry. */
+export function receivedError(code: ErrorCode, message: string): OperatingError {
+  const reason = BY_TEXT.get(message);
+  return reason === undefined ? new OperatingError(code, message) : new ReasonError(reason, code);
+}

@@ -1,0 +1,15 @@
+/** The two threads that turn a file into the database, for a load or a restore. */
+import { runOnThread } from "../../os/deno_worker_thread.ts";
+import type { install, InstallJob, InstallReply } from "./install_worker.ts";
+import type { PrepareJob, PrepareReply } from "./prepare_messages.ts";
+import type { prepare } from "./prepare_worker.ts";
+
+/** @throws {OperatingError} which says what is wrong with the file. */
+export function prepareOnThread(job: PrepareJob): Promise<PrepareReply> {
+  return runOnThread<typeof prepare>(new URL("./prepare_worker.ts", import.meta.url), job);
+}
+
+/** @throws {OperatingError} no generation is left then. */
+export function installOnThread(job: InstallJob): Promise<InstallReply> {
+  return runOnThread<typeof install>(new URL("./install_worker.ts", import.meta.url), job);
+}
