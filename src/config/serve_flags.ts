@@ -1,7 +1,7 @@
 /**
  * The flags of `dust serve`: rqlited's flags, with the same names, types and defaults, plus Dust's
  * own. Flags of unimplemented features are defined too, because existing scripts pass them; see
- * feature_gate.ts. Each help text must make sense without the texts around it.
+ * config.ts. Each help text must make sense without the texts around it.
  * Invariant: nothing here depends on the machine.
  */
 import {

@@ -19,6 +19,7 @@ import type {
   RunningWrite,
   StreamCall,
 } from "../command/request.ts";
+import type { Readiness } from "../node/status/node_report.ts";
 import type { RelayLeases } from "../node/transaction/relay_leases.ts";
 import type { Transaction } from "../node/transaction/transaction.ts";
 import type { Entropy } from "../os/entropy.ts";
@@ -181,14 +182,3 @@ export interface NodesEntry {
     }
     | { readonly reachable: false; readonly error: string };
 }
-
-/** The result of the readiness check. Failures are listed in the order they are checked. */
-export type Readiness =
-  | { readonly state: "ready" }
-  | { readonly state: "no_leader" }
-  | { readonly state: "leader_not_contactable"; readonly error: string }
-  | { readonly state: "store_not_ready"; readonly error?: string }
-  /** No node has a healthy replica, so an operator must choose one. */
-  | { readonly state: "stranded"; readonly error: string }
-  | { readonly state: "sync_failed"; readonly error: string }
-  | { readonly state: "database_failed"; readonly error: string };

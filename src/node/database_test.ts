@@ -69,7 +69,8 @@ class Leader {
 /** The parts of a follower that every read uses. Its apply is not stalled. */
 function follower(): Partial<Node> {
   const loop = { applyQueue: { isStalled: false } } as Node["loop"];
-  return { isLeader: false, loop, stalledReads: new StalledReads() };
+  const known = { clock: new FakeClock(), leaderId: NO_NODE };
+  return { isLeader: false, loop, stalledReads: new StalledReads(), ...known };
 }
 
 const WEAK: QueryRequest = {
@@ -162,7 +163,7 @@ Deno.test("Database.query() on a follower waits for a leader only once, at every
   for (const level of ["weak", "strong"] as const) {
     await rejects(database.query({ ...WEAK, level }), { code: "not_leader" });
   }
-  deepStrictEqual(waitsMs, [LEADER_WAIT_MS_MAX, 0]);
+  deepStrictEqual(waitsMs, [LEADER_WAIT_MS_MAX]);
 });
 
 Deno.test("Database.query() retries a large request after a leader change, unless its body was transferred", async () => {
@@ -344,6 +345,7 @@ Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a
 /** A quarantined node, whose database must not serve reads. */
 function quarantined(options: { readonly isLeader: boolean }): Database {
   const node = {
+    clock: new FakeClock(),
     ...options,
     isQuarantined: true,
     leaderId: 1,
@@ -378,7 +380,7 @@ for (const level of ["none", "weak", "linearizable", "strong", "auto"] as const)
       } else {
         strictEqual((await follower[way](request)).results, `${way} of the leader`);
       }
-      await rejects(leader[way](request), { code: "not_leader" });
+      await rejects(leader[way]({ ...request, leaderTimeoutMs: 0 }), { code: "not_leader" });
     }
   });
 }

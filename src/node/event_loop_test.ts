@@ -298,7 +298,7 @@ Deno.test("EventLoop writes entries that arrive with a snapshot after it, before
   deepStrictEqual([stateMachine.batches, log.calls], [["2-2"], []]);
   stateMachine.release();
   await settle();
-  deepStrictEqual(log.calls, ["marker 10"]);
+  deepStrictEqual(log.calls, ["marker 10", "release but 2"]);
   deepStrictEqual([log.firstIndex, log.lastIndex, stateMachine.applied.index], [11, 12, 12]);
   ok(accepted(sent).includes(12));
 });
@@ -317,7 +317,7 @@ Deno.test("EventLoop installs two pending snapshots in order (S2)", async () => 
   }
   stateMachine.release();
   await settle();
-  deepStrictEqual(log.calls, ["marker 20", "marker 30"]);
+  deepStrictEqual(log.calls, ["marker 20", "release but 2", "marker 30", "release but 2"]);
   deepStrictEqual([log.firstIndex, stateMachine.applied.index], [31, 30]);
 });
 

@@ -23,7 +23,7 @@ import { RaftLog } from "./log/raft_log.ts";
 import { readIndex, type ReadOutcome } from "./read/read_index.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend, StorageApply } from "./ready.ts";
 import { ReadyBuilder } from "./ready_builder.ts";
-import { entriesFetched, flushCommit } from "./replication/replication.ts";
+import { entriesFetched, flushCommit, reportUnreachable } from "./replication/replication.ts";
 import { becomeFollower } from "./roles.ts";
 import { reportSnapshot, requestSnapshot, type SnapshotReport } from "./replication/snapshot.ts";
 import { RaftState } from "./state.ts";
@@ -41,7 +41,6 @@ import {
   type ReadContext,
   type Role,
 } from "./types.ts";
-import { reportUnreachable } from "./replication/unreachable.ts";
 
 export interface RaftOptions {
   readonly config: RaftConfig;

@@ -12,8 +12,7 @@ import {
   messageOf,
   OperatingError,
 } from "../base/errors.ts";
-import { SqliteError } from "../sqlite/errors.ts";
-import { sqliteFailed } from "../state_machine/thread_errors.ts";
+import { asFatal } from "../state_machine/thread_errors.ts";
 import { tryWrite } from "./output.ts";
 
 /** EX_IOERR: a failure of the disk or the operating system. */
@@ -29,7 +28,7 @@ const FORBIDDEN = "; all files in the data directory must belong to the user tha
 
 /** A FatalError's own status; 1 for an OperatingError, 74 for a system error, 70 for the rest. */
 export function exitStatusOf(caught: unknown): number {
-  const error = classifySqliteError(caught);
+  const error = asFatal(caught);
   if (error instanceof FatalError) return error.exitStatus;
   if (error instanceof OperatingError) return 1;
   return isSystemError(error) ? EXIT_SYSTEM : EXIT_BUG;
@@ -52,7 +51,7 @@ export async function readingSettings<Result>(
 
 /** One sentence for an expected error; name, stack and cause for a bug. Ends with a newline. */
 export function describeError(caught: unknown): string {
-  const error = classifySqliteError(caught);
+  const error = asFatal(caught);
   if (error instanceof FatalError || error instanceof OperatingError) {
     // Many messages already quote their cause.
     const quotesCause = error.cause instanceof Error && error.message.includes(error.cause.message);
@@ -84,11 +83,6 @@ export function printFatal(error: unknown): void {
 export function crash(error: unknown): never {
   printFatal(error);
   Deno.exit(exitStatusOf(error));
-}
-
-/** Classifies an unhandled SQLite error as worker threads do (state_machine/fatal_reply.ts). */
-function classifySqliteError(error: unknown): unknown {
-  return error instanceof SqliteError ? sqliteFailed("go on", error) : error;
 }
 
 function isSystemError(error: unknown): error is Error {

@@ -98,7 +98,7 @@ async function startServer(
   };
   const { host: hostname, port } = http.listen;
   const api = new HttpApi(apiOptions);
-  service.setTraffic(() => api.traffic());
+  service.add({ traffic: () => api.traffic() });
   const { count, warning } = httpThreadCount(http, {
     os: Deno.build.os,
     cores: navigator.hardwareConcurrency,

@@ -477,13 +477,12 @@ export class NodeStart {
       httpThreads.permitReads(node, () => service.database.hasQueried);
       data.stateMachine.shareReads(httpThreads);
     }
-    service.setPeers(() => port.peers().map(peerStatusTree));
-    service.setReplicas(cluster.replicas);
-    service.setLoadProgress(cluster.loadProgress);
-    service.setLongWrites(cluster.longWrites);
-    service.setCommitStall(cluster.commitStall);
-    service.setStreams(new StreamStatus({ node, genesis: cluster.genesis }));
-    service.setScrubbers({ log: cluster.scrubber, state: cluster.stateScrubber });
+    const { replicas, loadProgress, longWrites, commitStall, scrubber, stateScrubber } = cluster;
+    service.add({
+      ...{ replicas, loadProgress, longWrites, commitStall, scrubber, stateScrubber },
+      peers: () => port.peers().map(peerStatusTree),
+      streams: new StreamStatus({ node, genesis: cluster.genesis }),
+    });
     node.observe({ onTick: () => port.setServing({ isServing: service.isReady }) });
     if (config.storage.foreignKeys) {
       const { stateMachine } = data;

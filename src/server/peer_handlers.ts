@@ -217,7 +217,7 @@ export class PeerHandlers implements PeerServices {
         return { kind: "done" };
       case "set_time":
         await access.authorizeAdmin(request);
-        await this.#require().node.setTime();
+        await this.#require().node.writeCommand({ kind: "set_time", nowMs: 0 });
         return { kind: "done" };
       case "cancel_write":
         await access.authorizeAdmin(request);

@@ -122,8 +122,7 @@ async function runUntilStopped(
     discovery,
     stop,
   });
-  service.setSettings(settingsStatus(config));
-  service.setLog(log);
+  service.add({ settings: settingsStatus(config), log });
   const parts = {
     config,
     access,

@@ -3,7 +3,9 @@
  * breaks, terminal escape sequences or bidirectional overrides, which must not be able to forge or
  * hide a line. Invariant: the output has no control character, line separator or lone surrogate.
  */
-import { LOGGED_TEXT_LENGTH_MAX } from "./limits.ts";
+
+/** The maximum characters logged per message or field. Longer text is visibly truncated. */
+export const LOGGED_TEXT_LENGTH_MAX = 2048;
 
 /** Controls, invisible format characters, line and paragraph separators, lone surrogates. */
 const UNSAFE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}\p{Cs}]/gu;

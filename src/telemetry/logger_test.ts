@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { LOGGED_TEXT_LENGTH_MAX } from "./limits.ts";
+import { LOGGED_TEXT_LENGTH_MAX } from "./log_text.ts";
 import { Logger, type LoggerOptions, type LogLevel } from "./logger.ts";
 
 function recorder(options: Partial<LoggerOptions> = {}): { lines: string[]; logger: Logger } {

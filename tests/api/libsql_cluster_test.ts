@@ -118,7 +118,7 @@ Deno.test("BEGIN IMMEDIATE gets the lock while 48 clients read at level=strong (
   isReading = false;
   await Promise.all(readers);
   // Counted in log entries, which does not depend on the machine's speed.
-  ok(Math.max(...entryCounts) < 100, `${entryCounts}`);
+  ok(Math.max(...entryCounts) < 40, `${entryCounts}`);
 });
 
 Deno.test("a user with the permission query alone reads, and can neither write nor take the lock, on any node", async () => {

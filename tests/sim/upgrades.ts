@@ -81,10 +81,13 @@ export class Upgrades {
     leader?.enter((node) => {
       if (node.featureLevel >= FEATURE_LEVEL) return;
       this.#isLevelAsked = true;
-      node.raiseLevel(FEATURE_LEVEL).then(() => this.#world.count("levelsRaised"), (error) => {
-        // The next leader is asked again.
-        if (!(error instanceof OperatingError)) leader.failed(error);
-      });
+      node.writeCommand({ kind: "raise_level", level: FEATURE_LEVEL }).then(
+        () => this.#world.count("levelsRaised"),
+        (error) => {
+          // The next leader is asked again.
+          if (!(error instanceof OperatingError)) leader.failed(error);
+        },
+      );
     });
   }
 }

@@ -5,13 +5,13 @@
 import { formatDuration } from "../../base/duration.ts";
 import { unreachable } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
+import type { Readiness } from "../../node/status/node_report.ts";
 import type { Counters } from "../counters.ts";
-import type { AdminPort, NodesEntry, Readiness } from "../database_port.ts";
+import type { AdminPort, NodesEntry } from "../database_port.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import type { Exchange } from "../exchange.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
-import { LICENSES_TEXT } from "./licenses.ts";
 import { prettyJson } from "../response/pretty_json.ts";
 import type { Responses } from "../response/responses.ts";
 import type { WriteQueue } from "../write_queue.ts";
@@ -235,3 +235,18 @@ function readinessText(readiness: Readiness, options: { readonly sync: boolean }
       return unreachable(readiness);
   }
 }
+
+/** One line per component. */
+const LICENSES_TEXT = `Dust: MIT License
+Copyright (c) 2026 The Dust authors
+
+Parts that Dust is distributed with:
+Deno runtime: MIT License
+V8: BSD 3-Clause License
+SQLite: in the public domain
+@grpc/grpc-js, OpenTelemetry for JavaScript: Apache License 2.0
+@peculiar/x509, papaparse, ws: MIT License
+asn1js, bcryptjs: BSD 3-Clause License
+CodeMirror, Lezer, Preact, uPlot: MIT License
+reflect-metadata: Apache License 2.0
+`;

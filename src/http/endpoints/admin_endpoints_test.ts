@@ -1,7 +1,8 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
-import type { NodesEntry, Readiness } from "../database_port.ts";
+import type { Readiness } from "../../node/status/node_report.ts";
+import type { NodesEntry } from "../database_port.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";

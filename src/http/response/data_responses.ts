@@ -1,15 +1,16 @@
 /** The responses of the endpoints that run a client's SQL. */
+import { hasReason } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
+import { describeJsonError } from "../../base/json_syntax.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import type { BodyText, DatabaseResponse, ReadLevel, RequestBody } from "../../command/request.ts";
-import { bodyErrorDetail, ERROR_DETAIL_HEADER } from "./body_error_detail.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
+import { goSeconds, goString } from "./go_json.ts";
 import { resultStream, UnreadResponses } from "./result_stream.ts";
 import type { Counters } from "../counters.ts";
 import type { AdminPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
-import { ENVELOPE_HEAD, envelopeTail } from "./envelope.ts";
 import { dataErrorResponse } from "./error_response.ts";
 import type { Exchange } from "../exchange.ts";
 import {
@@ -19,6 +20,8 @@ import {
 } from "../limits.ts";
 import { prettyJson } from "./pretty_json.ts";
 import type { Responses } from "./responses.ts";
+
+const ENVELOPE_HEAD = '{"results":';
 
 /**
  * Builds a result envelope, a redirect to the leader, or an error response. Some errors are also
@@ -107,8 +110,11 @@ export class DataResponses {
   }): Response {
     const { pretty, timings } = exchange.options;
     const { results, error, sequenceNumber, raftIndex } = members;
-    const durationMs = timings ? this.#clock.monotonicMs() - exchange.startedMs : undefined;
-    const tail = envelopeTail({ error, durationMs, sequenceNumber, raftIndex });
+    // rqlite's order of the members.
+    let tail = error === undefined ? "" : `,"error":${goString(error)}`;
+    if (timings) tail += `,"time":${goSeconds(this.#clock.monotonicMs() - exchange.startedMs)}`;
+    if (sequenceNumber !== undefined) tail += `,"sequence_number":${sequenceNumber}`;
+    tail += raftIndex ? `,"raft_index":${raftIndex}}` : "}";
     const textLengthMax = pretty ? INDENTED_BYTES_MAX : RESPONSE_TEXT_CHARACTERS_MAX;
     if (typeof results === "string" && results.length <= textLengthMax) {
       const text = ENVELOPE_HEAD + results + tail;
@@ -120,4 +126,21 @@ export class DataResponses {
       resultStream({ head: ENVELOPE_HEAD, results: stream, tail, pretty, stalls }),
     );
   }
+}
+
+/**
+ * Explains rqlite's two errors for a malformed request body. Clients match their texts, so the
+ * explanation goes into a header.
+ */
+const ERROR_DETAIL_HEADER = "Dust-Error-Detail";
+
+const EXPECTED_FORM = 'expected an array of statements, such as ["SQL", ["SQL", parameter, ...]]';
+
+/** Returns ASCII text that quotes none of `body`; undefined for any other error. */
+function bodyErrorDetail(error: OperatingError, body: BodyText): string | undefined {
+  if (hasReason(error, "invalid_request")) return EXPECTED_FORM;
+  if (!hasReason(error, "invalid_json")) return undefined;
+  // The bytes of a large body have been transferred to the thread that parsed them.
+  const fault = typeof body === "string" ? describeJsonError(body) : undefined;
+  return fault === undefined ? EXPECTED_FORM : `${fault}; ${EXPECTED_FORM}`;
 }

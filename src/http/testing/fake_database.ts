@@ -2,24 +2,19 @@
  * A fake database for the tests of src/http. Records calls and returns what the test configures.
  */
 import { notLeader, OperatingError } from "../../base/errors.ts";
-import {
-  type Backup,
-  type Cancellation,
-  type DatabaseResponse,
-  type ExecuteRequest,
-  type LoadRequest,
-  type MixedRequest,
-  type QueryRequest,
-  type ReadLevel,
-  type RunningWrite,
-} from "../../command/request.ts";
 import type {
-  AdminPort,
-  DatabasePort,
-  NodesEntry,
-  Readiness,
-  StreamsPort,
-} from "../database_port.ts";
+  Backup,
+  Cancellation,
+  DatabaseResponse,
+  ExecuteRequest,
+  LoadRequest,
+  MixedRequest,
+  QueryRequest,
+  ReadLevel,
+  RunningWrite,
+} from "../../command/request.ts";
+import type { Readiness } from "../../node/status/node_report.ts";
+import type { AdminPort, DatabasePort, NodesEntry, StreamsPort } from "../database_port.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */

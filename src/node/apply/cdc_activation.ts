@@ -8,12 +8,12 @@ import type { Node, NodeObserver } from "../node.ts";
 
 /** One per node. */
 export class CdcActivation implements NodeObserver {
-  readonly #node: Pick<Node, "isLeader" | "keepChanges">;
+  readonly #node: Pick<Node, "isLeader" | "writeCommand">;
   readonly #onFatal: (error: unknown) => void;
   #wasLeader = false;
 
   constructor(options: {
-    readonly node: Pick<Node, "isLeader" | "keepChanges">;
+    readonly node: Pick<Node, "isLeader" | "writeCommand">;
     readonly onFatal: (error: unknown) => void;
   }) {
     this.#node = options.node;
@@ -25,8 +25,11 @@ export class CdcActivation implements NodeObserver {
     const isNew = isLeader && !this.#wasLeader;
     this.#wasLeader = isLeader;
     if (!isNew) return;
-    runInBackground(this.#node.keepChanges(0), (error) => {
-      if (!(error instanceof OperatingError)) this.#onFatal(error);
-    });
+    runInBackground(
+      this.#node.writeCommand({ kind: "keep_changes", deliveredIndex: 0 }),
+      (error) => {
+        if (!(error instanceof OperatingError)) this.#onFatal(error);
+      },
+    );
   }
 }

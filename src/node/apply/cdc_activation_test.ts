@@ -1,5 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { notLeader } from "../../base/errors.ts";
+import type { Command } from "../../command/command.ts";
 import { CdcActivation } from "./cdc_activation.ts";
 
 Deno.test("CdcActivation turns on change events as soon as this node becomes the leader", async () => {
@@ -7,7 +8,8 @@ Deno.test("CdcActivation turns on change events as soon as this node becomes the
   const kept: number[] = [];
   const node = {
     isLeader: false,
-    keepChanges: (deliveredIndex: number) => {
+    writeCommand: (command: Command) => {
+      const { deliveredIndex } = command as { deliveredIndex: number };
       kept.push(deliveredIndex);
       return Promise.reject(notLeader());
     },

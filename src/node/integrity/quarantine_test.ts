@@ -335,7 +335,7 @@ Deno.test("A node in quarantine re-seeds from the leader's database and replays 
   ok(follower.health.isQuarantined, "its log does not reach the copy yet");
   await follower.give(undefined, undefined, undefined);
   await follower.pass(600);
-  deepStrictEqual(follower.log.calls, ["marker 5"]);
+  deepStrictEqual(follower.log.calls, ["marker 5", "release but 2"]);
   deepStrictEqual(follower.said.slice(2), ["switched 5", "left 5"]);
   deepStrictEqual(follower.saved.at(-1), { cleanIndex: 5, quarantine: undefined });
   strictEqual(follower.node.appliedIndex, 6);

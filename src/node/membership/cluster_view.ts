@@ -238,7 +238,7 @@ export class ClusterView {
       case "transfer_leader":
         return await membership.transfer(order.to);
       case "set_time":
-        return await node.setTime();
+        return await node.writeCommand({ kind: "set_time", nowMs: 0 });
       default:
         unreachable(order);
     }

@@ -386,7 +386,7 @@ export class Membership implements NodeObserver {
     const common = Math.min(...levels);
     if (levels.length === 0 || common <= node.featureLevel) return;
     this.#levelAsked = common;
-    await node.raiseLevel(common);
+    await node.writeCommand({ kind: "raise_level", level: common });
   }
 
   /** Whether all members' flags name the same extensions, and the database uses different ones. */
@@ -405,7 +405,7 @@ export class Membership implements NodeObserver {
     const { node, extensions } = this.#options;
     await this.#untilSettled();
     if (!this.areExtensionsWanted) return;
-    await node.useExtensions(extensions);
+    await node.writeCommand({ kind: "use_extensions", extensions });
     this.#reportRefusal();
   }
 

@@ -62,7 +62,7 @@ class Leader {
       get extensions(): string {
         return leader().extensions;
       },
-      useExtensions: () => {
+      writeCommand: () => {
         this.extensionsAsked += 1;
         this.isSettled = false;
         return Promise.reject(new OperatingError("outcome_unknown", "timed out"));

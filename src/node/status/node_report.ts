@@ -55,12 +55,13 @@ export interface NodeIdentity {
   readonly trailingEntries: number;
 }
 
-/** Whether the node is ready, and if not, why. */
-export type ReadinessReport =
+/** Whether the node is ready, and if not, why. Failures are in the order in which they are checked. */
+export type Readiness =
   | { readonly state: "ready" }
   | { readonly state: "no_leader" }
   | { readonly state: "leader_not_contactable"; readonly error: string }
   | { readonly state: "store_not_ready"; readonly error?: string }
+  /** No node has a healthy replica, so an operator must choose one. */
   | { readonly state: "stranded"; readonly error: string }
   | { readonly state: "sync_failed"; readonly error: string }
   | { readonly state: "database_failed"; readonly error: string };
@@ -171,7 +172,7 @@ export class NodeReport {
    */
   async readiness(
     options: { readonly sync: boolean; readonly timeoutMs: number },
-  ): Promise<ReadinessReport> {
+  ): Promise<Readiness> {
     const opened = this.#opened();
     if (opened === undefined) return { state: "no_leader" };
     const obstacle = this.#obstacleOf(opened);
@@ -193,7 +194,7 @@ export class NodeReport {
   }
 
   /** Why an open node cannot serve, from local knowledge only; undefined if it can. */
-  #obstacleOf({ node, cluster }: OpenedNode): ReadinessReport | undefined {
+  #obstacleOf({ node, cluster }: OpenedNode): Readiness | undefined {
     if (node.hasNoHealthyReplica) return { state: "stranded", error: NO_HEALTHY_REPLICA_ADVICE };
     if (node.leaderId === NO_NODE) return { state: "no_leader" };
     const cause = node.quarantineCause;

@@ -3,7 +3,7 @@
  * or streaming. It is settled exactly once. Later replies are ignored, because a query may be given
  * to a second reader when the first is busy with a long query.
  */
-import { OperatingError } from "../../base/errors.ts";
+import type { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
 import type { BodyText } from "../../command/request.ts";
 import type { QueryOutcome } from "../../node/ports.ts";

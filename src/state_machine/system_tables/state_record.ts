@@ -15,7 +15,6 @@ import type { AppliedState } from "../../node/ports.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { createMembers, MEMBER_TABLE, MemberWriter, readMembers } from "./member_record.ts";
-import { CDC_TABLE, DEDUP_TABLES } from "./table_schemas.ts";
 import type { ForeignKeyDefaults } from "../sql/connection_settings.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
@@ -250,3 +249,23 @@ function columnValues(record: StateRecord): (number | bigint | string | null)[] 
     record.extensionsReplacedAt,
   ];
 }
+
+/** Used by cdc_store.ts. `content` comes last, so that a query for sizes does not read it. */
+const CDC_TABLE =
+  `CREATE TABLE sqlite_dust_change(raft_index INTEGER PRIMARY KEY, kind INTEGER NOT NULL,
+    time_ms INTEGER NOT NULL, size_bytes INTEGER NOT NULL, total_bytes INTEGER NOT NULL,
+    content BLOB NOT NULL)`;
+
+/** Used by dedup_store.ts. */
+const DEDUP_TABLES: readonly string[] = [
+  `CREATE TABLE sqlite_dust_key(user TEXT NOT NULL, key TEXT NOT NULL, request TEXT NOT NULL,
+    raft_index INTEGER NOT NULL, outcome INTEGER NOT NULL, answer TEXT NOT NULL,
+    PRIMARY KEY(user, key)) WITHOUT ROWID`,
+  `CREATE TABLE sqlite_dust_key_age(number INTEGER PRIMARY KEY, clock_ms INTEGER NOT NULL,
+    size_bytes INTEGER NOT NULL, total_bytes INTEGER NOT NULL, user TEXT NOT NULL, key TEXT NOT NULL)`,
+  `CREATE TABLE sqlite_dust_session(node_id INTEGER PRIMARY KEY, boot_nonce TEXT NOT NULL,
+    opened_index INTEGER NOT NULL, lowest INTEGER NOT NULL, used_index INTEGER NOT NULL)`,
+  `CREATE TABLE sqlite_dust_answer(node_id INTEGER NOT NULL, sequence INTEGER NOT NULL,
+    raft_index INTEGER NOT NULL, outcome INTEGER NOT NULL, answer TEXT NOT NULL,
+    PRIMARY KEY(node_id, sequence)) WITHOUT ROWID`,
+];
