@@ -25,7 +25,7 @@ export function handleAppendResponse(state: RaftState, message: AppendResponse):
   // that peer.
   if (progress === undefined || message.index > state.log.lastIndex) return;
   progress.isActive = true;
-  // The answer to a message of an earlier term, perhaps this node's own, says nothing about the log.
+  // The answer to a message of an earlier term says nothing about the log (E6).
   if (message.index === NO_INDEX && message.rejection === undefined) return;
   const peer = { id: message.from, progress };
   if (message.rejection === undefined) handleAccepted(state, peer, message);
