@@ -119,9 +119,14 @@ export class Connection implements Disposable, StatementOwner {
     const text = new SqlText(sql);
     const { statement, tail } = this.prepareNext(text, 0);
     assert(statement !== undefined, "Connection.prepare: no statement");
-    const rest = tail < text.sizeBytes ? this.prepareNext(text, tail).statement : undefined;
-    assert(rest === undefined, "Connection.prepare: a second statement");
-    return statement;
+    try {
+      const rest = tail < text.sizeBytes ? this.prepareNext(text, tail).statement : undefined;
+      assert(rest === undefined, "Connection.prepare: a second statement");
+      return statement;
+    } catch (error) {
+      statement.finalize();
+      throw error;
+    }
   }
 
   /**

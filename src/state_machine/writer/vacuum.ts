@@ -76,10 +76,11 @@ export class Vacuum {
   #run(sql: string): string | undefined {
     const { authorizer, connection } = this.#session;
     assert(connection.isAutocommit, "Vacuum: within a transaction");
-    // Compile under the normal rules. Only VACUUM's internal statements bypass the authorizer.
-    using statement = connection.prepare(sql);
-    authorizer.isVacuum = true;
     try {
+      // Compile under the normal rules. Only VACUUM's internal statements bypass the authorizer.
+      // This can fail: SQLite rejects some trailing text that the entry runner takes for blank.
+      using statement = connection.prepare(sql);
+      authorizer.isVacuum = true;
       statement.run();
       return undefined;
     } catch (error) {

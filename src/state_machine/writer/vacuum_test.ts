@@ -81,3 +81,13 @@ Deno.test("Tables named like pragma tables do not break VACUUM, copies or digest
   match(step.value, /^[0-9a-f]{32}$/);
   copyState(testLibrary(), { from: path, to: folder.file("copy"), isDurable: false });
 });
+
+Deno.test("VACUUM before text that SQLite rejects is an error of the statement, not of the node (A3)", () => {
+  using folder = new TemporaryFolder();
+  using writer = new TestWriter(folder.file("state"));
+  for (const applyVersion of [1, 2]) {
+    match(writer.run(["VACUUM;\x01"], { applyVersion }), /"error":"unrecognized token/);
+    match(writer.run(["VACUUM; /*"], { applyVersion }), /"error":"near .*syntax error/);
+    strictEqual(writer.run(["VACUUM; /* done"], { applyVersion }), "[{}]");
+  }
+});
