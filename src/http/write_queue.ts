@@ -27,6 +27,7 @@ import {
 } from "./limits.ts";
 import { formatDuration } from "../base/duration.ts";
 import { EXPVAR } from "../telemetry/expvar.ts";
+import { findStatement } from "../sql_text/statements.ts";
 
 /** How the queue batches requests; rqlited's `-write-queue-*` flags. */
 export interface WriteQueueSettings {
@@ -80,7 +81,7 @@ const FAILED_ATTEMPT_COUNTERS: { readonly [Code in OperatingError["code"]]?: Cou
  * Statements that need their own log entry. A transaction left open is rolled back at the end of
  * the entry, so the entry must not contain other clients' writes. VACUUM only works alone.
  */
-const NEEDS_OWN_ENTRY = /\b(?:begin|savepoint|vacuum)\b/i;
+const NEEDS_OWN_ENTRY: ReadonlySet<string> = new Set(["BEGIN", "SAVEPOINT", "VACUUM"]);
 
 /** The statement summary of a flush request. */
 const NO_STATEMENTS: Pick<QueuedWrite, "statementCount" | "resultCount" | "needsOwnEntry"> = {
@@ -379,7 +380,7 @@ function summarizeStatements(text: string): typeof NO_STATEMENTS {
   return {
     statementCount: parsed.length,
     resultCount: parsed.filter(({ sql }) => sql !== "").length,
-    needsOwnEntry: parsed.some(({ sql }) => NEEDS_OWN_ENTRY.test(sql)),
+    needsOwnEntry: parsed.some(({ sql }) => findStatement(sql, NEEDS_OWN_ENTRY) !== undefined),
   };
 }
 

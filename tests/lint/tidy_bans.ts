@@ -14,7 +14,7 @@ import {
 } from "./tidy_source.ts";
 
 /** Deterministic code: no clock, randomness, timers, system access or promises. */
-const PURE = /^src\/(raft|command)\//;
+const PURE = /^src\/(raft|command|sql_text)\//;
 const IMPURE_NAMES: ReadonlySet<string> = new Set([
   "Deno",
   "Date",
@@ -63,7 +63,7 @@ const OPENING_CALL =
   /^(open|create|readFile|readTextFile|writeFile|writeTextFile|copyFile)(Sync)?$/;
 const SQLITE_FILE = /(^|[^\w])(db\.sqlite|[\w.]*-wal|[\w.]*-shm)\b/;
 
-/** raft/ and command/ must be pure computation, without I/O. */
+/** raft/, command/ and sql_text/ must be pure computation, without I/O. */
 export const checkPurity: Rule = (sources) =>
   search(sources.filter(({ path }) => PURE.test(path) && !isTestPath(path)), "purity", (node) => {
     if (ts.isIdentifier(node) && IMPURE_NAMES.has(node.text) && isReference(node)) {

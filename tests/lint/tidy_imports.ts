@@ -11,7 +11,8 @@ import { type Finding, findingAt, isTestPath, type Rule, type Source } from "./t
 const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["base", []],
   ["raft", ["base"]],
-  ["command", ["base"]],
+  ["sql_text", ["base"]],
+  ["command", ["base", "sql_text"]],
   ["telemetry", ["base"]],
   ["os", ["base"]],
   ["sqlite", ["base", "os"]],
@@ -23,15 +24,15 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["discovery", ["base", "telemetry", "os", "config", "auth", "transport"]],
   ["node", ["base", "raft", "command", "telemetry", "os"]],
   ["log", ["base", "telemetry", "os", "node"]],
-  ["state_machine", ["base", "command", "telemetry", "os", "node", "sqlite"]],
+  ["state_machine", ["base", "command", "telemetry", "os", "node", "sqlite", "sql_text"]],
   ["transport", ["base", "raft", "command", "telemetry", "os", "node"]],
-  ["http", ["base", "command", "telemetry", "os", "auth", "node"]],
+  ["http", ["base", "command", "telemetry", "os", "auth", "node", "sql_text"]],
 ];
 
 /** Each folder of src/, and the folders that it may import. */
 const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
   ...PARTS,
-  ["console", ["base", "import"]],
+  ["console", ["base", "import", "sql_text"]],
   ["server", PARTS.map(([name]) => name)],
   ["import", ["base"]],
   ["cli", [...PARTS.map(([name]) => name), "server", "import"]],
@@ -49,6 +50,7 @@ const PURE: ReadonlySet<string> = new Set([
   "telemetry",
   "node",
   "import",
+  "sql_text",
 ]);
 
 /** Where `npm:` packages may be imported. */

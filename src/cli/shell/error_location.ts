@@ -3,11 +3,9 @@
  * token that SQLite's message names.
  */
 import { escapeControls } from "../../telemetry/log_text.ts";
+import { tokensOf, unquote } from "../../sql_text/tokenizer.ts";
 import { widthOf } from "./result_text.ts";
 
-/** The end of the text closes any token, and a bound on doubled quotes protects the stack. */
-const TOKEN =
-  /--.*|\/\*[^]*?(?:\*\/|$)|[xX]?(?:'[^']*'?){1,10000}|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|[\w$\u0080-\uffff]+|[<>=!|]+|\S/g;
 const SYNTAX_ERROR = /^near "([^]*)": syntax error$|^unrecognized token: "([^]*)"$/;
 const UNKNOWN_NAME =
   /(?:^no such (?:table|column|function|index|view)|^ambiguous column name): (?:\S+\.)?(.+)$|has no column named (.+)$/s;
@@ -27,10 +25,11 @@ export async function findErrorOffset(
   const [, first, second] = syntax ?? UNKNOWN_NAME.exec(message) ?? [];
   const wanted = first ?? second;
   if (wanted === undefined) return undefined;
-  const offsets = [...sql.matchAll(TOKEN)]
-    .filter(([token]) => token === wanted || (syntax === null && token.slice(1, -1) === wanted))
-    .filter(([token]) => syntax !== null || !token.startsWith("'"))
-    .map(({ index }) => index);
+  const offsets = tokensOf(sql)
+    .filter(({ kind, text }) =>
+      (syntax === null && kind === "quoted_name" ? unquote(text) : text) === wanted
+    )
+    .map(({ from }) => from).toArray();
   if (syntax === null || offsets.length < 2) return offsets[0];
   if (errorOf === undefined) return undefined;
   // Binary search for the shortest prefix that has the error.

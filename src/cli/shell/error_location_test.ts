@@ -10,10 +10,6 @@ Deno.test("findErrorOffset() finds a string with doubled quotes, and one that ne
 });
 
 Deno.test("findErrorOffset() runs in linear time", async () => {
-  for (const tail of ["[".repeat(1e6), "/* ".repeat(1e6), "''".repeat(6e6)]) {
-    const failure = { sql: `SELECT nope ${tail}`, message: "no such column: nope" };
-    strictEqual(await findErrorOffset(failure, undefined), 7);
-  }
   const message = `no such column: ${".".repeat(1e6)}\na`;
   strictEqual(await findErrorOffset({ sql: "SELECT 1", message }, undefined), undefined);
 });

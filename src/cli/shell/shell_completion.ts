@@ -2,6 +2,7 @@
  * Chooses what Tab offers: dot commands, tables or columns. The statement is incomplete and so
  * cannot be parsed; the tokens around the cursor decide. No I/O.
  */
+import { allTokensOf, tokensOf } from "../../sql_text/tokenizer.ts";
 import { openingQuote, quoteIdentifier, unquoteIdentifier } from "./identifier_quoting.ts";
 
 /** The columns of each table and view. */
@@ -23,12 +24,6 @@ export interface CompletionRequest {
   readonly schema: () => Promise<Schema>;
 }
 
-/** A comment, string, identifier or other character. The end of the text closes any of them. */
-const TOKEN =
-  /--.*|\/\*[^]*?(?:\*\/|$)|'[^']*'?|(?:"[^"]*"?){1,100}|(?:`[^`]*`?){1,100}|\[[^\]]*\]?|[\w$\u0080-\uffff]+|\S/g;
-const IDENTIFIER = /^["`[\w\u0080-\uffff]/;
-const COMMENT = /^(--|\/\*)/;
-
 const BEFORE_TABLE = /^(from|join|into|update|table|view|exists|references|analyze|reindex)$/i;
 const CLAUSE = /^(select|from|where|by|having|set|values|returning|using|window|limit)$/i;
 /** Other contexts of a table, as the statement's tokens with a space between them. */
@@ -46,29 +41,27 @@ export async function complete(request: CompletionRequest): Promise<Completion> 
     const candidates = request.commands.filter((each) => each.startsWith(command.toLowerCase()));
     return { word: command, candidates };
   }
-  const last = [...before.matchAll(TOKEN)].at(-1);
-  const touching = last !== undefined && last.index + last[0].length === before.length
-    ? last[0]
-    : "";
-  if (COMMENT.test(touching) || touching.startsWith("'")) return NOTHING;
-  const word = IDENTIFIER.test(touching) ? touching : "";
+  const { kind, text } = [...allTokensOf(before)].at(-1) ?? { kind: "space", text: "" };
+  if (kind === "comment" || kind === "string" || kind === "blob") return NOTHING;
+  // A name that begins with a digit is completed with quotes.
+  const word = kind === "word" || kind === "quoted_name" || kind === "number" ? text : "";
   const head = before.slice(0, before.length - word.length);
   if (head.trimStart().startsWith(".")) {
     if (!COMMAND_BEFORE_TABLE.test(head)) return NOTHING;
     return matching(word, [...(await request.schema()).keys()]);
   }
-  const all = tokensOf(head);
+  const all = textsOf(head);
   const left = all.slice(all.lastIndexOf(";") + 1);
   if (left.length === 0) return NOTHING;
-  const rest = [...tokensOf(after), ";"];
+  const rest = [...textsOf(after), ";"];
   const tokens = [...left, word, ...rest.slice(0, rest.indexOf(";"))];
   const choices = namesAt(tokens, left.length, await request.schema());
   return choices.map((names) => matching(word, names)).find((each) => each.candidates.length > 0) ??
     NOTHING;
 }
 
-function tokensOf(sql: string): string[] {
-  return (sql.match(TOKEN) ?? []).filter((token) => !COMMENT.test(token));
+function textsOf(sql: string): string[] {
+  return Array.from(tokensOf(sql), ({ text }) => text);
 }
 
 /** Returns the lists of names that can stand at `tokens[at]`, the most likely list first. */

@@ -4,6 +4,7 @@
  * (sql_runner.ts). A failure is printed and affects only that line, unless `--bail` is set or a
  * script has a transaction open.
  */
+import { controlOf } from "../../sql_text/transaction_scope.ts";
 import { ClientError } from "../client/client_error.ts";
 import type { ProgressLine } from "../client/progress_line.ts";
 import type { NodeConnection } from "../client/responses.ts";
@@ -13,7 +14,6 @@ import { formatTable, type ResultMode, type ResultTable, tableOf } from "./resul
 import { ShellStatement, type StatementPart } from "./shell_statement.ts";
 import type { TransactionState } from "./shell_transaction.ts";
 import { errorOf, SqlRunner } from "./sql_runner.ts";
-import { controlOf } from "./transaction_scope.ts";
 
 /** The read consistency levels that `.consistency` accepts. */
 export const SHELL_LEVELS = ["none", "weak", "linearizable", "strong"] as const;

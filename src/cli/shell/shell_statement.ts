@@ -6,30 +6,17 @@
  *
  * No I/O. Cases that need a real parser are left to the node, which reports "incomplete input".
  */
-
-/** Opening delimiters of strings, quoted identifiers and comments, with their closing ones. */
-const CLOSING: ReadonlyMap<string, string> = new Map([
-  ["'", "'"],
-  ['"', '"'],
-  ["`", "`"],
-  ["[", "]"],
-  ["/*", "*/"],
-]);
-/** As in SQLite, a byte order mark before a word counts as whitespace. */
-const TOKEN = /--.*|\/\*|['"`[;]|(?!\ufeff)[\w$\u0080-\uffff]+|[^\s\w]/g;
-const TRIGGER = /^(explain (query plan )?)?create (temp |temporary )?trigger /;
-/** Number of leading words needed to recognize CREATE TRIGGER. */
-const FIRST_WORDS_MAX = 6;
+import { StatementTracker } from "../../sql_text/statements.ts";
+import { allTokensOf, isIgnored, nextToken, type Token } from "../../sql_text/tokenizer.ts";
 
 /** The keywords that can follow the common table expressions of a WITH clause. */
-const VERB_AFTER_WITH = /^(select|values|insert|replace|update|delete)$/;
-const EXPLAIN_PREFIX = /^explain (query (plan )?)?$/;
-const READ_ONLY = /^(select|values|explain|;)$/;
+const VERB_AFTER_WITH = /^(SELECT|VALUES|INSERT|REPLACE|UPDATE|DELETE)$/;
+const EXPLAIN_PREFIX = /^(EXPLAIN|QUERY|PLAN)$/;
 
-/** Matches a line that starts a new statement or a shell command, and so is no continuation. */
-const STARTS_NEW_STATEMENT =
-  /^\s*(?:\.[a-z]|(?:alter|analyze|attach|begin|commit|create|delete|detach|drop|end|exit|explain|insert|pragma|quit|reindex|release|replace|rollback|savepoint|select|update|vacuum|with)\b)/i;
-const LEADING_COMMENTS = /\s*\/\*.*?\*\//gy;
+/** A line that starts with one of these, or with a dot command, is no continuation. */
+const STARTS_STATEMENT =
+  /^(ALTER|ANALYZE|ATTACH|BEGIN|COMMIT|CREATE|DELETE|DETACH|DROP|END|EXIT|EXPLAIN|INSERT|PRAGMA|QUIT|REINDEX|RELEASE|REPLACE|ROLLBACK|SAVEPOINT|SELECT|UPDATE|VACUUM|WITH)$/;
+const DOT_COMMAND = /^\.[a-z]/i;
 
 /** One of the statements that were entered together. */
 export interface StatementPart {
@@ -41,22 +28,31 @@ export interface StatementPart {
   readonly isQuery: boolean;
 }
 
+/** A statement at `[from, to)` in `ShellStatement.source`, as far as it has been read. */
+interface Part {
+  readonly from: number;
+  to?: number;
+  readonly isExplain: boolean;
+  /** The keyword that says what it does, after any EXPLAIN and WITH clause. */
+  verb?: string;
+  /** Set inside a WITH clause that precedes the verb: the number of open parentheses. */
+  withDepth?: number;
+}
+
 /** Accumulates lines until `isDone` returns true. */
 export class ShellStatement {
   readonly #lines: string[] = [];
-  /** Closing delimiter of the string, identifier or comment that is still open; "" for none. */
-  #closing = "";
-  /** Leading words after the last terminating semicolon, in lower case, each with a space after. */
-  #firstWords = "";
-  #firstWordCount = 0;
-  /** The last two tokens: a trigger ends with `; END`. */
-  #last: readonly [string, string] = ["", ""];
-  #terminatorCount = 0;
-  readonly #parts: { readonly from: number; to?: number; mayWrite: boolean }[] = [];
+  readonly #tracker = new StatementTracker();
+  /** Opening delimiter of the string, identifier or comment that is still open; "" for none. */
+  #opening = "";
+  /** The key of the last token; "" before the first. */
+  #lastKey = "";
+  #hasTerminator = false;
+  readonly #parts: Part[] = [];
+  /** The last of `#parts`, until its semicolon. */
+  #current: Part | undefined;
   /** Where the current line starts in `source`. */
   #lineOffset = 0;
-  /** Set inside a WITH clause that precedes a statement's verb: the number of open parentheses. */
-  #withDepth: number | undefined;
 
   /** The accumulated text, with its original line breaks. */
   get text(): string {
@@ -74,112 +70,95 @@ export class ShellStatement {
 
   get parts(): readonly StatementPart[] {
     const { source } = this;
-    return this.#parts.map(({ from, to, mayWrite }) => ({
-      sql: source.slice(from, to).trimEnd(),
-      offset: from,
-      isQuery: !mayWrite,
+    return this.#parts.map((part) => ({
+      sql: source.slice(part.from, part.to).trimEnd(),
+      offset: part.from,
+      isQuery: isQuery(part),
     }));
   }
 
   /** Whether the text contains only comments and whitespace. */
   get isEmpty(): boolean {
-    return this.#closing === "" && this.#last[1] === "";
+    return this.#opening === "" && this.#lastKey === "";
   }
 
   /** Whether tokens follow the last semicolon, so that the next line may be a continuation. */
   get mayContinue(): boolean {
-    return this.#firstWords !== "";
+    return this.#current !== undefined;
   }
 
   /** Whether it has anything but SELECT, VALUES and EXPLAIN. Unknown statements count as writes. */
   get mayWrite(): boolean {
-    return this.#parts.some(({ mayWrite }) => mayWrite) || this.#withDepth !== undefined;
+    return !this.#parts.every(isQuery);
   }
 
   /** Whether the text contains a terminated statement, which must not be executed twice. */
   get hasTerminator(): boolean {
-    return this.#terminatorCount > 0;
+    return this.#hasTerminator;
   }
 
   /** The CR of a CRLF is dropped, except inside a string literal, where it is data. */
   add(line: string): void {
     this.#scan(line);
-    const kept = this.#closing === "'" ? line : line.replace(/\r$/, "");
+    const kept = this.#opening === "'" ? line : line.replace(/\r$/, "");
     this.#lines.push(kept);
     this.#lineOffset += kept.length + 1;
   }
 
-  #scan(line: string): void {
-    for (let at = 0; at < line.length;) {
-      if (this.#closing !== "") {
-        const end = line.indexOf(this.#closing, at);
-        if (end < 0) return;
-        at = end + this.#closing.length;
-        this.#closing = "";
-        continue;
-      }
-      TOKEN.lastIndex = at;
-      const token = TOKEN.exec(line)?.[0];
-      if (token === undefined) return;
-      at = TOKEN.lastIndex;
-      this.#addToken(token, this.#lineOffset + at - token.length);
-    }
-  }
-
   /** @param nextLine the next line, if it is already available. */
   isDone(nextLine: string | undefined): boolean {
-    if (this.#closing !== "") return false;
-    if (!this.mayContinue) return true;
-    const [before, last] = this.#last;
-    if (this.#isTrigger() && !(before === ";" && last === "end")) return false;
-    if (nextLine === undefined) return true;
+    if (this.#opening !== "" || !this.#tracker.mayEnd) return false;
+    if (this.#current === undefined || nextLine === undefined) return true;
     // A DELETE on the next line would otherwise run without its EXPLAIN or WITH clause.
-    if (EXPLAIN_PREFIX.test(this.#firstWords) || (this.#withDepth === 0 && last === ")")) {
-      return false;
-    }
-    return STARTS_NEW_STATEMENT.test(nextLine.replace(LEADING_COMMENTS, ""));
+    const { verb, withDepth } = this.#current;
+    const mayPrecedeVerb = withDepth === undefined || (withDepth === 0 && this.#lastKey === ")");
+    if (verb === undefined && mayPrecedeVerb) return false;
+    const first = nextToken(nextLine, 0);
+    if (first === undefined) return false;
+    return STARTS_STATEMENT.test(first.key) || DOT_COMMAND.test(nextLine.slice(first.from));
   }
 
-  #addToken(token: string, offset: number): void {
-    if (token.startsWith("--")) return;
-    this.#closing = CLOSING.get(token) ?? "";
-    if (token === "/*") return;
-    const word = token.toLowerCase();
-    const isEnd = word === ";" &&
-      (!this.#isTrigger() || (this.#last[0] === ";" && this.#last[1] === "end"));
-    this.#last = [this.#last[1], word];
-    if (!isEnd && !this.mayContinue) this.#parts.push({ from: offset, mayWrite: false });
-    const part = this.#parts.at(-1);
-    if (this.#isWriteVerb(word) && part !== undefined) part.mayWrite = true;
-    if (isEnd) {
-      if (part !== undefined) part.to ??= offset + 1;
-      this.#withDepth = undefined;
-      this.#terminatorCount += 1;
-      this.#firstWords = "";
-      this.#firstWordCount = 0;
-    } else if (this.#firstWordCount < FIRST_WORDS_MAX) {
-      this.#firstWords += `${word} `;
-      this.#firstWordCount += 1;
+  /** An open token continues from its delimiter alone, so that no line is scanned twice. */
+  #scan(line: string): void {
+    const prefix = this.#opening === "" ? "" : `${this.#opening}\n`;
+    const text = `${prefix}${line}\n`;
+    this.#opening = "";
+    for (const token of allTokensOf(text)) {
+      const { kind, key, from, to } = token;
+      // Apart from whitespace, only an unclosed token includes the final line break.
+      if (to === text.length && kind !== "space") {
+        this.#opening = kind === "comment" ? "/*" : kind === "blob" ? "'" : key;
+      }
+      if (isIgnored(kind) || from < prefix.length) continue;
+      this.#addToken(text, token, this.#lineOffset + from - prefix.length);
     }
   }
 
-  /** Finds the verb of the current statement. Called before `word` is added to `#firstWords`. */
-  #isWriteVerb(word: string): boolean {
-    const isFirst = this.#firstWords === "";
-    if (word === "with" && (isFirst || EXPLAIN_PREFIX.test(this.#firstWords))) {
-      this.#withDepth = 0;
-    } else if (this.#withDepth === undefined) {
-      return isFirst && !READ_ONLY.test(word);
-    } else if (word === "(" || word === ")") {
-      this.#withDepth += word === "(" ? 1 : -1;
-    } else if (this.#withDepth === 0 && VERB_AFTER_WITH.test(word)) {
-      this.#withDepth = undefined;
-      return !READ_ONLY.test(word) && !this.#firstWords.startsWith("explain ");
+  #addToken(text: string, { key, from, to }: Token, offset: number): void {
+    this.#lastKey = key;
+    if (this.#tracker.add(text, from, to)) {
+      if (this.#current !== undefined) this.#current.to = offset + 1;
+      this.#current = undefined;
+      this.#hasTerminator = true;
+      return;
     }
-    return false;
+    if (this.#current === undefined) {
+      this.#current = { from: offset, isExplain: key === "EXPLAIN" };
+      this.#parts.push(this.#current);
+    }
+    if (this.#current.verb === undefined) findVerb(this.#current, key);
   }
+}
 
-  #isTrigger(): boolean {
-    return TRIGGER.test(this.#firstWords);
-  }
+/** Reads one token of a statement whose verb is not known yet. */
+function findVerb(part: Part, key: string): void {
+  if (part.withDepth === undefined) {
+    if (key === "WITH") part.withDepth = 0;
+    else if (!part.isExplain || !EXPLAIN_PREFIX.test(key)) part.verb = key;
+  } else if (key === "(" || key === ")") part.withDepth += key === "(" ? 1 : -1;
+  else if (part.withDepth === 0 && VERB_AFTER_WITH.test(key)) part.verb = key;
+}
+
+function isQuery({ isExplain, verb }: Part): boolean {
+  return isExplain || verb === "SELECT" || verb === "VALUES";
 }

@@ -5,12 +5,12 @@
  * statement that would have ended it. Its remaining statements are not sent, so none of them
  * commits on its own.
  */
+import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
 import { ClientError } from "../client/client_error.ts";
 import type { Json } from "../client/exact_json.ts";
 import type { NodeConnection } from "../client/responses.ts";
 import { HranaStream } from "./hrana_stream.ts";
 import { fromHranaResult } from "./hrana_values.ts";
-import { controlOf, type Scope, scopeAfter } from "./transaction_scope.ts";
 
 export type TransactionState = "none" | "open" | "failed";
 
@@ -18,7 +18,7 @@ export class ShellTransaction {
   readonly #client: NodeConnection;
   /** Defined while the transaction is open. */
   #stream: HranaStream | undefined;
-  #scope: Scope = [];
+  #scope: Scope;
 
   constructor(client: NodeConnection) {
     this.#client = client;
@@ -26,7 +26,7 @@ export class ShellTransaction {
 
   get state(): TransactionState {
     if (this.#stream !== undefined) return "open";
-    return this.#scope.length === 0 ? "none" : "failed";
+    return this.#scope === undefined ? "none" : "failed";
   }
 
   /**
@@ -65,11 +65,11 @@ export class ShellTransaction {
       const { result, error, ...state } = await this.#stream.execute(sql);
       isInTransaction = state.isInTransaction;
       if (error !== undefined) return { error };
-      this.#scope = isInTransaction ? scope : [];
+      this.#scope = isInTransaction ? scope : undefined;
       return { ...fromHranaResult(result), time: String((performance.now() - startMs) / 1000) };
     } finally {
       if (!isInTransaction) {
-        if (scope.length === 0) this.#scope = [];
+        if (scope === undefined) this.#scope = undefined;
         await this.abort();
       }
     }
@@ -89,7 +89,7 @@ export class ShellTransaction {
 
   /** Rolls back, and returns to the state `none`. */
   async end(): Promise<void> {
-    this.#scope = [];
+    this.#scope = undefined;
     await this.abort();
   }
 }

@@ -2,13 +2,15 @@
  * Sends the shell's SQL to the node: to /db/request outside a transaction, and to the transaction's
  * stream inside one. It prints nothing.
  */
+import { firstKeyword } from "../../sql_text/statements.ts";
+import { tokensOf } from "../../sql_text/tokenizer.ts";
+import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
 import { ClientError } from "../client/client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
 import { fetchJson, type NodeConnection } from "../client/responses.ts";
 import { type ResultTable, tableOf } from "./result_text.ts";
 import type { StatementPart } from "./shell_statement.ts";
 import { ShellTransaction } from "./shell_transaction.ts";
-import { controlOf, type Scope, scopeAfter } from "./transaction_scope.ts";
 
 /** The settings that affect requests. */
 export interface RequestSettings {
@@ -18,10 +20,10 @@ export interface RequestSettings {
   readonly blobArray: boolean;
 }
 
-const FOREIGN_KEYS_OFF = /^PRAGMA\s+foreign_keys\s*=\s*(?:OFF|0|false|no)\s*;?\s*$/i;
+/** These patterns match the result of `keysOf`. */
+const FOREIGN_KEYS_OFF = /^PRAGMA FOREIGN_KEYS = (?:OFF|0|FALSE|NO)(?: ;)?$/;
 /** SQL that sets or reads state which lasts for one request. */
-const REQUEST_STATE =
-  /\b(?:(?:last_insert_rowid|changes|total_changes)\s*\(|create\s+temp)|^pragma\b/i;
+const REQUEST_STATE = / (?:LAST_INSERT_ROWID|CHANGES|TOTAL_CHANGES) \(|^CREATE TEMP|^PRAGMA /;
 
 export class SqlRunner {
   readonly transaction: ShellTransaction;
@@ -45,10 +47,13 @@ export class SqlRunner {
    */
   isOneRequest(parts: readonly StatementPart[]): boolean {
     if (parts.length === 1 || this.transaction.state !== "none") return false;
-    const scope = parts.reduce<Scope>((open, { sql }) => scopeAfter(open, controlOf(sql)), []);
-    if (scope.length > 0) return false;
+    const scope = parts.reduce<Scope>(
+      (open, { sql }) => scopeAfter(open, controlOf(sql)),
+      undefined,
+    );
+    if (scope !== undefined) return false;
     return !parts.slice(0, -1).some(({ isQuery }) => isQuery) ||
-      parts.some(({ sql }) => REQUEST_STATE.test(sql));
+      parts.some(({ sql }) => REQUEST_STATE.test(keysOf(sql)));
   }
 
   /** Runs one statement, unless the transaction has failed. @returns its result or SQL error. */
@@ -63,7 +68,8 @@ export class SqlRunner {
     if (kind === "commit" || kind === "rollback") {
       return { error: `cannot ${kind} - no transaction is active` };
     }
-    if (!FOREIGN_KEYS_OFF.test(sql)) return await this.request(text);
+    const turnsKeysOff = firstKeyword(sql) === "PRAGMA" && FOREIGN_KEYS_OFF.test(keysOf(sql));
+    if (!turnsKeysOff) return await this.request(text);
     this.#heldPragma = sql;
     return {};
   }
@@ -93,7 +99,7 @@ export class SqlRunner {
 
   /** Compiles one statement without running it. @returns the error, if any. */
   async compileError(sql: string): Promise<string | undefined> {
-    return errorOf(await this.#read(/^explain\b/i.test(sql) ? sql : `EXPLAIN ${sql}`));
+    return errorOf(await this.#read(firstKeyword(sql) === "EXPLAIN" ? sql : `EXPLAIN ${sql}`));
   }
 
   /** A stream has its own default, so a transaction copies the setting that applies outside it. */
@@ -124,6 +130,11 @@ export class SqlRunner {
 export function errorOf(result: Json): string | undefined {
   const error = memberOf(result, "error");
   return error === undefined ? undefined : plainText(error);
+}
+
+/** The keys of a statement's tokens, with a space between them. */
+function keysOf(sql: string): string {
+  return Array.from(tokensOf(sql), ({ key }) => key).join(" ");
 }
 
 function requireSuccess(result: Json): Json {

@@ -1,12 +1,9 @@
 /** Splits SQL into statements, and builds SQL from names and values. */
+import { firstTokens, nextStatement, skipBlank } from "../../sql_text/statements.ts";
+import { tokensOf } from "../../sql_text/tokenizer.ts";
 
-/** A string, quoted name, comment, semicolon, word, whitespace, or any other single character. */
-const TOKEN =
-  /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*.*?(?:\*\/|$)|;|[\w$\u0080-\uffff]+|\s+|./gs;
-const IGNORED = /^(?:\s|--|\/\*)/;
-const TRIGGER = /^(?:EXPLAIN (?:QUERY PLAN )?)?CREATE (?:TEMP |TEMPORARY )?TRIGGER /;
-/** The number of leading tokens needed to recognize CREATE TRIGGER. */
-const FIRST_TOKENS = 7;
+/** Enough to tell ROLLBACK TRANSACTION from a rollback to a savepoint, and EXPLAIN QUERY PLAN. */
+const HEAD_TOKENS = 3;
 
 export interface Statement {
   /** From its first token to its last, without the semicolon. */
@@ -15,29 +12,16 @@ export interface Statement {
   readonly head: string;
 }
 
-/** Semicolons inside a trigger do not split it; a trigger ends with `; END;`. */
 export function splitStatements(text: string): Statement[] {
   const statements: Statement[] = [];
-  let [from, to] = [0, 0];
-  let tokens: string[] = [];
-  let lastTwo: readonly [string, string] = ["", ""];
-  const end = (): void => {
-    if (tokens.length > 0) statements.push({ sql: text.slice(from, to), head: tokens.join(" ") });
-    tokens = [];
-  };
-  for (const { 0: token, index } of text.matchAll(TOKEN)) {
-    if (IGNORED.test(token)) continue;
-    if (token === ";" && (!TRIGGER.test(`${tokens.join(" ")} `) || lastTwo.join() === ";,END")) {
-      end();
-      continue;
-    }
-    const word = token.toUpperCase();
-    if (tokens.length === 0) from = index;
-    if (tokens.length < FIRST_TOKENS) tokens.push(word);
-    to = index + token.length;
-    lastTwo = [lastTwo[1], word];
+  for (let at = skipBlank(text), next = at; at < text.length; at = next) {
+    next = nextStatement(text, at);
+    const source = text.slice(at, next);
+    let end = 0;
+    for (const { key, to } of tokensOf(source)) if (key !== ";") end = to;
+    const head = firstTokens(source, HEAD_TOKENS).map(({ key }) => key).join(" ");
+    statements.push({ sql: source.slice(0, end), head });
   }
-  end();
   return statements;
 }
 

@@ -3,12 +3,10 @@
  * `BEGIN`, steps that each run if the previous one succeeded, `COMMIT`, and a `ROLLBACK` that runs
  * if the commit did not succeed. Such a sequence is executed as one log entry.
  */
-import { firstWord, opensTransaction, transactionControlOf } from "./control.ts";
+import { controlOf } from "../../sql_text/transaction_scope.ts";
+import { opensTransaction, transactionControlOf } from "./control.ts";
 import { validateStatement } from "./statement_validation.ts";
 import { type Condition, protocolError, type Step } from "./request.ts";
-
-/** A sequence with one of these inside it is not a simple all-or-nothing transaction. */
-const CONTROLS = new Set(["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]);
 
 /** The outcome of a step; undefined if it was skipped. */
 export type StepOutcome =
@@ -68,9 +66,9 @@ export function findCompleteTransaction(
       return { begin, commit: at, end: at + (isRollbackStep(steps[at + 1], at) ? 2 : 1) };
     }
     // These need their own outcome: empty SQL has no result, and an invalid statement has an error.
-    if (sql === "" || validateStatement(stmt) !== undefined || CONTROLS.has(firstWord(sql))) {
-      return undefined;
-    }
+    if (sql === "" || validateStatement(stmt) !== undefined) return undefined;
+    // With one of these inside, it is not a simple all-or-nothing transaction.
+    if (controlOf(sql) !== undefined) return undefined;
   }
   return undefined;
 }

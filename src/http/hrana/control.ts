@@ -1,90 +1,103 @@
-/**
- * Recognizes transaction control statements from the SQL text alone. Every function runs in linear
- * time. A single regex for everything that may precede a keyword would backtrack exponentially on
- * comments.
- */
+/** Tells from the SQL text alone what a stream must do about transactions. */
 import type { TransactionRequest } from "../../command/request.ts";
+import {
+  findStatement,
+  firstKeyword,
+  firstTokens,
+  isScript,
+  nextStatement,
+  skipBlank,
+} from "../../sql_text/statements.ts";
+import { unquote } from "../../sql_text/tokenizer.ts";
+import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
 
-/** One run of whitespace and semicolons, or one comment: what SQLite skips before a statement. */
-const SPACE = /[\s;]+|--[^\n]*|\/\*.*?(?:\*\/|$)/sy;
-const WORD = /[a-z]*/iy;
+const ENDING_KEYWORDS: ReadonlySet<string> = new Set(["COMMIT", "END", "ROLLBACK", "RELEASE"]);
 
-/** Comments and quoted text, in which keywords do not count. */
-const COMMENT_OR_QUOTED = /--[^\n]*|\/\*.*?(?:\*\/|$)|"[^"]*"|'[^']*'|`[^`]*`|\[[^\]]*\]?/gs;
-const NEXT_STATEMENT = /;\s*[^\s;]/;
-const TRIGGER = /\bTRIGGER\b/i;
-const ENDING = /\b(?:COMMIT|END|ROLLBACK|RELEASE)\b/i;
-const TO_SAVEPOINT = /\bTO\b/i;
-
-const DEFERS_KEYS = /\bdefer_foreign_keys\b/i;
-const IMMEDIATE = /\b(?:IMMEDIATE|EXCLUSIVE)\b/i;
-
-/** A libSQL extension of BEGIN. */
-const READ_ONLY = /\bREADONLY\b/i;
-
-/** Whether a BEGIN statement starts a read-only transaction. */
+/** Whether a BEGIN statement starts a read-only transaction, which is an extension of libSQL. */
 export function isReadOnly(begin: string): boolean {
-  return READ_ONLY.test(begin);
+  return hasOption(begin, "READONLY");
 }
 
 /** Whether a BEGIN statement takes the write lock at once. */
 export function isImmediate(begin: string): boolean {
-  return IMMEDIATE.test(begin.replace(COMMENT_OR_QUOTED, " "));
+  return hasOption(begin, "IMMEDIATE") || hasOption(begin, "EXCLUSIVE");
+}
+
+function hasOption(begin: string, option: string): boolean {
+  const control = controlOf(begin);
+  return control?.kind === "begin" && control.options.includes(option);
 }
 
 /** What one SQL string needs within a transaction. Savepoints and scripts exist only on the writer. */
 export function accessOf(sql: string): TransactionRequest["access"] {
   if (isScript(sql)) return "write";
-  const word = firstWord(sql);
+  const word = firstKeyword(sql);
   if (["SELECT", "VALUES", "EXPLAIN", ""].includes(word)) return "read";
   // Only the writer can keep this pragma until the commit.
-  if (word === "PRAGMA" && DEFERS_KEYS.test(sql)) return "write";
+  if (word === "PRAGMA" && defersForeignKeys(sql)) return "write";
   return word === "WITH" || word === "PRAGMA" ? "either" : "write";
+}
+
+function defersForeignKeys(pragma: string): boolean {
+  // The name is at most the fourth token, as in `PRAGMA main.name`.
+  return firstTokens(pragma, 4).some(({ text }) =>
+    unquote(text).toLowerCase() === "defer_foreign_keys"
+  );
 }
 
 /** Whether `sql` may commit a transaction, or end it so that later statements commit. */
 export function mayEndTransaction(sql: string): boolean {
-  return ENDING.test(isScript(sql) ? sql : firstWord(sql));
-}
-
-/** A statement's first word, in upper case. */
-export function firstWord(sql: string): string {
-  SPACE.lastIndex = 0;
-  let at = 0;
-  while (SPACE.test(sql)) at = SPACE.lastIndex;
-  WORD.lastIndex = at;
-  return WORD.exec(sql)?.[0].toUpperCase() ?? "";
-}
-
-/** Whether `sql` contains several statements. CREATE TRIGGER with its body counts as one. */
-export function isScript(sql: string): boolean {
-  if (!sql.includes(";")) return false;
-  const code = sql.replace(COMMENT_OR_QUOTED, " ");
-  const isTrigger = firstWord(sql) === "CREATE" && TRIGGER.test(code.slice(0, code.indexOf(";")));
-  return NEXT_STATEMENT.test(code) && !isTrigger;
+  return findStatement(sql, ENDING_KEYWORDS) !== undefined;
 }
 
 /**
- * Classifies how `sql` affects the stream's transaction. Returns `begin`, `commit` or `rollback` if
- * it is exactly that one statement, and `open` if it is a savepoint or a script that leaves a
- * transaction open. Returns undefined otherwise, also for a script that ends its own transaction.
+ * The kind of `sql` if it is a single statement that can begin or end the stream's transaction.
+ * SQLite never sees most of these, so one that runs on into other SQL, for want of a semicolon,
+ * does not count. It then gets SQLite's syntax error.
  */
 export function transactionControlOf(
   sql: string,
-): "begin" | "open" | "commit" | "rollback" | undefined {
-  const word = firstWord(sql);
-  if (!/^(?:BEGIN|SAVEPOINT|COMMIT|END|ROLLBACK)$/.test(word)) return undefined;
-  const code = sql.replace(COMMENT_OR_QUOTED, " ");
-  const isSingle = !NEXT_STATEMENT.test(code);
-  if (word === "BEGIN" && isSingle) return "begin";
-  if (word === "BEGIN" || word === "SAVEPOINT") return ENDING.test(code) ? undefined : "open";
-  if (!isSingle) return undefined;
-  if (word !== "ROLLBACK") return "commit";
-  return TO_SAVEPOINT.test(code) ? undefined : "rollback";
+): "begin" | "savepoint" | "commit" | "rollback" | undefined {
+  const control = controlOf(sql);
+  if (control === undefined || isScript(sql)) return undefined;
+  if ("name" in control) return control.kind === "savepoint" ? "savepoint" : undefined;
+  const { kind, options } = control;
+  // All that may follow is a mode, and TRANSACTION with a name.
+  const rest = options[0] === "TRANSACTION" ? options : options.slice(1);
+  return rest.length === 0 || rest[0] === "TRANSACTION" && rest.length <= 2 ? kind : undefined;
 }
 
 /** Whether `sql`, run outside a transaction, leaves one open. */
 export function opensTransaction(sql: string): boolean {
-  const control = transactionControlOf(sql);
-  return control === "begin" || control === "open";
+  return openingAt(sql) !== undefined;
+}
+
+/**
+ * The length of the part of a script that runs next, as one request. A statement with which the
+ * stream's transaction begins or ends is a part of its own. Transactions that the script both begins
+ * and ends need no lock, and stay within their part.
+ */
+export function nextPartLength(
+  script: string,
+  { isInTransaction }: { readonly isInTransaction: boolean },
+): number {
+  const at = isInTransaction ? findStatement(script, ENDING_KEYWORDS) : openingAt(script);
+  if (at === undefined) return script.length;
+  return at === skipBlank(script) ? nextStatement(script, at) : at;
+}
+
+/** Where the statement starts that begins the transaction which the script leaves open. */
+function openingAt(script: string): number | undefined {
+  let scope: Scope;
+  let begunAt: number | undefined;
+  for (let at = skipBlank(script); at < script.length; at = nextStatement(script, at)) {
+    const control = controlOf(script.slice(at));
+    if (control === undefined) continue;
+    const next = scopeAfter(scope, control);
+    // This statement will fail, which ends the script.
+    if (next === scope) break;
+    scope = next;
+    begunAt = scope === undefined ? undefined : begunAt ?? at;
+  }
+  return begunAt;
 }

@@ -1,50 +1,23 @@
-import { notStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { firstWord, isScript, transactionControlOf } from "./control.ts";
-
-Deno.test("firstWord() skips comments and whitespace", () => {
-  const cases = {
-    "begin": "BEGIN",
-    " -- a\n/* b */\t;Commit;": "COMMIT",
-    "": "",
-    "(SELECT 1)": "",
-    "/* open": "",
-    "/* a */ 1 /* b */ SELECT": "",
-  };
-  for (const [sql, word] of Object.entries(cases)) strictEqual(firstWord(sql), word, sql);
-});
-
-Deno.test("SQL with many comments or quotes causes no catastrophic backtracking", () => {
-  for (const piece of ["/**/", "/*", "--\n", "--", " ", ";", "'", "[", "; ", "/**/;"]) {
-    strictEqual(firstWord(`${piece.repeat(100_000)}1`), "", piece);
-    notStrictEqual(transactionControlOf(`ROLLBACK ${piece.repeat(100_000)}`), "commit");
-    isScript(`CREATE ${piece.repeat(100_000)}; 1`);
-  }
-});
-
-Deno.test("isScript() counts statements, ignoring quoted text and trigger bodies", () => {
-  const scripts = [
-    "SELECT 1; SELECT 2",
-    "SELECT 'a';;\n/* b */ DROP TABLE t",
-    "SELECT 1 AS [it's]; SELECT 'a'",
-  ];
-  const others = [
-    "SELECT 1 AS [a;b]",
-    "SELECT 1; -- and; that\n ;",
-    "SELECT ';' || \"a;b\", 'it''s; so'",
-    "CREATE TEMP TRIGGER IF NOT EXISTS r AFTER INSERT ON t BEGIN SELECT 1; SELECT 2; END;",
-  ];
-  for (const sql of scripts) ok(isScript(sql), sql);
-  for (const sql of others) ok(!isScript(sql), sql);
-});
+import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
+import {
+  accessOf,
+  isImmediate,
+  isReadOnly,
+  mayEndTransaction,
+  nextPartLength,
+  opensTransaction,
+  transactionControlOf,
+} from "./control.ts";
 
 Deno.test("transactionControlOf() distinguishes a statement from a script, and a keyword from quoted text", () => {
   const cases: readonly (readonly [string, ReturnType<typeof transactionControlOf>])[] = [
     ["BEGIN", "begin"],
     ["begin immediate -- until the end; commit\n;", "begin"],
-    ["BEGIN; INSERT INTO t VALUES(1)", "open"],
-    ["BEGIN; INSERT INTO t VALUES(1); COMMIT", undefined],
-    ["SAVEPOINT a", "open"],
-    ["SAVEPOINT \"end\"; INSERT INTO t VALUES('release')", "open"],
+    ["BEGIN TRANSACTION READONLY", "begin"],
+    ['BEGIN DEFERRED TRANSACTION "a b"', "begin"],
+    ["BEGIN; INSERT INTO t VALUES(1)", undefined],
+    ["BEGIN\nDELETE FROM t", undefined],
+    ["SAVEPOINT a", "savepoint"],
     ["SAVEPOINT a; RELEASE a", undefined],
     ["END TRANSACTION /* ; */ ;;", "commit"],
     ["COMMIT; BEGIN", undefined],
@@ -53,6 +26,37 @@ Deno.test("transactionControlOf() distinguishes a statement from a script, and a
     ["ROLLBACK; SELECT 1", undefined],
     ["SELECT 'BEGIN'", undefined],
     ["beginning", undefined],
+    ["commit_log", undefined],
   ];
   for (const [sql, control] of cases) strictEqual(transactionControlOf(sql), control, sql);
+});
+
+Deno.test("keywords in comments, strings and names have no effect", () => {
+  ok(isReadOnly("begin readonly") && !isReadOnly("BEGIN /* READONLY */"));
+  ok(isImmediate("BEGIN/**/EXCLUSIVE") && !isImmediate('BEGIN TRANSACTION "immediate"'));
+  ok(!mayEndTransaction("SELECT CASE 1 WHEN 1 THEN 'commit' END; SELECT 2 -- ; COMMIT"));
+  strictEqual(accessOf('PRAGMA main."defer_foreign_keys"=1'), "write");
+  strictEqual(accessOf("PRAGMA user_version -- defer_foreign_keys"), "either");
+});
+
+Deno.test("nextPartLength() cuts a script only where the stream's transaction begins or may end", () => {
+  const cases: readonly (readonly [isInTransaction: boolean, part: string, rest: string])[] = [
+    [false, "BEGIN; DELETE FROM t; COMMIT; SAVEPOINT a; RELEASE a", ""],
+    [false, "BEGIN; DELETE FROM t; COMMIT; ", "BEGIN; DELETE FROM t"],
+    [false, " BEGIN; ", "DELETE FROM t"],
+    [false, "COMMIT; BEGIN", ""],
+    [true, "DELETE FROM t; SAVEPOINT a; ", "RELEASE a"],
+    [true, "/* now */ COMMIT; ", "DELETE FROM t"],
+    [true, "DELETE FROM t; DELETE FROM u", ""],
+    [true, "-- nothing", ""],
+  ];
+  for (const [isInTransaction, part, rest] of cases) {
+    deepStrictEqual((part + rest).slice(0, nextPartLength(part + rest, { isInTransaction })), part);
+  }
+});
+
+Deno.test("opensTransaction() runs in linear time over many savepoints", () => {
+  const savepoints = "SAVEPOINT a;".repeat(100_000);
+  ok(!opensTransaction(savepoints + "ROLLBACK TO a; RELEASE a;".repeat(100_000)));
+  ok(opensTransaction(savepoints + "RELEASE unknown;".repeat(100_000)));
 });

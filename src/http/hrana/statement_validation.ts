@@ -3,13 +3,10 @@
  * several statements where one is expected, and a named parameter that has no value, for which the
  * database would otherwise bind NULL.
  */
-import { isScript } from "./control.ts";
+import { isScript } from "../../sql_text/statements.ts";
+import { tokenEnd, tokenKind } from "../../sql_text/tokenizer.ts";
 import { type HranaError, MANY_STATEMENTS } from "./errors.ts";
 import type { Stmt } from "./request.ts";
-
-/** Matches a named parameter, or a token that cannot contain one. Quotes may be unterminated. */
-const TOKEN =
-  /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*.*?(?:\*\/|$)|[:@$]([\w$\x80-\uffff]+)|[\w$\x80-\uffff]+/gs;
 
 /** The optional prefix of an argument's name. */
 const PREFIX = /^[:@$]/;
@@ -21,8 +18,14 @@ export function validateStatement(
   if (isScript(sql)) return MANY_STATEMENTS;
   if (!isFilled(named) || isFilled(args)) return undefined;
   const names = new Set(named.map(nameOf));
-  for (const [parameter, name] of sql.matchAll(TOKEN)) {
-    if (name === undefined || names.has(name)) continue;
+  for (let at = 0, to = 0; at < sql.length; at = to) {
+    to = tokenEnd(sql, at);
+    if (tokenKind(sql, at) !== "parameter") continue;
+    const parameter = sql.slice(at, to);
+    // A prefix without a name is a syntax error, which SQLite reports.
+    if (!PREFIX.test(parameter) || parameter.length === 1 || names.has(parameter.slice(1))) {
+      continue;
+    }
     const message = `There is no value for the parameter ${parameter}`;
     return { kind: "error", error: { message, code: "ARGS_INVALID" } };
   }

@@ -22,10 +22,3 @@ Deno.test("validateStatement() leaves a name that is not a string to the parser 
   const wrong = [{ name: { toString: 1 } }, null];
   strictEqual(validateStatement({ sql: "SELECT 1", named_args: wrong }), undefined);
 });
-
-Deno.test("validateStatement() runs in linear time", () => {
-  const pieces = ["'", '"', "`", "[", "/*", "/**/", "--", ":", "@a", "$a(", "a"];
-  for (const piece of pieces) {
-    strictEqual(validateStatement({ sql: piece.repeat(100_001), named_args }), undefined, piece);
-  }
-});

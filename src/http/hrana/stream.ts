@@ -13,6 +13,7 @@ import {
   isImmediate,
   isReadOnly,
   mayEndTransaction,
+  nextPartLength,
   opensTransaction,
   transactionControlOf,
 } from "./control.ts";
@@ -144,12 +145,8 @@ export class HranaStream {
         });
       case "cursor":
         return { kind: "ok", result: cursorMember(await this.#batch(request.steps, caller)) };
-      case "sequence": {
-        // An empty script is valid, unlike an empty statement.
-        if (request.sql === "") return undefined;
-        const outcome = await this.#statement({ sql: request.sql }, caller);
-        return outcome.kind === "error" ? outcome : undefined;
-      }
+      case "sequence":
+        return await this.#sequence(request.sql, caller);
       case "store_sql":
         return this.#store(request.sqlId, request.sql);
       case "close_sql":
@@ -184,6 +181,17 @@ export class HranaStream {
     return validateStatement(stmt) ?? await this.#statement(stmt, caller);
   }
 
+  /** Runs a script, which may be empty, up to its first error. */
+  async #sequence(script: string, caller: Caller): Promise<StepOutcome> {
+    for (let rest = script; rest !== "";) {
+      const sql = rest.slice(0, nextPartLength(rest, { isInTransaction: this.isInTransaction }));
+      const outcome = await this.#statement({ sql }, caller);
+      if (outcome.kind === "error") return outcome;
+      rest = rest.slice(sql.length);
+    }
+    return undefined;
+  }
+
   #describe(sql: string, caller: Caller): Promise<StepOutcome & object> {
     const transaction = this.#transaction;
     return transaction?.isOpen === true && transaction.isWriting
@@ -197,7 +205,7 @@ export class HranaStream {
     const transaction = this.isInTransaction ? this.#transaction : undefined;
     if (transaction === undefined) {
       if (control === "commit") return NO_TRANSACTION;
-      if (control === "begin" || control === "open") {
+      if (control === "begin" || control === "savepoint") {
         return await this.#begin(stmt, control, caller);
       }
       return await this.#sql.one(stmt, { caller, connection: this.#connection });
@@ -211,12 +219,12 @@ export class HranaStream {
 
   async #begin(
     stmt: Stmt,
-    control: "begin" | "open",
+    control: "begin" | "savepoint",
     caller: Caller,
   ): Promise<StepOutcome & object> {
     if (!this.mayKeepState) return TOO_MANY_STREAMS;
     const { sql } = stmt;
-    const beginsItself = control === "open";
+    const beginsItself = control === "savepoint";
     const locks = !isReadOnly(sql) && (beginsItself || isImmediate(sql));
     if (locks && !caller.mayWrite) return NOT_PERMITTED;
     const transaction = this.#sql.begin(sql, { connection: this.#connection, beginsItself });

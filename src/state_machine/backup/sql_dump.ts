@@ -11,6 +11,8 @@ import { OperatingError } from "../../base/errors.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
+import { firstTokens } from "../../sql_text/statements.ts";
+import { allTokensOf, nextToken, type Token, tokensOf, unquote } from "../../sql_text/tokenizer.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT, SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { rowidName } from "./rowid_name.ts";
@@ -24,9 +26,6 @@ const HIDDEN = { no: 0, virtual: 1 } as const;
  */
 const FULL_TEXT = /^fts[345]$/;
 const SPATIAL = /^(?:rtree|rtree_i32|geopoly)$/;
-const VIRTUAL_TABLE = /^CREATE\s+VIRTUAL\s+TABLE\s/i;
-/** Matches the start of a quoted name, or else captures the module name. */
-const QUOTE_OR_MODULE = /["'`[]|(?<=[\s"'`\]])USING\s*["'`[]?(\w+)/gi;
 
 /** For each module, the suffixes that it appends to the table name to name its shadow tables. */
 const SHADOWS: readonly (readonly [module: RegExp, suffixes: readonly string[]])[] = [
@@ -47,19 +46,6 @@ const CONTENT = /^content\s*=\s*(.*)$/is;
 const NO_SIZES = /^(?:matchinfo\s*=|columnsize\s*=\s*["'`[]?0)/i;
 
 /**
- * Maps the opening delimiter of a comment, string or quoted name to its closing delimiter. Inside a
- * string or name, `--` and `/*` do not start a comment.
- */
-const CLOSING_DELIMITERS: ReadonlyMap<string, string> = new Map([
-  ["--", "\n"],
-  ["/*", "*/"],
-  ["'", "'"],
-  ['"', '"'],
-  ["`", "`"],
-  ["[", "]"],
-]);
-
-/**
  * VM step budget for comparing full-text indexes with the views that they index, which may be
  * infinite. They share one budget, because a single log entry may fill all these indexes.
  */
@@ -67,6 +53,8 @@ const VIEWS_PROBE_STEPS = SOFT_LIMIT_STEPS_DEFAULT;
 
 /** Errors for a virtual table that needs code of the application from which the file came. */
 const MISSING_CODE = /^(?:no such (?:module|tokenizer)|unknown tokenizer)/;
+
+const RANDOM_FUNCTION = /^random(?:blob)?$/i;
 
 const MISSING_FUNCTION = /^(?:no such|unknown) (?:function|collation)/;
 
@@ -157,40 +145,10 @@ function storedName(connection: Connection, name: string): string {
  * comment would swallow the semicolon.
  */
 function terminated(sql: string): string {
-  const open = unclosedDelimiter(sql);
-  if (open === "--") return `${sql}\n;\n`;
-  return open === "/*" ? `${sql}*/;\n` : `${sql};\n`;
-}
-
-interface Enclosed {
-  /** The opening delimiter; a key of `CLOSING_DELIMITERS`. */
-  readonly start: string;
-  readonly from: number;
-  /** Offset after the closing delimiter; undefined if there is none. */
-  readonly to: number | undefined;
-}
-
-/**
- * Yields the comments, strings and quoted names of a statement in linear time. A single regular
- * expression would search for a closing bracket again after every `[` in a comment, which takes
- * hours for a 5 MB view.
- */
-function* enclosedIn(sql: string): Generator<Enclosed> {
-  const starts = /--|\/\*|['"`[]/g;
-  for (let found = starts.exec(sql); found !== null; found = starts.exec(sql)) {
-    const [start] = found;
-    const end = CLOSING_DELIMITERS.get(start) ?? "";
-    const at = sql.indexOf(end, starts.lastIndex);
-    yield { start, from: found.index, to: at < 0 ? undefined : at + end.length };
-    if (at < 0) return;
-    starts.lastIndex = at + end.length;
-  }
-}
-
-/** The opening delimiter that is still unclosed at the end of a statement, if any. */
-function unclosedDelimiter(sql: string): string | undefined {
-  for (const { start, to } of enclosedIn(sql)) if (to === undefined) return start;
-  return undefined;
+  let last = "";
+  for (const { text } of allTokensOf(`${sql};`)) last = text;
+  if (last.startsWith("--")) return `${sql}\n;\n`;
+  return last.startsWith("/*") ? `${sql}*/;\n` : `${sql};\n`;
 }
 
 /** Dumps the two user-defined header fields, in which migration tools record their progress. */
@@ -206,23 +164,7 @@ function allTables(connection: Connection): readonly Table[] {
   return connection.query(
     `SELECT name, sql FROM sqlite_schema
       WHERE type='table' AND sql NOT NULL AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY name`,
-  ).map(([name, sql]) => ({ name: String(name), sql: withoutComments(String(sql)) }));
-}
-
-/**
- * Strips comments from the definition of a virtual table, which this file has to parse: a comment
- * may appear wherever whitespace can. Other statements are returned unchanged.
- */
-function withoutComments(sql: string): string {
-  if (!/^CREATE\s+VIRTUAL/i.test(sql)) return sql;
-  const parts: string[] = [];
-  let done = 0;
-  for (const { start, from, to = sql.length } of enclosedIn(sql)) {
-    if (start !== "--" && start !== "/*") continue;
-    parts.push(sql.slice(done, from), " ");
-    done = to;
-  }
-  return parts.join("") + sql.slice(done);
+  ).map(([name, sql]) => ({ name: String(name), sql: String(sql) }));
 }
 
 function shadowsOf(connection: Connection, table: Table): readonly string[] {
@@ -275,10 +217,16 @@ function* dumpTable(connection: Connection, table: Table): Generator<string> {
 
 /** Whether a row may fail a CHECK constraint, because it was ignored then, or depends on chance. */
 function failsCheck(connection: Connection, { name, sql }: Table): boolean {
-  if (!/\bCHECK\b/i.test(sql)) return false;
-  // Elsewhere in a table's definition, only a DEFAULT can call these functions.
-  const checks = sql.split(/\bDEFAULT\b/i).flatMap((part) => part.split(/\bCHECK\b/i).slice(1));
-  if (checks.some((check) => /\brandom(?:blob)?\b/i.test(check))) return true;
+  let clause: string | undefined;
+  let hasCheck = false;
+  for (const { kind, key, text } of tokensOf(sql)) {
+    // Elsewhere in a table's definition, only a DEFAULT can call these functions.
+    if (key === "CHECK" || key === "DEFAULT") clause = key;
+    if (clause !== "CHECK") continue;
+    hasCheck = true;
+    if (kind !== "string" && RANDOM_FUNCTION.test(unquote(text))) return true;
+  }
+  if (!hasCheck) return false;
   return !succeeds(() => {
     using findings = connection.prepare(`PRAGMA main.quick_check(${quoteName(name)})`);
     return findings.step() && findings.columnText(0) === "ok";
@@ -287,50 +235,30 @@ function failsCheck(connection: Connection, { name, sql }: Table): boolean {
 
 /** The module of a virtual table in lower case; undefined for an ordinary table. */
 function moduleOf({ sql }: Table): string | undefined {
-  return findModule(sql)?.name.toLowerCase();
+  const module = findModule(sql);
+  return module && unquote(module.text).toLowerCase();
 }
 
-/**
- * Skips the table name, which may itself begin with "using". A single regular expression would
- * overflow the stack on a long name.
- */
-function findModule(sql: string): { readonly name: string; readonly to: number } | undefined {
-  const nameAt = VIRTUAL_TABLE.exec(sql)?.[0].length;
-  if (nameAt === undefined) return undefined;
-  const pattern = new RegExp(QUOTE_OR_MODULE);
-  pattern.lastIndex = nameAt;
-  for (let found = pattern.exec(sql); found !== null; found = pattern.exec(sql)) {
-    const [start, name] = found;
-    if (name === undefined) {
-      pattern.lastIndex = sql.indexOf(CLOSING_DELIMITERS.get(start) ?? "", pattern.lastIndex) + 1;
-      if (pattern.lastIndex === 0) return undefined;
-    } else if (found.index > nameAt) return { name, to: pattern.lastIndex };
-    else pattern.lastIndex = nameAt + 1;
-  }
-  return undefined;
+function findModule(sql: string): Token | undefined {
+  if (firstTokens(sql, 2)[1]?.key !== "VIRTUAL") return undefined;
+  const using = tokensOf(sql).find(({ key }) => key === "USING");
+  return using && nextToken(sql, using.to);
 }
 
-/** The comma-separated module arguments of a virtual table. */
+/** The comma-separated module arguments of a virtual table, without the comments around them. */
 function argumentsOf({ sql }: Table): readonly string[] {
-  const text = sql.slice(sql.indexOf("(", findModule(sql)?.to) + 1, sql.lastIndexOf(")"));
   const found: string[] = [];
-  let [from, depth] = [0, 0];
-  const scanPart = (part: string, offset: number): void => {
-    for (const { 0: sign, index } of part.matchAll(/[(),]/g)) {
-      if (sign !== ",") depth += sign === "(" ? 1 : -1;
-      else if (depth === 0) {
-        found.push(text.slice(from, offset + index).trim());
-        from = offset + index + 1;
-      }
-    }
-  };
-  let done = 0;
-  for (const enclosed of enclosedIn(text)) {
-    scanPart(text.slice(done, enclosed.from), done);
-    done = enclosed.to ?? text.length;
+  let own: Token[] = [];
+  let depth = 0;
+  for (const token of tokensOf(sql, findModule(sql)?.to)) {
+    if (depth === 1 && (token.key === "," || token.key === ")")) {
+      found.push(sql.slice(own[0]?.from ?? 0, own.at(-1)?.to ?? 0));
+      own = [];
+    } else if (depth > 0) own.push(token);
+    if (token.key === "(") depth++;
+    else if (token.key === ")") depth--;
   }
-  scanPart(text.slice(done), done);
-  return [...found, text.slice(from).trim()];
+  return found;
 }
 
 /** The query that reads the rows, and the INSERT prefix to put before their values. */
@@ -453,9 +381,7 @@ function contentOption(table: Table): string | undefined {
   const value = argumentsOf(table).map((each) => CONTENT.exec(each)?.[1]).findLast((found) =>
     found !== undefined
   );
-  if (value === undefined) return undefined;
-  const isQuoted = value.length >= 2 && value.at(-1) === CLOSING_DELIMITERS.get(value.charAt(0));
-  return (isQuoted ? value.slice(1, -1) : value).replace(/(["'`])\1/g, "$1");
+  return value === undefined ? undefined : unquote(value);
 }
 
 /**

@@ -376,6 +376,20 @@ Deno.test("dumpDatabase() dumps a table with the maximum number of columns", () 
   match(dump(made), /INSERT INTO "t" VALUES\(1,(?:NULL,){1998}2\);/);
 });
 
+Deno.test("dumpDatabase() ignores keywords and commas in comments and quoted text", () => {
+  using made = openMemory();
+  made.exec(
+    `CREATE TABLE t(a CHECK(a <> 'random') /* CHECK(random()) */); INSERT INTO t VALUES('x');
+    CREATE VIRTUAL TABLE f /* USING rtree( */ USING fts5(a -- , content=''
+    , /* ) */ content=t); INSERT INTO f(f) VALUES('rebuild')`,
+  );
+  const dump = [...dumpDatabase(made, { tables: [] })].join("");
+  strictEqual(/ignore_check_constraints|writable_schema/.exec(dump), null);
+  using loaded = openMemory();
+  loaded.exec(dump);
+  deepStrictEqual(loaded.query("SELECT a FROM f('x')"), [["x"]]);
+});
+
 Deno.test("dumpDatabase() reads a virtual table's name and options of many megabytes", () => {
   using made = openMemory();
   const name = "a".repeat(12e6);

@@ -17,7 +17,7 @@ Deno.test("ScriptReader finds each statement and its line, wherever a read ends"
     [4, " -- it's;\n/*/ ; ' **/\nSELECT 2;"],
     [
       5,
-      "\ncreate /**/ temp TRIGGER t AFTER INSERT ON x BEGIN\nSELECT CASE 1 WHEN 1 THEN 2 END; end ;",
+      "\n\ufeffcreate /**/ temp TRIGGER t AFTER INSERT ON x BEGIN\nSELECT CASE 1 WHEN 1 THEN 2 END; end ;",
     ],
     [6, "CREATE TABLE trigger_log(a);"],
     [7, "\nSELECT 3 -- no semicolon"],

@@ -18,6 +18,7 @@ import {
 } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
+import { firstKeyword } from "../../sql_text/statements.ts";
 import { emptyDatabase } from "../backup/empty_database.ts";
 import { removeSystemTables } from "../backup/user_copy.ts";
 import {
@@ -36,7 +37,6 @@ import { ConnectionSettings, isSetting, isTrue } from "../sql/connection_setting
 import { installLocalFunctions } from "../sql/local_functions.ts";
 import { withLine } from "../sql/script_line.ts";
 import type { Pragma } from "../sql/sql_authorizer.ts";
-import { firstKeyword } from "../sql/sql_keyword.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import { SqlSession, type StatementInfo } from "../sql/sql_session.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";

@@ -43,6 +43,7 @@ import { DML_KEYWORDS } from "../sql/sql_keyword.ts";
 import type { InternalStatement, SqlSession, StatementInfo } from "../sql/sql_session.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
 import { addToCounter } from "../../telemetry/statement_counters.ts";
+import { firstKeyword } from "../../sql_text/statements.ts";
 
 const COMMA = 0x2c;
 const OPEN_BRACKET = 0x5b;
@@ -499,7 +500,7 @@ function assertReading(statement: Statement, info: StatementInfo): void {
 /** Whether the authorizer denied a write, which then gets the same error as any other write. */
 function isRefusedWrite(error: SqliteError, sql: string): boolean {
   if ((error.extendedCode & 0xff) !== ResultCode.AUTH) return false;
-  const keyword = /^[\s;]*([a-z]+)/i.exec(sql)?.[1]?.toUpperCase() ?? "";
+  const keyword = firstKeyword(sql);
   return DML_KEYWORDS.has(keyword) ? keyword !== "WITH" : !READ_KEYWORDS.has(keyword);
 }
 

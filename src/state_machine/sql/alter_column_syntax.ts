@@ -2,9 +2,9 @@
  * Parses libSQL's `ALTER TABLE t ALTER COLUMN c TO definition`, which SQLite does not know, and
  * finds column definitions in CREATE TABLE. SQLite validates the definition later.
  */
+import { quotedEnd, tokenEnd, tokenKind, unquote, wordEnd } from "../../sql_text/tokenizer.ts";
 
-/** Captures all but whitespace and comments. `scan` finds the rest of quoted text. */
-const TOKEN_START = /\s+|--[^\n]*|\/\*.*?(?:\*\/|$)|([\w$\x80-\uffff]+|.)/sy;
+const UNICODE_SPACE = /\s/;
 
 /** A token outside all parentheses but those that enclose the list that is being read. */
 interface Token {
@@ -102,7 +102,12 @@ function tokensOf(sql: string, from: number): { readonly tokens: Token[]; readon
   return { tokens, end: sql.length };
 }
 
-/** Yields the tokens other than whitespace and comments. An unclosed quote is a token by itself. */
+/**
+ * Yields the tokens other than whitespace and comments, as apply version 2 reads them. The outcome
+ * of a malformed statement depends on these differences from SQLite, so they must stay (apply
+ * versions, F3): any Unicode space between tokens is whitespace, an unclosed quote is a token by
+ * itself, and numbers, blobs, parameters and operators fall apart into words, strings and characters.
+ */
 function* scan(
   sql: string,
   from: number,
@@ -110,31 +115,14 @@ function* scan(
   // Without this, each unclosed bracket would search the whole text.
   const lastBracketAt = sql.lastIndexOf("]");
   for (let index = from, to = from; index < sql.length; index = to) {
-    TOKEN_START.lastIndex = index;
-    const start = TOKEN_START.exec(sql)?.[1];
-    to = TOKEN_START.lastIndex;
-    if (start === undefined) continue;
-    if (start === "[" && index < lastBracketAt) to = sql.indexOf("]", index) + 1;
-    else if (start === "'" || start === '"' || start === "`") to = endOfQuoted(sql, index);
+    const [first, kind] = [sql.charAt(index), tokenKind(sql, index)];
+    to = kind === "comment" ? tokenEnd(sql, index) : index + 1;
+    if (kind === "comment" || UNICODE_SPACE.test(first)) continue;
+    if (kind !== "string" && kind !== "quoted_name") to = Math.max(to, wordEnd(sql, index));
+    else if (first !== "[" || index < lastBracketAt) {
+      // Of text with doubled quotes, only the last quote counts as unclosed.
+      to = quotedEnd(sql, index) ?? Math.max(to, sql.lastIndexOf(first));
+    }
     yield { text: sql.slice(index, to), index };
   }
-}
-
-/** A regular expression for doubled quotes would overflow the stack on a long text. */
-function endOfQuoted(sql: string, from: number): number {
-  const quote = sql.charAt(from);
-  let end = from;
-  while (sql[end] === quote) {
-    const closeAt = sql.indexOf(quote, end + 1);
-    if (closeAt < 0) break;
-    end = closeAt + 1;
-  }
-  return Math.max(end, from + 1);
-}
-
-function unquote(text: string): string {
-  const quote = text[0] ?? "";
-  if (quote === "[") return text.slice(1, -1);
-  if (text.length < 2 || !"'\"`".includes(quote)) return text;
-  return text.slice(1, -1).replaceAll(quote + quote, quote);
 }

@@ -3,12 +3,14 @@ import { findColumn, parseAlterColumn } from "./alter_column_syntax.ts";
 
 const ALTER = "ALTER TABLE t ALTER COLUMN a TO a";
 
-Deno.test("parseAlterColumn() reads doubled and unclosed quotes", () => {
+Deno.test("parseAlterColumn() reads malformed SQL as apply version 2 does (F3)", () => {
   const cases = {
     [`'a''b' "c"""'d'`]: ["'A''B'", '"C"""', "'D'"],
     "[a][b;]": ["[A]", "[B;]"],
     "'a''b": ["'A'", "'", "B"],
     "[a; b": ["[", "A"],
+    "1.as x'a''b' $c(;) ||": ["1", ".", "AS", "X", "'A''B'", "$C", "(", "|", "|"],
+    "\u00a0\vb\u00a0c /*": ["B\u00a0C"],
   };
   for (const [text, words] of Object.entries(cases)) {
     deepStrictEqual(parseAlterColumn(`${ALTER} ${text}`)?.alter.definition.words, words, text);

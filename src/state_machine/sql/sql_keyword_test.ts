@@ -2,9 +2,10 @@
  * The first keyword is found at any position, and the text before it is scanned only once.
  */
 import { ok, strictEqual } from "node:assert/strict";
-import { firstKeyword, firstKeywordOf } from "./sql_keyword.ts";
+import { firstKeywordOf } from "./sql_keyword.ts";
 import { TestWriter } from "../testing/fixtures.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
+import { firstKeyword } from "../../sql_text/statements.ts";
 
 Deno.test("firstKeywordOf() agrees with firstKeyword() after whitespace and comments of any length", () => {
   for (const length of [0, 1, 1000, 1008, 1015, 1022, 1024, 5000]) {

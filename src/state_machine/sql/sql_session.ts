@@ -15,10 +15,11 @@ import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import type { BindValue, ReadValue } from "../../sqlite/values.ts";
 import { StatementCache } from "../../sqlite/statement_cache.ts";
+import { firstKeyword, isBlank } from "../../sql_text/statements.ts";
 import { STATEMENTS_CACHED_MAX } from "../limits.ts";
 import { type AlterColumn, parseAlterColumn } from "./alter_column_syntax.ts";
 import { type Control, type Pragma, SqlAuthorizer, SYSTEM_TABLE_PREFIX } from "./sql_authorizer.ts";
-import { DML_KEYWORDS, firstKeyword, firstKeywordOf, isBlank } from "./sql_keyword.ts";
+import { DML_KEYWORDS, firstKeywordOf } from "./sql_keyword.ts";
 import { StatementError } from "./statement_error.ts";
 
 /** Properties of a statement that are known once it is compiled. */
