@@ -25,6 +25,11 @@ export interface Client extends Origin {
    */
   readonly watch?: (onHangUp: () => void) => () => void;
   /**
+   * Call before responding to a request whose body is still arriving. Undefined if the server lets
+   * the rest be read after the response.
+   */
+  readonly discardBody?: (() => void) | undefined;
+  /**
    * Accepts the request as a WebSocket handshake. The endpoint must return the response unchanged.
    * @throws {OperatingError} `bad_request`
    */

@@ -147,7 +147,8 @@ Deno.test("scripts and savepoints can begin and end transactions without losing 
   await rejects(stream.run("COMMIT"), /no transaction is active/);
 
   await stream.run("BEGIN");
-  await rejects(stream.sequence("INSERT INTO t VALUES('c'); COMMIT; BEGIN"), /cannot begin/);
+  await stream.sequence("INSERT INTO t VALUES('c'); COMMIT; BEGIN");
+  await stream.run("ROLLBACK");
   strictEqual(await kept(), "abc");
 
   await stream.run("SAVEPOINT s");

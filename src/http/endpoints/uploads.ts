@@ -41,7 +41,7 @@ export class Uploads {
    * return, or throw an `OperatingError`, without having read the body.
    */
   async serve(
-    { request }: Exchange,
+    { request, client }: Exchange,
     respond: (body: UnpackedStream, bodyBytes: number) => Promise<Response>,
   ): Promise<Response> {
     const { bodies, responses } = this.#options;
@@ -62,7 +62,9 @@ export class Uploads {
     const drained = body.drain().then(() => body.close());
     runInBackground(drained, requestFailure);
     // HTTP/2 has no Host header.
-    return isOver || request.headers.has("host") ? response : await heldOpen(response, drained);
+    if (!isOver && !request.headers.has("host")) return await heldOpen(response, drained);
+    if (!isOver) client?.discardBody?.();
+    return response;
   }
 
   /**

@@ -63,6 +63,7 @@ export class RelayClient {
     }
     if (reply.kind === "upgrade" || !reply.isReading) this.#bodies.delete(id);
     if (reply.kind === "upgrade") return this.#upgrade(id, client, reply);
+    if (this.#bodies.has(id) && request.headers.has("host")) client.discardBody?.();
     const body = reply.body === "" ? null : receiveContent(this.#main, reply.body);
     return new (body instanceof ReadableStream ? StreamedResponse : Response)(body, {
       status: reply.status,
