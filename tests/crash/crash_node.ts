@@ -4,6 +4,7 @@
  * creator of a `CrashSite` owns its folders, and the caller that starts a node must await its exit.
  */
 import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
+import { showLogOnFailure } from "../support/node_logs.ts";
 import { dustCommand, freePort, sleep } from "../support/process.ts";
 
 /** How the state is kept. */
@@ -73,8 +74,10 @@ export class CrashNode {
     this.#process = process;
     this.#address = address;
     this.#output = this.#collect();
+    const log = showLogOnFailure(`the node at ${address}`, () => this.#text);
     this.ended = process.status.then(async (status) => {
       await this.#output;
+      log.end();
       this.#status = status;
       return status;
     });

@@ -7,6 +7,7 @@
 import { fileURLToPath } from "node:url";
 import { resolve } from "node:path";
 import { runtimeOptions } from "../../scripts/executable/parts.ts";
+import { showLogOnFailure } from "./node_logs.ts";
 
 /** How long a node may take until it is ready. */
 export const READY_MS_MAX = 60_000;
@@ -96,7 +97,10 @@ export async function startNode(options: StartOptions = {}): Promise<TestNode> {
     stderr: "piped",
   }).spawn();
   const output = collect(process.stderr);
-  const end = watchEnd(process);
+  const end = watchEnd(
+    process,
+    showLogOnFailure(`node ${nodeId} at ${httpAddress}`, output.text).end,
+  );
   const stop = async (signal: "SIGTERM" | "SIGKILL"): Promise<Deno.CommandStatus> => {
     kill(process, signal);
     const status = await end.done;
@@ -213,12 +217,13 @@ function kill(process: Deno.ChildProcess, signal: "SIGTERM" | "SIGKILL"): void {
 }
 
 /** Records a process's exit status once it has one. */
-function watchEnd(process: Deno.ChildProcess): {
+function watchEnd(process: Deno.ChildProcess, onEnd: () => void): {
   readonly status: () => Deno.CommandStatus | undefined;
   readonly done: Promise<Deno.CommandStatus>;
 } {
   let ended: Deno.CommandStatus | undefined;
-  const watch = async (): Promise<Deno.CommandStatus> => ended = await process.status;
+  const watch = async (): Promise<Deno.CommandStatus> =>
+    ended = await process.status.finally(onEnd);
   return { status: () => ended, done: watch() };
 }
 
