@@ -1,6 +1,7 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
 import { InFlightMap } from "./in_flight_map.ts";
+import { assertProperty } from "./testing/property.ts";
 
 Deno.test("InFlightMap matches a Map under any sequence of inserts and deletes", () => {
   // Keys that collide, also across the end of the table, and keys too large for a small integer.
@@ -10,7 +11,7 @@ Deno.test("InFlightMap matches a Map under any sequence of inserts and deletes",
     fc.nat(40).map((at) => Number.MAX_SAFE_INTEGER - at),
   );
   const step = fc.tuple(fc.boolean(), number);
-  fc.assert(fc.property(fc.array(step, { maxLength: 400 }), (steps) => {
+  assertProperty(fc.property(fc.array(step, { maxLength: 400 }), (steps) => {
     const map = new InFlightMap<string>();
     const model = new Map<number, string>();
     steps.forEach(([isAdded, at], index) => {

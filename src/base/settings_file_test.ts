@@ -3,6 +3,7 @@ import { Buffer, isUtf8 } from "node:buffer";
 import fc from "fast-check";
 import { describeJsonError } from "./json_syntax.ts";
 import { parseSettings } from "./settings_file.ts";
+import { assertProperty } from "./testing/property.ts";
 import { invalidUtf8Offset } from "./text_encoding.ts";
 
 function read(content: string | Uint8Array): { name: unknown; warnings: string[] } {
@@ -47,7 +48,7 @@ Deno.test("parseSettings() names the file, line and cause of a syntax error", ()
 
 Deno.test("describeJsonError() finds an error exactly where JSON.parse fails", () => {
   const piece = fc.constantFrom("", ...'[]{},:"\\ \n0-.e/é', "true");
-  fc.assert(
+  assertProperty(
     fc.property(fc.json(), fc.nat(), fc.nat(1), piece, (json, place, removed, inserted) => {
       const at = place % (json.length + 1);
       const text = json.slice(0, at) + inserted + json.slice(at + removed);
@@ -62,7 +63,7 @@ Deno.test("describeJsonError() finds an error exactly where JSON.parse fails", (
 
 Deno.test("invalidUtf8Offset() returns the end of the longest valid prefix", () => {
   const byte = fc.constantFrom(...Uint8Array.fromHex("41808f909fa0bfc1c2e0e1edf0f4f5"));
-  fc.assert(
+  assertProperty(
     fc.property(fc.array(byte, { maxLength: 5 }), (values) => {
       let end = values.length;
       while (!isUtf8(Uint8Array.from(values.slice(0, end)))) end--;

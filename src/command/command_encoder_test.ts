@@ -3,6 +3,7 @@ import fc from "fast-check";
 import { AssertionError } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
+import { assertProperty } from "../base/testing/property.ts";
 import type { Command, ExecuteCommand } from "./command.ts";
 import { decodeCommand } from "./command_decoder.ts";
 import { CommandEncoder, encodeCommand, stampCommand } from "./command_encoder.ts";
@@ -145,7 +146,7 @@ function assertSame(actual: Command, expected: Command): void {
 }
 
 Deno.test("encodeCommand() and decodeCommand() are inverse", () => {
-  fc.assert(
+  assertProperty(
     fc.property(
       anyCommand,
       (command) => assertSame(decodeCommand(encodeCommand(command)), command),
@@ -155,7 +156,7 @@ Deno.test("encodeCommand() and decodeCommand() are inverse", () => {
 });
 
 Deno.test("CommandEncoder.encode() leaves the commands before it untouched", () => {
-  fc.assert(
+  assertProperty(
     fc.property(fc.array(anyCommand, { minLength: 1, maxLength: 30 }), (commands) => {
       const encoder = new CommandEncoder();
       const payloads = commands.map((command) => encoder.encode(command));
@@ -197,7 +198,7 @@ Deno.test("CommandEncoder.encode() computes the size of a large ASCII command in
     text,
   )
     .map((each) => Object.is(each, -0) ? 0 : each);
-  fc.assert(
+  assertProperty(
     fc.property(fc.array(fc.tuple(text, value)), (extra) => {
       const encoder = new CommandEncoder();
       const command = execute([
@@ -249,7 +250,7 @@ Deno.test("encodeCommand() writes U+FFFD for a lone surrogate, in short and long
 });
 
 Deno.test("stampCommand() changes times and seed and nothing else", () => {
-  fc.assert(
+  assertProperty(
     fc.property(
       anyExecute,
       fc.maxSafeNat().map((value) => value % NOW_MS_END),
@@ -314,7 +315,7 @@ Deno.test("CommandReader gives the ranges of text and blobs in the buffer it wal
 });
 
 Deno.test("checkCommand() refuses every truncation and every extension", () => {
-  fc.assert(
+  assertProperty(
     fc.property(anyCommand, fc.nat(), (command, cut) => {
       const payload = encodeCommand(command);
       checkCommand(payload);
@@ -333,7 +334,7 @@ Deno.test("checkCommand() and decodeCommand() quickly reject corrupt bytes with 
       for (const [place, value] of edits) payload[place % payload.length] = value;
       return payload;
     });
-  fc.assert(
+  assertProperty(
     fc.property(fc.oneof(damaged, fc.uint8Array({ maxLength: 80 })), (payload) => {
       for (const read of [checkCommand, decodeCommand]) {
         try {

@@ -5,6 +5,7 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
 import { logIndex, term } from "../base/ids.ts";
+import { assertProperty } from "../base/testing/property.ts";
 import { ChainWindow } from "./chain_window.ts";
 import { EntryPositions } from "./entry_positions.ts";
 import { POSITION_SPACING_BYTES } from "./limits.ts";
@@ -16,7 +17,7 @@ const ACTIONS = fc.array(
 );
 
 Deno.test("TermRuns knows the same terms as a plain list", () => {
-  fc.assert(fc.property(ACTIONS, (actions) => {
+  assertProperty(fc.property(ACTIONS, (actions) => {
     const runs = new TermRuns();
     runs.reset(logIndex(10), term(2));
     let first = 10;
@@ -53,7 +54,7 @@ Deno.test("TermRuns refuses terms and indexes that go back", () => {
 });
 
 Deno.test("ChainWindow holds the same chains as a plain list, also when its ring grows and wraps", () => {
-  fc.assert(fc.property(ACTIONS, (actions) => {
+  assertProperty(fc.property(ACTIONS, (actions) => {
     const window = new ChainWindow();
     const chainOf = (index: number, round: number): { high: number; low: number } => ({
       high: (index * 7919) >>> 0,

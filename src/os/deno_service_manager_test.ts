@@ -1,9 +1,10 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { hasListener, NotifySocket } from "../../tests/support/fakes/notify_socket.ts";
+import { NotifySocket, reasonAgainstListener } from "../../tests/support/fakes/notify_socket.ts";
+import { testUnless } from "../base/testing/skip.ts";
 import { ServiceManager } from "./deno_service_manager.ts";
 import { FakeClock } from "./testing/fake_clock.ts";
 
-const ignore = !(await hasListener());
+const reason = reasonAgainstListener();
 const WATCHDOG = { WATCHDOG_USEC: "4000000", WATCHDOG_PID: String(Deno.pid) };
 
 function unexpected(reason: string): void {
@@ -12,8 +13,10 @@ function unexpected(reason: string): void {
 
 for (const kind of ["path", "abstract"] as const) {
   Deno.test({
-    name: `ServiceManager sends ready, watchdog and stopping notifications to a socket's ${kind}`,
-    ignore,
+    ...testUnless(
+      reason,
+      `ServiceManager sends ready, watchdog and stopping notifications to a socket's ${kind}`,
+    ),
     fn: async () => {
       const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
       const name = kind === "path" ? `${folder}/notify` : `@${folder}`;

@@ -5,9 +5,11 @@
  */
 import { deepStrictEqual, match, notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { execute, post } from "../limits/client.ts";
 import { waitUntil } from "../limits/process_figures.ts";
-import { newDustCommand, startNode, type TestNode } from "../support/process.ts";
+import { freePort, newDustCommand, startNode, type TestNode } from "../support/process.ts";
+import { findMissingProgram } from "../support/toolchains.ts";
 
 /** The empty, preallocated log segment, which is recreated at every start. */
 const PREPARED_NAME = "prepared.tmp";
@@ -122,10 +124,7 @@ async function refuse(...args: readonly string[]): Promise<Refusal> {
 
 /** Address flags that are valid on this machine. */
 function addresses(): readonly string[] {
-  using http = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  using raft = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  const address = ({ addr }: Deno.TcpListener): string => `127.0.0.1:${addr.port}`;
-  return ["-http-addr", address(http), "-raft-addr", address(raft)];
+  return ["-http-addr", `127.0.0.1:${freePort()}`, "-raft-addr", `127.0.0.1:${freePort()}`];
 }
 
 /** Expects one line, optionally followed by the --help hint: no stack trace, no JSON dump. */
@@ -281,20 +280,25 @@ Deno.test("a corrupt or missing database file is refused in disk mode, where it 
   }, { flags: disk });
 });
 
-Deno.test("a read-only file system is refused with a one-sentence error", async () => {
-  const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
-  const mount = (...args: readonly string[]): boolean =>
-    new Deno.Command(args[0] ?? "", { args: args.slice(1), stderr: "null" }).outputSync().success;
-  try {
-    // Permissions do not restrict root. A read-only mount does, if mounting is allowed here.
-    if (!mount("mount", "-t", "tmpfs", "-o", "ro", "tmpfs", folder)) {
-      await Deno.chmod(folder, 0o500);
-      if (Deno.uid() === 0) return;
+Deno.test(
+  testUnless(
+    Deno.uid() === 0 ? findMissingProgram("unshare -m true") : undefined,
+    "a read-only file system is refused with a one-sentence error",
+  ),
+  async () => {
+    const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
+    const mount = (...args: readonly string[]): boolean =>
+      new Deno.Command(args[0] ?? "", { args: args.slice(1), stderr: "null" }).outputSync().success;
+    try {
+      // Permissions do not restrict root. A read-only mount does, if mounting is allowed here.
+      if (!mount("mount", "-t", "tmpfs", "-o", "ro", "tmpfs", folder)) {
+        await Deno.chmod(folder, 0o500);
+      }
+      assertSentence(await refuse(...addresses(), `${folder}/data`), /data/);
+      deepStrictEqual([...contents(folder)], []);
+    } finally {
+      mount("umount", folder);
+      await Deno.remove(folder, { recursive: true });
     }
-    assertSentence(await refuse(...addresses(), `${folder}/data`), /data/);
-    deepStrictEqual([...contents(folder)], []);
-  } finally {
-    mount("umount", folder);
-    await Deno.remove(folder, { recursive: true });
-  }
-});
+  },
+);

@@ -4,6 +4,7 @@
  * Needs the npm, PyPI and Go registries. An example is skipped if its toolchain is not installed.
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { readPage } from "../lint/readme_examples.ts";
 import { startNode } from "../support/process.ts";
 import { findMissingToolchain, runScript, TOOLCHAIN_CHECKS } from "../support/toolchains.ts";
@@ -45,8 +46,7 @@ Deno.test("docs/clients.md: every program on the page is a tested example", () =
 for (const { title, install, language, program, fileName, command, output } of examples) {
   const reason = findMissingToolchain(language);
   Deno.test({
-    name: `docs/clients.md: ${title}${reason === undefined ? "" : ` (skipped: ${reason})`}`,
-    ignore: reason !== undefined,
+    ...testUnless(reason, `docs/clients.md: ${title}`),
     fn: async () => {
       const directory = await Deno.makeTempDir({ prefix: "dust-client-" });
       try {

@@ -2,9 +2,9 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import {
   eventually,
-  execute,
   get,
   type Member,
+  mustExecute,
   STEADY_LEADER,
   TestCluster,
   values,
@@ -24,8 +24,8 @@ async function post({ node }: Member, path: string, body?: BodyInit): Promise<vo
 Deno.test("/debug/vars counts snapshots, joins, forwarded and queued writes, and restarts", async () => {
   await using cluster = await TestCluster.start(1, { flags: STEADY_LEADER });
   const leader = await cluster.leader();
-  await execute(leader, ["CREATE TABLE t (a)"]);
-  await execute(leader, ["DELETE FROM t", "DELETE FROM missing"], "?transaction");
+  await mustExecute(leader, ["CREATE TABLE t (a)"]);
+  await mustExecute(leader, ["DELETE FROM t", "DELETE FROM missing"], "?transaction");
   const file = await (await fetch(`${leader.node.url}/db/backup`)).arrayBuffer();
   await post(leader, "/boot", file);
   deepStrictEqual(await counts(leader, "store", "num_backups num_boots num_loads"), [1, 1, 1]);
@@ -35,7 +35,11 @@ Deno.test("/debug/vars counts snapshots, joins, forwarded and queued writes, and
     1,
     1,
   ]);
-  await execute(leader, ["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"], "?queue&wait");
+  await mustExecute(
+    leader,
+    ["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"],
+    "?queue&wait",
+  );
   deepStrictEqual(await counts(leader, "queue", "objects_rx objects_tx num_timeout"), [2, 2, 1]);
   deepStrictEqual(await counts(leader, "http", "queued_executions_num_stmts_tx"), [2]);
   const { store } = JSON.parse(await get(leader, "/status"));
@@ -48,8 +52,8 @@ Deno.test("/debug/vars counts snapshots, joins, forwarded and queued writes, and
   deepStrictEqual(await counts(leader, "cluster", "num_join_req"), [1]);
   deepStrictEqual(await counts(leader, "store", "num_joins num_restores"), [1, 0]);
   deepStrictEqual(await counts(follower, "store", "num_restores leader_changes_observed"), [1, 1]);
-  await execute(follower, ["INSERT INTO t VALUES (3)"]);
-  await execute(leader, ["INSERT INTO t VALUES (4)"]);
+  await mustExecute(follower, ["INSERT INTO t VALUES (3)"]);
+  await mustExecute(leader, ["INSERT INTO t VALUES (4)"]);
   deepStrictEqual(await counts(follower, "proxy", "remote_executions remote_executions_failed"), [
     1,
     0,
@@ -128,7 +132,7 @@ Deno.test("/debug/vars counts automatic backups and the restore of one", async (
       flags: ["--auto-backup", `${folder}/save.json`],
     });
     const saver = await source.leader();
-    await execute(saver, ["CREATE TABLE t (a)"]);
+    await mustExecute(saver, ["CREATE TABLE t (a)"]);
     const count = async (name: string): Promise<number> =>
       (await counts(saver, "uploader", name))[0] ?? NaN;
     await eventually(async () => await count("num_uploads_ok") === 1, "a backup");

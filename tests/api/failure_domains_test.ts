@@ -7,7 +7,7 @@ import { once } from "node:events";
 // @ts-types="@types/ws"
 import { WebSocket } from "ws";
 import { OtherBuild } from "../support/builds.ts";
-import { eventually } from "../support/cluster.ts";
+import { eventually, mustExecute } from "../support/cluster.ts";
 import { startNode } from "../support/process.ts";
 import { pipeline, summaryOf } from "./libsql_clients.ts";
 
@@ -50,7 +50,7 @@ Deno.test("a bug fails its request and is counted, unless it is in the code that
       /^200 (?!.*"(error|values)")/,
     );
   };
-  await post("/db/execute", "CREATE TABLE t(a)");
+  await mustExecute({ node }, ["CREATE TABLE t(a)"]);
 
   for (const statements of [[SQL_BUG], [SLOW, SQL_BUG]]) {
     match(await post("/db/query", ...statements), /^500 Internal error: [^;]*$/);

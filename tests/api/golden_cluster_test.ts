@@ -3,7 +3,7 @@
  * nodes after loss of quorum. Nodes are tested concurrently, each with one request at a time.
  */
 import { ok, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, TestCluster } from "../support/cluster.ts";
+import { eventually, get, type Member, mustExecute, TestCluster } from "../support/cluster.ts";
 import { type ClusterStep, type Part, withLeader, withoutLeader } from "./golden_cluster.ts";
 import { checkStep } from "./golden_step.ts";
 
@@ -54,7 +54,7 @@ Deno.test("golden: responses of a leader, a follower and a read-only node, with 
     cluster.add("n3"),
     cluster.add("reader", ["--raft-non-voter"]),
   ]);
-  await execute(first, ["CREATE TABLE foo (id integer not null primary key, name text)"]);
+  await mustExecute(first, ["CREATE TABLE foo (id integer not null primary key, name text)"]);
   const nodes = await runWithLeader(cluster);
 
   const left = [nodes.leader, nodes.reader];

@@ -3,6 +3,7 @@
  * request them: /status first, as soon as the port is open.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { mustExecute } from "../support/cluster.ts";
 import { startNode } from "../support/process.ts";
 
 /** A JSON document with accessors for individual members. */
@@ -120,16 +121,8 @@ Deno.test("golden: 13.1 indexes advance with writes, and /nodes agrees", async (
 
 Deno.test("golden: a killed node restarts with all acknowledged writes", async () => {
   await using first = await startNode();
-  const write = async (url: string, sql: string): Promise<unknown> => {
-    const response = await fetch(`${url}/db/execute`, {
-      method: "POST",
-      body: JSON.stringify([sql]),
-      headers: { "content-type": "application/json" },
-    });
-    return await response.json();
-  };
-  await write(first.url, "CREATE TABLE t(x INTEGER)");
-  for (let x = 1; x <= 20; x++) await write(first.url, `INSERT INTO t VALUES(${x})`);
+  await mustExecute({ node: first }, ["CREATE TABLE t(x INTEGER)"]);
+  for (let x = 1; x <= 20; x++) await mustExecute({ node: first }, [`INSERT INTO t VALUES(${x})`]);
   await first.stop("SIGKILL");
   await using second = await startNode({ dataDirectory: first.dataDirectory });
   const response = await fetch(`${second.url}/db/query?q=SELECT%20count(*),sum(x)%20FROM%20t`);

@@ -5,7 +5,7 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { request } from "node:http";
 import { text } from "node:stream/consumers";
-import { eventually, get, TestCluster } from "../support/cluster.ts";
+import { eventually, get, mustExecute, TestCluster } from "../support/cluster.ts";
 import { freePort, isReady, startNode, type TestNode } from "../support/process.ts";
 
 const FLAGS = ["--http-threads", "3"];
@@ -32,7 +32,7 @@ async function read(node: TestNode, level: string): Promise<string[]> {
 }
 
 async function fill(node: TestNode): Promise<void> {
-  await post(node, "/db/execute", '["CREATE TABLE t(a)", "INSERT INTO t VALUES(0)"]');
+  await mustExecute({ node }, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(0)"]);
 }
 
 for (const mode of [[], ["--on-disk"]]) {
@@ -41,7 +41,7 @@ for (const mode of [[], ["--on-disk"]]) {
     await fill(node);
     const backup = await (await fetch(`${node.url}/db/backup`)).bytes();
     for (let value = 1; value <= 5; value++) {
-      await post(node, "/db/execute", `["UPDATE t SET a = ${value}"]`);
+      match(await post(node, "/db/execute", `["UPDATE t SET a = ${value}"]`), /"rows_affected":1/);
       deepStrictEqual(await read(node, "weak"), [`${value}`]);
     }
     const [during] = await Promise.all([read(node, "none"), post(node, "/db/load", backup)]);

@@ -5,6 +5,7 @@
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { waitUntil } from "../limits/process_figures.ts";
+import { mustExecute } from "../support/cluster.ts";
 import { startNode, type TestNode } from "../support/process.ts";
 
 const MODES = ["ram", "disk"] as const;
@@ -73,8 +74,8 @@ for (const mode of MODES) {
       ];
       let node = await start();
       try {
-        await post(`${node.url}/db/execute`, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)"]);
-        await post(`${node.url}/db/execute`, ["CREATE TABLE u(x)"]);
+        await mustExecute({ node }, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)"]);
+        await mustExecute({ node }, ["CREATE TABLE u(x)"]);
         const send = (request: (typeof requests)[number]): Promise<Answered> =>
           post(`${node.url}/db/${request[0]}`, request[1], request[2]);
         const first: Answered[] = [];
@@ -88,7 +89,7 @@ for (const mode of MODES) {
           const again: Answered[] = [];
           for (const request of requests) again.push(await send(request));
           deepStrictEqual(again, first);
-          await post(`${node.url}/db/execute`, ["INSERT INTO t(v) VALUES('other')"]);
+          await mustExecute({ node }, ["INSERT INTO t(v) VALUES('other')"]);
         }
         const other = await post(`${node.url}/db/execute`, ["DELETE FROM t"], "a");
         strictEqual(other.status, 422);
@@ -108,7 +109,7 @@ for (const mode of MODES) {
       let retries = 0;
       let node = await startNode({ flags, dataDirectory: data });
       try {
-        await post(`${node.url}/db/execute`, ["CREATE TABLE t(id INTEGER PRIMARY KEY, k)"]);
+        await mustExecute({ node }, ["CREATE TABLE t(id INTEGER PRIMARY KEY, k)"]);
         const pending = new Map<number, string>();
         for (let round = 0; round <= KILLS; round++) {
           const isLast = round === KILLS;
@@ -186,7 +187,7 @@ Deno.test("Every response has an index; min_index waits for an index and reports
   await using node = await startNode();
   const execute = `${node.url}/db/execute`;
   const query = `${node.url}/db/query`;
-  await post(execute, ["CREATE TABLE t(x)"]);
+  await mustExecute({ node }, ["CREATE TABLE t(x)"]);
   const written = await post(execute, ["INSERT INTO t VALUES(1)"]);
   const index = Number(written.index);
   ok(index > 1);
@@ -201,7 +202,7 @@ Deno.test("Every response has an index; min_index waits for an index and reports
   strictEqual((await post(execute, [""])).index, String(index + 1));
   strictEqual((await post(`${node.url}/db/request`, ["SELECT 1"])).index, String(index + 1));
   const waiting = post(`${query}?min_index=${index + 2}`, ["SELECT count(*) AS n FROM t"]);
-  await post(execute, ["INSERT INTO t VALUES(2)"]);
+  await mustExecute({ node }, ["INSERT INTO t VALUES(2)"]);
   match((await waiting).text, /\[\[2\]\]/);
   const late = await post(`${query}?min_index=${index + 100}&timeout=150ms`, ["SELECT 1"]);
   deepStrictEqual(

@@ -9,6 +9,7 @@ import { once } from "node:events";
 import { existsSync, readdirSync } from "node:fs";
 import { connect, constants } from "node:http2";
 import { gzipSync } from "node:zlib";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { ClientError } from "../../src/cli/client/client_error.ts";
 import { NodeClient } from "../../src/cli/client/node_client.ts";
 import { loadFile } from "../../src/cli/client/restored_file.ts";
@@ -91,7 +92,7 @@ Deno.test("a follower loads files and SQL over --http-max-body, and redirects if
 
   match(await post(follower, "/db/load", LARGE_SQL), LOADED);
   for (const node of [leader, follower]) await assertLoaded(node);
-  await post(follower, "/db/load", "DELETE FROM t");
+  match(await post(follower, "/db/load", "DELETE FROM t"), /^200 (?!.*"error")/);
   strictEqual(await post(follower, "/db/load", file), '200 {"results":[]}');
   for (const node of [leader, follower]) await assertLoaded(node);
   strictEqual(await rowsOf(follower, "SELECT * FROM old"), "no such table: old");
@@ -193,7 +194,7 @@ for (const [server, flags] of SERVERS) {
       for (const body of [gzipSync(LARGE_SQL), utf16, `\ufeff${LARGE_SQL}`]) {
         match(await post(node, "/db/load", body), LOADED);
         await assertLoaded(node);
-        await post(node, "/db/load", "DROP TABLE t");
+        match(await post(node, "/db/load", "DROP TABLE t"), /^200 (?!.*"error")/);
       }
       strictEqual(await post(node, "/boot", gzipSync(file)), "200 ");
       await assertLoaded(node);
@@ -231,8 +232,7 @@ const noTmpfs = await LoopDisk.makeTmpfs(1).then(
 );
 
 Deno.test({
-  name: `a body that does not fit the disk gets 507${noTmpfs ? ` (skipped: ${noTmpfs})` : ""}`,
-  ignore: noTmpfs !== undefined,
+  ...testUnless(noTmpfs, "a body that does not fit the disk gets 507"),
   fn: async () => {
     await using disk = await LoopDisk.makeTmpfs(96);
     using ram = new TemporaryFolder();

@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
+import { assertProperty } from "../../src/base/testing/property.ts";
 import { COMMIT_GAP_MS_MAX, Liveness, REQUEST_MS_MAX } from "./liveness.ts";
 import { checkRows } from "./judge.ts";
 import { checkLists, type ListStep, type ListTransaction } from "./list_checker.ts";
@@ -178,13 +179,13 @@ Deno.test("checkRegister() agrees with a brute-force search", () => {
     return read(value === 4 ? undefined : value, span);
   }).filter(({ kind, returnedMs }) => kind !== "read" || returnedMs !== Infinity);
   const verdicts = new Set<string>();
-  fc.assert(
+  assertProperty(
     fc.property(fc.array(operation, { maxLength: 6 }), (history) => {
       const verdict = isLinearizable(history, undefined) ? "linearizable" : "violated";
       verdicts.add(verdict);
       strictEqual(checkRegister(history), verdict);
     }),
-    { numRuns: 3000, seed: 7 },
+    { numRuns: 3000 },
   );
   strictEqual(verdicts.size, 2);
 });

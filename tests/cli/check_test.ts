@@ -6,7 +6,7 @@
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { inspectDirectory } from "../../src/cli/check.ts";
 import { type InspectionReport, reportText } from "../../src/server/recovery/inspection_report.ts";
-import { eventually, execute, get, TestCluster } from "../support/cluster.ts";
+import { eventually, get, mustExecute, TestCluster } from "../support/cluster.ts";
 import { dust, startNode, type TestNode } from "../support/process.ts";
 
 const FLAGS = { "ram-dir": "/dev/shm", "sqlite-lib": "" };
@@ -195,7 +195,7 @@ Deno.test("dust recover identifies the most up-to-date node, and writes peers.js
     const nodes: { voter: boolean }[] = Object.values(JSON.parse(await get(left, "/nodes")));
     return nodes.filter(({ voter }) => voter).length === 3;
   }, "three voters");
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   const { dataDirectory, name } = left;
   const before = await contents(dataDirectory);

@@ -5,7 +5,14 @@
  */
 import { deepStrictEqual, doesNotMatch, match, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { execute, type Member, ramDirectoryOf, TestCluster, values } from "../support/cluster.ts";
+import {
+  execute,
+  type Member,
+  mustExecute,
+  ramDirectoryOf,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 import { damageLog } from "../support/damaged_log.ts";
 import { dust, type Outcome } from "../support/process.ts";
 import { compileExtension } from "../support/test_extension.ts";
@@ -21,7 +28,7 @@ async function damaged(
 ): Promise<TestCluster> {
   const cluster = await TestCluster.start(1, { flags });
   const node = only(cluster);
-  await execute(node, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)", ...schema]);
+  await mustExecute(node, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)", ...schema]);
   for (let id = 1; id <= ROWS; id++) {
     const text = `row ${id} `.padEnd(100, ".");
     match(await execute(node, [["INSERT INTO t VALUES(?, ?)", id, text]]), /"rows_affected":1/);
@@ -97,7 +104,7 @@ Deno.test("the log of a node with peers is not truncated, because the peers have
   await using cluster = await TestCluster.start(2);
   const [node, other] = cluster.members;
   if (node === undefined || other === undefined) throw new Error("no member");
-  await execute(node, ["CREATE TABLE t(v)", "INSERT INTO t VALUES('some text')"]);
+  await mustExecute(node, ["CREATE TABLE t(v)", "INSERT INTO t VALUES('some text')"]);
   for (const each of cluster.members) await each.node.stop("SIGKILL");
   await damageLog(node, "some text");
   const { code, stderr } = await cutLog(node, "lose what was written behind entry 1");

@@ -5,8 +5,10 @@
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { PREDECESSORS } from "../../src/sqlite/build/lineage.ts";
 import { declaredBuildId } from "../../src/sqlite/build/pinned_build.ts";
+import { mustExecute } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
 import { RestartableNode } from "../support/restartable_node.ts";
 
@@ -16,8 +18,8 @@ const REFUSAL = /status 65\n[^]*would be replayed with SQLite.*SIGTERM.*--allow-
 const ROWS = "SELECT v FROM t";
 
 function systemTest(name: string, fn: () => Promise<void>): void {
-  const ignore = !existsSync(SYSTEM_PATH);
-  Deno.test({ name: ignore ? `${name} (skipped: ${SYSTEM_PATH} is missing)` : name, ignore, fn });
+  const reason = existsSync(SYSTEM_PATH) ? undefined : `${SYSTEM_PATH} is missing`;
+  Deno.test({ ...testUnless(reason, name), fn });
 }
 
 /**
@@ -25,9 +27,9 @@ function systemTest(name: string, fn: () => Promise<void>): void {
  * @returns the rows.
  */
 async function write(node: RestartableNode): Promise<string> {
-  await node.sql("CREATE TABLE t(v TEXT)");
-  await node.sql("INSERT INTO t VALUES(0.1+0.2)");
-  await node.sql("INSERT INTO t VALUES(concat('a','b'))");
+  await mustExecute({ node: node.process }, ["CREATE TABLE t(v TEXT)"]);
+  await mustExecute({ node: node.process }, ["INSERT INTO t VALUES(0.1+0.2)"]);
+  await mustExecute({ node: node.process }, ["INSERT INTO t VALUES(concat('a','b'))"]);
   const rows = await node.sql(ROWS);
   match(rows, /^\[\["0\.3/);
   return rows;

@@ -1,7 +1,7 @@
 /** A node as a Unix service: signals other than a stop, and output that nothing reads. */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
-import { eventually, execute, get, values } from "../support/cluster.ts";
+import { eventually, execute, get, mustExecute, values } from "../support/cluster.ts";
 import { isReady, startNode, type TestNode } from "../support/process.ts";
 
 /** Runs the node's command line, `"$@"`, in a shell script. */
@@ -40,7 +40,7 @@ Deno.test("in a terminal, SIGHUP stops a node cleanly, even if it arrives twice"
     `exec script -qec "exec $(for word; do printf "'%s' " "$word"; done)" /dev/null >&2`,
   );
   await using node = await startNode({ under: terminal, flags: ["-raft-log-level", "INFO"] });
-  await execute({ node }, ["CREATE TABLE t(x)"]);
+  await mustExecute({ node }, ["CREATE TABLE t(x)"]);
   const pid = await pidOf(node);
   Deno.kill(pid, "SIGHUP");
   Deno.kill(pid, "SIGHUP");
@@ -148,14 +148,14 @@ Deno.test("change events wait for a standard output that is not read, and the no
     JSON.parse(await get({ node }, "/status")).cdc;
   await eventually(async () => (await cdc()).registered, "CDC");
   const insert = "INSERT INTO t VALUES(hex(zeroblob(100000)))";
-  await execute({ node }, ["CREATE TABLE t(x)", insert]);
+  await mustExecute({ node }, ["CREATE TABLE t(x)", insert]);
   const isSending = async (): Promise<boolean> =>
     JSON.parse(await get({ node }, "/debug/vars"))["cdc.service"].num_bytes_tx > 0;
   await eventually(isSending, "the first event");
-  await execute({ node }, [insert]);
+  await mustExecute({ node }, [insert]);
   deepStrictEqual(await values({ node }, "SELECT count(*) FROM t"), "[[2]]");
   await eventually(() => Promise.resolve(pipe.read().split('"INSERT"').length === 3), "the events");
   pipe.fill();
-  await execute({ node }, [insert]);
+  await mustExecute({ node }, [insert]);
   strictEqual((await node.stop("SIGTERM")).code, 0);
 });

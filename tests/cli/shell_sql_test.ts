@@ -1,6 +1,7 @@
 /** `dust shell` against a real node: transactions, dumps, arguments, errors and output settings. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { homeVariables } from "../support/home.ts";
 import { dustCommand, newDustCommand, startNode, type TestNode } from "../support/process.ts";
 
 const IDLE_MS = 2_500;
@@ -40,7 +41,7 @@ class Client {
       stdin: args.length === 0 ? "piped" : "null",
       stdout: "piped",
       stderr: "piped",
-      env: { NO_COLOR: "1", HOME: this.folder.file(".") },
+      env: { NO_COLOR: "1", ...homeVariables(this.folder.path) },
     }).spawn();
     if (args.length === 0) await new Blob([input]).stream().pipeTo(child.stdin);
     const { code, stdout, stderr } = await child.output();
@@ -75,7 +76,7 @@ class Client {
       args: ["--quiet", "--return", "--command", `stty cols 200; exec ${shell}`, "/dev/null"],
       stdin: "piped",
       stdout: "piped",
-      env: { HOME: this.folder.file("."), TERM: "xterm" },
+      env: { ...homeVariables(this.folder.path), TERM: "xterm" },
     }).spawn();
     const limit = setTimeout(() => child.kill("SIGKILL"), TERMINAL_MS_MAX);
     const writer = child.stdin.getWriter();

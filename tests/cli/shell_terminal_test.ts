@@ -3,6 +3,7 @@ import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:asse
 import { stripVTControlCharacters } from "node:util";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { query } from "../limits/client.ts";
+import { homeVariables } from "../support/home.ts";
 import { dustCommand, sleep, startNode, type TestNode } from "../support/process.ts";
 
 const OUTPUT_MS_MAX = 20_000;
@@ -19,6 +20,7 @@ const PROMPT = /:\d+> $/;
 
 /** A shell under script(1), which provides the pseudo-terminal. */
 class Terminal implements AsyncDisposable {
+  readonly #home = new TemporaryFolder();
   readonly #child: Deno.ChildProcess;
   readonly #writer: WritableStreamDefaultWriter<Uint8Array<ArrayBuffer>>;
   readonly #reading: Promise<void>;
@@ -31,7 +33,7 @@ class Terminal implements AsyncDisposable {
       args: ["--quiet", "--return", "--command", `stty cols 200; exec ${shell}`, "/dev/null"],
       stdin: "piped",
       stdout: "piped",
-      env: { HOME: "/nowhere", TERM: "xterm", ...cacheVariable(), ...environment },
+      env: { ...homeVariables(this.#home.path), TERM: "xterm", ...environment },
     }).spawn();
     this.#writer = this.#child.stdin.getWriter();
     this.#reading = this.#read();
@@ -83,6 +85,7 @@ class Terminal implements AsyncDisposable {
     if (!this.#hasExited) this.#child.kill("SIGKILL");
     await this.#reading;
     await this.#writer.close();
+    this.#home[Symbol.dispose]();
   }
 
   async #read(): Promise<void> {
@@ -103,12 +106,6 @@ class Terminal implements AsyncDisposable {
     match(text(), pattern);
     return text();
   }
-}
-
-/** Keeps Deno's module cache where it is, although the shell gets another home directory. */
-function cacheVariable(): Record<string, string> {
-  const cache = Deno.env.get("XDG_CACHE_HOME") ?? `${Deno.env.get("HOME")}/.cache`;
-  return { XDG_CACHE_HOME: cache };
 }
 
 async function execute(node: TestNode, ...statements: string[]): Promise<void> {
@@ -224,7 +221,7 @@ Deno.test("dust shell keeps whole statements in its history", async (test) => {
   await execute(node, "CREATE TABLE notes(text)");
   using home = new TemporaryFolder();
   const file = home.file(".dust_history");
-  const environment = { HOME: file.slice(0, file.lastIndexOf("/")) };
+  const environment = homeVariables(home.path);
   // As version 0.1.0 writes it: one line per entry, and a backslash means itself.
   const oldEntries = ["SELECT hex('a\\nb');", "SELECT 40 + 2;", "SELECT 40 + 3;"];
   Deno.writeTextFileSync(file, `${oldEntries.join("\n")}\n`, { mode: 0o600 });

@@ -11,11 +11,12 @@ import {
   type TestCertificate,
 } from "../../src/transport/testing/test_certificate.ts";
 import { query } from "../limits/client.ts";
-import { dustCommand, newDustCommand, startNode } from "../support/process.ts";
+import { homeVariables } from "../support/home.ts";
+import { dustCommand, freePort, newDustCommand, startNode } from "../support/process.ts";
 
 const TABLE = '{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}';
 
-const TERMINAL_MS_MAX = 20_000;
+const TERMINAL_MS_MAX = 60_000;
 
 interface Outcome {
   readonly code: number;
@@ -81,12 +82,6 @@ function startListener(bodies: string[]): TestServer {
     bodies.push(await request.text());
     return new Response(TABLE);
   });
-}
-
-/** Returns a port with no listener. */
-function freePort(): string {
-  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  return String(listener.addr.port);
 }
 
 Deno.test("dust shell exits silently when its output pipe is closed, as by head", async () => {
@@ -221,6 +216,7 @@ async function typeWith(
   ...inputs: string[]
 ): Promise<string> {
   const shell = `${dustCommand().join(" ")} shell -p ${port} ${redirect}`;
+  using home = new TemporaryFolder();
   const child = new Deno.Command("script", {
     // A process suspended by Ctrl-Z resumes immediately.
     args: [
@@ -230,7 +226,7 @@ async function typeWith(
     ],
     stdin: "piped",
     stdout: "piped",
-    env: { HOME: "/nowhere", TERM: "xterm" },
+    env: { ...homeVariables(home.path), TERM: "xterm" },
   }).spawn();
   // A shell that has stopped reading input would never exit.
   const limit = setTimeout(() => child.kill("SIGKILL"), TERMINAL_MS_MAX);
@@ -247,8 +243,11 @@ async function typeWith(
     await writer.write(new TextEncoder().encode(input));
     if (inputs.length === 0) await writer.close();
   }
-  await child.status;
+  const { signal } = await child.status;
   clearTimeout(limit);
+  const progress = `${inputs.length} inputs were not typed, and it printed ${JSON.stringify(all)}`;
+  ok(signal === null, `The shell still ran after ${TERMINAL_MS_MAX} ms; ${progress}`);
+  ok(inputs.length === 0, `The shell exited early; ${progress}`);
   return all;
 }
 
@@ -356,7 +355,7 @@ Deno.test("dust shell stops at .exit, and prints no prompt into a pipe", async (
 });
 
 Deno.test("dust shell reports an unreachable node and exits with 1", async () => {
-  const port = freePort();
+  const port = String(freePort());
   const { code, stdout, stderr } = await runShell(["-p", port], ["SELECT 1"]);
   deepStrictEqual({ code, stdout }, { code: 1, stdout: "" });
   match(stderr, new RegExp(`^ERR! Cannot reach http://127.0.0.1:${port}: .*refused`));
@@ -409,7 +408,7 @@ Deno.test("dust shell explains HTTPS errors", async () => {
 
 Deno.test("dust shell fails over to an alternative when the first node is unreachable", async () => {
   await using server = startServer(() => new Response(TABLE));
-  const args = ["-p", freePort(), "-a", `127.0.0.1:${server.port}`];
+  const args = ["-p", String(freePort()), "-a", `127.0.0.1:${server.port}`];
   const { code, stdout } = await runShell(args, [".show", ".mode csv", "SELECT 1"]);
   strictEqual(code, 0);
   ok(stdout.includes(`node: 127.0.0.1:${server.port}`), stdout);

@@ -5,7 +5,7 @@
  * restart.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { type Member, TestCluster, values } from "../support/cluster.ts";
+import { type Member, mustExecute, TestCluster, values } from "../support/cluster.ts";
 import { freePort, newDustCommand, startNode, type TestNode } from "../support/process.ts";
 
 /** Runs until it is interrupted. */
@@ -87,7 +87,7 @@ async function until(what: string, condition: () => boolean | Promise<boolean>):
 
 Deno.test("SIGTERM finishes in-flight requests and refuses new connections, even with stalled clients", async () => {
   await using node = await startNode({ flags: ["-raft-log-level", "INFO"] });
-  await post(`${node.url}/db/execute`, ["CREATE TABLE t(x)"]);
+  await mustExecute({ node }, ["CREATE TABLE t(x)"]);
   using _halfBody = await holdOn(
     node,
     "POST /db/execute HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\n[",
@@ -132,7 +132,7 @@ Deno.test("SIGTERM under load loses no acknowledged write, in RAM mode and in di
     await using first = await startNode({ flags });
     const { dataDirectory } = first;
     const acknowledged: number[] = [];
-    await post(`${first.url}/db/execute`, ["CREATE TABLE t(id INTEGER PRIMARY KEY)"]);
+    await mustExecute({ node: first }, ["CREATE TABLE t(id INTEGER PRIMARY KEY)"]);
     const writers = Array.from({ length: 8 }, (_, at) => write(first, { at, acknowledged }));
     await until("writes are in flight", () => acknowledged.length > 100);
     strictEqual((await stop(first)).code, 0, first.log());
@@ -175,7 +175,7 @@ Deno.test("SIGTERM during startup exits with status 0 and does not harm the next
       deepStrictEqual([status.code, status.signal], [0, null]);
     }
     await using node = await startNode({ dataDirectory, flags });
-    await post(`${node.url}/db/execute`, ["CREATE TABLE t(id INTEGER PRIMARY KEY)"]);
+    await mustExecute({ node }, ["CREATE TABLE t(id INTEGER PRIMARY KEY)"]);
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
@@ -209,7 +209,7 @@ async function startAndStop(args: readonly string[]): Promise<Deno.CommandStatus
 Deno.test("queued writes are written before the exit, on a leader and on a follower", async () => {
   await using cluster = await TestCluster.start(3, { flags: ["--write-queue-timeout=1h"] });
   const leader = await cluster.leader();
-  await post(`${leader.node.url}/db/execute`, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   const [follower, witness] = cluster.others(leader) as [Member, Member];
   const queue = async ({ node }: Member): Promise<void> => {
     for (let count = 0; count < 20; count++) {

@@ -3,15 +3,19 @@
  * unit file. Tests are skipped if the programs they need are not installed.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { hasListener, NotifySocket } from "../support/fakes/notify_socket.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
+import { NotifySocket, reasonAgainstListener } from "../support/fakes/notify_socket.ts";
 import { freePort, isReady, startNode } from "../support/process.ts";
+import { findMissingProgram } from "../support/toolchains.ts";
 
 const UNIT = new URL("../../scripts/systemd/dust.service", import.meta.url);
 const SETTINGS = new URL("../../scripts/systemd/dust.env", import.meta.url);
 
 Deno.test({
-  name: "a node sends systemd its ready, watchdog and stopping notifications",
-  ignore: !(await hasListener()),
+  ...testUnless(
+    reasonAgainstListener(),
+    "a node sends systemd its ready, watchdog and stopping notifications",
+  ),
   fn: async () => {
     const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
     try {
@@ -32,8 +36,10 @@ Deno.test({
 });
 
 Deno.test({
-  name: "a node that waits for other nodes does not hold up the boot",
-  ignore: !(await hasListener()),
+  ...testUnless(
+    reasonAgainstListener(),
+    "a node that waits for other nodes does not hold up the boot",
+  ),
   fn: async () => {
     await using socket = await NotifySocket.open(`@dust-test-${Deno.pid}`);
     await using node = await startNode({
@@ -48,8 +54,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "systemd accepts the unit file",
-  ignore: !(await hasAnalyzer()),
+  ...testUnless(findMissingProgram("systemd-analyze --version"), "systemd accepts the unit file"),
   fn: async () => {
     const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
     try {
@@ -77,12 +82,3 @@ Deno.test("every variable in the service's settings corresponds to a dust flag",
     match(help, new RegExp(`-${name.toLowerCase().replaceAll("_", "-")}\\b`));
   }
 });
-
-async function hasAnalyzer(): Promise<boolean> {
-  try {
-    return (await new Deno.Command("systemd-analyze", { args: ["--version"] }).output()).success;
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return false;
-    throw error;
-  }
-}

@@ -5,7 +5,9 @@ import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { compareSync, hashSync } from "bcryptjs";
 import { shellWord } from "../../src/base/shell_word.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { dustCommand, newDustCommand, type Outcome } from "../support/process.ts";
+import { findMissingProgram } from "../support/toolchains.ts";
 
 const UTF8 = new TextEncoder();
 
@@ -143,8 +145,10 @@ async function atTerminal(path: string, answers: readonly string[]): Promise<Out
 }
 
 Deno.test({
-  name: "dust user asks twice at a terminal, without echo (needs script of util-linux)",
-  ignore: Deno.build.os !== "linux" || !existsSync("/usr/bin/script"),
+  ...testUnless(
+    findMissingProgram("script --version"),
+    "dust user asks twice at a terminal, without echo",
+  ),
   fn: async () => {
     using file = new UsersFile();
     match((await atTerminal(file.path, ["secret\r", "secrte\r"])).stdout, /two entries differ/);

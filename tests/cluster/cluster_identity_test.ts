@@ -3,7 +3,15 @@
  * old backup. Neither may act as the member, and neither may cause the loss of acknowledged writes.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  mustExecute,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 import { startNode } from "../support/process.ts";
 
 async function copyFolder(from: string, to: string): Promise<void> {
@@ -16,14 +24,14 @@ Deno.test("a copied directory is fenced off, and an alarm is raised (M5)", async
   const leader = await cluster.leader();
   const [original] = cluster.others(leader);
   ok(original !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   const copy = `${original.dataDirectory}-copy`;
   await copyFolder(original.dataDirectory, copy);
   const { name: nodeId, flags } = original;
   await using twin = await startNode({ nodeId, dataDirectory: copy, flags, isNotAwaited: true });
   await eventually(async () => {
     const logs = cluster.members.map(({ node }) => node.log()).join("");
-    await execute(leader, ["INSERT INTO t VALUES(1)"]);
+    await mustExecute(leader, ["INSERT INTO t VALUES(1)"]);
     return /Two processes have the same node identity|Another process with this identity/.test(
       logs,
     );
@@ -38,12 +46,12 @@ Deno.test("a directory restored from an old copy does not resume as the same mem
   const leader = await cluster.leader();
   const [restored, other] = cluster.others(leader);
   ok(restored !== undefined && other !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   await restored.node.stop("SIGTERM");
   const backup = `${restored.dataDirectory}-backup`;
   await copyFolder(restored.dataDirectory, backup);
   await cluster.restart(restored);
-  for (let i = 0; i < 20; i++) await execute(leader, ["INSERT INTO t VALUES(1)"]);
+  for (let i = 0; i < 20; i++) await mustExecute(leader, ["INSERT INTO t VALUES(1)"]);
   strictEqual(await values(restored, "SELECT count(*) FROM t"), "[[21]]");
   await restored.node.stop("SIGKILL");
   await Deno.remove(restored.dataDirectory, { recursive: true });

@@ -8,6 +8,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   ramDirectoryOf,
   TestCluster,
   values,
@@ -39,7 +40,7 @@ Deno.test("a read-only node has all data and no vote", async () => {
   await using cluster = await TestCluster.start(1);
   const [first] = cluster.members;
   ok(first !== undefined);
-  await execute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   const reader = await cluster.add("reader", ["--raft-non-voter"]);
   strictEqual(await values(reader, "SELECT count(*) FROM t", "auto"), "[[1]]");
   match(await execute(reader, ["INSERT INTO t VALUES(2)"]), /"rows_affected":1/);
@@ -55,12 +56,12 @@ Deno.test("a removed member leaves immediately, and rejoins as a new member with
   await using cluster = await TestCluster.start(3);
   const [first, second, third] = cluster.members;
   ok(first !== undefined && second !== undefined && third !== undefined);
-  await execute(first, ["CREATE TABLE t(a)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)"]);
   strictEqual(await remove(second, "n3"), 200);
   strictEqual((await names(second)).join(), "n1,n2");
   strictEqual(await remove(second, "n3"), 200, "again is allowed");
   strictEqual(await remove(second, "nobody"), 200);
-  await execute(first, ["INSERT INTO t VALUES(1)"]);
+  await mustExecute(first, ["INSERT INTO t VALUES(1)"]);
   await third.node.stop("SIGTERM");
   await cluster.restart(third);
   strictEqual((await names(first)).join(), "n1,n2,n3");
@@ -74,7 +75,7 @@ Deno.test("a leader can be removed, and the last voter cannot", async () => {
   const leader = await cluster.leader();
   const [other] = cluster.others(leader);
   ok(other !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   strictEqual(await remove(other, leader.name), 200);
   await eventually(async () => (await names(other)).join() === other.name, "the removal");
   match(await execute(other, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
@@ -86,7 +87,7 @@ Deno.test("a voter cannot be removed if the rest would lack a quorum, until the 
   const leader = await cluster.leader();
   const [gone, alive] = cluster.others(leader);
   ok(gone !== undefined && alive !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   await gone.node.stop("SIGKILL");
   await eventually(async () => {
     return (await get(leader, "/status?key=cluster.peers")).includes('"control_connected":false');
@@ -103,7 +104,7 @@ Deno.test("a node that lost its directory replaces its old membership under a ne
   const leader = await cluster.leader();
   const [lost, other] = cluster.others(leader);
   ok(lost !== undefined && other !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   await lost.node.stop("SIGKILL");
   await Deno.remove(lost.dataDirectory, { recursive: true });
   await cluster.restart(lost, ["--join", other.node.raftAddress]);
@@ -117,7 +118,7 @@ Deno.test("joining with a live member's name or address is refused without distu
   await using cluster = await TestCluster.start(2);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
-  await execute(first, ["CREATE TABLE t(a)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)"]);
   const flags = ["--join", first.node.raftAddress];
   await rejects(
     startNode({ nodeId: "n2", flags }),
@@ -145,7 +146,7 @@ Deno.test("a member restarts with new addresses, and all members learn them", as
   const leader = await cluster.leader();
   const [moved, other] = cluster.others(leader);
   ok(moved !== undefined && other !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   await moved.node.stop("SIGTERM");
   const { name: nodeId, dataDirectory, flags } = moved;
   moved.node = await startNode({ nodeId, dataDirectory, flags });
@@ -181,7 +182,7 @@ Deno.test("all members can restart at once with new addresses, including each ot
   const { members } = cluster;
   const [first] = members;
   ok(first !== undefined);
-  await execute(first, ["CREATE TABLE t(a)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)"]);
   const isKnown = async (): Promise<boolean> => {
     const nodes = JSON.parse(await get(first, "/nodes"));
     return members.every(({ name, node }) => nodes[name]?.addr === node.raftAddress);
@@ -204,7 +205,7 @@ Deno.test("members with new addresses find each other through a commonly known m
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
   await first.node.stop("SIGKILL");
-  await execute(second, ["CREATE TABLE t(a)"]);
+  await mustExecute(second, ["CREATE TABLE t(a)"]);
   const places = cluster.members.map(newPlace);
   await moveAll(cluster, { places, flags: ["--join", places[0]?.raftAddress ?? ""] });
   match(await execute(first, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
@@ -257,7 +258,7 @@ Deno.test("a node of another cluster is refused because of its cluster id (M3)",
   const [home, stranger] = foreign.members;
   ok(first !== undefined && second !== undefined);
   ok(home !== undefined && stranger !== undefined);
-  await execute(first, ["CREATE TABLE t(a)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)"]);
   await second.node.stop("SIGKILL");
   await stranger.node.stop("SIGKILL");
   await home.node.stop("SIGKILL");
@@ -313,7 +314,7 @@ Deno.test("a node that removes itself at shutdown leaves immediately, and the ot
   const leader = await cluster.leader();
   const [other] = cluster.others(leader);
   ok(other !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   strictEqual((await leader.node.stop("SIGTERM")).code, 0);
   strictEqual((await names(other)).join(), other.name);
   match(await execute(other, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
@@ -324,7 +325,7 @@ Deno.test("a node that removes itself at shutdown remains a member until its in-
   const leader = await cluster.leader();
   const [follower] = cluster.others(leader);
   ok(follower !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   const write = async (): Promise<void> => {
     try {
       for (;;) match(await execute(follower, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
@@ -355,7 +356,7 @@ Deno.test("/status shows the connections to peers", async () => {
   await using cluster = await TestCluster.start(2);
   const [first] = cluster.members;
   ok(first !== undefined);
-  await execute(first, ["CREATE TABLE t(a)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)"]);
   const peers = JSON.parse(await get(first, "/status?key=cluster.peers"));
   strictEqual(peers.length, 1);
   ok(peers[0].control_connected && peers[0].sent_messages.append > 0);

@@ -9,6 +9,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   ramDirectoryOf,
   TestCluster,
   values,
@@ -33,7 +34,7 @@ Deno.test("a single survivor continues alone, and the other nodes then belong to
   const leader = await cluster.leader();
   const [survivor, late] = cluster.others(leader);
   ok(survivor !== undefined && late !== undefined);
-  await execute(survivor, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(survivor, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   const peers = `${survivor.dataDirectory}/raft/peers.json`;
   await Deno.writeTextFile(peers, '[{"id":"other","address":"127.0.0.1:1"}]');
@@ -63,9 +64,9 @@ Deno.test("two survivors agree on the more up-to-date one, and the other joins i
   const leader = await cluster.leader();
   const [behind, ahead] = cluster.others(leader);
   ok(behind !== undefined && ahead !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   await behind.node.stop("SIGKILL");
-  await execute(leader, ["INSERT INTO t VALUES(2)"]);
+  await mustExecute(leader, ["INSERT INTO t VALUES(2)"]);
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   await list([behind, ahead]);
   await Promise.all([startAgain(behind), startAgain(ahead)]);
@@ -104,7 +105,7 @@ Deno.test("a node killed after archiving its data resumes joining and never boot
   await using cluster = await TestCluster.start(2);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
-  await execute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   // The leader is at least as up to date as the other node, and a tie goes to the lower name.
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   await list([first, second]);
@@ -118,7 +119,7 @@ Deno.test("the chosen survivor can crash before the new cluster exists, after th
   await using cluster = await TestCluster.start(2);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
-  await execute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   await list([first, second]);
   const { dataDirectory, flags } = first;

@@ -3,7 +3,15 @@
  * keeps serving. Covers a node that was down and a node that joins late, in both storage modes.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  mustExecute,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 
 const ROWS = 400;
 
@@ -27,18 +35,18 @@ for (const mode of [[], ["--on-disk"]]) {
     const leader = await cluster.leader();
     const [late, other] = cluster.others(leader);
     ok(late !== undefined && other !== undefined);
-    await execute(leader, ["CREATE TABLE t(a)"]);
+    await mustExecute(leader, ["CREATE TABLE t(a)"]);
     await late.node.stop("SIGKILL");
     await writeAndCompact(leader);
     // Compaction removes only whole segments, so keep writing until the log starts a new one.
     await eventually(async () => {
       if (await firstLogIndex(leader) > 10) return true;
       const text = "x".repeat(2_000_000);
-      for (let i = 0; i < 8; i++) await execute(leader, [["INSERT INTO t VALUES(?)", text]]);
+      for (let i = 0; i < 8; i++) await mustExecute(leader, [["INSERT INTO t VALUES(?)", text]]);
       await fetch(`${leader.node.url}/snapshot?trailing_logs=1`, { method: "POST" });
       return false;
     }, "a log that begins later");
-    await execute(leader, ["DELETE FROM t WHERE a <> 1"]);
+    await mustExecute(leader, ["DELETE FROM t WHERE a <> 1"]);
     await cluster.restart(late);
     strictEqual(await values(late, "SELECT count(*) FROM t"), `[[${ROWS}]]`);
     match(await execute(late, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);

@@ -8,6 +8,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   STEADY_LEADER,
   TestCluster,
   values,
@@ -66,7 +67,7 @@ Deno.test("three nodes: writes and reads of every level on every node", async ()
 Deno.test("a killed leader is replaced without losing acknowledged writes, and rejoins", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
-  await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   const [witness, other] = cluster.others(leader);
   ok(witness !== undefined && other !== undefined);
   await leader.node.stop("SIGKILL");
@@ -78,7 +79,7 @@ Deno.test("a killed leader is replaced without losing acknowledged writes, and r
   ok(nodes[leader.name].error.length > 0);
   await cluster.restart(leader);
   strictEqual(await values(leader, "SELECT count(*) FROM t"), "[[2]]");
-  await execute(leader, ["INSERT INTO t VALUES(3)"]);
+  await mustExecute(leader, ["INSERT INTO t VALUES(3)"]);
   for (const member of cluster.members) {
     strictEqual(await values(member, "SELECT count(*) FROM t"), "[[3]]");
   }
@@ -107,7 +108,7 @@ Deno.test("a write retried with its idempotency key returns the original respons
   const leader = await cluster.leader();
   const [one, two] = cluster.others(leader);
   ok(one !== undefined && two !== undefined);
-  await execute(leader, ["CREATE TABLE t(id INTEGER PRIMARY KEY, a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(id INTEGER PRIMARY KEY, a)"]);
   const send = async ({ node }: Member, value: number): Promise<Response> =>
     await fetch(`${node.url}/db/execute`, {
       method: "POST",
@@ -116,7 +117,7 @@ Deno.test("a write retried with its idempotency key returns the original respons
     });
   const first = await (await send(one, 1)).text();
   match(first, /"last_insert_id":1,"rows_affected":1/);
-  await execute(two, ["INSERT INTO t(a) VALUES(2)"]);
+  await mustExecute(two, ["INSERT INTO t(a) VALUES(2)"]);
   for (const member of cluster.members) strictEqual(await (await send(member, 1)).text(), first);
   await leader.node.stop("SIGKILL");
   for (const member of [one, two]) strictEqual(await (await send(member, 1)).text(), first);
@@ -130,7 +131,7 @@ Deno.test("a leader that shuts down transfers leadership, and no request fails m
   const leader = await cluster.leader();
   const [witness] = cluster.others(leader);
   ok(witness !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   let written = 0;
   let isOver = false;
   const writing = (async () => {

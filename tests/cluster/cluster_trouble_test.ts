@@ -2,16 +2,17 @@
  * Diagnostics for problems that only an operator can fix. They must be accurate and actionable.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { RawClient } from "../limits/raw_client.ts";
 import {
   eventually,
-  execute,
   get,
   type Member,
+  mustExecute,
   ramDirectoryOf,
   TestCluster,
 } from "../support/cluster.ts";
-import { hasListener, NotifySocket } from "../support/fakes/notify_socket.ts";
+import { NotifySocket, reasonAgainstListener } from "../support/fakes/notify_socket.ts";
 import { freePort, startNode } from "../support/process.ts";
 
 Deno.test("a node that lost its directory and bootstrapped its own cluster is not shown as the former member", async () => {
@@ -90,13 +91,15 @@ async function startRemoved(member: Member, notifySocket: string): Promise<void>
 }
 
 Deno.test({
-  name: "a node that learns it was removed while it was down does not report ready",
-  ignore: !(await hasListener()),
+  ...testUnless(
+    reasonAgainstListener(),
+    "a node that learns it was removed while it was down does not report ready",
+  ),
   fn: async () => {
     await using cluster = await TestCluster.start(3);
     const [first, , third] = cluster.members;
     ok(first !== undefined && third !== undefined);
-    await execute(first, ["CREATE TABLE t(a)"]);
+    await mustExecute(first, ["CREATE TABLE t(a)"]);
     await third.node.stop("SIGKILL");
     const body = JSON.stringify({ id: "n3" });
     const response = await fetch(`${first.node.url}/remove`, { method: "DELETE", body });

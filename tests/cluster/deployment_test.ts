@@ -1,6 +1,13 @@
 /** What deployments written for rqlite rely on: exit statuses, peers.json and bounded archives. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  get,
+  type Member,
+  mustExecute,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 import { freePort, startNode } from "../support/process.ts";
 
 function archives({ dataDirectory }: Member): string[] {
@@ -34,7 +41,7 @@ Deno.test("non_voter in peers.json makes a read replica, which loses a tie with 
   await using cluster = await TestCluster.start(2);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
-  await execute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   await eventually(async () => !(await get(first, "/nodes")).includes('"voter":false'), "voters");
   strictEqual(await values(second, "SELECT count(*) FROM t"), "[[1]]");
   await Promise.all(cluster.members.map(({ node }) => node.stop("SIGKILL")));

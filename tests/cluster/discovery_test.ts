@@ -4,9 +4,10 @@
  * a resolv.conf provided by the test, which requires root.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
-import { eventually, execute, get, type Member, values } from "../support/cluster.ts";
-import { NameServer } from "../support/fakes/name_server.ts";
-import { startNode } from "../support/process.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
+import { eventually, get, type Member, mustExecute, values } from "../support/cluster.ts";
+import { NameServer, reasonAgainstNameServer } from "../support/fakes/name_server.ts";
+import { freePort, startNode } from "../support/process.ts";
 
 const NAME_SERVER = "127.0.0.53";
 const RESOLVER = `nameserver ${NAME_SERVER}\nsearch nowhere.test test\noptions ndots:5\n`;
@@ -17,31 +18,11 @@ const REPLICA = [
   "--raft-non-voter",
 ];
 
-/** Whether the test can give a process its own resolv.conf and run a name server here. */
-async function mayResolve(): Promise<boolean> {
-  const mount = ["-m", "mount", "--bind", "/etc/hosts", "/etc/resolv.conf"];
-  try {
-    const { success } = new Deno.Command("unshare", { args: mount, stderr: "null" }).outputSync();
-    if (!success) return false;
-    await using server = new NameServer({ hosts: {}, services: {} });
-    await server.listen(NAME_SERVER);
-    return true;
-  } catch (error) {
-    // The command is missing, or the port is privileged or already in use.
-    if (error instanceof Error && "code" in error) return false;
-    throw error;
-  }
-}
-
-function freePort(): number {
-  using listener = Deno.listen({ hostname: NAME_SERVER, port: 0 });
-  return listener.addr.port;
-}
-
 Deno.test({
-  name:
+  ...testUnless(
+    await reasonAgainstNameServer(NAME_SERVER),
     "nodes form a cluster through a shared DNS name, and find each other again after all addresses change",
-  ignore: !(await mayResolve()),
+  ),
   fn: async () => {
     const folder = await Deno.makeTempDir({ prefix: "dust-discovery-" });
     const [httpPort, raftPort] = [freePort(), freePort()];
@@ -77,7 +58,7 @@ Deno.test({
         const [first] = members;
         const last = members.at(-1);
         ok(first !== undefined && last !== undefined);
-        await execute(first, [
+        await mustExecute(first, [
           "CREATE TABLE IF NOT EXISTS t(a)",
           `INSERT INTO t VALUES('${network}')`,
         ]);

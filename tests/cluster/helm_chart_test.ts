@@ -4,8 +4,17 @@
  * test, which requires root.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, untilFacts, values } from "../support/cluster.ts";
-import { NameServer } from "../support/fakes/name_server.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  mustExecute,
+  untilFacts,
+  values,
+} from "../support/cluster.ts";
+import { NameServer, reasonAgainstNameServer } from "../support/fakes/name_server.ts";
 import { freePort, READY_MS_MAX, startNode, waitUntilReady } from "../support/process.ts";
 
 const NAME_SERVER = "127.0.53.1";
@@ -13,20 +22,6 @@ const REPLICA = "rqlite-readonly-0";
 
 /** Well below the 30 s for which gRPC keeps an address by default. */
 const NEW_ADDRESS_MS_MAX = 15_000;
-
-async function mayResolve(): Promise<boolean> {
-  const mount = ["-m", "mount", "--bind", "/etc/hosts", "/etc/resolv.conf"];
-  try {
-    const { success } = new Deno.Command("unshare", { args: mount, stderr: "null" }).outputSync();
-    await using server = new NameServer({ hosts: {}, services: {} });
-    if (success) await server.listen(NAME_SERVER);
-    return success;
-  } catch (error) {
-    // The command is missing, or the port is privileged or already in use.
-    if (error instanceof Error && "code" in error) return false;
-    throw error;
-  }
-}
 
 class Release implements AsyncDisposable {
   readonly folder = Deno.makeTempDirSync({ prefix: "dust-helm-" });
@@ -125,8 +120,10 @@ async function members(witness: Member): Promise<string> {
 }
 
 Deno.test({
-  name: "the Helm chart's command lines start, scale up and recover a cluster (needs root)",
-  ignore: !(await mayResolve()),
+  ...testUnless(
+    await reasonAgainstNameServer(NAME_SERVER),
+    "the Helm chart's command lines start, scale up and recover a cluster",
+  ),
   fn: async () => {
     await using release = new Release();
     await release.dns.listen(NAME_SERVER);
@@ -135,7 +132,7 @@ Deno.test({
     const list = (): Promise<string> => members(release.pod("rqlite-0"));
 
     await release.start(["rqlite-0"], 1);
-    await execute(release.pod("rqlite-0"), ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+    await mustExecute(release.pod("rqlite-0"), ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
     await release.start(all.slice(1), 3);
     await untilFacts(list, (found) => found === whole, READY_MS_MAX);
 

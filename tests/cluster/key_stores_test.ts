@@ -1,8 +1,9 @@
 /** Tests the discovery key against a real etcd and a real Consul, with rqlite's settings. */
 import { deepStrictEqual, fail, notStrictEqual, rejects, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import type { SharedKey } from "../../src/discovery/shared_key.ts";
 import { openSharedKey } from "../../src/discovery/store_settings.ts";
-import { install, unlessMissing } from "../support/conda.ts";
+import { install } from "../support/conda.ts";
 import { CONSUL, CONSUL_TOKEN, ETCD, startConsul, startEtcd } from "../support/key_stores.ts";
 import { freePort } from "../support/process.ts";
 
@@ -43,7 +44,7 @@ async function checkKey(key: SharedKey): Promise<void> {
 }
 
 Deno.test(
-  unlessMissing(noEtcd, "etcd: a key is replaced once, through any reachable member, with a login"),
+  testUnless(noEtcd, "etcd: a key is replaced once, through any reachable member, with a login"),
   async () => {
     await using etcd = await startEtcd();
     const closed = `127.0.0.1:${freePort()}`;
@@ -68,7 +69,7 @@ Deno.test(
 );
 
 Deno.test(
-  unlessMissing(
+  testUnless(
     noEtcd,
     "etcd: a client certificate's common name is the user, and the server is verified",
   ),
@@ -90,7 +91,7 @@ Deno.test(
 );
 
 Deno.test(
-  unlessMissing(
+  testUnless(
     noConsul,
     "Consul: a key is replaced once, with the token from settings, files or variables",
   ),
@@ -118,7 +119,7 @@ Deno.test(
 );
 
 Deno.test(
-  unlessMissing(noConsul, "Consul: every field of tls_config works, and the server is verified"),
+  testUnless(noConsul, "Consul: every field of tls_config works, and the server is verified"),
   async () => {
     await using consul = await startConsul();
     const { tlsAddress: address, folder } = consul;
@@ -155,7 +156,7 @@ Deno.test(
 );
 
 Deno.test(
-  unlessMissing(noEtcd, "etcd: a proxy that does not pass gRPC still works, also under a path"),
+  testUnless(noEtcd, "etcd: a proxy that does not pass gRPC still works, also under a path"),
   async () => {
     await using etcd = await startEtcd({ hasGateway: true });
     const address = { hostname: "127.0.0.1", port: 0, onListen: () => {} };
@@ -170,13 +171,13 @@ Deno.test(
   },
 );
 
-Deno.test(unlessMissing(noEtcd, "etcd: an endpoint may be a Unix socket"), async () => {
+Deno.test(testUnless(noEtcd, "etcd: an endpoint may be a Unix socket"), async () => {
   await using etcd = await startEtcd();
   await checkKey(await open("etcd-kv", { endpoints: [etcd.socket] }));
   strictEqual(await readEtcd({ endpoints: [`127.0.0.1:${freePort()}`, etcd.socket] }), "ü");
 });
 
-Deno.test(unlessMissing(noConsul, "Consul: the address may be a Unix socket"), async () => {
+Deno.test(testUnless(noConsul, "Consul: the address may be a Unix socket"), async () => {
   await using consul = await startConsul();
   await checkKey(await open("consul-kv", { address: consul.socket, token: CONSUL_TOKEN }));
 });

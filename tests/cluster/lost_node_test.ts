@@ -5,7 +5,14 @@
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { RELAY_LEASE_ENDED_MS } from "../../src/node/transaction/relay_leases.ts";
 import { pipeline, type PipelineReply, summaryOf } from "../api/libsql_clients.ts";
-import { eventually, execute, type Member, type TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  execute,
+  type Member,
+  mustExecute,
+  type TestCluster,
+  values,
+} from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
 import { ProxiedCluster } from "../support/proxied_cluster.ts";
 
@@ -50,7 +57,7 @@ async function assertUnlocked(member: Member): Promise<void> {
 Deno.test("A transaction through a follower, and an admin call, when a node is lost", async (test) => {
   await using cluster = await ProxiedCluster.start(3, { flags });
   const { network } = cluster;
-  await execute(await cluster.leader(), ["CREATE TABLE t(a)"]);
+  await mustExecute(await cluster.leader(), ["CREATE TABLE t(a)"]);
 
   for (const sql of [LARGE, "ROLLBACK"]) {
     await test.step(`a frozen leader fails ${sql.slice(0, 8)} when it is replaced`, async () => {

@@ -3,7 +3,7 @@
  * an old term after the next election.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, values } from "../support/cluster.ts";
+import { eventually, execute, get, type Member, mustExecute, values } from "../support/cluster.ts";
 import { ProxiedCluster } from "../support/proxied_cluster.ts";
 
 async function raftStatus(member: Member): Promise<Record<string, unknown>> {
@@ -16,7 +16,7 @@ Deno.test("two of three nodes commit after a partition whose packets arrive a te
   const leader = await cluster.leader();
   const [follower, dead] = cluster.others(leader);
   ok(follower !== undefined && dead !== undefined);
-  await execute(leader, ["CREATE TABLE t(a)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)"]);
   await dead.node.stop("SIGKILL");
   // The follower has applied all that is committed, so it needs no snapshot.
   strictEqual(await values(follower, "SELECT count(*) FROM t", "strong"), "[[0]]");

@@ -11,6 +11,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   STEADY_LEADER,
   TestCluster,
   values,
@@ -47,7 +48,7 @@ Deno.test("the feature level rises when the last member is upgraded, after which
   const rollout = new Rollout(cluster);
   const [first, second, third] = cluster.members as [Member, Member, Member];
   await untilLevel(cluster, old);
-  await execute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   for (const member of [first, second]) {
     await rollout.restartAs(member, newer.program);
     strictEqual(await levelOf(member, "build"), old + 1);
@@ -111,7 +112,7 @@ Deno.test("replicas end equal after a rolling upgrade under load to a build whos
   const rollout = new Rollout(cluster);
   const leader = await cluster.leader();
   const [first, second] = cluster.others(leader) as [Member, Member];
-  await execute(leader, ["CREATE TABLE w(id INTEGER PRIMARY KEY, value)"]);
+  await mustExecute(leader, ["CREATE TABLE w(id INTEGER PRIMARY KEY, value)"]);
   await using load = new WriteLoad(cluster, "sin(?1)");
   await rollout.restartAs(first, newer.program);
   // The old build has the majority, so the upgraded node is re-seeded, and then diverges again.

@@ -18,7 +18,7 @@ const PROGRAM = (Deno.env.get("PATH") ?? "").split(":")
   .flatMap((folder) => [`${folder}/chromium`, `${folder}/google-chrome`])
   .find((path) => existsSync(path));
 
-export const SKIP_REASON = PROGRAM === undefined ? " (skipped: Chromium is not installed)" : "";
+export const SKIP_REASON = PROGRAM === undefined ? "Chromium is not installed" : undefined;
 
 export interface Browser extends AsyncDisposable {
   open(url: string, options?: BrowserContextOptions): Promise<Page>;

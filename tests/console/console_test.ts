@@ -2,11 +2,13 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import type { Page } from "playwright-core";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import {
   eventually,
   execute,
   type Member,
+  mustExecute,
   STEADY_LEADER,
   TestCluster,
   values,
@@ -198,7 +200,7 @@ async function checkCluster({ page, own, cluster }: Scene): Promise<void> {
   const figure = async (name: string) =>
     parseFloat(await page.getByLabel(name, { exact: true }).locator("strong").innerText());
   await eventually(async () => {
-    await execute(leader, ["UPDATE customer SET credit = credit + 1"]);
+    await mustExecute(leader, ["UPDATE customer SET credit = credit + 1"]);
     await values(leader, "SELECT 1");
     return Math.min(await figure("Writes"), await figure("Reads"), await figure("Latency")) > 0;
   }, "figures of another node's traffic");
@@ -267,8 +269,7 @@ async function checkReader({ browser, own, cluster }: Scene, usersPath: string):
 }
 
 Deno.test({
-  name: `the web console${SKIP_REASON}`,
-  ignore: SKIP_REASON !== "",
+  ...testUnless(SKIP_REASON, "the web console"),
   fn: async (test) => {
     using folder = new TemporaryFolder();
     const [usersPath, backupPath] = [folder.file("users.json"), folder.file("backup.json")];

@@ -5,6 +5,7 @@
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { parse, parseAllDocuments } from "yaml";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { eventually } from "../support/cluster.ts";
 import { dust } from "../support/process.ts";
 import {
@@ -19,8 +20,7 @@ import {
 const reason = whyUnavailable();
 
 function sandboxTest(name: string, fn: () => Promise<void>): void {
-  const isSkipped = reason !== undefined;
-  Deno.test({ name: isSkipped ? `${name} (skipped: ${reason})` : name, ignore: isSkipped, fn });
+  Deno.test({ ...testUnless(reason, name), fn });
 }
 
 /** Waits until the command succeeds in the container. */
@@ -80,7 +80,7 @@ sandboxTest("The image runs a node with rqlite's defaults, and keeps its data", 
   match(stdout + stderr, /^1000\n.*\b65536\n.*Read-only file system.*Permission denied/s);
 
   // More than /dev/shm holds.
-  await sql(node, "CREATE TABLE t(b)");
+  doesNotMatch(await sql(node, "CREATE TABLE t(b)"), /error/);
   for (let count = 0; count < 7; count++) {
     match(await sql(node, "INSERT INTO t VALUES(zeroblob(10000000))"), /"rows_affected":1/);
   }
@@ -207,7 +207,7 @@ sandboxTest("The compose file's services form a cluster, and form it again", asy
   const nodes = [first, ...names.slice(1).map(up)];
   for (const node of nodes) await until(node, HEALTH_CHECK);
   deepStrictEqual(await voters(first), names.map((name) => `${name} ${name}:4002`));
-  await sql(first, "CREATE TABLE t AS SELECT 42");
+  doesNotMatch(await sql(first, "CREATE TABLE t AS SELECT 42"), /error/);
   await Promise.all(nodes.map((node) => node.kill()));
   for (const node of names.map(up)) {
     await until(node, HEALTH_CHECK);
@@ -261,7 +261,7 @@ sandboxTest(
     ok(first !== undefined && second !== undefined && third !== undefined);
     for (const pod of [first, second, third]) await until(pod, startup);
     deepStrictEqual(await voters(first), names.map((name) => `${name} ${name}.${domain}:4002`));
-    await sql(first, "CREATE TABLE t AS SELECT 42");
+    doesNotMatch(await sql(first, "CREATE TABLE t AS SELECT 42"), /error/);
 
     const endless =
       "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) INSERT INTO t SELECT count(*) FROM n";

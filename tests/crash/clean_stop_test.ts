@@ -3,7 +3,9 @@
  * and a full disk.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { hasListener, NotifySocket } from "../support/fakes/notify_socket.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
+import { mustExecute } from "../support/cluster.ts";
+import { NotifySocket, reasonAgainstListener } from "../support/fakes/notify_socket.ts";
 import { sleep } from "../support/process.ts";
 import { RestartableNode } from "../support/restartable_node.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "./loop_disk.ts";
@@ -15,16 +17,15 @@ const ENDLESS_WRITE =
 const CALLS_MAX = 20;
 
 const noStrace = await reasonAgainstStrace();
-const noListener = await hasListener() ? undefined : "no program listens on a datagram socket";
+const noListener = reasonAgainstListener();
 
-function testUnless(reason: string | undefined, name: string, fn: () => Promise<void>): void {
-  const suffix = reason === undefined ? "" : ` (skipped: ${reason})`;
-  Deno.test({ name: `${name}${suffix}`, ignore: reason !== undefined, fn });
+function optionalTest(reason: string | undefined, name: string, fn: () => Promise<void>): void {
+  Deno.test({ ...testUnless(reason, name), fn });
 }
 
 async function fill(node: RestartableNode): Promise<void> {
-  await node.sql("CREATE TABLE t(v)");
-  await node.sql("INSERT INTO t VALUES(zeroblob(1000000))");
+  await mustExecute({ node: node.process }, ["CREATE TABLE t(v)"]);
+  await mustExecute({ node: node.process }, ["INSERT INTO t VALUES(zeroblob(1000000))"]);
 }
 
 async function assertRowsAfterReboot(node: RestartableNode, rows: number): Promise<void> {
@@ -47,7 +48,7 @@ for (const flags of [[], ["--on-disk"]]) {
     match((await node.offline("check")).stdout, /no writes to replay/);
   });
 
-  testUnless(noStrace, `a kill during a clean stop loses nothing, ${mode}`, async () => {
+  optionalTest(noStrace, `a kill during a clean stop loses nothing, ${mode}`, async () => {
     await using node = new RestartableNode({ flags });
     await node.start();
     await fill(node);
@@ -55,7 +56,7 @@ for (const flags of [[], ["--on-disk"]]) {
     for (const call of ["fsync", "fdatasync", "rename"] as const) {
       let number = 1;
       for (; number <= CALLS_MAX; number++) {
-        await node.sql("INSERT INTO t VALUES(1)");
+        await mustExecute({ node: node.process }, ["INSERT INTO t VALUES(1)"]);
         const tracer = await attachFault(node.process.pid, { call, number, fault: "signal=KILL" });
         const { success } = await node.process.stop("SIGTERM");
         await tracer.ended;
@@ -67,7 +68,7 @@ for (const flags of [[], ["--on-disk"]]) {
   });
 }
 
-testUnless(noStrace ?? noListener, "a slow snapshot extends the stop beyond 10 s", async () => {
+optionalTest(noStrace ?? noListener, "a slow snapshot extends the stop beyond 10 s", async () => {
   await using node = new RestartableNode();
   await using socket = await NotifySocket.open(`${node.dataDirectory}.notify`);
   await node.start([], { environment: { NOTIFY_SOCKET: socket.name } });
@@ -85,7 +86,7 @@ testUnless(noStrace ?? noListener, "a slow snapshot extends the stop beyond 10 s
   match((await node.offline("check")).stdout, /no writes to replay/);
 });
 
-testUnless(noStrace, "a second signal ends the snapshot, and the log is replayed", async () => {
+optionalTest(noStrace, "a second signal ends the snapshot, and the log is replayed", async () => {
   await using node = new RestartableNode();
   await node.start();
   await fill(node);
@@ -101,13 +102,17 @@ testUnless(noStrace, "a second signal ends the snapshot, and the log is replayed
   deepStrictEqual(node.generations(), ["1"]);
 });
 
-testUnless(await reasonAgainstLoopDisk(), "a node stops and starts on a full disk", async () => {
+optionalTest(await reasonAgainstLoopDisk(), "a node stops and starts on a full disk", async () => {
   await using disk = await LoopDisk.make(96);
   await using node = new RestartableNode({ dataDirectory: `${disk.path}/data` });
   await node.start();
   await fill(node);
   // Larger than the log's spare segment, which the node deletes when space runs out.
-  for (const name of "abc") await node.sql(`CREATE TABLE ${name} AS SELECT zeroblob(7000000) v`);
+  for (const name of "abc") {
+    await mustExecute({ node: node.process }, [
+      `CREATE TABLE ${name} AS SELECT zeroblob(7000000) v`,
+    ]);
+  }
   disk.fill();
   match(await node.stop(), /Cannot take a snapshot before stopping[^]*may replay the log/);
   // The stop has freed the log's spare segment.

@@ -3,6 +3,8 @@
  * or not permitted to trace.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
+import { testSeed } from "../../src/base/testing/seed.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { ask, CrashNode, makeCrashSite, type NodeMode, removeCrashSite } from "./crash_node.ts";
 import { runKillPoints } from "./kill_points.ts";
 import { reasonAgainstStrace, writingTracer } from "./tracer.ts";
@@ -13,10 +15,9 @@ const ERRORS = 1;
 const DELETIONS = 5;
 
 const reason = await reasonAgainstStrace();
-const suffix = reason === undefined ? "" : ` (skipped: ${reason})`;
 
 async function checkPoints(mode: NodeMode): Promise<void> {
-  const seed = Date.now() % 1_000_000;
+  const seed = testSeed();
   const counters = await runKillPoints({ mode, rounds: KILLS, errors: ERRORS, seed });
   const text = JSON.stringify({ seed, ...counters });
   strictEqual(counters.rounds, KILLS + ERRORS, text);
@@ -26,13 +27,15 @@ async function checkPoints(mode: NodeMode): Promise<void> {
 }
 
 Deno.test({
-  name: `A node killed while it deletes files that a snapshot replaced starts again${suffix}`,
-  ignore: reason !== undefined,
+  ...testUnless(
+    reason,
+    "A node killed while it deletes files that a snapshot replaced starts again",
+  ),
   fn: async () => {
     // Atomic snapshot install (S2): a file deleted before the log refers to its replacement is
     // missing at the next start. The window is about a millisecond per snapshot, so random kills
     // would need hundreds of attempts to hit it.
-    const seed = Date.now() % 1_000_000;
+    const seed = testSeed();
     const options = { rounds: DELETIONS, errors: 0, calls: ["unlinkat"] } as const;
     const counters = await runKillPoints({ ...options, mode: "ram", seed });
     const text = JSON.stringify({ seed, ...counters });
@@ -42,16 +45,19 @@ Deno.test({
 
 for (const mode of ["ram", "disk"] as const) {
   Deno.test({
-    name:
-      `A node that is killed or gets an error at a system call loses nothing, ${mode} mode${suffix}`,
-    ignore: reason !== undefined,
+    ...testUnless(
+      reason,
+      `A node that is killed or gets an error at a system call loses nothing, ${mode} mode`,
+    ),
     fn: () => checkPoints(mode),
   });
 }
 
 Deno.test({
-  name: `Startup rewrites the -wal file, part of which a failed sync may have lost${suffix}`,
-  ignore: reason !== undefined,
+  ...testUnless(
+    reason,
+    "Startup rewrites the -wal file, part of which a failed sync may have lost",
+  ),
   fn: async () => {
     const site = await makeCrashSite({ mode: "disk", flags: [] });
     const output = `${site.ramDirectory}/trace`;

@@ -1,15 +1,16 @@
 /**
- * A short kill storm (kill_storm.ts) in each mode, for the regular tests. `KILL_STORM_SEED=n` sets
- * the seed, which reproduces the schedule of kills but not their exact timing.
+ * A short kill storm (kill_storm.ts) in each mode, for the regular tests. The seed
+ * determines the schedule of kills but not their exact timing.
  */
 import { ok, strictEqual } from "node:assert/strict";
+import { testSeed } from "../../src/base/testing/seed.ts";
 import type { NodeMode } from "./crash_node.ts";
 import { runKillStorm } from "./kill_storm.ts";
 
 const ROUNDS = 6;
 
 async function checkStorm(mode: NodeMode): Promise<void> {
-  const seed = Number(Deno.env.get("KILL_STORM_SEED") ?? Date.now() % 1_000_000);
+  const seed = testSeed();
   const counters = await runKillStorm({ rounds: ROUNDS, mode, seed });
   const text = JSON.stringify({ seed, ...counters });
   // With fewer rows the storm tested nothing.

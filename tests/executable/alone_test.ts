@@ -3,6 +3,7 @@
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { waitUntil } from "../limits/process_figures.ts";
 import { parseExamples } from "../lint/readme_examples.ts";
@@ -75,9 +76,10 @@ function canCutNetwork(): boolean {
 const hasNamespaces = canCutNetwork();
 
 Deno.test({
-  name: "Without a network, the executable answers the README's requests on the default port" +
-    (hasNamespaces ? "" : " (skipped: needs unshare, ip and curl)"),
-  ignore: !hasNamespaces,
+  ...testUnless(
+    hasNamespaces ? undefined : "needs unshare, ip and curl",
+    "Without a network, the executable answers the README's requests on the default port",
+  ),
   fn: async () => {
     using place = install();
     const examples = parseExamples(
@@ -145,8 +147,7 @@ Deno.test("The executable contains no test library and no source of SQLite", () 
 });
 
 Deno.test({
-  name: "An incomplete download says so" + (IS_LAUNCHER ? "" : " (skipped: needs the launcher)"),
-  ignore: !IS_LAUNCHER,
+  ...testUnless(IS_LAUNCHER ? undefined : "needs the launcher", "An incomplete download says so"),
   fn: async () => {
     using place = install();
     Deno.truncateSync(place.folder.file("dust"), BYTES.length - 1);

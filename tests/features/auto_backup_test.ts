@@ -4,7 +4,7 @@
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { eventually } from "../support/cluster.ts";
+import { eventually, mustExecute } from "../support/cluster.ts";
 import { FakeS3 } from "../support/fakes/fake_s3.ts";
 import { dust, startNode } from "../support/process.ts";
 
@@ -65,7 +65,7 @@ Deno.test("a node that stops during a multipart upload aborts it, because stored
   await Deno.writeTextFile(settings, text);
   await using node = await startNode({ flags: ["--auto-backup", settings] });
   const body = "CREATE TABLE t AS SELECT zeroblob(20000000)";
-  await (await fetch(`${node.url}/db/execute`, { method: "POST", body })).text();
+  await mustExecute({ node }, [body]);
   const parts = (): number => [...storage.uploads.values()].flat().length;
   await eventually(() => Promise.resolve(parts() === 1), "the first part");
   await node.stop("SIGTERM");
@@ -87,7 +87,7 @@ Deno.test("a node deletes its own old backups from S3, and no others", async () 
     [...storage.objects.keys()].filter((name) => !others.includes(name)).sort();
   let previous: string | undefined;
   for (const body of ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]) {
-    await (await fetch(`${node.url}/db/execute`, { method: "POST", body })).text();
+    await mustExecute({ node }, [body]);
     const isReplaced = (): boolean => ownNames().length === 2 && ownNames()[0] !== previous;
     await eventually(() => Promise.resolve(isReplaced()), "only the new backup");
     [previous] = ownNames();

@@ -3,11 +3,12 @@
  * never overwrites existing data.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../support/cluster.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "../crash/loop_disk.ts";
-import { install, unlessMissing } from "../support/conda.ts";
+import { install } from "../support/conda.ts";
 import { ETCD, startEtcd } from "../support/key_stores.ts";
 import { FakeS3, refusal } from "../support/fakes/fake_s3.ts";
 import {
@@ -168,7 +169,7 @@ async function startAll(
 }
 
 Deno.test(
-  unlessMissing(
+  testUnless(
     await install(ETCD),
     "a node that uses etcd discovery waits until the first node has restored the backup",
   ),
@@ -285,8 +286,10 @@ Deno.test("a cluster that starts empty after a failed restore does not destroy t
 });
 
 Deno.test({
-  name: "a cluster does not start empty because the disk is too small for the backup",
-  ignore: await reasonAgainstLoopDisk() !== undefined,
+  ...testUnless(
+    await reasonAgainstLoopDisk(),
+    "a cluster does not start empty because the disk is too small for the backup",
+  ),
   fn: async () => {
     using folder = new TemporaryFolder();
     await using disk = await LoopDisk.make(64);

@@ -3,19 +3,13 @@
  * no AWS variable and no home folder, and every source is disabled or on loopback.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, rejects } from "node:assert/strict";
-import { existsSync } from "node:fs";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { makeTestCertificate } from "../../src/transport/testing/test_certificate.ts";
-import { eventually } from "../support/cluster.ts";
+import { eventually, mustExecute } from "../support/cluster.ts";
 import { FakeAwsIdentity, IDENTITY_TOKEN } from "../support/fakes/fake_aws_identity.ts";
 import { FakeS3 } from "../support/fakes/fake_s3.ts";
+import { homeVariables } from "../support/home.ts";
 import { startNode, type TestNode, waitUntilReady } from "../support/process.ts";
-
-const DENO_DIR: string = JSON.parse(
-  new TextDecoder().decode(
-    new Deno.Command(Deno.execPath(), { args: ["info", "--json"] }).outputSync().stdout,
-  ),
-).denoDir;
 
 interface Setup {
   readonly folder: TemporaryFolder;
@@ -29,12 +23,8 @@ async function start(
   { flag = "--auto-backup", isNotAwaited = false, settings = {} } = {},
 ): Promise<TestNode> {
   const home = await Deno.makeTempDir({ dir: folder.path });
-  // Deno finds its cached packages by the registry that this file names.
-  const npmSettings = `${Deno.env.get("HOME")}/.npmrc`;
-  if (existsSync(npmSettings)) await Deno.symlink(npmSettings, `${home}/.npmrc`);
   const environment = {
-    HOME: home,
-    DENO_DIR,
+    ...homeVariables(home),
     AWS_EC2_METADATA_DISABLED: "true",
     AWS_EC2_METADATA_SERVICE_ENDPOINT: identity.url,
     AWS_ENDPOINT_URL_STS: identity.url,
@@ -62,7 +52,7 @@ function write(folder: TemporaryFolder, name: string, text: string): string {
 async function backUp(node: TestNode, { objects, signers }: FakeS3): Promise<unknown> {
   const before = objects.get("db");
   const body = `CREATE TABLE t${signers.length}(a)`;
-  await (await fetch(`${node.url}/db/execute`, { method: "POST", body })).text();
+  await mustExecute({ node }, [body]);
   await eventually(() => Promise.resolve(objects.get("db") !== before), "a backup")
     .catch((cause) => Promise.reject(new Error(node.log(), { cause })));
   return signers.at(-1);

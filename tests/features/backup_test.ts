@@ -2,10 +2,20 @@
  * Backup and load on clusters. Both work through any node. A backup is a consistent point-in-time
  * copy despite concurrent writes and is readable by stock SQLite, and a load is applied once.
  */
-import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  mustExecute,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
+import { findMissingProgram } from "../support/toolchains.ts";
 
 /** A dump of an analyzed database, as SQLite's shell writes it. */
 const SHELL_DUMP = `PRAGMA foreign_keys=OFF;
@@ -56,16 +66,6 @@ async function backupFile(member: Member, folder: TemporaryFolder): Promise<stri
   return path;
 }
 
-function hasPython(): boolean {
-  try {
-    const args = ["-c", "import sqlite3"];
-    return new Deno.Command("python3", { args, stderr: "null" }).outputSync().success;
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return false;
-    throw error;
-  }
-}
-
 Deno.test("a dump is loaded once through any node, and every node returns the same backup", async () => {
   await using cluster = await TestCluster.start(3, { flags: ["-fk=true"] });
   const leader = await cluster.leader();
@@ -82,12 +82,12 @@ Deno.test("a dump is loaded once through any node, and every node returns the sa
   }));
   deepStrictEqual(new Set(texts).size, 1);
   const [text = ""] = texts;
-  await execute(leader, ["DROP VIEW v", "DROP TABLE child", "DROP TABLE parent"]);
+  await mustExecute(leader, ["DROP VIEW v", "DROP TABLE child", "DROP TABLE parent"]);
   match(await load(follower, text), /"rows_affected"/);
   strictEqual(await (await backup(follower, "?fmt=sql")).text(), text);
 
   const file = await (await backup(leader)).arrayBuffer();
-  await execute(leader, ["CREATE TABLE later(a)", "DELETE FROM child"]);
+  await mustExecute(leader, ["CREATE TABLE later(a)", "DELETE FROM child"]);
   strictEqual(await load(follower, file, "file"), '{"results":[]}');
   strictEqual(await load(leader, file, "file"), '{"results":[]}');
   strictEqual(await (await backup(leader, "?fmt=sql")).text(), text);
@@ -100,14 +100,14 @@ Deno.test("a dump is loaded once through any node, and every node returns the sa
 Deno.test("backups taken during writes are consistent and complete", async () => {
   await using cluster = await TestCluster.start(3);
   const leader = await cluster.leader();
-  await execute(leader, ["CREATE TABLE pair(n)", "CREATE TABLE other(n)"]);
+  await mustExecute(leader, ["CREATE TABLE pair(n)", "CREATE TABLE other(n)"]);
   using folder = new TemporaryFolder();
   let acknowledged = 0;
   let isOver = false;
   const writing = (async (): Promise<void> => {
     for (let number = 1; !isOver; number++) {
       const insert = (table: string): unknown => [`INSERT INTO ${table} VALUES(?)`, number];
-      await execute(leader, [insert("pair"), insert("other")], "?transaction");
+      await mustExecute(leader, [insert("pair"), insert("other")], "?transaction");
       acknowledged = number;
     }
   })();
@@ -141,19 +141,21 @@ Deno.test("backups taken during writes are consistent and complete", async () =>
 });
 
 Deno.test({
-  name: "stock SQLite can read a backup, and its dump can be loaded",
-  ignore: !hasPython(),
+  ...testUnless(
+    findMissingProgram("python3 -c 'import sqlite3'"),
+    "stock SQLite can read a backup, and its dump can be loaded",
+  ),
   fn: async () => {
     await using cluster = await TestCluster.start(1);
     const [member] = cluster.members;
     ok(member !== undefined);
-    await load(member, SHELL_DUMP);
+    doesNotMatch(await load(member, SHELL_DUMP), /"error"/);
     using folder = new TemporaryFolder();
     const path = await backupFile(member, folder);
     const python = new Deno.Command("python3", { args: ["-c", PYTHON, path], stderr: "inherit" });
     const { success, stdout } = await python.output();
     ok(success);
-    await execute(member, ["DROP VIEW v", "DROP TABLE child", "DROP TABLE parent"]);
+    await mustExecute(member, ["DROP VIEW v", "DROP TABLE child", "DROP TABLE parent"]);
     match(await load(member, new TextDecoder().decode(stdout)), /"rows_affected"/);
     strictEqual(await values(member, "SELECT count(*), sum(id) FROM child"), "[[2,3]]");
   },
@@ -164,9 +166,9 @@ Deno.test("a single node boots from a backup and keeps the data after a crash", 
   const [member] = cluster.members;
   ok(member !== undefined);
   using folder = new TemporaryFolder();
-  await execute(member, ["CREATE TABLE t(a)", "INSERT INTO t VALUES('kept')"]);
+  await mustExecute(member, ["CREATE TABLE t(a)", "INSERT INTO t VALUES('kept')"]);
   const body = await Deno.readFile(await backupFile(member, folder));
-  await execute(member, ["DROP TABLE t", "CREATE TABLE other(a)"]);
+  await mustExecute(member, ["DROP TABLE t", "CREATE TABLE other(a)"]);
   const response = await fetch(`${member.node.url}/boot`, { method: "POST", body });
   strictEqual(`${response.status} ${await response.text()}`, "200 ");
   await member.node.stop("SIGKILL");

@@ -4,7 +4,14 @@
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { ChangeReceiver } from "../support/fakes/change_receiver.ts";
-import { eventually, execute, get, type Member, TestCluster } from "../support/cluster.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  mustExecute,
+  TestCluster,
+} from "../support/cluster.ts";
 import { dust, startNode } from "../support/process.ts";
 
 const SECRET = "hush";
@@ -16,7 +23,7 @@ Deno.test("written rows are delivered to the -cdc-config endpoint in rqlite's fo
   const [member] = cluster.members;
   ok(member !== undefined);
   // The cluster's very first write.
-  await execute(member, [
+  await mustExecute(member, [
     "CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT, size REAL, picture)",
     "INSERT INTO t VALUES(7, 'fiona', 9e999, x'0102')",
   ]);
@@ -27,7 +34,7 @@ Deno.test("written rows are delivered to the -cdc-config endpoint in rqlite's fo
   );
   strictEqual(receiver.headers.get("authorization"), `Basic ${btoa(`me:${SECRET}`)}`);
   receiver.status = 503;
-  await execute(member, ["DELETE FROM t"]);
+  await mustExecute(member, ["DELETE FROM t"]);
   await eventually(() => Promise.resolve(receiver.refusedCount > 0), "the refusal");
   const facts = await get(member, "/status") + await get(member, "/debug/vars");
   doesNotMatch(facts + member.node.log(), new RegExp(SECRET));
@@ -44,7 +51,7 @@ Deno.test("an unavailable endpoint blocks no write, and receives every event whe
   await using cluster = await TestCluster.start(1, { flags: ["--cdc-config", settings] });
   const [member] = cluster.members;
   ok(member !== undefined);
-  await execute(member, [
+  await mustExecute(member, [
     "CREATE TABLE t(a)",
     "CREATE TABLE other(a)",
     "INSERT INTO other VALUES(1)",
@@ -69,7 +76,7 @@ Deno.test("no acknowledged write is missed when the leader is killed during deli
   const flags = ["--cdc-config", `http://${receiver.address}`];
   await using cluster = await TestCluster.start(3, { flags });
   const first = await cluster.leader();
-  await execute(first, ["CREATE TABLE t(a)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)"]);
   const acknowledged: number[] = [];
   let next = 0;
   const write = async (member: Member, count: number): Promise<void> => {
@@ -110,7 +117,7 @@ Deno.test("no event is delivered twice when the leader shuts down cleanly", asyn
   await Deno.writeTextFile(settings, JSON.stringify({ endpoint, high_watermark_interval: "10m" }));
   await using cluster = await TestCluster.start(3, { flags: ["--cdc-config", settings] });
   const leader = await cluster.leader();
-  await execute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  await mustExecute(leader, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
   // Wait until the leader has the acknowledgment: events in flight at shutdown may be sent twice.
   await eventually(async () => {
     const deliveredIndex = Number(await get(leader, "/status?key=cdc.delivered_index"));
@@ -119,7 +126,7 @@ Deno.test("no event is delivered twice when the leader shuts down cleanly", asyn
   await leader.node.stop("SIGTERM");
   const [witness] = cluster.others(leader);
   ok(witness !== undefined);
-  await execute(witness, ["INSERT INTO t VALUES(2)"]);
+  await mustExecute(witness, ["INSERT INTO t VALUES(2)"]);
   const received = (): unknown[] =>
     receiver.entries.flatMap(({ events }) => events.map(({ after }) => after?.a));
   await eventually(() => Promise.resolve(received().includes(2)), "the second change");

@@ -4,7 +4,7 @@ import * as grpc from "@grpc/grpc-js";
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { makeTestCertificate } from "../../src/transport/testing/test_certificate.ts";
-import { eventually } from "../support/cluster.ts";
+import { eventually, mustExecute } from "../support/cluster.ts";
 import { dust, freePort, startNode, type TestNode } from "../support/process.ts";
 
 const AUTHORITY = makeTestCertificate({ commonName: "CA", isAuthority: true });
@@ -87,8 +87,7 @@ Deno.test("a clean stop exports the last metrics and writes both profiles", asyn
       ...["-cpu-profile", `${folder.path}/cpu`, "-mem-profile", `${folder.path}/heap`],
     ],
   });
-  const body = '["CREATE TABLE t (a)"]';
-  await (await fetch(`${node.url}/db/execute`, { method: "POST", body })).text();
+  await mustExecute({ node }, ["CREATE TABLE t (a)"]);
   strictEqual((await node.stop("SIGTERM")).code, 0, node.log());
   const [request] = receiver.requests;
   ok(request, node.log());

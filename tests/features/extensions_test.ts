@@ -9,6 +9,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   ramDirectoryOf,
   TestCluster,
   values,
@@ -48,7 +49,7 @@ Deno.test("a node has the extensions in -extensions-path from its first start, a
   match(answer, /"rows_affected":1\}\]\}$/);
   deepStrictEqual(await get(member, NAMES), '["shout.so"]');
   strictEqual(await values(member, "SELECT * FROM w"), '[["x1"],["x2"]]');
-  await execute(member, ["DELETE FROM t WHERE a='x2'"]);
+  await mustExecute(member, ["DELETE FROM t WHERE a='x2'"]);
   strictEqual(await values(member, "SELECT loud, shout('b') FROM t"), '[["X1!","B!"]]');
   const backup = await get(member, "/db/backup?fmt=sql");
   match(
@@ -71,12 +72,12 @@ Deno.test("a database keeps an extension that an index needs, even if no flag li
   await using cluster = await TestCluster.start(1, { flagsOf: () => flags });
   const [member] = cluster.members;
   if (member === undefined) throw new Error("No node");
-  await execute(member, ["CREATE TABLE t(a)", "CREATE INDEX i ON t(shout(a))"]);
+  await mustExecute(member, ["CREATE TABLE t(a)", "CREATE INDEX i ON t(shout(a))"]);
   await member.node.stop("SIGTERM");
   await cluster.restart(member, ["--extensions-path", ""]);
   match(member.node.log(), /SQLite extensions; the database keeps its current ones.*shout/);
   strictEqual(await shout(member), '[["A!"]]');
-  await execute(member, ["DROP INDEX i"]);
+  await mustExecute(member, ["DROP INDEX i"]);
   await member.node.stop("SIGTERM");
   await cluster.restart(member, ["--extensions-path", ""]);
   match(await shout(member), /no such function: shout/);
@@ -90,7 +91,7 @@ Deno.test("a joining node does not need an extension that was refused because of
   const [member] = cluster.members;
   if (member === undefined) throw new Error("No node");
   const once = "CREATE UNIQUE INDEX i ON t(iif(shout(a) LIKE '%?', 1, a))";
-  await execute(member, ["CREATE TABLE t(a)", once, "INSERT INTO t VALUES('x'), ('y')"]);
+  await mustExecute(member, ["CREATE TABLE t(a)", once, "INSERT INTO t VALUES('x'), ('y')"]);
   await member.node.stop("SIGTERM");
   await cluster.restart(member, ["--extensions-path", compileExtension(other.path, "?")]);
   match(member.node.log(), /SQLite extensions; the database keeps its current ones.*UNIQUE/);
@@ -109,7 +110,7 @@ Deno.test("a cluster initialized from a backup has the extensions that its data 
     const [member] = source.members;
     if (member === undefined) throw new Error("No node");
     const sql = ["CREATE TABLE t(a, b AS (shout(a)))", "CREATE INDEX i ON t(shout(a))"];
-    await execute(member, [...sql, "INSERT INTO t VALUES('x')"]);
+    await mustExecute(member, [...sql, "INSERT INTO t VALUES('x')"]);
     const backup = await fetch(`${member.node.url}/db/backup`);
     Deno.writeFileSync(`${sub.dir}/${sub.name}`, await backup.bytes());
   }
@@ -130,7 +131,7 @@ Deno.test("a cluster activates an extension once every node has it, and joining 
   await using cluster = await TestCluster.start(3);
   const [first] = cluster.members;
   if (first === undefined) throw new Error("No node");
-  await execute(first, ["CREATE TABLE t(a)"]);
+  await mustExecute(first, ["CREATE TABLE t(a)"]);
   for (const member of cluster.members) {
     match(
       await execute(first, ["INSERT INTO t VALUES(shout('early'))"]),
@@ -163,7 +164,7 @@ Deno.test("a write that crashes the process in an extension is aborted after a f
   await using cluster = await TestCluster.start(1, { flagsOf: () => flags });
   const [member] = cluster.members;
   if (member === undefined) throw new Error("No node");
-  await execute(member, ["CREATE TABLE t(a)", "INSERT INTO t VALUES('x')"]);
+  await mustExecute(member, ["CREATE TABLE t(a)", "INSERT INTO t VALUES('x')"]);
   await rejects(execute(member, ["INSERT INTO t VALUES(crash())"]), TypeError);
   await rejects(cluster.restart(member), /it ended with status 134/);
   await cluster.restart(member);
@@ -178,7 +179,7 @@ Deno.test("an extension that crashes the process while indexes are rebuilt is re
   const [member] = cluster.members;
   if (member === undefined) throw new Error("No node");
   const sql = ["CREATE TABLE t(a)", "CREATE INDEX i ON t(shout(a))", "INSERT INTO t VALUES('x')"];
-  await execute(member, sql);
+  await mustExecute(member, sql);
   await member.node.stop("SIGTERM");
   const bad = ["--extensions-path", compileExtension(other.path, "#")];
   await rejects(cluster.restart(member, bad), /it ended with status 134/);
@@ -198,7 +199,7 @@ Deno.test("a surviving node recovers from a log that contains an extension chang
   const [survivor] = cluster.members;
   if (survivor === undefined) throw new Error("No node");
   await eventually(async () => /A!/.test(await shout(survivor)), "the function");
-  await execute(survivor, ["CREATE TABLE t AS SELECT shout('x') AS a"]);
+  await mustExecute(survivor, ["CREATE TABLE t AS SELECT shout('x') AS a"]);
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   // Simulate a power failure: the database is rebuilt from the log.
   await emptyFolder(ramDirectoryOf(survivor));

@@ -7,6 +7,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   ramDirectoryOf,
   STEADY_LEADER,
   TestCluster,
@@ -29,7 +30,7 @@ async function assertFoundedAtOwnLevel(members: readonly Member[]): Promise<void
       `[[${members.indexOf(member) + 1}]]`,
     );
   }
-  await execute(members[0] as Member, ["DELETE FROM child"]);
+  await mustExecute(members[0] as Member, ["DELETE FROM child"]);
 }
 
 Deno.test("streams of a bootstrapped cluster have foreign keys on, also after a join and quorum recovery", async () => {
@@ -38,7 +39,7 @@ Deno.test("streams of a bootstrapped cluster have foreign keys on, also after a 
   const survivor = await cluster.add("joiner");
   await assertFoundedAtOwnLevel(cluster.members);
 
-  await execute(survivor, ["PRAGMA foreign_keys=ON"]);
+  await mustExecute(survivor, ["PRAGMA foreign_keys=ON"]);
   strictEqual(await values(survivor, "PRAGMA foreign_keys"), "[[1]]");
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   for (const lost of cluster.others(survivor)) await cluster.forget(lost);
@@ -47,7 +48,7 @@ Deno.test("streams of a bootstrapped cluster have foreign keys on, also after a 
   await cluster.restart(survivor);
   const later = await cluster.add("later");
   deepStrictEqual(await enforcement(later), ALL);
-  await execute(survivor, ["PRAGMA foreign_keys=OFF"]);
+  await mustExecute(survivor, ["PRAGMA foreign_keys=OFF"]);
   await assertFoundedAtOwnLevel(cluster.members);
 });
 
@@ -56,7 +57,7 @@ Deno.test("streams of a cluster that is founded from a backup have foreign keys 
   {
     await using source = await TestCluster.start(1);
     const [member] = source.members as [Member];
-    await execute(member, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(7)"]);
+    await mustExecute(member, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(7)"]);
     const backup = await fetch(`${member.node.url}/db/backup`);
     await Deno.writeFile(folder.file("backup.sqlite"), await backup.bytes());
   }
@@ -83,7 +84,7 @@ Deno.test("-fk takes effect on an existing database, even if its snapshot has th
   deepStrictEqual(await enforcement(member), ALL);
   doesNotMatch(member.node.log(), /foreign key/i);
 
-  await execute(member, ["PRAGMA foreign_keys=OFF"]);
+  await mustExecute(member, ["PRAGMA foreign_keys=OFF"]);
   await member.node.stop("SIGKILL");
   await Deno.remove(ramDirectoryOf(member), { recursive: true });
   await Deno.mkdir(ramDirectoryOf(member), { mode: 0o700 });
@@ -110,7 +111,7 @@ Deno.test("-fk waits for leadership, and a later election leaves a client's sett
     Promise.resolve(second.node.log().includes("Foreign keys are on"));
   await eventually(hasSeen, "the follower to see the setting");
 
-  await execute(first, ["PRAGMA foreign_keys=OFF"]);
+  await mustExecute(first, ["PRAGMA foreign_keys=OFF"]);
   for (const [from, to] of [[first, second], [second, first]] as const) {
     await handOverTo(from, to);
     deepStrictEqual(await enforcement(to), STREAMS_ONLY);

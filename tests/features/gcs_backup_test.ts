@@ -3,6 +3,7 @@
  * of Google Cloud Storage. It has no token endpoint, so `FakeGcs` provides that.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../support/cluster.ts";
 import { FakeGcs } from "../support/fakes/fake_gcs.ts";
@@ -79,8 +80,7 @@ class Emulator implements AsyncDisposable {
 
 function testWithEmulator(name: string, fn: (emulator: Emulator) => Promise<void>): void {
   Deno.test({
-    name: SKIP_REASON === undefined ? name : `${name} (skipped: ${SKIP_REASON})`,
-    ignore: SKIP_REASON !== undefined,
+    ...testUnless(SKIP_REASON, name),
     fn: async () => {
       await using emulator = new Emulator();
       await fn(emulator);

@@ -8,6 +8,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   STEADY_LEADER,
   TestCluster,
   values,
@@ -41,7 +42,7 @@ Deno.test("a node releases free pages, and its query plans use table statistics"
   await using cluster = await TestCluster.start(1, { flags: FLAGS });
   const [member] = cluster.members;
   ok(member !== undefined);
-  await execute(member, [
+  await mustExecute(member, [
     "CREATE TABLE large(a)",
     "CREATE TABLE t(a, b)",
     "CREATE INDEX by_a ON t(a)",
@@ -53,7 +54,7 @@ Deno.test("a node releases free pages, and its query plans use table statistics"
   await writeUntil(member, async () => await countOf(member, "optimize") > 0);
   match(await values(member, plan), /USING INDEX by_a/);
   await eventually(async () => {
-    await execute(member, ["INSERT INTO t VALUES(0, 0)"]);
+    await mustExecute(member, ["INSERT INTO t VALUES(0, 0)"]);
     return await values(member, "PRAGMA freelist_count") === "[[0]]";
   }, "free pages to go");
   const facts = await get(member, "/status?key=store.auto_vacuum");
@@ -64,12 +65,12 @@ Deno.test("a node that was down when a period began runs maintenance at the firs
   await using cluster = await TestCluster.start(1, { flags: FLAGS });
   const [member] = cluster.members;
   ok(member !== undefined);
-  await execute(member, ["CREATE TABLE large(a)", ...FREEING]);
+  await mustExecute(member, ["CREATE TABLE large(a)", ...FREEING]);
   await member.node.stop("SIGKILL");
   await sleep(PERIOD_MS);
   await cluster.restart(member);
   strictEqual(await countOf(member, "vacuum"), 0);
-  await execute(member, FREEING);
+  await mustExecute(member, FREEING);
   await eventually(async () => await countOf(member, "vacuum") === 1, "VACUUM");
 });
 
@@ -100,7 +101,7 @@ Deno.test("tables of every kind are analyzed again after large changes", async (
   strictEqual(await countOf(member, "optimize"), 1);
   const before = '[["a \\"quoted\\" one",999],["keyed",999],["plain",2]]';
   strictEqual(await values(member, statistics), before);
-  await execute(member, ["DELETE FROM keyed", `INSERT INTO plain ${NUMBERS} SELECT i FROM n`]);
+  await mustExecute(member, ["DELETE FROM keyed", `INSERT INTO plain ${NUMBERS} SELECT i FROM n`]);
   await writeUntil(member, async () => await countOf(member, "optimize") > 1);
   strictEqual(await values(member, statistics), '[["a \\"quoted\\" one",999],["plain",1001]]');
 });
@@ -111,7 +112,7 @@ Deno.test("only the current leader starts maintenance, once per period", async (
   const [second] = cluster.others(first);
   ok(second !== undefined);
   const startedMs = performance.now();
-  await execute(first, ["CREATE TABLE large(a)"]);
+  await mustExecute(first, ["CREATE TABLE large(a)"]);
   const sum = async (members: readonly Member[]): Promise<number> =>
     (await Promise.all(members.map((member) => countOf(member, "vacuum"))))
       .reduce((one, other) => one + other);

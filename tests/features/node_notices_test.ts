@@ -1,6 +1,14 @@
 /** What a node tells its operator about its time zone and the write lock. */
 import { doesNotMatch, match, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  execute,
+  get,
+  type Member,
+  mustExecute,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 import { HranaStream } from "../support/hrana_stream.ts";
 
 Deno.test("a node in a time zone other than UTC says once that 'localtime' means UTC", async () => {
@@ -21,7 +29,7 @@ Deno.test("/status and /metrics show the write lock and its waiters", async () =
   await using cluster = await TestCluster.start(1, { flags: ["--transaction-idle-timeout=1m"] });
   const [member] = cluster.members as [Member];
   const lock = (): Promise<string> => get(member, "/status?key=store.write_lock");
-  await execute(member, ["CREATE TABLE t(a)"]);
+  await mustExecute(member, ["CREATE TABLE t(a)"]);
   const stream = new HranaStream(member.node);
   await stream.run("BEGIN IMMEDIATE", "INSERT INTO t VALUES(1)");
   const waiting = execute(member, ["INSERT INTO t VALUES(2)"]);

@@ -9,6 +9,7 @@ import {
   TransientStorageError,
 } from "../../src/backup/storage.ts";
 import { testS3Storage } from "../../src/backup/testing/test_s3_storage.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../support/cluster.ts";
 import { type Fault, type HttpFaults, startHttpFaults } from "../support/http_faults.ts";
@@ -21,8 +22,7 @@ const signal = new AbortController().signal;
 const reason = await installMinio();
 
 function test(name: string, fn: () => Promise<void>): void {
-  const ignore = reason !== undefined;
-  Deno.test({ name: ignore ? `${name} (skipped: ${reason})` : name, ignore, fn });
+  Deno.test({ ...testUnless(reason, name), fn });
 }
 
 function s3Error(status: number, code: string): Fault {

@@ -1,7 +1,7 @@
 /** A single node whose clock is a year ahead for a moment: replicated time (T1) has no median then. */
 import { ok, strictEqual } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
-import { execute, TestCluster, untilFacts, values } from "../support/cluster.ts";
+import { mustExecute, TestCluster, untilFacts, values } from "../support/cluster.ts";
 
 const program = fileURLToPath(new URL("../support/faulty_main.ts", import.meta.url));
 
@@ -17,7 +17,7 @@ Deno.test("a single node warns that its time is ahead, also after a restart, and
     await Deno.remove(`${member.dataDirectory}.ahead`);
   };
   const daysAhead = async (): Promise<string> => {
-    await execute(member, ["REPLACE INTO t(rowid, day) VALUES(1, julianday('now'))"]);
+    await mustExecute(member, ["REPLACE INTO t(rowid, day) VALUES(1, julianday('now'))"]);
     return await values(member, "SELECT CAST(round(day - julianday('now')) AS INT) FROM t");
   };
   const warning = /WARN .*ahead of the .*POST \/time.* aheadMs=3153\d{7}\n/;
@@ -31,7 +31,7 @@ Deno.test("a single node warns that its time is ahead, also after a restart, and
     await member.node.stop("SIGKILL");
     await cluster.restart(member);
   };
-  await execute(member, ["CREATE TABLE t(day)"]);
+  await mustExecute(member, ["CREATE TABLE t(day)"]);
 
   await whileAhead(() => values(member, "SELECT 1", "strong"));
   strictEqual(await daysAhead(), "[[0]]", "no write has seen the wrong time");

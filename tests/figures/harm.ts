@@ -3,7 +3,7 @@
  * row, overwrites a database page (detectably by SQLite or not), or overwrites a log entry. A node
  * that exits is restarted as the systemd unit would do it (scripts/systemd/dust.service).
  */
-import { execute, type Member, type TestCluster, values } from "../support/cluster.ts";
+import { type Member, mustExecute, type TestCluster, values } from "../support/cluster.ts";
 import { damageLog, type ScrubFacts, scrubFacts } from "../support/damaged_log.ts";
 import { damagePage, meddle, QUARANTINED, RENEWED, replicaFacts } from "../support/diverging.ts";
 import { sleep } from "../support/process.ts";
@@ -44,7 +44,7 @@ export interface Course {
 
 /** Fills the table that will be corrupted. */
 export async function makeGuarded(member: Member): Promise<void> {
-  await execute(member, [
+  await mustExecute(member, [
     "CREATE TABLE guarded(id INTEGER PRIMARY KEY, v)",
     "CREATE TABLE marked(id INTEGER PRIMARY KEY, v)",
     "CREATE TABLE filler(v)",
@@ -125,7 +125,7 @@ export async function markLog(
   victim: Member,
   { mark, isOlder }: { readonly mark: string; readonly isOlder: boolean },
 ): Promise<void> {
-  await execute(leader, [["INSERT INTO marked(v) VALUES(?)", mark]]);
+  await mustExecute(leader, [["INSERT INTO marked(v) VALUES(?)", mark]]);
   const count = `SELECT count(*) FROM marked WHERE v = '${mark}'`;
   const clock = stopwatch(victim);
   while (await values(victim, count, "none") !== "[[1]]") {
@@ -134,9 +134,9 @@ export async function markLog(
   }
   if (!isOlder) return;
   for (let filler = 0; filler < SEGMENT_FILLERS; filler++) {
-    await execute(leader, [["INSERT INTO filler VALUES(?)", "x".repeat(FILLER_BYTES)]]);
+    await mustExecute(leader, [["INSERT INTO filler VALUES(?)", "x".repeat(FILLER_BYTES)]]);
   }
-  await execute(leader, ["DELETE FROM filler"]);
+  await mustExecute(leader, ["DELETE FROM filler"]);
 }
 
 /** Overwrites a marked entry. @returns a description. */

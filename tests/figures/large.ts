@@ -2,7 +2,14 @@
  * Measures a snapshot, a restart and a join with a large on-disk database. One node holds the data;
  * a second joins and receives it by snapshot or from the log, as the default settings dictate.
  */
-import { execute, get, type Member, type TestCluster, values } from "../support/cluster.ts";
+import {
+  execute,
+  get,
+  type Member,
+  mustExecute,
+  type TestCluster,
+  values,
+} from "../support/cluster.ts";
 import { folderMb, residentMb } from "./process_memory.ts";
 
 const ROW_BYTES = 4_000;
@@ -32,7 +39,7 @@ export async function large(
   };
   await time("snapshotMs", snapshot);
   figures["logMbAfterSnapshot"] = folderMb(`${first.dataDirectory}/log`);
-  await execute(first, [["INSERT INTO load(a) VALUES(?)", 1]]);
+  await mustExecute(first, [["INSERT INTO load(a) VALUES(?)", 1]]);
   await time("snapshotAfterOneWriteMs", snapshot);
   for (const signal of ["SIGKILL", "SIGTERM"] as const) {
     await first.node.stop(signal);

@@ -3,7 +3,7 @@
  * clients, and how long recovery takes. These are not tests: each command prints one line of JSON,
  * with times in milliseconds.
  */
-import { execute, TestCluster } from "../support/cluster.ts";
+import { mustExecute, TestCluster } from "../support/cluster.ts";
 import { catchUp } from "./catch_up.ts";
 import { comparison } from "./comparison.ts";
 import { divergence } from "./divergence.ts";
@@ -77,7 +77,7 @@ async function main([name = "", ...words]: readonly string[]): Promise<number> {
       readyMsMax: READY_MS_MAX,
     });
     const leader = await cluster.leader();
-    await execute(leader, ["CREATE TABLE load(id INTEGER PRIMARY KEY, a INT, b TEXT)"]);
+    await mustExecute(leader, ["CREATE TABLE load(id INTEGER PRIMARY KEY, a INT, b TEXT)"]);
     const figures = await measured(scenario.run, cluster, words);
     const text = JSON.stringify({ name, words, load: Deno.loadavg()[0], ...figures });
     Deno.stdout.writeSync(new TextEncoder().encode(`${text}\n`));

@@ -9,7 +9,7 @@
  */
 import { resolve } from "node:path";
 import { ClientError, openHttp } from "@libsql/hrana-client";
-import { execute, type Member, TestCluster, values } from "../support/cluster.ts";
+import { type Member, mustExecute, TestCluster, values } from "../support/cluster.ts";
 import { mainPath, sleep } from "../support/process.ts";
 import { RoundRobinProxy } from "../support/round_robin_proxy.ts";
 import { runTransfers } from "../support/transfers.ts";
@@ -73,7 +73,7 @@ async function transfers({ builds, seconds }: Run): Promise<void> {
 
 /** One round trip for each insert. @returns milliseconds, or a description of the failure. */
 async function timeTransaction(leader: Member, inserts: number): Promise<number | string> {
-  await execute(leader, ["DROP TABLE IF EXISTS load", LOAD_TABLE]);
+  await mustExecute(leader, ["DROP TABLE IF EXISTS load", LOAD_TABLE]);
   const stream = openHttp(leader.node.url).openStream();
   const startMs = performance.now();
   let done = 0;
@@ -117,7 +117,7 @@ async function statements({ builds, rounds }: Run): Promise<void> {
 }
 
 async function writesPerSecond(leader: Member, clients: number, seconds: number): Promise<number> {
-  await execute(leader, [LOAD_TABLE]);
+  await mustExecute(leader, [LOAD_TABLE]);
   const writers = new Writers({ urls: [leader.node.url], clients });
   await sleep(1000 * seconds * WARM_UP_SHARE);
   const [before, startMs] = [writers.acknowledged, performance.now()];

@@ -7,7 +7,7 @@
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { readCampaignOptions } from "../support/campaign_options.ts";
-import { execute, type Member, TestCluster, untilFacts, values } from "../support/cluster.ts";
+import { type Member, mustExecute, TestCluster, untilFacts, values } from "../support/cluster.ts";
 import { stream } from "../sim/chance.ts";
 
 const ROWS = 200_000;
@@ -107,7 +107,7 @@ export async function runCampaign(
     try {
       // VACUUM must be alone in its request.
       const isAlone = statements[0] === "VACUUM";
-      if (isAlone) await execute(member, [FILL_WAL]);
+      if (isAlone) await mustExecute(member, [FILL_WAL]);
       const answer = await write(member, isAlone ? statements : [FILL_WAL, ...statements], timeout);
       if (answer.includes('"error"')) match(answer, /^{"results":\[{"error":"execute timeout"}\]/);
       counts[answer.includes('"error"') ? "aborted" : "finished"] += 1;

@@ -3,6 +3,7 @@
  * the writes that follow.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { testSeed } from "../../src/base/testing/seed.ts";
 import { TestCluster, values } from "../support/cluster.ts";
 import { combinations } from "../support/combinations.ts";
 import { assertAlive, documents, runCampaign, write } from "./campaign.ts";
@@ -12,7 +13,10 @@ for (const [nodes, flags] of combinations([1, 3], [[], ["--on-disk"]])) {
   Deno.test(`an aborted FTS5 insert and a rebuild of 100,000 texts leave ${where} alive`, async () => {
     await using cluster = await TestCluster.start(nodes, { flags });
     const leader = await cluster.leader();
-    await write(leader, ["CREATE TABLE b(x)", "CREATE VIRTUAL TABLE f USING fts5(x)"]);
+    doesNotMatch(
+      await write(leader, ["CREATE TABLE b(x)", "CREATE VIRTUAL TABLE f USING fts5(x)"]),
+      /error/,
+    );
     const answer = await write(leader, [
       "INSERT INTO b VALUES(zeroblob(15000000))",
       'INSERT INTO f VALUES(replace(hex(zeroblob(2000000)),"00","a "))',
@@ -26,7 +30,7 @@ for (const [nodes, flags] of combinations([1, 3], [[], ["--on-disk"]])) {
 
     const longer = "UPDATE doc SET body = body || ' ' || body || ' ' || body || ' ' || body";
     doesNotMatch(await write(leader, [...documents(100_000), longer]), /error/);
-    await write(leader, ["INSERT INTO b VALUES(1)"]);
+    doesNotMatch(await write(leader, ["INSERT INTO b VALUES(1)"]), /error/);
     doesNotMatch(await write(leader, ["INSERT INTO search(search) VALUES('rebuild')"]), /error/);
     const found = "SELECT count(*) FROM search('word42')";
     await assertAlive(cluster, found);
@@ -35,6 +39,11 @@ for (const [nodes, flags] of combinations([1, 3], [[], ["--on-disk"]])) {
 }
 
 Deno.test("ordinary heavy statements under random timeouts stop no node", async () => {
-  const { aborted } = await runCampaign({ seed: 1, rounds: 20, nodes: 1, isOnDisk: false });
+  const { aborted } = await runCampaign({
+    seed: testSeed(),
+    rounds: 20,
+    nodes: 1,
+    isOnDisk: false,
+  });
   ok(aborted > 0, "no statement was aborted");
 });

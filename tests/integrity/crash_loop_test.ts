@@ -5,7 +5,15 @@
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { execute, get, type Member, TestCluster, untilFacts, values } from "../support/cluster.ts";
+import {
+  execute,
+  get,
+  type Member,
+  mustExecute,
+  TestCluster,
+  untilFacts,
+  values,
+} from "../support/cluster.ts";
 import { combinations } from "../support/combinations.ts";
 import { sleep } from "../support/process.ts";
 import { Supervisor } from "../support/supervisor.ts";
@@ -203,8 +211,8 @@ Deno.test("an acknowledged write that crashes two of three nodes is kept, even w
 Deno.test("an acknowledged write that crashes its replay is aborted only by --abort-entry", async () => {
   await using scene = await Scene.start(1);
   const { leader: member } = scene;
-  await execute(member, ["INSERT INTO t VALUES('kept')", "SELECT die('if fragile')"]);
-  await execute(member, ["INSERT INTO t VALUES('later')"]);
+  await mustExecute(member, ["INSERT INTO t VALUES('kept')", "SELECT die('if fragile')"]);
+  await mustExecute(member, ["INSERT INTO t VALUES('later')"]);
   await using supervisor = new Supervisor([member], { losesMemory: true });
   const replay = async (environment: Member["environment"]): Promise<void> => {
     member.environment = environment;
@@ -221,7 +229,7 @@ Deno.test("an acknowledged write that crashes its replay is aborted only by --ab
 Deno.test("an acknowledged write that crashes its replay runs again once the cause is gone", async () => {
   await using scene = await Scene.start(1);
   const { leader: member } = scene;
-  await execute(member, ["INSERT INTO t VALUES('kept')", "SELECT die('if fragile')"]);
+  await mustExecute(member, ["INSERT INTO t VALUES('kept')", "SELECT die('if fragile')"]);
   await using supervisor = new Supervisor([member], { losesMemory: true });
   member.environment = { FRAGILE: "1" };
   await member.node.stop("SIGKILL");

@@ -4,7 +4,14 @@
  * live database.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { eventually, execute, get, type Member, TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  get,
+  type Member,
+  mustExecute,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 import {
   damagePages,
   endOf,
@@ -25,7 +32,7 @@ const WRONG = "SELECT count(*) FROM t WHERE v = 'wrong'";
 async function filled(flags: readonly string[]): Promise<TestCluster> {
   const cluster = await TestCluster.start(3, { flags });
   const leader = await cluster.leader();
-  await execute(leader, [
+  await mustExecute(leader, [
     "CREATE TABLE t(id INTEGER PRIMARY KEY, v)",
     "CREATE TABLE w(id INTEGER PRIMARY KEY)",
     FILL,

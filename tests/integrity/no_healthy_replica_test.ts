@@ -9,6 +9,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   ramDirectoryOf,
   TestCluster,
 } from "../support/cluster.ts";
@@ -46,7 +47,7 @@ async function startStranded(member: Member): Promise<void> {
 Deno.test("nodes that are all in quarantine log what to do, and continue from the replica that the operator chooses (V2)", async () => {
   await using cluster = await TestCluster.start(3);
   const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100)";
-  await execute(cluster.members[0] as Member, [
+  await mustExecute(cluster.members[0] as Member, [
     "CREATE TABLE t(v)",
     `${numbers} INSERT INTO t SELECT 'row ' || i || '.' FROM n`,
   ]);

@@ -9,6 +9,7 @@ import {
   execute,
   get,
   type Member,
+  mustExecute,
   STEADY_LEADER,
   TestCluster,
   untilFacts,
@@ -68,7 +69,7 @@ Deno.test("a corrupt entry is detected at run time, its part of the log is compa
   const [node] = cluster.members;
   ok(node !== undefined);
   await using shell = startShell(node);
-  await execute(node, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)"]);
+  await mustExecute(node, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)"]);
   await write(node, [1, 50]);
   const { file, isNewest } = await damageLog(node, "row 17 ");
   ok(isNewest);
@@ -91,7 +92,7 @@ Deno.test("a slow follower that needs a corrupt entry gets a snapshot, and the l
   const leader = await cluster.leader();
   const [slow] = cluster.others(leader);
   ok(slow !== undefined);
-  await execute(leader, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)"]);
+  await mustExecute(leader, ["CREATE TABLE t(id INTEGER PRIMARY KEY, v)"]);
   await slow.node.stop("SIGKILL");
   await write(leader, [1, 50]);
   await damageLog(leader, "row 17 ");

@@ -5,9 +5,9 @@
  */
 import { ok, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
+import { assertProperty } from "../../src/base/testing/property.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
-import { hasRowDigest } from "../../src/sqlite/row_digest.ts";
-import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { pinnedOnly, TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { digestState } from "../../src/state_machine/integrity/state_digest.ts";
 import { contentHashes } from "../diverge/content_hash.ts";
 
@@ -65,13 +65,14 @@ function digestOf(path: string): string {
 }
 
 Deno.test({
-  name: "digestState() and the reference implementation agree on which databases are equal",
-  ignore: !hasRowDigest(testLibrary()),
+  ...pinnedOnly(
+    "digestState() and the reference implementation agree on which databases are equal",
+  ),
   fn(): void {
     using folder = new TemporaryFolder();
     let number = 0;
     let equal = 0;
-    fc.assert(
+    assertProperty(
       fc.property(anyPair, ({ first, second, detour }) => {
         const paths = [folder.file(`${++number}-a`), folder.file(`${number}-b`)] as const;
         make(paths[0], first, 0);

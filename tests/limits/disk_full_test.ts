@@ -14,6 +14,7 @@ import {
   throws,
 } from "node:assert/strict";
 import { logIndex } from "../../src/base/ids.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { spaceOf } from "../../src/os/files/deno_disk_space.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import type { StateMachine } from "../../src/state_machine/state_machine.ts";
@@ -49,8 +50,7 @@ const WRITERS = 48;
 
 /** Registers a test that is skipped, with the reason, if loop disks cannot be created. */
 function diskTest(name: string, body: () => Promise<void>): void {
-  const suffix = reason === undefined ? "" : ` (skipped: ${reason})`;
-  Deno.test({ name: `${name}${suffix}`, ignore: reason !== undefined, fn: body });
+  Deno.test({ ...testUnless(reason, name), fn: body });
 }
 
 /** Tracks writes by number as acknowledged or of unknown outcome. Omits refused writes. */
@@ -356,8 +356,14 @@ diskTest(
     const execute = async (sql: string): Promise<string | undefined> =>
       (await ask(place.address, { path: "/db/execute", body: JSON.stringify([sql]) }))?.body;
     try {
-      await execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT)");
-      await execute("CREATE TABLE large(id INTEGER PRIMARY KEY, value TEXT)");
+      match(
+        await execute("CREATE TABLE t(id INTEGER PRIMARY KEY, value TEXT)") ?? "",
+        /^(?!.*"error")\{"results"/,
+      );
+      match(
+        await execute("CREATE TABLE large(id INTEGER PRIMARY KEY, value TEXT)") ?? "",
+        /^(?!.*"error")\{"results"/,
+      );
       // Stay below the checkpoint threshold, so that the checkpoint later finds no space.
       for (let id = 1; id <= 6; id++) {
         strictEqual(
@@ -402,7 +408,7 @@ diskTest("A log whose database does not fit into memory is applied on disk (A3)"
     (await ask(site.address, { path: "/db/execute", body: JSON.stringify([sql]) }))?.body;
   let node = await startReady(site);
   try {
-    await execute("CREATE TABLE t(value)");
+    match(await execute("CREATE TABLE t(value)") ?? "", /^(?!.*"error")\{"results"/);
     for (let id = 1; id <= 4; id++) {
       match(await execute("INSERT INTO t VALUES(zeroblob(20000000))") ?? "", /rows_affected/);
     }

@@ -4,6 +4,7 @@
  * use small sizes; for the full sizes and measurements, run `deno run -A tests/limits/main.ts`.
  */
 import { match, ok, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
 import { bodyCases, ENDLESS_CASES, sendBody } from "./bodies.ts";
 import { ENDLESS, execute, post, query } from "./client.ts";
@@ -96,11 +97,9 @@ Deno.test("large, deep, many-statement and endless bodies are handled or refused
 const FILES_MAX = 256;
 
 const problem = connectionsProblem(CONNECTIONS);
-const suffix = problem === undefined ? "" : ` (skipped: ${problem})`;
 
 Deno.test({
-  name: `idle connections stay open while requests continue${suffix}`,
-  ignore: problem !== undefined,
+  ...testUnless(problem, "idle connections stay open while requests continue"),
   fn: holdManyConnections,
 });
 

@@ -3,6 +3,7 @@
  * but not while a node is still using them.
  */
 import { ok, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { startNode, type TestNode } from "../support/process.ts";
 
 const MEMORY_FOLDER = "/dev/shm";
@@ -21,8 +22,10 @@ function folderCount(path: string): number {
 }
 
 Deno.test({
-  name: "startup releases the memory of a deleted data directory once no node is using it",
-  ignore: Deno.build.os !== "linux",
+  ...testUnless(
+    Deno.build.os === "linux" ? undefined : "needs Linux",
+    "startup releases the memory of a deleted data directory once no node is using it",
+  ),
   fn: async () => {
     const ramDirectory = await Deno.makeTempDir({ dir: MEMORY_FOLDER, prefix: "dust-test-" });
     const dataDirectory = await Deno.makeTempDir({ prefix: "dust-test-" });

@@ -3,19 +3,18 @@
  * as for all others, it must be treated as a full disk and not as a disk failure. Requires strace.
  */
 import { match, ok } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { ask, CrashNode, makeCrashSite, removeCrashSite } from "../crash/crash_node.ts";
 import { reasonAgainstStrace } from "../crash/tracer.ts";
 
 const reason = await reasonAgainstStrace();
-const suffix = reason === undefined ? "" : ` (skipped: ${reason})`;
 
 /** Which of each thread's SQLite writes fail. The writer's first ones happen during startup. */
 const FAILING = "when=20..35";
 const WRITES = 40;
 
 Deno.test({
-  name: `A node whose quota is exhausted resumes once space is available (D9)${suffix}`,
-  ignore: reason !== undefined,
+  ...testUnless(reason, "A node whose quota is exhausted resumes once space is available (D9)"),
   fn: async () => {
     const site = await makeCrashSite({ mode: "disk", flags: [] });
     const trace = `${site.ramDirectory}/trace`;

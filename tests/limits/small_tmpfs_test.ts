@@ -4,11 +4,13 @@
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import {
   eventually,
   execute,
   get,
   type Member,
+  mustExecute,
   STEADY_LEADER,
   TestCluster,
   values,
@@ -34,14 +36,13 @@ function tmpfsTest(
   body: (leader: Member, setup: { cluster: TestCluster; tmpfs: LoopDisk }) => Promise<void>,
 ): void {
   Deno.test({
-    name: reason === undefined ? name : `${name} (skipped: ${reason})`,
-    ignore: reason !== undefined,
+    ...testUnless(reason, name),
     fn: async () => {
       await using tmpfs = await LoopDisk.makeTmpfs(mebibytes);
       const options = { ramFolder: tmpfs.path, flags: STEADY_LEADER };
       await using cluster = await TestCluster.start(nodes, options);
       const leader = await cluster.leader();
-      await execute(leader, [CREATE]);
+      await mustExecute(leader, [CREATE]);
       for (const member of cluster.members) match(await status(member), IN_MEMORY);
       await body(leader, { cluster, tmpfs });
     },
@@ -198,7 +199,7 @@ tmpfsTest("Three nodes outgrow their tmpfs, one through a snapshot, without a le
   // The log is compacted by whole segments, so large entries are needed.
   await eventually(async () => {
     const large = ["SELECT length(?)", "x".repeat(2 * MB)];
-    for (let count = 0; count < 8; count++) await execute(leader, [large]);
+    for (let count = 0; count < 8; count++) await mustExecute(leader, [large]);
     await (await fetch(`${leader.node.url}/snapshot?trailing_logs=1`, { method: "POST" })).text();
     return await firstLogIndex(leader) > 100;
   }, "a compacted log");
@@ -219,7 +220,7 @@ tmpfsTest("Writes are refused only while the data directory cannot hold the data
   tmpfs.fill(38 * MB);
   const node = { ...member, node: await startNode(start) };
   try {
-    await execute(node, [CREATE]);
+    await mustExecute(node, [CREATE]);
     let rows = 0;
     let answer = await execute(node, [insert(1)]);
     for (; ACKNOWLEDGED.test(answer) && rows < 64; rows++) {

@@ -42,6 +42,9 @@ const MACHINE_NAMES: ReadonlySet<string> = new Set([
   "setInterval",
 ]);
 
+/** The helpers that the rule for tests points to, and the tests of releases, which stay as they are. */
+const HABITS_EXEMPT = /^(src\/base\/testing\/(skip|property)\.ts$|tests\/released\/)/;
+
 const OFFSET_NAME = /(offset|position)$/i;
 const BIT_OPERATORS: ReadonlySet<ts.SyntaxKind> = new Set([
   ts.SyntaxKind.AmpersandToken,
@@ -178,6 +181,26 @@ export const checkLeftovers: Rule = (sources) => [
   ...searchText(sources, "leftover", new RegExp("FIX" + "ME|XX" + "X:"), "Unfinished work"),
   ...searchText(sources, "leftover", new RegExp("TO" + "DO(?!\\(#\\d+\\):)"), "Task without issue"),
 ];
+
+/** Tests are repeatable, say why they are skipped, and notice when their set-up fails. */
+export const checkTestHabits: Rule = (sources) =>
+  sources.filter(({ path }) => isTestPath(path) && !HABITS_EXEMPT.test(path)).flatMap((source) => {
+    const hasExecute = /\bexecute\b[^;]*? from "[^"]*\/cluster\.ts"/.test(source.text);
+    return search([source], "test-habit", (node) => {
+      if (ts.isPropertyAccessExpression(node) && /^fc\.(assert|check)$/.test(node.getText())) {
+        return "Seed from the clock: use assertProperty";
+      }
+      if (ts.isPropertyAccessExpression(node) && node.getText() === "Deno.test.ignore") {
+        return "Skip without a reason: use testUnless";
+      }
+      const isOption = ts.isPropertyAssignment(node) || ts.isShorthandPropertyAssignment(node);
+      if (isOption && node.name.getText() === "ignore") {
+        return "Skip without a reason: use testUnless";
+      }
+      const isDropped = ts.isExpressionStatement(node) && /^await execute\(/.test(node.getText());
+      return hasExecute && isDropped ? "SQL errors are ignored: use mustExecute" : undefined;
+    });
+  });
 
 function search(
   sources: readonly Source[],

@@ -14,6 +14,7 @@ import {
   checkLeftovers,
   checkMachine,
   checkPurity,
+  checkTestHabits,
   checkTypes,
 } from "./tidy_bans.ts";
 import {
@@ -290,6 +291,24 @@ Deno.test("checkAssertions() finds a test that cannot fail", () => {
   deepStrictEqual(judge(checkAssertions, path, `${header}${wrapper}each("a", () => ok(1));`), []);
   deepStrictEqual(judge(checkAssertions, path, `${header}${wrapper}each("a", () => f());`), [
     '4 Test asserts nothing: "a"',
+  ]);
+});
+
+Deno.test("checkTestHabits() finds an unseeded property, a silent skip and an ignored result", () => {
+  const text = [
+    'import { execute, mustExecute } from "../support/cluster.ts";',
+    "fc.assert(property);",
+    'Deno.test({ name: "a", ignore: true, fn });',
+    'Deno.test.ignore("a", fn);',
+    "await execute(member, sql);",
+    'assertProperty(property); Deno.test({ ...testUnless(reason, "a"), fn });',
+    "await mustExecute(member, sql); match(await execute(member, sql), /error/);",
+  ].join("\n");
+  deepStrictEqual(judge(checkTestHabits, "tests/a/a_test.ts", text), [
+    "2 Seed from the clock: use assertProperty",
+    "3 Skip without a reason: use testUnless",
+    "4 Skip without a reason: use testUnless",
+    "5 SQL errors are ignored: use mustExecute",
   ]);
 });
 

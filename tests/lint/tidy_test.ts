@@ -15,6 +15,7 @@ import {
   checkLeftovers,
   checkMachine,
   checkPurity,
+  checkTestHabits,
   checkTypes,
 } from "./tidy_bans.ts";
 import { EXCEPTIONS } from "./tidy_exceptions.ts";
@@ -47,6 +48,7 @@ const RULES: readonly (readonly [string, Rule])[] = [
   ["only SQLite opens SQLite's files", checkDatabaseFiles],
   ["nothing left over", checkLeftovers],
   ["every test asserts something", checkAssertions],
+  ["tests have fixed seeds, reasons for skips and checked set-up", checkTestHabits],
   ["no promise is dropped", checkPromises],
 ];
 

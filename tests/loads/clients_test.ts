@@ -1,7 +1,14 @@
 /** What clients see of a load (S6): concurrent requests, retries, permissions and change events. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { eventually, execute, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
+import {
+  eventually,
+  execute,
+  mustExecute,
+  STEADY_LEADER,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 import { everywhere, untilWritten, writeOn } from "../support/diverging.ts";
 import { ChangeReceiver } from "../support/fakes/change_receiver.ts";
 import { CLIENT_PAUSE_MS, sleep } from "../support/process.ts";
@@ -36,7 +43,7 @@ for (const [mode, modeFlags] of slowTestModes("in memory")) {
     const { members } = cluster;
 
     await test.step("change data capture reports a gap, and continues", async () => {
-      await execute(leader, ["CREATE TABLE old(a)", "INSERT INTO old VALUES(1)"]);
+      await mustExecute(leader, ["CREATE TABLE old(a)", "INSERT INTO old VALUES(1)"]);
       await mustLoad(follower);
       match(await execute(other, ["INSERT INTO w VALUES(-1)"]), INSERTED);
       await eventually(() => Promise.resolve(receiver.firstEntries.length >= 3), "three entries");
@@ -82,7 +89,7 @@ for (const [mode, modeFlags] of slowTestModes("in memory")) {
     });
 
     await test.step("writes before, during and after large SQL are all kept", async () => {
-      await execute(leader, ["DELETE FROM w"]);
+      await mustExecute(leader, ["DELETE FROM w"]);
       const stopWriting = writeOn(other);
       const version = await mustLoad(follower, newScript());
       const written = await stopWriting();

@@ -1,5 +1,6 @@
 /** A disk fills during a load (S6, A3). Requires permission to mount. */
 import { match, ok, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "../crash/loop_disk.ts";
 import {
   eventually,
@@ -28,7 +29,6 @@ import {
 } from "./scene.ts";
 
 const reason = await reasonAgainstLoopDisk();
-const skipped = reason === undefined ? "" : ` (skipped: ${reason})`;
 
 /** Enough for the log, but not for a copy of the database. */
 const LEFT_BYTES = 3_000_000;
@@ -44,9 +44,10 @@ async function moveTo(disk: LoopDisk, cluster: TestCluster, member: Member): Pro
 
 for (const [mode, flags] of slowTestModes("on disk")) {
   Deno.test({
-    name:
-      `a full disk refuses a load or delays one replica, and loses nothing, ${mode} (S6, A3)${skipped}`,
-    ignore: reason !== undefined,
+    ...testUnless(
+      reason,
+      `a full disk refuses a load or delays one replica, and loses nothing, ${mode} (S6, A3)`,
+    ),
     async fn(test): Promise<void> {
       await using disk = await LoopDisk.make(128);
       await using cluster = await TestCluster.start(3, { flags: [...flags, ...STEADY_LEADER] });

@@ -4,12 +4,12 @@
  * Requires strace.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { attachFault, reasonAgainstStrace } from "../crash/tracer.ts";
 import { TestCluster } from "../support/cluster.ts";
 import { clearMemory, load, MODES, mustLoad, newFile, settledVersion } from "./scene.ts";
 
 const reason = await reasonAgainstStrace();
-const skipped = reason === undefined ? "" : ` (skipped: ${reason})`;
 
 /** Each kind of call is tried with rising numbers, until the load has become the database. */
 const CALLS = ["fsync", "rename"] as const;
@@ -17,9 +17,10 @@ const NUMBER_MAX = 12;
 
 for (const [mode, flags] of Object.entries(MODES)) {
   Deno.test({
-    name:
-      `a power cut during staging or switching leaves the old or the new database, ${mode} (S6)${skipped}`,
-    ignore: reason !== undefined,
+    ...testUnless(
+      reason,
+      `a power cut during staging or switching leaves the old or the new database, ${mode} (S6)`,
+    ),
     async fn(): Promise<void> {
       await using cluster = await TestCluster.start(1, { flags });
       const member = await cluster.leader();

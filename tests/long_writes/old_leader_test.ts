@@ -1,5 +1,6 @@
 /** Cancellation through an upgraded follower, under a leader of release 25382b2. */
 import { match, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { hasCommit, OtherBuild } from "../support/builds.ts";
 import { type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import { Rollout } from "../support/rolling.ts";
@@ -7,12 +8,10 @@ import { cancel } from "./scene.ts";
 
 const RELEASE = "25382b2";
 
-const hasHistory = hasCommit(RELEASE);
-const skipped = hasHistory ? "" : " (skipped: the Git history lacks the release)";
+const reason = hasCommit(RELEASE) ? undefined : "the Git history lacks the release";
 
 Deno.test({
-  name: `a cancellation says that a leader of ${RELEASE} cannot cancel writes${skipped}`,
-  ignore: !hasHistory,
+  ...testUnless(reason, `a cancellation says that a leader of ${RELEASE} cannot cancel writes`),
   async fn(): Promise<void> {
     using release = await OtherBuild.ofRelease(RELEASE);
     await using cluster = await TestCluster.start(3, {

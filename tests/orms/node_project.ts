@@ -1,4 +1,5 @@
 /** A Node.js project in a temporary folder, and the cluster that its programs use. */
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
 import { RoundRobinProxy } from "../support/round_robin_proxy.ts";
@@ -47,8 +48,6 @@ export async function withDatabase(work: (database: Database) => Promise<void>):
 }
 
 /** The name of a test that needs Node.js, and whether to skip it. */
-export function needingNode(name: string): { readonly name: string; readonly ignore: boolean } {
-  const reason = findMissingToolchain("js");
-  if (reason === undefined) return { name, ignore: false };
-  return { name: `${name} (skipped: ${reason})`, ignore: true };
+export function needingNode(name: string): ReturnType<typeof testUnless> {
+  return testUnless(findMissingToolchain("js"), name);
 }

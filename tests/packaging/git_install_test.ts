@@ -6,18 +6,12 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { PROJECT } from "../../scripts/executable/parts.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { DUST_VERSION } from "../../src/config/version.ts";
 import { libraryFileName } from "../../src/sqlite/build/pinned_build.ts";
+import { denoCache } from "../support/home.ts";
 import { sleep } from "../support/process.ts";
-import {
-  checkRunsNode,
-  npmGlobal,
-  run,
-  scratchFolder,
-  succeed,
-  testUnless,
-  works,
-} from "./installed.ts";
+import { checkRunsNode, npmGlobal, run, scratchFolder, succeed, works } from "./installed.ts";
 
 const hasTools = await works("npm", "--version") && await works("cc", "--version") &&
   await works("git", "-C", PROJECT, "rev-parse");
@@ -92,10 +86,9 @@ Deno.test(
         const script = 'mount --bind -o ro "$0" "$0" && exec "$1" --version';
         const start = (cache: string): ReturnType<typeof run> =>
           run([...UNSHARE, "sh", "-c", script, installed, dust], {
-            env: { ...env, XDG_CACHE_HOME: cache, DENO_DIR: denoCache },
+            // Or Deno would download everything again into the new cache.
+            env: { ...env, XDG_CACHE_HOME: cache, DENO_DIR: denoCache() },
           });
-        // Or Deno would download everything again into the new cache.
-        const denoCache = JSON.parse(await succeed([Deno.execPath(), "info", "--json"])).denoDir;
         match((await start(installed)).stderr, /^Cannot build Dust: neither .* is writable; .*\n$/);
         match((await start(`${folder.path}/cache`)).stderr, /^Building Dust[^]*^dust \d/m);
         match((await start(`${folder.path}/cache`)).stderr, /^dust \d.*\n$/);

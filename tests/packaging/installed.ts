@@ -77,12 +77,3 @@ async function request(url: string, sql: string): Promise<Record<string, unknown
   const response = await fetch(url, { method: "POST", headers, body: JSON.stringify([sql]) });
   return (await response.json()).results[0];
 }
-
-/** The options of a test that is skipped if there is a reason, which its name then shows. */
-export function testUnless(
-  skipReason: string | undefined,
-  name: string,
-): Omit<Deno.TestDefinition, "fn"> {
-  const ignore = skipReason !== undefined;
-  return { name: ignore ? `${name} (skipped: ${skipReason})` : name, ignore };
-}

@@ -7,6 +7,7 @@ import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { compile } from "../../scripts/compile.ts";
 import { PROJECT } from "../../scripts/executable/parts.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { DUST_VERSION } from "../../src/config/version.ts";
 import { freePort, READY_MS_MAX, sleep } from "../support/process.ts";
 import {
@@ -18,7 +19,6 @@ import {
   run,
   scratchFolder,
   succeed,
-  testUnless,
   works,
 } from "./installed.ts";
 import {

@@ -1,28 +1,22 @@
 /**
  * Replays the Raft scenario files byte for byte, once with every election timeout at its minimum
- * and once at its maximum, since no output may depend on it. Skipped if the files are missing.
+ * and once at its maximum, since no output may depend on it. TEST_RAFT_DATA names their folder.
  */
 import { ok, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { findScripts } from "./files.ts";
 import { replay } from "./replay.ts";
 import { parseArguments, parseScript } from "./script.ts";
 
-const DIRECTORY = new URL("../../../shared/raft-testdata", import.meta.url).pathname;
+const DIRECTORY = Deno.env.get("TEST_RAFT_DATA") ?? "";
 const DRAWS = { minimum: 0, maximum: 1 - Number.EPSILON };
-
-function exists(path: string): boolean {
-  try {
-    return Deno.statSync(path).isDirectory;
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return false;
-    throw error;
-  }
-}
 
 for (const [name, draw] of Object.entries(DRAWS)) {
   Deno.test({
-    name: `Raft scenario files are reproduced, ${name} timeouts (needs ${DIRECTORY})`,
-    ignore: !exists(DIRECTORY),
+    ...testUnless(
+      DIRECTORY === "" ? "TEST_RAFT_DATA is not set" : undefined,
+      `Raft scenario files are reproduced, ${name} timeouts`,
+    ),
     fn: () => {
       const paths = findScripts(DIRECTORY);
       ok(paths.length > 0);

@@ -150,7 +150,23 @@ export class TestCluster implements AsyncDisposable {
   }
 }
 
-/** Sends statements to a member. @returns the response body. */
+/** Runs statements that must all succeed. @throws {Error} with the response otherwise. */
+export async function mustExecute(
+  member: Pick<Member, "node">,
+  statements: readonly unknown[],
+  query = "",
+): Promise<void> {
+  const text = await execute(member, statements, query);
+  if (text.startsWith('{"results":[') && !text.includes('"error":')) return;
+  throw new Error(
+    `Cannot execute ${JSON.stringify(statements).slice(0, 300)}: ${text.slice(0, 500)}`,
+  );
+}
+
+/**
+ * Sends statements that may fail. A lint rule makes the caller use the result.
+ * @returns the response body.
+ */
 export async function execute(
   { node }: Pick<Member, "node">,
   statements: readonly unknown[],

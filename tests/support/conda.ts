@@ -50,12 +50,3 @@ export async function install(program: CondaProgram): Promise<string | undefined
     return "micromamba is not installed";
   }
 }
-
-/** Names a test, and skips it if `install` returned a reason. */
-export function unlessMissing(
-  reason: string | undefined,
-  name: string,
-): { readonly name: string; readonly ignore: boolean } {
-  const ignore = reason !== undefined;
-  return { name: ignore ? `${name} (skipped: ${reason})` : name, ignore };
-}

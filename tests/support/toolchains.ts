@@ -14,6 +14,11 @@ const COMMAND_MS_MAX = 300_000;
 export function findMissingToolchain(language: string): string | undefined {
   const check = TOOLCHAIN_CHECKS[language];
   ok(check !== undefined, `no toolchain check for ${language}`);
+  return findMissingProgram(check);
+}
+
+/** Returns the reason to skip a test if the shell command `check` fails. */
+export function findMissingProgram(check: string): string | undefined {
   const { success } = new Deno.Command("sh", { args: ["-c", check], stdin: "null" }).outputSync();
   return success ? undefined : `"${check}" fails on this machine`;
 }

@@ -3,7 +3,9 @@
  * while plain inserts arrive at a fixed rate. A failed transaction is counted and not retried.
  */
 import { ClientError, openHttp } from "@libsql/hrana-client";
-import { execute, type Member, values } from "./cluster.ts";
+import { testSeed } from "../../src/base/testing/seed.ts";
+import { SeededRandom } from "../raft_chaos/random.ts";
+import { type Member, mustExecute, values } from "./cluster.ts";
 import { sleep } from "./process.ts";
 
 const ACCOUNTS = 4;
@@ -28,13 +30,13 @@ export async function runTransfers(
   { urls, seconds }: { readonly urls: readonly string[]; readonly seconds: number },
 ): Promise<TransferResult> {
   const balances = Array.from({ length: ACCOUNTS }, () => 0);
-  const setup = await execute(member, [
+  await mustExecute(member, [
     "CREATE TABLE account(id INTEGER PRIMARY KEY, balance INTEGER)",
     "CREATE TABLE event(id INTEGER PRIMARY KEY, n INTEGER)",
     ...balances.map((_, id) => ["INSERT INTO account VALUES(?, 0)", id]),
   ]);
-  if (setup.includes('"error"')) throw new Error(`Cannot create the accounts: ${setup}`);
   const failures: Record<string, number> = {};
+  const random = new SeededRandom(testSeed());
   let commits = 0;
   const startMs = performance.now();
   const untilMs = startMs + 1000 * seconds;
@@ -42,7 +44,7 @@ export async function runTransfers(
     for (let count = client; performance.now() < untilMs; count++) {
       const from = count % ACCOUNTS;
       const to = (from + 1 + client % (ACCOUNTS - 1)) % ACCOUNTS;
-      const amount = 1 + Math.floor(Math.random() * 1000);
+      const amount = 1 + random.below(1000);
       try {
         await transfer(urls[client % urls.length] ?? "", { from, to, amount });
       } catch (error) {

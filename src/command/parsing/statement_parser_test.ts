@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
-import { OperatingError } from "../../base/errors.ts";
-import type { ErrorCode } from "../../base/errors.ts";
+import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import {
   BLOB_PARAMETERS,
   PARAMETERS_MAX,
@@ -227,7 +227,7 @@ Deno.test("parseStatements() agrees with JSON.parse on any strings and small int
   ).filter((value) => !value.trim().endsWith("'"));
   const value = fc.oneof(text, fc.maxSafeInteger(), fc.constant(null));
   const sql = text.filter((candidate) => !candidate.includes("\0"));
-  fc.assert(
+  assertProperty(
     fc.property(
       fc.array(fc.tuple(sql, fc.array(value)), { minLength: 1 }),
       fc.nat(3),
@@ -244,7 +244,7 @@ Deno.test("parseStatements() agrees with JSON.parse on any strings and small int
 
 Deno.test("parseStatements() accepts no body that JSON.parse refuses", () => {
   const unit = fc.constantFrom(..."[]{}\",:\\0123456789.eE+-xnulltrefs' \n");
-  fc.assert(
+  assertProperty(
     fc.property(fc.string({ unit, maxLength: 30 }), (middle) => {
       const body = `[["q",${middle}]]`;
       let accepted = true;

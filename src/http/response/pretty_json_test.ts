@@ -1,5 +1,6 @@
 import { strictEqual } from "node:assert/strict";
 import fc from "fast-check";
+import { assertProperty } from "../../base/testing/property.ts";
 import { prettyJson, PrettyPrinter } from "./pretty_json.ts";
 
 Deno.test("prettyJson() reproduces rqlite's example byte for byte", () => {
@@ -40,7 +41,7 @@ Deno.test("prettyJson() preserves numbers, escapes and empty containers", () => 
 });
 
 Deno.test("prettyJson() agrees with JSON.stringify's own indentation", () => {
-  fc.assert(
+  assertProperty(
     fc.property(fc.jsonValue(), (value) => {
       strictEqual(prettyJson(JSON.stringify(value)), JSON.stringify(value, null, 4));
     }),
@@ -49,7 +50,7 @@ Deno.test("prettyJson() agrees with JSON.stringify's own indentation", () => {
 });
 
 Deno.test("PrettyPrinter.push() gives the same output wherever the input is split", () => {
-  fc.assert(
+  assertProperty(
     fc.property(fc.jsonValue(), fc.array(fc.nat(200)), (value, cuts) => {
       const text = JSON.stringify(value);
       const printer = new PrettyPrinter();

@@ -4,6 +4,7 @@
 import { deepStrictEqual, ok } from "node:assert/strict";
 import fc from "fast-check";
 import { nodeId } from "../../base/ids.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import { allVoters, votersOnly } from "../../raft/membership/configuration.ts";
 import type { ConfState } from "../../raft/types.ts";
 import { type ConsistencyResult, evaluateDigests } from "./consistency_result.ts";
@@ -97,5 +98,5 @@ Deno.test("evaluateDigests() never finds a majority of the voters diverged, and 
       }
     },
   );
-  fc.assert(property, { numRuns: 500 });
+  assertProperty(property, { numRuns: 500 });
 });

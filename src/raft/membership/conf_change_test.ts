@@ -1,6 +1,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { nodeId } from "../../base/ids.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import {
   type ConfChange,
   decodeConfChange,
@@ -26,7 +27,7 @@ const anyChange: fc.Arbitrary<ConfChange> = fc.record({
 }, { noNullPrototype: true });
 
 Deno.test("decodeConfChange() reads what encodeConfChange() wrote, the context included", () => {
-  fc.assert(fc.property(anyChange, (value) => {
+  assertProperty(fc.property(anyChange, (value) => {
     const decoded = decodeConfChange(encodeConfChange(value));
     ok(decoded !== undefined);
     deepStrictEqual({ ...decoded, context: [...decoded.context] }, {
@@ -37,7 +38,7 @@ Deno.test("decodeConfChange() reads what encodeConfChange() wrote, the context i
 });
 
 Deno.test("decodeConfChange() returns undefined for invalid input, and never throws", () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
+  assertProperty(fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
     decodeConfChange(bytes);
   }));
   strictEqual(decodeConfChange(new Uint8Array(0)), undefined);

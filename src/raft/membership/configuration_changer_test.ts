@@ -1,6 +1,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { type NodeId, nodeId } from "../../base/ids.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import type { ConfChangeSingle } from "./conf_change.ts";
 import { assertConfiguration, EMPTY_CONFIGURATION, votersOnly } from "./configuration.ts";
 import {
@@ -38,7 +39,7 @@ function naiveEnd(
 }
 
 Deno.test("enterJoint() then leaveJoint() equals applying the changes one by one", () => {
-  fc.assert(fc.property(singles, singles, (first, second) => {
+  assertProperty(fc.property(singles, singles, (first, second) => {
     let current = START;
     for (const changes of [first, second]) {
       const expected = naiveEnd(current, changes);
@@ -62,7 +63,7 @@ Deno.test("enterJoint() then leaveJoint() equals applying the changes one by one
 });
 
 Deno.test("applySimpleChange() allows exactly the results that differ in at most one voter", () => {
-  fc.assert(fc.property(singles, (changes) => {
+  assertProperty(fc.property(singles, (changes) => {
     const expected = naiveEnd(START, changes);
     const outcome = applySimpleChange(START, changes);
     const changed = [1, 2, 3, 4, 5, 6].map(nodeId).filter((id) =>
@@ -75,7 +76,7 @@ Deno.test("applySimpleChange() allows exactly the results that differ in at most
 });
 
 Deno.test("enterJoint() is idempotent, and majorities of consecutive configurations overlap", () => {
-  fc.assert(fc.property(singles, (changes) => {
+  assertProperty(fc.property(singles, (changes) => {
     const once = enterJoint(START, { changes, autoLeave: true });
     const twice = enterJoint(START, { changes: [...changes, ...changes], autoLeave: true });
     if (once.kind === "changed" && twice.kind === "changed") {

@@ -1,6 +1,7 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
 import { nodeId } from "../../base/ids.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import {
   ascending,
   assertConfiguration,
@@ -10,7 +11,6 @@ import {
   encodeConfiguration,
   votersOnly,
 } from "./configuration.ts";
-import {} from "../testing/test_cluster.ts";
 
 const ids = fc.array(fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }), { maxLength: 9 })
   .map((list) => ascending(list.map(nodeId)));
@@ -23,7 +23,7 @@ const configuration = fc.record({
 }, { noNullPrototype: true });
 
 Deno.test("decodeConfiguration() reads what encodeConfiguration() wrote, and no prefix of it", () => {
-  fc.assert(fc.property(configuration, (value) => {
+  assertProperty(fc.property(configuration, (value) => {
     const bytes = encodeConfiguration(value);
     deepStrictEqual(decodeConfiguration(bytes), value);
     for (let length = 0; length < bytes.length; length++) {

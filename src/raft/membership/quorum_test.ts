@@ -1,6 +1,7 @@
 import { strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { type NodeId, nodeId } from "../../base/ids.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import { jointIndex, jointVote, majorityIndex, majorityVote, UNBOUNDED_INDEX } from "./quorum.ts";
 
 const ids = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { maxLength: 7 })
@@ -34,7 +35,7 @@ function naiveVote(
 }
 
 Deno.test("majorityIndex() and jointIndex() agree with the definition", () => {
-  fc.assert(fc.property(ids, ids, indexes, (voters, votersOutgoing, known) => {
+  assertProperty(fc.property(ids, ids, indexes, (voters, votersOutgoing, known) => {
     const reached = (id: NodeId): number => known[id] ?? 0;
     const incoming = naiveIndex(voters, reached);
     const outgoing = naiveIndex(votersOutgoing, reached);
@@ -51,7 +52,7 @@ Deno.test("majorityIndex() and jointIndex() agree with the definition", () => {
 });
 
 Deno.test("majorityIndex() does not depend on how far behind the minority is", () => {
-  fc.assert(fc.property(ids, indexes, (voters, known) => {
+  assertProperty(fc.property(ids, indexes, (voters, known) => {
     const reached = (id: NodeId): number => known[id] ?? 0;
     const result = majorityIndex(voters, reached);
     const lowered = (id: NodeId): number => reached(id) < result ? 0 : reached(id);
@@ -60,7 +61,7 @@ Deno.test("majorityIndex() does not depend on how far behind the minority is", (
 });
 
 Deno.test("majorityVote() and jointVote() agree with the definition", () => {
-  fc.assert(fc.property(ids, ids, votes, (voters, votersOutgoing, cast) => {
+  assertProperty(fc.property(ids, ids, votes, (voters, votersOutgoing, cast) => {
     const vote = (id: NodeId): boolean | undefined => cast[id];
     const incoming = naiveVote(voters, vote);
     const outgoing = naiveVote(votersOutgoing, vote);

@@ -1,5 +1,6 @@
 import { ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
+import { assertProperty } from "../../base/testing/property.ts";
 import { Inflights } from "./inflights.ts";
 import { at } from "../testing/test_cluster.ts";
 
@@ -11,7 +12,7 @@ Deno.test("Inflights behaves as a plain list with limits", () => {
     ),
     { maxLength: 60 },
   );
-  fc.assert(fc.property(actions, (list) => {
+  assertProperty(fc.property(actions, (list) => {
     const inflights = new Inflights({ countMax: 12, sizeBytesMax: 40 });
     let naive: { last: number; sizeBytes: number }[] = [];
     let last = 0;

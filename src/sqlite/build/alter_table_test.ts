@@ -4,10 +4,8 @@
  * C compiler.
  */
 import { deepStrictEqual, throws } from "node:assert/strict";
-import { SqliteError } from "../errors.ts";
-import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
-
-const ignore = testLibraryLocation().origin === "system";
+import type { SqliteError } from "../errors.ts";
+import { openMemory, pinnedOnly } from "../testing/fixtures.ts";
 
 /** An index that depends on what a name resolves to, and an ALTER TABLE that would change that. */
 const CHANGES: readonly (readonly [table: string, index: string, change: string])[] = [
@@ -23,8 +21,7 @@ const CHANGES: readonly (readonly [table: string, index: string, change: string]
 
 for (const [table, index, change] of CHANGES) {
   Deno.test({
-    name: `ALTER TABLE ${table} ${change} is refused with an index on ${index}`,
-    ignore,
+    ...pinnedOnly(`ALTER TABLE ${table} ${change} is refused with an index on ${index}`),
     fn: () => {
       using db = openMemory();
       db.exec(
@@ -39,8 +36,9 @@ for (const [table, index, change] of CHANGES) {
 }
 
 Deno.test({
-  name: "ALTER TABLE accepts unrelated names, and double-quoted strings that it can requote",
-  ignore,
+  ...pinnedOnly(
+    "ALTER TABLE accepts unrelated names, and double-quoted strings that it can requote",
+  ),
   fn: () => {
     using db = openMemory();
     db.exec(`CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); INSERT INTO t(a) VALUES (1), ('x');
@@ -52,8 +50,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "ALTER TABLE rejects a column computed from itself, which would break VACUUM",
-  ignore,
+  ...pinnedOnly("ALTER TABLE rejects a column computed from itself, which would break VACUUM"),
   fn: () => {
     using db = openMemory();
     db.exec("CREATE TABLE t(a)");
@@ -68,8 +65,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "A default of 17 digits is the same number in row and index",
-  ignore,
+  ...pinnedOnly("A default of 17 digits is the same number in row and index"),
   fn: () => {
     using db = openMemory();
     db.exec(`CREATE TABLE t(a); INSERT INTO t VALUES (1);

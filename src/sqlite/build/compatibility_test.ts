@@ -5,12 +5,10 @@
  */
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import { StatementStatus } from "../statement.ts";
-import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
-
-const ignore = testLibraryLocation().origin === "system";
+import { openMemory, pinnedOnly } from "../testing/fixtures.ts";
 
 function testPinned(name: string, fn: () => void): void {
-  Deno.test({ name, ignore, fn });
+  Deno.test({ ...pinnedOnly(name), fn });
 }
 
 testPinned("Patch json-of-subqueries: JSON from a subquery nests as JSON, not as a string", () => {

@@ -3,15 +3,14 @@
  * ignored on the system's library, which is used when there is no C compiler.
  */
 import { deepStrictEqual, throws } from "node:assert/strict";
-import { SqliteError } from "../errors.ts";
+import type { SqliteError } from "../errors.ts";
 import { createFunction } from "../hooks/functions.ts";
-import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
-
-const ignore = testLibraryLocation().origin === "system";
+import { openMemory, pinnedOnly } from "../testing/fixtures.ts";
 
 Deno.test({
-  name: "ALTER TABLE ADD CHECK calls the replacement of a built-in function, as an INSERT does",
-  ignore,
+  ...pinnedOnly(
+    "ALTER TABLE ADD CHECK calls the replacement of a built-in function, as an INSERT does",
+  ),
   fn: () => {
     using db = openMemory();
     const random = { name: "random", argumentCount: 0, deterministic: false, innocuous: true };
@@ -24,8 +23,9 @@ Deno.test({
 });
 
 Deno.test({
-  name: "A column definition cannot call SQLite's internal functions, such as sqlite_fail()",
-  ignore,
+  ...pinnedOnly(
+    "A column definition cannot call SQLite's internal functions, such as sqlite_fail()",
+  ),
   fn: () => {
     using db = openMemory();
     db.exec("CREATE TABLE t(a)");

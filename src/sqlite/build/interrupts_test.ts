@@ -9,13 +9,12 @@ import { SqliteError } from "../errors.ts";
 import { setProgressHandler } from "../hooks/progress_handler.ts";
 import { hasHitMemoryLimit, setMemoryLimit } from "../memory_limit.ts";
 import { StatementStatus } from "../statement.ts";
-import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
+import { openMemory, pinnedOnly } from "../testing/fixtures.ts";
 
-const ignore = testLibraryLocation().origin === "system";
 const STEPS = 1_000;
 
 function testPinned(name: string, fn: () => void): void {
-  Deno.test({ name, ignore, fn });
+  Deno.test({ ...pinnedOnly(name), fn });
 }
 
 function isInterrupt(error: unknown): boolean {

@@ -4,17 +4,16 @@
  * back to the system's library, as it does without a C compiler.
  */
 import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
+import { testUnless } from "../../base/testing/skip.ts";
 import { ClockVfs } from "../hooks/clock_vfs.ts";
 import { Connection } from "../connection.ts";
-import { SqliteError } from "../errors.ts";
+import type { SqliteError } from "../errors.ts";
 import { declaredBuildId } from "./pinned_build.ts";
 import { hasDeferredForeignKeys } from "../settings.ts";
-import { openMemory, testLibrary, testLibraryLocation } from "../testing/fixtures.ts";
-
-const ignore = testLibraryLocation().origin === "system";
+import { openMemory, pinnedOnly, testLibrary } from "../testing/fixtures.ts";
 
 function testPinned(name: string, fn: () => void): void {
-  Deno.test({ name, ignore, fn });
+  Deno.test({ ...pinnedOnly(name), fn });
 }
 
 function isRowidError(error: SqliteError): boolean {
@@ -220,8 +219,12 @@ function filesOfSort(db: Connection): number {
 }
 
 Deno.test({
-  name: "Large sorts stay in memory in the pinned build (Q14)",
-  ignore: ignore || Deno.build.os !== "linux",
+  ...testUnless(
+    Deno.build.os === "linux" && testLibrary().isPinned
+      ? undefined
+      : "needs Linux and the pinned SQLite",
+    "Large sorts stay in memory in the pinned build (Q14)",
+  ),
   fn(): void {
     const before = temporaryFiles().length;
     using db = openMemory();

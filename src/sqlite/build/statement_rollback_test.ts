@@ -1,12 +1,10 @@
 import { deepStrictEqual, ok, throws } from "node:assert/strict";
 import { ResultCode, SqliteError } from "../errors.ts";
 import { setLimits } from "../settings.ts";
-import { openMemory, testLibraryLocation } from "../testing/fixtures.ts";
-
-const ignore = testLibraryLocation().origin === "system";
+import { openMemory, pinnedOnly } from "../testing/fixtures.ts";
 
 function testPinned(name: string, fn: () => void): void {
-  Deno.test({ name, ignore, fn });
+  Deno.test({ ...pinnedOnly(name), fn });
 }
 
 /** Transactions whose last statement fails after it has already changed a row. */

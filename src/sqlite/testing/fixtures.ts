@@ -2,6 +2,7 @@
  * Test fixtures for this module and those that depend on it: the process's library, found once, and
  * fresh databases. Only tests import this file.
  */
+import { testUnless } from "../../base/testing/skip.ts";
 import { Connection } from "../connection.ts";
 import type { Library } from "../library.ts";
 import type { LibraryLocation } from "../library_location.ts";
@@ -36,4 +37,9 @@ export class TemporaryFolder implements Disposable {
   [Symbol.dispose](): void {
     Deno.removeSync(this.path, { recursive: true });
   }
+}
+
+/** The name and options of a test that needs the patches of the pinned build. */
+export function pinnedOnly(name: string): ReturnType<typeof testUnless> {
+  return testUnless(testLibrary().isPinned ? undefined : "needs the pinned SQLite", name);
 }

@@ -1,7 +1,6 @@
 import { doesNotThrow, match, strictEqual, throws } from "node:assert/strict";
 import { setMemoryLimit } from "../../sqlite/memory_limit.ts";
-import { hasRowDigest } from "../../sqlite/row_digest.ts";
-import { openMemory, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
+import { openMemory, pinnedOnly, TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { rowidName } from "./rowid_name.ts";
 import { dumpDatabase } from "./sql_dump.ts";
@@ -16,8 +15,9 @@ Deno.test("rowidName() returns an alias that no column shadows, or undefined wit
 });
 
 Deno.test({
-  name: "Views nested deeply enough to overflow the stack affect only queries that read them",
-  ignore: !hasRowDigest(testLibrary()),
+  ...pinnedOnly(
+    "Views nested deeply enough to overflow the stack affect only queries that read them",
+  ),
   fn(): void {
     using folder = new TemporaryFolder();
     using made = openMemory();

@@ -1,16 +1,15 @@
 import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
+import { assertProperty } from "../../base/testing/property.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import {
   openMemory,
+  pinnedOnly,
   TemporaryFolder,
   testLibrary,
-  testLibraryLocation,
 } from "../../sqlite/testing/fixtures.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { quoteName, textLiteral } from "./sql_literal.ts";
-
-const isSystem = testLibraryLocation().origin === "system";
 
 function dump(connection: Connection, tables: readonly string[] = []): string {
   return [...dumpDatabase(connection, { tables })].join("");
@@ -71,7 +70,7 @@ Deno.test("dumpDatabase() round-trips every value bit for bit", () => {
     fc.constantFrom("", "a\0b", "\r\n", "'", "\ufeff", "\ufffd", "-- x", null),
     fc.uint8Array(),
   );
-  fc.assert(fc.property(fc.array(value, { minLength: 1, maxLength: 30 }), (values) => {
+  assertProperty(fc.property(fc.array(value, { minLength: 1, maxLength: 30 }), (values) => {
     using made = openMemory();
     made.exec("CREATE TABLE t(a, b TEXT)");
     for (const each of values) {
@@ -201,8 +200,7 @@ Deno.test("dumpDatabase() does not fill a full-text index with unreadable conten
 });
 
 Deno.test(
-  "dumpDatabase() accounts for the shadow tables and options that FTS3 lacks",
-  { ignore: isSystem },
+  pinnedOnly("dumpDatabase() accounts for the shadow tables and options that FTS3 lacks"),
   () => {
     using made = openMemory();
     made.exec(`CREATE TABLE d_stat(a); INSERT INTO d_stat VALUES(1);
@@ -214,18 +212,19 @@ Deno.test(
   },
 );
 
-Deno.test("dumpDatabase() derives from an index's options which shadow tables it lacks", {
-  ignore: isSystem,
-}, () => {
-  for (const table of ["fts4(a, matchinfo=fts3)", "fts5(a, columnsize='0')"]) {
-    using made = openMemory();
-    made.exec(`CREATE TABLE d_docsize(a); CREATE VIRTUAL TABLE d USING ${table}`);
-    made.exec("INSERT INTO d_docsize VALUES(1)");
-    using loaded = openMemory();
-    loaded.exec(dump(made));
-    deepStrictEqual(loaded.query("SELECT a FROM d_docsize"), [[1]]);
-  }
-});
+Deno.test(
+  pinnedOnly("dumpDatabase() derives from an index's options which shadow tables it lacks"),
+  () => {
+    for (const table of ["fts4(a, matchinfo=fts3)", "fts5(a, columnsize='0')"]) {
+      using made = openMemory();
+      made.exec(`CREATE TABLE d_docsize(a); CREATE VIRTUAL TABLE d USING ${table}`);
+      made.exec("INSERT INTO d_docsize VALUES(1)");
+      using loaded = openMemory();
+      loaded.exec(dump(made));
+      deepStrictEqual(loaded.query("SELECT a FROM d_docsize"), [[1]]);
+    }
+  },
+);
 
 Deno.test("dumpDatabase() parses the content option as SQLite does and ignores lookalikes", () => {
   using made = openMemory();

@@ -10,8 +10,8 @@ import { encodeCommand } from "../../command/command_encoder.ts";
 import type { ApplyEntry, StateDigest } from "../../node/ports.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { Connection } from "../../sqlite/connection.ts";
-import { hasRowDigest } from "../../sqlite/row_digest.ts";
 import {
+  pinnedOnly,
   TemporaryFolder,
   testLibrary,
   testLibraryLocation,
@@ -29,7 +29,6 @@ import {
   testState,
 } from "../testing/fixtures.ts";
 
-const ignore = !hasRowDigest(testLibrary());
 /** Rows of the large table; enough for several slices. */
 const ROW_COUNT = 150;
 const FILL = `INSERT INTO t(a) WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n
@@ -104,9 +103,9 @@ async function comparison(machine: StateMachine, index: number): Promise<StateDi
 
 for (const mode of ["ram", "disk"] as const) {
   Deno.test({
-    name:
+    ...pinnedOnly(
       `StateMachine.comparison() covers exactly its index, although later entries are applied (${mode})`,
-    ignore,
+    ),
     async fn(): Promise<void> {
       using folder = new TemporaryFolder();
       const machine = await startMachine(folder, mode);
@@ -140,8 +139,7 @@ for (const mode of ["ram", "disk"] as const) {
 }
 
 Deno.test({
-  name: "StateMachine.comparison() completes while writes fill the WAL (V1)",
-  ignore,
+  ...pinnedOnly("StateMachine.comparison() completes while writes fill the WAL (V1)"),
   async fn(): Promise<void> {
     using folder = new TemporaryFolder();
     const machine = await startMachine(folder, "disk");
@@ -169,8 +167,9 @@ Deno.test({
 });
 
 Deno.test({
-  name: "StateMachine.comparison() is canceled by close, and may be called on a closed machine",
-  ignore,
+  ...pinnedOnly(
+    "StateMachine.comparison() is canceled by close, and may be called on a closed machine",
+  ),
   async fn(): Promise<void> {
     using folder = new TemporaryFolder();
     const machine = await startMachine(folder, "disk");
@@ -216,8 +215,9 @@ class ComparisonsTest implements Disposable {
 }
 
 Deno.test({
-  name: "Comparisons cancels a digest while the WAL must be truncated (D3), and runs the next one",
-  ignore,
+  ...pinnedOnly(
+    "Comparisons cancels a digest while the WAL must be truncated (D3), and runs the next one",
+  ),
   async fn(): Promise<void> {
     using test = new ComparisonsTest();
     const { comparisons, gate } = test;
@@ -232,8 +232,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "Comparisons cancels the older of two digests, and both on close",
-  ignore,
+  ...pinnedOnly("Comparisons cancels the older of two digests, and both on close"),
   async fn(): Promise<void> {
     using test = new ComparisonsTest();
     const { comparisons } = test;

@@ -4,11 +4,7 @@
 import { deepStrictEqual, doesNotThrow, strictEqual, throws } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
-import {
-  TemporaryFolder,
-  testLibrary,
-  testLibraryLocation,
-} from "../../sqlite/testing/fixtures.ts";
+import { pinnedOnly, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import {
   checkDatabase,
   checkForeignSchema,
@@ -210,8 +206,9 @@ Deno.test("checkDatabase() finds a corrupt index after a table whose rows cannot
 });
 
 Deno.test({
-  name: "checkDatabase() does not evaluate virtual generated columns, which could stall a snapshot",
-  ignore: testLibraryLocation().origin === "system",
+  ...pinnedOnly(
+    "checkDatabase() does not evaluate virtual generated columns, which could stall a snapshot",
+  ),
   fn: async () => {
     using folder = new TemporaryFolder();
     const path = folder.file("computed");

@@ -4,15 +4,12 @@
  */
 import { match, notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
-import { hasRowDigest } from "../../sqlite/row_digest.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
-import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
+import { pinnedOnly, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
 import { digestState } from "./state_digest.ts";
 import { copyState } from "../storage/state_file.ts";
 import { entry, TestWriter } from "../testing/fixtures.ts";
-
-const ignore = !hasRowDigest(testLibrary());
 
 function digestOf(path: string, sliceBytes = 1 << 20): string {
   using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
@@ -86,8 +83,7 @@ const CHANGES = [
 ];
 
 Deno.test({
-  name: "digestState() changes with every single change that SQL can see",
-  ignore,
+  ...pinnedOnly("digestState() changes with every single change that SQL can see"),
   fn(): void {
     using folder = new TemporaryFolder();
     const seen = new Map<string, string>();
@@ -119,8 +115,7 @@ const EDITS = [
 ];
 
 Deno.test({
-  name: "digestState() covers shadow tables, system tables and the schema text",
-  ignore,
+  ...pinnedOnly("digestState() covers shadow tables, system tables and the schema text"),
   fn(): void {
     using folder = new TemporaryFolder();
     const base = folder.file("base");
@@ -138,8 +133,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "digestState() ignores the result chain, root pages and virtual generated columns",
-  ignore,
+  ...pinnedOnly("digestState() ignores the result chain, root pages and virtual generated columns"),
   fn(): void {
     using folder = new TemporaryFolder();
     const base = folder.file("base");
@@ -161,8 +155,9 @@ Deno.test({
 });
 
 Deno.test({
-  name: "digestState() is equal on replicas that used different batches, copies and checkpoints",
-  ignore,
+  ...pinnedOnly(
+    "digestState() is equal on replicas that used different batches, copies and checkpoints",
+  ),
   fn(): void {
     using folder = new TemporaryFolder();
     const statements = [...SCHEMA, ...CHANGES, "VACUUM", "INSERT INTO f VALUES('last')"];
@@ -191,8 +186,9 @@ Deno.test({
 });
 
 Deno.test({
-  name: "digestState() reads a table with the maximum number of columns, including its rowid",
-  ignore,
+  ...pinnedOnly(
+    "digestState() reads a table with the maximum number of columns, including its rowid",
+  ),
   fn(): void {
     using folder = new TemporaryFolder();
     const path = folder.file("wide");

@@ -1,11 +1,8 @@
 import { strictEqual } from "node:assert/strict";
-import { hasRowDigest } from "../../sqlite/row_digest.ts";
-import { openMemory, testLibrary } from "../../sqlite/testing/fixtures.ts";
+import { openMemory, pinnedOnly } from "../../sqlite/testing/fixtures.ts";
 import { areIndexesProven } from "./index_comparison.ts";
 
-Deno.test("areIndexesProven() accepts right indexes only", {
-  ignore: !hasRowDigest(testLibrary()),
-}, () => {
+Deno.test(pinnedOnly("areIndexesProven() accepts right indexes only"), () => {
   // Each index is built by one definition, and then given another.
   for (
     const [built, declared, isProven] of [

@@ -7,11 +7,7 @@ import { reasonText } from "../../base/error_reasons.ts";
 import { FORMAT } from "../../command/request.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
-import {
-  TemporaryFolder,
-  testLibrary,
-  testLibraryLocation,
-} from "../../sqlite/testing/fixtures.ts";
+import { pinnedOnly, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import { QueryRunner } from "./query_runner.ts";
 import { openReader } from "./reader.ts";
@@ -293,8 +289,7 @@ Deno.test("System tables are hidden from reads (Q7)", () => {
 });
 
 Deno.test({
-  name: "System tables are not counted in the schema, so an empty database looks empty",
-  ignore: testLibraryLocation().origin === "system",
+  ...pinnedOnly("System tables are not counted in the schema, so an empty database looks empty"),
   fn(): void {
     using test = new ReadTest();
     const cases: readonly (readonly [string, string])[] = [

@@ -1,5 +1,6 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
+import { assertProperty } from "../../base/testing/property.ts";
 import { openMemory } from "../../sqlite/testing/fixtures.ts";
 import { jsonString, JsonWriter } from "./json_writer.ts";
 import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
@@ -36,7 +37,7 @@ Deno.test("JsonWriter.columnText() matches jsonString() while reading directly f
   using connection = openMemory();
   using statement = connection.prepare("SELECT ?");
   const writer = new JsonWriter();
-  fc.assert(
+  assertProperty(
     fc.property(fc.string({ unit: "binary", maxLength: 200 }), (text) => {
       statement.bindText(1, text);
       statement.step();
@@ -60,7 +61,7 @@ Deno.test("JsonWriter.columnText() turns invalid UTF-8 into U+FFFD and keeps NUL
 });
 
 Deno.test("JsonWriter.integer() writes every safe integer", () => {
-  fc.assert(
+  assertProperty(
     fc.property(fc.maxSafeInteger(), (value) => {
       strictEqual(written((writer) => writer.integer(value)), String(value));
     }),

@@ -2,15 +2,12 @@
  * Client tables whose names look like the shadow tables of a full-text index.
  */
 import { match, strictEqual } from "node:assert/strict";
-import { TemporaryFolder, testLibraryLocation } from "../../sqlite/testing/fixtures.ts";
+import { pinnedOnly, TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { TestWriter } from "../testing/fixtures.ts";
-
-const ignore = testLibraryLocation().origin === "system";
 
 for (const index of ["fts5(a, content='d_content')", 'fts4(a, content="d_content")']) {
   Deno.test({
-    name: `A client's table d_content is writable next to an index d of ${index}`,
-    ignore,
+    ...pinnedOnly(`A client's table d_content is writable next to an index d of ${index}`),
     fn: () => {
       using folder = new TemporaryFolder();
       const path = folder.file("db.sqlite");
@@ -46,8 +43,9 @@ for (
 }
 
 Deno.test({
-  name: "Tables d_stat and d_docsize are writable next to an index d of FTS3, which has neither",
-  ignore,
+  ...pinnedOnly(
+    "Tables d_stat and d_docsize are writable next to an index d of FTS3, which has neither",
+  ),
   fn: () => {
     using folder = new TemporaryFolder();
     using writer = new TestWriter(folder.file("db.sqlite"));
@@ -60,8 +58,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "A unique index on an R-Tree's shadow tables cannot remove its rows",
-  ignore,
+  ...pinnedOnly("A unique index on an R-Tree's shadow tables cannot remove its rows"),
   fn: () => {
     using folder = new TemporaryFolder();
     using writer = new TestWriter(folder.file("db.sqlite"));
@@ -75,8 +72,7 @@ Deno.test({
 
 for (const index of ["fts4(a, matchinfo=fts3)", "fts5(a, columnsize=0)"]) {
   Deno.test({
-    name: `A client's table d_docsize is writable next to an index d of ${index}`,
-    ignore,
+    ...pinnedOnly(`A client's table d_docsize is writable next to an index d of ${index}`),
     fn: () => {
       using folder = new TemporaryFolder();
       using writer = new TestWriter(folder.file("db.sqlite"));
@@ -90,8 +86,9 @@ for (const index of ["fts4(a, matchinfo=fts3)", "fts5(a, columnsize=0)"]) {
 }
 
 Deno.test({
-  name: "The table d_docsize of an index is its shadow table, whatever options precede the last",
-  ignore,
+  ...pinnedOnly(
+    "The table d_docsize of an index is its shadow table, whatever options precede the last",
+  ),
   fn: () => {
     using folder = new TemporaryFolder();
     using writer = new TestWriter(folder.file("db.sqlite"));

@@ -7,6 +7,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { entryChainText } from "../../base/entry_chain.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { ELAPSED_MS_MAX } from "../../command/command_format.ts";
 import type { DedupId } from "../../command/deduplication.ts";
@@ -282,7 +283,7 @@ Deno.test("Each keyed or forwarded write runs once despite retries, batching, cr
   let repeated = 0;
   let expired = 0;
   let refused = 0;
-  fc.assert(
+  assertProperty(
     fc.property(
       fc.array(fc.tuple(draw, elapsed), { minLength: 110, maxLength: 150, size: "max" }),
       fc.array(event, { minLength: 150, maxLength: 150 }),

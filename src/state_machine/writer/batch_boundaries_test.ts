@@ -7,6 +7,7 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { entryChainText } from "../../base/entry_chain.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import type { ApplyEntry } from "../../node/ports.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import {
@@ -178,7 +179,7 @@ function apply(
 }
 
 Deno.test("Writer.apply() gives the same state regardless of batching and restarts", () => {
-  fc.assert(
+  assertProperty(
     fc.property(fc.array(drawnEntry, { minLength: 5, maxLength: 60 }), (drawn) => {
       const entries = [
         ...SCHEMA.map((sql): [ShortStatement[], EntrySettings] => [[sql], {}]),

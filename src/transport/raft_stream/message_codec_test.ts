@@ -1,6 +1,7 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
 import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { assertProperty } from "../../base/testing/property.ts";
 import type { Message } from "../../raft/message.ts";
 import type { ConfState, ProposedEntry } from "../../raft/types.ts";
 import { Message as WireMessage } from "../generated/dust.ts";
@@ -124,7 +125,7 @@ const KINDS: {
 
 for (const [kind, arbitrary] of Object.entries(KINDS)) {
   Deno.test(`toWire() and fromWire() round-trip every ${kind}`, () => {
-    fc.assert(fc.property(arbitrary as fc.Arbitrary<Message>, (message) => {
+    assertProperty(fc.property(arbitrary as fc.Arbitrary<Message>, (message) => {
       const encoded = WireMessage.encode(toWire(message)).finish();
       // The generator's objects have no prototype.
       deepStrictEqual(fromWire(WireMessage.decode(encoded)), structuredClone(message));

@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
-import { Packet } from "../generated/dust.ts";
-import type { Message as WireMessage } from "../generated/dust.ts";
+import { assertProperty } from "../../base/testing/property.ts";
+import { type Message as WireMessage, Packet } from "../generated/dust.ts";
 import { decodeChecked, encodeChecked } from "./checked_codec.ts";
 import { DETACHED_BYTES_MAX, PIECE_BYTES } from "../limits.ts";
 import { WireError } from "./message_codec.ts";
@@ -24,7 +24,7 @@ Deno.test("DetachedPayloads reassembles the output of splitPayloads()", () => {
     fc.constantFrom(0, 1, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1),
     fc.nat(3 * PIECE_BYTES),
   );
-  fc.assert(
+  assertProperty(
     fc.property(fc.array(size, { minLength: 1, maxLength: 6 }), (sizes) => {
       const payloads = sizes.map((each, place) => new Uint8Array(each).fill(place + 1));
       const found = new DetachedPayloads(announcing(sizes));

@@ -1,5 +1,5 @@
 /** The leader and the follower that the fuzzers talk to, and the signs of a bug in either. */
-import { execute, TestCluster } from "../../support/cluster.ts";
+import { mustExecute, TestCluster } from "../../support/cluster.ts";
 import { sleep, type TestNode } from "../../support/process.ts";
 import { HANG_MS } from "./session.ts";
 import { ROUND_TRIP_SCHEMA } from "./round_trips.ts";
@@ -20,7 +20,7 @@ export class FuzzCluster implements AsyncDisposable {
 
   static async start(flags: readonly string[] = []): Promise<FuzzCluster> {
     const cluster = await TestCluster.start(2, { flags: [...FLAGS, ...flags] });
-    await execute(await cluster.leader(), [ROUND_TRIP_SCHEMA]);
+    await mustExecute(await cluster.leader(), [ROUND_TRIP_SCHEMA]);
     return new FuzzCluster(cluster);
   }
 

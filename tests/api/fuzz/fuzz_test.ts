@@ -1,12 +1,11 @@
 /** A short run of `deno task fuzz` with a fixed seed, and JSON with each member wrong in turn. */
 import { ok, strictEqual } from "node:assert/strict";
+import { testSeed } from "../../../src/base/testing/seed.ts";
 import { SeededRandom } from "../../raft_chaos/random.ts";
 import { FuzzCluster } from "./fuzz_cluster.ts";
 import { JSON_ENCODING } from "./hrana_encodings.ts";
 import { withEachMemberWrong } from "./mutations.ts";
 import { checkRoundTrip, PROTOCOLS, type Size } from "./round_trips.ts";
-
-const SEED = 1;
 
 /** A large case takes a second or more, so each of these stands for its relatives. */
 const LARGE: readonly (readonly [Size, string])[] = [
@@ -40,7 +39,7 @@ const DOCUMENTS: readonly (readonly [path: string, text: string | Uint8Array])[]
 Deno.test("the API at a leader and a follower", async (test) => {
   await using cluster = await FuzzCluster.start();
   const { urls } = cluster;
-  const random = new SeededRandom(SEED);
+  const random = new SeededRandom(testSeed());
 
   for (const protocol of PROTOCOLS) {
     await test.step(`values come back equal through ${protocol.name}`, async () => {

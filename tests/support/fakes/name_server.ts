@@ -2,6 +2,7 @@
  * A DNS server for tests (RFC 1035, 2782). It answers A and SRV queries from a given zone.
  */
 import { createSocket } from "node:dgram";
+import { findMissingProgram } from "../toolchains.ts";
 
 const HEADER_BYTES = 12;
 const PORT = 53;
@@ -90,4 +91,19 @@ function labels(name: string): number[] {
 /** Encodes each value in 16 bits. */
 function numbers(...values: readonly number[]): number[] {
   return values.flatMap((value) => [value >> 8, value & 255]);
+}
+
+/** The reason why a test cannot serve names at `address` to a process with its own resolv.conf. */
+export async function reasonAgainstNameServer(address: string): Promise<string | undefined> {
+  if (findMissingProgram("unshare -m mount --bind /etc/hosts /etc/resolv.conf") !== undefined) {
+    return "needs root and mount namespaces";
+  }
+  try {
+    await using server = new NameServer({ hosts: {}, services: {} });
+    await server.listen(address);
+    return undefined;
+  } catch (error) {
+    if (error instanceof Error && "code" in error) return `cannot serve names: ${error.message}`;
+    throw error;
+  }
 }

@@ -2,6 +2,7 @@
  * A Unix datagram socket like the one that systemd opens for a service. python3 does the listening,
  * because Deno needs an unstable flag for it, and passes on each datagram as one line.
  */
+import { findMissingProgram } from "../toolchains.ts";
 
 const LISTENER = `
 import json, socket, sys
@@ -13,14 +14,9 @@ while True:
     print(json.dumps(s.recv(65536).decode()), flush=True)
 `;
 
-/** Whether python3 is available to run the listener. */
-export async function hasListener(): Promise<boolean> {
-  try {
-    return (await new Deno.Command("python3", { args: ["--version"] }).output()).success;
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return false;
-    throw error;
-  }
+/** The reason to skip a test that needs a `NotifySocket`, if there is one. */
+export function reasonAgainstListener(): string | undefined {
+  return findMissingProgram("python3 --version");
 }
 
 /** A listening socket; disposing of it ends its process. */
