@@ -3,6 +3,7 @@
  * Its data is on a real file system, and each of its two ports is behind a proxy, whose
  * address it advertises.
  */
+import { showLogOnFailure } from "../support/node_logs.ts";
 import { dustCommand, freePort } from "../support/process.ts";
 import type { TestNetwork } from "../support/test_network.ts";
 
@@ -123,7 +124,9 @@ export class ChaosNode {
   }
 
   async #watch(child: Deno.ChildProcess, log: Deno.FsFile): Promise<void> {
+    const shown = showLogOnFailure(this.site.name, () => Deno.readTextFileSync(this.#logPath));
     await child.stderr.pipeTo(log.writable);
+    shown.end();
     const { code, signal } = await child.status;
     this.#child = undefined;
     this.resume();

@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { testUnless } from "../../src/base/testing/skip.ts";
-import { mustExecute } from "../support/cluster.ts";
+import { mustExecute, untilLongWrite } from "../support/cluster.ts";
 import { NotifySocket, reasonAgainstListener } from "../support/fakes/notify_socket.ts";
 import { sleep } from "../support/process.ts";
 import { RestartableNode } from "../support/restartable_node.ts";
@@ -41,7 +41,7 @@ for (const flags of [[], ["--on-disk"]]) {
     await node.start();
     await fill(node);
     const unfinished = rejects(node.sql(ENDLESS_WRITE));
-    await sleep(1000);
+    await untilLongWrite({ node: node.process });
     doesNotMatch(await node.stop(), /may replay|long write unfinished/);
     await unfinished;
     node.reboot();

@@ -5,10 +5,9 @@
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { testSeed } from "../../src/base/testing/seed.ts";
 import { TestCluster, values } from "../support/cluster.ts";
-import { combinations } from "../support/combinations.ts";
 import { assertAlive, documents, runCampaign, write } from "./campaign.ts";
 
-for (const [nodes, flags] of combinations([1, 3], [[], ["--on-disk"]])) {
+for (const [nodes, flags] of [[1, []], [1, ["--on-disk"]], [3, []], [3, ["--on-disk"]]] as const) {
   const where = `${nodes} node(s) ${flags.length > 0 ? "on disk" : "in memory"}`;
   Deno.test(`an aborted FTS5 insert and a rebuild of 100,000 texts leave ${where} alive`, async () => {
     await using cluster = await TestCluster.start(nodes, { flags });

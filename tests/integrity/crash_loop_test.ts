@@ -14,7 +14,6 @@ import {
   untilFacts,
   values,
 } from "../support/cluster.ts";
-import { combinations } from "../support/combinations.ts";
 import { sleep } from "../support/process.ts";
 import { Supervisor } from "../support/supervisor.ts";
 import { compileExtension } from "../support/test_extension.ts";
@@ -127,7 +126,11 @@ const WAYS = [
   { way: "corrupt", flags: ["--on-disk"], losesMemory: false },
 ];
 
-for (const [{ way, flags, losesMemory }, size] of combinations(WAYS, [1, 3])) {
+for (
+  const { way, flags, losesMemory, size } of [1, 3].flatMap((size) =>
+    WAYS.map((each) => ({ ...each, size }))
+  )
+) {
   Deno.test(`a write that stops nodes by '${way}' is aborted on a cluster of ${size}`, async () => {
     await using scene = await Scene.start(size, flags);
     const { members } = scene.cluster;

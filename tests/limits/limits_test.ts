@@ -6,6 +6,7 @@
 import { match, ok, strictEqual } from "node:assert/strict";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { BenchConnection, encodeRequest } from "../../src/cli/bench/bench_connection.ts";
+import { untilLongWrite } from "../support/cluster.ts";
 import { bodyCases, ENDLESS_CASES, sendBody } from "./bodies.ts";
 import { ENDLESS, execute, post, query } from "./client.ts";
 import { connectionsProblem, holdConnections } from "./idle_connections.ts";
@@ -69,8 +70,8 @@ Deno.test("a runaway write is aborted by a decision, and other writes continue, 
   strictEqual(text, '{"results":[{"error":"execute timeout"}]}');
   await execute(url, ["INSERT INTO t VALUES(1)"]);
   await untilIdle(node);
-  const lost = post(url, "/db/execute?db_timeout=2s", runaway).then(() => "answered", () => "lost");
-  await new Promise((resolve) => setTimeout(resolve, 300));
+  const lost = post(url, "/db/execute?db_timeout=4s", runaway).then(() => "answered", () => "lost");
+  await untilLongWrite({ node });
   await node.stop("SIGKILL");
   strictEqual(await lost, "lost");
   await using again = await startNode({ dataDirectory });

@@ -23,14 +23,13 @@ import {
   newScript,
   roles,
   settledVersion,
-  slowTestModes,
   untilStage,
   versionOn,
 } from "./scene.ts";
 
 const INSERTED = /"rows_affected":1/;
 
-for (const [mode, modeFlags] of slowTestModes("in memory")) {
+for (const [mode, modeFlags] of Object.entries(MODES)) {
   Deno.test(`a cluster serves its clients during loads, ${mode} (S6)`, async (test) => {
     await using receiver = new ChangeReceiver();
     using folder = new TemporaryFolder();

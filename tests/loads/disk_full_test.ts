@@ -18,12 +18,12 @@ import {
   leftovers,
   load,
   MISSED,
+  MODES,
   mustLoad,
   newFile,
   newScript,
   roles,
   settledVersion,
-  slowTestModes,
   untilStage,
   whilePaused,
 } from "./scene.ts";
@@ -42,7 +42,7 @@ async function moveTo(disk: LoopDisk, cluster: TestCluster, member: Member): Pro
   await cluster.restart(member);
 }
 
-for (const [mode, flags] of slowTestModes("on disk")) {
+for (const [mode, flags] of Object.entries(MODES)) {
   Deno.test({
     ...testUnless(
       reason,

@@ -1,7 +1,6 @@
 /** A node is killed at each stage of a load (S6), and restarted. */
 import type { LoadStage } from "../../src/node/load/load_progress.ts";
 import { STEADY_LEADER, TestCluster } from "../support/cluster.ts";
-import { combinations } from "../support/combinations.ts";
 import {
   assertEqualReplicas,
   assertOldOrNew,
@@ -33,8 +32,7 @@ for (const [mode, flags] of Object.entries(MODES)) {
   Deno.test(`a kill at any stage of a load leaves the old or the new database on all replicas, ${mode} (S6)`, async (test) => {
     await using cluster = await TestCluster.start(3, { flags: [...flags, ...STEADY_LEADER] });
     await mustLoad(await cluster.leader());
-    const kills = combinations(KILLS, Object.keys(MODES)).filter(([, each]) => each === mode);
-    for (const [round, [[victim, stage, client]]] of kills.entries()) {
+    for (const [round, [victim, stage, client]] of KILLS.entries()) {
       const isPassed = await test.step(`the ${victim} is killed while ${stage}`, async () => {
         const members = await roles(cluster);
         const member = members[victim];

@@ -16,7 +16,6 @@ import {
   untilFacts,
   values,
 } from "../support/cluster.ts";
-import { RUNS_ALL_COMBINATIONS } from "../support/combinations.ts";
 import { handOverTo, replicaFacts } from "../support/diverging.ts";
 import { sleep } from "../support/process.ts";
 
@@ -29,11 +28,6 @@ export const MODES = {
   "in memory": [SMALL_BODIES],
   "on disk": [SMALL_BODIES, "--on-disk"],
 } as const;
-
-/** The entries of MODES for a slow test: only `usual`, unless all combinations run. */
-export function slowTestModes(usual: keyof typeof MODES): [string, readonly string[]][] {
-  return Object.entries(MODES).filter(([mode]) => RUNS_ALL_COMBINATIONS || mode === usual);
-}
 
 export const MISSED = "did not receive the file of a load";
 

@@ -1,6 +1,6 @@
 /**
- * Other builds of Dust for upgrade tests, each in a temporary folder: a release from the Git history,
- * or a copy of this source with changes.
+ * Other builds of Dust for upgrade tests: a release from the Git history, or a copy of this source
+ * with changes.
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { cpSync, existsSync } from "node:fs";
@@ -11,45 +11,48 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 
 const PROJECT = fileURLToPath(new URL("../..", import.meta.url));
 
-/** A build; disposing of it removes its folder. */
+const LIBRARY = [`lib/${libraryFileName()}`, "lib/libsqlite3.json"];
+
+/** A build. Disposing of it removes a copy, and keeps a release. */
 export class OtherBuild implements Disposable {
-  readonly #folder = new TemporaryFolder();
+  readonly #path: string;
+  readonly #copy: TemporaryFolder | undefined;
+
+  constructor(path: string, copy?: TemporaryFolder) {
+    this.#path = path;
+    this.#copy = copy;
+  }
 
   /** Its main.ts. */
   get program(): string {
-    return this.#folder.file("main.ts");
+    return `${this.#path}/main.ts`;
   }
 
-  /** Unpacks a release. Its SQLite is compiled once, in about a minute, and kept in lib/releases/. */
+  /** Unpacks a release once, into .cache/releases/. Deno then also transpiles it only once. */
   static async ofRelease(commit: string): Promise<OtherBuild> {
-    const build = new OtherBuild();
-    const cwd = build.#folder.path;
-    strictEqual(git("archive", "-o", `${cwd}/release.tar`, commit)?.code, 0);
-    strictEqual(new Deno.Command("tar", { args: ["xf", "release.tar"], cwd }).outputSync().code, 0);
-    const cache = `${PROJECT}lib/releases/${commit}`;
-    Deno.mkdirSync(cache, { recursive: true });
-    Deno.symlinkSync(cache, `${cwd}/lib`);
-    if (!existsSync(`${cache}/libsqlite3.json`)) {
-      const args = ["run", "-A", "--no-prompt", "--quiet", "scripts/sqlite.ts"];
-      const { success, stderr } = await new Deno.Command(Deno.execPath(), { args, cwd }).output();
-      ok(success, new TextDecoder().decode(stderr));
-    }
-    return build;
+    const folder = `${PROJECT}.cache/releases/${commit}`;
+    Deno.mkdirSync(folder, { recursive: true });
+    // Test files that run in parallel can need the same release.
+    using lock = await Deno.open(`${folder}.lock`, { create: true, write: true });
+    const isExclusive = true;
+    await lock.lock(isExclusive);
+    if (!existsSync(`${folder}/lib/libsqlite3.json`)) await unpackRelease(commit, folder);
+    return new OtherBuild(folder);
   }
 
   /** Copies this source and its SQLite. */
   static copy(): OtherBuild {
-    const build = new OtherBuild();
-    const library = [`lib/${libraryFileName()}`, "lib/libsqlite3.json"];
-    for (const name of ["deno.json", "deno.lock", "main.ts", "proto", "src", ...library]) {
-      cpSync(PROJECT + name, build.#folder.file(name), { recursive: true });
+    const copy = new TemporaryFolder();
+    for (const name of ["deno.json", "deno.lock", "main.ts", "proto", "src", ...LIBRARY]) {
+      cpSync(PROJECT + name, copy.file(name), { recursive: true });
     }
-    return build;
+    return new OtherBuild(copy.path, copy);
   }
 
   /** Replaces the first occurrence of a text in one of its files. */
   edit(path: string, from: string, to: string): this {
-    const file = this.#folder.file(path);
+    ok(this.#copy !== undefined, "Cannot edit a release: other tests use it too");
+    const file = this.#copy.file(path);
     const bytes = Buffer.from(Deno.readFileSync(file));
     const at = bytes.indexOf(from);
     ok(at >= 0, `${path} lacks ${from}`);
@@ -73,8 +76,26 @@ export class OtherBuild implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#folder[Symbol.dispose]();
+    this.#copy?.[Symbol.dispose]();
   }
+}
+
+async function unpackRelease(commit: string, cwd: string): Promise<void> {
+  strictEqual(git("archive", "-o", `${cwd}/release.tar`, commit)?.code, 0);
+  const unpack = ["xf", "release.tar", "--exclude=tests", "--exclude=*_test.ts"];
+  strictEqual(new Deno.Command("tar", { args: unpack, cwd }).outputSync().code, 0);
+  const hasSameSqlite = git("grep", "-q", `id: "${declaredBuildId()}"`, commit, "--", "src/sqlite");
+  if (hasSameSqlite?.success === true) {
+    for (const name of LIBRARY) cpSync(PROJECT + name, `${cwd}/${name}`, { recursive: true });
+    return;
+  }
+  // Without optimization SQLite compiles in seconds instead of a minute, and computes the same.
+  const compiler = `#!/bin/sh\nexec ${Deno.env.get("CC") || "cc"} "$@" -O0\n`;
+  Deno.writeTextFileSync(`${cwd}/cc`, compiler, { mode: 0o755 });
+  const args = ["run", "-A", "--no-prompt", "--quiet", "scripts/sqlite.ts"];
+  const options = { args, cwd, env: { CC: `${cwd}/cc` } };
+  const { success, stderr } = await new Deno.Command(Deno.execPath(), options).output();
+  ok(success, new TextDecoder().decode(stderr));
 }
 
 /** Whether Git is installed and its history has this commit. */

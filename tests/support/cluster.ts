@@ -201,6 +201,11 @@ export async function get({ node }: Pick<Member, "node">, path: string): Promise
   return await (await fetch(node.url + path, { signal })).text();
 }
 
+/** Waits until a member runs a long write (A4). */
+export function untilLongWrite(member: Pick<Member, "node">): Promise<void> {
+  return eventually(async () => await get(member, "/running-write") !== "null", "a long write");
+}
+
 /** The folder in which a member keeps its state in memory. */
 export function ramDirectoryOf({ flags }: Pick<Member, "flags">): string {
   return flags[flags.indexOf("--ram-dir") + 1] ?? "";
