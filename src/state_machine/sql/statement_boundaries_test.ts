@@ -2,6 +2,7 @@
 import { Buffer } from "node:buffer";
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import fc from "fast-check";
+import { assertProperty } from "../../base/testing/property.ts";
 import { nextStatement, skipBlank, statementEnd } from "../../sql_text/statements.ts";
 import { allTokensOf } from "../../sql_text/tokenizer.ts";
 import { cString } from "../../sqlite/library.ts";
@@ -87,7 +88,7 @@ Deno.test("statements end where sqlite3_prepare() leaves its tail", () => {
     }
     strictEqual(connection.prepareNext(text, from).statement, undefined);
   });
-  fc.assert(property, { seed: SEED, numRuns: 2_000 });
+  assertProperty(property, { seed: SEED, numRuns: 2_000 });
 });
 
 Deno.test("any text, valid or not, is complete exactly if sqlite3_complete() says so", () => {
@@ -115,7 +116,7 @@ Deno.test("any text, valid or not, is complete exactly if sqlite3_complete() say
     outcomes.add(expected);
   });
   try {
-    fc.assert(property, { seed: SEED, numRuns: 20_000 });
+    assertProperty(property, { seed: SEED, numRuns: 20_000 });
   } finally {
     library.close();
   }
