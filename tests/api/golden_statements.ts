@@ -396,6 +396,7 @@ const ERROR_CODES: Block = {
 
 const RAFT_INDEX: Block = {
   name: "5.1 raft_index",
+  needsNewNode: true,
   steps: [
     step("POST /db/execute?raft_index", '{"results":[{}],"raft_index":3}', {
       body: JSON.stringify([FOO]),

@@ -1,5 +1,5 @@
 /**
- * Types and builders for the golden tables. A block is a sequence of requests to one fresh node,
+ * Types and builders for the golden tables. A block is a sequence of requests to an empty database,
  * each with the response that rqlite's API specifies, byte for byte. State carries over within
  * a block. The tables are in golden_statements.ts, golden_values.ts and golden_http.ts;
  * golden_test.ts runs them.
@@ -21,10 +21,12 @@ export interface Step {
   readonly headers: { readonly [name: string]: string | RegExp };
 }
 
-/** Steps that start on an empty node. `name` identifies the section of the contract they cover. */
+/** Steps that start without tables. `name` identifies the section of the contract they cover. */
 export interface Block {
   readonly name: string;
   readonly steps: readonly Step[];
+  /** For steps that see what dropping the tables leaves behind, such as the log index. */
+  readonly needsNewNode?: boolean;
 }
 
 /** A statement: SQL, or SQL and parameters. */
