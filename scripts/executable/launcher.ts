@@ -84,7 +84,12 @@ async function bundle(source: string, work: string): Promise<Uint8Array<ArrayBuf
     path,
     source,
   ]);
-  const text = (await Deno.readTextFile(path)).replaceAll(CACHE_PATH, "npm/");
+  // V8 keeps the source, with two bytes for every character if any is not Latin-1.
+  const text = (await Deno.readTextFile(path)).replaceAll(CACHE_PATH, "npm/")
+    .replaceAll(
+      /[\u0100-\uffff]/g,
+      (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`,
+    );
   return new TextEncoder().encode(text.includes(NEEDS_REQUIRE) ? DEFINE_REQUIRE + text : text);
 }
 

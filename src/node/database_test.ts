@@ -223,8 +223,11 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
   } as unknown as Node;
   const forwarding = new Forwarding({
     ...{ node, clock, bootNonce: new Uint8Array(8) },
-    calls: { forward: () => Promise.reject(new Error("no other leader")), silentMs: () => 0 },
-    onBug: () => {},
+    calls: {
+      forward: () => Promise.reject(new Error("no other leader")),
+      silentMs: () => 0,
+      write: () => undefined,
+    },
   });
   const database = new Database();
   database.attach({ node, stateMachine: {} as QueryPort, forwarding });
@@ -384,3 +387,55 @@ for (const level of ["none", "weak", "linearizable", "strong", "auto"] as const)
     }
   });
 }
+
+Deno.test("A sole voter executes a write during its fsync, answers after it, and reads wait for the commit (D1)", async () => {
+  const log = new MemoryLog();
+  const machine = new MemoryStateMachine(log);
+  const stateMachine = machine.port;
+  const node = makeTestNode({ log, stateMachine, clock: new FakeClock() });
+  node.start();
+  await node.untilReady();
+  for (let count = 0; count < 10; count++) await node.write(writePayload(), 0).then(settle);
+  const events: string[] = [];
+  stateMachine.query = () => {
+    events.push(`read at ${node.appliedIndex}`);
+    return Promise.resolve({ kind: "answer", results: "[]", index: node.appliedIndex });
+  };
+  const database = new Database();
+  database.attach({ node, stateMachine });
+  const index = node.appliedIndex + 1;
+  log.hang();
+  machine.commitsSlowly = true;
+  const written = node.write(writePayload(), 0).then(() => events.push("answered"));
+  await settle();
+  deepStrictEqual([machine.batches.at(-1), events], [`${index}-${index}`, []]);
+  log.recover();
+  await written;
+  const read = database.query({ ...WEAK, level: "none" });
+  await settle();
+  machine.release();
+  await read;
+  deepStrictEqual(events, ["answered", `read at ${index}`]);
+  await node.stop();
+});
+
+Deno.test("Database.query() runs a read while it is confirmed, and again if it has seen too little", async () => {
+  for (const [confirmedIndex, expected] of [[7, "early"], [8, "again"]] as const) {
+    const confirmed = Promise.withResolvers<number>();
+    const node = { isLeader: true, isQuiet: true, loop: {}, confirmRead: () => confirmed.promise };
+    const answer = (results: string, index: number) => () =>
+      Promise.resolve({ kind: "answer", results, index });
+    const stateMachine = { queryShort: answer("early", 7), query: answer("again", 8) };
+    const database = new Database();
+    database.attach({ node, stateMachine } as never);
+    let results: unknown;
+    const read = database.query({ ...WEAK, level: "linearizable" }).then((response) => {
+      results = response.results;
+    });
+    await settle();
+    strictEqual(results, undefined, "answered before the confirmation");
+    confirmed.resolve(confirmedIndex);
+    await read;
+    strictEqual(results, expected);
+  }
+});

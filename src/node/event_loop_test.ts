@@ -326,6 +326,7 @@ Deno.test("EventLoop does not count heartbeat responses from an older term (E4)"
   const { loop } = leader;
   await elect(leader);
   loop.readIndex(1);
+  loop.scheduleTurn();
   await settle();
   const answer = {
     kind: "heartbeat_response",

@@ -60,16 +60,36 @@ function startFollower(): Parts {
 Deno.test("A follower delays apply, but not while a read waits for it", async () => {
   const { node, clock, append } = startFollower();
   await append(2, 2);
-  strictEqual(node.appliedIndex, 1);
-  await node.untilApplied(logIndex(2), 1_000);
+  await append(3, 3);
+  strictEqual(node.appliedIndex, 2);
+  await node.untilApplied(logIndex(3), 1_000);
+  const applied = node.untilApplied(logIndex(4), 1_000);
+  await append(4, 4);
+  await applied;
+  await append(5, 5);
+  await append(6, 6);
+  strictEqual(node.appliedIndex, 5);
+  await pass(clock);
+  strictEqual(node.appliedIndex, 6);
+  await node.stop();
+});
+
+Deno.test("A follower that waits for an index keeps asking the leader, which then delays nothing", async () => {
+  const { node, clock, append, sent } = startFollower();
+  const asked = () => sent.filter(({ kind }) => kind === "read_index").length;
+  await append(2, 2);
+  await pass(clock);
+  const before = asked();
   const applied = node.untilApplied(logIndex(3), 1_000);
+  await settle();
+  strictEqual(asked(), before + 1);
+  await pass(clock);
+  strictEqual(asked(), before + 2);
   await append(3, 3);
   await applied;
-  await append(4, 4);
-  strictEqual(node.appliedIndex, 3);
-  clock.advance(APPLY_DELAY_MS);
-  await settle();
-  strictEqual(node.appliedIndex, 4);
+  await pass(clock);
+  strictEqual(asked(), before + 2);
+  await node.stop();
 });
 
 /** Makes the leader respond to this node's last ReadIndex request with `index`. */
@@ -207,6 +227,8 @@ Deno.test("Node.assertFresh() rejects stale data even if the local log has none 
   await append(3, 3);
   await pass(clock);
   hear(parts, 3);
+  answerRead(parts, 3);
+  await settle();
   node.assertFresh(strictly);
   await node.stop();
 });

@@ -3,7 +3,7 @@
  * transport/) implement them, and the simulator has its own implementations. The node never imports
  * an adapter.
  */
-import type { ErrorCode } from "../base/errors.ts";
+import type { ErrorCode, OperatingError } from "../base/errors.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
 import type { Message } from "../raft/message.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
@@ -375,6 +375,10 @@ export interface ApplyPort {
    * `APPLY_BATCHES_IN_FLIGHT_MAX` calls may be in flight.
    */
   apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome>;
+  /** Lets the next batch run, but neither commit nor return, until `releaseCommit` (D1). */
+  holdCommit(): void;
+  /** @returns the result of the batch's one entry, if only the commit is left to do. */
+  releaseCommit(): string | undefined;
   readonly longWrite: LongWrite | undefined;
   /** Sets the one listener that is called whenever `longWrite` gets a new value. */
   onLongWrite(listener: () => void): void;
@@ -390,6 +394,9 @@ export interface ApplyPort {
   retry(index: LogIndex): void;
 }
 
+/** The read's outcome, the error that rejects it, or undefined if it needs a reader thread. */
+export type ShortReadOutcome = QueryOutcome | OperatingError | undefined;
+
 /** Serves requests that do not change the database. */
 export interface QueryPort {
   readonly applied: AppliedState;
@@ -397,6 +404,11 @@ export interface QueryPort {
   readonly isReading: boolean;
   /** Runs a read. On `/db/request` it may turn out to be a write. */
   query(request: QueryRequest, options: { readonly unified: boolean }): Promise<QueryOutcome>;
+  /** Tries a read on this thread, at the end of its turn. Never rejects. Undefined: it is not short. */
+  queryShort(
+    request: QueryRequest,
+    options: { readonly unified: boolean },
+  ): Promise<ShortReadOutcome> | undefined;
   /** Cancels a running or queued read. An unknown id is ignored: the read may have finished. */
   cancelQuery(id: number): void;
   /** Continues an interactive transaction (state_machine/writer/open_transaction.ts). */

@@ -2,6 +2,8 @@
  * The memory available to this process: the machine's total, or the cgroup limit of its service or
  * container if that is lower. Beyond it, the kernel kills the process.
  */
+import { runInBackground } from "../base/background.ts";
+import { openCLibrary } from "./deno_c_library.ts";
 import { readText } from "./files/deno_plain_file.ts";
 
 /** For cgroup v2 and v1: the line of /proc/self/cgroup, the mount point, and the limit's file. */
@@ -13,6 +15,21 @@ const HIERARCHIES = [
     file: "memory.limit_in_bytes",
   },
 ] as const;
+
+const TRIM_INTERVAL_MS = 2_000;
+
+/**
+ * From now on, returns freed memory to the system, on another thread. glibc would keep what each
+ * thread's start and each burst of work has left behind.
+ */
+export function keepTrimmingMemory(onBug: (error: unknown) => void): void {
+  const library = openCLibrary({
+    malloc_trim: { parameters: ["usize"], result: "i32", nonblocking: true },
+  });
+  if (library === undefined) return;
+  const trim = (): void => runInBackground(library.symbols.malloc_trim(0n), onBug);
+  Deno.unrefTimer(setInterval(trim, TRIM_INTERVAL_MS));
+}
 
 /** Returns the memory limit of this process, in bytes. */
 export function memoryBytesMax(): number {

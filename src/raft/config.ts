@@ -62,6 +62,8 @@ export interface RaftConfig {
   readonly commitInVotes: boolean;
   /** Whether a read asks no more peers than a quorum needs; see read/read_index.ts. */
   readonly minimalReadQuorum: boolean;
+  /** Whether a lone entry goes at once only to a quorum; see replication/replication.ts. */
+  readonly minimalWriteQuorum: boolean;
   /** Whether a follower forwards proposals to the leader. Dust forwards outside the Raft core. */
   readonly forwardProposals: boolean;
   /** Whether a leader that is removed or demoted steps down immediately. */
@@ -100,6 +102,7 @@ export function productionConfig(id: NodeId, electionTicks = 16): RaftConfig {
     areVoteRequestsImmediate: false,
     commitInVotes: true,
     minimalReadQuorum: true,
+    minimalWriteQuorum: true,
     forwardProposals: false,
     stepDownOnRemoval: true,
     validateConfChanges: true,

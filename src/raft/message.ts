@@ -68,7 +68,7 @@ export interface VoteResponse extends Envelope {
   readonly commit: LogIndex;
   readonly commitTerm: Term;
   /** As in `HeartbeatResponse`. */
-  readonly wallMs?: number;
+  readonly wallMs?: number | undefined;
 }
 
 /** Keeps followers from campaigning, and confirms leadership for ReadIndex. */
@@ -81,7 +81,7 @@ export interface HeartbeatMessage extends Envelope {
   /**
    * How far entries may be committed, not capped at the match index. Set and read by the driver.
    */
-  readonly leaderCommit?: LogIndex;
+  readonly leaderCommit?: LogIndex | undefined;
 }
 
 export interface HeartbeatResponse extends Envelope {
@@ -91,7 +91,7 @@ export interface HeartbeatResponse extends Envelope {
    * The sender's wall clock in Unix milliseconds, for replicated time (T1). Set and read by the
    * driver.
    */
-  readonly wallMs?: number;
+  readonly wallMs?: number | undefined;
 }
 
 /** InstallSnapshot (Raft figure 13). The driver sends the content with it. */

@@ -23,7 +23,7 @@ import { RaftLog } from "./log/raft_log.ts";
 import { readIndex, type ReadOutcome } from "./read/read_index.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend, StorageApply } from "./ready.ts";
 import { ReadyBuilder } from "./ready_builder.ts";
-import { entriesFetched, flushCommit, reportUnreachable } from "./replication/replication.ts";
+import { entriesFetched, flushDelayed, reportUnreachable } from "./replication/replication.ts";
 import { becomeFollower } from "./roles.ts";
 import { reportSnapshot, requestSnapshot, type SnapshotReport } from "./replication/snapshot.ts";
 import { RaftState } from "./state.ts";
@@ -214,17 +214,16 @@ export class Raft {
   }
 
   /**
-   * Whether the latest commit index has not been sent to followers because it is waiting to be
-   * piggybacked on new entries. Heartbeats carry it too; a driver that wants it sent sooner calls
-   * `flushCommit` after a delay.
+   * Whether an append is waiting to be combined with a later one. Heartbeats end the wait; a driver
+   * that wants it ended sooner calls `flushDelayed`.
    */
-  get hasUnsentCommit(): boolean {
-    return this.#state.unsentCommit === "waits";
+  get hasDelayed(): boolean {
+    return this.#state.delayed === "waits";
   }
 
-  /** Sends the commit index, in the next Ready, to all followers that lack it. */
-  flushCommit(): void {
-    flushCommit(this.#state);
+  /** Sends the delayed appends in the next Ready. */
+  flushDelayed(): void {
+    flushDelayed(this.#state);
   }
 
   /** Whether there is anything for the driver to do. */

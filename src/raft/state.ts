@@ -71,10 +71,10 @@ export class RaftState {
   /** With batched appends: some `Progress.appendDue` is set. */
   areAppendsDue = false;
   /**
-   * With batched appends: whether an unsent commit index `waits` to be piggybacked on entries, or
-   * is `due` to be sent alone.
+   * With batched appends: whether a commit index or a spare peer's entry `waits` for a later
+   * append, or is `due` to be sent now.
    */
-  unsentCommit: "none" | "waits" | "due" = "none";
+  delayed: "none" | "waits" | "due" = "none";
 
   messages: Message[] = [];
   waiting: WaitingMessage[] = [];
@@ -159,7 +159,7 @@ export class RaftState {
     this.uncommittedBytes = 0;
     this.wantsSnapshot = false;
     this.areAppendsDue = false;
-    this.unsentCommit = "none";
+    this.delayed = "none";
     this.reads.reset();
   }
 

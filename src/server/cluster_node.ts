@@ -140,7 +140,6 @@ export class ClusterNode {
       clock,
       calls: leaderCalls(port),
       bootNonce: port.identity.bootNonce,
-      onBug: onFatal,
     });
     this.view = new ClusterView({
       node: this.node,
@@ -459,6 +458,7 @@ function desiredMemberRow(port: PeerPort, config: Config): Omit<MemberRow, "node
 function leaderCalls(port: PeerPort): LeaderCalls {
   return {
     silentMs: (member) => port.silentMs(member),
+    write: (leader, write, timeoutMs) => port.write(leader, write, timeoutMs),
     forward: async (
       leader: NodeId,
       forwarded: {

@@ -474,7 +474,7 @@ export class NodeStart {
     const { httpThreads } = this.#parts;
     if (httpThreads !== undefined) {
       // The first read goes to the main thread, because /readyz depends on whether there was one.
-      httpThreads.permitReads(node, () => service.database.hasQueried);
+      httpThreads.permitReads(service.database, () => service.database.hasQueried);
       data.stateMachine.shareReads(httpThreads);
     }
     const { replicas, loadProgress, longWrites, commitStall, scrubber, stateScrubber } = cluster;

@@ -2,11 +2,13 @@
  * Handles RPCs from other nodes and dispatches transport events to this node's components. Until
  * the node is open, only requests that do not need the database are served.
  */
-import { notLeader, OperatingError } from "../base/errors.ts";
+import { isCode, notLeader, OperatingError } from "../base/errors.ts";
 import { logIndex, type NodeId, nodeId } from "../base/ids.ts";
 import { requestFailure } from "../base/internal_errors.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { isSameIdentity } from "../command/member_table.ts";
+import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
+import type { WriteOutcome } from "../node/write/proposals.ts";
 import { makeIncomingFolder } from "../state_machine/storage/state_folders.ts";
 import type { Config } from "../config/config.ts";
 import type { Node } from "../node/node.ts";
@@ -351,6 +353,18 @@ export class PeerHandlers implements PeerServices {
         if (!(error instanceof OperatingError)) throw error;
       }
     }));
+  }
+
+  /** A leader that is stopping sends the write on to its successor. */
+  async write(write: ForwardedWrite): Promise<WriteOutcome> {
+    try {
+      return await this.#require().database.acceptForwardedWrite(
+        write,
+        this.#access.authorizeWrite,
+      );
+    } catch (error) {
+      throw isCode(error, "not_ready") ? notLeader({ cause: error }) : requestFailure(error);
+    }
   }
 
   async #forward(

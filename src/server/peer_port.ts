@@ -11,8 +11,10 @@ import { asError, FatalError, OperatingError } from "../base/errors.ts";
 import type { MemberRow, MemberTable } from "../command/member_table.ts";
 import type { Config, PeerTlsConfig } from "../config/config.ts";
 import { isLoopback } from "../config/address.ts";
+import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
 import type { PeerTransport } from "../node/peers.ts";
 import type { StateExport } from "../node/ports.ts";
+import type { WriteOutcome } from "../node/write/proposals.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
@@ -141,6 +143,15 @@ export class PeerPort implements PeerTransport {
     // The wire format takes an integer.
     const timeoutMs = Math.max(1, Math.ceil(options.timeoutMs));
     return await network.call<Kind>(address, request, { ...options, timeoutMs });
+  }
+
+  /** @see LeaderCalls.write */
+  write(
+    leader: NodeId,
+    write: ForwardedWrite,
+    timeoutMs: number,
+  ): Promise<WriteOutcome> | undefined {
+    return this.#network?.write(leader, write, timeoutMs);
   }
 
   /** The name and address that the member itself last reported, which may be newer than `row`. */

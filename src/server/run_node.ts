@@ -19,6 +19,7 @@ import { FatalError } from "../base/errors.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { embeddedPath } from "../os/deno_embedded_files.ts";
 import { DenoClock } from "../os/deno_clock.ts";
+import { keepTrimmingMemory } from "../os/deno_memory.ts";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { DenoNameService } from "../discovery/deno_name_service.ts";
 import { ServiceManager } from "../os/deno_service_manager.ts";
@@ -113,6 +114,7 @@ async function runUntilStopped(
   const changeFeed = await readingSettings(() =>
     openCdc({ config, clock, logger, library: sqlite.library })
   );
+  keepTrimmingMemory(crash);
   const ownBuild = describeBuild(sqlite.library);
   const { fingerprint } = ownBuild.build;
   const service = new DatabaseService({

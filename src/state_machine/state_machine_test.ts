@@ -422,6 +422,28 @@ Deno.test("A stream continues when the blocked thread also reaches its query", a
   });
 });
 
+Deno.test("holdCommit() lets an entry run, but nothing of it is visible before releaseCommit() (D1)", async () => {
+  await withMachine(async (test) => {
+    await test.apply([["CREATE TABLE t(a)"]]);
+    const results: unknown[] = [];
+    const large = "INSERT INTO t VALUES(2) RETURNING hex(zeroblob(9000))";
+    for (const sql of ["INSERT INTO t VALUES(1)", large, "VACUUM"]) {
+      const before = await test.text("SELECT count(*) FROM t");
+      let isDone = false;
+      test.machine.holdCommit();
+      const applied = test.apply([[sql], { rows: sql === large }]).finally(() => isDone = true);
+      await new Promise((resolve) => setTimeout(resolve, 500));
+      const whileHeld = [isDone, await test.text("SELECT count(*) FROM t")];
+      results.push(test.machine.releaseCommit());
+      deepStrictEqual(whileHeld, [false, before]);
+      strictEqual((await applied).results.length, 1);
+    }
+    deepStrictEqual(results, ['[{"last_insert_id":1,"rows_affected":1}]', undefined, undefined]);
+    match(await test.text("SELECT count(*) FROM t"), /\[\[2\]\]/);
+  });
+});
+
+// Last, because the dead writer keeps its lock, which a later file with the same inode would share.
 Deno.test("A writer that fails reports it, and no request appears to succeed (Q11)", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");

@@ -96,13 +96,13 @@ export async function startThreads(
   const { poisonIndexes } = crashes;
   const synchronous = live.mode === "disk" ? "normal" as const : "off" as const;
   const file = { library: location, path, dataDirectory, synchronous, isRam } as const;
-  const signal = pending.signal.memory;
-  const opening = { kind: "open", ...file, gate, watch, signal, mailbox, poisonIndexes } as const;
+  const shared = { gate, watch, mailbox, signal: pending.signal.memory, hold: pending.hold.memory };
+  const opening = { kind: "open", ...file, ...shared, poisonIndexes } as const;
   const counters = STATEMENT_COUNTER_MEMORY;
   const { state } = await writer.ask("opened", (id) => ({ ...opening, counters, id }));
   const readingThreads = shortReadThreads(live, extensions.list);
   const shortReads = new ShortReads({
-    ...{ live, pool, clock, onFatal },
+    ...{ live, clock, onFatal },
     isPossible: readingThreads === "all",
     gate: readGate,
   });

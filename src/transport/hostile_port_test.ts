@@ -13,9 +13,9 @@ import { encodeChecked } from "./raft_stream/checked_codec.ts";
 import { Packet } from "./generated/dust.ts";
 import { makeHello } from "./handshake.ts";
 import { GRPC_MESSAGE_BYTES_MAX } from "./limits.ts";
+import { emptyPacket } from "./testing/packets.ts";
 import { channelCredentials } from "./tls/peer_credentials.ts";
 import { OpenSockets } from "./grpc/close_without_goaway.ts";
-import { emptyPacket } from "./raft_stream/outbound_queue.ts";
 import {
   identityOf,
   introduce,

@@ -11,11 +11,13 @@ import { isSameIdentity } from "../command/member_table.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { Message } from "../raft/message.ts";
-import type { StreamEnd, StreamEvents } from "./grpc/byte_stream.ts";
+import type { DialedStream, StreamEnd, StreamEvents } from "./grpc/byte_stream.ts";
 import { fingerprintOf } from "./fingerprint.ts";
 import type { Hello, SmallCall } from "./generated/dust.ts";
 import { identityOf, makeHello, refusalOf, type StreamName } from "./handshake.ts";
 import type { InboundStream } from "./raft_stream/inbound_stream.ts";
+import type { PacketStream, StreamReceiver, Traffic } from "./raft_stream/packet_stream.ts";
+import type { TalkMessage } from "./raft_stream/packet_writer.ts";
 import { StreamCalls } from "./rpc/stream_calls.ts";
 import {
   BULK_QUEUE_BYTES_MAX,
@@ -26,9 +28,8 @@ import {
   DUPLICATE_ALARM_INTERVAL_MS,
   PING_INTERVAL_MS,
 } from "./limits.ts";
-import { type DialedStream, OutboundStream } from "./raft_stream/outbound_stream.ts";
+import { OutboundStream } from "./raft_stream/outbound_stream.ts";
 import type { Outgoing } from "./raft_stream/outbound_queue.ts";
-import type { ForwardRequest, ForwardResponse } from "./rpc/peer_calls.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
 import type { PeerServices } from "./peer_services.ts";
 import type { PeerStatus } from "./peer_status.ts";
@@ -45,12 +46,16 @@ export interface PeerLinkOptions {
 }
 
 /** The link to one peer. */
-export class PeerLink {
+export class PeerLink implements StreamReceiver {
+  readonly traffic: Traffic = { sentBytes: 0, receivedPackets: 0, receivedBytes: 0 };
+  readonly calls: StreamCalls;
   readonly nodeId: NodeId;
   readonly incarnation: Uint8Array;
   readonly #options: PeerLinkOptions;
   readonly #outbound: Readonly<Record<StreamName, OutboundStream>>;
   readonly #inbound = new Set<InboundStream>();
+  /** The newest inbound streams, on which responses return if the peer takes them there. */
+  readonly #returning: Partial<Record<StreamName, PacketStream | undefined>> = {};
   /** Inbound streams with an unanswered liveness challenge. */
   readonly #challenged = new WeakSet<InboundStream>();
   #duplicateReportedMs = -Infinity;
@@ -71,9 +76,6 @@ export class PeerLink {
   #featureLevel: number | undefined;
   #memoryBytes: number | undefined;
   #extensions: string | undefined;
-  readonly #calls: StreamCalls;
-  #receivedPackets = 0;
-  #receivedBytes = 0;
   #dropped = 0;
   #lastError: string | undefined;
   readonly #sent: Partial<Record<Outgoing["kind"], number>> = {};
@@ -87,11 +89,12 @@ export class PeerLink {
     this.#options = options;
     const { clock, entropy, probe, services } = options;
     this.#evidence = new PeerDeathDetector({ clock, probe, onBug: services.onBug });
-    this.#calls = new StreamCalls({
+    this.calls = new StreamCalls({
       clock,
       entropy,
       services,
-      send: (call) => this.#send({ kind: "call", call }),
+      stream: () => this.#callStream,
+      onSent: () => this.#count(this.#sent, "call"),
     });
     this.#outbound = {
       control: this.#makeStream("control", CONTROL_QUEUE_BYTES_MAX, CONTROL_SILENCE_MS_MAX),
@@ -111,7 +114,7 @@ export class PeerLink {
 
   /** The time since the peer last answered on the control stream; Infinity while that is down. */
   get silentMs(): number {
-    return this.#outbound.control.silentMs;
+    return this.#outbound.control.packets?.silentMs ?? Infinity;
   }
 
   get status(): PeerStatus {
@@ -128,9 +131,7 @@ export class PeerLink {
       extensions: this.#extensions,
       sentMessages: { ...this.#sent },
       receivedMessages: { ...this.#received },
-      sentBytes: this.#outbound.control.status.sentBytes + this.#outbound.bulk.status.sentBytes,
-      receivedPackets: this.#receivedPackets,
-      receivedBytes: this.#receivedBytes,
+      ...this.traffic,
       droppedMessages: this.#dropped,
       lastError: this.#lastError,
     };
@@ -166,28 +167,50 @@ export class PeerLink {
   }
 
   /** Sends a message, or drops it and reports the peer unreachable. */
-  send(message: Message): void {
-    if (!this.#send(message)) this.#onDropped(1);
+  send(message: TalkMessage): void {
+    if (this.#streamFor(message)?.send(message) === true) this.#count(this.#sent, message.kind);
+    else this.#onDropped(1);
   }
 
-  /** Sends a request over the Raft streams. Returns undefined if they are down or full. */
-  ask(
-    request: ForwardRequest,
-    options: { readonly timeoutMs: number; readonly signal?: AbortSignal },
-  ): Promise<ForwardResponse> | undefined {
-    const canReceiveResponse = this.#inbound.size >= Object.keys(this.#outbound).length;
-    return canReceiveResponse ? this.#calls.ask(request, options) : undefined;
+  /**
+   * Messages with payloads stay in order on the bulk stream. All others must never wait behind them
+   * (N1), and do not on its way back.
+   */
+  #streamFor({ kind }: TalkMessage): PacketStream | undefined {
+    const { control, bulk } = this.#outbound;
+    switch (kind) {
+      case "append":
+      case "propose":
+        return bulk.packets;
+      case "append_response":
+        return this.#returning.bulk ?? control.packets;
+      case "heartbeat_response":
+      case "read_index_response":
+        return this.#returning.control ?? control.packets;
+      default:
+        return control.packets;
+    }
   }
 
-  #send(message: Outgoing): boolean {
-    const lane = isBulk(message) ? this.#outbound.bulk : this.#outbound.control;
-    const isQueued = lane.send(message);
-    if (isQueued) this.#sent[message.kind] = (this.#sent[message.kind] ?? 0) + 1;
-    return isQueued;
+  get #callStream(): PacketStream | undefined {
+    return this.#outbound.bulk.packets;
+  }
+
+  /** Whether the response to a call could return now. A released node needs its own streams for that. */
+  get takesCalls(): boolean {
+    return this.#callStream?.isDuplex === true || this.#inbound.size >= 2;
+  }
+
+  #count(
+    counts: Partial<Record<Outgoing["kind"] | "snapshot", number>>,
+    kind: Outgoing["kind"] | "snapshot",
+  ): void {
+    counts[kind] = (counts[kind] ?? 0) + 1;
   }
 
   /** Sends pings and closes silent streams. Called once a second. */
   keepAlive(): void {
+    this.calls.expire();
     for (const lane of Object.values(this.#outbound)) lane.keepAlive();
     for (const stream of [...this.#inbound]) {
       if (stream.silentMs > BULK_SILENCE_MS_MAX) {
@@ -198,8 +221,9 @@ export class PeerLink {
 
   /** Resets the idle timers after this node itself was paused. */
   resetIdleTimer(): void {
-    for (const lane of Object.values(this.#outbound)) lane.resetIdleTimer();
-    for (const stream of this.#inbound) stream.resetIdleTimer();
+    for (const { packets } of [...Object.values(this.#outbound), ...this.#inbound]) {
+      packets?.resetIdleTimer();
+    }
   }
 
   /**
@@ -210,6 +234,8 @@ export class PeerLink {
     const from = identityOf(hello);
     if (this.#hasDuplicateProcess(from)) return "busy";
     this.#inbound.add(stream);
+    // Deferred, because the stream completes its handshake when this call returns.
+    queueMicrotask(() => this.#chooseReturning());
     this.#onAlive(from);
     for (const lane of Object.values(this.#outbound)) lane.dialNow();
     return "admitted";
@@ -217,26 +243,28 @@ export class PeerLink {
 
   /** Handles a Raft message from the peer. */
   onMessage(message: Message): void {
-    this.#received[message.kind] = (this.#received[message.kind] ?? 0) + 1;
+    this.#count(this.#received, message.kind);
     this.#options.services.receive(message);
   }
 
   /** Handles a request or a response from the peer. */
-  onCall(call: SmallCall, from: RemoteIdentity): void {
-    this.#received.call = (this.#received.call ?? 0) + 1;
-    this.#calls.take(call, from);
+  onCall(call: SmallCall, stream: PacketStream): void {
+    this.#count(this.#received, "call");
+    this.calls.take(call, stream);
   }
 
-  onReceived(bytes: number): void {
-    this.#receivedPackets += 1;
-    this.#receivedBytes += bytes;
+  #chooseReturning(): void {
+    const streams = [...this.#inbound].filter(({ packets }) => packets?.isDuplex === true);
+    this.#returning.bulk = streams.findLast(({ isBulk }) => isBulk)?.packets;
+    this.#returning.control = streams.findLast(({ isBulk }) => !isBulk)?.packets;
   }
 
   /** Handles the end of an inbound stream. */
   onInboundEnd(stream: InboundStream, end: StreamEnd): void {
     this.#challenged.delete(stream);
     if (!this.#inbound.delete(stream)) return;
-    this.#calls.fail(end.text);
+    this.#chooseReturning();
+    this.calls.fail(end.text);
     if (end.kind !== "closed") this.#maybeProbe();
   }
 
@@ -244,7 +272,7 @@ export class PeerLink {
   close(reason: { readonly kind: "refused" | "closed"; readonly text: string }): void {
     this.#isClosed = true;
     this.#evidence.cancel();
-    this.#calls.fail(reason.text);
+    this.calls.fail(reason.text);
     for (const lane of Object.values(this.#outbound)) lane.close();
     for (const stream of [...this.#inbound]) stream.close(reason.kind, reason.text);
   }
@@ -259,9 +287,10 @@ export class PeerLink {
       dial: (events) => dial(this.#address, events),
       hello: () => makeHello(identity(), { to: this, lane }),
       checkHello: (hello) => this.#checkHello(hello),
+      receiver: this,
       onUp: () => {
         this.#lastError = undefined;
-        if (lane === "bulk") this.#calls.resume();
+        if (lane === "bulk") this.calls.resume();
       },
       onDown: (end, was) => {
         this.#onDown(end, was);
@@ -291,7 +320,7 @@ export class PeerLink {
     this.#lastError = end.text;
     if (end.kind === "refused") this.#options.services.onRefused(this.nodeId, end.text);
     if (!up) return;
-    this.#calls.fail(end.text);
+    this.calls.fail(end.text);
     this.#scheduleUnreachable();
     if (end.kind !== "closed") this.#maybeProbe();
   }
@@ -321,6 +350,10 @@ export class PeerLink {
     this.#extensions = from.extensions;
     const before = this.#bootNonce;
     this.#bootNonce = nonce;
+    for (const lane of Object.values(this.#outbound)) {
+      const remote = lane.packets?.remote.bootNonce ?? from.bootNonce;
+      if (!isSameIdentity(remote, from.bootNonce)) lane.redial("The peer has restarted");
+    }
     if (before !== undefined && before !== nonce && this.#goneNonce !== before) {
       services.onLeaderGone(this.nodeId, before);
     }
@@ -344,8 +377,8 @@ export class PeerLink {
    * process to prove it is alive.
    */
   #hasDuplicateProcess(from: RemoteIdentity): boolean {
-    const duplicates = [...this.#inbound].filter((stream) =>
-      stream.from !== undefined && !isSameIdentity(stream.from.bootNonce, from.bootNonce)
+    const duplicates = [...this.#inbound].filter(({ packets }) =>
+      packets !== undefined && !isSameIdentity(packets.remote.bootNonce, from.bootNonce)
     );
     for (const duplicate of duplicates) {
       // Already challenged during an earlier attempt by the new process.
@@ -359,11 +392,11 @@ export class PeerLink {
             "Another process has this identity, and this one did not answer a ping",
           ),
       );
-      duplicate.challenge(() => {
+      duplicate.packets?.ping(() => {
         timer.cancel();
         this.#challenged.delete(duplicate);
         this.#onDuplicate();
-      });
+      }, { replaces: true });
     }
     return duplicates.length > 0;
   }
@@ -406,12 +439,4 @@ export class PeerLink {
       if (!this.#isClosed) this.#options.services.onUnreachable(this.nodeId);
     });
   }
-}
-
-/**
- * Messages with payloads stay in order on the bulk stream. All others must never wait behind them
- * (separate control and bulk connections, N1).
- */
-function isBulk({ kind }: Outgoing): boolean {
-  return kind === "append" || kind === "propose" || kind === "call";
 }

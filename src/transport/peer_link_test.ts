@@ -6,13 +6,14 @@ import type { StreamEvents } from "./grpc/byte_stream.ts";
 import { decodeChecked, encodeChecked } from "./raft_stream/checked_codec.ts";
 import { Packet } from "./generated/dust.ts";
 import { makeHello } from "./handshake.ts";
-import { emptyPacket } from "./raft_stream/outbound_queue.ts";
+import type { PacketStream } from "./raft_stream/packet_stream.ts";
 import { emptyHead } from "./rpc/part_writer.ts";
 import type { PeerServices } from "./peer_services.ts";
 import { PeerLink } from "./peer_link.ts";
 import { identityOf, idOf, recordingServices } from "./testing/fixtures.ts";
+import { emptyPacket, smallCall } from "./testing/packets.ts";
 
-Deno.test("PeerLink holds the response to an early request until its outbound handshake completes", async () => {
+Deno.test("PeerLink holds the response to a released node's early request until its outbound handshake completes", async () => {
   const dialed: StreamEvents[] = [];
   const answered: number[] = [];
   const write = (bytes: Uint8Array): void => {
@@ -40,8 +41,8 @@ Deno.test("PeerLink holds the response to an early request until its outbound ha
   const work = { kind: "executes", writes: [{ format: 1, sizeBytes: 0 }] };
   const document = JSON.stringify({ kind: "forward", work, hops: 0 });
   const head = { ...emptyHead(), kind: "forward", document };
-  const question = { number: 5, isAnswer: false, head, body: new Uint8Array(0), isLast: true };
-  link.onCall(question, identityOf(2));
+  const question = smallCall({ number: 5, head });
+  link.onCall(question, { remote: identityOf(2), isDuplex: false } as unknown as PacketStream);
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
   deepStrictEqual(answered, []);
   const hello = makeHello(identityOf(2, { memoryBytes: 7 }), {});

@@ -112,7 +112,7 @@ Deno.test("PeerNetwork treats a malformed member address as unreachable", async 
   one.network.setPeers({ peers, nextNodeId: 9 });
   const errors = (): (string | undefined)[] => one.network.peers().map((peer) => peer.lastError);
   await until(() => errors().every((error) => error !== undefined), "errors");
-  match(errors().at(-1) ?? "", /unix:1/);
+  match(errors().at(-1) ?? "", /getaddrinfo \w+ unix/);
   deepStrictEqual(one.recorded.events.filter((event) => event.startsWith("bug")), []);
 });
 

@@ -5,6 +5,8 @@
  * bug and goes to `onBug`.
  */
 import type { NodeId } from "../base/ids.ts";
+import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
+import type { WriteOutcome } from "../node/write/proposals.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { PeerRequest, PeerResponses } from "./rpc/peer_calls.ts";
 import type { RemoteIdentity } from "./peer_identity.ts";
@@ -96,6 +98,8 @@ export interface PeerServices {
     request: Extract<PeerRequest, { readonly kind: Kind }>,
     context: CallContext,
   ): Promise<PeerResponses[Kind]>;
+  /** Runs a write that a member has forwarded. @throws {OperatingError} */
+  write(write: ForwardedWrite): Promise<WriteOutcome>;
   /** Reports an unexpected error. The process must exit. */
   onBug(error: unknown): void;
 }

@@ -25,14 +25,19 @@ export async function dust(nodeCount: number, flags: readonly string[]): Promise
   return Object.assign(stack.move(), { servers });
 }
 
-export async function rqlited(nodeCount: number, program: string): Promise<Cluster> {
+export async function rqlited(
+  nodeCount: number,
+  program: string,
+  flags: readonly string[] = [],
+): Promise<Cluster> {
   await using stack = new AsyncDisposableStack();
   const folder = stack.use(new TemporaryFolder());
   const servers: Server[] = [];
   let join: readonly string[] | undefined;
   for (let number = 1; number <= nodeCount; number++) {
     const [http, raft] = [`127.0.0.1:${freePort()}`, `127.0.0.1:${freePort()}`];
-    const args = ["-http-addr", http, "-raft-addr", raft, ...join ?? [], folder.file(`${number}`)];
+    const addresses = ["-http-addr", http, "-raft-addr", raft, ...join ?? []];
+    const args = [...addresses, ...flags, folder.file(`${number}`)];
     const child = new Deno.Command(program, { args, stdout: "null", stderr: "null" }).spawn();
     let hasEnded = false;
     const ended = child.status.then(() => hasEnded = true);

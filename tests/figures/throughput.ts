@@ -2,8 +2,12 @@
  * Prints the throughput of Dust and rqlited under the same loads. The two run in turn, in new
  * clusters, and each figure is the median of the rounds. Linux only.
  *
- *   deno task compare -- PATH_OF_RQLITED [ROUNDS] [SECONDS]
+ *   deno task compare -- PATH_OF_RQLITED [ROUNDS] [SECONDS] [--tls]
+ *
+ * With `--tls`, the nodes talk to each other over TLS, and sole nodes are left out.
  */
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { makeTestCertificate } from "../../src/transport/testing/test_certificate.ts";
 import type { Workload } from "../../src/cli/bench/bench_workload.ts";
 import { residentMb } from "./process_memory.ts";
 import { type Cluster, dust, rqlited, type Server } from "./servers.ts";
@@ -73,16 +77,31 @@ function cells(
   const [theirs = NaN, ours = NaN] = results.map((each) =>
     median(each.map((round) => pick(round) ?? NaN))
   );
-  return [theirs.toFixed(digits), ours.toFixed(digits), (ours / theirs).toFixed(1)];
+  return [theirs.toFixed(digits), ours.toFixed(digits), (ours / theirs).toFixed(2)];
 }
 
-const [program, rounds = "3", seconds = "3"] = Deno.args.filter((word) => word !== "--");
-if (program === undefined || !(Number(rounds) >= 1 && Number(seconds) > 0)) {
-  throw new Error("Usage: deno task compare -- PATH_OF_RQLITED [ROUNDS] [SECONDS]");
+/** Both servers accept these flags. */
+function tlsFlags(folder: TemporaryFolder): readonly string[] {
+  const authority = makeTestCertificate({ commonName: "authority", isAuthority: true });
+  const node = makeTestCertificate({ commonName: "node", authority, addresses: ["127.0.0.1"] });
+  const files = { "ca-cert": authority.certificate, cert: node.certificate, key: node.key };
+  return Object.entries(files).flatMap(([name, pem]) => {
+    Deno.writeTextFileSync(folder.file(name), pem);
+    return [`-node-${name}`, folder.file(name)];
+  });
 }
+
+const [program, rounds = "3", seconds = "3"] = Deno.args.filter((word) => !word.startsWith("--"));
+if (program === undefined || !(Number(rounds) >= 1 && Number(seconds) > 0)) {
+  throw new Error("Usage: deno task compare -- PATH_OF_RQLITED [ROUNDS] [SECONDS] [--tls]");
+}
+using folder = new TemporaryFolder();
+const hasTls = Deno.args.includes("--tls");
+const flags = hasTls ? tlsFlags(folder) : [];
 printRow("Nodes", "Workload", "Clients", "rqlite", "Dust", "Ratio", "p99 in ms, rqlite", "Dust");
 for (const [nodeCount, loads] of LOADS_BY_NODE_COUNT) {
-  const starts = [() => rqlited(nodeCount, program), () => dust(nodeCount, [])];
+  if (hasTls && nodeCount === 1) continue;
+  const starts = [() => rqlited(nodeCount, program, flags), () => dust(nodeCount, flags)];
   const results: Round[][] = [[], []];
   for (let round = 0; round < Number(rounds); round++) {
     for (const [at, start] of starts.entries()) {

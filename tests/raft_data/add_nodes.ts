@@ -42,6 +42,7 @@ const SCRIPT_CONFIG: Omit<RaftConfig, "id"> = {
   areVoteRequestsImmediate: true,
   commitInVotes: false,
   minimalReadQuorum: false,
+  minimalWriteQuorum: false,
   forwardProposals: true,
   stepDownOnRemoval: false,
   validateConfChanges: true,

@@ -8,6 +8,7 @@ import { OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
 import { applyVersionAt } from "../../src/command/feature_level.ts";
+import type { QueryRequest } from "../../src/command/request.ts";
 import type { Node } from "../../src/node/node.ts";
 import type { LockTicket } from "../../src/node/transaction/write_lock.ts";
 import type { Chance } from "./chance.ts";
@@ -25,6 +26,12 @@ import type { World } from "./world.ts";
 const KEYS = 8;
 const PATIENCE_MS = 8000;
 const READ_TIMEOUT_MS = 5000;
+
+const READ: Omit<QueryRequest, "id"> = {
+  ...{ body: { kind: "sql", text: "SELECT 1" }, transaction: false, format: 0, timeoutMs: 0 },
+  ...{ level: "linearizable", freshnessMs: 0, freshnessStrict: false },
+  ...{ linearizableTimeoutMs: READ_TIMEOUT_MS, leaderTimeoutMs: READ_TIMEOUT_MS },
+};
 const FRESHNESS_MS = 1000;
 const LONG_WRITE_READ_MS = 100;
 
@@ -45,6 +52,7 @@ const LULL_FACTOR = 20;
 export class Clients {
   readonly #world: World;
   readonly #chance: Chance;
+  #lastReadId = 0;
   readonly #passed: PassedWrites;
   #nextId = 1;
   #isOver = false;
@@ -257,7 +265,7 @@ export class Clients {
       const { node, stateMachine } = process ?? {};
       if (node?.isLeader !== true || !node.mayReadWeakly()) continue;
       this.#world.count("weakReads");
-      const index = stateMachine?.state.index ?? 0;
+      const index = Math.max(stateMachine?.state.index ?? 0, node.answeredIndex);
       if (index < floor) judge.fail(`node ${id} answers a weak read with ${index}, not ${floor}`);
     }
   }
@@ -305,16 +313,25 @@ export class Clients {
     node: Node,
     read: { readonly isStrong: boolean; readonly floor: number },
   ): Promise<void> {
+    let seen: number | undefined;
     try {
-      const confirmed = read.isStrong ? node.barrier() : node.confirmRead(READ_TIMEOUT_MS);
-      process.awaits("read", read.isStrong ? BARRIER_MS_MAX : READ_TIMEOUT_MS, confirmed);
-      await confirmed;
+      if (read.isStrong) {
+        const barrier = node.barrier();
+        process.awaits("read", BARRIER_MS_MAX, barrier);
+        await barrier;
+      } else {
+        const response = process.calls?.database.query({ ...READ, id: ++this.#lastReadId });
+        if (response === undefined) return;
+        // A change of leader starts the read again.
+        process.awaits("read", 3 * READ_TIMEOUT_MS, response);
+        seen = (await response).stateIndex;
+      }
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       return;
     }
     if (!process.isAlive || process.stateMachine === undefined) return;
-    const { index } = process.stateMachine.state;
+    const index = seen ?? process.stateMachine.state.index;
     this.#world.trace.note("read", process.machine.id, [index, read.floor]);
     this.#world.count("reads");
     if (process.stateMachine.longWrite !== undefined) this.#world.count("readsDuringLongWrites");

@@ -54,6 +54,8 @@ export interface Counters {
   jointElections: number;
   /** Elections won by a node whose configuration another node had already superseded. */
   outdatedElections: number;
+  /** Entries that a sole voter has executed during their fsync. */
+  earlyEntries: number;
   writesAcked: number;
   writesRefused: number;
   writesUnknown: number;
@@ -129,6 +131,7 @@ export function noCounters(): Counters {
     elections: 0,
     jointElections: 0,
     outdatedElections: 0,
+    earlyEntries: 0,
     writesAcked: 0,
     writesRefused: 0,
     writesUnknown: 0,

@@ -34,6 +34,9 @@ export class History {
    * deduplication (X1) or an idempotency key (X2).
    */
   readonly #places = new Map<number, readonly number[]>();
+  #placedMax = 0;
+  /** The writes that were acknowledged before any node had applied them, by index. */
+  readonly #promised = new Map<number, number>();
   readonly #refused = new Set<number>();
   /** By index. */
   readonly #isAborted = new Map<number, boolean>();
@@ -169,7 +172,9 @@ export class History {
       this.#fail(`write ${write.id} acknowledged at ${write.index}, but it was aborted`);
     }
     const places = this.#places.get(write.id) ?? [];
-    if (!places.includes(write.index)) {
+    // A sole voter answers before its database has committed the entry (D1).
+    if (write.index > this.#placedMax) this.#promised.set(write.index, write.id);
+    else if (!places.includes(write.index)) {
       this.#fail(`write ${write.id} acknowledged at ${write.index}, but it stands at ${places}`);
     }
     this.#ackedIndexMax = Math.max(this.#ackedIndexMax, write.index);
@@ -194,6 +199,11 @@ export class History {
 
   #placeCommand(entry: Pick<ApplyEntry, "index" | "kind" | "payload">): void {
     const command = decodeModelCommand(entry);
+    const promised = this.#promised.get(entry.index);
+    if (promised !== undefined && promised !== command?.id) {
+      this.#fail(`write ${promised} acknowledged at ${entry.index}, but it is lost`);
+    }
+    this.#placedMax = Math.max(this.#placedMax, entry.index);
     if (command === undefined) return;
     const places = this.#places.get(command.id) ?? [];
     const hasName = ((entry.payload[OFFSET.flags] ?? 0) & (FLAG.key | FLAG.session)) !== 0;

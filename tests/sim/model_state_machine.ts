@@ -64,6 +64,7 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
   #onLongWrite = (): void => {};
   /** Requests to the writer that wait behind the long write. */
   readonly #jobs: (() => void)[] = [];
+  #lastSent: ApplyEntry | undefined;
   /** The last batch returned early. */
   #hasStopped = false;
   /** Digests taken after entries that request one, kept until they are fetched. */
@@ -166,7 +167,21 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     this.#onLongWrite = listener;
   }
 
+  holdCommit(): void {
+    this.#host.count("earlyEntries");
+    this.#turns.hold();
+  }
+
+  releaseCommit(): string | undefined {
+    const entry = this.#lastSent;
+    if (!this.#turns.release() || entry === undefined) return undefined;
+    const isLight = decodeModelCommand(entry)?.weight === "light";
+    const result = isLight ? resultOf({ entry, isAborted: false }) : undefined;
+    return typeof result === "string" ? result : undefined;
+  }
+
   apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome> {
+    this.#lastSent = entries.at(-1);
     return new Promise((resolve, reject) => {
       this.#onWriter(() => this.#apply(entries, { resolve, reject })).catch(reject);
     });
@@ -303,18 +318,6 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
 
   interruptLongWrite(): void {
     if (this.#report !== undefined) this.#long?.signal("stop");
-  }
-
-  query(): Promise<never> {
-    throw new Error("Reads of the simulation look at `state`");
-  }
-
-  cancelQuery(_id: number): void {
-    // There are no queries.
-  }
-
-  encodeExecute(): Promise<Uint8Array | undefined> {
-    return Promise.resolve(undefined);
   }
 
   async snapshot(): Promise<SnapshotOutcome> {

@@ -19,7 +19,7 @@ const CALL_MS_MAX = 3000;
 /** One per process, for both outgoing and incoming calls. */
 export class SimCalls {
   readonly forwarding: Forwarding;
-  readonly #database = new Database();
+  readonly database = new Database();
   readonly #world: World;
   readonly #process: SimProcess;
   readonly #chance: Chance;
@@ -38,13 +38,17 @@ export class SimCalls {
       node,
       clock: process.clock,
       calls: {
+        // Every other write takes the way of a large one, which is also that to a released node.
+        write: (leader, { payload, format }) =>
+          this.#chance.happens(0.5)
+            ? this.#call(leader, { kind: "execute", format }, payload.slice())
+            : undefined,
         forward: (leader, { work, body }) => this.#call(leader, work, body.slice()),
         silentMs: () => 0,
       },
       bootNonce: this.#chance.bytes(8),
-      onBug: (error) => process.failed(error),
     });
-    this.#database.attach({ node, stateMachine, forwarding: this.forwarding });
+    this.database.attach({ node, stateMachine, forwarding: this.forwarding });
   }
 
   #call(to: NodeId, work: ForwardedWork, body: Uint8Array<ArrayBuffer>): Promise<DatabaseResponse> {
@@ -60,7 +64,7 @@ export class SimCalls {
       const { calls } = process ?? {};
       if (process === undefined || calls === undefined) return back(() => reject(notLeader()));
       process.plan(0, () => {
-        const answer = calls.#database.executeForwarded(work, body, {
+        const answer = calls.database.executeForwarded(work, body, {
           from: this.#process.machine.id,
           signal: new AbortController().signal,
         });

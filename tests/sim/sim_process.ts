@@ -4,7 +4,7 @@
  * died, and everything waits while it is paused.
  */
 import { assert, assertDefined } from "../../src/base/assert.ts";
-import type { LogIndex, NodeId } from "../../src/base/ids.ts";
+import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
 import { FatalError, notLeader, OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
@@ -197,7 +197,8 @@ export class SimProcess {
       isReady: node.isReady,
       isCutOff: node.leaderId === NO_NODE &&
         (node.leaderContactAgeMs ?? Infinity) > CUT_OFF_MS,
-      appliedIndex: node.loop.applyQueue.appliedIndex,
+      // Reads wait for an entry that is answered but not applied.
+      appliedIndex: logIndex(Math.max(node.appliedIndex, node.answeredIndex)),
       nowMs: this.nowMs,
       // A stopping node no longer ticks, so it may stay the leader until its last sync ends.
       pausedUntilMs: Math.max(this.pausedUntilMs, this.#stopsUntilMs),

@@ -125,6 +125,14 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
     return contentOf(this.#path);
   }
 
+  holdCommit(): void {
+    this.#turns.hold();
+  }
+
+  releaseCommit(): undefined {
+    this.#turns.release();
+  }
+
   apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome> {
     return this.#turns.take(() => this.#apply(entries));
   }
@@ -188,18 +196,6 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
 
   decision(): void {
     throw new Error("SqliteStateMachine: no entry needs a decision");
-  }
-
-  query(): Promise<never> {
-    throw new Error("Reads of the simulation look at `state`");
-  }
-
-  cancelQuery(_id: number): void {
-    // There are no queries.
-  }
-
-  encodeExecute(): Promise<Uint8Array | undefined> {
-    return Promise.resolve(undefined);
   }
 
   content(): Uint8Array {

@@ -12,6 +12,7 @@ import type {
   ApplyPort,
   Decision,
   IntegrityPort,
+  QueryOutcome,
   QueryPort,
   SnapshotOutcome,
   SnapshotPort,
@@ -112,6 +113,25 @@ export abstract class UnsimulatedMembers {
     throw new Error("Interactive transactions are not simulated");
   }
 
+  /** The state as reads see it. */
+  abstract readonly state: ModelState;
+
+  query(): Promise<QueryOutcome> {
+    return Promise.resolve({ kind: "answer", results: "[]", index: this.state.index });
+  }
+
+  queryShort(): Promise<QueryOutcome> {
+    return this.query();
+  }
+
+  cancelQuery(): void {
+    // Queries take no time.
+  }
+
+  encodeExecute(): Promise<never> {
+    throw new Error("Large requests are not simulated");
+  }
+
   changes(): Promise<never> {
     throw new Error("Change events are not simulated");
   }
@@ -125,6 +145,8 @@ export abstract class UnsimulatedMembers {
 export class Turns {
   readonly #host: StateHost;
   #busyUntilMs = 0;
+  /** While a commit is held: the jobs whose time has come. */
+  #held: (() => void)[] | undefined;
 
   constructor(host: StateHost) {
     this.#host = host;
@@ -137,14 +159,32 @@ export class Turns {
     const doneMs = Math.max(nowMs, this.#busyUntilMs) + takesMs;
     this.#busyUntilMs = doneMs;
     return new Promise((resolve, reject) => {
-      this.#host.later(doneMs - nowMs, () => {
+      const job = (): void => {
         try {
           resolve(work());
         } catch (error) {
           reject(error);
         }
-      });
+      };
+      this.#host.later(
+        doneMs - nowMs,
+        () => this.#held === undefined ? job() : this.#held.push(job),
+      );
     });
+  }
+
+  hold(): void {
+    this.#held ??= [];
+  }
+
+  /** Lets the held jobs finish, after a moment. @returns whether one has been waiting. */
+  release(): boolean {
+    const jobs = this.#held ?? [];
+    this.#host.later(this.#host.chance.below(20) / 100, () => {
+      this.#held = undefined;
+      for (const job of jobs) job();
+    });
+    return jobs.length > 0;
   }
 }
 

@@ -1,4 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { ExecuteRequest } from "../../command/request.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
@@ -89,7 +90,7 @@ Deno.test("POST /leader reports why a transfer failed", async () => {
   deepStrictEqual(await ask(setup, "/leader", post), [503, "stepdown: store not open\n"]);
   setup.database.change = new OperatingError("not_leader", "leader not found");
   deepStrictEqual(await ask(setup, "/leader", post), [503, "leader not found\n"]);
-  setup.database.change = new OperatingError("internal", "cannot find peer");
+  setup.database.change = new ReasonError("no_peer");
   deepStrictEqual(await ask(setup, "/leader", post), [200, ""]);
   deepStrictEqual(await ask(setup, "/leader?wait", post), [500, "stepdown: cannot find peer\n"]);
 });

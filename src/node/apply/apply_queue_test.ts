@@ -61,6 +61,7 @@ function setUp(): Parts {
         configuration: undefined,
       }),
       onApplied: (_entries, { appliedIndex }) => events.push(`applied ${appliedIndex}`),
+      onResult: (index, result) => events.push(`result ${index} ${result}`),
       onItemApplied: (item) => events.push(`item ${item.entries.at(-1)?.index}`),
       onReadable: (index) => events.push(`readable ${index}`),
       onFatal: (error) => events.push(`fatal ${error}`),
@@ -140,22 +141,25 @@ Deno.test("ApplyQueue delays entries for a limited time while no request waits f
   const { queue, stateMachine, clock, awaited, give } = setUp();
   awaited.is = false;
   await give(2);
+  await settle();
   await give(3);
-  deepStrictEqual(stateMachine.batches, []);
-  clock.advance(APPLY_DELAY_MS);
-  deepStrictEqual(stateMachine.batches, ["2-3"]);
-  await settle();
   await give(4);
+  deepStrictEqual(stateMachine.batches, ["2-2"], "the first after a pause does not wait");
+  clock.advance(APPLY_DELAY_MS);
+  await settle();
+  await give(5);
+  deepStrictEqual(stateMachine.batches, ["2-2", "3-4"]);
   queue.endDelay();
-  deepStrictEqual(stateMachine.batches, ["2-3", "4-4"]);
-  await settle();
-  await give(5, { 5: new Uint8Array(APPLY_DELAY_BYTES_MAX + 1) });
-  await settle();
-  await give(6, { 6: "conf_change" });
+  for (
+    const kind of ["normal", new Uint8Array(APPLY_DELAY_BYTES_MAX + 1), "conf_change"] as const
+  ) {
+    await settle();
+    await give(queue.appliedIndex + 1, { [queue.appliedIndex + 1]: kind });
+  }
   await settle();
   awaited.is = true;
-  await give(7);
-  deepStrictEqual(stateMachine.batches, ["2-3", "4-4", "5-5", "6-6", "7-7"]);
+  await give(9);
+  deepStrictEqual(stateMachine.batches.slice(2), ["5-5", "6-6", "7-7", "8-8", "9-9"]);
 });
 
 Deno.test("ApplyQueue limits a batch's size, but sends a larger entry alone", async () => {

@@ -40,11 +40,8 @@ function follower(clock: Clock, forward: LeaderCalls["forward"], more: Partial<N
   const forwarding = new Forwarding({
     node: node as unknown as Node,
     clock,
-    calls: { forward, silentMs: () => 0 },
+    calls: { forward, silentMs: () => 0, write: () => undefined },
     bootNonce: new Uint8Array(8),
-    onBug: (error) => {
-      throw error;
-    },
   });
   return { forwarding, node };
 }

@@ -59,20 +59,12 @@ export interface LeaderCall<Result> {
 /** One call to one node. */
 export class Attempt {
   readonly timeoutMs: number;
-  /** The caller clears it while its request is queued, so that giving up is known to be harmless. */
-  isSent = true;
-  #isAbandoned = false;
   readonly #clientSignal: AbortSignal | undefined;
   #abort: AbortController | undefined;
 
   constructor(timeoutMs: number, clientSignal?: AbortSignal) {
     this.timeoutMs = timeoutMs;
     this.#clientSignal = clientSignal;
-  }
-
-  /** Whether the response is no longer awaited. */
-  get isAbandoned(): boolean {
-    return this.#isAbandoned;
   }
 
   /** Aborts when the attempt is abandoned or the client leaves. Created on demand, as it is costly. */
@@ -84,7 +76,6 @@ export class Attempt {
   }
 
   abandon(): void {
-    this.#isAbandoned = true;
     this.#abort?.abort();
   }
 }
@@ -163,8 +154,7 @@ export function callWatched<Result>(
       if (!isLost && nowMs < watch.deadlineMs) return;
       endWatch();
       const text = isLost ? "leadership lost while committing log" : LATE;
-      if (attempt.isSent) reject(new OperatingError("outcome_unknown", text));
-      else reject(isLost ? notLeader() : new OperatingError("timeout", LATE));
+      reject(new OperatingError("outcome_unknown", text));
       attempt.abandon();
     });
     response.then((result) => {

@@ -8,7 +8,7 @@ import { settle } from "../testing/fakes.ts";
 import { type Attempt, callLeader, LOST_GRACE_MS } from "./leader_call.ts";
 
 /** Calls node 2, which never responds. Any other node responds with its id. */
-function callSilentLeader({ isRepeatable = false, isQueued = false } = {}) {
+function callSilentLeader({ isRepeatable = false } = {}) {
   const clock = new FakeClock();
   const leadership = () => {
     return { leaderId: node.leaderId, isKnown: node.leaderId !== NO_NODE, isStopping: false };
@@ -26,7 +26,6 @@ function callSilentLeader({ isRepeatable = false, isQueued = false } = {}) {
     local: () => Promise.resolve(1),
     remote: (leader, attempt) => {
       attempts.push(attempt);
-      attempt.isSent = !isQueued;
       return leader === 2 ? new Promise<number>(() => {}) : Promise.resolve(leader);
     },
   }).then((result) => outcome = result, (error: OperatingError) => outcome = error.code);
@@ -60,12 +59,7 @@ Deno.test("callLeader() keeps waiting for a leader that was missed only for a mo
   strictEqual(await after(10_000, 2), "outcome_unknown");
 });
 
-Deno.test("callLeader() goes to the next leader if the call is repeatable or was not sent", async () => {
+Deno.test("callLeader() goes to the next leader if the call is repeatable", async () => {
   strictEqual(await callSilentLeader({ isRepeatable: true }).after(0, 3), 3);
   strictEqual(await callSilentLeader({ isRepeatable: true }).after(0, 1), 1);
-  strictEqual(await callSilentLeader({ isQueued: true }).after(LOST_GRACE_MS, 3), 3);
-});
-
-Deno.test("callLeader() reports a plain timeout for a call that was never sent", async () => {
-  strictEqual(await callSilentLeader({ isQueued: true }).after(10_000, 2), "timeout");
 });

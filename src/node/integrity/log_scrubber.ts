@@ -16,10 +16,10 @@ import type { Clock, Timer } from "../../os/clock.ts";
 import type { NodeObserver } from "../node.ts";
 import { scrubMetricsText } from "../status/node_metrics.ts";
 
-/** Bytes read per step. */
-const SCRUB_SLICE_BYTES = 512 * 1024;
+/** Bytes read per step, which blocks the main thread for about a millisecond. */
+const SCRUB_SLICE_BYTES = 64 * 1024;
 
-/** Pause between steps, which limits the rate to 5 MB per second. */
+/** Pause between steps, which limits the rate to 0.6 MB per second. */
 export const SCRUB_SLICE_MS = 100;
 
 /** The result of verifying a range of entries. */

@@ -46,6 +46,7 @@ export class AppendQueue {
   readonly #tail: EntryTail;
   readonly #clock: Clock;
   readonly #isIdle: () => boolean;
+  readonly #onIdleSync: (entry: LogEntry) => void;
   readonly #onFatal: (error: unknown) => void;
   /** In order. A task waits for all earlier work and blocks all later work. */
   #waiting: (AppendWork | Task)[] = [];
@@ -65,12 +66,15 @@ export class AppendQueue {
     readonly clock: Clock;
     /** Called before each fsync: whether nothing else needs this thread while it runs. */
     readonly isIdle: () => boolean;
+    /** Called before the fsync of a single entry, if this thread has been idle for some time. */
+    readonly onIdleSync: (entry: LogEntry) => void;
     readonly onFatal: (error: unknown) => void;
   }) {
     this.#log = options.log;
     this.#tail = options.tail;
     this.#clock = options.clock;
     this.#isIdle = options.isIdle;
+    this.#onIdleSync = options.onIdleSync;
     this.#onFatal = options.onFatal;
   }
 
@@ -192,6 +196,7 @@ export class AppendQueue {
     this.#tail.add(entries);
     this.#idleSyncs = this.#isIdle() ? this.#idleSyncs + 1 : 0;
     const mayBlock = this.#idleSyncs > IDLE_SYNCS_MIN;
+    if (mayBlock && entries.length === 1) this.#onIdleSync(entries[0] as LogEntry);
     const startedMs = this.#clock.monotonicMs();
     return this.#log.sync({ mayBlock }).then(() => {
       this.syncTimes.observe(this.#clock.monotonicMs() - startedMs);

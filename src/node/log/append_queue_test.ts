@@ -60,6 +60,7 @@ function setUp(): {
   const outcomes: string[] = [];
   const idle = { is: false };
   const queue = new AppendQueue({
+    onIdleSync: () => {},
     log: log as unknown as LogPort,
     tail: new EntryTail({ from: logIndex(1), sizeBytesMax: 1000 }),
     clock,

@@ -414,7 +414,7 @@ export class Membership implements NodeObserver {
    * timeout, and proposing another one behind it would repeat all the work.
    * @throws {OperatingError} while such a change is in progress.
    */
-  #untilSettled(): Promise<void> {
+  #untilSettled(): Promise<unknown> {
     return this.#options.node.confirmRead(EXTENSIONS_WAIT_MS);
   }
 

@@ -15,7 +15,7 @@ export interface MissedEntriesOptions {
   readonly node: {
     readonly leaderId: NodeId;
     readonly leaderContactAgeMs: number | undefined;
-    confirmRead(timeoutMs: number): Promise<void>;
+    confirmRead(timeoutMs: number): Promise<unknown>;
   };
   /** `isCaughtUp` may have changed. */
   readonly onChanged: () => void;

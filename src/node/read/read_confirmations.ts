@@ -15,6 +15,7 @@ import type { LogIndex } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { ReadContext } from "../../raft/types.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
+import type { QueryOutcome, ShortReadOutcome } from "../ports.ts";
 
 /** How long new reads wait for the round in flight before another round starts. */
 export const READ_ROUND_MS = 20;
@@ -25,35 +26,37 @@ export const READ_ROUNDS_MAX = 8;
 /** A round without a response after this time counts as lost, and is retried. */
 export const READ_RETRY_MS = 200;
 
+/** Less than the time for which the leader remembers a follower's request. */
+const DEMAND_REPEAT_MS = 50;
+
 interface ReadWait {
   readonly deadlineMs: number;
-  readonly resolve: () => void;
-  readonly reject: (error: OperatingError) => void;
-}
-
-/** A read and the first round that started after it arrived. */
-interface AskedRead extends ReadWait {
+  /** The first round that starts after the read has arrived. */
   readonly round: ReadContext;
+  readonly resolve: (index: LogIndex) => void;
+  readonly reject: (error: OperatingError) => void;
 }
 
 export interface ReadConfirmationsOptions {
   readonly clock: Clock;
+  /** Has `onTurn` called soon. */
+  readonly requestTurn: () => void;
   /** Calls the Raft core. The outcome goes to `settle` or `refuse`, unless the round is lost. */
   readonly ask: (round: ReadContext) => void;
-  /** Resolves once `index` is applied here. */
-  readonly untilApplied: (index: LogIndex, deadlineMs: number) => Promise<void>;
+  /** Resolves once `index` is applied here. Undefined if it is already. */
+  readonly untilApplied: (index: LogIndex, deadlineMs: number) => Promise<void> | undefined;
 }
 
 /** One per node. Bounded by the number of requests in flight, which src/http limits. */
 export class ReadConfirmations {
   readonly #options: ReadConfirmationsOptions;
   /** In the order of their rounds. */
-  #asked: AskedRead[] = [];
+  #asked: ReadWait[] = [];
   /** Reads waiting for the next round to start. */
   #queued: ReadWait[] = [];
   #isAskPlanned = false;
   #lastRound = 0;
-  #lastAskedMs = 0;
+  #lastAskedMs = -Infinity;
   /** No round up to this one is in flight. */
   #endedRound = 0;
   #stopped: OperatingError | undefined;
@@ -64,15 +67,25 @@ export class ReadConfirmations {
 
   /**
    * Resolves when a read that starts now may run on this node.
+   * @returns the index that the read must see.
    * @throws {OperatingError} `not_leader`, `overloaded`, `timeout`, or the error passed to `stop`.
    */
-  confirm(timeoutMs: number): Promise<void> {
+  confirm(timeoutMs: number): Promise<LogIndex> {
     if (this.#stopped !== undefined) return Promise.reject(this.#stopped);
     const nowMs = this.#options.clock.monotonicMs();
-    const { promise, resolve, reject } = Promise.withResolvers<void>();
-    this.#queued.push({ deadlineMs: nowMs + timeoutMs, resolve, reject });
-    this.#askWhenDue(nowMs);
-    return promise;
+    return new Promise((resolve, reject) => {
+      const round = this.#lastRound + 1;
+      this.#queued.push({ deadlineMs: nowMs + timeoutMs, round, resolve, reject });
+      this.#askWhenDue(nowMs);
+    });
+  }
+
+  /**
+   * Starts a round that no read needs, unless one has started lately. For a follower that waits for
+   * an index: the leader delays nothing for a follower that asks.
+   */
+  showDemand(nowMs: number): void {
+    if (nowMs - this.#lastAskedMs >= DEMAND_REPEAT_MS) this.#planAsk();
   }
 
   /**
@@ -84,11 +97,16 @@ export class ReadConfirmations {
     const reads = this.#asked.splice(0, next < 0 ? this.#asked.length : next);
     const counter = index === undefined ? "num_verify_leader_failed" : "num_verify_leader";
     EXPVAR.store[counter] += reads.length;
-    for (const read of reads) {
-      if (index === undefined) read.reject(notLeader());
-      else this.#options.untilApplied(index, read.deadlineMs).then(read.resolve, read.reject);
+    for (const { deadlineMs, resolve, reject } of reads) {
+      if (index === undefined) {
+        reject(notLeader());
+        continue;
+      }
+      const applied = this.#options.untilApplied(index, deadlineMs);
+      if (applied === undefined) resolve(index);
+      else applied.then(() => resolve(index), reject);
     }
-    this.#askWhenDue(this.#options.clock.monotonicMs());
+    if (this.#queued.length > 0) this.#askWhenDue(this.#options.clock.monotonicMs());
   }
 
   /** The Raft core rejected a round. Reads of earlier rounds may still be confirmed. */
@@ -120,29 +138,38 @@ export class ReadConfirmations {
     if (inFlight === 0 || nowMs - this.#lastAskedMs >= waitMs) this.#planAsk();
   }
 
-  /** Defers to a microtask, to avoid reentering the Raft core and to start one round per turn. */
   #planAsk(): void {
-    if (this.#isAskPlanned) return;
     this.#isAskPlanned = true;
-    queueMicrotask(() => {
-      this.#isAskPlanned = false;
-      if (this.#asked.length + this.#queued.length > 0) this.#ask();
-    });
+    this.#options.requestTurn();
   }
 
-  #ask(): void {
+  /** Starts the round that is due, if any. Called in each turn of the event loop. */
+  onTurn(): void {
+    if (!this.#isAskPlanned) return;
+    this.#isAskPlanned = false;
     assert(this.#lastRound < Number.MAX_SAFE_INTEGER, "ReadConfirmations: round number overflow");
     this.#lastRound += 1;
     this.#lastAskedMs = this.#options.clock.monotonicMs();
-    const round = this.#lastRound;
-    for (const read of this.#queued) this.#asked.push({ ...read, round });
+    for (const read of this.#queued) this.#asked.push(read);
     this.#queued = [];
-    this.#options.ask(round);
+    this.#options.ask(this.#lastRound);
   }
 }
 
+/**
+ * Whether a read that ran before its confirmation arrived may be answered. Any committed state from
+ * the confirmed index on will do.
+ */
+export function isAnswerAt(
+  outcome: ShortReadOutcome,
+  confirmedIndex: number | undefined,
+): outcome is QueryOutcome & { readonly kind: "answer" } {
+  return outcome !== undefined && !(outcome instanceof OperatingError) &&
+    outcome.kind === "answer" && outcome.index >= (confirmedIndex ?? Infinity);
+}
+
 /** Rejects the waits whose deadline has passed. @returns the others. */
-function rejectExpired<Wait extends ReadWait>(waits: Wait[], nowMs: number): Wait[] {
+function rejectExpired(waits: ReadWait[], nowMs: number): ReadWait[] {
   const left = waits.filter(({ deadlineMs }) => deadlineMs > nowMs);
   if (left.length === waits.length) return waits;
   for (const { deadlineMs, reject } of waits) {

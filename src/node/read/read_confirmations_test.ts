@@ -31,6 +31,7 @@ function make(onAsk: (reads: ReadConfirmations, round: number) => void = () => {
   const applied: number[] = [];
   const reads: ReadConfirmations = new ReadConfirmations({
     clock,
+    requestTurn: () => queueMicrotask(() => reads.onTurn()),
     ask: (round) => {
       asked.push(round);
       onAsk(reads, round);

@@ -119,11 +119,9 @@ class Cluster {
         forward: (leader, { work, body }) =>
           this.at(leader).database.executeForwarded(work, body.slice(), { from: node.id, signal }),
         silentMs: () => 0,
+        write: () => undefined,
       },
       bootNonce: new Uint8Array(8),
-      onBug: (error) => {
-        throw error;
-      },
     });
     const database = new Database();
     database.attach({ node, stateMachine, forwarding });

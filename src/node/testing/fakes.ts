@@ -239,6 +239,7 @@ export class MemoryStateMachine {
   hasFreeSpace = true;
   /** While set, every batch reports a full disk. */
   isFull = false;
+  commitsSlowly = false;
   snapshotCount = 0;
   /** `stats` waits for this promise. */
   statsGate: Promise<void> = Promise.resolve();
@@ -274,6 +275,20 @@ export class MemoryStateMachine {
   release(): void {
     this.#gate?.resolve();
     this.#gate = undefined;
+  }
+
+  queryShort(): undefined {
+    // No read is short.
+  }
+
+  holdCommit(): void {
+    this.hold();
+  }
+
+  /** Has the result at once, but commits only on `release` if `commitsSlowly`. */
+  releaseCommit(): string {
+    if (!this.commitsSlowly) this.release();
+    return "[]";
   }
 
   async apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome> {

@@ -40,6 +40,10 @@ function tickLeader(state: RaftState): void {
   state.heartbeatElapsed++;
   state.electionElapsed++;
   state.quorumElapsed++;
+  for (const id of state.members.ids) {
+    const progress = state.members.progress(id);
+    if (progress !== undefined && progress.demandTicks > 0) progress.demandTicks--;
+  }
   if (state.quorumElapsed >= config.checkQuorumTicks) {
     state.quorumElapsed = 0;
     if (config.checkQuorum) checkQuorum(state);

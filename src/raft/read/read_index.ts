@@ -20,7 +20,7 @@ import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { jointVote } from "../membership/quorum.ts";
 import type { ReadIndexRequest, ReadIndexResponse } from "../message.ts";
 import type { ReadRequest } from "./read_queue.ts";
-import { broadcastHeartbeat, flushCommit } from "../replication/replication.ts";
+import { broadcastHeartbeat } from "../replication/replication.ts";
 import type { RaftState } from "../state.ts";
 import { NO_NODE, NO_TERM, type ReadContext } from "../types.ts";
 
@@ -30,6 +30,9 @@ import { NO_NODE, NO_TERM, type ReadContext } from "../types.ts";
  * response.
  */
 export type ReadOutcome = "taken" | "no_leader" | "overloaded";
+
+/** For how long after a follower's request no append to it is delayed. */
+const DEMAND_TICKS = 4;
 
 /** Starts a local read. A follower forwards it to the leader. */
 export function readIndex(state: RaftState, context: ReadContext): ReadOutcome {
@@ -52,6 +55,10 @@ export function readIndex(state: RaftState, context: ReadContext): ReadOutcome {
 /** Handles a follower's request. A non-leader ignores it, and the requester retries. */
 export function handleReadIndexRequest(state: RaftState, message: ReadIndexRequest): void {
   if (state.role !== "leader" || state.reads.isFull) return;
+  // The follower must apply up to the read's index, and is likely to ask again.
+  const progress = state.members.progress(message.from);
+  if (progress !== undefined) progress.demandTicks = DEMAND_TICKS;
+  if (progress !== undefined && progress.appendDue !== "no") state.areAppendsDue = true;
   startRead(state, { kind: "remote", from: message.from, requestId: message.requestId });
 }
 
@@ -115,8 +122,6 @@ function completeRead(
     state.reads.finishLocal({ context: request.context, index });
     return;
   }
-  // The follower must apply up to `index` before it reads, so it needs the commit index now.
-  flushCommit(state);
   state.send({
     kind: "read_index_response",
     from: state.id,

@@ -12,6 +12,10 @@ export function maybeCommit(state: RaftState): boolean {
   const index = state.members.quorumMatch();
   if (!Number.isFinite(index)) return false;
   if (!state.log.maybeCommit({ index: logIndex(index), term: state.term })) return false;
+  for (const id of state.members.ids) {
+    const progress = state.members.progress(id);
+    if (progress !== undefined) progress.isLate = progress.match < index;
+  }
   startPostponedReads(state);
   broadcastAppend(state);
   return true;

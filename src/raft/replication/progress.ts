@@ -45,6 +45,10 @@ export class Progress {
   isFetching = false;
   /** With batched appends: an append is due with the next Ready, `always` even without entries. */
   appendDue: "no" | "if_entries" | "always" = "no";
+  /** Whether the last commit has happened without this peer. */
+  isLate = false;
+  /** Positive for a few ticks after the peer has asked for a read index. */
+  demandTicks = 0;
   #isFlowPaused = false;
   #sentCommit: LogIndex = NO_INDEX;
 

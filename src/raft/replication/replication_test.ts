@@ -87,21 +87,24 @@ Deno.test("batched appends merge all entries and the commit index between two Re
   ]);
 });
 
-Deno.test("with batched appends a commit index waits for entries, or for flushCommit()", () => {
+/** The recipient, number of entries and commit index of each append. */
+function told(messages: readonly Message[]): readonly (readonly number[])[] {
+  return appends(messages).map(({ to, entries, commit }) => [to, entries.length, commit]);
+}
+
+Deno.test("with batched appends a commit index waits for entries, or for flushDelayed()", () => {
   const node = leader({ batchAppends: true });
-  const told = (messages: readonly Message[]): readonly (readonly number[])[] =>
-    appends(messages).map(({ to, entries, commit }) => [to, entries.length, commit]);
   node.raft.propose([normal(1)]);
   node.drain();
   deepStrictEqual(told(accept(node, 2, 2)), []);
-  ok(node.raft.hasUnsentCommit);
+  ok(node.raft.hasDelayed);
   node.raft.propose([normal(1)]);
   deepStrictEqual(told(node.drain()), [[2, 1, 2], [3, 1, 2]]);
-  ok(!node.raft.hasUnsentCommit);
+  ok(!node.raft.hasDelayed);
   deepStrictEqual(told(accept(node, 2, 3)), []);
-  node.raft.flushCommit();
+  node.raft.flushDelayed();
   deepStrictEqual(told(node.drain()), [[2, 0, 3], [3, 0, 3]]);
-  node.raft.flushCommit();
+  node.raft.flushDelayed();
   deepStrictEqual(told(accept(node, 3, 3)), []);
 });
 
@@ -113,18 +116,45 @@ Deno.test("with batched appends the commit index of a configuration change is se
   deepStrictEqual(told, [2]);
 });
 
-Deno.test("with batched appends a follower gets the commit index along with its ReadIndex response", () => {
-  const node = leader({ batchAppends: true });
+Deno.test("with batched appends nothing is delayed for a follower that has asked for a read index", () => {
+  const node = leader({ batchAppends: true, minimalWriteQuorum: true });
+  node.raft.flushDelayed();
+  node.drain();
   node.raft.propose([normal(1)]);
   node.drain();
   accept(node, 2, 2);
   const asked = { kind: "read_index", from: nodeId(3), to: node.id, term: term(0) } as const;
-  const [beat] = node.step({ ...asked, requestId: 1 }).filter(({ kind }) => kind === "heartbeat");
-  const readRound = beat?.kind === "heartbeat" ? beat.readRound : 0;
-  const answer = { kind: "heartbeat_response", to: node.id, term: node.raft.term } as const;
-  const answered = node.step({ ...answer, from: nodeId(2), readRound });
-  deepStrictEqual(appends(answered, 3).map(({ commit }) => commit), [2]);
-  ok(answered.some(({ kind }) => kind === "read_index_response"));
+  deepStrictEqual(told(node.step({ ...asked, requestId: 1 })), [[3, 0, 2]]);
+  node.raft.propose([normal(1)]);
+  deepStrictEqual(told(node.drain()), [[2, 1, 2], [3, 1, 2]]);
+  deepStrictEqual(told(accept(node, 2, 3)), [[3, 0, 3]]);
+  for (let tick = 0; tick < 4; tick++) node.raft.tick();
+  node.drain();
+  node.raft.propose([normal(1)]);
+  deepStrictEqual(told(node.drain()), [[2, 1, 3]]);
+});
+
+Deno.test("minimalWriteQuorum: lone entries go to the peers of the last commit, and to the rest in batches", () => {
+  const node = leader({ batchAppends: true, minimalWriteQuorum: true });
+  node.raft.flushDelayed();
+  node.drain();
+  const write = (): readonly (readonly number[])[] => {
+    node.raft.propose([normal(1)]);
+    return told(node.drain());
+  };
+  deepStrictEqual(write(), [[2, 1, 1], [3, 1, 1]], "the first goes to all");
+  accept(node, 3, 2);
+  accept(node, 2, 2);
+  deepStrictEqual(write(), [[3, 1, 2]]);
+  accept(node, 3, 3);
+  deepStrictEqual(write(), [[3, 1, 3]]);
+  // Node 3 does not respond, and so loses its place.
+  ok(node.raft.hasDelayed);
+  node.raft.flushDelayed();
+  deepStrictEqual(told(node.drain()), [[2, 2, 3]]);
+  accept(node, 2, 4);
+  deepStrictEqual(write(), [[2, 1, 4]]);
+  deepStrictEqual(write(), [[2, 1, 4], [3, 2, 4]], "two entries are not lone");
 });
 
 Deno.test("with a full window each heartbeat response lets one empty append through", () => {

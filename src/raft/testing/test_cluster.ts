@@ -35,6 +35,7 @@ export const PLAIN: Partial<RaftConfig> = {
   batchAppends: false,
   commitInVotes: false,
   minimalReadQuorum: false,
+  minimalWriteQuorum: false,
   entryOverheadBytes: 0,
 };
 

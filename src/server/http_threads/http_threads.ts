@@ -13,7 +13,7 @@ import type {
   HttpServerOptions,
   ServerCertificate,
 } from "../../http/server/http_server.ts";
-import type { Node } from "../../node/node.ts";
+import type { Database } from "../../node/database.ts";
 import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import type { OutsideReaders, SharedFile } from "../../state_machine/reader/shared_file.ts";
 import { ReadPermit } from "./read_permit.ts";
@@ -37,6 +37,7 @@ export class HttpThreads implements HttpServer, OutsideReaders {
   readonly #threads: readonly ChannelToThread[];
   readonly #permitMemory = ReadPermit.allocate();
   readonly #permit = new ReadPermit(this.#permitMemory);
+  #confirmReads: MainService["confirmReads"] = () => Promise.resolve(undefined);
   #onFatal: (error: unknown) => void;
 
   /** Use `HttpThreads.start`. */
@@ -57,8 +58,10 @@ export class HttpThreads implements HttpServer, OutsideReaders {
     return threads;
   }
 
-  /** Lets the threads serve reads of `node` for as long as `isWanted`. */
-  permitReads(node: Node, isWanted: () => boolean): void {
+  /** Lets the threads serve reads of the open `database` for as long as `isWanted`. */
+  permitReads(database: Database, isWanted: () => boolean): void {
+    const { node } = database.require();
+    this.#confirmReads = (timeoutMs) => database.confirmReads(timeoutMs);
     const update = (): void => this.#permit.update(isWanted() ? node : undefined);
     node.observe({ onReadRulesChanged: update });
     update();
@@ -113,6 +116,7 @@ export class HttpThreads implements HttpServer, OutsideReaders {
       execute: (request) => database.execute(request).then(toResults),
       query: (request) => database.query(request).then(toResults),
       request: (request) => database.request(request).then(toResults),
+      confirmReads: (timeoutMs) => this.#confirmReads(timeoutMs),
       cancel: (id) => database.cancel(id),
       leaderUrlFor: ({ level, timeoutMs }) => admin.leaderUrlFor(level, { timeoutMs }),
       checkHash: ({ check, address }) =>

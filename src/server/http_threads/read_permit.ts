@@ -21,6 +21,7 @@ const FOREVER_MS = 2 ** 50;
 
 type PermitSource =
   & Pick<Node, "isQuarantined" | "automaticLevel" | "weakReadsUntilMs" | "clock">
+  & Pick<Node, "answeredIndex" | "appliedIndex">
   & { readonly loop: { readonly isAlone: boolean } };
 
 /** Each thread creates its own over the same memory. */
@@ -44,7 +45,16 @@ export class ReadPermit {
 
   /** Main thread only. Undefined permits nothing. */
   update(node: PermitSource | undefined): void {
-    Atomics.store(this.#word, 0, node === undefined || node.isQuarantined ? 0n : this.#of(node));
+    const mayRead = node !== undefined && !node.isQuarantined &&
+      node.answeredIndex <= node.appliedIndex;
+    Atomics.store(this.#word, 0, mayRead ? this.#of(node) : 0n);
+  }
+
+  /** Whether the read may run here with a confirmation. Must hold before and after, as `permits`. */
+  permitsConfirmed({ level, minIndex }: Pick<QueryRequest, "level" | "minIndex">): boolean {
+    const word = Atomics.load(this.#word, 0);
+    const isNone = level === "none" || level === "auto" && (word & AUTO_IS_NONE) !== 0n;
+    return (word & READS) !== 0n && !isNone && level !== "strong" && minIndex === undefined;
   }
 
   /** Must hold both before and after the read. The caller checks `minIndex` on the result. */

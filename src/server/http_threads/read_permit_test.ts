@@ -1,4 +1,5 @@
 import { strictEqual } from "node:assert/strict";
+import { logIndex } from "../../base/ids.ts";
 import type { QueryRequest } from "../../command/request.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { ReadPermit } from "./read_permit.ts";
@@ -22,6 +23,8 @@ function permitted(state: object | undefined, laterMs = 0): string {
     isQuarantined: false,
     automaticLevel: "weak" as const,
     weakReadsUntilMs: clock.monotonicMs() + 1_000,
+    answeredIndex: logIndex(7),
+    appliedIndex: logIndex(7),
     loop: { isAlone: false },
     clock,
   };

@@ -65,6 +65,8 @@ export interface MainService {
   execute(request: ExecuteRequest): Promise<Results>;
   query(request: MixedRequest): Promise<Results>;
   request(request: MixedRequest): Promise<Results>;
+  /** @see Database.confirmReads */
+  confirmReads(timeoutMs: number): Promise<number | undefined>;
   cancel(id: number): void;
   leaderUrlFor(
     request: { readonly level: ReadLevel | undefined; readonly timeoutMs: number },

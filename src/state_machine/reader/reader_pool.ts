@@ -450,7 +450,7 @@ export class ReaderPool {
   }
 
   /**
-   * Periodic check while there is work or an extra thread. It detects blocked threads, repeats stop
+   * Periodic check while there is work or a second thread. It detects blocked threads, repeats stop
    * requests and enforces the queue limits.
    */
   #poll(): void {
@@ -468,8 +468,7 @@ export class ReaderPool {
     this.#abortLargestStream(nowMs);
     this.#retire(nowMs);
     if (this.#hasWaiting) this.#flush();
-    const isExtra = this.#threads.length > this.#options.readers;
-    if (this.#byTicket.size > 0 || isExtra) this.#startTimer();
+    if (this.#byTicket.size > 0 || this.#threads.length > 1) this.#startTimer();
   }
 
   /** Preempts the express thread's query, which has run too long while others are waiting. */
@@ -559,8 +558,9 @@ export class ReaderPool {
     }
   }
 
+  /** Ends an idle thread, which holds 12 MB. The last one stays, since a start takes 0.1 s. */
   #retire(nowMs: number): void {
-    if (this.#threads.length <= this.#options.readers || this.#hasWaiting) return;
+    if (this.#threads.length <= 1 || this.#hasWaiting) return;
     const index = this.#threads.findIndex(({ idleSinceMs }) =>
       idleSinceMs !== undefined && nowMs - idleSinceMs > READER_IDLE_MS_MAX
     );

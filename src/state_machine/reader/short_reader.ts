@@ -9,7 +9,7 @@ import type { Statement } from "../../command/command.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import type { QueryRequest } from "../../command/request.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
-import type { QueryOutcome } from "../../node/ports.ts";
+import type { QueryOutcome, ShortReadOutcome } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { JsonWriter } from "../results/json_writer.ts";
@@ -36,9 +36,6 @@ export interface ShortRead {
   /** Whether it may turn out to be a write: `/db/request`. */
   readonly isUnified: boolean;
 }
-
-/** The read's outcome, the error that rejects it, or undefined if it needs a reader thread. */
-export type ShortReadOutcome = QueryOutcome | OperatingError | undefined;
 
 interface ShortReaderOptions {
   readonly live: Pick<LiveState, "library" | "path">;

@@ -51,8 +51,7 @@ class Bench implements Disposable {
   readonly writer: TestWriter;
 
   constructor(
-    options: Partial<{ path: string } & Pick<ShortReadsOptions<never>, "isPossible" | "onFatal">> =
-      {},
+    options: Partial<{ path: string } & Pick<ShortReadsOptions, "isPossible" | "onFatal">> = {},
   ) {
     const path = this.#folder.file("db.sqlite");
     this.writer = new TestWriter(path);
@@ -62,12 +61,6 @@ class Bench implements Disposable {
       isPossible: options.isPossible ?? true,
       gate: this.gate,
       clock: this.clock,
-      pool: {
-        query: ({ body }) => {
-          this.left.push(String(body.text));
-          return Promise.resolve(ELSEWHERE);
-        },
-      },
       onFatal: options.onFatal ?? ((error) => {
         throw error;
       }),
@@ -81,14 +74,17 @@ class Bench implements Disposable {
     return this.ask({ kind: "sql", text }, options);
   }
 
-  ask(
+  async ask(
     body: RequestBody,
     options: { readonly unified: boolean; readonly id?: number } = { unified: false },
   ): Promise<QueryOutcome> {
-    return this.reads.query({
+    const outcome = await this.reads.query({
       ...{ id: options.id ?? 1, body, transaction: false, format: 0, timeoutMs: 0, level: "none" },
       ...{ freshnessMs: 0, freshnessStrict: false, linearizableTimeoutMs: 0 },
     }, options);
+    if (outcome instanceof Error) throw outcome;
+    if (outcome === undefined) this.left.push(String(body.text));
+    return outcome ?? ELSEWHERE;
   }
 
   /** The single value that a query returns. */

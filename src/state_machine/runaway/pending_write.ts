@@ -6,6 +6,7 @@
 import { logIndex } from "../../base/ids.ts";
 import type { Decision, LongWrite } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
+import { CommitHold } from "../writer/commit_hold.ts";
 import type { AppliedReply } from "../writer/writer_messages.ts";
 import type { WriterThread } from "../writer/writer_thread.ts";
 import { type LongWriteReport, SharedSignal } from "./supervisor.ts";
@@ -13,6 +14,7 @@ import { type LongWriteReport, SharedSignal } from "./supervisor.ts";
 /** One per state machine. */
 export class PendingWrite {
   readonly signal = new SharedSignal();
+  readonly hold = new CommitHold();
   /** How long a write without a `db_timeout` may run. */
   timeLimitMs = 0;
   /** Called whenever the writer reports on a long write. */

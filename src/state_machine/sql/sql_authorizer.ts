@@ -64,6 +64,13 @@ const TEMPORARY_ACTIONS: ReadonlySet<number> = new Set(
   Object.entries(Action).filter(([name]) => name.includes("_TEMP_")).map(([, action]) => action),
 );
 
+/** A table or view that is really created also updates its row in the schema table. */
+const BEFORE_EXISTENCE_CHECK: ReadonlySet<number> = new Set([
+  Action.INSERT,
+  Action.CREATE_TABLE,
+  Action.CREATE_VIEW,
+]);
+
 /** One per connection. */
 export class SqlAuthorizer {
   /** Set while an internal statement runs, which bypasses all checks. */
@@ -80,6 +87,11 @@ export class SqlAuthorizer {
   isVacuum = false;
   /** Whether the statement compiled last writes statistics. Cleared by the caller. */
   touchesStatistics = false;
+  /**
+   * Whether SQLite has asked about more than it does before it finds that the object of a CREATE
+   * exists. Cleared by the caller.
+   */
+  isPastExistenceCheck = false;
   /** Whether the statement compiled last creates a temporary object. Cleared by the caller. */
   createsTemporary = false;
   /** Whether the statement compiled last reads `table_list`. Cleared by the caller. */
@@ -113,6 +125,8 @@ export class SqlAuthorizer {
     if (this.isVacuum) {
       return action === Action.ATTACH && request.first !== "" ? "deny" : "allow";
     }
+    this.isPastExistenceCheck ||= request.database !== "main" ||
+      !BEFORE_EXISTENCE_CHECK.has(action);
     const isRead = action === Action.READ || action === Action.SELECT || action === Action.FUNCTION;
     return !isRead && request.database === "temp"
       ? this.#temporary(request)

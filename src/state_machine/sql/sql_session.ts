@@ -30,6 +30,8 @@ export interface StatementInfo {
   readonly isDml: boolean;
   /** May change the schema or planner statistics, and so requires a schema reload (Q5). */
   readonly touchesSchema: boolean;
+  /** A CREATE ... IF NOT EXISTS whose object exists. As compiled, it does nothing. */
+  readonly isRepeatedCreate?: boolean;
   readonly control: Control | undefined;
   readonly pragma: Pragma | undefined;
   /** Set for libSQL's ALTER COLUMN. The compiled statement is a placeholder that must not run. */
@@ -121,6 +123,8 @@ export class SqlSession {
    * the caller.
    */
   schemaTouched = false;
+  /** Set instead for a statement that `isRepeatedCreate`. It counts as a write, but needs no reload. */
+  createRepeated = false;
 
   constructor(
     connection: Connection,
@@ -210,7 +214,7 @@ export class SqlSession {
     if (statement === undefined) return prepared;
     const info = infoOf.get(statement) ??
       this.#learn(statement, isRestEmpty(sql, tail));
-    if (info.touchesSchema) this.schemaTouched = true;
+    if (info.touchesSchema) this.#touch(info);
     else if (statement.explain === 0) return prepared;
     if (!prepared.isCached) return prepared;
     // Do not cache these. Whether DROP ... IF EXISTS writes is determined at compile time and is
@@ -247,8 +251,13 @@ export class SqlSession {
     const isLast = prepared.tail >= text.sizeBytes || this.authorizer.createsTemporary &&
         firstKeywordOf(text.bytes.subarray(prepared.tail, text.sizeBytes)) === "";
     const info = this.#learn(prepared.statement, isLast);
-    if (info.touchesSchema) this.schemaTouched = true;
+    if (info.touchesSchema) this.#touch(info);
     return prepared;
+  }
+
+  #touch({ isRepeatedCreate }: StatementInfo): void {
+    if (isRepeatedCreate === true) this.createRepeated = true;
+    else this.schemaTouched = true;
   }
 
   /**
@@ -279,6 +288,7 @@ export class SqlSession {
     authorizer.control = undefined;
     authorizer.pragma = undefined;
     authorizer.touchesStatistics = false;
+    authorizer.isPastExistenceCheck = false;
     authorizer.createsTemporary = false;
     authorizer.listsTables = false;
     // Memoized: needed for every reference to certain columns, and a statement can have a million
@@ -306,6 +316,7 @@ export class SqlSession {
       keyword,
       isDml: DML_KEYWORDS.has(keyword) && !statement.isReadonly,
       touchesSchema,
+      isRepeatedCreate: keyword === "CREATE" && !this.authorizer.isPastExistenceCheck,
       control,
       pragma: keyword === "PRAGMA" ? pragma : undefined,
       createsTemporary: createsTemporary && keyword === "CREATE",

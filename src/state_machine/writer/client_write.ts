@@ -268,7 +268,7 @@ export class ClientWrite {
     const context = this.#context;
     const { session } = context;
     const isChanged = session.connection.totalChanges !== context.totalChangesBefore;
-    if (isChanged || context.hasWritten || session.schemaTouched) {
+    if (isChanged || context.hasWritten || session.schemaTouched || session.createRepeated) {
       context.record.lastWriteIndex = index;
       // FTS buffers new rows until a savepoint or commit. Flush them now, or they would change the
       // counters of a later entry in the batch and break batch independence (A1).
@@ -277,6 +277,7 @@ export class ClientWrite {
     }
     context.undeferKeys();
     context.settings.end();
+    session.createRepeated = false;
     if (session.schemaTouched) {
       session.schemaTouched = false;
       this.#host.reloadSchema();

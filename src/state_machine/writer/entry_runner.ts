@@ -119,7 +119,7 @@ export class EntryRunner {
   /** Whether the statements so far may have changed the database. */
   get hasWritten(): boolean {
     const { hasWritten, session, totalChangesBefore } = this.#context;
-    return hasWritten || session.schemaTouched ||
+    return hasWritten || session.schemaTouched || session.createRepeated ||
       session.connection.totalChanges !== totalChangesBefore;
   }
 

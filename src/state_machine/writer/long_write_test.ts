@@ -168,7 +168,8 @@ Deno.test("An endless write in an interactive transaction stops on its signal, a
   const before = test.state;
   const { payload } = entry(test.nextIndex, ["BEGIN", noted("first"), ENDLESS_WRITE]);
   const step = { id: 7, isFirst: true, payload, format: 0, keepsReads: false };
-  deepStrictEqual(test.writer.runStep(step), { kind: "ended", reason: "it was interrupted" });
+  const ended = { kind: "ended", reason: "it was interrupted", isDiskFull: false };
+  deepStrictEqual(test.writer.runStep(step), ended);
   deepStrictEqual([test.notes, test.supervisor.take()], [["first"], []]);
   strictEqual(test.state, before);
   strictEqual(test.run(["INSERT INTO t VALUES(1)"]), ONE_ROW);

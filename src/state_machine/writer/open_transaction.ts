@@ -160,7 +160,7 @@ export class OpenTransaction {
     const { session } = this.#context;
     const { bytes, sqlFrom, sqlTo } = this.#command;
     // Compiling must leave no trace, because the entry may not have this statement.
-    const { schemaTouched, authorizer } = session;
+    const { schemaTouched, createRepeated, authorizer } = session;
     const sql = UTF8.decode(bytes.subarray(sqlFrom, sqlTo));
     authorizer.allowsLocal = true;
     try {
@@ -174,6 +174,7 @@ export class OpenTransaction {
       }
     } finally {
       session.schemaTouched = schemaTouched;
+      session.createRepeated = createRepeated;
       // An entry would find it in the cache, and not be denied as on the other replicas.
       if (authorizer.hasUsedLocal) session.cache.forget(sql);
       authorizer.allowsLocal = authorizer.hasUsedLocal = false;

@@ -18,7 +18,12 @@ import type { Library } from "../../sqlite/library.ts";
 import { setLimits, setLookaside, setSwitches } from "../../sqlite/settings.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
-import { type BatchHost, type BatchOutcome, BatchRunner } from "./batch_runner.ts";
+import {
+  type BatchHost,
+  type BatchOutcome,
+  BatchRunner,
+  type UntilDurable,
+} from "./batch_runner.ts";
 import type { WriterHeartbeat } from "../runaway/watchdog.ts";
 import { CdcStore } from "../system_tables/cdc_store.ts";
 import { EntryRunner } from "./entry_runner.ts";
@@ -64,6 +69,8 @@ export interface WriterOptions {
   readonly sleepMs: (durationMs: number) => void;
   /** Delivers the decisions on long writes (A4). Without one, they all run to their end. */
   readonly supervisor?: Supervisor | undefined;
+  /** @see UntilDurable. Without it, every entry counts as durable. */
+  readonly untilDurable?: UntilDurable | undefined;
   /** Receives heartbeats for the crash-loop breaker (A4b). Undefined if there is no watchdog. */
   readonly watch?: WriterHeartbeat | undefined;
   /** Entries that crashed or hung earlier processes. None is applied before its decision. */
@@ -151,6 +158,7 @@ export class Writer implements Disposable {
       stateWriter: new StateWriter(this.#session),
       configuration: identity.configuration,
       members: encodeMemberTable(identity.members),
+      untilDurable: options.untilDurable,
       poisonIndexes,
     });
     this.#transaction = new OpenTransaction(this.#context, entries, this.#batches);

@@ -37,6 +37,8 @@ export type WriterRequest =
     readonly counters: SharedArrayBuffer;
     /** Signals for a long write (runaway/supervisor.ts). */
     readonly signal: SharedArrayBuffer;
+    /** Delays the commit of an entry that is not durable yet (commit_hold.ts). */
+    readonly hold: SharedArrayBuffer;
     /** Shared memory for small batches and their replies (writer_mailbox.ts). */
     readonly mailbox: SharedArrayBuffer;
     /** Entries that crashed or hung earlier processes (crash-loop breaker, A4b). */

@@ -55,7 +55,14 @@ export interface Hello {
   memoryBytes: number;
   /** The SQLite extensions set by the node's flags, in the format used in the log. */
   extensions: string;
-  build?: Build | undefined;
+  build?:
+    | Build
+    | undefined;
+  /**
+   * The sender takes messages and calls in both directions of a Talk stream, and serves forwarded
+   * writes without a Head. Dust 0.2.0 and earlier do neither.
+   */
+  isDuplex: boolean;
 }
 
 export interface Build {
@@ -79,17 +86,28 @@ export interface Packet {
 }
 
 /**
- * A request that is multiplexed on a Raft stream, or a piece of its response, which travels on the
- * stream in the opposite direction. The call is abandoned if either stream ends.
+ * A request that is multiplexed on a Raft stream, or a piece of its response. That returns on the
+ * same stream, or without `is_duplex` on the responder's own. The call is abandoned if a stream ends.
  */
 export interface SmallCall {
   /** The request number, assigned by the caller. */
   number: number;
   isAnswer: boolean;
-  /** Set in a request, and in the first piece of a response. */
+  /**
+   * Set in a request, and in the first piece of a response. A request without it is a forwarded
+   * write, whose body is a command. Its response has the results as its body, and a Head only for an
+   * error.
+   */
   head?: Head | undefined;
   body: Uint8Array;
   isLast: boolean;
+  /** Of a forwarded write: the format of its results, and the client's `Authorization` header. */
+  format: number;
+  credentials?:
+    | string
+    | undefined;
+  /** In the response to a forwarded write: the index of its entry. */
+  index: number;
 }
 
 export interface Message {
@@ -292,6 +310,7 @@ function createBaseHello(): Hello {
     memoryBytes: 0,
     extensions: "",
     build: undefined,
+    isDuplex: false,
   };
 }
 
@@ -350,6 +369,9 @@ export const Hello: MessageFns<Hello> = {
     }
     if (message.build !== undefined) {
       Build.encode(message.build, writer.uint32(146).fork()).join();
+    }
+    if (message.isDuplex !== false) {
+      writer.uint32(152).bool(message.isDuplex);
     }
     return writer;
   },
@@ -509,6 +531,14 @@ export const Hello: MessageFns<Hello> = {
             }
 
             message.build = Build.decode(reader, reader.uint32());
+            continue;
+          }
+          case 19: {
+            if (tag !== 152) {
+              break;
+            }
+
+            message.isDuplex = reader.bool();
             continue;
           }
         }
@@ -694,7 +724,16 @@ export const Packet: MessageFns<Packet> = {
 };
 
 function createBaseSmallCall(): SmallCall {
-  return { number: 0, isAnswer: false, head: undefined, body: new Uint8Array(0), isLast: false };
+  return {
+    number: 0,
+    isAnswer: false,
+    head: undefined,
+    body: new Uint8Array(0),
+    isLast: false,
+    format: 0,
+    credentials: undefined,
+    index: 0,
+  };
 }
 
 export const SmallCall: MessageFns<SmallCall> = {
@@ -713,6 +752,15 @@ export const SmallCall: MessageFns<SmallCall> = {
     }
     if (message.isLast !== false) {
       writer.uint32(40).bool(message.isLast);
+    }
+    if (message.format !== 0) {
+      writer.uint32(48).uint32(message.format);
+    }
+    if (message.credentials !== undefined) {
+      writer.uint32(58).string(message.credentials);
+    }
+    if (message.index !== 0) {
+      writer.uint32(64).uint64(message.index);
     }
     return writer;
   },
@@ -768,6 +816,30 @@ export const SmallCall: MessageFns<SmallCall> = {
             }
 
             message.isLast = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.format = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.credentials = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.index = longToNumber(reader.uint64());
             continue;
           }
         }

@@ -1,6 +1,6 @@
 /**
  * The bidirectional stream of byte messages on which the rest of the transport is built. It is
- * implemented over gRPC (grpc_endpoint.ts), and in memory for tests. Messages arrive whole and in
+ * implemented over gRPC (grpc_endpoint.ts, talk_framer.ts), and in memory for tests. Messages arrive whole and in
  * order, or the stream ends.
  *
  * Invariant: `onEnd` is called exactly once, and no event follows it.
@@ -35,7 +35,7 @@ export interface StreamEvents {
 export interface ByteStream {
   /**
    * Sends one message. `onAccepted` is called once the connection has accepted it, which provides
-   * backpressure from a receiver that does not read. It is not called if the stream ends first.
+   * backpressure from a receiver that does not read. It may be called at once, and is not called if the stream ends first.
    * Does nothing after the stream has ended.
    */
   write(bytes: Uint8Array, onAccepted: () => void): void;
@@ -46,6 +46,13 @@ export interface ByteStream {
   /** Pauses and resumes reading, to apply backpressure to the sender. */
   pause(): void;
   resume(): void;
+}
+
+/** An opened stream with its dedicated connection. */
+export interface DialedStream {
+  readonly stream: ByteStream;
+  /** Closes the connection. */
+  disconnect(): void;
 }
 
 /** Accepts a stream that another node opened. */

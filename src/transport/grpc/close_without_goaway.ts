@@ -29,22 +29,21 @@ export class OpenSockets {
   }
 }
 
+/** The listening servers of a bound gRPC server, to which grpc-js has no public access. */
+export function listenersOf(server: Grpc.Server): readonly NetServer[] {
+  const servers: ReadonlyMap<NetServer, unknown> = Reflect.get(server, "http2Servers");
+  return [...servers.keys()];
+}
+
 /** Shuts a gRPC server down without sending GOAWAY. */
 export class ShutdownWithoutGoaway {
   readonly #server: Grpc.Server;
   readonly #sockets = new OpenSockets();
-  /** The underlying listening servers. */
-  readonly listeners: readonly NetServer[];
 
   /** `server` must be bound and must not have accepted a connection yet. */
   constructor(server: Grpc.Server) {
     this.#server = server;
-    // grpc-js has no public access to its connections.
-    const { http2Servers } = server as unknown as {
-      readonly http2Servers: ReadonlyMap<NetServer, unknown>;
-    };
-    this.listeners = [...http2Servers.keys()];
-    for (const listener of this.listeners) {
+    for (const listener of listenersOf(server)) {
       listener.on("connection", (socket: Socket) => this.#sockets.add(socket));
       // With TLS, gRPC writes to the TLS socket rather than the TCP socket.
       listener.on("secureConnection", (socket: Socket) => this.#sockets.add(socket));

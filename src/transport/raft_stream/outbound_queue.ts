@@ -16,24 +16,15 @@
  */
 import type { LogIndex } from "../../base/ids.ts";
 import type { Message } from "../../raft/message.ts";
-import type { Message as WireMessage, Packet, SmallCall } from "../generated/dust.ts";
-import { MESSAGE_OVERHEAD_BYTES, PACKET_BYTES, QUEUE_MESSAGES_MAX } from "../limits.ts";
-import { isDetached, payloadBytes, toWire } from "./message_codec.ts";
+import type { SmallCall } from "../generated/dust.ts";
+import {
+  DETACH_BYTES,
+  MESSAGE_OVERHEAD_BYTES,
+  PACKET_BYTES,
+  QUEUE_MESSAGES_MAX,
+} from "../limits.ts";
+import { isDetached, type PacketWriter, payloadBytes, type TalkMessage } from "./packet_writer.ts";
 import { splitPayloads } from "./payload_pieces.ts";
-
-const NO_BYTES = new Uint8Array(0);
-
-export function emptyPacket(): Packet {
-  return {
-    hello: undefined,
-    messages: [],
-    payload: NO_BYTES,
-    calls: [],
-    ping: 0,
-    pong: 0,
-    checksum: 0,
-  };
-}
 
 /** An RPC call that is multiplexed with Raft messages (rpc/stream_calls.ts). */
 export interface CallMessage {
@@ -42,11 +33,11 @@ export interface CallMessage {
 }
 
 /** Anything that can be queued. */
-export type Outgoing = Message | CallMessage;
+export type Outgoing = TalkMessage | CallMessage;
 
 export class OutboundQueue {
   readonly #bytesMax: number;
-  #waiting: Message[] = [];
+  #waiting: TalkMessage[] = [];
   #bytes = 0;
   #calls: CallMessage[] = [];
   #callBytes = 0;
@@ -83,8 +74,7 @@ export class OutboundQueue {
   }
 
   #pushCall(call: CallMessage): boolean {
-    const isFull = this.#calls.length >= QUEUE_MESSAGES_MAX || this.#callBytes >= this.#bytesMax;
-    if (isFull && !call.call.isAnswer) return false;
+    if (this.hasTooManyCalls && !call.call.isAnswer) return false;
     this.#calls.push(call);
     this.#callBytes += sizeOf(call);
     return true;
@@ -94,7 +84,7 @@ export class OutboundQueue {
   #replaceFrom(prevIndex: LogIndex): void {
     if (prevIndex > this.#lastPrevIndex) return;
     this.#lastPrevIndex = -1;
-    const kept: Message[] = [];
+    const kept: TalkMessage[] = [];
     for (const message of this.#waiting) {
       if (message.kind !== "append") kept.push(message);
       else if (message.prevIndex < prevIndex) {
@@ -105,51 +95,48 @@ export class OutboundQueue {
     this.#waiting = kept;
   }
 
-  /** Returns the next packet to send, or undefined if the queue is empty. */
-  next(): Packet | undefined {
-    const calls = this.#takeCalls();
+  /** Adds the content of the next packet to `packet`; nothing if the queue is empty. */
+  fill(packet: PacketWriter): void {
+    if (this.#calls.length > 0) this.#takeCalls(packet);
     const piece = this.#pieces?.next();
-    if (piece !== undefined && !piece.done) {
-      return { ...emptyPacket(), payload: piece.value, calls };
-    }
+    if (piece !== undefined && !piece.done) return packet.addPayload(piece.value);
     this.#pieces = undefined;
-    const messages = this.#takeMessages();
-    if (messages.length + calls.length === 0) return undefined;
-    return { ...emptyPacket(), messages, calls };
+    this.#takeMessages(packet);
   }
 
-  #takeCalls(): SmallCall[] {
-    const calls: SmallCall[] = [];
+  #takeCalls(packet: PacketWriter): void {
+    let count = 0;
     let bytes = 0;
     for (const message of this.#calls) {
-      bytes += sizeOf(message);
-      if (calls.length > 0 && bytes > PACKET_BYTES) break;
-      calls.push(message.call);
-      this.#callBytes -= sizeOf(message);
+      const size = sizeOf(message);
+      if (count > 0 && bytes + size > PACKET_BYTES) break;
+      packet.addCall(message.call);
+      count++;
+      bytes += size;
     }
-    this.#calls.splice(0, calls.length);
-    return calls;
+    this.#callBytes -= bytes;
+    this.#calls = this.#calls.slice(count);
   }
 
-  #takeMessages(): WireMessage[] {
-    const messages: WireMessage[] = [];
+  #takeMessages(packet: PacketWriter): void {
     let bytes = 0;
-    for (;;) {
-      const message = this.#waiting[0];
-      if (message === undefined) break;
+    for (let message = this.#waiting[0]; message !== undefined; message = this.#waiting[0]) {
       const size = sizeOf(message);
-      const isLarge = isDetached(message);
-      if (bytes > 0 && !isLarge && bytes + size > PACKET_BYTES) break;
+      const isLarge = size > DETACH_BYTES && isDetached(message);
+      if (bytes > 0 && !isLarge && bytes + size > PACKET_BYTES) return;
       this.#waiting.shift();
       this.#bytes -= size;
       bytes += size;
-      messages.push(toWire(message));
-      if (isLarge) {
-        this.#pieces = splitPayloads(payloadsOf(message));
-        break;
-      }
+      packet.addMessage(message);
+      if (!isLarge) continue;
+      this.#pieces = splitPayloads(payloadsOf(message));
+      return;
     }
-    return messages;
+  }
+
+  /** Whether further requests would be refused. */
+  get hasTooManyCalls(): boolean {
+    return this.#calls.length >= QUEUE_MESSAGES_MAX || this.#callBytes >= this.#bytesMax;
   }
 
   /** Empties the queue. @returns the number of messages dropped, including a partly sent one. */

@@ -1,6 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../../base/ids.ts";
-import type { Message } from "../../raft/message.ts";
 import { productionConfig } from "../../raft/config.ts";
 import {
   BULK_QUEUE_BYTES_MAX,
@@ -9,19 +8,33 @@ import {
   PACKET_BYTES,
   QUEUE_MESSAGES_MAX,
 } from "../limits.ts";
+import { Packet } from "../generated/dust.ts";
+import { readPacket, smallCall } from "../testing/packets.ts";
+import { decodeChecked } from "./checked_codec.ts";
 import { type CallMessage, OutboundQueue } from "./outbound_queue.ts";
-import { fromWire } from "./message_codec.ts";
+import { PacketWriter, type TalkMessage } from "./packet_writer.ts";
 
 const TO = { from: nodeId(1), to: nodeId(2), term: term(1) };
 
-function heartbeat(commit: number): Message {
-  return { kind: "heartbeat", ...TO, commit: logIndex(commit), readRound: 0 };
+function heartbeat(commit: number): TalkMessage {
+  return {
+    kind: "heartbeat",
+    ...TO,
+    commit: logIndex(commit),
+    readRound: 0,
+  };
+}
+
+function next(queue: OutboundQueue): Packet | undefined {
+  const writer = new PacketWriter();
+  queue.fill(writer);
+  return writer.isEmpty ? undefined : decodeChecked(Packet, writer.finish());
 }
 
 let appendCount = 0;
 
 /** By default each append starts after the previous one, as the Raft core sends them. */
-function append(size: number, prevIndex = ++appendCount): Message {
+function append(size: number, prevIndex = ++appendCount): TalkMessage {
   return {
     kind: "append",
     ...TO,
@@ -43,8 +56,8 @@ Deno.test("OutboundQueue batches all queued messages into one packet, in order",
   const messages = [heartbeat(1), append(10), heartbeat(2)];
   for (const message of messages) ok(queue.push(message));
   strictEqual(queue.messages, 3);
-  deepStrictEqual(queue.next()?.messages.map((each) => fromWire(each)), messages);
-  strictEqual(queue.next(), undefined);
+  deepStrictEqual(readPacket(next(queue) ?? {}), messages);
+  strictEqual(next(queue), undefined);
   strictEqual(queue.bytes, 0);
 });
 
@@ -53,26 +66,26 @@ Deno.test("OutboundQueue limits the packet size, but sends a single larger messa
   const size = DETACH_BYTES - 1000;
   const fitting = Math.floor(PACKET_BYTES / size);
   for (let count = 0; count < fitting + 1; count++) ok(queue.push(append(size)));
-  strictEqual(queue.next()?.messages.length, fitting);
-  strictEqual(queue.next()?.messages.length, 1);
+  strictEqual(next(queue)?.messages.length, fitting);
+  strictEqual(next(queue)?.messages.length, 1);
 });
 
 Deno.test("OutboundQueue sends the payloads of a large append before the next message", () => {
   const queue = new OutboundQueue(BULK_QUEUE_BYTES_MAX);
   const size = 2 * DETACH_BYTES + 7;
   for (const message of [heartbeat(1), append(size), heartbeat(2)]) ok(queue.push(message));
-  const [first, ...rest] = [queue.next(), queue.next(), queue.next(), queue.next(), queue.next()];
+  const [first, ...rest] = [next(queue), next(queue), next(queue), next(queue), next(queue)];
   strictEqual(first?.messages.length, 2);
   deepStrictEqual(rest.map((each) => each?.payload.length), [DETACH_BYTES, DETACH_BYTES, 7, 0]);
   strictEqual(rest[3]?.messages.length, 1);
-  strictEqual(queue.next(), undefined);
+  strictEqual(next(queue), undefined);
 });
 
 Deno.test("OutboundQueue refuses messages beyond its byte or count limit, and accepts more once drained", () => {
   const queue = new OutboundQueue(1000);
   ok(queue.push(append(5000)), "The first one always");
   ok(!queue.push(heartbeat(1)));
-  queue.next();
+  next(queue);
   ok(queue.push(append(500)));
   ok(queue.push(append(5000)), "The last one may pass it");
   ok(!queue.push(append(1)));
@@ -95,9 +108,9 @@ Deno.test("The bulk queue holds the Raft core's whole in-flight window, however 
 Deno.test("OutboundQueue.clear() counts a partly sent message", () => {
   const queue = new OutboundQueue(BULK_QUEUE_BYTES_MAX);
   ok(queue.push(append(DETACH_BYTES + 1)));
-  queue.next();
+  next(queue);
   strictEqual(queue.clear(), 1);
-  strictEqual(queue.next(), undefined);
+  strictEqual(next(queue), undefined);
 });
 
 Deno.test("OutboundQueue drops only the appends that a later one supersedes", () => {
@@ -108,12 +121,12 @@ Deno.test("OutboundQueue drops only the appends that a later one supersedes", ()
   strictEqual(queue.messages, 3);
   const further = append(50, 8);
   ok(queue.push(further));
-  const packet = queue.next()?.messages.map((each) => fromWire(each));
+  const packet = readPacket(next(queue) ?? {});
   deepStrictEqual(packet, [first, alive, again, further]);
   strictEqual(queue.bytes, 0);
   // An append that has already left the queue is unaffected.
   ok(queue.push(first));
-  deepStrictEqual(queue.next()?.messages.map((each) => fromWire(each)), [first]);
+  deepStrictEqual(readPacket(next(queue) ?? {}), [first]);
 });
 
 Deno.test("OutboundQueue holds a range of entries once, however often it is resent to a slow peer", () => {
@@ -128,16 +141,16 @@ Deno.test("OutboundQueue holds a range of entries once, however often it is rese
 
 function call(number: number, { size = 10, isAnswer = false } = {}): CallMessage {
   const body = new Uint8Array(size);
-  return { kind: "call", call: { number, isAnswer, isLast: true, head: undefined, body } };
+  return { kind: "call", call: smallCall({ number, isAnswer, body }) };
 }
 
 Deno.test("OutboundQueue lets calls overtake a backlog of entries, and accepts them when it is full", () => {
   const queue = new OutboundQueue(4 * DETACH_BYTES);
   while (queue.push(append(DETACH_BYTES + 1)));
   ok(queue.push(call(1)));
-  deepStrictEqual(queue.next()?.calls.map(({ number }) => number), [1]);
+  deepStrictEqual(next(queue)?.calls.map(({ number }) => number), [1]);
   ok(queue.push(call(2)));
-  const piece = queue.next();
+  const piece = next(queue);
   strictEqual(piece?.payload.length, DETACH_BYTES);
   deepStrictEqual(piece.calls.map(({ number }) => number), [2]);
 });
@@ -158,7 +171,7 @@ Deno.test("OutboundQueue limits requests too, and respects the packet size for t
   let count = 0;
   while (queue.push(call(++count, { size: DETACH_BYTES - 100 })));
   strictEqual(queue.messages, count - 1);
-  strictEqual(queue.next()?.calls.length, 2);
+  strictEqual(next(queue)?.calls.length, 2);
   ok(queue.push(call(count)));
   strictEqual(queue.clear(), count - 2);
   strictEqual(queue.bytes, 0);

@@ -1,8 +1,8 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import type { Message } from "../../raft/message.ts";
 import type { StreamEnd, StreamEvents } from "../grpc/byte_stream.ts";
+import { emptyPacket } from "../testing/packets.ts";
 import { decodeChecked, encodeChecked } from "./checked_codec.ts";
 import { Packet } from "../generated/dust.ts";
 import { makeHello } from "../handshake.ts";
@@ -17,8 +17,8 @@ import {
   WINDOW_BYTES,
 } from "../limits.ts";
 import { OutboundStream } from "./outbound_stream.ts";
-import { emptyPacket } from "./outbound_queue.ts";
 import { identityOf } from "../testing/fixtures.ts";
+import type { TalkMessage } from "./packet_writer.ts";
 
 /** One connection attempt, as seen by the peer. */
 interface Attempt {
@@ -72,6 +72,11 @@ function openStream(): {
     },
     hello: () => makeHello(identityOf(1), { lane: "control" }),
     checkHello: () => undefined,
+    receiver: {
+      onMessage() {},
+      onCall() {},
+      traffic: { sentBytes: 0, receivedPackets: 0, receivedBytes: 0 },
+    },
     onUp: () => undefined,
     onDown: (end) => void ends.push(end),
     onRoundTrip: () => undefined,
@@ -95,7 +100,7 @@ function openStream(): {
 
 let appendCount = 0;
 
-function append(size: number): Message {
+function append(size: number): TalkMessage {
   const payload = new Uint8Array(size);
   const entry = { index: logIndex(1), term: term(1), kind: "normal", size, payload } as const;
   const envelope = { from: nodeId(1), to: nodeId(2), term: term(1), commit: logIndex(0) };
@@ -114,9 +119,9 @@ const turn = (): Promise<void> => Promise.resolve();
 
 Deno.test("OutboundStream accepts no message before the handshake completes", () => {
   const { outbound, greet } = openStream();
-  ok(!outbound.send(append(1)));
+  ok(!outbound.packets?.send(append(1)));
   greet();
-  ok(outbound.send(append(1)));
+  ok(outbound.packets?.send(append(1)));
   outbound.close();
 });
 
@@ -172,7 +177,7 @@ Deno.test("OutboundStream.resetIdleTimer(): silence during a pause of this node 
   const { outbound, clock, ends, greet } = openStream();
   greet();
   clock.advance(60_000);
-  outbound.resetIdleTimer();
+  outbound.packets?.resetIdleTimer();
   outbound.keepAlive();
   deepStrictEqual(ends, []);
   ok(outbound.isUp);
@@ -184,7 +189,7 @@ Deno.test("OutboundStream keeps at most one window in flight on a stalled connec
   greet();
   const size = DETACH_BYTES - 1000;
   const count = 4 * Math.ceil(WINDOW_BYTES / size);
-  for (let sent = 0; sent < count; sent++) ok(outbound.send(append(size)));
+  for (let sent = 0; sent < count; sent++) ok(outbound.packets?.send(append(size)));
   await turn();
   const messages = (): number =>
     last().packets.reduce((sum, packet) => sum + packet.messages.length, 0);
@@ -203,7 +208,7 @@ Deno.test("OutboundStream keeps at most one window in flight on a stalled connec
 Deno.test("OutboundStream drops the queue of a broken stream, and reports the count", async () => {
   const { outbound, clock, last, greet, dropped } = openStream();
   greet();
-  for (let sent = 0; sent < 3; sent++) ok(outbound.send(append(1)));
+  for (let sent = 0; sent < 3; sent++) ok(outbound.packets?.send(append(1)));
   last().events.onEnd({ kind: "broken", text: "Reset" });
   strictEqual(dropped(), 3);
   await turn();

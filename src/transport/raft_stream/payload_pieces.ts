@@ -3,9 +3,9 @@
  * exceeds PIECE_BYTES, so other traffic never waits long behind one, and neither side allocates a
  * single buffer for all payloads.
  */
-import type { Message as WireMessage } from "../generated/dust.ts";
-import { DETACHED_BYTES_MAX, PIECE_BYTES } from "../limits.ts";
-import { WireError } from "./message_codec.ts";
+import { PIECE_BYTES } from "../limits.ts";
+import type { TalkMessage } from "./packet_writer.ts";
+import { WireError } from "./wire_error.ts";
 
 /**
  * Splits payloads into pieces of PIECE_BYTES; the last may be shorter. A piece that lies within one
@@ -43,21 +43,15 @@ function join(parts: readonly Uint8Array[], size: number): Uint8Array {
 
 /** Reassembles the payloads that one message announced. */
 export class DetachedPayloads {
-  readonly message: WireMessage;
+  readonly message: TalkMessage;
   /** Every announced payload, filled up to `#place` and `#filled`. */
   readonly payloads: readonly Uint8Array[];
   #place = 0;
   #filled = 0;
 
-  /** @throws {WireError} if the announced size exceeds DETACHED_BYTES_MAX. */
-  constructor(message: WireMessage) {
-    const sizes = announced(message);
-    const total = sizes.reduce((sum, size) => sum + size, 0);
-    if (total > DETACHED_BYTES_MAX) {
-      throw new WireError(`Announced payloads are too large: ${total} bytes`);
-    }
+  constructor(message: TalkMessage, payloads: readonly Uint8Array[]) {
     this.message = message;
-    this.payloads = sizes.map((size) => new Uint8Array(size));
+    this.payloads = payloads;
     this.#skipFull();
   }
 
@@ -85,16 +79,4 @@ export class DetachedPayloads {
       this.#filled = 0;
     }
   }
-}
-
-/** Returns the sizes of a message's detached payloads, in order; empty if they are inline. */
-function announced(message: WireMessage): number[] {
-  const { kind } = message;
-  if (kind?.$case !== "append" && kind?.$case !== "propose") return [];
-  return kind.value.entries.filter((entry) => entry.isDetached).map((entry) => entry.size);
-}
-
-/** Returns whether payload pieces follow the message. */
-export function hasDetached(message: WireMessage): boolean {
-  return announced(message).length > 0;
 }

@@ -1,11 +1,13 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
 import { assertProperty } from "../../base/testing/property.ts";
+import type { AppendMessage } from "../../raft/message.ts";
 import { type Message as WireMessage, Packet } from "../generated/dust.ts";
+import { readPacket } from "../testing/packets.ts";
 import { decodeChecked, encodeChecked } from "./checked_codec.ts";
 import { DETACHED_BYTES_MAX, PIECE_BYTES } from "../limits.ts";
-import { WireError } from "./message_codec.ts";
 import { DetachedPayloads, splitPayloads } from "./payload_pieces.ts";
+import { WireError } from "./wire_error.ts";
 
 function announcing(sizes: readonly number[]): WireMessage {
   const entries = sizes.map((size, place) => ({
@@ -19,6 +21,11 @@ function announcing(sizes: readonly number[]): WireMessage {
   return { from: 1, to: 2, term: 1, kind: { $case: "append", value } };
 }
 
+function awaiting(sizes: readonly number[]): DetachedPayloads {
+  const [message] = readPacket({ messages: [announcing(sizes)] }) as [AppendMessage];
+  return new DetachedPayloads(message, message.entries.map(({ payload }) => payload as Uint8Array));
+}
+
 Deno.test("DetachedPayloads reassembles the output of splitPayloads()", () => {
   const size = fc.oneof(
     fc.constantFrom(0, 1, PIECE_BYTES - 1, PIECE_BYTES, PIECE_BYTES + 1),
@@ -27,7 +34,7 @@ Deno.test("DetachedPayloads reassembles the output of splitPayloads()", () => {
   assertProperty(
     fc.property(fc.array(size, { minLength: 1, maxLength: 6 }), (sizes) => {
       const payloads = sizes.map((each, place) => new Uint8Array(each).fill(place + 1));
-      const found = new DetachedPayloads(announcing(sizes));
+      const found = awaiting(sizes);
       const pieces = [...splitPayloads(payloads)];
       strictEqual(found.isComplete, pieces.length === 0);
       for (const [place, piece] of pieces.entries()) {
@@ -46,9 +53,9 @@ Deno.test("DetachedPayloads reassembles the output of splitPayloads()", () => {
 });
 
 Deno.test("DetachedPayloads rejects more than the announced size, and oversized announcements", () => {
-  const found = new DetachedPayloads(announcing([3]));
+  const found = awaiting([3]);
   throws(() => found.add(new Uint8Array(4)), WireError);
-  throws(() => new DetachedPayloads(announcing([DETACHED_BYTES_MAX, 1])), WireError);
+  throws(() => readPacket({ messages: [announcing([DETACHED_BYTES_MAX, 1])] }), WireError);
 });
 
 Deno.test("decodeChecked() detects any single flipped bit", () => {

@@ -10,6 +10,7 @@ import { parseStagedName } from "../../command/load_name.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { LoadCall } from "../../node/load/load_calls.ts";
+import { WireError } from "../raft_stream/wire_error.ts";
 import {
   bytes,
   count,
@@ -25,7 +26,6 @@ import {
   text,
   writeDocument,
 } from "./json_document.ts";
-import { WireError } from "../raft_stream/message_codec.ts";
 import type { ForwardedWork, ForwardResponse, PeerRequest, PeerResponses } from "./peer_calls.ts";
 
 const NO_BYTES = new Uint8Array(0);

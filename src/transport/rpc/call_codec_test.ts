@@ -1,7 +1,7 @@
 import { ok, strictEqual, throws } from "node:assert/strict";
+import { WireError } from "../raft_stream/wire_error.ts";
 import type { ForwardRequest, JoinRequest } from "./peer_calls.ts";
 import { decodeRequest, encodeRequest } from "./call_codec.ts";
-import { WireError } from "../raft_stream/message_codec.ts";
 
 const JOIN: JoinRequest = {
   kind: "join",

@@ -7,12 +7,12 @@ import { type ErrorCode, messageOf, OperatingError } from "../../base/errors.ts"
 import { runInBackground } from "../../base/background.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { ByteStream, StreamEvents } from "../grpc/byte_stream.ts";
+import { WireError } from "../raft_stream/wire_error.ts";
 import { decodeRequest, encodeResponse } from "./call_codec.ts";
 import { decodeChecked } from "../raft_stream/checked_codec.ts";
 import { type Head, type Hello, Part } from "../generated/dust.ts";
 import { callRefusalOf, identityOf } from "../handshake.ts";
 import { CALL_BODY_BYTES_MAX, CALL_SILENCE_MS_MAX, RESPONSE_STALL_MS_MAX } from "../limits.ts";
-import { WireError } from "../raft_stream/message_codec.ts";
 import { emptyHead, PartWriter } from "./part_writer.ts";
 import type { PeerRequest, PeerResponses } from "./peer_calls.ts";
 import type { LocalIdentity } from "../peer_identity.ts";

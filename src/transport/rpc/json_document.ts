@@ -3,7 +3,7 @@
  * a peer may send anything. Byte strings are encoded as `{"hex": "..."}`. Undefined fields are
  * omitted, and unknown fields from newer versions are ignored.
  */
-import { WireError } from "../raft_stream/message_codec.ts";
+import { WireError } from "../raft_stream/wire_error.ts";
 
 /** A timer with a longer delay would fire immediately. */
 const DURATION_MS_MAX = 2 ** 31 - 1;

@@ -1,17 +1,27 @@
 /**
- * RPC calls that are multiplexed on the Raft streams of one peer and share packets with Raft
- * messages. They carry forwarded writes and libSQL pipelines, which are many and small. Requests go out on
- * this node's outbound stream. Responses return on the peer's, in pieces if they are large.
+ * Calls that are multiplexed on the bulk stream to one peer and share packets with Raft messages:
+ * forwarded writes and libSQL pipelines, which are many and small. A response returns on the same
+ * stream, in pieces if it is large. A released node sends and expects it on the responder's own.
  *
  * Invariant: an accepted request either gets a response, or fails with `outcome_unknown` when it
  * times out or a stream with the peer ends. It is never retried here: only the caller knows whether
  * that is safe.
  */
-import { type ErrorCode, messageOf, OperatingError } from "../../base/errors.ts";
+import { Buffer } from "node:buffer";
 import { runInBackground } from "../../base/background.ts";
+import { messageOf, OperatingError } from "../../base/errors.ts";
+import type { LogIndex } from "../../base/ids.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
-import type { Clock, Timer } from "../../os/clock.ts";
+import { RESULTS_DROPPED_MESSAGE } from "../../command/results_budget.ts";
+import type { ForwardedWrite } from "../../node/forwarding/forwarding.ts";
+import type { WriteOutcome } from "../../node/write/proposals.ts";
+import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
+import type { Head, SmallCall } from "../generated/dust.ts";
+import { PIECE_BYTES, STREAM_CALL_BYTES_MAX, STREAM_CALLS_MAX } from "../limits.ts";
+import type { PeerServices } from "../peer_services.ts";
+import type { PacketStream } from "../raft_stream/packet_stream.ts";
+import { WireError } from "../raft_stream/wire_error.ts";
 import {
   decodeError,
   decodeRequest,
@@ -19,13 +29,8 @@ import {
   encodeRequest,
   encodeResponse,
 } from "./call_codec.ts";
-import type { Head, SmallCall } from "../generated/dust.ts";
-import { PIECE_BYTES, STREAM_CALLS_MAX } from "../limits.ts";
-import { WireError } from "../raft_stream/message_codec.ts";
 import { emptyHead } from "./part_writer.ts";
 import type { ForwardRequest, ForwardResponse } from "./peer_calls.ts";
-import type { RemoteIdentity } from "../peer_identity.ts";
-import type { PeerServices } from "../peer_services.ts";
 
 /** The count and spacing of the possible starting points for request numbers, all below 2^52. */
 const START_COUNT = 2 ** 32;
@@ -33,57 +38,91 @@ const START_STEP = 2 ** 20;
 
 const NO_BYTES = new Uint8Array(0);
 const DECODER = new TextDecoder();
-const ENCODER = new TextEncoder();
 
-/** The signal of forwarded writes, which cannot be canceled. */
+/** The signal of calls that cannot be canceled. */
 const NEVER = new AbortController().signal;
 
 /** The kind of the message that cancels a pipeline. It has the pipeline's number and no response. */
 const CANCEL = "cancel";
 
+export type CallStream = Pick<PacketStream, "send" | "isDuplex" | "remote"> & {
+  readonly queue: { readonly hasTooManyCalls: boolean };
+};
+
+export interface StreamCallsOptions {
+  readonly clock: Clock;
+  readonly entropy: Pick<Entropy, "below">;
+  readonly services: Pick<PeerServices, "answer" | "write" | "onBug">;
+  /** This node's bulk stream to the peer; undefined while it is down. */
+  readonly stream: () => CallStream | undefined;
+  readonly onSent: () => void;
+}
+
 /** The response to one request. */
 interface Reply {
   readonly number: number;
-  readonly head: Head;
+  readonly head: Head | undefined;
   readonly text: string;
+  readonly index: number;
 }
 
 interface PendingRequest {
-  readonly resolve: (answer: ForwardResponse) => void;
+  readonly number: number;
+  readonly isWrite: boolean;
+  readonly resolve: (answer: never) => void;
   readonly reject: (error: unknown) => void;
-  readonly timer: Timer;
-  head: Head | undefined;
-  readonly pieces: Uint8Array[];
+  readonly deadlineMs: number;
+  /** The pieces of the response before the last. */
+  earlier: SmallCall[] | undefined;
 }
 
 /** The multiplexed calls in both directions. One per peer. */
 export class StreamCalls {
-  readonly #clock: Clock;
-  readonly #services: Pick<PeerServices, "answer" | "onBug">;
-  readonly #send: (call: SmallCall) => boolean;
+  readonly #options: StreamCallsOptions;
   readonly #pending = new InFlightMap<PendingRequest>();
   /**
    * Starts at a random value: the peer may still be working on a request from an earlier process of
    * this node, and will send that response to this process.
    */
   #lastNumber: number;
+  /** The calls other than writes that this node waits for, and that it serves. */
+  #asking = 0;
   #answering = 0;
   /** The pipelines that are being served, by number. */
   readonly #cancelable = new Map<number, AbortController>();
-  /** Responses produced while the stream was down, oldest first. At most STREAM_CALLS_MAX. */
+  /** Responses to a released node while this node's stream was down. At most STREAM_CALLS_MAX. */
   readonly #unsent: Reply[] = [];
 
-  constructor(options: {
-    readonly clock: Clock;
-    readonly entropy: Pick<Entropy, "below">;
-    readonly services: Pick<PeerServices, "answer" | "onBug">;
-    /** Queues a call. Returns false if the stream is down, or is too full for a request. */
-    readonly send: (call: SmallCall) => boolean;
-  }) {
-    this.#clock = options.clock;
-    this.#services = options.services;
-    this.#send = options.send;
+  constructor(options: StreamCallsOptions) {
+    this.#options = options;
     this.#lastNumber = options.entropy.below(START_COUNT) * START_STEP;
+  }
+
+  /**
+   * Forwards a write. While others are in flight, it waits for those of the same turn.
+   * @returns undefined if nothing was sent, as to a released node.
+   * @throws as `ask`.
+   */
+  write(
+    { payload: body, format, credentials }: ForwardedWrite,
+    timeoutMs: number,
+  ): Promise<WriteOutcome> | undefined {
+    const stream = this.#options.stream();
+    if (stream?.isDuplex !== true || body.length > STREAM_CALL_BYTES_MAX) return undefined;
+    const number = this.#lastNumber + 1;
+    const call = {
+      number,
+      isAnswer: false,
+      head: undefined,
+      body,
+      isLast: true,
+      format,
+      credentials,
+      index: 0,
+    };
+    return this.#send(stream, call, this.#pending.size > 0)
+      ? this.#expect(true, timeoutMs)
+      : undefined;
   }
 
   /**
@@ -94,145 +133,202 @@ export class StreamCalls {
     request: ForwardRequest,
     { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal?: AbortSignal },
   ): Promise<ForwardResponse> | undefined {
-    if (this.#pending.size >= STREAM_CALLS_MAX) return undefined;
+    if (this.#asking >= STREAM_CALLS_MAX) return undefined;
     const { document, body } = encodeRequest(request);
     const head = { ...emptyHead(), kind: request.kind, document, bodyBytes: body.length };
     const number = this.#lastNumber + 1;
-    if (!this.#send({ number, isAnswer: false, head, body, isLast: true })) return undefined;
-    this.#lastNumber = number;
-    const { promise, resolve, reject } = Promise.withResolvers<ForwardResponse>();
-    const timer = this.#clock.startTimer(timeoutMs, () => {
-      this.#pending.delete(number);
-      reject(lost("timeout waiting for node to respond"));
-    });
-    this.#pending.set(number, { resolve, reject, timer, head: undefined, pieces: [] });
-    signal?.addEventListener("abort", () => this.#cancel(number), { once: true });
-    return promise;
-  }
-
-  /** The peer still responds, with whatever the canceled work has come to. */
-  #cancel(number: number): void {
-    if (!this.#pending.has(number)) return;
-    const head = { ...emptyHead(), kind: CANCEL };
-    this.#send({ number, isAnswer: false, head, body: NO_BYTES, isLast: true });
+    if (!this.#request(number, head, body)) return undefined;
+    this.#asking += 1;
+    // The peer still responds, with whatever the canceled work has come to.
+    const cancel = (): unknown =>
+      this.#pending.has(number) &&
+      this.#request(number, { ...emptyHead(), kind: CANCEL }, NO_BYTES);
+    signal?.addEventListener("abort", cancel, { once: true });
+    return this.#expect<ForwardResponse>(false, timeoutMs).finally(() => this.#asking -= 1);
   }
 
   /** Handles an incoming request or a piece of a response. @throws {WireError} */
-  take(call: SmallCall, caller: RemoteIdentity): void {
-    if (call.isAnswer) this.#handleResponse(call);
-    else if (call.head?.kind === CANCEL) this.#cancelable.get(call.number)?.abort();
-    else runInBackground(this.#answer(call, caller), this.#services.onBug);
+  take(call: SmallCall, stream: CallStream): void {
+    if (call.isAnswer) this.#onResponse(call);
+    else if (call.head === undefined) this.#serveWrite(call, stream);
+    else if (call.head.kind === CANCEL) this.#cancelable.get(call.number)?.abort();
+    else runInBackground(this.#answer(call, call.head, stream), this.#options.services.onBug);
   }
 
   /**
-   * Sends the held responses, now that the outbound stream is up. The peer may send requests as
-   * soon as it has admitted this node's streams, which is before this node sees the handshake
+   * Sends the held responses, now that the outbound stream is up. A released node may send requests
+   * as soon as it has admitted this node's streams, which is before this node sees the handshake
    * complete.
    */
   resume(): void {
-    for (const reply of this.#unsent.splice(0)) this.#reply(reply);
+    for (const reply of this.#unsent.splice(0)) this.#reply(reply, undefined);
+  }
+
+  /** Fails the requests whose time is up. Callers enforce their deadlines more precisely. */
+  expire(): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#failIf(({ deadlineMs }) => deadlineMs <= nowMs, "timeout waiting for node to respond");
   }
 
   /** Fails all pending requests with `outcome_unknown`, because a stream with the peer ended. */
   fail(text: string): void {
     // The peer gives up on its calls too.
     for (const abort of this.#cancelable.values()) abort.abort();
-    for (;;) {
-      const { oldest } = this.#pending;
-      if (oldest === undefined) return;
-      this.#pending.delete(oldest.number);
-      oldest.item.timer.cancel();
-      oldest.item.reject(lost(text));
+    this.#failIf(() => true, text);
+  }
+
+  #failIf(isLost: (request: PendingRequest) => boolean, text: string): void {
+    for (const request of this.#pending.items().filter(isLost)) {
+      this.#pending.delete(request.number);
+      request.reject(new OperatingError("outcome_unknown", `No response from a node: ${text}`));
     }
   }
 
-  #handleResponse({ number, head, body, isLast }: SmallCall): void {
-    const pending = this.#pending.get(number);
-    // The request has timed out.
-    if (pending === undefined) return;
-    pending.head ??= head;
-    pending.pieces.push(body);
-    if (!isLast) return;
-    if (pending.head === undefined) throw new WireError("Response has no header");
-    const { errorCode, errorText, document } = pending.head;
-    // A decoding error closes the stream, which fails all pending requests, including this one.
-    const answer = errorCode === ""
-      ? decodeResponse("forward", { document, body: textOf(pending.pieces) })
-      : decodeError(errorCode, errorText);
-    this.#pending.delete(number);
-    pending.timer.cancel();
-    if (answer instanceof OperatingError) pending.reject(answer);
-    else pending.resolve(answer);
+  #request(number: number, head: Head, body: Uint8Array): boolean {
+    const call = {
+      number,
+      isAnswer: false,
+      head,
+      body,
+      isLast: true,
+      format: 0,
+      credentials: undefined,
+      index: 0,
+    };
+    return this.#send(this.#options.stream(), call, false);
   }
 
-  async #answer({ number, head, body }: SmallCall, caller: RemoteIdentity): Promise<void> {
+  #send(stream: CallStream | undefined, call: SmallCall, mayWait: boolean): boolean {
+    if (stream?.send({ kind: "call", call }, mayWait) !== true) return false;
+    this.#options.onSent();
+    return true;
+  }
+
+  #expect<Answer>(isWrite: boolean, timeoutMs: number): Promise<Answer> {
+    const deadlineMs = this.#options.clock.monotonicMs() + timeoutMs;
+    return new Promise((resolve, reject) => {
+      const number = ++this.#lastNumber;
+      this.#pending.set(number, {
+        number,
+        isWrite,
+        resolve,
+        reject,
+        deadlineMs,
+        earlier: undefined,
+      });
+    });
+  }
+
+  #onResponse(last: SmallCall): void {
+    const pending = this.#pending.get(last.number);
+    // The request has timed out.
+    if (pending === undefined) return;
+    if (!last.isLast) return void (pending.earlier ??= []).push(last);
+    const { head } = pending.earlier?.[0] ?? last;
+    const body = DECODER.decode(
+      pending.earlier === undefined
+        ? last.body
+        : Buffer.concat([...pending.earlier, last].map(({ body }) => body)),
+    );
+    // A decoding error closes the stream, which fails all pending requests, including this one.
+    if (head !== undefined && head.errorCode !== "") {
+      pending.reject(decodeError(head.errorCode, head.errorText));
+    } else if (pending.isWrite) {
+      pending.resolve({ results: body, raftIndex: last.index as LogIndex } as never);
+    } else if (head === undefined) throw new WireError("Response has no header");
+    else pending.resolve(decodeResponse("forward", { document: head.document, body }) as never);
+    this.#pending.delete(last.number);
+  }
+
+  /** The leader's queue of proposals limits how many are served at once. */
+  #serveWrite({ number, body: payload, format, credentials }: SmallCall, stream: CallStream): void {
+    this.#options.services.write({ payload, format, credentials }).then(
+      ({ results, raftIndex }) => {
+        if (results.length > PIECE_BYTES && stream.queue.hasTooManyCalls) {
+          this.#replyWithError(
+            number,
+            new OperatingError("conflict", RESULTS_DROPPED_MESSAGE),
+            stream,
+          );
+        } else this.#reply({ number, head: undefined, text: results, index: raftIndex }, stream);
+      },
+      (error) => this.#replyWithError(number, error, stream),
+    );
+  }
+
+  async #answer(
+    { number, body }: SmallCall,
+    { kind, document }: Head,
+    stream: CallStream,
+  ): Promise<void> {
     this.#answering += 1;
     try {
       if (this.#answering > STREAM_CALLS_MAX) {
         throw new OperatingError("overloaded", "Too many concurrent calls");
       }
-      const { kind = "", document = "" } = head ?? {};
       const request = decodeRequest({ kind, document, body });
       if (request.kind !== "forward") {
         throw new WireError(`A ${kind} request is not allowed on a Raft stream`);
       }
       const abort = request.work.kind === "stream" ? new AbortController() : undefined;
       if (abort !== undefined) this.#cancelable.set(number, abort);
+      const context = { caller: stream.remote, signal: abort?.signal ?? NEVER };
       const encoded = encodeResponse(
-        await this.#services.answer<"forward">(request, { caller, signal: abort?.signal ?? NEVER }),
+        await this.#options.services.answer<"forward">(request, context),
       );
       if (typeof encoded.body !== "string") {
         throw new WireError("A streamed response is not allowed on a Raft stream");
       }
-      const answer = { ...emptyHead(), kind, document: encoded.document };
-      this.#reply({ number, head: answer, text: encoded.body });
+      const head = { ...emptyHead(), kind, document: encoded.document };
+      this.#reply({ number, head, text: encoded.body, index: 0 }, stream);
     } catch (error) {
-      this.#reply({ number, head: { ...emptyHead(), ...this.#errorOf(error) }, text: "" });
+      this.#replyWithError(number, error, stream);
     } finally {
       this.#answering -= 1;
       this.#cancelable.delete(number);
     }
   }
 
-  #errorOf(error: unknown): Pick<Head, "errorCode" | "errorText"> {
-    const errorText = messageOf(error);
-    const codeOf = (): ErrorCode => {
-      if (error instanceof OperatingError) return error.code;
-      if (error instanceof WireError) return "bad_request";
-      this.#services.onBug(error);
-      return "internal";
-    };
-    return { errorCode: codeOf(), errorText };
+  #replyWithError(number: number, error: unknown, stream: CallStream): void {
+    const isKnown = error instanceof OperatingError;
+    if (!isKnown && !(error instanceof WireError)) this.#options.services.onBug(error);
+    const errorCode = isKnown
+      ? error.code
+      : error instanceof WireError
+      ? "bad_request"
+      : "internal";
+    const head = { ...emptyHead(), errorCode, errorText: messageOf(error) };
+    this.#reply({ number, head, text: "", index: 0 }, stream);
   }
 
   /** A stream that is up accepts all pieces, so a response is never queued in part. */
-  #reply(reply: Reply): void {
-    const { number, head, text } = reply;
-    const body = text === "" ? NO_BYTES : ENCODER.encode(text);
+  #reply(reply: Reply, from: CallStream | undefined): void {
+    const { number, text, index } = reply;
+    const isDuplex = from?.isDuplex === true;
+    const stream = isDuplex ? from : this.#options.stream();
+    const all = Buffer.from(text);
     let at = 0;
     do {
-      const piece = body.subarray(at, at + PIECE_BYTES);
-      const isFirst = at === 0;
-      at += piece.length;
-      const isLast = at === body.length;
-      const rest = { body: piece, isLast, head: isFirst ? head : undefined };
-      if (!this.#send({ number, isAnswer: true, ...rest })) return this.#keep(reply);
-    } while (at < body.length);
+      const body = all.length > PIECE_BYTES ? all.subarray(at, at + PIECE_BYTES) : all;
+      const head = at === 0 ? reply.head : undefined;
+      at += body.length;
+      const isLast = at === all.length;
+      const call = {
+        number,
+        isAnswer: true,
+        head,
+        body,
+        isLast,
+        format: 0,
+        credentials: undefined,
+        index,
+      };
+      if (!this.#send(stream, call, false)) return isDuplex ? undefined : this.#keep(reply);
+    } while (at < all.length);
   }
 
   #keep(reply: Reply): void {
     if (this.#unsent.length >= STREAM_CALLS_MAX) this.#unsent.shift();
     this.#unsent.push(reply);
   }
-}
-
-function lost(text: string): OperatingError {
-  return new OperatingError("outcome_unknown", `No response from a node: ${text}`);
-}
-
-function textOf(pieces: readonly Uint8Array[]): string {
-  const [only] = pieces;
-  if (only !== undefined && pieces.length === 1) return DECODER.decode(only);
-  const decoder = new TextDecoder();
-  return pieces.map((piece) => decoder.decode(piece, { stream: true })).join("") + decoder.decode();
 }

@@ -2,11 +2,16 @@
  * Writes forwarded over the Raft streams. Success cases run over gRPC; failure cases test one side
  * in isolation.
  */
-import { rejects, strictEqual, throws } from "node:assert/strict";
+import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
+import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
+import { logIndex } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import type { SmallCall } from "../generated/dust.ts";
-import { StreamCalls } from "./stream_calls.ts";
+import type { PeerStatus } from "../peer_status.ts";
+import type { Outgoing } from "../raft_stream/outbound_queue.ts";
+import { smallCall } from "../testing/packets.ts";
+import { type CallStream, StreamCalls } from "./stream_calls.ts";
 import { PIECE_BYTES, STREAM_CALL_BYTES_MAX, STREAM_CALLS_MAX } from "../limits.ts";
 import { emptyHead } from "./part_writer.ts";
 import type { ForwardRequest } from "./peer_calls.ts";
@@ -29,6 +34,18 @@ function sizes(times = 1): PeerServices["answer"] {
   }) as unknown as PeerServices["answer"];
 }
 
+function streamTo(
+  sent: SmallCall[],
+  { isDuplex = false, hasTooManyCalls = false } = {},
+): CallStream {
+  const send = (message: Outgoing): boolean =>
+    message.kind === "call" && sent.push(message.call) > 0;
+  return { send, isDuplex, remote: identityOf(1), queue: { hasTooManyCalls } };
+}
+
+/** A stream that a released node has opened. Responses go to this node's own. */
+const RELEASED = streamTo([]);
+
 /** Returns one side without a peer. `random` is the random value that its process draws. */
 function alone(
   answer: PeerServices["answer"] = sizes(),
@@ -39,10 +56,14 @@ function alone(
   const onBug = (error: unknown): void => {
     throw error;
   };
-  const services = { answer, onBug };
-  const send = (call: SmallCall): boolean => sent.push(call) > 0;
+  const services = { answer, onBug, write: () => Promise.reject(new Error("no writes")) };
+  const stream = streamTo(sent);
   const entropy = { below: () => random };
-  return { calls: new StreamCalls({ clock, entropy, services, send }), clock, sent };
+  return {
+    calls: new StreamCalls({ clock, entropy, services, stream: () => stream, onSent() {} }),
+    clock,
+    sent,
+  };
 }
 
 Deno.test("PeerNetwork.call() forwards small writes on the Raft streams, and larger ones on their own stream", async () => {
@@ -96,11 +117,11 @@ Deno.test("StreamCalls reassembles a response from pieces, including split chara
   const [question] = asker.sent;
   if (question === undefined) throw new Error("Nothing was sent");
   // The pieces must end in the middle of a multi-byte character.
-  answerer.calls.take(question, identityOf(1));
+  answerer.calls.take(question, RELEASED);
   await Promise.resolve().then(() => undefined);
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
   strictEqual(answerer.sent.length, 3);
-  for (const piece of answerer.sent) asker.calls.take(piece, identityOf(2));
+  for (const piece of answerer.sent) asker.calls.take(piece, RELEASED);
   strictEqual((await asked)?.answer.results, "é".repeat(PIECE_BYTES) + "x");
 });
 
@@ -110,6 +131,7 @@ Deno.test("StreamCalls fails a request on timeout or stream end, and ignores a l
     code: "outcome_unknown",
   });
   clock.advance(TIMEOUT.timeoutMs);
+  calls.expire();
   await late;
   const lost = rejects(calls.ask(writes(new Uint8Array(1)), TIMEOUT) ?? Promise.resolve(), {
     code: "outcome_unknown",
@@ -119,7 +141,10 @@ Deno.test("StreamCalls fails a request on timeout or stream end, and ignores a l
   strictEqual(clock.timerCount, 0);
   for (const { number } of sent) {
     const body = new Uint8Array(0);
-    calls.take({ number, isAnswer: true, head: undefined, body, isLast: true }, identityOf(2));
+    calls.take(
+      smallCall({ number, isAnswer: true, head: undefined, body, isLast: true }),
+      RELEASED,
+    );
   }
 });
 
@@ -129,9 +154,12 @@ Deno.test("StreamCalls fails a request whose response cannot be decoded, by clos
   calls.ask(writes(new Uint8Array(1)), TIMEOUT)?.catch((error) => outcome = error.code);
   const [number, body] = [sent[0]?.number ?? 0, new Uint8Array(0)];
   const head = { ...emptyHead(), document: "{}" };
-  throws(() => calls.take({ number, isAnswer: true, head, body, isLast: true }, identityOf(2)), {
-    name: "WireError",
-  });
+  throws(
+    () => calls.take(smallCall({ number, isAnswer: true, head, body, isLast: true }), RELEASED),
+    {
+      name: "WireError",
+    },
+  );
   calls.fail("Invalid RPC document: expected a string");
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
   strictEqual(outcome, "outcome_unknown");
@@ -151,10 +179,10 @@ Deno.test("StreamCalls ignores the response to a request from an earlier process
   const [before, answerer, after] = [alone(sizes(), 1), alone(), alone(sizes(), 2)];
   before.calls.ask(writes(new Uint8Array(1)), TIMEOUT)?.catch(() => undefined);
   const asked = after.calls.ask(writes(new Uint8Array(2)), TIMEOUT);
-  for (const question of before.sent) answerer.calls.take(question, identityOf(1));
+  for (const question of before.sent) answerer.calls.take(question, RELEASED);
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
   strictEqual(answerer.sent.length, 1);
-  for (const answer of answerer.sent) after.calls.take(answer, identityOf(2));
+  for (const answer of answerer.sent) after.calls.take(answer, RELEASED);
   const lost = rejects(asked ?? Promise.resolve(), { code: "outcome_unknown" });
   for (const { calls } of [before, after]) calls.fail("End of the test");
   await lost;
@@ -196,4 +224,60 @@ Deno.test("a pipeline on the Raft streams is canceled by its caller, or when the
   const aborted = new Promise((resolve) => signal.addEventListener("abort", resolve));
   await one.network.close();
   await Promise.all([lost, aborted]);
+});
+
+Deno.test("PeerNetwork.write() carries writes and their results or errors, all on one connection", async () => {
+  await using networks = new TestNetworks();
+  const write: PeerServices["write"] = ({ payload, format, credentials }) =>
+    payload.length === 0 ? Promise.reject(new ReasonError("locked")) : Promise.resolve({
+      results: `${credentials}é`.repeat(payload.length),
+      raftIndex: logIndex(format),
+    });
+  const [one, two] = [
+    await networks.open(identityOf(1)),
+    await networks.open(identityOf(2), { answers: { write } }),
+  ];
+  introduce(one, two);
+  await Promise.all([one, two].map(untilConnected));
+  const send = (size: number, credentials?: string) =>
+    one.network.write(
+      two.peer.nodeId,
+      { payload: new Uint8Array(size), format: size, credentials },
+      10_000,
+    );
+  const sizes = [
+    STREAM_CALL_BYTES_MAX,
+    ...Array.from({ length: 4 * STREAM_CALLS_MAX }, (_, at) => at + 1),
+  ];
+  const answers = await Promise.all(sizes.map((size) => send(size, "a")));
+  ok(
+    answers.every((each, at) =>
+      each?.raftIndex === sizes[at] && each?.results === "aé".repeat(sizes[at] ?? 0)
+    ),
+  );
+  strictEqual((await send(1))?.results, "undefinedé");
+  await rejects(send(0) ?? Promise.resolve(), { code: "timeout", reason: "locked" });
+  strictEqual(send(STREAM_CALL_BYTES_MAX + 1), undefined);
+  const [{ bulk }] = two.network.peers() as [PeerStatus];
+  ok(bulk.sentBytes < 1000, "the results went on the leader's own stream");
+});
+
+Deno.test("StreamCalls drops large results that a follower does not read, and sends no write to a released node", async () => {
+  const sent: SmallCall[] = [];
+  const results = "x".repeat(PIECE_BYTES + 1);
+  const calls = new StreamCalls({
+    ...{ clock: new FakeClock(), entropy: { below: () => 0 }, stream: () => RELEASED, onSent() {} },
+    services: {
+      answer: sizes(),
+      onBug() {},
+      write: () => Promise.resolve({ results, raftIndex: logIndex(1) }),
+    },
+  });
+  calls.take(smallCall({}), streamTo(sent, { isDuplex: true, hasTooManyCalls: true }));
+  await Promise.resolve();
+  deepStrictEqual(sent.map(({ head }) => head?.errorCode), ["conflict"]);
+  strictEqual(
+    calls.write({ payload: Uint8Array.of(1), format: 0, credentials: undefined }, 1),
+    undefined,
+  );
 });

@@ -16,8 +16,9 @@ import { decodeChecked } from "../raft_stream/checked_codec.ts";
 import { Chunk, ChunkAnswer, type Hello } from "../generated/dust.ts";
 import type { Admission } from "../raft_stream/inbound_stream.ts";
 import { PIECE_BYTES, SNAPSHOT_SILENCE_MS_MAX, SNAPSHOT_WINDOW_BYTES } from "../limits.ts";
-import { fromWire, WireError } from "../raft_stream/message_codec.ts";
 import type { SnapshotOffer, SnapshotSink } from "../peer_services.ts";
+import { WireError } from "../raft_stream/wire_error.ts";
+import { fromWire } from "./snapshot_message.ts";
 
 /** The dependencies and callbacks of a snapshot receiver. */
 export interface SnapshotReceiverOptions {
@@ -120,9 +121,6 @@ export class SnapshotReceiver {
       throw new WireError("Snapshot stream does not start with an offer");
     }
     const message = fromWire(offer.message);
-    if (message.kind !== "snapshot") {
-      throw new WireError(`Expected a snapshot message, got ${message.kind}`);
-    }
     const admission = this.#options.admit(hello, message);
     if (admission.kind !== "admitted") return this.close(admission.kind, admission.text);
     this.#offer = {

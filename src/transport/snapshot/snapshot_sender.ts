@@ -13,7 +13,7 @@ import { crc32c } from "../../base/crc32c.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { File } from "../../os/files/file_system.ts";
-import type { StreamEnd, StreamEvents } from "../grpc/byte_stream.ts";
+import type { DialedStream, StreamEnd, StreamEvents } from "../grpc/byte_stream.ts";
 import { decodeWire, encodeChecked } from "../raft_stream/checked_codec.ts";
 import { Chunk, ChunkAnswer, type Hello } from "../generated/dust.ts";
 import {
@@ -22,9 +22,9 @@ import {
   SNAPSHOT_SILENCE_MS_MAX,
   SNAPSHOT_WINDOW_BYTES,
 } from "../limits.ts";
-import { toWire, WireError } from "../raft_stream/message_codec.ts";
-import type { DialedStream } from "../raft_stream/outbound_stream.ts";
 import type { SnapshotOffer, SnapshotTransferOutcome } from "../peer_services.ts";
+import { WireError } from "../raft_stream/wire_error.ts";
+import { toWire } from "./snapshot_message.ts";
 
 /** The dependencies and callbacks of a snapshot sender. */
 export interface SnapshotSenderOptions {

@@ -10,6 +10,7 @@ import { Logger } from "../../telemetry/logger.ts";
 import type { LocalIdentity, Peer } from "../peer_identity.ts";
 import { PeerNetwork, type PeerNetworkOptions } from "../peer_network.ts";
 import type { PeerServices } from "../peer_services.ts";
+import { withoutAbsentFields } from "./packets.ts";
 
 const WAIT_MS_MAX = 10_000;
 
@@ -56,7 +57,7 @@ export function recordingServices(
 ): PeerServices {
   const note = (text: string): void => void recorded.events.push(text);
   return {
-    receive: (message) => void recorded.messages.push(message),
+    receive: (message) => void recorded.messages.push(withoutAbsentFields(message)),
     onUnreachable: (id: NodeId) => note(`unreachable ${id}`),
     onSnapshotReport: (id, outcome) => note(`snapshot ${id} ${outcome}`),
     onLeaderGone: (id, nonce) => note(`gone ${id} ${nonce}`),
@@ -66,6 +67,7 @@ export function recordingServices(
     onSnapshotRefused: (id, reason) => note(`refused snapshot of ${id}: ${reason}`),
     receiveSnapshot: () => Promise.resolve(undefined),
     answer: () => Promise.reject(new Error("No call handler")),
+    write: () => Promise.reject(new Error("No write handler")),
     onBug: (error) => note(`bug ${error}`),
     ...changes,
   };

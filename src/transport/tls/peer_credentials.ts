@@ -82,6 +82,13 @@ export function checkResumedSessions(listeners: readonly Server[], tls: PeerTls)
 
 type SecureContextOptions = NonNullable<Parameters<typeof createSecureContext>[0]>;
 
+/** Whether the client's certificate has the common name that is required, if any. */
+export function hasExpectedName(socket: TLSSocket, { settings }: PeerTls): boolean {
+  const { clientCommonName } = settings;
+  return clientCommonName === undefined ||
+    socket.getPeerCertificate().subject?.CN === clientCommonName;
+}
+
 /** Rejects every call on a connection whose client certificate has a different common name. */
 function nameCheck(grpc: typeof Grpc, commonName: string): Grpc.ServerInterceptor {
   return (_method, call) => {
@@ -110,8 +117,7 @@ export function channelCredentials(
   },
 ): Grpc.ChannelCredentials {
   const { tls, address, onSocket } = options;
-  const expectedName = tls?.settings.serverName ?? hostOf(address);
-  const askedName = isIP(expectedName) === 0 ? expectedName : PLACEHOLDER_SERVER_NAME;
+  const askedName = askedNameOf(tls, address);
   class PeerChannelCredentials extends grpc.ChannelCredentials {
     override _isSecure(): boolean {
       return tls !== undefined;
@@ -128,7 +134,7 @@ export function channelCredentials(
       return {
         connect: async (socket) => {
           // Built for each connection, because the certificates may have been reloaded.
-          const connected = await currentCredentials(grpc, { tls, expectedName })
+          const connected = await currentCredentials(grpc, tls, address)
             ._createSecureConnector(target, named, calls).connect(socket);
           onSocket?.(connected.socket);
           return connected;
@@ -144,25 +150,40 @@ export function channelCredentials(
 
 function currentCredentials(
   grpc: typeof Grpc,
-  { tls, expectedName }: { readonly tls: ChannelTls | undefined; readonly expectedName: string },
+  tls: ChannelTls | undefined,
+  address: string,
 ): Grpc.ChannelCredentials {
   if (tls === undefined) return grpc.credentials.createInsecure();
-  const { certificate, key, ca } = tls.material;
-  const context = createSecureContext({
-    cert: certificate,
-    key,
-    minVersion: VERSION_MIN,
-    ...(ca === undefined ? {} : { ca }),
-  });
-  return grpc.credentials.createFromSecureContext(context, {
-    rejectUnauthorized: tls.settings.verifiesServers,
+  const { secureContext, ...checks } = clientTlsOptions(tls, address);
+  return grpc.credentials.createFromSecureContext(secureContext, checks);
+}
+
+/** The options of `tls.connect` for dialing `address` with the latest certificates. */
+export function clientTlsOptions({ material, settings }: ChannelTls, address: string): {
+  readonly secureContext: ReturnType<typeof createSecureContext>;
+  readonly servername: string;
+  readonly rejectUnauthorized: boolean;
+  readonly checkServerIdentity: typeof checkServerIdentity;
+} {
+  const { certificate: cert, key, ca } = material;
+  const { verifiesServers, serverName = hostOf(address) } = settings;
+  const trust = ca === undefined ? {} : { ca };
+  return {
+    secureContext: createSecureContext({ cert, key, minVersion: VERSION_MIN, ...trust }),
+    servername: askedNameOf({ settings }, address),
+    rejectUnauthorized: verifiesServers,
     checkServerIdentity: (_askedName: string, certificate: PeerCertificate) =>
-      tls.settings.verifiesServers ? checkServerIdentity(expectedName, certificate) : undefined,
-  });
+      verifiesServers ? checkServerIdentity(serverName, certificate) : undefined,
+  };
+}
+
+function askedNameOf(tls: Pick<ChannelTls, "settings"> | undefined, address: string): string {
+  const expectedName = tls?.settings.serverName ?? hostOf(address);
+  return isIP(expectedName) === 0 ? expectedName : PLACEHOLDER_SERVER_NAME;
 }
 
 /** Returns the host of `host:port`, without the brackets of an IPv6 address. */
-function hostOf(address: string): string {
+export function hostOf(address: string): string {
   const host = address.slice(0, address.lastIndexOf(":"));
   return host.startsWith("[") && host.endsWith("]") ? host.slice(1, -1) : host;
 }

@@ -14,7 +14,7 @@ import { Logger } from "../../telemetry/logger.ts";
 import { TLS_RELOAD_INTERVAL_MS } from "../limits.ts";
 import { channelCredentials, checkResumedSessions, serverCredentials } from "./peer_credentials.ts";
 import { PeerTls, type PeerTlsSettings } from "./peer_tls.ts";
-import { OpenSockets, ShutdownWithoutGoaway } from "../grpc/close_without_goaway.ts";
+import { listenersOf, OpenSockets, ShutdownWithoutGoaway } from "../grpc/close_without_goaway.ts";
 import { makeTestCertificate, type TestCertificate } from "../testing/test_certificate.ts";
 
 const AUTHORITY = makeTestCertificate({ commonName: "authority", isAuthority: true });
@@ -104,7 +104,7 @@ async function serve(tls: PeerTls | undefined): Promise<{ port: number } & Dispo
     )
   );
   const quietEnd = new ShutdownWithoutGoaway(server);
-  if (tls !== undefined) checkResumedSessions(quietEnd.listeners, tls);
+  if (tls !== undefined) checkResumedSessions(listenersOf(server), tls);
   return { port, [Symbol.dispose]: () => quietEnd.end() };
 }
 

@@ -11,12 +11,31 @@ import { bug, type PlantedBug } from "./planted_bug.ts";
 export const NODE_BUGS: readonly PlantedBug[] = [
   bug("read_shares_a_round_under_way", "the round is asked behind the read (thesis 6.4)", {
     in: "src/node/read/read_confirmations.ts",
-    find: "    this.#askWhenDue(nowMs);\n    return promise;",
-    replace: "    if (this.#lastRound > this.#endedRound) {\n" +
-      "      for (const read of this.#queued.splice(0)) {\n" +
-      "        this.#asked.push({ ...read, round: this.#lastRound });\n      }\n    }\n" +
-      "    this.#askWhenDue(nowMs);\n    return promise;",
+    find: "      this.#queued.push({ deadlineMs: nowMs + timeoutMs, round, resolve, reject });\n",
+    replace: "      const read = { deadlineMs: nowMs + timeoutMs, round, resolve, reject };\n" +
+      "      if (this.#lastRound === this.#endedRound) this.#queued.push(read);\n" +
+      "      else this.#asked.push({ ...read, round: this.#lastRound });\n",
   }),
+  bug("read_answered_before_confirmation", "a read that runs early waits for its round", {
+    in: "src/node/database.ts",
+    find: "      known = basis instanceof Promise ? await basis : basis;\n",
+    replace: "      if (early !== undefined && basis instanceof Promise) basis.catch(() => {});\n" +
+      "      known = early !== undefined ? CONFIRMED : await basis;\n",
+  }),
+  bug("early_read_never_repeated", "a read that runs early must have seen the confirmed index", {
+    in: "src/node/read/read_confirmations.ts",
+    find: "outcome.index >= (confirmedIndex ?? Infinity)",
+    replace: "confirmedIndex !== undefined",
+  }),
+  bug(
+    "early_entry_released_before_fsync",
+    "an entry that runs early waits for the disk (rule D1)",
+    {
+      in: "src/node/apply/apply_queue.ts",
+      find: "    this.#stateMachine.holdCommit();\n    this.#send();\n",
+      replace: "    this.#stateMachine.holdCommit();\n    this.#send();\n    this.onDurable();\n",
+    },
+  ),
   bug("acknowledged_before_fsync", "nothing is promised before it is on the disk", {
     in: "src/node/log/append_queue.ts",
     find: "    return this.#log.sync({ mayBlock }).then(() => {\n" +
@@ -71,8 +90,8 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("read_does_not_wait_for_apply", "a read runs once its index is applied (thesis 6.4)", {
     in: "src/node/node.ts",
-    find: "if (index <= this.#loop.applyQueue.readableIndex) return;",
-    replace: "if (index >= 0) return;",
+    find: "index <= this.#loop.applyQueue.readableIndex\n",
+    replace: "index >= 0\n",
   }),
   bug("ready_before_own_term", "a leader serves once an entry of its term is applied (rule E4)", {
     in: "src/node/node.ts",

@@ -1,26 +1,25 @@
 /**
- * Tells followers about a new commit index. Under load the next entries carry it. If none follow,
- * it is sent separately after a short delay: long enough that sequential writes cost each follower
- * one message instead of two, and short enough for reads on followers.
+ * Limits how long the Raft core delays appends (raft/replication/replication.ts): a commit index
+ * that no entries follow, and entries for the followers that a quorum does not need.
  */
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Raft } from "../../raft/raft.ts";
 
-/** How long a commit index may stay unannounced when no entries follow. */
-export const COMMIT_NOTICE_MS = 5;
+/** Also the most that a write waits for a follower that has suddenly become slow. */
+export const APPEND_DELAY_MS = 20;
 
 /** One per node. */
-export class CommitNotice {
-  readonly #raft: Pick<Raft, "hasUnsentCommit" | "flushCommit">;
+export class DelayedAppends {
+  readonly #raft: Pick<Raft, "hasDelayed" | "flushDelayed">;
   readonly #clock: Clock;
   readonly #onDue: () => void;
   #timer: Timer | undefined;
-  /** Since when a commit index has been unannounced; undefined if none is. */
+  /** Since when something has been delayed; undefined if nothing is. */
   #sinceMs: number | undefined;
 
   /** `onDue` is called when the Raft core has messages to send. */
   constructor(
-    raft: Pick<Raft, "hasUnsentCommit" | "flushCommit">,
+    raft: Pick<Raft, "hasDelayed" | "flushDelayed">,
     clock: Clock,
     onDue: () => void,
   ) {
@@ -31,12 +30,12 @@ export class CommitNotice {
 
   /** Called at the end of each turn of the event loop. */
   onTurn(): void {
-    if (!this.#raft.hasUnsentCommit) {
+    if (!this.#raft.hasDelayed) {
       this.#sinceMs = undefined;
       return;
     }
     this.#sinceMs ??= this.#clock.monotonicMs();
-    if (this.#timer === undefined) this.#wait(COMMIT_NOTICE_MS);
+    if (this.#timer === undefined) this.#wait(APPEND_DELAY_MS);
   }
 
   /** One timer serves many writes: a timer per write would cost as much as the message it saves. */
@@ -44,10 +43,10 @@ export class CommitNotice {
     this.#timer = this.#clock.startTimer(delayMs, () => {
       this.#timer = undefined;
       if (this.#sinceMs === undefined) return;
-      const leftMs = this.#sinceMs + COMMIT_NOTICE_MS - this.#clock.monotonicMs();
+      const leftMs = this.#sinceMs + APPEND_DELAY_MS - this.#clock.monotonicMs();
       // Round up, or a fractional remainder might never elapse.
       if (leftMs > 0) return this.#wait(Math.ceil(leftMs));
-      this.#raft.flushCommit();
+      this.#raft.flushDelayed();
       this.#onDue();
     });
   }

@@ -1,12 +1,19 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
+import { Buffer } from "node:buffer";
+import { crc32c } from "../../base/crc32c.ts";
 import { logIndex, nodeId, term } from "../../base/ids.ts";
 import { assertProperty } from "../../base/testing/property.ts";
-import type { Message } from "../../raft/message.ts";
+import type { AppendMessage, Message } from "../../raft/message.ts";
 import type { ConfState, ProposedEntry } from "../../raft/types.ts";
-import { Message as WireMessage } from "../generated/dust.ts";
-import { fromWire, isDetached, payloadBytes, toWire, WireError } from "./message_codec.ts";
+import { type Message as WireMessage, Packet } from "../generated/dust.ts";
 import { DETACH_BYTES } from "../limits.ts";
+import { emptyHead } from "../rpc/part_writer.ts";
+import { fromWire, toWire } from "../snapshot/snapshot_message.ts";
+import { readPacket, smallCall } from "../testing/packets.ts";
+import { decodeChecked } from "./checked_codec.ts";
+import { isDetached, PacketWriter, payloadBytes, type TalkMessage } from "./packet_writer.ts";
+import { WireError } from "./wire_error.ts";
 
 const number = fc.oneof(fc.nat(300), fc.maxSafeNat());
 const index = number.map(logIndex);
@@ -16,7 +23,7 @@ const envelope = { from: id, to: id, term: terms };
 const bytes = fc.uint8Array({ maxLength: 300 });
 const proposed: fc.Arbitrary<ProposedEntry> = fc.record({
   kind: fc.constantFrom("normal" as const, "conf_change" as const),
-  payload: fc.option(bytes, { nil: undefined }),
+  payload: bytes,
   size: number,
 }).map(({ kind, payload, size }) => ({ kind, size: payload?.length ?? size, payload }));
 const ids = fc.uniqueArray(fc.integer({ min: 1, max: 1000 }), { maxLength: 5 })
@@ -123,15 +130,76 @@ const KINDS: {
   }),
 };
 
+function encode(message: Message): Uint8Array {
+  const writer = new PacketWriter();
+  writer.addMessage(message as TalkMessage);
+  return writer.finish();
+}
+
+function wireOf(message: Message): WireMessage {
+  if (message.kind === "snapshot") return toWire(message);
+  return decodeChecked(Packet, encode(message)).messages[0] as WireMessage;
+}
+
 for (const [kind, arbitrary] of Object.entries(KINDS)) {
-  Deno.test(`toWire() and fromWire() round-trip every ${kind}`, () => {
-    assertProperty(fc.property(arbitrary as fc.Arbitrary<Message>, (message) => {
-      const encoded = WireMessage.encode(toWire(message)).finish();
-      // The generator's objects have no prototype.
-      deepStrictEqual(fromWire(WireMessage.decode(encoded)), structuredClone(message));
-    }));
+  Deno.test(`every ${kind} means the same to the generated code, in both directions`, () => {
+    assertProperty(
+      fc.property(arbitrary as fc.Arbitrary<Message>, (generated) => {
+        // The generator's objects have no prototype.
+        const message = structuredClone(generated);
+        const wire = wireOf(message);
+        if (message.kind === "snapshot") return deepStrictEqual(fromWire(wire), message);
+        const fields: Record<string, unknown> = { ...wire, ...wire.kind?.value };
+        for (const [name, value] of Object.entries(message)) {
+          if (["number", "boolean"].includes(typeof value)) strictEqual(fields[name], value, name);
+        }
+        deepStrictEqual(readPacket({ messages: [wire] }), [message]);
+        deepStrictEqual(readPacket(encode(message)), [message]);
+      }),
+    );
   });
 }
+
+Deno.test("a call means the same to the generated code, in both directions", () => {
+  const head = { ...emptyHead(), kind: "forward", document: "{}" };
+  const body = new Uint8Array(100_000).fill(7);
+  for (
+    const fields of [{}, { head, body, isAnswer: true, index: 2 ** 40 }, {
+      format: 3,
+      credentials: "é",
+    }]
+  ) {
+    const call = smallCall({ number: 2 ** 51, ...fields });
+    const writer = new PacketWriter();
+    writer.addCall(call);
+    deepStrictEqual(decodeChecked(Packet, writer.finish()).calls, [call]);
+    deepStrictEqual(readPacket({ calls: [call] }), [call]);
+  }
+});
+
+Deno.test("PacketReader reads or refuses any bytes with a valid checksum", () => {
+  const valid = encode(append([3, 200])).subarray(0, -5);
+  const changes = fc.array(fc.tuple(fc.nat(70), fc.nat(255)), { maxLength: 4 });
+  let refusedCount = 0;
+  assertProperty(
+    fc.property(changes, fc.nat(valid.length), (all, size) => {
+      const bytes = Buffer.concat([
+        valid.subarray(0, all.length > 0 ? undefined : size),
+        Buffer.of(125, 0, 0, 0, 0),
+      ]);
+      for (const [at, byte] of all) bytes[at] = byte;
+      bytes.writeUInt32LE(crc32c(bytes.subarray(0, -5)), bytes.length - 4);
+      try {
+        readPacket(bytes);
+      } catch (error) {
+        if (!(error instanceof WireError)) throw error;
+        refusedCount++;
+      }
+    }),
+    { numRuns: 5000 },
+  );
+  ok(refusedCount > 1000 && refusedCount < 5000, `${refusedCount}`);
+});
 
 function append(sizes: readonly number[]): Message {
   return {
@@ -152,21 +220,13 @@ function append(sizes: readonly number[]): Message {
   };
 }
 
-Deno.test("toWire() shares payloads up to DETACH_BYTES, and detaches larger ones", () => {
+Deno.test("PacketWriter includes payloads up to DETACH_BYTES, and detaches larger ones", () => {
   const small = append([DETACH_BYTES - 5, 5]);
   const large = append([DETACH_BYTES - 5, 6]);
   strictEqual(payloadBytes(small), DETACH_BYTES);
   ok(!isDetached(small));
   ok(isDetached(large));
-  const wire = toWire(small);
-  ok(wire.kind?.$case === "append");
-  ok(small.kind === "append");
-  strictEqual(wire.kind.value.entries[0]?.payload, small.entries[0]?.payload);
-  const encoded = WireMessage.encode(toWire(large)).finish();
-  ok(encoded.length < 100);
-  const payloads = large.kind === "append" ? large.entries.map(({ payload }) => payload) : [];
-  const found = payloads.filter((payload) => payload !== undefined);
-  deepStrictEqual(fromWire(WireMessage.decode(encoded), found), large);
+  ok(encode(small).length > DETACH_BYTES && encode(large).length < 100);
 });
 
 Deno.test("an entry of size 0 for the Raft core's limits still arrives with its payload (A4)", () => {
@@ -175,13 +235,12 @@ Deno.test("an entry of size 0 for the Raft core's limits still arrives with its 
   const ends = { from: nodeId(1), to: nodeId(2), term: term(2) };
   const place = { prevIndex: logIndex(7), prevTerm: term(2), commit: logIndex(7) };
   const message: Message = { kind: "append", ...ends, ...place, entries: [verdict] };
-  const arrived = fromWire(toWire(message), undefined);
-  ok(arrived.kind === "append");
+  const [arrived] = readPacket(encode(message)) as [AppendMessage];
   deepStrictEqual(arrived.entries, [{ ...verdict, size: 60 }]);
 });
 
-Deno.test("fromWire() rejects invalid messages", () => {
-  const wire = toWire(append([3, 4]));
+Deno.test("invalid messages are rejected", () => {
+  const wire = wireOf(append([3, 4]));
   ok(wire.kind?.$case === "append");
   const { value } = wire.kind;
   const [first, second] = value.entries;
@@ -190,9 +249,9 @@ Deno.test("fromWire() rejects invalid messages", () => {
     ...wire,
     kind: { $case: "append", value: { ...value, entries } },
   });
-  throws(() => fromWire(withEntries([first, first])), WireError);
-  throws(() => fromWire(withEntries([{ ...first, size: 4 }])), WireError);
-  throws(() => fromWire({ ...wire, kind: undefined }), WireError);
+  throws(() => readPacket({ messages: [withEntries([first, first])] }), WireError);
+  throws(() => readPacket({ messages: [withEntries([{ ...first, size: 4 }])] }), WireError);
+  throws(() => readPacket({ messages: [{ ...wire, kind: undefined }] }), WireError);
   const configuration = { ...EMPTY_CONFIGURATION, voters: [2, 1] };
   const snapshot = (index: number): WireMessage => ({
     ...wire,

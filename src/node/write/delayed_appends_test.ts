@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import type { Timer } from "../../os/clock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { COMMIT_NOTICE_MS, CommitNotice } from "./commit_notice.ts";
+import { APPEND_DELAY_MS, DelayedAppends } from "./delayed_appends.ts";
 
 const DRIFT = 1.000_037;
 
@@ -28,61 +28,61 @@ class Place {
   readonly clock: FakeClock;
   readonly receivedMs: number[] = [];
   readonly raft = {
-    hasUnsentCommit: false,
-    flushCommit: (): void => {
-      this.raft.hasUnsentCommit = false;
+    hasDelayed: false,
+    flushDelayed: (): void => {
+      this.raft.hasDelayed = false;
       this.receivedMs.push(this.clock.monotonicMs());
     },
   };
-  readonly notice: CommitNotice;
+  readonly notice: DelayedAppends;
 
   constructor(clock = new FakeClock()) {
     this.clock = clock;
-    this.notice = new CommitNotice(this.raft, clock, () => this.notice.onTurn());
+    this.notice = new DelayedAppends(this.raft, clock, () => this.notice.onTurn());
   }
 
   turn({ isUntold }: { readonly isUntold: boolean }): void {
-    this.raft.hasUnsentCommit = isUntold;
+    this.raft.hasDelayed = isUntold;
     this.notice.onTurn();
   }
 }
 
-Deno.test("CommitNotice announces a commit once, after COMMIT_NOTICE_MS", () => {
+Deno.test("DelayedAppends announces a commit once, after APPEND_DELAY_MS", () => {
   const place = new Place();
   place.turn({ isUntold: true });
-  place.clock.advance(COMMIT_NOTICE_MS - 1);
+  place.clock.advance(APPEND_DELAY_MS - 1);
   place.turn({ isUntold: true });
   deepStrictEqual(place.receivedMs, []);
-  place.clock.advance(10 * COMMIT_NOTICE_MS);
-  deepStrictEqual(place.receivedMs, [COMMIT_NOTICE_MS]);
+  place.clock.advance(10 * APPEND_DELAY_MS);
+  deepStrictEqual(place.receivedMs, [APPEND_DELAY_MS]);
   strictEqual(place.clock.timerCount, 0);
 });
 
-Deno.test("CommitNotice skips a commit that entries have carried, and restarts the delay for a later one", () => {
+Deno.test("DelayedAppends skips a commit that entries have carried, and restarts the delay for a later one", () => {
   const place = new Place();
   place.turn({ isUntold: true });
-  place.clock.advance(COMMIT_NOTICE_MS - 1);
+  place.clock.advance(APPEND_DELAY_MS - 1);
   place.turn({ isUntold: false });
   place.turn({ isUntold: true });
-  place.clock.advance(COMMIT_NOTICE_MS - 1);
+  place.clock.advance(APPEND_DELAY_MS - 1);
   deepStrictEqual(place.receivedMs, []);
   place.clock.advance(1);
-  deepStrictEqual(place.receivedMs, [2 * COMMIT_NOTICE_MS - 1]);
+  deepStrictEqual(place.receivedMs, [2 * APPEND_DELAY_MS - 1]);
 });
 
-Deno.test("CommitNotice terminates with a clock that rounds its times", () => {
+Deno.test("DelayedAppends terminates with a clock that rounds its times", () => {
   const place = new Place(new DriftingClock());
   for (let turn = 0; turn < 1000; turn++) {
     place.turn({ isUntold: true });
     place.clock.advance(turn / 700);
     place.turn({ isUntold: false });
     place.turn({ isUntold: true });
-    place.clock.advance(3 * COMMIT_NOTICE_MS);
+    place.clock.advance(3 * APPEND_DELAY_MS);
   }
   strictEqual(place.receivedMs.length, 1000);
 });
 
-Deno.test("CommitNotice.stop() leaves no timer", () => {
+Deno.test("DelayedAppends.stop() leaves no timer", () => {
   const place = new Place();
   place.turn({ isUntold: true });
   place.notice.stop();
