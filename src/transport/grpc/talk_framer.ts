@@ -231,8 +231,8 @@ export class TalkFramer implements ByteStream {
 }
 
 /** The header block of `#sendStatus`. Lengths lie between the names and the values. */
-// deno-lint-ignore no-control-regex
 const TRAILERS =
+  // deno-lint-ignore no-control-regex
   /^\0\x0bgrpc-status.(\d\d?)\0\x0cgrpc-message(?:[^\x7f]|\x7f[\x80-\xff]?[\0-\x7f])(.*)$/s;
 
 function decodePercent(text: string): string {

@@ -28,6 +28,9 @@ export function readPacket(packet: Partial<Packet> | Uint8Array): (TalkMessage |
   const bytes = packet instanceof Uint8Array
     ? packet
     : encodeChecked(Packet, { ...emptyPacket(), ...packet, checksum: 0 });
-  new PacketReader({ onMessage: add, onCall: add, onPayload() {}, onPingAndPong() {} }).read(bytes);
+  const ignore = (): void => {};
+  new PacketReader({ onMessage: add, onCall: add, onPayload: ignore, onPingAndPong: ignore }).read(
+    bytes,
+  );
   return found;
 }
