@@ -8,11 +8,12 @@
  *   1   Dust 0.1.0
  *   2   Dust 0.2.0: apply version 2; connections (F4); the write lock of interactive
  *       transactions (F2); loads of files and of scripts (S6)
+ *   3   Dust 0.3.0: apply version 3
  */
 import { FatalError } from "../base/errors.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
-export const FEATURE_LEVEL = 2;
+export const FEATURE_LEVEL = 3;
 
 /** The level of a new cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
@@ -25,7 +26,7 @@ export const FEATURE_LEVEL_LOADS = 2;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {
-  return level >= 2 ? 2 : 1;
+  return Math.min(level, 3);
 }
 
 /** @throws {FatalError} (65), prefixed with `what`, if this build does not support `level`. */

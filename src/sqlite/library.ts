@@ -22,6 +22,7 @@ const SYMBOLS = {
   dust_changes_capture: { parameters: [PTR, I32], result: "void", optional: true },
   dust_changes_read: { parameters: [BUF], result: "void", optional: true },
   dust_changes_size: { parameters: [], result: I32, optional: true },
+  dust_choose_vector_code: { parameters: [I32], result: I32, optional: true },
   dust_digest_end: { parameters: [BUF], result: "void", optional: true },
   dust_digest_rows: { parameters: [PTR, BUF, I32, BUF], result: "void", optional: true },
   dust_memory_fence: { parameters: [I32, I32], result: "void", optional: true },
@@ -32,6 +33,7 @@ const SYMBOLS = {
     result: "void",
     optional: true,
   },
+  dust_show_added_sql: { parameters: [PTR, I32], result: I32, optional: true },
   dust_step: { parameters: [PTR, BUF], result: "void", optional: true },
   dust_sqlite_recipe: { parameters: [], result: PTR, optional: true },
 

@@ -138,6 +138,15 @@ function callConfigure(
   connection.check(code);
 }
 
+/** Shows or hides the SQL of build/added_sql/. A new connection shows it, if its library has it. */
+export function showAddedSql(
+  connection: Connection,
+  { isShown }: { readonly isShown: boolean },
+): void {
+  const show = connection.library.symbols.dust_show_added_sql;
+  if (show !== null) connection.check(show(connection.pointer, isShown ? 1 : 0));
+}
+
 /**
  * Drops all virtual table modules except FTS5, so that integrity_check skips the others' tables.
  * Call it before the connection has used any virtual table.

@@ -2,6 +2,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import {
   eventually,
+  execute,
   get,
   type Member,
   mustExecute,
@@ -25,7 +26,7 @@ Deno.test("/debug/vars counts snapshots, joins, forwarded and queued writes, and
   await using cluster = await TestCluster.start(1, { flags: STEADY_LEADER });
   const leader = await cluster.leader();
   await mustExecute(leader, ["CREATE TABLE t (a)"]);
-  await mustExecute(leader, ["DELETE FROM t", "DELETE FROM missing"], "?transaction");
+  await execute(leader, ["DELETE FROM t", "DELETE FROM missing"], "?transaction");
   const file = await (await fetch(`${leader.node.url}/db/backup`)).arrayBuffer();
   await post(leader, "/boot", file);
   deepStrictEqual(await counts(leader, "store", "num_backups num_boots num_loads"), [1, 1, 1]);

@@ -41,7 +41,8 @@ async function runTwin(
 }
 
 /** Matches test registrations. Some directories use their own wrapper function. */
-const TEST_CALL = /\b(?:Deno\.test|testPinned)\(\s*(?:\{\s*name:\s*)?"((?:[^"\\]|\\.)*)"/g;
+const TEST_CALL =
+  /\b(?:(?:Deno\.test|testPinned|pinnedOnly)\(|testUnless\(\s*\w+,)\s*(?:\{\s*name:\s*)?"((?:[^"\\]|\\.)*)"/g;
 
 /** Asserts that every row cites tests, and that each cited test exists in the project. */
 function assertTestsExist(table: Readonly<Record<string, Hazard>>): void {

@@ -11,7 +11,12 @@ import { PLANTED_BUGS } from "./planted_bugs.ts";
 import { Replicas } from "./replicas.ts";
 import { shrink } from "./shrink.ts";
 import { applyEdit } from "../sim/planted/planted_bug.ts";
-import { ALLOWED_MODULES, FUNCTION_RULES } from "../../src/state_machine/sql/sql_policy.ts";
+import {
+  ADDED_FUNCTIONS,
+  ADDED_MODULES,
+  ALLOWED_MODULES,
+  FUNCTION_RULES,
+} from "../../src/state_machine/sql/sql_policy.ts";
 
 const SEEDS = [1, 2, 3, 4];
 const STATEMENTS = 800;
@@ -44,12 +49,14 @@ Deno.test("Replicas configured as differently as possible hold the same state af
 Deno.test("generateLog() uses every function and module that the policy allows", () => {
   const isUsable = ([, rule]: readonly [string, string]): boolean =>
     rule === "allow" || rule === "freeze";
-  const allowed = [...FUNCTION_RULES].filter(isUsable).map(([name]) => name);
+  const allowed = [...FUNCTION_RULES].filter(isUsable).map(([name]) => name)
+    .concat(ADDED_FUNCTIONS);
   deepStrictEqual(allowed.filter((name) => !USED_FUNCTIONS.has(name)), []);
   deepStrictEqual([...USED_FUNCTIONS].filter((name) => !allowed.includes(name)), []);
   const text = SEEDS.flatMap((seed) => generateLog(seed, STATEMENTS)).map(describeEntry).join("\n");
   const created = new Set([...text.matchAll(/USING (\w+)/g)].map(([, name]) => name));
   deepStrictEqual([...ALLOWED_MODULES].filter((name) => !created.has(name)), []);
+  deepStrictEqual(ADDED_MODULES.filter((name) => !text.includes(`${name}(`)), []);
 });
 
 Deno.test("generateLog() gives the same log for the same seed", () => {

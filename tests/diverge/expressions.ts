@@ -33,6 +33,7 @@ const POLYGONS = (
   "[[0,0],[1,0],[0,1],[0,0]]|[[0,0],[4,0],[4,4],[0,4],[0,0]]|[[2.5,1],[7,3],[3,9],[2.5,1]]|" +
   "[[0,0]]|not a polygon"
 ).split("|");
+const PATTERNS = ["a", "^\\d+$", "(?i)[a-é]+", "(\\w)\\s*|$", "(.*)*x", "("];
 const BINARY =
   "+ - * / % || & | << >> < <= = == <> > >= AND OR IS|IS NOT|IS DISTINCT FROM|LIKE|GLOB"
     .split("|").flatMap((part) => part.includes("IS ") ? [part] : part.trim().split(" "))
@@ -155,9 +156,26 @@ function argument(draw: Draw, letter: string, place: Place): string {
       return own(PRINT_FORMATS);
     case "g":
       return own(POLYGONS);
+    case "v":
+      return vector(draw);
+    case "r":
+      return own(PATTERNS);
+    case "q":
+      return draw.pick(["0", "0.25", "1"]);
     default:
       return leaf(draw, place);
   }
+}
+
+/** Enough for both the vector instructions and the elements after them. */
+export const DIMENSIONS = 19;
+
+/** A vector, now and then of the wrong length. Few values, so that distances are often equal. */
+export function vector(draw: Draw): string {
+  const element = (): string => draw.pick(["0", "0.1", "-1.7", "3e-3"]);
+  const rest = Array.from({ length: DIMENSIONS - (draw.happens(0.05) ? 3 : 2) }, () => "0.3");
+  const text = `'[${[element(), ...rest, element()]}]'`;
+  return draw.happens(0.5) ? text : `vector32(${text})`;
 }
 
 /** A point in time; mostly now, in one of its spellings. */

@@ -5,6 +5,7 @@
  *
  *   n number   i small integer   x anything   t text   b blob   j JSON   p JSON path
  *   d time value   m time modifier   s time format   f printf format   g polygon   * literal star
+ *   v vector   r regular expression   q percentage
  *
  * A test checks that every function in the policy has a shape.
  */
@@ -91,6 +92,7 @@ export const PURE: Shapes = shapes(`
   jsonb_replace jpx
   jsonb_set jpx
   length x
+  libsql_vector_idx v
   like tt ttt
   likelihood x
   likely x
@@ -101,6 +103,7 @@ export const PURE: Shapes = shapes(`
   lower t
   ltrim t tt
   max xx xxx
+  md5 x
   min xx xxx
   mod nn
   nullif xx
@@ -111,14 +114,21 @@ export const PURE: Shapes = shapes(`
   printf f fx fxx
   quote x
   radians n
+  regexp rt
+  regexp_like tr
+  regexp_replace trt
+  regexp_substr tr
   replace ttt
   round n ni
   rtreedepth b
   rtreenode ib
   rtrim t tt
+  sha1 x
+  sha256 x
   sign n
   sin n
   sinh n
+  soundex t
   sqrt n
   substr ti tii bi
   substring ti tii
@@ -134,6 +144,16 @@ export const PURE: Shapes = shapes(`
   unistr_quote x
   unlikely x
   upper t
+  vector v
+  vector16 v
+  vector1bit v
+  vector32 v
+  vector64 v
+  vector8 v
+  vector_distance_cos vv
+  vector_distance_l2 vv
+  vector_extract v
+  vectorb16 v
   zeroblob i
 `);
 
@@ -151,6 +171,8 @@ export const FROZEN: Shapes = shapes(`
   timediff dd
   total_changes -
   unixepoch - d dm
+  uuid4 -
+  uuid7 -
 `);
 
 /** Words that are functions without parentheses. */
@@ -167,7 +189,11 @@ export const AGGREGATES: Shapes = shapes(`
   jsonb_group_array x
   jsonb_group_object tx
   max x
+  median n
   min x
+  percentile nq
+  percentile_cont nq
+  percentile_disc nq
   string_agg xt
   sum n
   total n

@@ -58,7 +58,7 @@ const STATEMENTS_MAX = 5;
 const FIRST_MS = Date.UTC(2024, 1, 28, 23, 59, 0);
 const ENDLESS_SHARE = 0.0005;
 const VACUUM_SHARE = 0.002;
-/** Shares of the entries of apply version 2. */
+/** Shares of the entries from apply version 2 on. */
 const CONNECTION_SHARE = 0.4;
 const INTERACTIVE_SHARE = 0.15;
 /** Share of entries that begin by creating a temporary object. */
@@ -106,16 +106,20 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
     } else if (seed % 2 === 1 && number % KEEP_CHANGES_TURN === 1) {
       entries.push(ownEntry("keep_changes", { number, nowMs }));
     }
-    const applyVersion = 1 + Math.floor(number / VERSION_TURN) % APPLY_VERSION;
-    const mayConnect = applyVersion >= 2 && number >= 2 * schema.length;
+    const isSetUp = number < 2 * schema.length;
+    const turn = Math.floor(number / VERSION_TURN);
+    // The schema and interactive transactions need the newest version, so it gets every second turn.
+    const isNewest = isSetUp || turn % 2 === 0;
+    const applyVersion = isNewest ? APPLY_VERSION : 1 + (turn >> 1) % (APPLY_VERSION - 1);
+    const mayConnect = applyVersion >= 2 && !isSetUp;
     entries.push({
       number: entries.length,
       own: undefined,
       timeoutMs: TIMEOUTS_MS[number % TIMEOUTS_MS.length] ?? 0,
       applyVersion,
-      statements: number < 2 * schema.length ? statements : lengthened(statements, number),
+      statements: isSetUp ? statements : lengthened(statements, number),
       isTransaction: draw.happens(0.25),
-      isInteractive: mayConnect && key === undefined && draw.happens(INTERACTIVE_SHARE),
+      isInteractive: mayConnect && isNewest && key === undefined && draw.happens(INTERACTIVE_SHARE),
       connection: mayConnect && draw.happens(CONNECTION_SHARE) ? connectionState(draw) : undefined,
       isRows: draw.happens(0.4),
       nowMs,

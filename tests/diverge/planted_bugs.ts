@@ -49,7 +49,7 @@ const CHANCE_AND_TIME: readonly PlantedBug[] = [
 const LEAKS: readonly PlantedBug[] = [
   bug("last_insert_rowid_leaks", "nothing leaks between entries (rule Q6)", {
     in: SETTINGS,
-    find: "    connection.setLastInsertRowid(state?.lastInsertRowid ?? 0);\n",
+    find: "    connection.setLastInsertRowid(state?.lastInsertRowid ?? sharedRowid);\n",
     replace: "",
   }),
   bug("changes_leaks", "nothing leaks between entries (rule Q6)", {

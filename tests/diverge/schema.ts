@@ -11,7 +11,7 @@
  *   jl records which of pj and pk came first in a join
  */
 import type { Draw } from "./draw.ts";
-import { expression, type Place } from "./expressions.ts";
+import { DIMENSIONS, expression, type Place } from "./expressions.ts";
 
 /** Tables with rows of a, b and c. */
 export const TABLES = ["t0", "t1", "t2", "t3", "t4", "t5", "t6", "t7", "log"] as const;
@@ -136,6 +136,9 @@ function rest(draw: Draw): string[] {
       INSERT INTO pl SELECT i % ${2 + draw.below(5)}, i % ${2 + draw.below(60)}, i FROM n`,
     "CREATE INDEX pa ON pl(a, c)",
     "CREATE INDEX pb ON pl(b, c DESC)",
+    `CREATE TABLE vt(a DEFAULT (uuid7()), v F32_BLOB(${DIMENSIONS}))`,
+    "CREATE INDEX vc ON vt(libsql_vector_idx(v))",
+    "CREATE INDEX vl ON vt(libsql_vector_idx(v, 'metric=l2')) WHERE a REGEXP '[0-7]$'",
     "CREATE TABLE pj(a, b, c)",
     "CREATE TABLE pk(a, b, c)",
     "CREATE TABLE jl(a, b)",

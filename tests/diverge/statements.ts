@@ -3,7 +3,7 @@
  * full-text and R-Tree operations, transaction control, pragmas, and hostile input.
  */
 import { boundValue, type Draw, quoteText, TEXTS } from "./draw.ts";
-import { aggregate, expression, type Place, windowCall } from "./expressions.ts";
+import { aggregate, expression, type Place, vector, windowCall } from "./expressions.ts";
 import { FTS4_CALLS, FTS5_CALLS, TABLE_CALLS } from "./functions.ts";
 import { TABLES } from "./schema.ts";
 
@@ -31,6 +31,16 @@ function returning(draw: Draw): string {
   return draw.mark("RETURNING", ` RETURNING a, ${expression(draw, { ...OF_TABLE, depth: 1 })}`);
 }
 
+/** Changes the vectors, or stores the result of a search in their order. */
+function vectorWrite(draw: Draw, into: string): string {
+  const search = `vector_top_k('${draw.pick(["vc", "vl"])}', ${vector(draw)}, ${draw.below(5)})`;
+  return draw.choose([
+    [3, () => `INSERT INTO vt(v) SELECT ${vector(draw)} FROM generate_series(1, ${draw.below(4)})`],
+    [1, () => `DELETE FROM vt WHERE rowid IN (SELECT id FROM ${search})`],
+    [3, () => `${into}(a, b) SELECT k.id, vt.a FROM ${search} AS k JOIN vt ON vt.rowid = k.id`],
+  ]);
+}
+
 /** An INSERT or REPLACE. */
 export function insert(draw: Draw): string {
   const or = draw.pick(OR);
@@ -52,6 +62,7 @@ export function insert(draw: Draw): string {
       );
       return `${into}(a, b, c) VALUES ${rows}${returning(draw)}`;
     }],
+    [2, () => vectorWrite(draw, into)],
     [2, () => draw.mark("DEFAULT VALUES", `INSERT INTO ${table} DEFAULT VALUES`)],
     [2, () => `${into}(a) VALUES(${draw.below(30)})`],
     [4, () => {

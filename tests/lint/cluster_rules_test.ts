@@ -8,7 +8,8 @@ const RULES = "S6 M1 M2 M3 M4 M5 M6 E1 E2 E3 E4 E5 E6 V1 V2 X1 X2 T1 N1 N2 N3 N4
 const ROOT = new URL("../../", import.meta.url);
 
 /** Matches test registrations whose name is a string or a template without substitutions. */
-const TEST_CALL = /Deno\.test\(\s*(?:\{\s*name:\s*)?(?:"((?:[^"\\]|\\.)*)"|`((?:[^`\\$]|\\.)*)`)/g;
+const TEST_CALL =
+  /(?:Deno\.test\(|testUnless\(\s*\w+,)\s*(?:\{\s*name:\s*)?(?:"((?:[^"\\]|\\.)*)"|`((?:[^`\\$]|\\.)*)`)/g;
 
 function* testNames(folder: URL): Generator<string> {
   for (const { name, isDirectory } of Deno.readDirSync(folder)) {

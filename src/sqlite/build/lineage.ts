@@ -8,4 +8,6 @@
 export const PREDECESSORS: readonly string[] = [
   // SQLite 3.53.2, in Dust 0.1.0.
   "a2738fa3c376ae4e",
+  // SQLite 3.54.1 without the added SQL, in Dust 0.2.0.
+  "e808715992c5db18",
 ];

@@ -12,8 +12,14 @@ import { BUILD, COMPILER_OPTIONS, SOURCE, SQLITE_OPTIONS } from "./pinned_build.
 
 const PATCH_FOLDER = new URL("patches/", import.meta.url);
 
+/** Each may use those before it. */
+const ADDED_SQL = `errors table_function series hashes uuid
+  regexp_compiler regexp_matcher regexp_functions
+  vector_format vector_conversion vector_distance vector_index vector_search
+  registration`.split(/\s+/).map((name) => `added_sql/${name}.c`);
+
 /** Appended to the amalgamation in this order, because they use SQLite's internals. */
-const C_FILES = ["digest.c", "void_calls.c", "memory_limit.c", "change_capture.c"];
+const C_FILES = ["digest.c", "void_calls.c", "memory_limit.c", "change_capture.c", ...ADDED_SQL];
 
 /** The comment at the top of a C file. It is left out, so rewording it needs no new build id. */
 const HEADER_COMMENT = /^\/\*.*?\*\/\n/s;

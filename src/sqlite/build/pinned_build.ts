@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "e808715992c5db18",
+  id: "68f63cfc9be425b6",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "e808715992c5db182f8fa4550c131c37d6334965908a7c5a8c0482ad62470f61",
+  sha256: "68f63cfc9be425b66a3213acae507407dbcec39f8fccfe4fb94e2b290a91031b",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */
@@ -71,10 +71,15 @@ export const SQLITE_OPTIONS: readonly string[] = [
   "SQLITE_ENABLE_FTS5",
   "SQLITE_ENABLE_GEOPOLY",
   "SQLITE_ENABLE_MATH_FUNCTIONS",
+  "SQLITE_ENABLE_PERCENTILE",
   "SQLITE_ENABLE_PREUPDATE_HOOK",
   "SQLITE_ENABLE_RTREE",
   "SQLITE_ENABLE_SESSION",
   "SQLITE_ENABLE_SNAPSHOT",
+  "SQLITE_SOUNDEX",
+  // Both are in added_sql/registration.c.
+  "SQLITE_EXTRA_INIT_MUTEXED=dustAddFunctions",
+  "SQLITE_EXTRA_AUTOEXT=dustAddModules",
 ];
 
 /** The build id that a library must report to count as the pinned one. */

@@ -218,11 +218,13 @@ function filesOfSort(db: Connection): number {
   return temporaryFiles().length;
 }
 
+const needsLinux = Deno.build.os === "linux" && testLibrary().isPinned
+  ? undefined
+  : "needs Linux and the pinned SQLite";
+
 Deno.test({
   ...testUnless(
-    Deno.build.os === "linux" && testLibrary().isPinned
-      ? undefined
-      : "needs Linux and the pinned SQLite",
+    needsLinux,
     "Large sorts stay in memory in the pinned build (Q14)",
   ),
   fn(): void {

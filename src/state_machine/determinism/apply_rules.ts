@@ -25,6 +25,12 @@ export interface ApplyRules {
   readonly version: number;
   /** Whether pragmas such as `recursive_triggers` can be turned on (sql/connection_settings.ts). */
   readonly hasSwitches: boolean;
+  /** Whether the functions and tables of sqlite/build/added_sql/ exist. */
+  readonly hasAddedSql?: true;
+  /** Whether requests without a connection share one `last_insert_rowid()`, as in rqlite. */
+  readonly sharesRowid?: true;
+  /** Whether a loaded script can defer its foreign keys to its end (sql/script_keys.ts). */
+  readonly defersScriptKeys?: true;
   /**
    * `timeoutMs` is the client's `db_timeout`, 0 for none. `softLimitSteps` is the replicated
    * setting of that name, which only tests set below `DECISION_STEPS`.
@@ -72,7 +78,15 @@ const VERSION_2: ApplyRules = {
   },
 };
 
-const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2];
+const VERSION_3: ApplyRules = {
+  ...VERSION_2,
+  version: 3,
+  hasAddedSql: true,
+  sharesRowid: true,
+  defersScriptKeys: true,
+};
+
+const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2, VERSION_3];
 
 /** `version` must be known to this build, which the command reader checks. */
 export function applyRulesOf(version: number): ApplyRules {

@@ -5,6 +5,8 @@ import { APPLY_VERSION, ELAPSED_MS_MAX } from "../../command/command_format.ts";
 import { applyVersionAt, FEATURE_LEVEL } from "../../command/feature_level.ts";
 import {
   ACTION_RULES,
+  ADDED_FUNCTIONS,
+  ADDED_MODULES,
   ALLOWED_MODULES,
   allowsTemporaryObjects,
   FUNCTION_RULES,
@@ -35,13 +37,14 @@ function policyOf(version: number): object {
     // What a version lacks is undefined, and so leaves its digest as it was.
     hasSwitches: applyRulesOf(version).hasSwitches || undefined,
     hasTemporaryObjects: allowsTemporaryObjects(version) || undefined,
+    addedSql: applyRulesOf(version).hasAddedSql && [...ADDED_FUNCTIONS, ...ADDED_MODULES],
     sqliteVersion: sqliteVersionAt(version),
     heldValues: version > 1 ? [...HELD_VALUES].map(String) : undefined,
   };
 }
 
 /** The digest of each apply version, from version 1 on. */
-const DIGESTS = ["1e454e9695e6", "61902dcfe4fb"];
+const DIGESTS = ["1e454e9695e6", "61902dcfe4fb", "b5fe29618102"];
 
 /** The digest that Dust 0.1.0 puts into its build fingerprint, and its limits that are gone. */
 const RELEASED_DIGEST = "01ffc6b24c3d";

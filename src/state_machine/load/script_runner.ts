@@ -35,6 +35,7 @@ import { WRITER_SLOT_BYTES, WRITER_SLOTS } from "../limits.ts";
 import { errorResult, executeResult } from "../results/result_encoder.ts";
 import { ConnectionSettings, isSetting, isTrue } from "../sql/connection_settings.ts";
 import { installLocalFunctions } from "../sql/local_functions.ts";
+import { ScriptKeys } from "../sql/script_keys.ts";
 import { withLine } from "../sql/script_line.ts";
 import type { Pragma } from "../sql/sql_authorizer.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
@@ -112,6 +113,7 @@ class ScriptRunner {
   readonly #settings: ConnectionSettings;
   readonly #savepoints: Savepoints;
   readonly #user: UserTransaction;
+  readonly #keys: ScriptKeys;
   #isSchemaWritable = false;
   #hasDeferredKeys = false;
 
@@ -134,6 +136,7 @@ class ScriptRunner {
     this.#settings.applyForeignKeys(record);
     this.#savepoints = new Savepoints(this.#session);
     this.#user = new UserTransaction(connection, this.#savepoints, () => this.#undeferKeys());
+    this.#keys = new ScriptKeys({ session: this.#session, settings: this.#settings }, this.#user);
   }
 
   /** Runs all statements in one transaction. @returns the last one's result. */
@@ -155,6 +158,7 @@ class ScriptRunner {
       this.openLine = begunLine;
       throw new StatementError(STILL_OPEN_MESSAGE);
     }
+    this.#keys.check();
     this.#exec("COMMIT");
     if (seconds === undefined) return "{}";
     const hasTimings = (format & FORMAT.timings) !== 0;
@@ -174,7 +178,8 @@ class ScriptRunner {
       }
       using statement = prepared.statement;
       if (statement === undefined) return;
-      this.#runStatement(statement, this.#session.info(statement));
+      const info = this.#session.info(statement);
+      this.#keys.run(info, () => this.#runStatement(statement, info));
       from = prepared.tail;
     }
   }

@@ -42,6 +42,8 @@ export class ConnectionSettings {
   /** The result of the request's last INSERT, UPDATE or DELETE; undefined before the first. */
   #changes: number | undefined;
   #totalChangesBefore = 0;
+  /** Whether the request has foreign keys on, even if they are suspended. */
+  #hasForeignKeys = false;
   /** What SQLite has. Each change recompiles all statements, so none is made needlessly. */
   readonly #applied: { switches: number; analysisLimit: number; foreignKeys?: boolean } = {
     switches: 0,
@@ -60,14 +62,15 @@ export class ConnectionSettings {
     });
   }
 
-  begin(state: ConnectionState | undefined): void {
+  /** `sharedRowid` is `last_insert_rowid()` for a request without a connection. */
+  begin(state: ConnectionState | undefined, sharedRowid: number | bigint = 0): void {
     const { connection } = this.#session;
     this.#initial = state;
     this.#switches = state?.switches ?? 0;
     this.#analysisLimit = state?.analysisLimit ?? 0;
     this.#changes = undefined;
     this.#totalChangesBefore = connection.totalChanges;
-    connection.setLastInsertRowid(state?.lastInsertRowid ?? 0);
+    connection.setLastInsertRowid(state?.lastInsertRowid ?? sharedRowid);
     this.#apply(this.#switches, this.#analysisLimit);
   }
 
@@ -90,9 +93,15 @@ export class ConnectionSettings {
   }
 
   applyForeignKeys(defaults: ForeignKeyDefaults): void {
-    const foreignKeys = (this.#switches & FOREIGN_KEYS_CHOSEN) !== 0
+    this.#hasForeignKeys = (this.#switches & FOREIGN_KEYS_CHOSEN) !== 0
       ? this.isOn("foreign_keys")
       : defaults.foreignKeys || this.hasConnection && defaults.connectionForeignKeys;
+    this.suspendForeignKeys({ isSuspended: false });
+  }
+
+  /** Lasts until the next `applyForeignKeys` at the most. */
+  suspendForeignKeys({ isSuspended }: { readonly isSuspended: boolean }): void {
+    const foreignKeys = this.#hasForeignKeys && !isSuspended;
     if (foreignKeys === this.#applied.foreignKeys) return;
     setSwitches(this.#session.connection, { foreignKeys });
     this.#applied.foreignKeys = foreignKeys;

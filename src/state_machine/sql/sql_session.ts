@@ -11,11 +11,13 @@ import { assert } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
 import type { Connection, Prepared } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
+import { showAddedSql } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import type { BindValue, ReadValue } from "../../sqlite/values.ts";
 import { StatementCache } from "../../sqlite/statement_cache.ts";
 import { firstKeyword, isBlank } from "../../sql_text/statements.ts";
+import { applyRulesOf } from "../determinism/apply_rules.ts";
 import { STATEMENTS_CACHED_MAX } from "../limits.ts";
 import { type AlterColumn, parseAlterColumn } from "./alter_column_syntax.ts";
 import { type Control, type Pragma, SqlAuthorizer, SYSTEM_TABLE_PREFIX } from "./sql_authorizer.ts";
@@ -145,6 +147,7 @@ export class SqlSession {
     if (version === this.authorizer.applyVersion) return;
     this.authorizer.applyVersion = version;
     this.cache.clear();
+    showAddedSql(this.connection, { isShown: applyRulesOf(version).hasAddedSql === true });
   }
 
   /** Compiles a statement that Dust runs in place of a client's. The caller must finalize it. */

@@ -251,7 +251,10 @@ export class ClientWrite {
     context.resultBytes = 0;
     context.session.useApplyVersion(reader.applyVersion);
     this.#resetChanges.run();
-    context.settings.begin(reader.connection);
+    // An interactive transaction must give the same results whatever was inserted before it.
+    context.sharesRowid = context.rules.sharesRowid === true && reader.connection === undefined &&
+      reader.replay === undefined;
+    context.settings.begin(reader.connection, context.sharesRowid ? record.lastInsertId : 0);
     context.settings.applyForeignKeys(record);
     context.totalChangesBefore = context.session.connection.totalChanges;
     if (reader.nowMs > record.lastTimeMs) {

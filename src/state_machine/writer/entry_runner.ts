@@ -22,6 +22,7 @@ import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { emptyDatabase } from "../backup/empty_database.ts";
 import { hranaChanges, NO_CHANGES } from "../results/hrana_result.ts";
+import { ScriptKeys } from "../sql/script_keys.ts";
 import { runAlterColumn } from "./alter_column.ts";
 import { Interruption, type KnownFailure } from "./interruption.ts";
 import { isSetting, isTrue, substituteOf } from "../sql/connection_settings.ts";
@@ -309,15 +310,19 @@ export class EntryRunner {
       readonly kept: string | undefined;
     },
   ): string {
-    const { session } = this.#context;
+    const { session, rules } = this.#context;
     const values = readValues(this.#command);
+    using keys = this.#command.isScript && rules.defersScriptKeys === true
+      ? new ScriptKeys(this.#context, this.#user)
+      : undefined;
     const run = (
       statement: Statement,
       options: { readonly number: number; readonly kept: string | undefined },
     ): string => {
       const info = session.info(statement);
       const bind = (): void => bindValues(statement, info, values);
-      return this.#runStatement(statement, info, { ...options, bind });
+      const runOne = (): string => this.#runStatement(statement, info, { ...options, bind });
+      return keys === undefined ? runOne() : keys.run(info, runOne);
     };
     let text = run(first.statement, first);
     const script = new SqlText(sql);
@@ -330,6 +335,7 @@ export class EntryRunner {
       using running = statement;
       text = run(running, { number, kept: undefined });
     }
+    keys?.check();
     return text;
   }
 

@@ -83,10 +83,10 @@ export class StatementRunner {
    * (A4c) in an earlier attempt.
    */
   repeatFailure(known: KnownFailure, info: StatementInfo): StatementError {
-    const { record, session } = this.#context;
-    this.#context.hasWritten = true;
-    session.connection.setLastInsertRowid(known.lastInsertRowid);
-    if (known.lastInsertRowid !== 0) record.lastInsertId = known.lastInsertRowid;
+    const context = this.#context;
+    context.hasWritten = true;
+    context.session.connection.setLastInsertRowid(known.lastInsertRowid);
+    context.rememberRowid();
     if (info.isDml) this.#setChanges(known.changes);
     return new StatementError(known.message, { code: known.code });
   }
@@ -219,11 +219,8 @@ export class StatementRunner {
    */
   #remember(info: StatementInfo): void {
     if (!info.isDml) return;
-    const { record, session } = this.#context;
-    const { connection } = session;
-    const rowid = connection.lastInsertRowid;
-    if (rowid !== 0) record.lastInsertId = rowid;
-    this.#setChanges(connection.changes);
+    this.#context.rememberRowid();
+    this.#setChanges(this.#context.session.connection.changes);
   }
 
   #setChanges(count: number): void {

@@ -32,6 +32,8 @@ export class WriterContext {
    * statement cache.
    */
   hasWritten = false;
+  /** Whether the current entry's `last_insert_rowid()` began as `record.lastInsertId`, and not as 0. */
+  sharesRowid = false;
   /** The connection's count of changed rows when the entry began, for entry isolation (Q6). */
   totalChangesBefore = 0;
   /** Total size of the values in the rows that the current entry has returned. */
@@ -62,6 +64,12 @@ export class WriterContext {
     this.monitor = options.monitor;
     this.nowMs = options.nowMs;
     this.record = options.record;
+  }
+
+  /** Keeps the connection's `last_insert_rowid()` for later results. */
+  rememberRowid(): void {
+    const rowid = this.session.connection.lastInsertRowid;
+    if (rowid !== 0 || this.sharesRowid) this.record.lastInsertId = rowid;
   }
 
   /** Changes the replicated setting and applies it to the connection. */
