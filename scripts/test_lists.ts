@@ -95,6 +95,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/executable",
   "tests/console",
   "tests/api/https_test.ts",
+  "tests/api/tokens_test.ts",
   "tests/api/users_test.ts",
   "tests/cli/bench_test.ts",
   "tests/cli/main_test.ts",

@@ -1,7 +1,7 @@
 /**
  * Parses and formats the `Authorization` header: `Basic`, then `name:password` as base64 of UTF-8.
- * libSQL clients send the same text as a `Bearer` token. Nodes forward the header value to each
- * other unchanged.
+ * libSQL clients send the same text as a `Bearer` token, or else a JWT. Nodes forward the header value
+ * to each other unchanged.
  */
 import { OperatingError } from "../base/errors.ts";
 
@@ -15,6 +15,7 @@ export interface Credentials {
 const HEADER_LENGTH_MAX = 2048;
 
 const BASIC = /^(?:basic|bearer) +([a-z0-9+/]+=*) *$/i;
+const BEARER = /^bearer /i;
 const ASCII = /^[ -~]*$/;
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
@@ -35,6 +36,12 @@ export function parseAuthorization(value: string | undefined): Credentials | und
   const colon = text?.indexOf(":") ?? -1;
   if (text === undefined || colon < 1) return undefined;
   return { name: text.slice(0, colon), password: text.slice(colon + 1) };
+}
+
+/** Returns the JWT in a header value, unverified. Its dots tell it from a name and password. */
+export function parseToken(value: string | undefined): string | undefined {
+  if (value === undefined || !BEARER.test(value) || !value.includes(".")) return undefined;
+  return value.slice("Bearer ".length).trim();
 }
 
 /** Returns the header value for `name:password`. */

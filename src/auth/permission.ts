@@ -20,18 +20,20 @@ export const PERMISSIONS = [
   "join-read-replica",
 ] as const;
 
-export type Permission = typeof PERMISSIONS[number];
+/** `dump` is the part of `backup` that tokens have too. The `--auth` file cannot name it. */
+export type Permission = typeof PERMISSIONS[number] | "dump";
 
 export function isPermission(text: unknown): text is Permission {
   return PERMISSIONS.some((each) => each === text);
 }
 
 /**
- * Expands `given`: `all` implies every permission, and `join-read-replica` implies
- * `join-read-only`.
+ * Expands `given`: `all` implies every permission, `backup` implies `dump`, and `join-read-replica`
+ * implies `join-read-only`.
  */
 export function impliedBy(given: readonly Permission[]): ReadonlySet<Permission> {
-  if (given.includes("all")) return new Set(PERMISSIONS);
-  const joins = given.includes("join-read-only") || given.includes("join-read-replica");
-  return new Set<Permission>([...given, ...(joins ? ["join-read-only" as const] : [])]);
+  const implied = new Set(given.includes("all") ? PERMISSIONS : given);
+  if (implied.has("backup")) implied.add("dump");
+  if (implied.has("join-read-replica")) implied.add("join-read-only");
+  return implied;
 }

@@ -30,11 +30,11 @@ Deno.test("parseUsers() reads a file in rqlite's format", () => {
     "users.json",
   );
   deepStrictEqual(users.map(({ name, secret, permissions }) => [name, secret, [...permissions]]), [
-    ["bob", { kind: "plain", password: "secret1" }, [...PERMISSIONS]],
+    ["bob", { kind: "plain", password: "secret1" }, [...PERMISSIONS, "dump"]],
     [
       "mary",
       { kind: "plain", password: "secret2" },
-      ["query", "backup", "join-read-replica", "join-read-only"],
+      ["query", "backup", "join-read-replica", "dump", "join-read-only"],
     ],
     ["eve", { kind: "hash", hash: HASH }, []],
     ["*", { kind: "none" }, ["status", "ready"]],

@@ -1,15 +1,22 @@
 /**
  * Authentication and authorization: checks the `Authorization` header of a request against the
- * users of `--auth` (user_file.ts).
+ * users of `--auth` (user_file.ts) and the keys of `--auth-jwt-key-file` (tokens.ts).
  *
  * Response time reveals nothing about names or passwords: strings are compared in constant time,
  * and if the file contains hashes, every failed authentication computes one. A password that
  * matched its hash is cached, one per user, so that only the first request pays for bcrypt.
  */
 import { FatalError, OperatingError } from "../base/errors.ts";
-import { type Credentials, formatAuthorization, parseAuthorization } from "./credentials.ts";
+import {
+  type Credentials,
+  formatAuthorization,
+  parseAuthorization,
+  parseToken,
+} from "./credentials.ts";
 import { HashChecks } from "./hash_checks.ts";
 import type { Permission } from "./permission.ts";
+import { type Grant, invalidToken, type Refusal, refusal } from "./token_claims.ts";
+import { CLOCK_TOLERANCE_MS, type Tokens } from "./tokens.ts";
 import { ALL_USERS, type User } from "./user_file.ts";
 
 /** The remote address of a request, in the shape that Deno provides. */
@@ -20,6 +27,45 @@ export interface Origin {
 /** Compares passwords with hashes, on this thread's behalf. */
 export type HashChecker = Pick<HashChecks, "check"> & Partial<Pick<HashChecks, "close">>;
 
+/**
+ * The result of an authorization. Access ends at `untilMs` on the wall clock, which is infinite
+ * unless a token expires. `denial` gives no reason, so that it reveals nothing about users.
+ */
+export type Decision = Pick<Grant, "kind" | "untilMs"> | Refusal | { readonly kind: "denial" };
+
+const GRANT: Decision = { kind: "grant", untilMs: Infinity };
+const DENIAL: Decision = { kind: "denial" };
+const TOKEN_MISSING = refusal(
+  "AUTH_JWT_MISSING",
+  "Authentication is required but no JWT was specified",
+);
+const TOKENS_OFF = refusal(
+  "AUTH_JWT_NOT_ALLOWED",
+  "Authentication using a JWT is not allowed: this node has no --auth-jwt-key-file",
+);
+const PASSWORDS_OFF = refusal(
+  "AUTH_BASIC_NOT_ALLOWED",
+  "Authentication using a password is not allowed: this node has no users (--auth)",
+);
+const NOT_A_TOKEN = invalidToken(
+  "the Authorization header must be Bearer and a token with two dots",
+);
+const READ_ONLY = refusal(
+  "AUTH_FORBIDDEN",
+  "The JWT is read-only, and this request needs the permission execute",
+);
+const DATA_ONLY = refusal(
+  "AUTH_FORBIDDEN",
+  "A JWT grants only access to data: this request needs a user of the --auth file",
+);
+
+export interface UsersOptions {
+  /** On an HTTP thread: the main thread's, so that its limits apply to all. */
+  readonly checker?: HashChecker;
+  /** Undefined if the node accepts no tokens. */
+  readonly tokens?: Tokens | undefined;
+}
+
 interface Hashes {
   readonly checks: HashChecker;
   /** Any hash from the file. It is computed for users without a hash, to equalize timing. */
@@ -29,6 +75,7 @@ interface Hashes {
 /** The users of one node. */
 export class Users {
   readonly list: readonly User[];
+  readonly tokens: Tokens | undefined;
   readonly #users: ReadonlyMap<string, User>;
   readonly #everybody: ReadonlySet<Permission>;
   /** Passwords known to be correct, by user name. */
@@ -36,8 +83,8 @@ export class Users {
   /** Undefined if the file contains no hashes. */
   readonly #hashes: Hashes | undefined;
 
-  /** @param checker On an HTTP thread: the main thread's, so that its limits apply to all. */
-  constructor(users: readonly User[], checker?: HashChecker) {
+  constructor(users: readonly User[], { checker, tokens }: UsersOptions = {}) {
+    this.tokens = tokens;
     this.list = users;
     this.#everybody = users.find(({ name }) => name === ALL_USERS)?.permissions ?? new Set();
     this.#users = new Map(
@@ -57,27 +104,49 @@ export class Users {
   }
 
   /**
-   * Returns whether the sender of an `Authorization` header has all of `permissions`. The result is
-   * synchronous unless a hash must be computed. `origin` is undefined for requests forwarded by
-   * another node.
+   * Decides whether the sender of an `Authorization` header has all of `permissions`. The result is
+   * synchronous unless a hash must be computed or a signature checked.
    * @throws {OperatingError} `bad_request` as in `parseAuthorization`; `overloaded`.
    */
-  allows(
+  decide(
     authorization: string | undefined,
     permissions: readonly Permission[],
-    origin?: Origin,
-  ): boolean | Promise<boolean> {
-    if (permissions.every((each) => this.#everybody.has(each))) return true;
+    origin?: Origin | "forwarded",
+  ): Decision | Promise<Decision> {
+    const token = parseToken(authorization);
+    // A bad token is refused even if no token is needed: it may be for another namespace.
+    if (token !== undefined && this.tokens !== undefined) {
+      const checked = this.tokens.check(token, origin === "forwarded" ? CLOCK_TOLERANCE_MS : 0);
+      return whenKnown(checked, (result) => this.#decideByToken(result, permissions));
+    }
+    if (permissions.every((each) => this.#everybody.has(each))) return GRANT;
+    if (token !== undefined) return TOKENS_OFF;
     const credentials = parseAuthorization(authorization);
-    if (credentials === undefined) return false;
+    if (this.tokens !== undefined) {
+      if (credentials === undefined) return authorization ? NOT_A_TOKEN : TOKEN_MISSING;
+      if (this.#users.size === 0) return PASSWORDS_OFF;
+    }
+    if (credentials === undefined) return DENIAL;
     const user = this.#users.get(credentials.name);
     const isPermitted = permissions.every((each) =>
       user?.permissions.has(each) === true || this.#everybody.has(each)
     );
-    const isCorrect = this.#isCorrectPassword(credentials, origin);
-    return typeof isCorrect === "boolean"
-      ? isCorrect && isPermitted
-      : isCorrect.then((is) => is && isPermitted);
+    return whenKnown(
+      this.#isCorrectPassword(credentials, origin === "forwarded" ? undefined : origin),
+      (isCorrect) => isCorrect && isPermitted ? GRANT : DENIAL,
+    );
+  }
+
+  /** Like `decide`, without the reason. */
+  allows(
+    authorization: string | undefined,
+    permissions: readonly Permission[],
+    origin?: Origin | "forwarded",
+  ): boolean | Promise<boolean> {
+    return whenKnown(
+      this.decide(authorization, permissions, origin),
+      ({ kind }) => kind === "grant",
+    );
   }
 
   /**
@@ -92,6 +161,7 @@ export class Users {
   }
 
   /**
+   * Authorizes a request that another node has forwarded.
    * @throws {OperatingError} `unauthorized`, with the message `refusal`, unless the sender has all
    * of `permissions`; otherwise as `allows`.
    */
@@ -102,8 +172,10 @@ export class Users {
       readonly refusal: string;
     },
   ): Promise<void> {
-    if (await this.allows(authorization, permissions)) return;
-    throw new OperatingError("unauthorized", refusal);
+    const decision = await this.decide(authorization, permissions, "forwarded");
+    if (decision.kind === "grant") return;
+    const reason = decision.kind === "refusal" ? `: ${decision.message}` : "";
+    throw new OperatingError("unauthorized", refusal + reason);
   }
 
   /**
@@ -123,6 +195,15 @@ export class Users {
   /** Terminates the bcrypt thread. */
   close(): void {
     this.#hashes?.checks.close?.();
+  }
+
+  #decideByToken(result: Grant | Refusal, permissions: readonly Permission[]): Decision {
+    if (result.kind === "refusal") return result;
+    const missing = permissions.find((each) =>
+      !result.permissions.has(each) && !this.#everybody.has(each)
+    );
+    if (missing === undefined) return result;
+    return missing === "execute" ? READ_ONLY : DATA_ONLY;
   }
 
   /** Returns whether the password is correct for the named user. */
@@ -149,6 +230,14 @@ export class Users {
     this.#verifiedPasswords.set(user.name, password);
     return true;
   }
+}
+
+/** Like `then`, but synchronous if `value` is no promise. */
+function whenKnown<Value, Result>(
+  value: Value | Promise<Value>,
+  map: (value: Value) => Result,
+): Result | Promise<Result> {
+  return value instanceof Promise ? value.then(map) : map(value);
 }
 
 /** Compares two strings in a time that depends only on `given`. */

@@ -6,6 +6,14 @@ import { decodeText } from "./text_encoding.ts";
 
 export type PemKind = "certificate" | "private key";
 
+export interface PemBlock {
+  readonly whole: string;
+  readonly label: string;
+  readonly body: string;
+  /** The END line; undefined if the block is truncated. */
+  readonly end: string | undefined;
+}
+
 /** The file has no usable block; the message gives the reason. */
 export class InvalidPemError extends Error {}
 
@@ -25,8 +33,7 @@ const DER_START = 0x30;
  */
 export function extractPem(bytes: Uint8Array, kind: PemKind): string {
   const { text, fault } = decodeText(bytes);
-  const blocks = [...text.matchAll(BLOCK)]
-    .map(([, label = "", body = "", end]) => ({ label, body, end }));
+  const blocks = pemBlocks(text);
   const wanted = blocks.filter(({ label }) => LABELS[kind].test(label));
   if (wanted.length === 0) {
     const isBinary = bytes[0] === DER_START && fault !== undefined;
@@ -45,12 +52,20 @@ export function extractPem(bytes: Uint8Array, kind: PemKind): string {
   }).join("");
 }
 
+/** Finds the blocks of all kinds. */
+export function pemBlocks(text: string): readonly PemBlock[] {
+  return [...text.matchAll(BLOCK)]
+    .map(([whole, label = "", body = "", end]) => ({ whole, label, body, end }));
+}
+
 function whyMissing(kind: PemKind, labels: readonly string[], isBinary: boolean): string {
   const other = kind === "certificate" ? "private key" : "certificate";
   if (labels.some((label) => LABELS[other].test(label))) {
     return `it contains a ${other}, but no ${kind}; are the certificate and key files swapped?`;
   }
-  if (labels.length > 0) return `it contains no ${kind} for TLS, but a block of type ${labels[0]}`;
+  if (labels.length > 0) {
+    return `it contains no ${kind} that Dust can use, but a block of type ${labels[0]}`;
+  }
   return isBinary
     ? "not a PEM file, but binary (DER or PKCS #12); convert it with openssl"
     : `not a PEM file: it has no line -----BEGIN ${kind.toUpperCase()}-----`;

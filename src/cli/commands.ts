@@ -72,6 +72,12 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
       load: async () => (await import("./user/user.ts")).user,
       unlessDirectory: "user",
     },
+    token: {
+      usage: "token DIR",
+      summary: "Sign a token for clients, and create the key pair",
+      load: async () => (await import("./token.ts")).token,
+      unlessDirectory: "token",
+    },
     check: {
       usage: "check DATA_DIR",
       summary: "Verify the data of a stopped node (read-only)",

@@ -1,6 +1,6 @@
 /**
- * What `dust cert` and `dust user` have in common: flags may follow the operands, and files that
- * hold secrets are replaced atomically, by one command at a time.
+ * What `dust cert`, `dust user` and `dust token` have in common: flags may follow the operands, and
+ * files that hold secrets are replaced atomically, by one command at a time.
  */
 import { FatalError } from "../base/errors.ts";
 import { type FlagOutcome, type FlagTable, parseFlags } from "../config/flag_parser.ts";

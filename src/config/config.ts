@@ -33,8 +33,10 @@ export interface Config {
     /** 0 chooses by the machine. */
     readonly threads: number;
     readonly streamIdleMsMax: number;
-    /** The file of users and permissions; undefined disables authentication. */
+    /** The file of users and permissions; undefined if there are no users. */
     readonly usersPath: string | undefined;
+    /** The file of public keys for tokens. Authentication is off if both files are undefined. */
+    readonly tokenKeysPath: string | undefined;
     /** Undefined for plain HTTP. */
     readonly tls: { readonly certificatePath: string; readonly keyPath: string } | undefined;
     /** Mutual TLS; undefined if clients need no certificate. */
@@ -311,6 +313,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       threads: values["http-threads"],
       streamIdleMsMax: values["transaction-idle-timeout"],
       usersPath: values.auth || undefined,
+      tokenKeysPath: values["auth-jwt-key-file"] || undefined,
       tls: values["http-cert"] === ""
         ? undefined
         : { certificatePath: values["http-cert"], keyPath: values["http-key"] },

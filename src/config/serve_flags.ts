@@ -387,6 +387,11 @@ const LOG_FLAGS = {
 
 const SECURITY_FLAGS = {
   "auth": file(SECURITY, "JSON file of users, passwords and permissions; enables authentication"),
+  "auth-jwt-key-file": file(
+    SECURITY,
+    "Ed25519 public keys that verify the tokens (JWT) of clients, such as the public.pem of " +
+      "dust token; enables authentication",
+  ),
   "cert-dir": textFlag({
     group: SECURITY,
     placeholder: "DIR",

@@ -1,6 +1,6 @@
 /**
  * Takes a request to its endpoint. The order of the steps is part of the API contract: common
- * headers, OPTIONS, query string, route, permissions, method, endpoint.
+ * headers, OPTIONS, query string, route, namespace, permissions, method, endpoint.
  *
  * Expected failures become responses, here or in the endpoints. Any other exception fails the
  * request with status 500 (base/internal_errors.ts).
@@ -21,6 +21,7 @@ import {
   type Routes,
   splitUrl,
 } from "./exchange.ts";
+import { namespaceRefusal } from "./request/namespace.ts";
 import { QueryStrings } from "./request/query_string.ts";
 import { adminErrorResponse } from "./response/error_response.ts";
 import type { Responses } from "./response/responses.ts";
@@ -118,6 +119,8 @@ export class Dispatcher {
     if (isCrossOrigin(request, this.#allowOrigin)) {
       return this.#responses.error({ status: 403, message: CROSS_ORIGIN_MESSAGE });
     }
+    const unknown = namespaceRefusal(request);
+    if (unknown !== undefined) return this.#responses.refusal(404, unknown);
     const exchange = { request, client, path, query, options, startedMs, sender: undefined };
     return this.#users === undefined
       ? this.#serve(route.endpoint, method, exchange)
@@ -142,7 +145,7 @@ export class Dispatcher {
     return true;
   }
 
-  /** Authorizes before checking the method. Rejects with an empty 401 of the endpoint's type. */
+  /** Authorizes before checking the method. A 401 is empty unless it is about a token. */
   async #serveUser(users: Users, { route, exchange }: {
     readonly route: Route;
     readonly exchange: Exchange;
@@ -152,11 +155,13 @@ export class Dispatcher {
     const permissions = method === "DELETE" ? route.deletePermissions : route.permissions;
     if (permissions.length === 0) return await this.#serve(endpoint, method, exchange);
     const credentials = headers.get("authorization") ?? undefined;
+    const decision = await users.decide(credentials, permissions, client);
     // Idempotency keys (X2) are scoped to a user, so verify the user even if anyone may write.
-    const isAllowed = await users.allows(credentials, permissions, client) &&
+    const isAllowed = decision.kind === "grant" &&
       (!headers.has("idempotency-key") || await users.hasValidCredentials(credentials, client));
     if (!isAllowed) {
       this.#counters.add("auth_fail");
+      if (decision.kind === "refusal") return this.#responses.refusal(401, decision);
       return this.#responses.empty({ status: 401, contentType: endpoint.contentType });
     }
     this.#counters.add("auth_ok");

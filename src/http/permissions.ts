@@ -1,5 +1,5 @@
 /**
- * The permissions that each route requires when authentication is on (`--auth`). A user needs all
+ * The permissions that each route requires when authentication is on. A user or token needs all
  * that are listed. A route missing from the table fails at startup, so none is public by mistake.
  */
 import { assertDefined } from "../base/assert.ts";
@@ -21,7 +21,7 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "/db/sql*": ["query"],
   "/debug/pprof*": ["status"],
   "/debug/vars": ["status"],
-  "/dump": ["backup"],
+  "/dump": ["dump"],
   "/export/*": [],
   "/health": [],
   "/info": [],

@@ -1,15 +1,20 @@
 /**
- * Loads this node's users (`--auth`) and authorizes peer requests made on behalf of a user:
- * forwarded reads, writes and administrative requests, and requests to join. Without users,
- * everything is allowed. Authenticating the peer itself is the job of the transport.
+ * Loads this node's users (`--auth`) and token keys (`--auth-jwt-key-file`), and authorizes peer
+ * requests made on behalf of a client: forwarded reads, writes and administrative requests, and
+ * requests to join. Without either file, everything is allowed. Authenticating the peer itself is
+ * the job of the transport.
  */
-import { decodeUsers, parseUsers } from "../auth/user_file.ts";
+import { parseAuthorization } from "../auth/credentials.ts";
+import { parseTokenKeys } from "../auth/token_keys.ts";
+import { Tokens } from "../auth/tokens.ts";
+import { ALL_USERS, decodeUsers, parseUsers, type User } from "../auth/user_file.ts";
 import type { Permission } from "../auth/permission.ts";
 import { Users } from "../auth/users.ts";
 import { FatalError } from "../base/errors.ts";
 import type { MemberRow } from "../command/member_table.ts";
 import type { Config } from "../config/config.ts";
 import type { WriteAuthorizer } from "../node/database.ts";
+import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import type { ForwardRequest, JoinRequest, PeerRequest } from "../transport/rpc/peer_calls.ts";
 
@@ -35,6 +40,13 @@ const REQUEST: Requirement = {
   refusal: "remote Request not authorized",
 };
 
+/** With only token keys, probes need no token, and nodes join as they do without authentication. */
+const EVERYBODY_WITHOUT_USERS: User = {
+  name: ALL_USERS,
+  secret: { kind: "none" },
+  permissions: new Set(["ready", "join", "join-read-only"]),
+};
+
 /** The `assert` methods throw an `OperatingError` with the code `unauthorized`. */
 export class Access {
   /** Undefined if authentication is disabled. */
@@ -44,15 +56,22 @@ export class Access {
   /** Authorizes one forwarded write. Undefined if authentication is disabled. */
   readonly authorizeWrite: WriteAuthorizer | undefined;
   readonly #admitsByCertificate: boolean;
+  readonly #hasUserFile: boolean;
 
   /** @throws {FatalError} (1) if `joinAs` is not a user that a node can join as. */
-  constructor(users: Users | undefined, { joinAs, admitsByCertificate }: Config["cluster"]) {
+  constructor(
+    users: Users | undefined,
+    { http, cluster: { joinAs, admitsByCertificate } }: Config,
+  ) {
+    this.#hasUserFile = http.usersPath !== undefined;
     this.#admitsByCertificate = admitsByCertificate;
     this.users = users;
     this.credentials = joinAs === undefined ? undefined : users?.authorizationOf(joinAs);
     this.authorizeWrite = users === undefined ? undefined : async (credentials, { hasRows }) => {
       // /db/load is forwarded as an ordinary write, and a user who may load can write anything.
-      if (!hasRows && await users.allows(credentials, ["load"])) return;
+      if (
+        !hasRows && (await this.#adminUsers(credentials)?.allows(credentials, ["load"]) ?? true)
+      ) return;
       await users.assertAllows(credentials, hasRows ? REQUEST : EXECUTE);
     };
   }
@@ -61,13 +80,13 @@ export class Access {
   async authorizeAdmin(
     { kind, credentials }: Extract<PeerRequest, { readonly kind: keyof typeof ADMIN_REQUESTS }>,
   ): Promise<void> {
-    await this.users?.assertAllows(credentials, ADMIN_REQUESTS[kind]);
+    await this.#adminUsers(credentials)?.assertAllows(credentials, ADMIN_REQUESTS[kind]);
   }
 
   /** Authorizes a forwarded read or load. Writes are authorized one by one, by `authorizeWrite`. */
   async authorizeRead({ work, credentials }: ForwardRequest): Promise<void> {
     if (work.kind === "load" && work.call.step === "run") {
-      await this.users?.assertAllows(credentials, LOAD);
+      await this.#adminUsers(credentials)?.assertAllows(credentials, LOAD);
     }
     if (work.kind !== "query" && work.kind !== "request") return;
     await this.users?.assertAllows(credentials, work.kind === "query" ? QUERY : REQUEST);
@@ -89,6 +108,16 @@ export class Access {
     await this.#assertMember(credentials, "join");
   }
 
+  /**
+   * Returns the users that decide on a forwarded administrative request or load; undefined if it is
+   * allowed. A node forwards a password only if its own `--auth` file allows the request. A node
+   * with only token keys relies on that, so that one node with users can administer the cluster.
+   */
+  #adminUsers(credentials: string | undefined): Users | undefined {
+    const isChecked = !this.#hasUserFile && parseAuthorization(credentials) !== undefined;
+    return isChecked ? undefined : this.users;
+  }
+
   async #assertMember(credentials: string | undefined, permission: Permission): Promise<void> {
     // The transport has verified the caller's certificate. Its holder can already pose as a member,
     // so a password that every node stores in plain text would protect nothing.
@@ -99,20 +128,25 @@ export class Access {
   }
 }
 
-/** Reads the `--auth` file, if any. @throws {FatalError} (1) naming the file and the position. */
-export async function loadAccess({ http, cluster }: Config, logger: Logger): Promise<Access> {
-  const path = http.usersPath;
-  const users = path === undefined
+/** Reads the files of users and keys, if any. @throws {FatalError} (1) naming file and position. */
+export async function loadAccess(config: Config, clock: Clock, logger: Logger): Promise<Access> {
+  const { usersPath: path, tokenKeysPath: keysPath } = config.http;
+  if (path === undefined && keysPath === undefined) return new Access(undefined, config);
+  const list = path === undefined
+    ? [EVERYBODY_WITHOUT_USERS]
+    : parseUsers(decodeUsers(await read(path, "-auth file"), path), path, (text) =>
+      logger.warn(text));
+  const tokens = keysPath === undefined
     ? undefined
-    : new Users(parseUsers(decodeUsers(await read(path), path), path, (text) => logger.warn(text)));
-  return new Access(users, cluster);
+    : new Tokens(parseTokenKeys(await read(keysPath, "-auth-jwt-key-file"), keysPath), clock);
+  return new Access(new Users(list, { tokens }), config);
 }
 
-async function read(path: string): Promise<Uint8Array> {
+async function read(path: string, name: string): Promise<Uint8Array> {
   try {
     return await Deno.readFile(path);
   } catch (error) {
     if (!(error instanceof Error)) throw error;
-    throw new FatalError(1, `Cannot read the -auth file ${path}: ${error.message}`);
+    throw new FatalError(1, `Cannot read the ${name} ${path}: ${error.message}`);
   }
 }

@@ -12,7 +12,9 @@ export function banner(config: Config, { data: { stateMachine }, cluster }: Runn
   const ca = isFromCertificateFolder(config.http.tls?.certificatePath, config)
     ? ` --cacert ${shellWord(`${config.certificateFolder}/${CERTIFICATE_FILES.ca}`)}`
     : "";
-  const curl = `curl -s${ca}${config.http.usersPath === undefined ? "" : " -u NAME:PASSWORD"}`;
+  const { usersPath, tokenKeysPath } = config.http;
+  const token = tokenKeysPath === undefined ? "" : " -H 'Authorization: Bearer TOKEN'";
+  const curl = `curl -s${ca}${usersPath === undefined ? token : " -u NAME:PASSWORD"}`;
   const url = apiUrl.replace(/^http:\/\//, "");
   const names = cluster.view.members.map(({ name }) => name);
   const leader = cluster.view.leader?.name ?? "not known yet";
@@ -21,7 +23,9 @@ export function banner(config: Config, { data: { stateMachine }, cluster }: Runn
     `Dust ${DUST_VERSION} is ready: ${apiUrl}, data in ${config.dataDirectory} (${config.storage.mode} mode)`,
     `Applied up to entry ${stateMachine.applied.index}.`,
     ...(names.length > 1 ? [`${members}; the leader is ${leader}.`] : []),
-    "Open that address in a browser for the console, or try a first query in a terminal:",
+    usersPath === undefined && tokenKeysPath !== undefined
+      ? "The console, /status and administration need --auth. Try a first query with a token:"
+      : "Open that address in a browser for the console, or try a first query in a terminal:",
     "",
     `  ${curl} '${url}/db/execute' -d '["CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text)", ["INSERT INTO note(text) VALUES(?)", "hello"]]'`,
     `  ${curl} -G '${url}/db/query' --data-urlencode 'q=SELECT * FROM note'`,

@@ -93,7 +93,7 @@ async function runUntilStopped(
 ): Promise<number> {
   await assertNoFile(config.dataDirectory);
   const writeProfiles = await readingSettings(() => openProfiles(config, logger));
-  const access = await readingSettings(() => loadAccess(config, logger));
+  const access = await readingSettings(() => loadAccess(config, clock, logger));
   const tls = await readingSettings(() => loadHttpTls(config));
   if (tls !== undefined || config.cluster.tls !== undefined) {
     // Imported lazily: only TLS needs it.

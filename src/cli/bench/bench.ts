@@ -4,7 +4,6 @@
  */
 import { InvalidPemError } from "../../base/pem.ts";
 import { readPemSync } from "../../os/deno_pem_file.ts";
-import { formatAuthorization } from "../../auth/credentials.ts";
 import { choiceFlag, countFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
@@ -20,7 +19,8 @@ import {
 } from "./bench_workload.ts";
 import { print } from "../print.ts";
 import { withTlsAdvice } from "../client/node_client.ts";
-import { INVALID_CREDENTIALS, USER_VARIABLE } from "../client/connection_options.ts";
+import { senderOf, USER_VARIABLE } from "../client/connection_options.ts";
+import { refusalIn } from "../client/responses.ts";
 
 const LOAD = "Load";
 const OUTPUT = "Output";
@@ -151,9 +151,9 @@ export async function bench(
     );
   }
   try {
-    const credentials = parsed.values.user || environment[USER_VARIABLE] || undefined;
-    if (credentials?.includes(":") === false) throw new BenchError(INVALID_CREDENTIALS);
-    return await measure(parsed.values, credentials);
+    const sender = senderOf(parsed.values.user, environment);
+    if (typeof sender === "string") throw new BenchError(sender);
+    return await measure(parsed.values, sender.authorization);
   } catch (error) {
     if (!(error instanceof BenchError)) throw error;
     return print(Deno.stderr, `fatal: ${error.message}\n`, 1);
@@ -165,9 +165,8 @@ class BenchError extends Error {
   override readonly name = "BenchError";
 }
 
-async function measure(values: Values, credentials: string | undefined): Promise<number> {
+async function measure(values: Values, authorization: string | undefined): Promise<number> {
   const addresses = values.addr.length === 0 ? [ADDRESS_DEFAULT] : values.addr;
-  const authorization = credentials === undefined ? undefined : formatAuthorization(credentials);
   const workload = { ...workloadOf(values), authorization };
   const limits = values.limits === "" ? undefined : await measureLimits(values, workload);
   const tls = values.scheme === "https" ? tlsOf(values) : undefined;
@@ -223,6 +222,8 @@ async function setUp(
       const request = encodeRequest({ address, path, body, authorization });
       const response = await connection.exchange(request);
       if (response.status === 401) {
+        const reason = refusalIn(response.body);
+        if (reason !== undefined) throw new BenchError(`${address}: ${reason}`);
         throw new BenchError(
           authorization === undefined
             ? `${address} requires credentials; use --user NAME:PASSWORD`

@@ -86,6 +86,7 @@ async function runReportingErrors<Flags extends FlagTable>(
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
     if (!(error instanceof PermissionError)) return fail(error.message, 1);
+    if (error.reason !== undefined) return fail(`${client.address}: ${error.reason}`, 1);
     const cause = client.hasCredentials
       ? `rejected the user or password, or the user lacks ${command.needs}`
       : "requires credentials; set DUST_USER to NAME:PASSWORD";

@@ -6,7 +6,15 @@ export class ClientError extends Error {
 }
 
 /** The node rejected the request with status 401. */
-export class PermissionError extends ClientError {}
+export class PermissionError extends ClientError {
+  /** @see refusalIn */
+  readonly reason: string | undefined;
+
+  constructor(message: string, reason: string | undefined) {
+    super(message);
+    this.reason = reason;
+  }
+}
 
 /** Runs a file operation. @throws {ClientError} with the file name and the OS error. */
 export function withFile<Result>(file: string, use: () => Result): Result {

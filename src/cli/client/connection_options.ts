@@ -2,15 +2,15 @@
  * The options with which a client selects a node and authenticates. Flag names match rqlite's
  * shell. `RQLITE_HOST` is supported too, but `DUST_HOST` takes precedence.
  */
+import { formatAuthorization } from "../../auth/credentials.ts";
 import { durationFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import type { FlagValues } from "../../config/flag_parser.ts";
 
 /** Supplies `NAME:PASSWORD` if `--user` is not given. */
 export const USER_VARIABLE = "DUST_USER";
 
-/** The error for credentials without a colon. */
-export const INVALID_CREDENTIALS =
-  `Flag --user and ${USER_VARIABLE} must have the form NAME:PASSWORD`;
+/** Supplies a JWT, which is sent if there is no user. */
+const TOKEN_VARIABLE = "DUST_TOKEN";
 
 const HOST_VARIABLE = /^(?:([a-z]+):)?\/\/(\[[^\]/]+\]|[^:/]+)(?::(\d+))?\/?$/;
 
@@ -93,8 +93,8 @@ export interface ConnectionOptions {
   readonly origins: readonly string[];
   /** Begins and ends with `/`. */
   readonly prefix: string;
-  /** `name:password`, or undefined. */
-  readonly credentials: string | undefined;
+  /** The value of the `Authorization` header, if any. */
+  readonly authorization: string | undefined;
   /** 0: no limit. */
   readonly timeoutMs: number;
   /** Accept any certificate of the node. */
@@ -117,21 +117,39 @@ export function connectionOptions(source: Source): ConnectionOptions | string {
   if ((values["client-cert"] === "") !== (values["client-key"] === "")) {
     return "Flags --client-cert and --client-key must be given together";
   }
-  const credentials = values.user || environment[USER_VARIABLE] || undefined;
-  if (credentials?.includes(":") === false) return INVALID_CREDENTIALS;
+  const sender = senderOf(values.user, environment);
+  if (typeof sender === "string") return sender;
   const target = targetOf(source);
   if (typeof target === "string") return target;
   return {
     origins: [`${target.host}:${target.port}`, ...values.alternatives]
       .map((address) => `${target.scheme}://${address}`),
     prefix: `/${values.prefix.replace(/^\/+|\/+$/g, "")}/`.replace("//", "/"),
-    credentials,
+    ...sender,
     timeoutMs: values["http-timeout"],
     isUnverified: values.insecure,
     caFile: values["ca-cert"] || undefined,
     certificateFile: values["client-cert"] || undefined,
     keyFile: values["client-key"] || undefined,
   };
+}
+
+/** Picks the flag `--user` or a variable. @returns a message if its value is wrong. */
+export function senderOf(
+  user: string,
+  environment: Source["environment"],
+): Pick<ConnectionOptions, "authorization"> | string {
+  const credentials = user || environment[USER_VARIABLE];
+  if (credentials) {
+    return credentials.includes(":")
+      ? { authorization: formatAuthorization(credentials) }
+      : `Flag --user and ${USER_VARIABLE} must have the form NAME:PASSWORD`;
+  }
+  const token = environment[TOKEN_VARIABLE]?.trim();
+  if (!token) return { authorization: undefined };
+  return /^[!-~]+$/.test(token)
+    ? { authorization: `Bearer ${token}` }
+    : `Variable ${TOKEN_VARIABLE} must contain one token, as dust token prints it`;
 }
 
 interface Target {

@@ -8,7 +8,6 @@
 import { InvalidPemError } from "../../base/pem.ts";
 import { readPemSync } from "../../os/deno_pem_file.ts";
 import { abortableFetch } from "../../os/deno_workarounds/deno_abortable_fetch.ts";
-import { formatAuthorization } from "../../auth/credentials.ts";
 import { ClientError } from "./client_error.ts";
 import type { ConnectionOptions } from "./connection_options.ts";
 
@@ -98,7 +97,7 @@ export class NodeClient {
   }
 
   get hasCredentials(): boolean {
-    return this.#options.credentials !== undefined;
+    return this.#options.authorization !== undefined;
   }
 
   /** @throws {ClientError} if no node is reachable or no response arrives. */
@@ -178,12 +177,12 @@ export class NodeClient {
   }
 
   #headers(request: NodeRequest): Record<string, string> {
-    const { credentials } = this.#options;
+    const { authorization } = this.#options;
     const isJson = typeof request.body === "string";
     const type = request.contentType ?? (isJson ? "application/json" : undefined);
     return {
       ...(type === undefined ? {} : { "content-type": type }),
-      ...(credentials === undefined ? {} : { authorization: formatAuthorization(credentials) }),
+      ...(authorization === undefined ? {} : { authorization }),
     };
   }
 

@@ -22,9 +22,17 @@ export async function fetchJson(client: NodeConnection, request: NodeRequest): P
 
 /** The error for a response with an unexpected status. */
 export function statusError(response: NodeResponse): ClientError {
-  const text = response.text.trim();
+  const reason = refusalIn(response.text);
+  const text = reason ?? response.text.trim();
   const message = `status ${response.status}${text === "" ? "" : `: ${text}`}`;
-  return response.status === 401 ? new PermissionError(message) : new ClientError(message);
+  return response.status === 401 ? new PermissionError(message, reason) : new ClientError(message);
+}
+
+/** The message in the body of a 401. Only a node that deals with tokens gives one. */
+export function refusalIn(body: string): string | undefined {
+  const quoted = /^\{"error":("(?:[^"\\]|\\["\\])*"),.*"code":"AUTH_\w+"\}$/.exec(body)?.[1];
+  const reason: string | undefined = quoted && JSON.parse(quoted);
+  return body.includes('"AUTH_JWT_MISSING"') ? `${reason}; set DUST_TOKEN or DUST_USER` : reason;
 }
 
 /** @throws {ClientError} if `text` is not JSON. */

@@ -8,6 +8,7 @@ import { print } from "../print.ts";
 import { processVersion } from "../version.ts";
 import { ClientError, withFile } from "../client/client_error.ts";
 import { createClient, type NodeClient } from "../client/node_client.ts";
+import { refusalIn } from "../client/responses.ts";
 import { ProgressLine } from "../client/progress_line.ts";
 import { dotCommandNames, runDotCommand } from "./shell_commands.ts";
 import { historyPath, ShellHistory } from "./shell_history.ts";
@@ -145,6 +146,8 @@ async function greet(client: NodeClient): Promise<{ status: number; text: string
       response = await client.send({ method: "GET", path: "db/query?level=none&q=SELECT%201" });
     }
     const { headers, status } = response;
+    const reason = refusalIn(response.text);
+    if (reason !== undefined) return { status: 1, text: `ERR! ${client.address}: ${reason}\n` };
     if (status === 401) {
       return {
         status: 1,

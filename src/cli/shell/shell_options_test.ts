@@ -16,7 +16,7 @@ Deno.test("parseShellOptions() has rqlite's defaults", () => {
   deepStrictEqual(optionsOf(""), {
     origins: ["http://127.0.0.1:4001"],
     prefix: "/",
-    credentials: undefined,
+    authorization: undefined,
     timeoutMs: 30_000,
     caFile: undefined,
     certificateFile: undefined,
@@ -37,12 +37,14 @@ Deno.test("parseShellOptions() accepts the short and long form of each option", 
   deepStrictEqual(long, short);
   deepStrictEqual(long.origins, ["https://[::1]:5", "https://x:1", "https://y:2"]);
   strictEqual(long.prefix, "/a/b/");
-  strictEqual(long.credentials, "n:p:q");
+  strictEqual(long.authorization, `Basic ${btoa("n:p:q")}`);
 });
 
 Deno.test("parseShellOptions() reads credentials from DUST_USER, which process lists do not show", () => {
-  strictEqual(optionsOf("", { DUST_USER: "n:p" }).credentials, "n:p");
-  strictEqual(optionsOf("-u a:b", { DUST_USER: "n:p" }).credentials, "a:b");
+  strictEqual(optionsOf("", { DUST_USER: "n:p" }).authorization, `Basic ${btoa("n:p")}`);
+  strictEqual(optionsOf("-u a:b", { DUST_USER: "n:p" }).authorization, `Basic ${btoa("a:b")}`);
+  strictEqual(optionsOf("", { DUST_TOKEN: "a.b.c\n" }).authorization, "Bearer a.b.c");
+  strictEqual(optionsOf("-u a:b", { DUST_TOKEN: "a.b.c" }).authorization, `Basic ${btoa("a:b")}`);
   const refusal = "Flag --user and DUST_USER must have the form NAME:PASSWORD";
   strictEqual(refusalOf("-u a"), refusal);
   strictEqual(refusalOf("", { DUST_USER: "secret" }), refusal);

@@ -2,10 +2,11 @@
  * Sends the shell's SQL to the node: to /db/request outside a transaction, and to the transaction's
  * stream inside one. It prints nothing.
  */
+import { hasReason, receivedError } from "../../base/error_reasons.ts";
 import { firstKeyword } from "../../sql_text/statements.ts";
 import { tokensOf } from "../../sql_text/tokenizer.ts";
 import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
-import { ClientError } from "../client/client_error.ts";
+import { ClientError, PermissionError } from "../client/client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
 import { fetchJson, type NodeConnection } from "../client/responses.ts";
 import { type ResultTable, tableOf } from "./result_text.ts";
@@ -80,7 +81,15 @@ export class SqlRunner {
     const { forceWrites, timer, level } = this.#settings;
     const parameters = [...(forceWrites ? [] : [`level=${level}`]), ...(timer ? ["timings"] : [])];
     const query = parameters.length === 0 ? "" : `?${parameters.join("&")}`;
-    return await this.#post(`db/${forceWrites ? "execute" : "request"}${query}`, sql);
+    try {
+      return await this.#post(`db/${forceWrites ? "execute" : "request"}${query}`, sql);
+    } catch (error) {
+      if (forceWrites || !(error instanceof PermissionError)) throw error;
+      // /db/request needs the permission `execute` even for a query.
+      const result = await this.#post(`db/query${query}`, sql);
+      if (hasReason(receivedError("internal", errorOf(result) ?? ""), "write_refused")) throw error;
+      return result;
+    }
   }
 
   async sendHeldPragma(): Promise<void> {

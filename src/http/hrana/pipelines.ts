@@ -142,7 +142,7 @@ export class Pipelines {
     const { users } = this.#options;
     const refusal = "remote query not authorized";
     await users?.assertAllows(credentials, { permissions: ["query"], refusal });
-    const mayWrite = await users?.allows(credentials, ["execute"]) ?? true;
+    const mayWrite = await users?.allows(credentials, ["execute"], "forwarded") ?? true;
     const caller = new Caller({ credentials, mayWrite, hops, relay });
     const onAbort = (): void => caller.disconnect();
     signal?.addEventListener("abort", onAbort);

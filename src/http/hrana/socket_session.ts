@@ -3,6 +3,7 @@
  * socket_requests.ts runs its requests.
  */
 import { Buffer } from "node:buffer";
+import { EXPIRED } from "../../auth/tokens.ts";
 import type { Origin, Users } from "../../auth/users.ts";
 import { runInBackground } from "../../base/background.ts";
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
@@ -33,8 +34,16 @@ const CLOSE_CODES: { readonly [code in ErrorCode]?: number } = {
 const POLICY_VIOLATION = 1008;
 const REASON_BYTES_MAX = 123;
 
+const DENIED = {
+  message: "The token is missing or wrong, or its user lacks the permission query",
+  code: "UNAUTHORIZED",
+};
+
 /** How long a stopping server waits for the last responses and the close frame to be delivered. */
 const CLOSE_MS_MAX = 250;
+
+/** The longest wait before a token's expiry is checked again, since the wall clock may jump. */
+const EXPIRY_CHECK_MS_MAX = 60_000;
 
 export interface SocketSessionOptions extends SocketRequestsOptions {
   /** Undefined if authentication is off. */
@@ -61,7 +70,10 @@ export class SocketSession implements SocketListener {
   #user: CallerOptions | undefined;
   /** Messages start in order. Only `hello` makes the next one wait. */
   #started: Promise<void> = Promise.resolve();
-  readonly #helloTimer: Timer;
+  /** When the token of the last `hello` expires, on the wall clock. */
+  #untilMs = Infinity;
+  /** Closes the socket if no `hello` arrives, and later when its token expires. */
+  #accessTimer: Timer;
   #inFlight = 0;
   #unfetchedCharacters = 0;
   /** While `draining`, running requests still get their responses, and no other one starts. */
@@ -71,7 +83,7 @@ export class SocketSession implements SocketListener {
     this.#options = options;
     this.#peer = peer;
     this.#requests = new SocketRequests(options);
-    this.#helloTimer = options.clock.startTimer(BODY_IDLE_MS_MAX, () => {
+    this.#accessTimer = options.clock.startTimer(BODY_IDLE_MS_MAX, () => {
       this.#abort(new OperatingError("timeout", "Timed out waiting for a hello"));
     });
   }
@@ -95,7 +107,7 @@ export class SocketSession implements SocketListener {
   drain(cause: OperatingError): void {
     if (this.#state !== "open") return;
     this.#state = "draining";
-    this.#helloTimer.cancel();
+    this.#accessTimer.cancel();
     runInBackground(this.#end(cause).finally(this.#ended.resolve), requestFailure);
   }
 
@@ -115,6 +127,8 @@ export class SocketSession implements SocketListener {
     try {
       let response: Promise<void> | undefined;
       this.#started = this.#started.then(() => {
+        // The timer may be late.
+        if (this.#options.clock.wallMs() >= this.#untilMs) this.#watchExpiry();
         if (this.#state !== "open") return undefined;
         const decoded: Unchecked = Object(this.#peer.encoding.decode(message));
         if (decoded.type === "hello") return this.#hello(decoded);
@@ -134,18 +148,29 @@ export class SocketSession implements SocketListener {
     const { users, counters } = this.#options;
     const { origin } = this.#peer;
     const credentials = users === undefined || jwt === null ? undefined : `Bearer ${jwt}`;
-    if (users !== undefined && !await users.allows(credentials, ["query"], origin)) {
+    const decision = await users?.decide(credentials, ["query"], origin);
+    if (decision !== undefined && decision.kind !== "grant") {
       counters.add("auth_fail");
-      const message = "The token is missing or wrong, or its user lacks the permission query";
-      const refusal = new OperatingError("unauthorized", message);
-      this.#send(JSON.stringify({ type: "hello_error", error: requestError(refusal) }));
-      throw refusal;
+      const { message, code } = decision.kind === "refusal" ? decision : DENIED;
+      this.#send(JSON.stringify({ type: "hello_error", error: { message, code } }));
+      throw new OperatingError("unauthorized", message);
     }
     if (users !== undefined) counters.add("auth_ok");
     const mayWrite = await users?.allows(credentials, ["execute"], origin) ?? true;
     this.#user = { credentials, mayWrite };
-    this.#helloTimer.cancel();
+    this.#untilMs = decision?.untilMs ?? Infinity;
     this.#send('{"type":"hello_ok"}');
+    this.#watchExpiry();
+  }
+
+  /** Closes the socket when its token expires, also an idle one, which may hold the write lock. */
+  #watchExpiry(): void {
+    this.#accessTimer.cancel();
+    if (this.#untilMs === Infinity || this.#state !== "open") return;
+    const { clock } = this.#options;
+    const leftMs = Math.min(this.#untilMs - clock.wallMs(), EXPIRY_CHECK_MS_MAX);
+    if (leftMs > 0) this.#accessTimer = clock.startTimer(leftMs, () => this.#watchExpiry());
+    else this.drain(new OperatingError("unauthorized", EXPIRED.message));
   }
 
   /** Not `async`: a malformed request must throw before the next message starts. */

@@ -5,6 +5,7 @@
  * Deno takes a fast path (0.1 µs), and each appended header costs another 0.15 µs. With six headers
  * at once, or with a status, it takes 3 to 6 µs, a third of the budget for a whole request.
  */
+import type { Refusal } from "../../auth/token_claims.ts";
 import type { ClientRequest } from "../exchange.ts";
 
 export const JSON_TYPE = "application/json; charset=utf-8";
@@ -76,6 +77,15 @@ export class Responses {
     const response = this.text(`${options.message}\n`, { status: options.status });
     response.headers.append("X-Content-Type-Options", "nosniff");
     return response;
+  }
+
+  /**
+   * An error that libSQL clients show: they need this exact content type, and read either `message`
+   * or `error`.
+   */
+  refusal(status: number, { code, message }: Refusal): Response {
+    const body = JSON.stringify({ error: message, message, code });
+    return this.text(body, { status, contentType: "application/json" });
   }
 
   /** A response without a body. */

@@ -98,6 +98,7 @@ export class HttpThreads implements HttpServer, OutsideReaders {
     await Promise.all(this.#threads.map((thread, place) =>
       thread.call("listen", {
         ...{ number: place + 1, hostname, port: this.port, certificate, users: users?.list },
+        tokenKeys: users?.tokens?.keys,
         ...{ version, advertisedAddress, allowOrigin, ownHosts, bodyBytesMax, requestsInFlightMax },
         ...{ ...api.addThread(), permit: this.#permitMemory, connections: connections.settings },
       })

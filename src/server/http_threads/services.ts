@@ -22,6 +22,8 @@ export interface ThreadSetup extends DispatcherSettings {
   readonly advertisedAddress: string;
   readonly bodyBytesMax: number;
   readonly users: readonly User[] | undefined;
+  /** @see Tokens.keys */
+  readonly tokenKeys: readonly string[] | undefined;
   /** The memory of this thread's `Counters`. */
   readonly counters: SharedArrayBuffer;
   /** The memory of the node's `ReadPermit`. */

@@ -2,6 +2,7 @@
  * The API of an HTTP thread. It serves the requests that clients send at a high rate with the same
  * endpoints as the main thread, and relays the rest.
  */
+import { Tokens } from "../../auth/tokens.ts";
 import { Users } from "../../auth/users.ts";
 import type { Counters } from "../../http/counters.ts";
 import type { DataPort } from "../../http/database_port.ts";
@@ -37,7 +38,8 @@ export class ThreadApi implements ServedApi {
     readonly clock: Clock;
   }) {
     const users = setup.users && new Users(setup.users, {
-      check: (check, address) => main.call("checkHash", { check, address }),
+      checker: { check: (check, address) => main.call("checkHash", { check, address }) },
+      tokens: setup.tokenKeys && new Tokens(setup.tokenKeys, clock),
     });
     const responses = new Responses({ ...setup, hasUsers: users !== undefined });
     const stalls = new DelayedCalls({ clock, delayMs: BODY_IDLE_MS_MAX });
