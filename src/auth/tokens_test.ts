@@ -105,3 +105,8 @@ Deno.test("a token adds to what everybody may do, and a bad one is refused even 
   strictEqual(await allows({}, "remove"), false);
   strictEqual(await allows({ id: "other" }, "query"), false);
 });
+
+Deno.test("a node with only users tells the sender of a token that it has no keys", async () => {
+  const decision = await new Users([]).decide(`Bearer ${KEY.sign({})}`, ["query"]);
+  match(decision.kind === "refusal" ? decision.message : "", /no --auth-jwt-key-file/);
+});

@@ -189,8 +189,21 @@ async function checkAdministration({ nodes }: Scene): Promise<void> {
   }
   match(await send(leader, "GET /status", {}), /^401 /);
   match(await send(follower, "DELETE /remove", ADMIN, { id: "n3" }), /^401 .*has no users/);
+  const backup = await (await fetch(`${withUsers.url}/db/backup`, { headers: ADMIN })).bytes();
+  for (const body of [backup, "CREATE TABLE loaded(a);"]) {
+    const loaded = await fetch(`${withUsers.url}/db/load`, {
+      method: "POST",
+      headers: ADMIN,
+      body,
+    });
+    match(`${loaded.status} ${await loaded.text()}`, /^200 (?!.*error)/);
+  }
+  strictEqual(await valueOf(connect(leader, READER), "SELECT count(*) FROM loaded"), 0);
   match(await send(withUsers, "DELETE /remove", ADMIN, { id: "n2" }), /^200 /);
-  ok(!(await send(withUsers, "GET /nodes", ADMIN)).includes("error"));
+  await eventually(
+    async () => /^200 (?!.*"n2")/.test(await send(withUsers, "GET /nodes", ADMIN)),
+    "the removal",
+  );
 }
 
 Deno.test("tokens in a cluster", async (test) => {
