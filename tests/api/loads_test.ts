@@ -153,7 +153,7 @@ for (const [server, flags] of SERVERS) {
 
     await t.step("a restore that is canceled, or cannot read its file, loads nothing", async () => {
       using http = Deno.createHttpClient({ poolMaxIdlePerHost: 0 });
-      const options = { origins: [node.url], prefix: "/", timeoutMs: 0, credentials: undefined };
+      const options = { origins: [node.url], prefix: "/", timeoutMs: 0, authorization: undefined };
       const tls = {
         caFile: undefined,
         certificateFile: undefined,

@@ -172,7 +172,7 @@ async function checkCommands({ folder, nodes: [, follower] }: Scene): Promise<vo
   deepStrictEqual([withPublicKey.code, withPublicKey.stdout], [1, ""]);
   match(withPublicKey.stderr, /contains no private key/);
   const node = await dust("--auth-jwt-key-file", `${keys}/private.pem`, `${folder}/data`);
-  strictEqual(node.code, 1);
+  strictEqual(node.code, 2);
   match(node.stderr, /private.pem: line 1 is a private key/);
 }
 
