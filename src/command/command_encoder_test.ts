@@ -265,7 +265,7 @@ Deno.test("stampCommand() changes times and seed and nothing else", () => {
   );
 });
 
-Deno.test("CommandReader accepts apply versions 1 and 2, and refuses 0 and 3 (F3)", () => {
+Deno.test("CommandReader accepts apply versions 1 to 3, and refuses 0 and 4 (F3)", () => {
   const reader = new CommandReader();
   const payload = encodeCommand(execute([{ sql: "SELECT 1", positional: [], named: [] }]));
   const open = (applyVersion: number): number => {
@@ -275,8 +275,8 @@ Deno.test("CommandReader accepts apply versions 1 and 2, and refuses 0 and 3 (F3
   };
   reader.open(payload);
   strictEqual(reader.applyVersion, 1, "before the leader stamps it");
-  deepStrictEqual([open(2), open(1)], [2, 1]);
-  for (const version of [0, 3]) {
+  deepStrictEqual([3, 2, 1].map(open), [3, 2, 1]);
+  for (const version of [0, 4]) {
     throws(() => open(version), new RegExp(`apply version ${version} are not known`));
   }
 });

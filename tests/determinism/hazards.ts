@@ -54,7 +54,7 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
   S6: {
     what: "Connection counters: reset for each entry",
     tests: [
-      "changes(), last_insert_rowid() and total_changes() reset with each entry (Q6, S6)",
+      "changes() and total_changes() reset with each entry, and only the last rowid is kept (Q6, S6)",
     ],
   },
   S7: {

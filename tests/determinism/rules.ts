@@ -119,7 +119,7 @@ export const RULES: Readonly<Record<string, Hazard>> = {
   Q6: {
     what: "No connection state leaks between entries",
     tests: [
-      "changes(), last_insert_rowid() and total_changes() reset with each entry (Q6, S6)",
+      "changes() and total_changes() reset with each entry, and only the last rowid is kept (Q6, S6)",
       "PRAGMA defer_foreign_keys ends with its entry (Q6)",
       "deduplication does not affect the counters of later entries (Q6)",
       "FTS3's optimize(), which depends on the connection's history, is denied (Q6)",

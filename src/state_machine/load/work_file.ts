@@ -111,7 +111,7 @@ export class WorkFile {
 /** The writer trusts the schema if extensions are loaded, as they are on every connection. */
 function hasExtensionFunctions(library: Library): boolean {
   using plain = Connection.open(library, { path: ":memory:", mode: "create" });
-  return plain.query("PRAGMA function_list").some(([name]) =>
-    functionRule(String(name)) === undefined
+  return plain.query("PRAGMA function_list").some(([name, isBuiltIn]) =>
+    isBuiltIn === 0 && functionRule(String(name)) === undefined
   );
 }

@@ -501,7 +501,7 @@ Deno.test("FTS3's optimize(), which depends on the connection's history, is deni
     ["INSERT INTO f VALUES('word')", '[{"last_insert_id":1,"rows_affected":1}]'],
     ["INSERT INTO log SELECT optimize(f) FROM f", refused],
     ["SELECT optimize(f) FROM f", refused],
-    ["INSERT INTO f(f) VALUES('optimize')", '[{"last_insert_id":1,"rows_affected":1}]'],
+    ["INSERT INTO f(f) VALUES('optimize')", '[{"rows_affected":1}]'],
   ]);
 });
 

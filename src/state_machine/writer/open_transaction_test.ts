@@ -277,7 +277,7 @@ Deno.test("Results in Hrana format have types, and only their own statement's co
       nothing,
     ],
   );
-  deepStrictEqual(run("UPDATE t SET b=b"), [{ ...nothing, affected_row_count: 1 }]);
+  deepStrictEqual(run("CREATE TABLE v(a)"), [nothing]);
   deepStrictEqual(run("SELECT b, 9223372036854775807 AS big, 1.5, x'00ff', NULL FROM t"), [{
     ...nothing,
     cols: [

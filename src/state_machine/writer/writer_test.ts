@@ -177,19 +177,19 @@ Deno.test("Randomness comes from the entry's seed in every context (S1, S3)", ()
 
 // --- entry isolation -----------------------------------------------------------------------------
 
-Deno.test("changes(), last_insert_rowid() and total_changes() reset with each entry (Q6, S6)", () => {
+Deno.test("changes() and total_changes() reset with each entry, and only the last rowid is kept (Q6, S6)", () => {
   withWriter((writer) => {
     writer.run(["CREATE TABLE t(a)", "INSERT INTO t VALUES(1), (2)"]);
     const facts = "SELECT changes() AS c, last_insert_rowid() AS l, total_changes() AS t";
     const values = (text: string): string | undefined => /"values":(\[\[.*\]\])/.exec(text)?.[1];
-    strictEqual(values(writer.run([facts], { rows: true })), "[[0,0,0]]");
+    strictEqual(values(writer.run([facts], { rows: true })), "[[0,2,0]]");
     strictEqual(
       values(
         writer.run(["INSERT INTO t VALUES(3), (4)", "UPDATE t SET a=1", facts], { rows: true }),
       ),
       "[[4,4,6]]",
     );
-    strictEqual(values(writer.run([facts], { rows: true })), "[[0,0,0]]");
+    strictEqual(values(writer.run([facts], { rows: true, applyVersion: 2 })), "[[0,0,0]]");
   });
 });
 
