@@ -52,6 +52,7 @@ export const TEST_LISTS: TestLists = {
     "tests/api/clients_test.ts",
     "tests/orms/drizzle_test.ts",
     "tests/orms/prisma_test.ts",
+    "tests/orms/astro_test.ts",
     "tests/orms/vector_stores_test.ts",
     "tests/packaging/packages_test.ts",
     "tests/packaging/git_install_test.ts",
