@@ -149,7 +149,7 @@ export class Dispatcher {
   }): Promise<Response> {
     const { endpoint } = route;
     const { client, request: { method, headers } } = exchange;
-    const permissions = method === "DELETE" ? route.deletePermissions : route.permissions;
+    const permissions = route.methodPermissions.get(method) ?? route.permissions;
     if (permissions.length === 0) return await this.#serve(endpoint, method, exchange);
     const credentials = headers.get("authorization") ?? undefined;
     // Idempotency keys (X2) are scoped to a user, so verify the user even if anyone may write.

@@ -4,7 +4,7 @@
  */
 import type { Permission } from "../auth/permission.ts";
 import type { Origin } from "../auth/users.ts";
-import { deletePermissionsOf, permissionsOf } from "./permissions.ts";
+import { type MethodPermissions, methodPermissionsOf, permissionsOf } from "./permissions.ts";
 import type { RequestOptions } from "./request/query_string.ts";
 import type { SocketUpgrade } from "./server/websocket.ts";
 
@@ -67,12 +67,12 @@ export interface Endpoint {
 export interface Route {
   readonly endpoint: Endpoint;
   readonly permissions: readonly Permission[];
-  /** These replace `permissions` for the method DELETE. */
-  readonly deletePermissions: readonly Permission[];
+  /** These replace `permissions` for some methods. */
+  readonly methodPermissions: MethodPermissions;
 }
 
 function routeOf(key: string, endpoint: Endpoint): Route {
-  return { endpoint, permissions: permissionsOf(key), deletePermissions: deletePermissionsOf(key) };
+  return { endpoint, permissions: permissionsOf(key), methodPermissions: methodPermissionsOf(key) };
 }
 
 /** The routing table. */

@@ -231,10 +231,12 @@ function routeTable(endpoints: {
   };
   const root: Endpoint = {
     methods: "any",
-    handle: (each) =>
-      asksForWebSocket(each.request.method, each.request.headers.get("upgrade"))
-        ? sockets.upgrade(each)
-        : toConsole.handle(each),
+    handle: (each) => {
+      const { method, headers } = each.request;
+      if (method === "POST") return hrana.statements(each);
+      const isSocket = asksForWebSocket(method, headers.get("upgrade"));
+      return isSocket ? sockets.upgrade(each) : toConsole.handle(each);
+    },
   };
   const replica: Endpoint = { methods: "any", handle: (each) => refuseReplica(each, responses) };
   const execute: Endpoint["handle"] = (each) =>

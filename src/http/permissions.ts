@@ -55,14 +55,18 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "/wal_log.ReplicationLog/*": [],
 };
 
-/** Routes on which DELETE needs other permissions than the table above gives. */
-const DELETE_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
-  "/running-write": ["leader-ops"],
+export type MethodPermissions = ReadonlyMap<string, readonly Permission[]>;
+
+/** The methods that need other permissions than the table above gives for their route. */
+const METHOD_PERMISSIONS: Readonly<Record<string, MethodPermissions>> = {
+  "": new Map([["POST", ["query"]]]),
+  "/": new Map([["POST", ["query"]]]),
+  "/running-write": new Map([["DELETE", ["leader-ops"]]]),
 };
 
-/** Returns the permissions that a DELETE request on a route requires. */
-export function deletePermissionsOf(route: string): readonly Permission[] {
-  return DELETE_PERMISSIONS[route] ?? permissionsOf(route);
+/** Returns the exceptions to `permissionsOf`, by method. */
+export function methodPermissionsOf(route: string): MethodPermissions {
+  return METHOD_PERMISSIONS[route] ?? new Map();
 }
 
 /** Returns the permissions that a route requires; empty for a public route. */

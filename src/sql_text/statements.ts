@@ -34,6 +34,21 @@ export function firstKeyword(sql: string, from = 0): string {
   return keyOf(sql.slice(at, end));
 }
 
+/** Like `firstKeyword`, but after a WITH clause: what the statement does. */
+export function mainKeyword(sql: string): string {
+  const first = firstKeyword(sql);
+  if (first !== "WITH") return first;
+  let depth = 0;
+  for (let at = skipBlank(sql); at < sql.length; at = tokenEnd(sql, at)) {
+    if (sql[at] === "(") depth++;
+    if (sql[at] !== ")" || --depth > 0) continue;
+    // AS follows a list of columns, and a comma follows any table but the last.
+    const next = firstKeyword(sql, at + 1);
+    if (next !== "AS" && next !== "") return next;
+  }
+  return first;
+}
+
 function isLetter(code: number): boolean {
   return code >= 0x41 && code <= 0x5a || code >= 0x61 && code <= 0x7a;
 }

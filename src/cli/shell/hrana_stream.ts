@@ -7,11 +7,15 @@ import { type NodeConnection, parseResponse, statusError } from "../client/respo
 const KEEP_ALIVE_MS = 1_000;
 const BACKGROUND_TIMEOUT_MS = 30_000;
 
+const ERROR_PREFIX = /^SQL(?:ite error| input error| string could not be parsed): /;
+
 const GET_AUTOCOMMIT = { type: "get_autocommit" } as const;
 
 export interface StreamResult {
   /** Hrana's StmtResult; undefined if the statement failed. */
   readonly result: Json | undefined;
+  /** The stream's latest rowid, which Hrana reports only for an INSERT. */
+  readonly lastInsertId: string;
   readonly error: string | undefined;
   /** Whether the stream has a usable transaction after the statement. */
   readonly isInTransaction: boolean;
@@ -23,6 +27,7 @@ export class HranaStream {
   /** A baton is valid once, so each request waits for the previous one. */
   #previous: Promise<unknown> = Promise.resolve();
   #timer: ReturnType<typeof setTimeout> | undefined;
+  #lastInsertId = "0";
   #isClosed = false;
   /** The error of a failed request. No later statement is sent. */
   #failure: unknown;
@@ -39,9 +44,13 @@ export class HranaStream {
     const error = failure === undefined ? undefined : plainText(memberOf(failure, "message"));
     // The node keeps an aborted transaction formally open, so that later statements fail.
     const isAborted = error?.startsWith("The transaction was rolled back") === true;
+    const result = memberOf(memberOf(executed, "response"), "result");
+    const rowid = memberOf(result, "last_insert_rowid");
+    if (typeof rowid === "string") this.#lastInsertId = rowid;
     return {
-      result: memberOf(memberOf(executed, "response"), "result"),
-      error: error?.replace(/^(SQLite|SQL input) error: /, ""),
+      result,
+      lastInsertId: this.#lastInsertId,
+      error: error?.replace(ERROR_PREFIX, ""),
       isInTransaction: !isAborted &&
         memberOf(memberOf(state, "response"), "is_autocommit") === false,
     };
@@ -83,7 +92,7 @@ export class HranaStream {
   async #send(requests: readonly object[], background?: AbortSignal): Promise<readonly Json[]> {
     const response = await this.#client.send({
       method: "POST",
-      path: "v3/pipeline",
+      path: "v3/pipeline?infinity",
       body: JSON.stringify({ baton: this.#baton, requests }),
       ...(background === undefined ? {} : { background }),
     });

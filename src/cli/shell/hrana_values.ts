@@ -14,10 +14,7 @@ const TEXT_TYPE =
 export function fromHranaResult(result: Json | undefined): Record<string, Json> {
   const columns = elementsOf(memberOf(result, "cols"));
   if (columns.length === 0) {
-    return {
-      rows_affected: memberOf(result, "affected_row_count") ?? "0",
-      last_insert_id: memberOf(result, "last_insert_rowid") ?? "0",
-    };
+    return { rows_affected: memberOf(result, "affected_row_count") ?? "0" };
   }
   const types = columns.map((each) => plainText(memberOf(each, "decltype") ?? "").toLowerCase());
   return {

@@ -62,11 +62,12 @@ export class ShellTransaction {
     const scope = scopeAfter(this.#scope, controlOf(sql));
     let isInTransaction = false;
     try {
-      const { result, error, ...state } = await this.#stream.execute(sql);
+      const { result, error, lastInsertId, ...state } = await this.#stream.execute(sql);
       isInTransaction = state.isInTransaction;
       if (error !== undefined) return { error };
       this.#scope = isInTransaction ? scope : undefined;
-      return { ...fromHranaResult(result), time: String((performance.now() - startMs) / 1000) };
+      const time = String((performance.now() - startMs) / 1000);
+      return { ...fromHranaResult(result), last_insert_id: lastInsertId, time };
     } finally {
       if (!isInTransaction) {
         if (scope === undefined) this.#scope = undefined;

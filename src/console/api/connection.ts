@@ -36,6 +36,7 @@ const KEEP_ALIVE_MS = 2_000;
 
 const COMMIT = /^(COMMIT|END)\b/;
 const ROLLBACK = /^ROLLBACK( TRANSACTION)?$/;
+const ERROR_PREFIX = /^SQL(?:ite error| input error| string could not be parsed): /;
 const TOO_LARGE = /^The response exceeds/;
 const ROLLED_BACK = "The transaction was rolled back";
 const LOST = `${ROLLED_BACK}, so this did not run. Run ROLLBACK to continue`;
@@ -139,7 +140,7 @@ async function pipeline(
   init: RequestInit = {},
 ): Promise<{ readonly baton: string | null; readonly results: readonly Outcome[] }> {
   const json = { baton, requests };
-  return JSON.parse(await request("/v3/pipeline", { ...init, method: "POST", json }));
+  return JSON.parse(await request("/v3/pipeline?infinity", { ...init, method: "POST", json }));
 }
 
 /** A pipeline's response is limited to 16 MiB. /db/query has no limit, and refuses to write. */
@@ -159,7 +160,7 @@ async function wholeResultOf(
 
 function resultOf(outcome: Outcome | undefined): Result {
   if (outcome?.type !== "ok") {
-    throw new Error(outcome?.error.message.replace(/^SQL(ite| input) error: /, ""));
+    throw new Error(outcome?.error.message.replace(ERROR_PREFIX, ""));
   }
   const { cols = [], rows = [], affected_row_count = 0 } = outcome.response.result ?? {};
   return { columns: cols.map(({ name }) => name ?? ""), rows, changedRows: affected_row_count };

@@ -3,14 +3,24 @@
  * `BEGIN`, steps that each run if the previous one succeeded, `COMMIT`, and a `ROLLBACK` that runs
  * if the commit did not succeed. Such a sequence is executed as one log entry.
  */
+import { mainKeyword } from "../../sql_text/statements.ts";
 import { controlOf } from "../../sql_text/transaction_scope.ts";
 import { opensTransaction, transactionControlOf } from "./control.ts";
 import { validateStatement } from "./statement_validation.ts";
 import { type Condition, protocolError, type Step } from "./request.ts";
 
+const QUERY_KEYWORDS: ReadonlySet<string> = new Set(["SELECT", "VALUES"]);
+
+export interface Success {
+  readonly kind: "ok";
+  readonly result: string;
+  /** How many rows were streamed past, and are not in `result`. */
+  readonly omittedRowCount?: number;
+}
+
 /** The outcome of a step; undefined if it was skipped. */
 export type StepOutcome =
-  | { readonly kind: "ok"; readonly result: string }
+  | Success
   | { readonly kind: "error"; readonly error: StepError }
   | undefined;
 
@@ -81,6 +91,17 @@ export function mayBeginTransaction(steps: readonly Step[]): boolean {
     else if (opensTransaction(steps[at]?.stmt.sql ?? "")) return true;
   }
   return false;
+}
+
+/**
+ * The index from which the steps change nothing: no data, and no state of their stream unless it is
+ * in a transaction.
+ */
+export function trailingQueriesAt(steps: readonly Step[]): number {
+  if (mayBeginTransaction(steps)) return steps.length;
+  return steps.findLastIndex(({ stmt: { sql } }) =>
+    !QUERY_KEYWORDS.has(mainKeyword(sql)) && transactionControlOf(sql) === undefined
+  ) + 1;
 }
 
 function isAfter(condition: Condition | undefined, step: number): boolean {

@@ -48,7 +48,17 @@ export class Caller {
 
   /** Reserves space in the in-memory response. @throws {OperatingError} `too_large` */
   reserveSpace(characters: number, about: { readonly isWritten: boolean }): void {
-    if (this.#characters + characters > RESULT_BYTES_MAX) throw responseTooLarge(about);
+    this.assertSpace(characters, about);
     this.#characters += characters;
+  }
+
+  /** @throws as `reserveSpace` would. */
+  assertSpace(characters: number, about: { readonly isWritten: boolean }): void {
+    if (this.#characters + characters > RESULT_BYTES_MAX) throw responseTooLarge(about);
+  }
+
+  /** Call when the results so far have gone to a cursor, which has its own limit. */
+  releaseSpace(): void {
+    this.#characters = 0;
   }
 }

@@ -100,20 +100,69 @@ const NAMES: ReadonlyMap<number, string> = new Map([
 
 const SQLITE_ERROR = 1;
 
-/** Matches SQLite's messages for SQL that does not compile. */
-const INPUT = /^(?:near "|unrecognized token|incomplete input|no such (?:table|column|function))/;
+/** Matches SQLite's messages for bad syntax, which libSQL's server finds with a parser of its own. */
+const SYNTAX = /^(?:near ".*": syntax error$|unrecognized token: |incomplete input$)/s;
+
+/**
+ * Matches the messages for which SQLite knows a position in the SQL. libSQL's server gives only
+ * those the code SQL_INPUT_ERROR. The database's results do not have the position.
+ */
+const POSITIONED = new RegExp(
+  "^(?:" + [
+    "no such (?:column|function): ",
+    "ambiguous column name: ",
+    "unknown (?:database |function: )",
+    "(?:table|view|trigger) .* already exists$",
+    "wrong number of arguments to function ",
+    "too many arguments on function ",
+    "misuse of (?:aggregate: |(?:aggregate|window) function )",
+    "(?:FILTER|ORDER BY) may not be used with non-aggregate ",
+    "\\w+\\(\\) may not be used as a window function$",
+    "hex literal too big: ",
+  ].join("|") + ")",
+  "s",
+);
+
+const TOO_FEW_ARGUMENTS = /^not enough args to execute query: want \d+ got (\d+)$/;
+
+/** The codes that blame the statement, and not the cluster. */
+const CLIENT_CODE = /^(SQL_|SQLITE_(?!BUSY)|ARGS_|TOO_LARGE)/;
+
+const SQLITE_PREFIX = /^SQL(?:ite| input) error: /;
 
 /** Converts a statement's error, as the database returns it with `FORMAT.errorCodes`. */
 export function statementError(
   { message, sqlite }: { readonly message: string; readonly sqlite?: { readonly code: number } },
 ): HranaError {
   if (hasReason(receivedError("internal", message), "write_refused")) return READ_ONLY.error;
-  if (sqlite === undefined) return { message, code: "SQL_INPUT_ERROR" };
-  if (sqlite.code === SQLITE_ERROR && INPUT.test(message)) {
+  if (sqlite === undefined) {
+    const [, given] = TOO_FEW_ARGUMENTS.exec(message) ?? [];
+    if (given !== undefined) return missingArgument(String(Number(given) + 1));
+    return { message, code: "SQL_INPUT_ERROR" };
+  }
+  if (sqlite.code === SQLITE_ERROR && SYNTAX.test(message)) {
+    return { message: `SQL string could not be parsed: ${message}`, code: "SQL_PARSE_ERROR" };
+  }
+  if (sqlite.code === SQLITE_ERROR && POSITIONED.test(message)) {
     return { message: `SQL input error: ${message}`, code: "SQL_INPUT_ERROR" };
   }
   const code = NAMES.get(sqlite.code) ?? "SQLITE_UNKNOWN";
   return { message: `SQLite error: ${message}`, code };
+}
+
+/** `parameter` is its name, or its number from 1. */
+export function missingArgument(parameter: string): HranaError {
+  const message = `Arguments do not match SQL parameters: value for parameter ${parameter} not found`;
+  return { message, code: "ARGS_INVALID" };
+}
+
+export function isClientError({ code }: HranaError): boolean {
+  return CLIENT_CODE.test(code);
+}
+
+/** The message as SQLite gives it, if the error is SQLite's. */
+export function plainMessage({ message }: HranaError): string {
+  return message.replace(SQLITE_PREFIX, "");
 }
 
 /** Converts the error of a whole request: `not_leader` becomes `NOT_LEADER`, and so on. */
@@ -123,7 +172,9 @@ export function requestError(error: OperatingError): HranaError {
     return { message: `${message}; its outcome is unknown`, code: "OUTCOME_UNKNOWN" };
   }
   if (hasReason(error, "locked")) return { message, code: "SQLITE_BUSY" };
-  if (hasReason(error, "foreign_key")) return { message, code: "SQLITE_CONSTRAINT" };
+  if (hasReason(error, "foreign_key")) {
+    return { message: `SQLite error: ${message}`, code: "SQLITE_CONSTRAINT" };
+  }
   return { message, code: code.toUpperCase() };
 }
 

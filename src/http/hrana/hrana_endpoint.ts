@@ -1,4 +1,5 @@
 /** Hrana over HTTP, the protocol of libSQL clients. pipelines.ts runs it. */
+import { Buffer } from "node:buffer";
 import type { Users } from "../../auth/users.ts";
 import { type BodyText, decodeBody } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -11,17 +12,19 @@ import type { UnreadResponses } from "../response/result_stream.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
 import { Caller } from "./caller.ts";
-import { cursorEntriesOf, cursorPipeline } from "./cursor.ts";
-import { protocolErrorOf } from "./errors.ts";
+import { cursorPipeline } from "./cursor.ts";
+import { cursorBody } from "./cursor_body.ts";
+import { isClientError, protocolErrorOf } from "./errors.ts";
+import { FirstApiRequest } from "./first_api.ts";
 import type { Pipelines } from "./pipelines.ts";
 import { parseJson, readPipeline } from "./request.ts";
+import { withoutInfinities } from "./statement_result.ts";
 
 /** Clients show an error's body only if the content type is exactly this, without a charset. */
 const BARE_JSON_TYPE = "application/json";
 const PROTOBUF_TYPE = "application/x-protobuf";
 
-/** The error codes that blame the statement. For these /v1 responds with 400, else with 500. */
-const CLIENT_ERROR = /^(SQL_|SQLITE_(?!BUSY)|ARGS_|TOO_LARGE)/;
+const UTF8 = new TextEncoder();
 
 export interface HranaEndpointOptions {
   readonly pipelines: Pipelines;
@@ -34,7 +37,7 @@ export interface HranaEndpointOptions {
   readonly users: Users | undefined;
 }
 
-/** Serves the routes under /v1, /v2, /v3 and /v3-protobuf. */
+/** Serves POST /, and the routes under /v1, /v2, /v3 and /v3-protobuf. */
 export class HranaEndpoint {
   readonly #options: HranaEndpointOptions;
   readonly #disconnects: DelayedCalls;
@@ -50,22 +53,30 @@ export class HranaEndpoint {
     return this.#options.responses.text(`Hrana over HTTP, in ${encoding}\n`);
   }
 
+  /** POST /: libSQL's first API, which runs a list of statements. */
+  statements(exchange: Exchange): Promise<Response> {
+    const { responses } = this.#options;
+    return this.#serve(exchange, "JSON", async (body, caller) => {
+      const request = new FirstApiRequest(decodeBody(body));
+      const result = await this.#runAlone({ type: "batch", batch: { steps: request.steps } }, caller);
+      const { status, text } = request.responseOf(result);
+      if (status === 200) return this.#text(text, BARE_JSON_TYPE);
+      return responses.text(text, { status, contentType: BARE_JSON_TYPE });
+    });
+  }
+
   /** POST /v1/execute and /v1/batch: runs one request on a stream of its own. */
   single(exchange: Exchange, type: "execute" | "batch"): Promise<Response> {
-    const { pipelines, responses } = this.#options;
+    const { responses } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
       const { stmt, batch } = parseJson(decodeBody(body), "body");
-      const requests = [{ type, stmt, batch }, { type: "close" }];
-      const { results: [result = ""] } = await pipelines.run(
-        { baton: undefined, requests },
-        caller,
-      );
+      const result = withoutInfinities(await this.#runAlone({ type, stmt, batch }, caller));
       const head = `{"type":"ok","response":{"type":"${type}",`;
       if (result.startsWith(head)) {
         return this.#text(`{${result.slice(head.length, -1)}`, BARE_JSON_TYPE);
       }
       const { error } = JSON.parse(result);
-      const status = CLIENT_ERROR.test(error.code) ? 400 : 500;
+      const status = isClientError(error) ? 400 : 500;
       return responses.text(JSON.stringify(error), { status, contentType: BARE_JSON_TYPE });
     });
   }
@@ -76,20 +87,26 @@ export class HranaEndpoint {
     return this.#serve(exchange, "JSON", async (body, caller) => {
       const { baton = null, results } = await pipelines.run(readPipeline(decodeBody(body)), caller);
       const head = `{"baton":${JSON.stringify(baton)},"base_url":null`;
-      return this.#text(`${head},"results":[${results.join()}]}`, JSON_TYPE);
+      const text = `${head},"results":[${results.join()}]}`;
+      // The shell and the console show the sign of an infinity.
+      return this.#text(exchange.query === "infinity" ? text : withoutInfinities(text), JSON_TYPE);
     });
   }
 
   /** POST /v3/cursor: runs one batch, and returns its results as JSON lines. */
   cursor(exchange: Exchange): Promise<Response> {
-    const { pipelines } = this.#options;
+    const { pipelines, responses, unread } = this.#options;
+    const linesOf = (entries: readonly string[]): string =>
+      withoutInfinities(`${entries.join("\n")}\n`);
     return this.#serve(exchange, "JSON", async (body, caller) => {
-      const { baton = null, results } = await pipelines.run(
-        cursorPipeline(decodeBody(body)),
-        caller,
-      );
-      const head = `{"baton":${JSON.stringify(baton)},"base_url":null}`;
-      return this.#text(`${[head, ...cursorEntriesOf(results[0] ?? "")].join("\n")}\n`, TEXT_TYPE);
+      const pipeline = cursorPipeline(decodeBody(body));
+      const { baton = null, cursor } = await pipelines.openCursor(pipeline, caller);
+      const head = JSON.stringify({ baton, base_url: null });
+      const first = linesOf([head, ...await cursor.take(Infinity)]);
+      if (cursor.isDone) return this.#text(first, TEXT_TYPE);
+      const encode = (entries: readonly string[]): Uint8Array => UTF8.encode(linesOf(entries));
+      const stream = cursorBody(cursor, { head: UTF8.encode(first), encode, unread });
+      return responses.bytes(stream, TEXT_TYPE);
     });
   }
 
@@ -104,12 +121,23 @@ export class HranaEndpoint {
 
   /** POST /v3-protobuf/cursor. */
   binaryCursor(exchange: Exchange): Promise<Response> {
-    const { pipelines } = this.#options;
+    const { pipelines, responses, unread } = this.#options;
     return this.#serve(exchange, "Protobuf", async (body, caller) => {
-      const { decodeCursor, encodeCursor } = await import("./protobuf.ts");
-      const { baton, results } = await pipelines.run(decodeCursor(bytesOf(body)), caller);
-      return this.#binary(encodeCursor(baton, cursorEntriesOf(results[0] ?? "")));
+      const { decodeCursor, encodeCursorEntries: encode, encodeCursorHead } = await import(
+        "./protobuf.ts"
+      );
+      const { baton, cursor } = await pipelines.openCursor(decodeCursor(bytesOf(body)), caller);
+      const head = Buffer.concat([encodeCursorHead(baton), encode(await cursor.take(Infinity))]);
+      if (cursor.isDone) return this.#binary(head);
+      return responses.bytes(cursorBody(cursor, { head, encode, unread }), PROTOBUF_TYPE);
     });
+  }
+
+  /** Runs one request on a stream of its own. @returns its StreamResult. */
+  async #runAlone(request: unknown, caller: Caller): Promise<string> {
+    const pipeline = { baton: undefined, requests: [request, { type: "close" }] };
+    const { results: [result = ""] } = await this.#options.pipelines.run(pipeline, caller);
+    return result;
   }
 
   #text(text: string, contentType: string): Response {

@@ -3,7 +3,6 @@
  * would not survive parsing and re-encoding.
  */
 import { OperatingError } from "../../base/errors.ts";
-import type { DatabaseResponse } from "../../command/request.ts";
 import type { StepOutcome } from "./batch.ts";
 import { statementError } from "./errors.ts";
 import { endOfString } from "./json_shape.ts";
@@ -53,18 +52,4 @@ export function responseTooLarge({ isWritten }: { readonly isWritten: boolean })
     "too_large",
     isWritten ? `${limit}, but the write was applied` : limit,
   );
-}
-
-/** @throws {OperatingError} `too_large` */
-export async function textOf({ results }: DatabaseResponse): Promise<string> {
-  if (typeof results === "string") return results;
-  const decoder = new TextDecoder();
-  let text = "";
-  let sizeBytes = 0;
-  for await (const chunk of results) {
-    sizeBytes += chunk.length;
-    if (sizeBytes > RESULT_BYTES_MAX) throw responseTooLarge({ isWritten: false });
-    text += decoder.decode(chunk, { stream: true });
-  }
-  return text + decoder.decode();
 }

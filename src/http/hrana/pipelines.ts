@@ -7,6 +7,8 @@
  * (pipeline_relay.ts).
  */
 import type { Users } from "../../auth/users.ts";
+import { runInBackground } from "../../base/background.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { notLeader } from "../../base/errors.ts";
 import type { StreamCall } from "../../command/request.ts";
@@ -15,9 +17,10 @@ import type { Entropy } from "../../os/entropy.ts";
 import type { DatabasePort, StreamsPort } from "../database_port.ts";
 import { heldBaton, parseBaton, statelessBaton } from "./baton.ts";
 import { Caller } from "./caller.ts";
-import { HranaProtocolError, protocolErrorOf } from "./errors.ts";
+import { Cursor } from "./cursor.ts";
+import { HranaProtocolError, protocolErrorOf, requestError } from "./errors.ts";
 import { encodeResponse, PipelineRelay, type PipelineResponse } from "./pipeline_relay.ts";
-import { type Pipeline, readPipeline, readRequests } from "./request.ts";
+import { type Pipeline, readPipeline, readRequests, type Step } from "./request.ts";
 import { HranaSql } from "./sql.ts";
 import { HranaStream } from "./stream.ts";
 import { StreamRegistry } from "./stream_registry.ts";
@@ -34,6 +37,13 @@ export interface PipelinesOptions {
   readonly idleMsMax: number;
   /** The limit on the statements of one transaction. */
   readonly bodyBytesMax: number;
+}
+
+export interface OpenCursor {
+  /** Undefined if the stream is closed. */
+  readonly baton: string | undefined;
+  /** The caller must take all its entries, or close it. */
+  readonly cursor: Cursor;
 }
 
 /** One per node. */
@@ -58,7 +68,26 @@ export class Pipelines {
    * @throws {OperatingError} after closing the stream. `protocolErrorOf` recognizes the errors for
    * which Hrana has a form.
    */
-  async run(pipeline: Pipeline, caller: Caller): Promise<PipelineResponse> {
+  run(pipeline: Pipeline, caller: Caller): Promise<PipelineResponse> {
+    return this.#run(pipeline, caller, undefined);
+  }
+
+  /**
+   * Starts a pipeline of one `cursor` request. Resolves when its batch has finished, or has to wait
+   * for the client. @throws as `run`
+   */
+  async openCursor(pipeline: Pipeline, caller: Caller): Promise<OpenCursor> {
+    const cursor = new Cursor(caller);
+    const { baton, results: [forwarded] } = await this.#run(pipeline, caller, cursor);
+    return { baton, cursor: forwarded === undefined ? cursor : Cursor.of(forwarded, caller) };
+  }
+
+  /** A `cursor` request that runs on this node fills `cursor`, if given, and has no result. */
+  async #run(
+    pipeline: Pipeline,
+    caller: Caller,
+    cursor: Cursor | undefined,
+  ): Promise<PipelineResponse> {
     const baton = parseBaton(pipeline.baton, this.#host);
     if (baton.kind !== "stateless" && baton.nodeId !== this.#host.nodeId) {
       return await this.#relay.toHolder(pipeline, baton, caller);
@@ -75,7 +104,7 @@ export class Pipelines {
       const requests = readRequests(pipeline);
       const isLeaving = Object(requests.at(-1)).type === "close";
       stream.mayKeepState = baton.kind !== "stateless" || isLeaving || !this.#registry.isFull;
-      return await this.#runHere(stream, requests, caller);
+      return await this.#runHere(stream, requests, { caller, cursor });
     } catch (error) {
       stream.close();
       throw error;
@@ -87,7 +116,7 @@ export class Pipelines {
   async #runHere(
     stream: HranaStream,
     requests: readonly unknown[],
-    caller: Caller,
+    { caller, cursor }: { readonly caller: Caller; readonly cursor: Cursor | undefined },
   ): Promise<PipelineResponse> {
     const results: string[] = [];
     let hasRunSql = false;
@@ -104,16 +133,49 @@ export class Pipelines {
         });
         if (rest !== undefined) return { ...rest, results: [...results, ...rest.results] };
       }
+      if (cursor !== undefined && "steps" in request) {
+        return { baton: await this.#fill(stream, request.steps, { caller, cursor }), results };
+      }
       hasRunSql ||= request.type !== "store_sql";
       results.push(await stream.handle(request, caller));
     }
-    // The client will not return, and others may be waiting for its lock.
-    if (caller.isDisconnected) stream.close();
-    return { baton: this.#keep(stream), results };
+    return { baton: this.#keep(stream, caller), results };
   }
 
-  #keep(stream: HranaStream): string | undefined {
+  /** @returns the baton, which the client gets before any entry, so maybe before the batch ends. */
+  async #fill(
+    stream: HranaStream,
+    steps: readonly Step[],
+    { caller, cursor }: { readonly caller: Caller; readonly cursor: Cursor },
+  ): Promise<string | undefined> {
+    const filled = stream.fill(cursor, steps, caller);
+    if (await Promise.race([filled.then(() => true), cursor.full])) {
+      cursor.end();
+      return this.#keep(stream, caller);
+    }
+    // The batch may still change the stream, so this baton is valid only once the batch has ended.
+    const held = cursor.isDetached
+      ? undefined
+      : heldBaton("held", this.#host.nodeId, this.#options.entropy);
+    const finish = (entries: readonly string[]): void => {
+      cursor.end(entries);
+      if (held === undefined) return;
+      const isCutShort = entries.length > 0 || caller.isDisconnected;
+      if (isCutShort && !cursor.isDetached) stream.close();
+      else this.#registry.keep(held, stream);
+    };
+    const onError = (thrown: unknown): void => {
+      const error = protocolErrorOf(thrown) ?? requestError(requestFailure(thrown));
+      finish([JSON.stringify({ type: "error", error })]);
+    };
+    runInBackground(filled.then(() => finish([]), onError), requestFailure);
+    return held ?? this.#keep(stream, caller);
+  }
+
+  #keep(stream: HranaStream, caller: Caller): string | undefined {
     const { entropy } = this.#options;
+    // The client will not return, and others may be waiting for its lock.
+    if (caller.isDisconnected) stream.close();
     if (stream.isClosed) return undefined;
     if (stream.isStateless) return statelessBaton(stream.connection, this.#host, entropy);
     const kind = stream.isInTransaction && !stream.hasTextThatMayCommit ? "open" : "held";

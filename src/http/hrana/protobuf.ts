@@ -12,7 +12,7 @@ import type { SocketEncoding } from "./socket_messages.ts";
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** The JSON forms of results. They come from this cluster, so they are not validated. */
-type JsonValue =
+export type JsonValue =
   | { readonly type: "null" }
   | { readonly type: "integer" | "text"; readonly value: string }
   | { readonly type: "float"; readonly value: number }
@@ -23,6 +23,10 @@ interface JsonResult {
   readonly rows: readonly (readonly JsonValue[])[];
   readonly affected_row_count: number;
   readonly last_insert_rowid?: string;
+  /** A node of Dust 0.2.0 sends none of these. */
+  readonly rows_read?: number;
+  readonly rows_written?: number;
+  readonly query_duration_ms?: number;
 }
 
 type JsonEntry =
@@ -69,10 +73,15 @@ export function encodePipeline({ baton, results }: PipelineResponse): Uint8Array
   return wire.PipelineResponse.encode({ baton, results: encoded }).finish();
 }
 
-/** The baton, then each entry, as messages that are prefixed with their length. */
-export function encodeCursor(baton: string | undefined, entries: readonly string[]): Uint8Array {
+/** The first message of a cursor's response, prefixed with its length. */
+export function encodeCursorHead(baton: string | undefined): Uint8Array {
+  return wire.PipelineResponse.encode({ baton, results: [] }, new BinaryWriter().fork()).join()
+    .finish();
+}
+
+/** Each entry as a message that is prefixed with its length. */
+export function encodeCursorEntries(entries: readonly string[]): Uint8Array {
   const writer = new BinaryWriter();
-  wire.PipelineResponse.encode({ baton, results: [] }, writer.fork()).join();
   for (const entry of entries) wire.CursorEntry.encode(entryOf(parse(entry)), writer.fork()).join();
   return writer.finish();
 }
@@ -168,7 +177,7 @@ function dropNulls(value: Record<string, unknown>): void {
   for (const [name, member] of Object.entries(value)) {
     if (member === null) value[name] = undefined;
     // Rows contain no JSON null, and are most of a result.
-    else if (typeof member === "object" && name !== "rows") dropNulls(Object(member));
+    else if (typeof member === "object" && name !== "rows" && name !== "row")  dropNulls(Object(member));
   }
 }
 
@@ -197,8 +206,15 @@ function byStep<Item>(items: readonly (Item | undefined)[]): Record<number, Item
 }
 
 function resultOf(result: JsonResult): wire.StmtResult {
-  const { rows, affected_row_count: count } = result;
-  return { ...result, rows: rows.map(rowOf), affected_row_count: String(count) };
+  const { rows, rows_read = 0, rows_written = 0, query_duration_ms = 0 } = result;
+  return {
+    ...result,
+    rows: rows.map(rowOf),
+    affected_row_count: String(result.affected_row_count),
+    rows_read: String(rows_read),
+    rows_written: String(rows_written),
+    query_duration_ms,
+  };
 }
 
 function entryOf(entry: JsonEntry): wire.CursorEntry {

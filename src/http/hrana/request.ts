@@ -24,6 +24,8 @@ export interface Stmt {
   readonly sql: string;
   readonly args?: unknown;
   readonly named_args?: unknown;
+  /** If false, the result has no rows. */
+  readonly want_rows?: false | undefined;
 }
 
 /** The condition under which a batch step runs. */
@@ -165,7 +167,8 @@ function readStep(value: unknown, texts: StoredTexts): Step {
 function readStmt(value: unknown, texts: StoredTexts): Stmt {
   const stmt: Unchecked = Object(value);
   const { args, named_args } = stmt;
-  return { sql: sqlOf(stmt, texts), args, named_args };
+  const want_rows = stmt.want_rows === false ? false : undefined;
+  return { sql: sqlOf(stmt, texts), args, named_args, want_rows };
 }
 
 function readCondition(value: unknown, depth: number): Condition {

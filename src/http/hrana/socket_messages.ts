@@ -2,6 +2,7 @@
 import type { SocketMessage } from "../server/websocket.ts";
 import type { HranaError } from "./errors.ts";
 import { parseJson, protocolError } from "./request.ts";
+import { withoutInfinities } from "./statement_result.ts";
 
 /** An object from a client, whose members have not been validated. */
 export type Unchecked = { readonly [name: string]: unknown };
@@ -19,7 +20,7 @@ export const JSON_ENCODING: SocketEncoding = {
     if (typeof message !== "string") throw protocolError("JSON needs text messages");
     return parseJson(message, "message");
   },
-  encode: (json) => json,
+  encode: withoutInfinities,
 };
 
 const OK_HEAD = '{"type":"ok",';
@@ -34,7 +35,7 @@ export function errorResult(error: HranaError): string {
   return `${ERROR_HEAD}"error":${JSON.stringify(error)}}`;
 }
 
-export function isErrorResult(result: string): boolean {
+function isErrorResult(result: string): boolean {
   return result.startsWith(ERROR_HEAD);
 }
 

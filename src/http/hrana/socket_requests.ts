@@ -1,13 +1,11 @@
 /** Runs the requests of one WebSocket, which owns streams, cursors and SQL texts. */
 import { SOCKET_STREAMS_MAX, SOCKET_TEXTS_CHARACTERS_MAX, SOCKET_TEXTS_MAX } from "../limits.ts";
 import type { CallerOptions } from "./caller.ts";
-import { cursorEntriesOf } from "./cursor.ts";
 import type { HranaError } from "./errors.ts";
 import { assertBatchSize, protocolError, readRequest } from "./request.ts";
 import {
   errorResult,
   integerOf,
-  isErrorResult,
   okResult,
   type Unchecked,
 } from "./socket_messages.ts";
@@ -34,23 +32,17 @@ export interface SocketRequestsOptions extends SocketStreamOptions {
   readonly bodyBytesMax: number;
 }
 
-/** The batch of a cursor runs whole when the cursor is opened. */
-interface Cursor {
-  readonly stream: SocketStream;
-  /** The entries not fetched yet, last first; undefined unless the batch has run. */
-  entries: string[] | undefined;
-}
-
 export class SocketRequests {
   readonly #options: SocketRequestsOptions;
   readonly #streams = new Map<number, SocketStream>();
   /** Also has the streams whose `close_stream` is still queued. */
   readonly #unclosed = new Set<SocketStream>();
-  readonly #cursors = new Map<number, Cursor>();
+  readonly #cursors = new Map<number, SocketStream>();
   readonly #cursorIds = new Map<SocketStream, number>();
   readonly #texts = new Map<number, string>();
   #textCharacters = 0;
-  #unfetchedCharacters = 0;
+  /** The streams that may have cursor entries, also those whose `close_cursor` is still queued. */
+  readonly #withEntries = new Set<SocketStream>();
 
   constructor(options: SocketRequestsOptions) {
     this.#options = options;
@@ -58,7 +50,7 @@ export class SocketRequests {
 
   /** Total length of the cursor entries that the client has not fetched. */
   get unfetchedCharacters(): number {
-    return this.#unfetchedCharacters;
+    return this.#withEntries.values().reduce((sum, each) => sum + each.unfetchedCharacters, 0);
   }
 
   /**
@@ -128,11 +120,11 @@ export class SocketRequests {
     const stream = this.#streams.get(id);
     if (stream === undefined) return okResult("close_stream");
     this.#streams.delete(id);
-    const cursor = this.#takeCursor(this.#cursorIds.get(stream));
+    this.#takeCursor(this.#cursorIds.get(stream));
     return stream.enqueue(async () => {
-      this.#consume(cursor?.entries ?? [], Infinity);
       await stream.close();
       this.#unclosed.delete(stream);
+      this.#withEntries.delete(stream);
       return okResult("close_stream");
     });
   }
@@ -144,49 +136,35 @@ export class SocketRequests {
     const stream = this.#streams.get(integerOf(request, "stream_id"));
     if (stream === undefined) return NO_STREAM;
     if (this.#cursorIds.has(stream)) throw protocolError("The stream already has an open cursor");
-    const cursor: Cursor = { stream, entries: undefined };
-    this.#cursors.set(id, cursor);
+    this.#cursors.set(id, stream);
     this.#cursorIds.set(stream, id);
-    return stream.enqueue(async () => {
-      const result = await stream.run(resolved, user);
-      if (isErrorResult(result)) return result;
-      cursor.entries = cursorEntriesOf(result).toReversed();
-      for (const entry of cursor.entries) this.#unfetchedCharacters += entry.length;
-      return okResult("open_cursor");
+    return stream.enqueue(() => {
+      this.#withEntries.add(stream);
+      return stream.openCursor(resolved, user);
     });
   }
 
   #fetch(id: number, countMax: number): string | Promise<string> {
-    const cursor = this.#cursors.get(id);
-    return cursor?.stream.enqueue(() => {
-      const { entries } = cursor;
-      if (entries === undefined) return NO_CURSOR;
-      const fetched = this.#consume(entries, countMax).join();
-      return okResult("fetch_cursor", `,"entries":[${fetched}],"done":${entries.length === 0}`);
-    }) ?? NO_CURSOR;
+    const stream = this.#cursors.get(id);
+    return stream?.enqueue(async () => await stream.fetch(countMax) ?? NO_CURSOR) ?? NO_CURSOR;
   }
 
   #closeCursor(id: number): string | Promise<string> {
-    const cursor = this.#takeCursor(id);
-    return cursor?.stream.enqueue(() => {
-      this.#consume(cursor.entries ?? [], Infinity);
+    const stream = this.#takeCursor(id);
+    return stream?.enqueue(() => {
+      stream.closeCursor();
+      this.#withEntries.delete(stream);
       return okResult("close_cursor");
     }) ?? okResult("close_cursor");
   }
 
-  #takeCursor(id: number | undefined): Cursor | undefined {
+  /** Frees a cursor's id. @returns its stream. */
+  #takeCursor(id: number | undefined): SocketStream | undefined {
     if (id === undefined) return undefined;
-    const cursor = this.#cursors.get(id);
+    const stream = this.#cursors.get(id);
     this.#cursors.delete(id);
-    if (cursor !== undefined) this.#cursorIds.delete(cursor.stream);
-    return cursor;
-  }
-
-  /** Removes a cursor's next entries. @returns them in order. */
-  #consume(entries: string[], countMax: number): readonly string[] {
-    const taken = entries.splice(Math.max(0, entries.length - countMax)).reverse();
-    for (const entry of taken) this.#unfetchedCharacters -= entry.length;
-    return taken;
+    if (stream !== undefined) this.#cursorIds.delete(stream);
+    return stream;
   }
 
   #storeSql(id: number, sql: unknown): string {

@@ -153,15 +153,18 @@ export class SocketSession implements SocketListener {
     if (message.type !== "request") throw protocolError("A message must be a hello or a request");
     if (this.#user === undefined) throw protocolError("The first message must be a hello");
     const id = integerOf(message, "request_id");
-    const result = this.#requests.start(Object(message.request), this.#user);
-    return Promise.resolve(result).then((text) => this.#send(responseMessage(id, text)));
+    const request: Unchecked = Object(message.request);
+    const result = this.#requests.start(request, this.#user);
+    const isFetch = request.type === "fetch_cursor";
+    return Promise.resolve(result).then((text) => this.#send(responseMessage(id, text), { isFetch }));
   }
 
-  #send(json: string): void {
+  #send(json: string, { isFetch = false } = {}): void {
     if (this.#state === "closed") return;
     const { socket, encoding } = this.#peer;
     const { unfetchedCharacters } = this.#requests;
-    if (unfetchedCharacters !== this.#unfetchedCharacters) {
+    // A client that fetches has not stalled, even if its cursor has refilled to the same size.
+    if (isFetch || unfetchedCharacters !== this.#unfetchedCharacters) {
       this.#options.unread.hold(this.#abort, this.#unfetchedCharacters = unfetchedCharacters);
     }
     if (socket.bufferedAmount + unfetchedCharacters <= UNREAD_BYTES_MAX) {

@@ -5,9 +5,11 @@ import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
 import { Caller, type CallerOptions } from "./caller.ts";
+import type { Cursor } from "./cursor.ts";
 import { type HranaError, protocolErrorOf, requestError } from "./errors.ts";
 import type { Pipelines } from "./pipelines.ts";
-import { errorResult } from "./socket_messages.ts";
+import type { Pipeline } from "./request.ts";
+import { errorResult, okResult } from "./socket_messages.ts";
 
 export interface SocketStreamOptions {
   readonly pipelines: Pipelines;
@@ -22,7 +24,11 @@ export class SocketStream {
   #baton: string | undefined;
   /** The user of the latest request, on whose behalf the stream is closed. */
   #user: CallerOptions | undefined;
-  #running: Caller | undefined;
+  /** Cancels the running request. */
+  #cancel: (() => void) | undefined;
+  #cursor: Cursor | undefined;
+  /** Whether the baton came before the end of the cursor's batch, and so may be one that expires. */
+  #hasEarlyBaton = false;
   #last: Promise<unknown> = Promise.resolve();
   /**
    * The error that ended the stream, which all later requests get. On a new stream, the rest of a
@@ -34,7 +40,7 @@ export class SocketStream {
     this.#options = options;
   }
 
-  /** Runs `task` after all earlier ones. `run` and `close` must be called from a task. */
+  /** Runs `task` after all earlier ones. The async methods must be called from a task. */
   enqueue<Result>(task: () => Result | Promise<Result>): Promise<Result> {
     const result = this.#last.then(task);
     // The caller handles a failure, after which the stream must still be closed.
@@ -42,30 +48,77 @@ export class SocketStream {
     return result;
   }
 
+  /** Total length of the entries that wait in its cursor. */
+  get unfetchedCharacters(): number {
+    return this.#cursor?.characters ?? 0;
+  }
+
   /** Runs a request as a pipeline of one. @returns its StreamResult, in JSON. */
-  async run(request: unknown, user: CallerOptions): Promise<string> {
+  run(request: unknown, user: CallerOptions): Promise<string> {
+    return this.#send(request, user, async (pipeline, caller) => {
+      const { baton, results: [result = ""] } = await this.#options.pipelines.run(pipeline, caller);
+      this.#baton = baton;
+      return result;
+    });
+  }
+
+  /** Like `run`, for a `cursor` request. */
+  openCursor(request: unknown, user: CallerOptions): Promise<string> {
+    return this.#send(request, user, async (pipeline, caller) => {
+      const { baton, cursor } = await this.#options.pipelines.openCursor(pipeline, caller);
+      this.#baton = baton;
+      this.#cursor = cursor;
+      this.#hasEarlyBaton = cursor.isRunning;
+      return okResult("open_cursor");
+    });
+  }
+
+  /** @returns a StreamResult; undefined if no cursor is open. */
+  async fetch(countMax: number): Promise<string | undefined> {
+    const cursor = this.#cursor;
+    if (cursor === undefined) return undefined;
+    this.#cancel = () => cursor.close();
+    const entries = await cursor.take(countMax);
+    this.#cancel = undefined;
+    if (this.#hasEarlyBaton && !cursor.isRunning && this.#user !== undefined) {
+      this.#hasEarlyBaton = false;
+      // Any request exchanges the baton.
+      await this.run({ type: "get_autocommit" }, this.#user);
+    }
+    return okResult("fetch_cursor", `,"entries":[${entries.join()}],"done":${cursor.isDone}`);
+  }
+
+  closeCursor(): void {
+    this.#cursor?.close();
+    this.#cursor = undefined;
+  }
+
+  async #send(
+    request: unknown,
+    user: CallerOptions,
+    send: (pipeline: Pipeline, caller: Caller) => Promise<string>,
+  ): Promise<string> {
     if (this.#failure !== undefined) return errorResult(this.#failure);
-    const { pipelines, clock, counters } = this.#options;
+    const { clock, counters } = this.#options;
     const startedMs = clock.monotonicMs();
     counters.add("pipelines");
     this.#user = user;
-    this.#running = new Caller(user);
+    const caller = new Caller(user);
+    this.#cancel = () => caller.disconnect();
     try {
-      const pipeline = { baton: this.#baton, requests: [request] };
-      const { baton, results: [result = ""] } = await pipelines.run(pipeline, this.#running);
-      this.#baton = baton;
-      return result;
+      return await send({ baton: this.#baton, requests: [request] }, caller);
     } catch (error) {
       this.#failure = protocolErrorOf(error) ?? requestError(requestFailure(error));
       return errorResult(this.#failure);
     } finally {
-      this.#running = undefined;
+      this.#cancel = undefined;
       counters.recordLatency("pipeline", clock.monotonicMs() - startedMs);
     }
   }
 
   /** Rolls back the stream's transaction, on whichever node holds it. */
   async close(): Promise<void> {
+    this.closeCursor();
     const baton = this.#baton;
     this.#baton = undefined;
     if (baton === undefined || this.#user === undefined) return;
@@ -88,9 +141,9 @@ export class SocketStream {
    * baton that `close` needs. It repeats, because the request may not be cancelable yet.
    */
   cancel(): void {
-    if (this.#running === undefined) return;
+    if (this.#cancel === undefined) return;
     this.#options.disconnects.add(() => {
-      this.#running?.disconnect();
+      this.#cancel?.();
       this.cancel();
     });
   }

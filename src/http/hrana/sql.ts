@@ -1,5 +1,6 @@
 /** Connects Hrana streams to the database. */
 import { type DatabaseResponse, FORMAT, type QueryRequest } from "../../command/request.ts";
+import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { DatabasePort } from "../database_port.ts";
 import { LINEARIZABLE_TIMEOUT_MS_ON_REQUEST } from "../limits.ts";
@@ -8,12 +9,14 @@ import type { Caller } from "./caller.ts";
 import { HranaConnection } from "./connection.ts";
 import { isReadOnly } from "./control.ts";
 import { isStatementFailure, NO_STATEMENT, requestError, withPermission } from "./errors.ts";
-import { textOf } from "./outcomes.ts";
+import { piecesOf, type Rows } from "./result_pieces.ts";
+import { withRows } from "./statement_result.ts";
 import { assertBatchSize, type Stmt } from "./request.ts";
 import { HranaTransaction } from "./transaction.ts";
 
 export interface HranaSqlOptions {
   readonly database: DatabasePort;
+  readonly clock: Clock;
   readonly entropy: Entropy;
   /** Generates the ids by which database requests can be canceled. */
   readonly nextId: () => number;
@@ -25,6 +28,16 @@ export interface HranaSqlOptions {
 export interface Client {
   readonly caller: Caller;
   readonly connection: HranaConnection;
+  /** Without it, large results are collected in memory, up to the limit of a response. */
+  readonly sink?: ResultSink | undefined;
+}
+
+/** Receives large results while they are read. `at` is the index of a statement in its request. */
+export interface ResultSink {
+  /** Waits until it can take them. @throws {OperatingError} `canceled` */
+  addRows(at: number, rows: Rows): Promise<void>;
+  /** The outcome is also returned with those of the other statements. */
+  endStatement(at: number, outcome: StepOutcome & object): void;
 }
 
 /**
@@ -36,6 +49,10 @@ export class HranaSql {
 
   constructor(options: HranaSqlOptions) {
     this.#options = options;
+  }
+
+  nowMs(): number {
+    return this.#options.clock.monotonicMs();
   }
 
   connect(state: string): HranaConnection {
@@ -67,7 +84,7 @@ export class HranaSql {
   /**
    * Runs several statements in one request. With `transaction`, the first error rolls back all of
    * them and is the last outcome. With `readsOnly`, a write is an error. A failure of the whole
-   * request is returned as a single error outcome.
+   * request is the last outcome too.
    */
   async all(
     stmts: readonly Stmt[],
@@ -102,14 +119,16 @@ export class HranaSql {
 
   async #outcomes(
     stmts: readonly Stmt[],
-    { caller, connection }: Client,
+    client: Client & { readonly transaction?: boolean },
     send: (query: QueryRequest) => Promise<DatabaseResponse>,
   ): Promise<readonly (StepOutcome & object)[]> {
     const { database, nextId } = this.#options;
+    const { caller, connection } = client;
+    const outcomes: (StepOutcome & object)[] = [];
     const id = nextId();
     caller.begin(() => database.cancel(id));
     try {
-      const result = await send({
+      const { results, raftIndex } = await send({
         id,
         body: connection.bodyOf(stmts),
         transaction: false,
@@ -121,13 +140,59 @@ export class HranaSql {
         linearizableTimeoutMs: LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
         credentials: caller.credentials,
       });
-      const text = await textOf(result);
-      const outcomes = connection.outcomesOf(text);
-      caller.reserveSpace(text.length, { isWritten: result.raftIndex > 0 });
+      const isWritten = raftIndex > 0;
+      if (typeof results === "string") {
+        const all = connection.outcomesOf(results);
+        caller.reserveSpace(results.length, { isWritten });
+        return all;
+      }
+      for await (const outcome of streamedOutcomes(results, { ...client, stmts, isWritten })) {
+        outcomes.push(outcome);
+      }
       return outcomes;
     } catch (error) {
       if (!isStatementFailure(error)) throw error;
-      return [{ kind: "error", error: requestError(error) }];
+      return [...outcomes.slice(0, stmts.length - 1), { kind: "error", error: requestError(error) }];
     }
+  }
+}
+
+/** Reads large results. Rows that are unwanted or go to the sink count against no limit. */
+async function* streamedOutcomes(
+  results: ReadableStream<Uint8Array>,
+  { caller, connection, sink, stmts, transaction = false, isWritten }: Client & {
+    readonly stmts: readonly Stmt[];
+    readonly transaction?: boolean;
+    readonly isWritten: boolean;
+  },
+): AsyncGenerator<StepOutcome & object> {
+  let at = 0;
+  let rows: string[] = [];
+  let characters = 0;
+  let omittedRowCount = 0;
+  let isRolledBack = false;
+  for await (const piece of piecesOf(results)) {
+    if (piece.kind === "rows") {
+      if (isRolledBack || stmts[at]?.want_rows === false) omittedRowCount += piece.rows.length;
+      else if (sink !== undefined) await sink.addRows(at, piece);
+      else {
+        for (const row of piece.rows) {
+          rows.push(row);
+          characters += row.length + 1;
+        }
+        caller.assertSpace(characters, { isWritten });
+      }
+      continue;
+    }
+    const [found] = connection.outcomesOf(`[${piece.text}]`);
+    if (found === undefined || isRolledBack) continue;
+    caller.reserveSpace(characters + piece.text.length, { isWritten });
+    const outcome = found.kind === "error"
+      ? withPermission(found, caller)
+      : { ...found, result: withRows(found.result, rows), omittedRowCount };
+    yield outcome;
+    sink?.endStatement(at, outcome);
+    isRolledBack = transaction && outcome.kind === "error";
+    [at, rows, characters, omittedRowCount] = [at + 1, [], 0, 0];
   }
 }

@@ -5,7 +5,7 @@
  */
 import { isScript } from "../../sql_text/statements.ts";
 import { tokenEnd, tokenKind } from "../../sql_text/tokenizer.ts";
-import { type HranaError, MANY_STATEMENTS } from "./errors.ts";
+import { type HranaError, MANY_STATEMENTS, missingArgument } from "./errors.ts";
 import type { Stmt } from "./request.ts";
 
 /** The optional prefix of an argument's name. */
@@ -26,8 +26,7 @@ export function validateStatement(
     if (!PREFIX.test(parameter) || parameter.length === 1 || names.has(parameter.slice(1))) {
       continue;
     }
-    const message = `There is no value for the parameter ${parameter}`;
-    return { kind: "error", error: { message, code: "ARGS_INVALID" } };
+    return { kind: "error", error: missingArgument(parameter) };
   }
   return undefined;
 }

@@ -6,6 +6,7 @@ import {
   findCompleteTransaction,
   mayBeginTransaction,
   type StepOutcome,
+  trailingQueriesAt,
 } from "./batch.ts";
 import type { Caller } from "./caller.ts";
 import type { HranaConnection } from "./connection.ts";
@@ -17,10 +18,11 @@ import {
   opensTransaction,
   transactionControlOf,
 } from "./control.ts";
-import { cursorMember } from "./cursor.ts";
+import { type Cursor, cursorMember } from "./cursor.ts";
 import { NO_STATEMENT, NO_TRANSACTION, NOT_PERMITTED } from "./errors.ts";
 import { protocolError, readRequest, type Step, type Stmt, type StreamRequest } from "./request.ts";
-import type { HranaSql } from "./sql.ts";
+import type { HranaSql, ResultSink } from "./sql.ts";
+import { statementResult } from "./statement_result.ts";
 import { validateStatement } from "./statement_validation.ts";
 import type { HranaTransaction } from "./transaction.ts";
 
@@ -40,6 +42,12 @@ const TOO_MANY_STREAMS = failed(
   "Too many streams with a transaction or stored SQL are open on this node: close unused ones",
   "TOO_MANY_STREAMS",
 );
+
+/** By step. The steps of a complete transaction share its duration equally. */
+interface BatchOutcomes {
+  readonly outcomes: readonly StepOutcome[];
+  readonly durationsMs: readonly number[];
+}
 
 /**
  * A Hrana stream, the equivalent of a database connection. It holds pragmas and counters, stored
@@ -133,18 +141,46 @@ export class HranaStream {
     return `{"type":"ok","response":{"type":"${request.type}"${result}}}`;
   }
 
+  /**
+   * Runs a batch into a cursor, as fast as the client takes its entries. Queries at the end of the
+   * batch run on a copy of the stream, which is free for other requests from then on.
+   * @throws as `handle`
+   */
+  async fill(cursor: Cursor, steps: readonly Step[], caller: Caller): Promise<void> {
+    const queriesAt = trailingQueriesAt(steps);
+    const outcomes: StepOutcome[] = [];
+    let copy: HranaStream | undefined;
+    while (outcomes.length < steps.length) {
+      if (outcomes.length >= queriesAt && !this.isInTransaction) {
+        copy ??= new HranaStream(this.#sql, this.connection);
+        cursor.isDetached = true;
+      }
+      await cursor.waitForSpace();
+      const next = await (copy ?? this).#nextSteps(steps, outcomes, { caller, cursor });
+      for (const outcome of next) {
+        const at = outcomes.length;
+        cursor.endStep(outcome, { step: steps[at] as Step, at });
+        // Conditions need no results, which would add up.
+        outcomes.push(outcome?.kind === "ok" ? DONE : outcome);
+      }
+      caller.releaseSpace();
+    }
+  }
+
   /** @returns the JSON members of the response, if it has any. */
   async #run(request: StreamRequest, caller: Caller): Promise<StepOutcome> {
     switch (request.type) {
       case "execute":
-        return asResultMember(await this.#single(request.stmt, caller));
+        return asResultMember(await this.#execute(request.stmt, caller));
       case "batch":
         return asResultMember({
           kind: "ok",
-          result: batchResult(await this.#batch(request.steps, caller)),
+          result: batchResult(request.steps, await this.#batch(request.steps, caller)),
         });
-      case "cursor":
-        return { kind: "ok", result: cursorMember(await this.#batch(request.steps, caller)) };
+      case "cursor": {
+        const { outcomes } = await this.#batch(request.steps, caller);
+        return { kind: "ok", result: cursorMember(request.steps, outcomes) };
+      }
       case "sequence":
         return await this.#sequence(request.sql, caller);
       case "store_sql":
@@ -177,15 +213,19 @@ export class HranaStream {
     return undefined;
   }
 
-  async #single(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
-    return validateStatement(stmt) ?? await this.#statement(stmt, caller);
+  async #execute(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
+    const startedMs = this.#sql.nowMs();
+    const outcome = validateStatement(stmt) ?? await this.#statement(stmt, caller);
+    if (outcome.kind === "error") return outcome;
+    const durationMs = this.#sql.nowMs() - startedMs;
+    return { kind: "ok", result: statementResult(outcome, { stmt, durationMs }) };
   }
 
   /** Runs a script, which may be empty, up to its first error. */
   async #sequence(script: string, caller: Caller): Promise<StepOutcome> {
     for (let rest = script; rest !== "";) {
       const sql = rest.slice(0, nextPartLength(rest, { isInTransaction: this.isInTransaction }));
-      const outcome = await this.#statement({ sql }, caller);
+      const outcome = await this.#statement({ sql, want_rows: false }, caller);
       if (outcome.kind === "error") return outcome;
       rest = rest.slice(sql.length);
     }
@@ -199,7 +239,7 @@ export class HranaStream {
       : this.#sql.describe(sql, { caller, connection: this.#connection });
   }
 
-  async #statement(stmt: Stmt, caller: Caller): Promise<StepOutcome & object> {
+  async #statement(stmt: Stmt, caller: Caller, sink?: ResultSink): Promise<StepOutcome & object> {
     if (stmt.sql === "") return NO_STATEMENT;
     const control = transactionControlOf(stmt.sql);
     const transaction = this.isInTransaction ? this.#transaction : undefined;
@@ -208,7 +248,7 @@ export class HranaStream {
       if (control === "begin" || control === "savepoint") {
         return await this.#begin(stmt, control, caller);
       }
-      return await this.#sql.one(stmt, { caller, connection: this.#connection });
+      return await this.#sql.one(stmt, { caller, connection: this.#connection, sink });
     }
     if (control === "begin") return NESTED;
     if (control === "commit") return await transaction.commit(stmt, caller) ?? DONE;
@@ -233,35 +273,53 @@ export class HranaStream {
     return failure ?? (beginsItself ? await transaction.run(stmt, caller) : DONE);
   }
 
-  async #batch(steps: readonly Step[], caller: Caller): Promise<readonly StepOutcome[]> {
+  async #batch(steps: readonly Step[], caller: Caller): Promise<BatchOutcomes> {
     const outcomes: StepOutcome[] = [];
+    const durationsMs: number[] = [];
     while (outcomes.length < steps.length) {
-      const at = outcomes.length;
-      const step = steps[at] as Step;
-      const isAutocommit = !this.isInTransaction;
-      if (!evaluateCondition(step.condition, at, { outcomes, isAutocommit })) {
-        outcomes.push(undefined);
-      } else {
-        const complete = isAutocommit ? findCompleteTransaction(steps, at) : undefined;
-        if (complete === undefined) outcomes.push(await this.#single(step.stmt, caller));
-        else outcomes.push(...await this.#runCompleteTransaction(steps, complete, caller));
+      const startedMs = this.#sql.nowMs();
+      const next = await this.#nextSteps(steps, outcomes, { caller });
+      const durationMs = (this.#sql.nowMs() - startedMs) / next.length;
+      for (const outcome of next) {
+        outcomes.push(outcome);
+        durationsMs.push(durationMs);
       }
     }
-    return outcomes;
+    return { outcomes, durationsMs };
+  }
+
+  /** Runs the first step that has no outcome yet, or the complete transaction that it begins. */
+  async #nextSteps(
+    steps: readonly Step[],
+    outcomes: readonly StepOutcome[],
+    { caller, cursor }: { readonly caller: Caller; readonly cursor?: Cursor },
+  ): Promise<readonly StepOutcome[]> {
+    const at = outcomes.length;
+    const step = steps[at] as Step;
+    const isAutocommit = !this.isInTransaction;
+    if (!evaluateCondition(step.condition, at, { outcomes, isAutocommit })) return [undefined];
+    const complete = isAutocommit ? findCompleteTransaction(steps, at) : undefined;
+    if (complete === undefined) {
+      const sink = cursor && sinkOf(cursor, steps, at);
+      return [validateStatement(step.stmt) ?? await this.#statement(step.stmt, caller, sink)];
+    }
+    cursor?.endStep(DONE, { step, at });
+    const sink = cursor && sinkOf(cursor, steps, at + 1);
+    return await this.#runCompleteTransaction(steps, complete, { caller, sink });
   }
 
   /** Runs a complete transaction as one database request. */
   async #runCompleteTransaction(
     steps: readonly Step[],
     { begin, commit, end }: CompleteTransaction,
-    caller: Caller,
+    { caller, sink }: { readonly caller: Caller; readonly sink: ResultSink | undefined },
   ): Promise<readonly StepOutcome[]> {
     const stmts = steps.slice(begin + 1, commit).map(({ stmt }) => stmt);
     const connection = this.#connection;
     const readsOnly = isReadOnly(steps[begin]?.stmt.sql ?? "");
     const outcomes = stmts.length === 0
       ? []
-      : await this.#sql.all(stmts, { caller, connection, transaction: true, readsOnly });
+      : await this.#sql.all(stmts, { caller, connection, sink, transaction: true, readsOnly });
     const isDone = outcomes.length === stmts.length && outcomes.at(-1)?.kind !== "error";
     const all: StepOutcome[] = [DONE, ...outcomes];
     while (all.length < commit - begin) all.push(undefined);
@@ -276,8 +334,25 @@ function asResultMember(outcome: StepOutcome & object): StepOutcome {
   return outcome.kind === "error" ? outcome : { kind: "ok", result: `"result":${outcome.result}` };
 }
 
-function batchResult(outcomes: readonly StepOutcome[]): string {
-  const results = outcomes.map((each) => each?.kind === "ok" ? each.result : "null");
+/** The sink for a database request whose first statement is step `first`. */
+function sinkOf(cursor: Cursor, steps: readonly Step[], first: number): ResultSink {
+  return {
+    async addRows(at, rows): Promise<void> {
+      await cursor.waitForSpace();
+      cursor.addRows(first + at, rows);
+    },
+    endStatement(at, outcome): void {
+      cursor.endStep(outcome, { step: steps[first + at] as Step, at: first + at });
+    },
+  };
+}
+
+function batchResult(steps: readonly Step[], { outcomes, durationsMs }: BatchOutcomes): string {
+  const results = steps.map(({ stmt }, at) => {
+    const outcome = outcomes[at];
+    const durationMs = durationsMs[at] ?? 0;
+    return outcome?.kind === "ok" ? statementResult(outcome, { stmt, durationMs }) : "null";
+  });
   const errors = outcomes.map((each) =>
     each?.kind === "error" ? JSON.stringify(each.error) : "null"
   );

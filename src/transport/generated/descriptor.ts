@@ -7,8 +7,8 @@ export const DIGESTS: Readonly<Record<string, string>> = {
   "src/transport/generated/health.ts": "da66a6ac46d39b7b28d9aa0c5d9ce4c87c5b657b074c5325187ee6cb8919067c",
   "proto/reflection.proto": "3e574415a4fc1dfdb45630fdc95c85db0aa3b09b207991eb1346467aff0efb69",
   "src/transport/generated/reflection.ts": "c6a7d092c7a3df9a6fb391f7013e66a084bd917725cfc849e5ccafad913e64a0",
-  "proto/hrana.proto": "c9813bb1cc0737c7b2335442990701a01a5bf62189627bf462ee93d94e4bedd0",
-  "src/http/hrana/generated/hrana.ts": "7abe685f6bf9861d65dc99dc30a9be6a9492faa7cbdfa1c0e922b4ec9bc63c24",
+  "proto/hrana.proto": "12ebc21dcedfbeea5ae7369cc8f8d59f94249602cf0a8efad8d533e641a6aa16",
+  "src/http/hrana/generated/hrana.ts": "af2b01953493d4127f6fb28f80820814ed262a983b5659b90f969237cd290c33",
   "proto/etcd.proto": "6789a16e827943f73fbc929806dd11a3c731ce53e422b411ac226ac717c7c8f0",
   "src/discovery/generated/etcd.ts": "724624c3fa373cb4655eae2822d370082d6b3f9383c925f2e0061ee465602e00",
 };

@@ -94,7 +94,13 @@ export interface StmtResult {
   cols: Column[];
   rows: Row[];
   affected_row_count: string;
-  last_insert_rowid?: string | undefined;
+  last_insert_rowid?:
+    | string
+    | undefined;
+  /** The specification has these only in JSON. The numbers are those of libSQL's server. */
+  rows_read: string;
+  rows_written: string;
+  query_duration_ms: number;
 }
 
 export interface BatchResult {
@@ -1115,7 +1121,15 @@ export const Row: MessageFns<Row> = {
 };
 
 function createBaseStmtResult(): StmtResult {
-  return { cols: [], rows: [], affected_row_count: "0", last_insert_rowid: undefined };
+  return {
+    cols: [],
+    rows: [],
+    affected_row_count: "0",
+    last_insert_rowid: undefined,
+    rows_read: "0",
+    rows_written: "0",
+    query_duration_ms: 0,
+  };
 }
 
 export const StmtResult: MessageFns<StmtResult> = {
@@ -1131,6 +1145,15 @@ export const StmtResult: MessageFns<StmtResult> = {
     }
     if (message.last_insert_rowid !== undefined) {
       writer.uint32(32).sint64(message.last_insert_rowid);
+    }
+    if (message.rows_read !== "0") {
+      writer.uint32(48).uint64(message.rows_read);
+    }
+    if (message.rows_written !== "0") {
+      writer.uint32(56).uint64(message.rows_written);
+    }
+    if (message.query_duration_ms !== 0) {
+      writer.uint32(65).double(message.query_duration_ms);
     }
     return writer;
   },
@@ -1178,6 +1201,30 @@ export const StmtResult: MessageFns<StmtResult> = {
             }
 
             message.last_insert_rowid = reader.sint64().toString();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.rows_read = reader.uint64().toString();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.rows_written = reader.uint64().toString();
+            continue;
+          }
+          case 8: {
+            if (tag !== 65) {
+              break;
+            }
+
+            message.query_duration_ms = reader.double();
             continue;
           }
         }

@@ -1,0 +1,168 @@
+/**
+ * libSQL's first HTTP API, `POST /` with `{"statements": [...]}`. Converts its request to a Hrana
+ * batch, and the batch's result to its response.
+ */
+import { isScript } from "../../sql_text/statements.ts";
+import { opensTransaction, transactionControlOf } from "./control.ts";
+import { type HranaError, isClientError, plainMessage } from "./errors.ts";
+import { assertShape } from "./json_shape.ts";
+import type { JsonValue } from "./protobuf.ts";
+import { protocolError, type Step, type Stmt } from "./request.ts";
+
+const INTEGER = /^-?\d+$/;
+
+/** A statement's result in Hrana's JSON. It comes from this cluster, so it is not validated. */
+interface StmtResult {
+  readonly cols: readonly { readonly name: string }[];
+  readonly rows: readonly (readonly JsonValue[])[];
+  readonly rows_read?: number;
+  readonly rows_written?: number;
+  readonly query_duration_ms?: number;
+}
+
+/** A number as the client wrote it, which tells an integer from a float and keeps all 64 bits. */
+class JsonNumber {
+  readonly source: string;
+
+  constructor(source: string) {
+    this.source = source;
+  }
+}
+
+/** One request. Each statement runs only if the previous one succeeded. */
+export class FirstApiRequest {
+  readonly steps: readonly Step[];
+  /** Whether the first and the last step are a BEGIN and a COMMIT that the client has not sent. */
+  readonly #isWrapped: boolean;
+
+  /** @throws {OperatingError} `bad_request`; `too_large` */
+  constructor(body: string) {
+    const { statements } = Object(parse(body));
+    if (!Array.isArray(statements)) throw protocolError("statements must be an array");
+    const stmts = statements.map(stmtOf);
+    const controls = stmts.map(({ sql }) => sql).filter((sql) => transactionControlOf(sql));
+    if (opensTransaction(controls.join("\n;"))) {
+      throw protocolError("Query error: `interactive transaction not allowed in HTTP queries`");
+    }
+    // A single statement is atomic anyway, and may be one that no transaction allows, as VACUUM.
+    this.#isWrapped = stmts.length > 1 && controls.length === 0;
+    const all = this.#isWrapped ? [{ sql: "BEGIN" }, ...stmts, { sql: "COMMIT" }] : stmts;
+    this.steps = all.map((stmt, at) => ({
+      condition: at === 0 ? undefined : { type: "ok", step: at - 1 },
+      stmt,
+    }));
+  }
+
+  /** Converts the batch's StreamResult. */
+  responseOf(streamResult: string): { readonly status: number; readonly text: string } {
+    const { response, error } = JSON.parse(streamResult);
+    if (error !== undefined) return failure(error);
+    const results: readonly (StmtResult | null)[] = response.result.step_results;
+    const errors: readonly (HranaError | null)[] = response.result.step_errors;
+    const [from, to] = this.#isWrapped ? [1, results.length - 1] : [0, results.length];
+    const whole = errors.find((each, at) => each && (at < from || at >= to || !isClientError(each)));
+    if (whole) return failure(whole);
+    const members = results.map((result, at) => {
+      const stepError = errors[at];
+      if (stepError) return JSON.stringify({ error: plainMessage(stepError) });
+      return result === null ? "null" : resultText(result);
+    });
+    return { status: 200, text: `[${members.slice(from, to).join()}]` };
+  }
+}
+
+function parse(body: string): unknown {
+  assertShape(body);
+  const revive = (_: string, value: unknown, context?: { readonly source: string }): unknown =>
+    typeof value === "number" ? new JsonNumber(context?.source ?? String(value)) : value;
+  try {
+    return JSON.parse(body, revive);
+  } catch (error) {
+    if (error instanceof SyntaxError) throw protocolError("The body is not valid JSON");
+    if (error instanceof RangeError) throw protocolError("The request is nested too deeply");
+    throw error;
+  }
+}
+
+function stmtOf(query: unknown): Stmt {
+  const { q: sql, params = null } = typeof query === "string" ? { q: query } : Object(query);
+  if (typeof sql !== "string") throw protocolError("A statement must be a string, or have q");
+  if (isScript(sql)) {
+    throw protocolError(
+      "Failed to parse query: `found more than one command in a single statement string. " +
+        "It is allowed to issue only one command per string.`",
+    );
+  }
+  if (params === null) return { sql };
+  if (Array.isArray(params)) return { sql, args: params.map(argumentOf) };
+  if (typeof params !== "object" || params instanceof JsonNumber) {
+    throw protocolError("params must be an array or an object");
+  }
+  const named = Object.entries(params).map(([name, value]) => ({ name, value: argumentOf(value) }));
+  return { sql, named_args: named };
+}
+
+function argumentOf(value: unknown): unknown {
+  if (value === null) return { type: "null" };
+  if (typeof value === "string") return { type: "text", value };
+  if (typeof value === "boolean") return { type: "integer", value: value ? "1" : "0" };
+  if (value instanceof JsonNumber) return numberOf(value);
+  const { base64 } = Object(value);
+  if (typeof base64 === "string" && isBase64(base64)) return { type: "blob", base64 };
+  throw protocolError('A parameter must be null, a number, a boolean, a string or {"base64": ...}');
+}
+
+/** Checked here, because an error after the first statement could not be a 400 without effect. */
+function isBase64(text: string): boolean {
+  try {
+    Uint8Array.fromBase64(text);
+    return true;
+  } catch (error) {
+    if (error instanceof SyntaxError) return false;
+    throw error;
+  }
+}
+
+/** As in SQL, an integer beyond 64 bits is a float. */
+function numberOf({ source }: JsonNumber): unknown {
+  const value = Number(source);
+  if (!Number.isFinite(value)) throw protocolError("A number is out of range");
+  const exact = INTEGER.test(source) ? BigInt(source) : undefined;
+  if (exact !== undefined && BigInt.asIntN(64, exact) === exact) {
+    return { type: "integer", value: source };
+  }
+  return { type: "float", value: Object.is(value, -0) ? "-0" : value };
+}
+
+function failure(error: HranaError): { readonly status: number; readonly text: string } {
+  const text = JSON.stringify({ error: plainMessage(error) });
+  return { status: isClientError(error) ? 400 : 500, text };
+}
+
+/** A leader of Dust 0.2.0 sends no counts. */
+function resultText(
+  { cols, rows, rows_read = 0, rows_written = 0, query_duration_ms = 0 }: StmtResult,
+): string {
+  const columns = JSON.stringify(cols.map(({ name }) => name));
+  const values = rows.map((row) => `[${row.map(valueText).join()}]`).join();
+  const counts = JSON.stringify({ rows_read, rows_written, query_duration_ms }).slice(1);
+  return `{"results":{"columns":${columns},"rows":[${values}],${counts}}`;
+}
+
+function valueText(value: JsonValue): string {
+  switch (value.type) {
+    case "null":
+      return "null";
+    case "integer":
+      return value.value;
+    case "text":
+      return JSON.stringify(value.value);
+    case "blob":
+      return JSON.stringify({ base64: value.base64 });
+    case "float": {
+      // An infinity becomes null. The fraction tells a float from an integer.
+      const text = Object.is(value.value, -0) ? "-0" : JSON.stringify(value.value);
+      return INTEGER.test(text) ? `${text}.0` : text;
+    }
+  }
+}
