@@ -1,6 +1,13 @@
 /** state_machine/sql/statement_boundaries_test.ts compares the boundaries with SQLite's own. */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { findStatement, firstKeyword, firstTokens, isBlank, isScript } from "./statements.ts";
+import {
+  findStatement,
+  firstKeyword,
+  firstTokens,
+  isBlank,
+  isScript,
+  mainKeyword,
+} from "./statements.ts";
 
 Deno.test("firstKeyword() and isBlank() read any text as released apply versions do (F3)", () => {
   const cases = {
@@ -17,6 +24,16 @@ Deno.test("firstKeyword() and isBlank() read any text as released apply versions
   for (const [sql, word] of Object.entries(cases)) strictEqual(firstKeyword(sql), word, sql);
   for (const sql of ["", "; \v\x1a", "/*", "-- a", "\ufeff"]) ok(isBlank(sql), sql);
   for (const sql of ["/", "-", "\u00a0", "\x7f", "'"]) ok(!isBlank(sql), sql);
+});
+
+Deno.test("mainKeyword() skips a WITH clause", () => {
+  const cases = {
+    "/* a */ update t SET a=(1)": "UPDATE",
+    "WITH RECURSIVE a(x) AS (SELECT (1), ')'), b AS MATERIALIZED (VALUES(1))insert": "INSERT",
+    "WITH replace AS (SELECT 1) /* ) */ SELECT (1) x": "SELECT",
+    "WITH a AS (": "WITH",
+  };
+  for (const [sql, word] of Object.entries(cases)) strictEqual(mainKeyword(sql), word, sql);
 });
 
 Deno.test("firstTokens() stops at the count or at a semicolon", () => {

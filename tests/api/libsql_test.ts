@@ -76,7 +76,7 @@ Deno.test("libSQL clients can write and read, and receive types and errors", asy
     code: "SQLITE_CONSTRAINT",
     message: /UNIQUE constraint failed: t\.a/,
   });
-  await rejects(stream.run("SELEC"), { code: "SQL_INPUT_ERROR", message: /syntax error/ });
+  await rejects(stream.run("SELEC"), { code: "SQL_PARSE_ERROR", message: /syntax error/ });
   await rejects(stream.run("SELECT 1; DROP TABLE t"), { code: "SQL_MANY_STATEMENTS" });
   // Regression: the parameter was bound as NULL.
   await rejects(stream.run(["INSERT INTO t(a, r) VALUES(:a, :r)", { a: 3, R: 1 }]), {

@@ -117,9 +117,9 @@ async function exercise(client: Client): Promise<void> {
   ok(!await stream.getAutocommit());
   await stream.run("COMMIT");
   ok(await stream.getAutocommit());
-  const { rows, columnDecltypes } = await stream.query("SELECT a, b, -9e999 FROM v ORDER BY rowid");
+  const { rows, columnDecltypes } = await stream.query("SELECT a, b, -1.5 FROM v ORDER BY rowid");
   deepStrictEqual(rows.map((row) => row[0]), values);
-  deepStrictEqual([rows[0]?.[2], columnDecltypes], [-Infinity, [undefined, "TEXT", undefined]]);
+  deepStrictEqual([rows[0]?.[2], columnDecltypes], [-1.5, [undefined, "TEXT", undefined]]);
   await rejects(stream.run("INSERT INTO v(a) VALUES(1.5)"), { code: "SQLITE_CONSTRAINT" });
   deepStrictEqual(await stream.describe("SELECT b FROM v WHERE a IN (:x, ?)"), {
     paramNames: [":x", undefined],
@@ -132,7 +132,7 @@ async function exercise(client: Client): Promise<void> {
     const many = first.query(
       "WITH RECURSIVE c(n) AS (VALUES(1) UNION ALL SELECT n+1 FROM c LIMIT 2500) SELECT n FROM c",
     );
-    const failed = rejects(second.run("SELEC"), { code: "SQL_INPUT_ERROR" });
+    const failed = rejects(second.run("SELEC"), { code: "SQL_PARSE_ERROR" });
     const skipped = batch.step().condition(BatchCond.ok(second)).queryValue("SELECT 1");
     const either = BatchCond.or(batch, [
       BatchCond.not(BatchCond.ok(first)),
@@ -171,6 +171,10 @@ for (const [name, flags] of SERVERS) {
       await exercise(clientOn(connect(node, ["hrana3"])));
       await exercise(clientOn(connect(node, ["hrana3-protobuf"])));
       await exercise(protobufOverHttp(node));
+      const binary = protobufOverHttp(node);
+      await binary.getVersion();
+      strictEqual((await binary.openStream().queryValue("SELECT -9e999")).value, -Infinity);
+      binary.close();
       for (
         const [protocols, version] of [[["x", "hrana2"], 2], [["hrana1"], 1], [[], 1]] as const
       ) {
@@ -435,8 +439,8 @@ Deno.test("The other routes of libSQL's server are served, or refused with a rea
     .map((sql) => ({ stmt: { sql } }));
   const { result } = JSON.parse((await post(node, "/v1/batch", { batch: { steps } }))[1]);
   strictEqual(result.step_results[0].affected_row_count, 1);
-  strictEqual(result.step_errors[3].code, "SQL_INPUT_ERROR");
-  for (const [stmt, code] of [[{ sql: "SELEC" }, "SQL_INPUT_ERROR"], [{}, "HRANA_PROTO_ERROR"]]) {
+  strictEqual(result.step_errors[3].code, "SQL_PARSE_ERROR");
+  for (const [stmt, code] of [[{ sql: "SELEC" }, "SQL_PARSE_ERROR"], [{}, "HRANA_PROTO_ERROR"]]) {
     const [status, text] = await post(node, "/v1/execute", { stmt });
     deepStrictEqual([status, JSON.parse(text).code], [400, code]);
   }

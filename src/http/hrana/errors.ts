@@ -152,7 +152,8 @@ export function statementError(
 
 /** `parameter` is its name, or its number from 1. */
 export function missingArgument(parameter: string): HranaError {
-  const message = `Arguments do not match SQL parameters: value for parameter ${parameter} not found`;
+  const message =
+    `Arguments do not match SQL parameters: value for parameter ${parameter} not found`;
   return { message, code: "ARGS_INVALID" };
 }
 

@@ -60,7 +60,9 @@ export class FirstApiRequest {
     const results: readonly (StmtResult | null)[] = response.result.step_results;
     const errors: readonly (HranaError | null)[] = response.result.step_errors;
     const [from, to] = this.#isWrapped ? [1, results.length - 1] : [0, results.length];
-    const whole = errors.find((each, at) => each && (at < from || at >= to || !isClientError(each)));
+    const whole = errors.find((each, at) =>
+      each && (at < from || at >= to || !isClientError(each))
+    );
     if (whole) return failure(whole);
     const members = results.map((result, at) => {
       const stepError = errors[at];

@@ -58,7 +58,10 @@ export class HranaEndpoint {
     const { responses } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
       const request = new FirstApiRequest(decodeBody(body));
-      const result = await this.#runAlone({ type: "batch", batch: { steps: request.steps } }, caller);
+      const result = await this.#runAlone(
+        { type: "batch", batch: { steps: request.steps } },
+        caller,
+      );
       const { status, text } = request.responseOf(result);
       if (status === 200) return this.#text(text, BARE_JSON_TYPE);
       return responses.text(text, { status, contentType: BARE_JSON_TYPE });

@@ -51,7 +51,10 @@ Deno.test("a pipeline returns a result per request, and keeps a transaction unti
   const first = await (await setup.post({ requests: [SELECT, BEGIN] })).json();
   deepStrictEqual(first.results[0], {
     type: "ok",
-    response: { type: "execute", result: JSON.parse(RESULT) },
+    response: {
+      type: "execute",
+      result: { ...JSON.parse(RESULT), rows_read: 0, rows_written: 0, query_duration_ms: 0 },
+    },
   });
   const { baton } = first;
   const second = await (await setup.post({ baton, requests: [] })).json();
@@ -152,7 +155,10 @@ Deno.test("after a transaction is aborted, no statement autocommits until the cl
 
 Deno.test("many large results, or one stored text in many statements, are rejected without crashing the node", async () => {
   const setup = new Setup();
-  const large = `{"cols":[],"rows":[[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]]}`;
+  const large = RESULT.replace(
+    '"rows":[',
+    `$&[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]`,
+  );
   setup.database.answer = { results: `[${large}]`, raftIndex: 7 };
   const { results } = await (await setup.post({ requests: [SELECT, SELECT] })).json();
   deepStrictEqual([results[0].type, results[1].error], ["ok", {

@@ -177,7 +177,9 @@ function dropNulls(value: Record<string, unknown>): void {
   for (const [name, member] of Object.entries(value)) {
     if (member === null) value[name] = undefined;
     // Rows contain no JSON null, and are most of a result.
-    else if (typeof member === "object" && name !== "rows" && name !== "row")  dropNulls(Object(member));
+    else if (typeof member === "object" && name !== "rows" && name !== "row") {
+      dropNulls(Object(member));
+    }
   }
 }
 

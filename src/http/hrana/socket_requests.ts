@@ -3,12 +3,7 @@ import { SOCKET_STREAMS_MAX, SOCKET_TEXTS_CHARACTERS_MAX, SOCKET_TEXTS_MAX } fro
 import type { CallerOptions } from "./caller.ts";
 import type { HranaError } from "./errors.ts";
 import { assertBatchSize, protocolError, readRequest } from "./request.ts";
-import {
-  errorResult,
-  integerOf,
-  okResult,
-  type Unchecked,
-} from "./socket_messages.ts";
+import { errorResult, integerOf, okResult, type Unchecked } from "./socket_messages.ts";
 import { SocketStream, type SocketStreamOptions } from "./socket_stream.ts";
 
 const TOO_MANY_STREAMS = errorResult({

@@ -156,7 +156,9 @@ export class SocketSession implements SocketListener {
     const request: Unchecked = Object(message.request);
     const result = this.#requests.start(request, this.#user);
     const isFetch = request.type === "fetch_cursor";
-    return Promise.resolve(result).then((text) => this.#send(responseMessage(id, text), { isFetch }));
+    return Promise.resolve(result).then((text) =>
+      this.#send(responseMessage(id, text), { isFetch })
+    );
   }
 
   #send(json: string, { isFetch = false } = {}): void {

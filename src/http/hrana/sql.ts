@@ -152,7 +152,10 @@ export class HranaSql {
       return outcomes;
     } catch (error) {
       if (!isStatementFailure(error)) throw error;
-      return [...outcomes.slice(0, stmts.length - 1), { kind: "error", error: requestError(error) }];
+      return [...outcomes.slice(0, stmts.length - 1), {
+        kind: "error",
+        error: requestError(error),
+      }];
     }
   }
 }

@@ -8,7 +8,7 @@ Deno.test("validateStatement() finds a parameter without a value, ignoring quote
   for (const [parameter, sql] of Object.entries(missing)) {
     match(
       validateStatement({ sql, named_args })?.error.message ?? "",
-      new RegExp(`\\${parameter}$`),
+      new RegExp(`\\${parameter} not found$`),
     );
   }
   const quoted = `SELECT ':b', "@b", [$b], \`:b\`, x'00' /* :b */, x$b, $a, @é$1, :a -- :b`;

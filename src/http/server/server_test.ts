@@ -362,18 +362,32 @@ Deno.test("deno: SQL that the client aborts midway is not run, although over HTT
   deepStrictEqual(sent.map(({ text }) => decodeBody(text)), [half + rest, half + rest]);
 });
 
-// Java's HttpClient sends such requests over plain HTTP.
-Deno.test("a first request with both a body and an Upgrade header is served", async () => {
+// Over plain HTTP, Java's HttpClient asks for HTTP/2 in every request of a connection.
+Deno.test("requests with both a body and an Upgrade header are served", async () => {
   const upgrade = [
     "Connection: Upgrade, HTTP2-Settings",
     "HTTP2-Settings: AAEAAEAA",
     "Upgrade: h2c",
   ];
-  const length = ["Content-Length: 5", "Connection: close"];
-  const request = head("POST /db/query HTTP/1.1", ...upgrade, ...length) + '["x"]';
+  const post = [head("POST /db/query HTTP/1.1", ...upgrade, "Content-Length: 5"), '["x"]'];
+  const get = [head("GET /db/query?q=x HTTP/1.1", ...upgrade, "Content-Length: 0")];
   for (const kind of ["deno", "node"] as const) {
     await using setup = await setUp(kind);
-    match(await exchange(setup, request), /^HTTP\/1.1 200 /, kind);
-    strictEqual(setup.database.calls.length, 1);
+    const { hostname, port } = setup.server;
+    for (const requests of [[post, post], [get, post]]) {
+      using connection = await Deno.connect({ hostname, port });
+      const reader = connection.readable.getReader();
+      for (const parts of requests) {
+        for (const part of parts) await connection.write(new TextEncoder().encode(part));
+        let response = "";
+        while (!/\r\n\r\n.*\}(\r\n0\r\n\r\n)?$/s.test(response)) {
+          const { value } = await reader.read();
+          ok(value !== undefined, `${kind}: the connection was closed after ${response}`);
+          response += new TextDecoder().decode(value);
+        }
+        match(response, /HTTP\/1.1 200 /, kind);
+      }
+    }
+    strictEqual(setup.database.calls.length, 4);
   }
 });

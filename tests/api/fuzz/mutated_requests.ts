@@ -70,6 +70,7 @@ export class MutatedRequests {
       ["Hrana JSON", () => this.#hrana(JSON_ENCODING)],
       ["Hrana Protobuf", () => this.#hrana(PROTOBUF_ENCODING)],
       ["Hrana 1", () => this.#hrana1()],
+      ["libSQL's first API", () => this.#firstApi()],
       ["baton", () => this.#baton()],
       ["WebSocket JSON", () => this.#socket(JSON_ENCODING)],
       ["WebSocket Protobuf", () => this.#socket(PROTOBUF_ENCODING)],
@@ -127,6 +128,15 @@ export class MutatedRequests {
       path: `${route}?${this.#parameters()}`,
       body: this.#mutatedJson(JSON.stringify(body)),
     });
+  }
+
+  #firstApi(): Promise<string> {
+    const statements = [
+      this.#random.pick(valid.SQL),
+      { q: "SELECT ?, ?, ?, ?", params: [1.5, "a", null, { base64: "AP8" }] },
+      { q: "SELECT :a", params: { a: true } },
+    ];
+    return this.#send({ path: "/", body: this.#mutatedJson(JSON.stringify({ statements })) });
   }
 
   #statement(): Statement {
