@@ -322,9 +322,9 @@ Deno.test("A follower serves WebSockets and Protobuf, and leaves no lock on the 
     ...execute(text(1, "COMMIT")),
   ]);
   await (await fetch(`${node.url}/v3-protobuf/pipeline`, { method: "POST", body })).bytes();
-  const sql = "DELETE FROM t RETURNING iif(typeof(a) = 'real', a, hex(a))";
+  const sql = "DELETE FROM t RETURNING iif(typeof(a) = 'real', quote(a), hex(a))";
   const { result } = JSON.parse((await post(node, "/v1/execute", { stmt: { sql } }))[1]);
-  deepStrictEqual([result.rows[0][0].value, result.rows[1][0].value], [-Infinity, "EFBBBF61"]);
+  deepStrictEqual([result.rows[0][0].value, result.rows[1][0].value], ["-9.0e+999", "EFBBBF61"]);
 
   (await (await RawSocket.open(node)).lock()).socket.terminate();
   await assertUnlocked(leader.node);

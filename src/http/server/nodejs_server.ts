@@ -92,7 +92,7 @@ export class NodejsServer implements HttpServer {
   /** Without `server`, it serves only the connections that are passed to `adopt`. */
   constructor(
     options: NodejsServerOptions & { readonly guard: SocketGuard },
-    server: Server | TlsServer = createServer(SERVER_OPTIONS),
+    server: Server | TlsServer = createAdoptingServer(),
   ) {
     const { clients, crash } = options;
     const isSecure = options.certificate !== undefined;
@@ -238,6 +238,14 @@ export class NodejsServer implements HttpServer {
       else socket.destroy();
     });
   }
+}
+
+/**
+ * A server without a port of its own. Deno's would close each connection after one response, in spite
+ * of `Connection: keep-alive`, because it takes a server that is not listening to be shutting down.
+ */
+function createAdoptingServer(): Server {
+  return Object.defineProperty(createServer(SERVER_OPTIONS), "listening", { value: true });
 }
 
 /**

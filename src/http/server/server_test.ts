@@ -363,10 +363,10 @@ Deno.test("deno: SQL that the client aborts midway is not run, although over HTT
 });
 
 // Over plain HTTP, Java's HttpClient asks for HTTP/2 in every request of a connection.
-Deno.test("requests with both a body and an Upgrade header are served", async () => {
+Deno.test("requests with an Upgrade header are served, with their body and on one connection", async () => {
   const upgrade = [
     "Connection: Upgrade, HTTP2-Settings",
-    "HTTP2-Settings: AAEAAEAA",
+    "HTTP2-Settings: AAEAAEAAAAIAAAAAAAMAAAAAAAQBAAAAAAUAAEAAAAYABgAA",
     "Upgrade: h2c",
   ];
   const post = [head("POST /db/query HTTP/1.1", ...upgrade, "Content-Length: 5"), '["x"]'];
