@@ -258,14 +258,12 @@ Deno.test("libSQL's protocol through a follower", async (test) => {
 
   await test.step("POST / writes nothing if a statement or the request is bad", async () => {
     const write = "DELETE FROM t";
-    for (
-      const statements of [[write, "SELECT * FROM u", write], [
-        "BEGIN",
-        write,
-        "DROP TABLE u",
-        "END",
-      ]]
-    ) {
+    const failing = [
+      [write, "SELECT * FROM u", write],
+      ["BEGIN", write, "DROP TABLE u", "END"],
+      [write, "SAVEPOINT s", "DROP TABLE u", "RELEASE s"],
+    ];
+    for (const statements of failing) {
       const [status, text] = await post(node, "/", { statements });
       deepStrictEqual(
         [status, JSON.parse(text).slice(-2)],

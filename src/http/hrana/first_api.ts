@@ -3,7 +3,8 @@
  * batch, and the batch's result to its response.
  */
 import { isScript } from "../../sql_text/statements.ts";
-import { opensTransaction, transactionControlOf } from "./control.ts";
+import { controlOf } from "../../sql_text/transaction_scope.ts";
+import { opensTransaction } from "./control.ts";
 import { type HranaError, isClientError, plainMessage } from "./errors.ts";
 import { assertShape } from "./json_shape.ts";
 import type { JsonValue } from "./protobuf.ts";
@@ -40,12 +41,12 @@ export class FirstApiRequest {
     const { statements } = Object(parse(body));
     if (!Array.isArray(statements)) throw protocolError("statements must be an array");
     const stmts = statements.map(stmtOf);
-    const controls = stmts.map(({ sql }) => sql).filter((sql) => transactionControlOf(sql));
+    const controls = stmts.map(({ sql }) => sql).filter((sql) => controlOf(sql) !== undefined);
     if (opensTransaction(controls.join("\n;"))) {
       throw protocolError("Query error: `interactive transaction not allowed in HTTP queries`");
     }
     // A single statement is atomic anyway, and may be one that no transaction allows, as VACUUM.
-    this.#isWrapped = stmts.length > 1 && controls.length === 0;
+    this.#isWrapped = stmts.length > 1 && controls.every(namesSavepoint);
     const all = this.#isWrapped ? [{ sql: "BEGIN" }, ...stmts, { sql: "COMMIT" }] : stmts;
     this.steps = all.map((stmt, at) => ({
       condition: at === 0 ? undefined : { type: "ok", step: at - 1 },
@@ -71,6 +72,11 @@ export class FirstApiRequest {
     });
     return { status: 200, text: `[${members.slice(from, to).join()}]` };
   }
+}
+
+function namesSavepoint(sql: string): boolean {
+  const control = controlOf(sql);
+  return control !== undefined && "name" in control;
 }
 
 function parse(body: string): unknown {
