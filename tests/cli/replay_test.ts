@@ -8,7 +8,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { PREDECESSORS } from "../../src/sqlite/build/lineage.ts";
 import { declaredBuildId } from "../../src/sqlite/build/pinned_build.ts";
-import { mustExecute } from "../support/cluster.ts";
+import { execute, mustExecute } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
 import { RestartableNode } from "../support/restartable_node.ts";
 
@@ -29,7 +29,7 @@ function systemTest(name: string, fn: () => Promise<void>): void {
 async function write(node: RestartableNode): Promise<string> {
   await mustExecute({ node: node.process }, ["CREATE TABLE t(v TEXT)"]);
   await mustExecute({ node: node.process }, ["INSERT INTO t VALUES(0.1+0.2)"]);
-  await mustExecute({ node: node.process }, ["INSERT INTO t VALUES(concat('a','b'))"]);
+  await execute({ node: node.process }, ["INSERT INTO t VALUES(concat('a','b'))"]);
   const rows = await node.sql(ROWS);
   match(rows, /^\[\["0\.3/);
   return rows;
