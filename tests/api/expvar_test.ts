@@ -1,5 +1,5 @@
 /** Checks that the counters of /debug/vars count the events that their names say. */
-import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import {
   eventually,
   execute,
@@ -26,7 +26,8 @@ Deno.test("/debug/vars counts snapshots, joins, forwarded and queued writes, and
   await using cluster = await TestCluster.start(1, { flags: STEADY_LEADER });
   const leader = await cluster.leader();
   await mustExecute(leader, ["CREATE TABLE t (a)"]);
-  await execute(leader, ["DELETE FROM t", "DELETE FROM missing"], "?transaction");
+  const failing = ["DELETE FROM t", "DELETE FROM missing"];
+  match(await execute(leader, failing, "?transaction"), /no such table/);
   const file = await (await fetch(`${leader.node.url}/db/backup`)).arrayBuffer();
   await post(leader, "/boot", file);
   deepStrictEqual(await counts(leader, "store", "num_backups num_boots num_loads"), [1, 1, 1]);

@@ -2,7 +2,14 @@
 import { match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { LibsqlDatabase } from "../../src/sqlite/testing/vectors.ts";
-import { execute, mustExecute, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
+import {
+  execute,
+  type Member,
+  mustExecute,
+  STEADY_LEADER,
+  TestCluster,
+  values,
+} from "../support/cluster.ts";
 
 const BODY_BYTES_MAX = 1024 * 1024;
 /** Makes a script too large for one log entry. */
@@ -12,7 +19,7 @@ const NEAREST = "SELECT group_concat(id) FROM vector_top_k('nearest', '[1,0]', 9
 const TABLES = "SELECT group_concat(name) FROM sqlite_schema WHERE type = 'table'";
 
 /** @returns a file that libSQL has written, and a dump of all its tables. */
-function fromLibsql(path) {
+function fromLibsql(path: string) {
   using libsql = new LibsqlDatabase(path);
   libsql.exec(`CREATE TABLE movie(v F32_BLOB(2));
     CREATE INDEX nearest ON movie(libsql_vector_idx(v, 'metric=cosine'));
@@ -29,7 +36,7 @@ function fromLibsql(path) {
   return { file: Deno.readFileSync(path), dump: `BEGIN;\n${dump.join(";\n")};\nCOMMIT;\n` };
 }
 
-function d1Export(parentId) {
+function d1Export(parentId: number) {
   return `PRAGMA defer_foreign_keys=TRUE;
     CREATE TABLE child(p REFERENCES parent ON DELETE CASCADE);
     INSERT INTO child VALUES(1), (2);
@@ -45,11 +52,12 @@ Deno.test("A cluster loads what libSQL and D1 export", async (test) => {
   const flags = [...STEADY_LEADER, "--fk", `--http-max-body=${BODY_BYTES_MAX}`];
   await using cluster = await TestCluster.start(3, { flags });
   const leader = await cluster.leader();
-  const [follower] = cluster.others(leader);
-  const load = async (body) =>
+  const [follower] = cluster.others(leader) as [Member];
+  const load = async (body: BodyInit) =>
     await (await fetch(`${follower.node.url}/db/load`, { method: "POST", body })).text();
-  const mustLoad = async (body) => match(await load(body), /^\{"results":\[(?!.*"error")/);
-  const assertNearest = async (ids) => {
+  const mustLoad = async (body: BodyInit) =>
+    match(await load(body), /^\{"results":\[(?!.*"error")/);
+  const assertNearest = async (ids: string) => {
     for (const member of cluster.members) {
       strictEqual(await values(member, NEAREST), `[["${ids}"]]`);
     }

@@ -29,7 +29,8 @@ function systemTest(name: string, fn: () => Promise<void>): void {
 async function write(node: RestartableNode): Promise<string> {
   await mustExecute({ node: node.process }, ["CREATE TABLE t(v TEXT)"]);
   await mustExecute({ node: node.process }, ["INSERT INTO t VALUES(0.1+0.2)"]);
-  await execute({ node: node.process }, ["INSERT INTO t VALUES(concat('a','b'))"]);
+  const concat = await execute({ node: node.process }, ["INSERT INTO t VALUES(concat('a','b'))"]);
+  match(concat, /rows_affected|no such function/);
   const rows = await node.sql(ROWS);
   match(rows, /^\[\["0\.3/);
   return rows;

@@ -52,7 +52,7 @@ export function mayEndTransaction(sql: string): boolean {
 
 /**
  * The kind of `sql` if it is a single statement that can begin or end the stream's transaction.
- * SQLite never sees most of these, so one that runs on into other SQL, for want of a semicolon,
+ * SQLite never sees most of these, so one that runs on into other SQL, without a semicolon,
  * does not count. It then gets SQLite's syntax error.
  */
 export function transactionControlOf(

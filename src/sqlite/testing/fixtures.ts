@@ -7,6 +7,7 @@ import { Connection } from "../connection.ts";
 import type { Library } from "../library.ts";
 import type { LibraryLocation } from "../library_location.ts";
 import { findLibrary } from "../loader.ts";
+import type { BindValue, ReadValue } from "../values.ts";
 
 let found: { readonly library: Library; readonly location: LibraryLocation } | undefined;
 
@@ -42,4 +43,15 @@ export class TemporaryFolder implements Disposable {
 /** The name and options of a test that needs the patches of the pinned build. */
 export function pinnedOnly(name: string): ReturnType<typeof testUnless> {
   return testUnless(testLibrary().isPinned ? undefined : "needs the pinned SQLite", name);
+}
+
+/** Runs a query. @returns the values of all its rows in one list. */
+export type FlatQuery = (sql: string, ...values: readonly BindValue[]) => ReadValue[];
+
+/** Registers a test that needs the pinned build, and gives it an empty database. */
+export function testInMemory(name: string, run: (db: Connection, query: FlatQuery) => void): void {
+  Deno.test(pinnedOnly(name), () => {
+    using db = openMemory();
+    run(db, (sql, ...values) => db.query(sql, ...values).flat());
+  });
 }

@@ -2,6 +2,7 @@
 import { deepStrictEqual, match, notStrictEqual, strictEqual } from "node:assert/strict";
 import { NEW_CONNECTION } from "../../command/connection_state.ts";
 import { ADDED_FUNCTIONS, ADDED_MODULES } from "../sql/sql_policy.ts";
+import type { EntrySettings } from "../testing/fixtures.ts";
 import { TestDatabase } from "../testing/test_database.ts";
 
 Deno.test("An entry of an earlier apply version does not find the added SQL (F3)", () => {
@@ -14,7 +15,7 @@ Deno.test("An entry of an earlier apply version does not find the added SQL (F3)
   const uses = ["INSERT INTO t DEFAULT VALUES", "SELECT * FROM v", "SELECT 'a' REGEXP 'a'"];
   for (const applyVersion of [1, 2]) {
     deepStrictEqual(database.write(uses), [[], [[1], [2]], [[1]]]);
-    const write = (statements) => database.write(statements, { applyVersion });
+    const write = (statements: string[]) => database.write(statements, { applyVersion });
     deepStrictEqual(write([columns]), ["no such table: main.generate_series"]);
     deepStrictEqual(write(uses), [
       "unknown function: uuid4()",
@@ -55,18 +56,19 @@ Deno.test("The added SQL works in defaults, checks, indexes, views and triggers"
 });
 
 Deno.test("uuid4() and uuid7() in a write depend only on its seed and time (Q4, Q9)", () => {
-  const uuids = (seed) => {
+  const uuids = (seed: bigint) => {
     using database = new TestDatabase();
     return database.write(["SELECT uuid4(), uuid7()"], { seed, nowMs: 0x0190_1234_5678 }).flat(2);
   };
   deepStrictEqual(uuids(1n), uuids(1n));
   notStrictEqual(uuids(1n)[0], uuids(2n)[0]);
-  match(uuids(1n)[1], /^01901234-5678-7/);
+  match(`${uuids(1n)[1]}`, /^01901234-5678-7/);
 });
 
 Deno.test("Requests without a connection share last_insert_rowid() from apply version 3 on", () => {
   using database = new TestDatabase();
-  const last = (settings) => database.write(["SELECT last_insert_rowid()"], settings)[0][0][0];
+  const last = (settings: EntrySettings = {}) =>
+    database.write(["SELECT last_insert_rowid()"], settings).flat(2)[0];
   database.write(["CREATE TABLE p(a)", "CREATE TABLE c(p)", "INSERT INTO p(rowid) VALUES(7)"]);
   deepStrictEqual([last(), last({ applyVersion: 2 }), last({ connection: NEW_CONNECTION })], [
     7,

@@ -43,7 +43,7 @@ export interface TalkDialerOptions {
 /** Opens Talk streams. The caller limits how long that may take. */
 export class TalkDialer {
   readonly #options: TalkDialerOptions;
-  /** The addresses whose last stream was ended by something that the framer cannot read. */
+  /** The addresses whose last stream closed on something that the framer cannot read. */
   readonly #unusual = new Set<string>();
 
   constructor(options: TalkDialerOptions) {

@@ -40,8 +40,8 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
   }),
   bug("version_2_before_its_level", "an old node can apply every entry until the level rises", {
     in: "src/command/feature_level.ts",
-    find: "return level >= 2 ? 2 : 1;",
-    replace: "return level >= 1 ? 2 : 1;",
+    find: "return Math.min(level, 3);",
+    replace: "return Math.max(level, 2);",
   }),
   bug("no_barriers_under_an_old_leader", "a follower needs no status call to make progress", {
     in: "src/node/runaway/waiting_follower.ts",

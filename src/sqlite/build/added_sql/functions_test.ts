@@ -3,67 +3,68 @@ import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/str
 import { createHash } from "node:crypto";
 import { createFunction } from "../../hooks/functions.ts";
 import { showAddedSql } from "../../settings.ts";
-import { openMemory, pinnedOnly } from "../../testing/fixtures.ts";
+import { testInMemory } from "../../testing/fixtures.ts";
+import type { BindValue } from "../../values.ts";
 
-function test(name, fn) {
-  Deno.test({
-    ...pinnedOnly(name),
-    fn: () => {
-      using db = openMemory();
-      fn((sql, ...values) => db.query(`SELECT ${sql}`, ...values).flat(), db);
-    },
-  });
-}
+testInMemory(
+  "md5(), sha1() and sha256() agree with node:crypto at every length of padding",
+  (_, query) => {
+    const hashes = (value: BindValue) =>
+      query("SELECT lower(hex(md5(?1))), sha1(?1), lower(hex(sha256(?1)))", value);
+    const expected = (data: string | Uint8Array) =>
+      ["md5", "sha1", "sha256"].map((name) => createHash(name).update(data).digest("hex"));
+    for (let size = 0; size < 200; size++) {
+      const bytes = Uint8Array.from({ length: size }, (_, at) => at * 7 + size);
+      deepStrictEqual(hashes(bytes), expected(bytes));
+    }
+    deepStrictEqual([hashes("é\0b"), hashes(15)], [expected("é\0b"), expected("15")]);
+    deepStrictEqual(query("SELECT md5(NULL), sha1(NULL), sha256(NULL)"), [null, null, null]);
+  },
+);
 
-test("md5(), sha1() and sha256() agree with node:crypto at every length of padding", (select) => {
-  const hashes = (value) => select("lower(hex(md5(?1))), sha1(?1), lower(hex(sha256(?1)))", value);
-  const expected = (data) =>
-    ["md5", "sha1", "sha256"].map((name) => createHash(name).update(data).digest("hex"));
-  for (let size = 0; size < 200; size++) {
-    const bytes = Uint8Array.from({ length: size }, (_, at) => at * 7 + size);
-    deepStrictEqual(hashes(bytes), expected(bytes));
-  }
-  deepStrictEqual([hashes("é\0b"), hashes(15)], [expected("é\0b"), expected("15")]);
-  deepStrictEqual(select("md5(NULL), sha1(NULL), sha256(NULL)"), [null, null, null]);
-});
-
-test("generate_series() gives the rows of SQLite's shell", (select) => {
-  const series = (list) => select(`* FROM generate_series(${list}) LIMIT 4`).join();
+testInMemory("generate_series() gives the rows of SQLite's shell", (_, query) => {
+  const series = (list: string) => query(`SELECT * FROM generate_series(${list}) LIMIT 4`).join();
   deepStrictEqual(
     ["1,3", "5,1,-2", "1,5,-2", "1,3,0", "1.5,2.5", "1,NULL", "3,1", "4294967294"].map(series),
     ["1,2,3", "5,3,1", "", "1,2,3", "1,2", "", "", "4294967294,4294967295"],
   );
   const [low, high] = [-(2n ** 63n), 2n ** 63n - 1n];
   strictEqual(series(`${low}, ${high}, ${high}`), `${low},-1,${high - 1n}`);
-  deepStrictEqual(select("b.value FROM generate_series(a.value, 2) b, generate_series(1, 2) a"), [
-    1,
-    2,
-    2,
-  ]);
-  throws(() => select("* FROM generate_series"), /first argument .* missing/);
+  deepStrictEqual(
+    query("SELECT b.value FROM generate_series(a.value, 2) b, generate_series(1, 2) a"),
+    [
+      1,
+      2,
+      2,
+    ],
+  );
+  throws(() => query("SELECT * FROM generate_series"), /first argument .* missing/);
 });
 
-test("median(), percentile(), soundex() and the UUIDs work", (select) => {
-  const sql = "median(value) || ' ' || percentile(value, 25) FROM generate_series(1, 4)";
-  deepStrictEqual([...select(sql), ...select("soundex('Robert')")], ["2.5 1.75", "R163"]);
-  const [first, second, timed] = select("uuid4(), uuid4(), uuid7()");
-  match(first, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
+testInMemory("median(), percentile(), soundex() and the UUIDs work", (_, query) => {
+  const sql = "SELECT median(value) || ' ' || percentile(value, 25) FROM generate_series(1, 4)";
+  deepStrictEqual([...query(sql), ...query("SELECT soundex('Robert')")], ["2.5 1.75", "R163"]);
+  const [first, second, timed] = query("SELECT uuid4(), uuid4(), uuid7()");
+  match(`${first}`, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
   ok(first !== second);
-  match(timed, /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
+  match(`${timed}`, /^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
 });
 
-test("An extension's function wins, whether the added SQL is shown or hidden", (select, db) => {
-  createFunction(db, { name: "sha1", argumentCount: -1 }, () => "own");
-  for (const isShown of [true, false, true]) {
-    showAddedSql(db, { isShown });
-    deepStrictEqual(select("sha1('a')"), ["own"]);
-  }
-});
+testInMemory(
+  "An extension's function wins, whether the added SQL is shown or hidden",
+  (db, query) => {
+    createFunction(db, { name: "sha1", argumentCount: -1 }, () => "own");
+    for (const isShown of [true, false, true]) {
+      showAddedSql(db, { isShown });
+      deepStrictEqual(query("SELECT sha1('a')"), ["own"]);
+    }
+  },
+);
 
-test("A stored schema that uses an added name in another way still opens", (select, db) => {
+testInMemory("A stored schema that uses an added name in another way still opens", (db, query) => {
   db.exec(`CREATE TABLE t(a); INSERT INTO t VALUES(1); PRAGMA writable_schema=ON;
     UPDATE sqlite_schema SET sql = 'CREATE TABLE t(a CHECK(md5(a, 2) AND median(a)))';
     PRAGMA writable_schema=RESET`);
-  deepStrictEqual(select("a FROM t"), [1]);
+  deepStrictEqual(query("SELECT a FROM t"), [1]);
   throws(() => db.exec("INSERT INTO t VALUES(2)"), /unknown function/);
 });

@@ -2,6 +2,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { messageOf } from "../../../base/errors.ts";
 import { testSeed } from "../../../base/testing/seed.ts";
+import type { Connection } from "../../connection.ts";
 import { openMemory, pinnedOnly, testLibrary } from "../../testing/fixtures.ts";
 import { LibsqlDatabase, randomNumbers, randomVector } from "../../testing/vectors.ts";
 
@@ -16,15 +17,21 @@ const BAD = [
   "'[' || replace(hex(zeroblob(65536)), '00', '1,') || '1]'",
 ];
 
-function expressions(count) {
+interface Expression {
+  readonly sql: string;
+  /** The function whose blob the result shows. */
+  readonly type?: string;
+}
+
+function expressions(count: number): Expression[] {
   const random = randomNumbers(testSeed());
-  const below = (end) => Math.floor(random() * end);
-  const pick = (list) => list[below(list.length)];
+  const below = (end: number) => Math.floor(random() * end);
+  const pick = <Item>(list: readonly Item[]) => list[below(list.length)] as Item;
   const number = () =>
     random() < 0.15 ? pick(EDGES) : ((random() - 0.5) * 10 ** below(3)).toFixed(below(9));
-  const text = (size) =>
+  const text = (size: number) =>
     `'${pick(["", " "])}[${Array.from({ length: size }, number).join(pick([",", ", ", " ,\n"]))}]'`;
-  const source = (size) =>
+  const source = (size: number) =>
     random() < 0.1 ? pick(BAD) : pick([
       () => text(size),
       () => `x'${randomVector(random, size).toHex()}'`,
@@ -33,7 +40,7 @@ function expressions(count) {
   return Array.from({ length: count }, () => {
     const [size, type] = [pick([below(9), below(40), below(400)]), pick(TYPES)];
     const other = random() < 0.1 ? source(size + below(2)) : `${type}(${source(size)})`;
-    return pick([
+    return pick<() => Expression>([
       () => ({ sql: `hex(${type}(${source(size)}))`, type }),
       () => ({ sql: `vector_extract(${source(size)})` }),
       () => ({ sql: `vector_distance_cos(${type}(${source(size)}), ${other})` }),
@@ -42,17 +49,17 @@ function expressions(count) {
   });
 }
 
-function outcome(database, { sql, type }) {
+function outcome(database: Connection | LibsqlDatabase, { sql, type }: Expression): unknown {
   let value;
   try {
-    value = database.query(`SELECT ${sql}`)[0][0];
+    value = database.query(`SELECT ${sql}`)[0]?.[0];
   } catch (error) {
     return `error: ${messageOf(error)}`;
   }
-  if (type !== "vector8") return value?.value ?? value;
+  if (type !== "vector8") return value;
   // libSQL leaves the padding of an 8-bit vector uninitialized.
-  const bytes = Uint8Array.fromHex(value);
-  return bytes.fill(0, bytes.length - 11 - bytes.at(-2), bytes.length - 11).toHex();
+  const bytes = Uint8Array.fromHex(`${value}`);
+  return bytes.fill(0, bytes.length - 11 - (bytes.at(-2) ?? 0), bytes.length - 11).toHex();
 }
 
 Deno.test({
@@ -64,8 +71,9 @@ Deno.test({
     for (const expression of expressions(1000)) {
       const [ours, theirs] = [outcome(dust, expression), outcome(libsql, expression)];
       if (`${theirs}`.startsWith("error")) errorCount += 1;
-      if (!Number.isFinite(theirs)) strictEqual(ours, theirs, expression.sql);
-      else ok(Math.abs(ours - theirs) <= 1e-5 * Math.max(1, theirs), `${ours} ${expression.sql}`);
+      const isClose = typeof ours === "number" && typeof theirs === "number" &&
+        Math.abs(ours - theirs) <= 1e-5 * Math.max(1, Math.min(ours, theirs));
+      if (!isClose) strictEqual(ours, theirs, expression.sql);
     }
     ok(errorCount > 50 && errorCount < 300, `${errorCount} errors`);
   },
@@ -75,7 +83,7 @@ Deno.test({
   ...pinnedOnly("A blob whose length contradicts its type is an error wherever it is read"),
   fn: () => {
     using db = openMemory();
-    const error = (sql) => outcome(db, { sql });
+    const error = (sql: string) => outcome(db, { sql });
     const size = "error: vector: unexpected data part size: type=1, dims=1, 6 != 4";
     strictEqual(error("vector_extract(zeroblob(6))"), size);
     strictEqual(error("vector_distance_l2(zeroblob(6), zeroblob(4))"), size);
@@ -88,8 +96,8 @@ Deno.test({
   ...pinnedOnly("Distances have the same bits with vector instructions and without"),
   fn: () => {
     using db = openMemory();
-    const distances = (isPortable) => {
-      const usesAvx2 = testLibrary().symbols.dust_choose_vector_code(isPortable ? 1 : 0);
+    const distances = (isPortable: boolean) => {
+      const usesAvx2 = testLibrary().symbols.dust_choose_vector_code?.(isPortable ? 1 : 0);
       ok(!isPortable || usesAvx2 === 0);
       const random = randomNumbers(1);
       return Array.from({ length: 600 }, (_, size) => {
@@ -101,7 +109,7 @@ Deno.test({
     const portable = distances(true);
     deepStrictEqual(distances(false), portable);
     // Stored results depend on these bits, so no build on any processor may change them.
-    const digest = db.query("SELECT sha1(?)", JSON.stringify(portable))[0][0];
+    const digest = db.query("SELECT sha1(?)", JSON.stringify(portable))[0]?.[0];
     strictEqual(digest, "34a195ea1da946d2df35db02db3b41ff14906934");
   },
 });
