@@ -115,7 +115,7 @@ async function checkTransaction({ page, own }: Scene): Promise<void> {
 /** Delays the page's requests for the schema. @returns the function that lets them through. */
 async function delaySchema(page: Page): Promise<() => void> {
   const { promise, resolve } = Promise.withResolvers<void>();
-  await page.route("**/pipeline", async (route) => {
+  await page.route(/\/pipeline\b/, async (route) => {
     if (route.request().postData()?.includes("pragma_table_list")) await promise;
     await route.continue();
   });
