@@ -1,5 +1,6 @@
 /** Data from libSQL and from Cloudflare D1, loaded into a cluster with foreign keys on. */
 import { match, ok, strictEqual } from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { LibsqlDatabase } from "../../src/sqlite/testing/vectors.ts";
 import {
@@ -16,6 +17,7 @@ const BODY_BYTES_MAX = 1024 * 1024;
 const PADDING = `-- ${"x".repeat(1000)}\n`.repeat(1100);
 
 const NEAREST = "SELECT group_concat(id) FROM vector_top_k('nearest', '[1,0]', 9)";
+const ENTRIES = "SELECT sum(ncell) FROM dbstat WHERE name = 'nearest'";
 const TABLES = "SELECT group_concat(name) FROM sqlite_schema WHERE type = 'table'";
 
 /** @returns a file that libSQL has written, and a dump of all its tables. */
@@ -34,6 +36,14 @@ function fromLibsql(path: string) {
     return [sql, ...rows.map((row) => `INSERT INTO ${name} VALUES(${row})`)];
   });
   return { file: Deno.readFileSync(path), dump: `BEGIN;\n${dump.join(";\n")};\nCOMMIT;\n` };
+}
+
+/** Deno's own SQLite has no vectors, and counts the entries of the smallest index. */
+function countAsPlainSqlite(folder: TemporaryFolder, backup: Uint8Array): unknown {
+  const path = folder.file(crypto.randomUUID());
+  Deno.writeFileSync(path, backup);
+  using plain = new DatabaseSync(path);
+  return plain.prepare("SELECT count(*) AS count FROM movie").get()?.count;
 }
 
 function d1Export(parentId: number) {
@@ -87,11 +97,13 @@ Deno.test("A cluster loads what libSQL and D1 export", async (test) => {
         leader,
         "SELECT count(*), max(vector_extract(v)) FROM movie WHERE v NOT NULL",
       );
+      if (query !== "?fmt=sql") strictEqual(countAsPlainSqlite(folder, backup), 4);
       await mustExecute(leader, ["DROP TABLE movie"]);
       await mustLoad(backup);
       const found =
         "SELECT count(*), max(vector_extract(v)) FROM vector_top_k('nearest', '[1,0]', 9) JOIN movie ON movie.rowid = id";
       strictEqual(await values(follower, found), before);
+      strictEqual(await values(follower, ENTRIES), "[[0]]");
     }
   });
 

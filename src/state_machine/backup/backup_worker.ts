@@ -21,6 +21,7 @@ import { fileStream } from "./file_stream.ts";
 import { BACKUP_CHUNK_BYTES, BACKUP_SPACE_CHECK_BYTES } from "../limits.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { removeSystemTables } from "./user_copy.ts";
+import { fillVectorIndexes } from "./vector_indexes.ts";
 
 /** `path` is the copy to convert. It is alone in its folder. */
 export interface BackupJob {
@@ -37,6 +38,7 @@ export async function makeBackup({ library: location, path, request }: BackupJob
   if (request.isChecked === true) checkDatabase(library, { path });
   removeSystemTables(library, path);
   const made = transform(library, path, request);
+  if (request.format !== "sql") fillVectorIndexes(library, made);
   return request.compress ? await compress(made) : made;
 }
 

@@ -13,6 +13,7 @@ import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { dropAllModules } from "../../sqlite/settings.ts";
 import { quoteName } from "../backup/sql_literal.ts";
 import { removeSystemTables } from "../backup/user_copy.ts";
+import { emptyVectorIndexes } from "../backup/vector_indexes.ts";
 import {
   checkForeignSchema,
   configureForChecks,
@@ -46,7 +47,7 @@ export function prepareFile(file: WorkFile): void {
       removeSystemTables(file.library, file.path);
       using connection = file.open();
       checkForeignSchema(connection);
-      dropVectorGraphs(connection);
+      emptyVectorIndexes(connection);
     });
   } catch (error) {
     throw error instanceof SqliteError && error.isCorruption ? corrupt(error.message) : error;
@@ -157,17 +158,6 @@ function reindex(connection: Connection, index: string): void {
     if ((error.extendedCode & 0xff) !== ResultCode.CONSTRAINT) return;
     throw refusal(`its index ${index} cannot be rebuilt: ${error.message}`);
   }
-}
-
-/**
- * libSQL keeps each vector index in a table, and lists those in another. Dust needs neither, and would
- * leave them out of date.
- */
-function dropVectorGraphs(connection: Connection): void {
-  const tables = connection.query(`SELECT name FROM sqlite_schema WHERE type='table' AND name IN (
-    SELECT name || '_shadow' FROM sqlite_schema WHERE type='index' AND sql LIKE '%libsql_vector_idx%'
-    UNION SELECT 'libsql_vector_meta_shadow')`);
-  for (const [name] of tables) connection.exec(`DROP TABLE main.${quoteName(String(name))}`);
 }
 
 function assertSound(finding: string): void {
