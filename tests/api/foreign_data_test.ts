@@ -1,7 +1,8 @@
 /** Data from libSQL and from Cloudflare D1, loaded into a cluster with foreign keys on. */
 import { match, ok, strictEqual } from "node:assert/strict";
-import { DatabaseSync } from "node:sqlite";
-import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { Connection } from "../../src/sqlite/connection.ts";
+import { createFunction } from "../../src/sqlite/hooks/functions.ts";
+import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { LibsqlDatabase } from "../../src/sqlite/testing/vectors.ts";
 import {
   execute,
@@ -38,12 +39,17 @@ function fromLibsql(path: string) {
   return { file: Deno.readFileSync(path), dump: `BEGIN;\n${dump.join(";\n")};\nCOMMIT;\n` };
 }
 
-/** Deno's own SQLite has no vectors, and counts the entries of the smallest index. */
+/** With a function of that name, the index is an ordinary one, and SQLite counts its entries. */
 function countAsPlainSqlite(folder: TemporaryFolder, backup: Uint8Array): unknown {
   const path = folder.file(crypto.randomUUID());
   Deno.writeFileSync(path, backup);
-  using plain = new DatabaseSync(path);
-  return plain.prepare("SELECT count(*) AS count FROM movie").get()?.count;
+  using plain = Connection.open(testLibrary(), { path, mode: "readwrite" });
+  createFunction(
+    plain,
+    { name: "libsql_vector_idx", argumentCount: -1, deterministic: true },
+    () => 0,
+  );
+  return plain.query("SELECT count(*) FROM movie INDEXED BY nearest")[0]?.[0];
 }
 
 function d1Export(parentId: number) {

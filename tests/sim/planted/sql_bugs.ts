@@ -28,7 +28,7 @@ export const SQL_BUGS: readonly PlantedBug[] = [
   }),
   bug("sql_last_rowid_leaks", "nothing leaks between entries (rule Q6)", {
     in: "src/state_machine/sql/connection_settings.ts",
-    find: "    connection.setLastInsertRowid(state?.lastInsertRowid ?? 0);\n",
+    find: "    connection.setLastInsertRowid(state?.lastInsertRowid ?? sharedRowid);\n",
     replace: "",
   }),
   bug("sql_prefix_of_a_batch_lost", "a rolled-back transaction takes no others along (rule A4c)", {
