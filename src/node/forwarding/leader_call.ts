@@ -122,6 +122,8 @@ export async function callLeader<Result>(
       if (unknown !== undefined && isRefusal(error)) throw unknown;
       if (error !== unknown && !isCode(error, "not_leader")) throw error;
     }
+    // A stopped node never learns of another leader. Its process may go on, to rejoin (M4).
+    if (leaderWaiters.isStopping) throw unknown ?? notLeader();
     await leaderWaiters.untilOther(leader, FORWARD_RETRY_MS);
   }
 }
@@ -146,11 +148,12 @@ export function callWatched<Result>(
   return new Promise((resolve, reject) => {
     const response = send(attempt);
     let lostMs: number | undefined;
-    const endWatch = leaderWaiters.watch(() => {
+    const endWatch = leaderWaiters.watch(({ isStopping }) => {
       const nowMs = clock.monotonicMs();
       const graceMs = watch.lostInMs();
       lostMs = graceMs === undefined ? undefined : lostMs ?? nowMs;
-      const isLost = nowMs >= (lostMs ?? Infinity) + (graceMs ?? 0);
+      // After a stop, no tick polls again.
+      const isLost = isStopping || nowMs >= (lostMs ?? Infinity) + (graceMs ?? 0);
       if (!isLost && nowMs < watch.deadlineMs) return;
       endWatch();
       const text = isLost ? "leadership lost while committing log" : LATE;

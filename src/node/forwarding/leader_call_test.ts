@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import type { OperatingError } from "../../base/errors.ts";
+import { notLeader, type OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { NO_NODE } from "../../raft/types.ts";
@@ -8,10 +8,11 @@ import { settle } from "../testing/fakes.ts";
 import { type Attempt, callLeader, LOST_GRACE_MS } from "./leader_call.ts";
 
 /** Calls node 2, which never responds. Any other node responds with its id. */
-function callSilentLeader({ isRepeatable = false } = {}) {
+function callSilentLeader({ isRepeatable = false, isUnreachable = false } = {}) {
   const clock = new FakeClock();
+  let isStopping = false;
   const leadership = () => {
-    return { leaderId: node.leaderId, isKnown: node.leaderId !== NO_NODE, isStopping: false };
+    return { leaderId: node.leaderId, isKnown: node.leaderId !== NO_NODE, isStopping };
   };
   const leaderWaiters: LeaderWaiters = new LeaderWaiters(clock, leadership);
   const node = {
@@ -26,6 +27,7 @@ function callSilentLeader({ isRepeatable = false } = {}) {
     local: () => Promise.resolve(1),
     remote: (leader, attempt) => {
       attempts.push(attempt);
+      if (isUnreachable) return Promise.reject(notLeader());
       return leader === 2 ? new Promise<number>(() => {}) : Promise.resolve(leader);
     },
   }).then((result) => outcome = result, (error: OperatingError) => outcome = error.code);
@@ -37,7 +39,7 @@ function callSilentLeader({ isRepeatable = false } = {}) {
     await settle();
     return outcome;
   };
-  return { after, attempts };
+  return { after, attempts, stop: () => isStopping = true };
 }
 
 Deno.test("callLeader() gives up on a replaced or lost leader, and aborts the call (E5)", async () => {
@@ -57,6 +59,16 @@ Deno.test("callLeader() keeps waiting for a leader that was missed only for a mo
     strictEqual(await after(1000, 2), "waiting");
   }
   strictEqual(await after(10_000, 2), "outcome_unknown");
+});
+
+Deno.test("callLeader() ends when its node stops, although that still knows a leader (M4)", async () => {
+  const waiting = callSilentLeader({ isRepeatable: true });
+  waiting.stop();
+  strictEqual(await waiting.after(0, 2), "outcome_unknown");
+  const retrying = callSilentLeader({ isUnreachable: true });
+  strictEqual(await retrying.after(100, 2), "waiting");
+  retrying.stop();
+  strictEqual(await retrying.after(100, 2), "not_leader");
 });
 
 Deno.test("callLeader() goes to the next leader if the call is repeatable", async () => {

@@ -52,6 +52,10 @@ export class LeaderWaiters {
     return isKnown || isStopping ? leaderId : undefined;
   }
 
+  get isStopping(): boolean {
+    return this.#leadership().isStopping;
+  }
+
   /**
    * Calls `onPoll` on each tick and possible leadership change.
    * @returns a function that stops watching.
