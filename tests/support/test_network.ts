@@ -5,6 +5,8 @@
  */
 import { GOOD_LINK, HELD_LINK, LinkProxy, type LinkState } from "./link_proxy.ts";
 
+const SCAN_AGE_MS_MAX = 1_000;
+
 export const CLIENT = "client";
 
 export class TestNetwork implements Disposable {
@@ -12,6 +14,7 @@ export class TestNetwork implements Disposable {
   /** The links with a fault, by `from>to`. */
   readonly #links = new Map<string, LinkState>();
   readonly #pids = new Map<string, number>();
+  #scan = { owners: new Map<string, string>(), atMs: 0 };
 
   /** Puts a proxy in front of an address of the node `name`. @returns the proxy's host:port. */
   expose(
@@ -93,13 +96,25 @@ export class TestNetwork implements Disposable {
   #sourceOf({ remoteAddr, localAddr }: Deno.TcpConn): string {
     const ends = [remoteAddr, localAddr]
       .map(({ port }) => `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`).join(" ");
-    const line = Deno.readTextFileSync("/proc/net/tcp").split("\n").find((each) =>
-      each.includes(ends)
-    );
-    const socket = `socket:[${line?.trim().split(/\s+/)[9]}]`;
-    const owner = [...this.#pids].find(([, pid]) => openFilesOf(pid).includes(socket));
-    return owner?.[0] ?? CLIENT;
+    // A scan takes so long that nodes would time out and dial again faster than they are served. So
+    // one scan serves all connections that were waiting, for as long as their ports are not reused.
+    if (!this.#scan.owners.has(ends) || performance.now() - this.#scan.atMs > SCAN_AGE_MS_MAX) {
+      this.#scan = { owners: connectionOwners(this.#pids), atMs: performance.now() };
+    }
+    return this.#scan.owners.get(ends) ?? CLIENT;
   }
+}
+
+/** The owner of each TCP connection, by its local and remote address as the kernel prints them. */
+function connectionOwners(pids: ReadonlyMap<string, number>): Map<string, string> {
+  const lines = Deno.readTextFileSync("/proc/net/tcp").trim().split("\n");
+  const byFile = new Map(
+    [...pids].flatMap(([name, pid]) => openFilesOf(pid).map((file) => [file, name] as const)),
+  );
+  return new Map(lines.map((line) => {
+    const fields = line.trim().split(/\s+/);
+    return [`${fields[1]} ${fields[2]}`, byFile.get(`socket:[${fields[9]}]`) ?? CLIENT];
+  }));
 }
 
 function openFilesOf(pid: number): readonly string[] {
