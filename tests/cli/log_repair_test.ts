@@ -33,6 +33,8 @@ async function damaged(
     const text = `row ${id} `.padEnd(100, ".");
     match(await execute(node, [["INSERT INTO t VALUES(?, ?)", id, text]]), /"rows_affected":1/);
   }
+  // A sole node answers once the log is durable. A read also waits for SQLite's commit (D1).
+  strictEqual(await values(node, COUNT), `[[${ROWS},${ROWS}]]`);
   await node.node.stop("SIGKILL");
   await damageLog(node, `row ${DAMAGED_ROW} `);
   return cluster;

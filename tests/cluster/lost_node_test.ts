@@ -122,6 +122,7 @@ Deno.test("A transaction through a follower, and an admin call, when a node is l
     const open = await begin(follower);
     await follower.node.stop("SIGKILL");
     const continued = await pipeline(other.node, ["INSERT INTO t VALUES('other half')"], open);
+    deepStrictEqual(summaryOf(continued), ["ok"]);
     await sleep(RELAY_LEASE_ENDED_MS);
     deepStrictEqual(summaryOf(await pipeline(other.node, ["COMMIT"], continued)), ["ok"]);
     strictEqual(await values(other, "SELECT count(*) FROM t"), "[[2]]");

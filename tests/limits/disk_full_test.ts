@@ -161,7 +161,10 @@ async function checkFullDisk(site: CrashSite, disk: LoopDisk): Promise<void> {
       const snapshot = await ask(address, { path: "/snapshot?trailing_logs=0", body: "" });
       ok([200, 204, 507].includes(snapshot?.status ?? 0), `snapshot: ${snapshot?.status}`);
       await sleep(600);
-      strictEqual(await sent.write(), 507, "room came from nowhere");
+      const status = await sent.write();
+      // A database that leaves memory frees its WAL there, which may be on the same disk.
+      const hasFreed = /State is kept in the data directory/.test(node.text);
+      ok(status === 507 || hasFreed && status === 200, `room came from nowhere: ${status}`);
       ok(!node.isEnded, node.text);
       disk.empty();
       await sent.writeUntilResumed();
