@@ -119,9 +119,13 @@ Deno.test("A transaction through a follower, and an admin call, when a node is l
 
   await test.step("the client can continue at another node", async () => {
     const [, follower, other] = await roles(cluster);
+    // The lease ends soon after the kill. A first relay and the end of a process can take longer.
+    await pipeline(other.node, ["ROLLBACK"], await begin(other));
     const open = await begin(follower);
-    await follower.node.stop("SIGKILL");
-    const continued = await pipeline(other.node, ["INSERT INTO t VALUES('other half')"], open);
+    const [, continued] = await Promise.all([
+      follower.node.stop("SIGKILL"),
+      pipeline(other.node, ["INSERT INTO t VALUES('other half')"], open),
+    ]);
     deepStrictEqual(summaryOf(continued), ["ok"]);
     await sleep(RELAY_LEASE_ENDED_MS);
     deepStrictEqual(summaryOf(await pipeline(other.node, ["COMMIT"], continued)), ["ok"]);
