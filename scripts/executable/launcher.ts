@@ -16,6 +16,7 @@ const BOOTSTRAP = "scripts/executable/bootstrap.js";
 const ON_DEMAND = [
   "src/server/services/otlp_export.ts",
   "src/server/services/profiles.ts",
+  "src/backup/age_cipher.ts",
   "src/backup/aws_credentials.ts",
   "src/http/console/console_files.ts",
 ];

@@ -13,6 +13,7 @@ const SETTINGS = {
   intervalMs: 3_600_000,
   compress: true,
   vacuum: false,
+  recipients: [],
   timestamp: true,
   storage: { type: "file", folder: "/backups", name: "db" },
 } as const;

@@ -33,6 +33,7 @@ function leaderOf(clusterId: string, storage: BackupStorage): (text: string) => 
       intervalMs: 1,
       compress: false,
       vacuum: false,
+      recipients: [],
       timestamp: false,
       storage: { type: "file", folder: "/unused", name: "db" },
     },

@@ -15,6 +15,7 @@ import {
   stringField,
   withKnownKeys,
 } from "../base/settings_file.ts";
+import { closestWord } from "../base/spelling.ts";
 
 /** The contents of the `--auto-backup` file. */
 export interface BackupSettings {
@@ -25,6 +26,8 @@ export interface BackupSettings {
   readonly timestamp: boolean;
   /** Only with `timestamp`. Without it, no backup is deleted. */
   readonly retention?: RetentionSettings;
+  /** The age public keys that backups are encrypted to; empty for no encryption. */
+  readonly recipients: readonly string[];
   readonly storage: StorageSettings;
 }
 
@@ -42,6 +45,8 @@ export interface RestoreSettings {
   readonly timeoutMs: number;
   /** Whether the cluster starts empty if the restore fails. */
   readonly continuesOnFailure: boolean;
+  /** The file with the age secret keys that open an encrypted backup. */
+  readonly identityPath: string | undefined;
   readonly storage: StorageSettings;
 }
 
@@ -104,6 +109,8 @@ const KEYS = [
   "no_compress",
   "vacuum",
   "retention",
+  "recipients",
+  "identity_file",
   "timeout",
   "continue_on_failure",
 ];
@@ -146,6 +153,7 @@ export function parseBackupSettings(source: SettingsSource): BackupSettings {
       vacuum: booleanField(file, "vacuum"),
       timestamp,
       ...(retention === undefined ? {} : { retention }),
+      recipients: recipientsOf(file, parsed),
       storage,
     };
   });
@@ -162,7 +170,7 @@ export function parseRestoreSettings(source: SettingsSource): RestoreSettings {
     const continuesOnFailure = booleanField(file, "continue_on_failure");
     const storage = storageOf(file, parsed, source.environment ?? {});
     assertNamed(storage);
-    return { timeoutMs, continuesOnFailure, storage };
+    return { timeoutMs, continuesOnFailure, identityPath: identityPathOf(file), storage };
   });
 }
 
@@ -208,6 +216,41 @@ function retentionOf(file: JsonFields): RetentionSettings | undefined {
     );
   }
   return { keepLast, keepWithinMs };
+}
+
+/**
+ * Checks only the form of the list; `assertRecipients` checks the keys. An empty list, and a
+ * misspelled or misplaced key, are rejected: ignoring them would store the data unencrypted.
+ */
+function recipientsOf(file: JsonFields, { warn }: SettingsFile): readonly string[] {
+  const { recipients, ...others } = file;
+  const stray = [...Object.keys(others), ...Object.keys(asJsonFields(file.sub, "sub"))].find((
+    key,
+  ) => /recipient/i.test(key) || closestWord(key.toLowerCase(), ["recipients"]) !== undefined);
+  if (stray !== undefined) {
+    throw new InvalidSettingsError(
+      `unknown key ${JSON.stringify(stray)}; to encrypt, put "recipients" beside "type"`,
+    );
+  }
+  if (recipients === undefined) {
+    if (file.identity_file) warn("without recipients nothing is encrypted, despite identity_file");
+    return [];
+  }
+  const isList = Array.isArray(recipients) && recipients.length > 0 &&
+    recipients.every((each) => typeof each === "string");
+  if (isList) return recipients.map((each) => each.trim());
+  throw new InvalidSettingsError(
+    'recipients must be a list of one or more age public keys, such as ["age1..."]',
+  );
+}
+
+function identityPathOf(file: JsonFields): string | undefined {
+  const path = stringField(file, "identity_file");
+  // Messages quote the path.
+  if (/AGE-SECRET-KEY-/i.test(path)) {
+    throw new InvalidSettingsError("identity_file must be the path of a key file, not the key");
+  }
+  return path || undefined;
 }
 
 function storageOf(

@@ -28,6 +28,7 @@ Deno.test("parseBackupSettings() reads rqlite's files, and expands environment v
     intervalMs: 300_000,
     compress: true,
     vacuum: false,
+    recipients: [],
     timestamp: true,
     storage: {
       type: "s3",
@@ -46,6 +47,7 @@ Deno.test("parseBackupSettings() reads rqlite's files, and expands environment v
     intervalMs: 1000,
     compress: false,
     vacuum: true,
+    recipients: [],
     timestamp: false,
     storage: { type: "file", folder: "/backups", name: "db.sqlite" },
   });
@@ -129,10 +131,16 @@ Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid sett
     parseRestoreSettings(
       sourceOf(JSON.stringify({ version: 1, type: "file", sub, ...members }), {}),
     );
-  deepStrictEqual(read({}), { timeoutMs: 600_000, continuesOnFailure: false, storage });
-  deepStrictEqual(read({ timeout: "30s", continue_on_failure: true }), {
+  deepStrictEqual(read({}), {
+    timeoutMs: 600_000,
+    continuesOnFailure: false,
+    identityPath: undefined,
+    storage,
+  });
+  deepStrictEqual(read({ timeout: "30s", continue_on_failure: true, identity_file: "/key" }), {
     timeoutMs: 30_000,
     continuesOnFailure: true,
+    identityPath: "/key",
     storage,
   });
   deepStrictEqual(parseRestoreSettings(sourceOf(S3, ENVIRONMENT)).storage.type, "s3");
@@ -141,10 +149,28 @@ Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid sett
     () => parseRestoreSettings(sourceOf(folder, ENVIRONMENT)),
     /sub.path must end with the backup's name/,
   );
+  throws(() => read({ identity_file: "AGE-SECRET-KEY-1X" }), /path of a key file, not the key$/);
   const reason = "timeout must be a duration such as 30m, at most two weeks";
   for (const timeout of ["0s", "soon", "337h"]) {
     throws(() => read({ timeout }), {
       message: `Cannot use backup.json: ${reason}`,
     });
   }
+});
+
+Deno.test("parseBackupSettings() rejects recipients that would leave backups unencrypted", () => {
+  const sub = { dir: "/backups", name: "db" };
+  const read = (members: object): readonly string[] => {
+    const text = JSON.stringify({ type: "file", interval: "1s", sub, ...members });
+    return parseBackupSettings({ ...sourceOf(text, {}), warn: () => undefined }).recipients;
+  };
+  const list = ["age1a", "age1b"];
+  deepStrictEqual(read({ Recipients: ["age1a", "age1b\n"] }), list);
+  for (const recipients of [[], null, "", "age1a", true, [1], {}]) {
+    throws(() => read({ recipients }), /recipients must be a list/);
+  }
+  for (const key of ["recipient", "recepients", "recipents", "age_recipients", "recipients_file"]) {
+    throws(() => read({ [key]: list }), new RegExp(`unknown key "${key}"; to encrypt`));
+  }
+  throws(() => read({ sub: { ...sub, recipients: list } }), /put "recipients" beside "type"/);
 });

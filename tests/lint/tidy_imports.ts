@@ -55,7 +55,7 @@ const PURE: ReadonlySet<string> = new Set([
 
 /** Where `npm:` packages may be imported. */
 const PACKAGES_ALLOWED =
-  /^(scripts\/|main\.ts$|src\/((console|sqlite|transport|import|server|cli)\/|(auth\/(bcrypt_worker|tokens)|backup\/(s3_client|aws_credentials)|command\/table_filter|http\/hrana\/protobuf|http\/server\/nodejs_websocket)\.ts$))/;
+  /^(scripts\/|main\.ts$|src\/((console|sqlite|transport|import|server|cli)\/|(auth\/(bcrypt_worker|tokens)|backup\/(s3_client|aws_credentials|age_cipher)|command\/table_filter|http\/hrana\/protobuf|http\/server\/nodejs_websocket)\.ts$))/;
 
 /** Threads that run on every node. */
 const LASTING_THREADS = ["writer", "reader"].map((name) =>

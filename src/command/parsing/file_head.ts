@@ -15,8 +15,18 @@ const ARCHIVES = [
   { name: "tar", magic: "ustar  \0", offset: 257 },
 ] as const;
 
-/** The number of bytes that `isDatabaseFile` needs. */
-export const FILE_HEAD_BYTES = DATABASE_HEAD.length;
+const AGE_HEAD = "age-encryption.org/";
+const ARMORED_AGE_HEAD = "-----BEGIN AGE ENCRYPTED FILE-----";
+
+/** The number of bytes that `isDatabaseFile` and `ageFormatOf` need. */
+export const FILE_HEAD_BYTES = ARMORED_AGE_HEAD.length;
+
+/** The form of a file that is encrypted with age; undefined for any other file. */
+export function ageFormatOf(head: Uint8Array): "binary" | "armored" | undefined {
+  const text = String.fromCharCode(...head.subarray(0, FILE_HEAD_BYTES));
+  if (text.startsWith(AGE_HEAD)) return "binary";
+  return text === ARMORED_AGE_HEAD ? "armored" : undefined;
+}
 
 /** Whether `head` starts with the SQLite database header. */
 export function isDatabaseFile(head: ArrayLike<number>): boolean {
