@@ -108,6 +108,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/features/auto_restore_test.ts",
   "tests/features/aws_credentials_test.ts",
   "tests/features/backup_test.ts",
+  "tests/features/encrypted_backup_test.ts",
   "tests/features/extension_change_test.ts",
   "tests/integrity/divergence_test.ts",
   "tests/integrity/state_scrubbing_test.ts",

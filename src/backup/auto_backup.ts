@@ -8,6 +8,7 @@ import { isCode, notLeader } from "../base/errors.ts";
 import type { Backup, BackupRequest } from "../command/request.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
+import { encrypt } from "./encryption.ts";
 import { type FormerBackup, keepFormerBackup, markOwner, type NewOwner } from "./former_backup.ts";
 import { Retention } from "./retention.ts";
 import { backupName, type BackupSettings } from "./settings.ts";
@@ -130,7 +131,7 @@ export class AutoBackup {
   }
 
   async #save(source: BackupSource, signal: AbortSignal): Promise<void> {
-    const { compress, vacuum } = this.#settings;
+    const { compress, vacuum, recipients } = this.#settings;
     const startedMs = this.#clock.monotonicMs();
     const wallMs = this.#clock.wallMs();
     try {
@@ -158,7 +159,7 @@ export class AutoBackup {
         await content.cancel();
         throw error;
       });
-      const whole = content.pipeThrough(
+      const whole = (await encrypt(content, recipients)).pipeThrough(
         new TransformStream({ flush: () => assertLeading(source) }),
       );
       const ifAbsent = former === "unknown";

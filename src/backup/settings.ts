@@ -45,6 +45,8 @@ export interface RestoreSettings {
   readonly timeoutMs: number;
   /** Whether the cluster starts empty if the restore fails. */
   readonly continuesOnFailure: boolean;
+  /** Whether the newest timestamped backup is restored if none has the plain name. */
+  readonly timestamp: boolean;
   /** The file with the age secret keys that open an encrypted backup. */
   readonly identityPath: string | undefined;
   readonly storage: StorageSettings;
@@ -169,8 +171,16 @@ export function parseRestoreSettings(source: SettingsSource): RestoreSettings {
     }
     const continuesOnFailure = booleanField(file, "continue_on_failure");
     const storage = storageOf(file, parsed, source.environment ?? {});
-    assertNamed(storage);
-    return { timeoutMs, continuesOnFailure, identityPath: identityPathOf(file), storage };
+    // Any other value is ignored, as it was before restores used this key.
+    const timestamp = file.timestamp === true;
+    if (!timestamp) assertNamed(storage);
+    return {
+      timeoutMs,
+      continuesOnFailure,
+      timestamp,
+      identityPath: identityPathOf(file),
+      storage,
+    };
   });
 }
 

@@ -134,19 +134,22 @@ Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid sett
   deepStrictEqual(read({}), {
     timeoutMs: 600_000,
     continuesOnFailure: false,
+    timestamp: false,
     identityPath: undefined,
     storage,
   });
   deepStrictEqual(read({ timeout: "30s", continue_on_failure: true, identity_file: "/key" }), {
     timeoutMs: 30_000,
     continuesOnFailure: true,
+    timestamp: false,
     identityPath: "/key",
     storage,
   });
   deepStrictEqual(parseRestoreSettings(sourceOf(S3, ENVIRONMENT)).storage.type, "s3");
   const folder = S3.replace("/db.sqlite3.gz", "/");
+  deepStrictEqual(parseRestoreSettings(sourceOf(folder, ENVIRONMENT)).timestamp, true);
   throws(
-    () => parseRestoreSettings(sourceOf(folder, ENVIRONMENT)),
+    () => parseRestoreSettings(sourceOf(folder.replace("true", "false"), ENVIRONMENT)),
     /sub.path must end with the backup's name/,
   );
   throws(() => read({ identity_file: "AGE-SECRET-KEY-1X" }), /path of a key file, not the key$/);

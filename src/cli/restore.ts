@@ -1,7 +1,13 @@
 /** `dust restore FILE`: loads a backup in any format that `dust backup` writes. */
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError } from "./client/client_error.ts";
-import { inspectFile, loadFile, STANDARD_INPUT } from "./client/restored_file.ts";
+import {
+  decryptedFile,
+  IDENTITY_FLAGS,
+  inspectFile,
+  loadFile,
+  STANDARD_INPUT,
+} from "./client/restored_file.ts";
 import { print } from "./print.ts";
 
 const HELP =
@@ -20,7 +26,7 @@ export function restore(
     name: "restore",
     takesFile: true,
     help: HELP,
-    flags: {},
+    flags: IDENTITY_FLAGS,
     needs: 'the "load" permission',
     interrupted: "interrupted; the database holds either all or none of the file",
     run,
@@ -28,13 +34,15 @@ export function restore(
   return runClientCommand(command, argv, environment);
 }
 
-async function run({ client, file, progress }: ClientRun<Record<never, never>>): Promise<number> {
+async function run(
+  { client, values, file, progress }: ClientRun<typeof IDENTITY_FLAGS>,
+): Promise<number> {
   const isInput = file === "-";
   if (isInput && Deno.stdin.isTerminal()) {
     throw new ClientError("standard input is a terminal; redirect it, or name a file");
   }
   const restored = isInput ? STANDARD_INPUT : inspectFile(file);
-  await loadFile(client, restored, progress);
+  await loadFile(client, await decryptedFile(restored, values.identity, progress), progress);
   if (Deno.stderr.isTerminal()) print(Deno.stderr, `Restored ${restored.name}\n`);
   return 0;
 }

@@ -87,6 +87,37 @@ Deno.test("a node initializes from an S3 backup, even after a crash, and never l
   strictEqual(storage.readCount, 2);
 });
 
+Deno.test("with timestamp, a node restores the newest backup, unless one has the exact name", async () => {
+  using folder = new TemporaryFolder();
+  await using storage = new FakeS3("backups");
+  const names = ["20260102000000_db", "20260301000000_db", "20260201000000_db"];
+  const others = ["20260401000000_db.cluster", "20260401000000_other_db", "20261301000000_db"];
+  for (const [at, name] of [...names, ...others].entries()) {
+    storage.objects.set(`a/${name}`, databaseOf(folder, at));
+  }
+  const restore = async (path: string): Promise<readonly [unknown, string]> => {
+    using own = new TemporaryFolder();
+    const sub = { ...bucketAt(storage), path, access_key_id: "KEY" };
+    const flags = await flagsFor(own, { type: "s3", timestamp: true, sub });
+    await using node = await startNode({ flags });
+    return [await valuesOf(node), node.log()];
+  };
+  const [newest, log] = await restore("a/db");
+  deepStrictEqual(newest, [1]);
+  match(log, /Restoring the newest timestamped backup name=20260301000000_db\n/);
+  await rejects(restore("b/db"), /no such backup, with or without a timestamp/);
+  storage.mayList = false;
+  await rejects(restore("a/db"), /AccessDenied.*needs permission to read and to list/);
+  deepStrictEqual((await restore("a/20260102000000_db"))[0], [0]);
+  storage.objects.set("a/db", databaseOf(folder, 9));
+  const [plain, warning] = await restore("a/db");
+  deepStrictEqual(plain, [9]);
+  match(warning, /timestamped ones may be newer name=db\n/);
+  storage.mayList = true;
+  storage.objects.set("c/20260101000000_", databaseOf(folder, 8));
+  deepStrictEqual((await restore("c/"))[0], [8]);
+});
+
 /** Prepares nodes a, b and c with flags that restore a backup containing the values 1 and 2. */
 async function threeIn(
   folder: TemporaryFolder,

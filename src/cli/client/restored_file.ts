@@ -1,6 +1,11 @@
-/** Uploads an SQLite file or SQL text as it is, in one streamed request. The node checks it. */
+/**
+ * Uploads an SQLite file or SQL text in one streamed request. The node unpacks and checks it. Only
+ * decryption happens here, so that the secret key stays on this machine.
+ */
 import { existsSync } from "node:fs";
-import { FILE_HEAD_BYTES, isDatabaseFile } from "../../command/parsing/file_head.ts";
+import { decrypt, parseIdentities } from "../../backup/encryption.ts";
+import { ageFormatOf, FILE_HEAD_BYTES, isDatabaseFile } from "../../command/parsing/file_head.ts";
+import { textFlag } from "../../config/flag.ts";
 import { isCompressed } from "../../os/unpacked_stream.ts";
 import { ClientError, fileError, withFile } from "./client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "./exact_json.ts";
@@ -15,15 +20,25 @@ const CHUNK_BYTES = 256 * 1024;
 /** A larger file is sent with its length (nodejs_request.ts), and a smaller one as any other request. */
 const CHUNKED_BYTES_MAX = 8 * 1024 * 1024;
 
+export const IDENTITY_FLAGS = {
+  "identity": textFlag({
+    group: "Encryption",
+    placeholder: "KEY_FILE",
+    description: "File with the age secret key that opens an encrypted backup",
+  }),
+} as const;
+
 export interface RestoredFile {
   /** What messages call the file. */
   readonly name: string;
   /** A pipe can be read only once, so its kind is not known in advance. */
-  readonly kind: "database" | "compressed" | "text" | "pipe";
+  readonly kind: "database" | "compressed" | "text" | "encrypted" | "pipe";
   /** 0 for a pipe. */
   readonly sizeBytes: number;
-  readonly open: () => Pick<Deno.FsFile, "read" | "close">;
+  readonly open: () => OpenFile;
 }
+
+type OpenFile = Pick<Deno.FsFile, "read" | "close">;
 
 export const STANDARD_INPUT: RestoredFile = {
   name: "standard input",
@@ -39,11 +54,90 @@ export function inspectFile(name: string): RestoredFile {
   if (!isFile && !isDirectory) return { name, kind: "pipe", sizeBytes: 0, open };
   const head = withFile(name, () => readHead(name, FILE_HEAD_BYTES));
   if (sizeBytes === 0) throw emptyError(name);
-  if (!isDatabaseFile(head)) {
-    return { name, kind: isCompressed(head) ? "compressed" : "text", sizeBytes, open };
+  const kind = kindOf(head);
+  if (kind === "database") requireNoJournal(name);
+  return { name, kind, sizeBytes, open };
+}
+
+function kindOf(head: Uint8Array): RestoredFile["kind"] {
+  if (isDatabaseFile(head)) return "database";
+  if (ageFormatOf(head) !== undefined) return "encrypted";
+  return isCompressed(head) ? "compressed" : "text";
+}
+
+/**
+ * The secret keys in the file that `--identity` names; none if `path` is "".
+ * @throws {ClientError} if the file is unreadable or invalid.
+ */
+export function readIdentities(path: string): readonly string[] {
+  if (path === "") return [];
+  // Messages quote the path.
+  if (/AGE-SECRET-KEY-/i.test(path)) {
+    throw new ClientError("--identity takes the path of a key file, not the key");
   }
-  requireNoJournal(name);
-  return { name, kind: "database", sizeBytes, open };
+  return withFile(path, () => parseIdentities(Deno.readFileSync(path)));
+}
+
+/**
+ * The plain content of `file`, which is never written to disk. A regular file is decrypted twice:
+ * the first pass finds damage before anything is sent, and the size for the upload and its progress.
+ * @param identityPath "" leaves the file as it is.
+ * @throws {ClientError} if the key is wrong, or the file is truncated or altered.
+ */
+export async function decryptedFile(
+  file: RestoredFile,
+  identityPath: string,
+  progress: ProgressLine,
+): Promise<RestoredFile> {
+  const identities = readIdentities(identityPath);
+  if (identities.length === 0 || (file.kind !== "encrypted" && file.kind !== "pipe")) return file;
+  const open = (): OpenFile => openDecrypting(file, identities);
+  if (file.kind === "pipe") return { ...file, open };
+  progress.start((seconds) => `checking, ${seconds.toFixed(0)} s (${file.name})`);
+  let kind: RestoredFile["kind"] | undefined;
+  let sizeBytes = 0;
+  try {
+    for await (
+      const chunk of await decrypt(ReadableStream.from(chunksOf(file.open())), identities)
+    ) {
+      kind ??= kindOf(chunk);
+      sizeBytes += chunk.length;
+    }
+  } catch (error) {
+    throw fileError(file.name, error);
+  } finally {
+    progress.stop();
+  }
+  if (kind === undefined || sizeBytes === 0) throw emptyError(file.name);
+  return { name: file.name, kind, sizeBytes, open };
+}
+
+function openDecrypting(
+  file: RestoredFile,
+  identities: readonly string[],
+): OpenFile {
+  const input = file.open();
+  // Only `close` closes the input, because a second close would fail.
+  const sealed = ReadableStream.from(
+    chunksOf({ read: (into) => input.read(into), close: () => {} }),
+  );
+  let reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  let rest: Uint8Array = new Uint8Array();
+  return {
+    read: async (into) => {
+      reader ??= (await decrypt(sealed, identities)).getReader();
+      while (rest.length === 0) {
+        const { done, value } = await reader.read();
+        if (done) return null;
+        rest = value;
+      }
+      const part = rest.subarray(0, into.length);
+      into.set(part);
+      rest = rest.subarray(part.length);
+      return part.length;
+    },
+    close: () => input.close(),
+  };
 }
 
 /** A failed backup can leave an empty file, which a node of Dust 0.1 would accept. */
@@ -89,6 +183,11 @@ export async function upload(
   file: RestoredFile,
   { path, progress }: { readonly path: string; readonly progress: ProgressLine | undefined },
 ): Promise<NodeResponse> {
+  if (file.kind === "encrypted") {
+    throw new ClientError(
+      `${file.name} is encrypted with age; load it with: dust restore --identity KEY_FILE ${file.name}`,
+    );
+  }
   using watch = new LoadWatch({ client, file, progress });
   let isOpened = false;
   let readError: unknown;
@@ -133,24 +232,30 @@ async function afterFirstChunk(
 }
 
 async function* readChunks(file: RestoredFile, watch: LoadWatch): AsyncGenerator<Uint8Array> {
-  const input = file.open();
   let sentBytes = 0;
-  try {
-    for (;;) {
-      const buffer = new Uint8Array(CHUNK_BYTES);
-      const count = await input.read(buffer);
-      if (count === null) break;
-      sentBytes += count;
-      if (file.kind !== "pipe" && sentBytes > file.sizeBytes) break;
-      yield buffer.subarray(0, count);
-      watch.onSent(sentBytes);
-    }
-  } finally {
-    input.close();
+  for await (const chunk of chunksOf(file.open())) {
+    sentBytes += chunk.length;
+    if (file.kind !== "pipe" && sentBytes > file.sizeBytes) break;
+    yield chunk;
+    watch.onSent(sentBytes);
   }
   if (sentBytes === 0) throw emptyError(file.name);
   if (file.kind !== "pipe" && sentBytes !== file.sizeBytes) {
     throw new ClientError(`${file.name} changed while it was being sent`);
   }
   watch.onUploaded();
+}
+
+/** Reads `input` to its end, and closes it. */
+async function* chunksOf(input: OpenFile): AsyncGenerator<Uint8Array> {
+  try {
+    for (;;) {
+      const buffer = new Uint8Array(CHUNK_BYTES);
+      const count = await input.read(buffer);
+      if (count === null) return;
+      yield buffer.subarray(0, count);
+    }
+  } finally {
+    input.close();
+  }
 }

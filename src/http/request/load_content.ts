@@ -5,6 +5,7 @@
 import { Buffer, isUtf8 } from "node:buffer";
 import { OperatingError } from "../../base/errors.ts";
 import {
+  ageFormatOf,
   archiveFormatOf,
   declaredDatabaseBytes,
   textEncodingOf,
@@ -65,6 +66,11 @@ export function sqlContent(body: UnpackedStream, bodyBytes: number): LoadContent
   if (encoding !== "utf-8") return { content: fromUtf16(content, encoding), expectedBytes: 0 };
   const archive = archiveFormatOf(head);
   if (archive !== undefined) throw refusal(`the file is a ${archive} archive; unpack it first`);
+  if (ageFormatOf(head) !== undefined) {
+    throw refusal(
+      "the file is encrypted with age; load it with dust restore --identity KEY_FILE, or decrypt it first",
+    );
+  }
   if (isBinary(head)) {
     throw refusal(
       "the file is neither an SQLite database nor SQL text; it may be encrypted or corrupt",

@@ -3,6 +3,8 @@
  * downloaded and loaded into the initial database before the node opens, so no client can read or
  * write in the meantime. After a crash the restore starts over.
  */
+import { decrypt, IdentityError, parseIdentities } from "../../backup/encryption.ts";
+import { openBackup } from "../../backup/newest_backup.ts";
 import { backupName, parseRestoreSettings, type RestoreSettings } from "../../backup/settings.ts";
 import {
   type BackupStorage,
@@ -10,6 +12,7 @@ import {
   NotFoundError,
   TransientStorageError,
 } from "../../backup/storage.ts";
+import { timeOfName } from "../../backup/timestamped_name.ts";
 import { extractDatabase } from "../../backup/unpacking.ts";
 import { AssertionError } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
@@ -58,6 +61,7 @@ export async function restoreBackup(
   const settings = await readingSettings(async () =>
     parseRestoreSettings(await readSettingsSource(path, "-auto-restore", logger))
   );
+  const identities = await readIdentities(settings.identityPath, logger);
   // Nothing else needs the disk yet, so no space is reserved.
   const tools = { nodeId, clock, logger, assertFreeSpace: () => undefined };
   const storage = await storageFor(settings.storage, tools);
@@ -68,17 +72,21 @@ export async function restoreBackup(
   logger.warn("Restoring a backup; no requests are served until it is complete", { place });
   try {
     const here = await storageFor({ type: "file", folder, name: FETCHED_NAME }, tools);
-    const bytes = await fetchBackup({ settings, storage, here }, { clock, logger });
+    const { name, bytes } = await fetchBackup({ settings, identities, storage, here }, {
+      clock,
+      logger,
+    });
     const snapshotPoint = await fillState({ ...target, from: here.place });
     EXPVAR.store.num_auto_restores += 1;
-    logger.warn("Cluster initialized from a backup", { place, bytes });
+    logger.warn("Cluster initialized from a backup", { place, name, bytes });
     return snapshotPoint;
   } catch (error) {
     if (!(error instanceof Error) || error instanceof AssertionError) throw error;
-    const reason = error.message;
+    const needsKey = error instanceof IdentityError;
+    const reason = needsKey ? `${error.message}; check identity_file in ${path}` : error.message;
     EXPVAR.store.num_auto_restores_failed += 1;
-    // A full disk is always fatal: a larger disk would allow a complete restore.
-    if (!settings.continuesOnFailure || isCode(error, "disk_full")) {
+    // A full disk or a wrong key is always fatal: the backup exists, and can still be restored.
+    if (!settings.continuesOnFailure || needsKey || isCode(error, "disk_full")) {
       throw new FatalError(1, `Cannot restore ${place}: ${reason}`, { cause: error });
     }
     logger.error("Cannot restore the backup; starting the cluster without data", { place, reason });
@@ -88,22 +96,42 @@ export async function restoreBackup(
   }
 }
 
+/** @throws {FatalError} (1) if the key file is unreadable or invalid. */
+async function readIdentities(
+  path: string | undefined,
+  logger: Logger,
+): Promise<readonly string[]> {
+  if (path === undefined) return [];
+  const { subject, content } = await readSettingsSource(path, "identity_file", logger);
+  try {
+    return parseIdentities(content);
+  } catch (error) {
+    if (!(error instanceof IdentityError)) throw error;
+    throw new FatalError(1, `Cannot use ${subject}: ${error.message}`, { cause: error });
+  }
+}
+
 /**
  * Downloads the backup into `here`. An unreachable storage is retried until the timeout: a node may
  * start before its network, which must not result in an empty cluster.
- * @returns the size of the database file.
+ * @returns the name of the backup, and the size of the database file.
  */
-async function fetchBackup({ settings, storage, here }: {
-  readonly settings: RestoreSettings;
-  readonly storage: BackupStorage;
-  readonly here: BackupStorage;
-}, { clock, logger }: Pick<RestoreOptions, "clock" | "logger">): Promise<number> {
+async function fetchBackup(
+  { settings, identities, storage, here }: {
+    readonly settings: RestoreSettings;
+    readonly identities: readonly string[];
+    readonly storage: BackupStorage;
+    readonly here: BackupStorage;
+  },
+  { clock, logger }: Pick<RestoreOptions, "clock" | "logger">,
+): Promise<{ name: string; bytes: number }> {
   const signal = AbortSignal.timeout(settings.timeoutMs);
   let attemptsLeft = settings.continuesOnFailure ? ATTEMPTS_MAX : 1;
   for (let reason = "";;) {
     try {
       if (reason !== "") await clock.sleep(RETRY_MS, signal);
-      const content = await storage.read({ name: backupName(settings.storage), signal });
+      const { name, content } = await openBackup(storage, settings, signal);
+      logChoice(name, settings, logger);
       const counted = content.pipeThrough(
         new TransformStream<Uint8Array, Uint8Array>({
           transform: (chunk, controller) => {
@@ -112,14 +140,16 @@ async function fetchBackup({ settings, storage, here }: {
           },
         }),
       );
-      const bytes = await here.save(extractDatabase(counted), { name: FETCHED_NAME, signal });
+      const database = extractDatabase(await decrypt(counted, identities));
+      const bytes = await here.save(database, { name: FETCHED_NAME, signal });
       EXPVAR.downloader.num_downloads_ok += 1;
-      return bytes;
+      return { name, bytes };
     } catch (error) {
       EXPVAR.downloader.num_downloads_fail += 1;
       if (signal.aborted) throw timeoutError(settings, reason);
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (error instanceof NotFoundError || isCode(error, "disk_full")) throw error;
+      if (error instanceof IdentityError) throw error;
       // A source of credentials that starts after the node must not result in an empty cluster.
       const isTransient = error instanceof TransientStorageError ||
         (error instanceof NoCredentialsError && settings.continuesOnFailure);
@@ -128,6 +158,17 @@ async function fetchBackup({ settings, storage, here }: {
       reason = error.message;
       logger.warn("Cannot download the backup; retrying", { place: storage.place, reason });
     }
+  }
+}
+
+/** Logged before the download, so that the log of a failed restore also names the backup. */
+function logChoice(name: string, settings: RestoreSettings, logger: Logger): void {
+  if (name !== backupName(settings.storage)) {
+    logger.warn("Restoring the newest timestamped backup", { name });
+  } else if (settings.timestamp && timeOfName(name, name.replace(/^\d+_/, "")) === undefined) {
+    logger.warn("Restoring the backup without a timestamp; timestamped ones may be newer", {
+      name,
+    });
   }
 }
 

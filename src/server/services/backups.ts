@@ -2,9 +2,11 @@
  * Builds the automatic backup service from the `-auto-backup` file.
  */
 import { AutoBackup } from "../../backup/auto_backup.ts";
+import { assertRecipients } from "../../backup/encryption.ts";
 import { FolderStorage, type FolderStorageOptions } from "../../backup/folder_storage.ts";
 import { parseBackupSettings, type StorageSettings } from "../../backup/settings.ts";
 import type { BackupStorage } from "../../backup/storage.ts";
+import { FatalError } from "../../base/errors.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
@@ -21,9 +23,9 @@ export async function openAutoBackup(
     readonly logger: Logger;
   },
 ): Promise<AutoBackup> {
-  const settings = parseBackupSettings(
-    await readSettingsSource(path, "-auto-backup", tools.logger),
-  );
+  const source = await readSettingsSource(path, "-auto-backup", tools.logger);
+  const settings = parseBackupSettings(source);
+  await checkRecipients(settings.recipients, source.subject);
   // The backup directory may be on the disk whose free space the log and the database need.
   const assertFreeSpace = (sizeBytes: number): void => assertBackupSpace(dataDirectory, sizeBytes);
   const storage = await storageFor(settings.storage, {
@@ -32,6 +34,19 @@ export async function openAutoBackup(
     ...tools,
   });
   return new AutoBackup({ ...tools, settings, storage });
+}
+
+/** @throws {FatalError} (1) that names the settings file `subject`, and the invalid recipient. */
+export async function checkRecipients(
+  recipients: readonly string[],
+  subject: string,
+): Promise<void> {
+  try {
+    await assertRecipients(recipients);
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    throw new FatalError(1, `Cannot use ${subject}: ${error.message}`, { cause: error });
+  }
 }
 
 /**
