@@ -111,7 +111,7 @@ export class FolderStorage implements BackupStorage {
     readonly chunks: AsyncIterable<Uint8Array>;
     readonly signal: AbortSignal;
   }): Promise<number> {
-    const file = this.#fileSystem.createSync(path);
+    const file = await this.#fileSystem.create(path);
     let sizeBytes = 0;
     try {
       for await (const chunk of chunks) {

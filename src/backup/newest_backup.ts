@@ -24,6 +24,7 @@ export async function openBackup(
   signal: AbortSignal,
 ): Promise<OpenedBackup> {
   const name = backupName(settings.storage);
+  if (name === "" && !settings.timestamp) throw new NotFoundError("the settings name no backup");
   try {
     if (name !== "") return { name, content: await storage.read({ name, signal }) };
   } catch (error) {

@@ -49,6 +49,19 @@ export interface RestoreSettings {
   readonly timestamp: boolean;
   /** The file with the age secret keys that open an encrypted backup. */
   readonly identityPath: string | undefined;
+  /** For a history that several clusters share: the start of a cluster id. Otherwise "". */
+  readonly cluster: string;
+  /** Locates a backup, or else the folder of a history. */
+  readonly storage: StorageSettings;
+}
+
+/** The contents of the `--history` file. */
+export interface HistorySettings {
+  /** How long after its commit a write may be missing from the history. */
+  readonly intervalMs: number;
+  readonly recipients: readonly string[];
+  readonly identityPath: string | undefined;
+  /** Its path or name is the folder of the history. */
   readonly storage: StorageSettings;
 }
 
@@ -115,6 +128,7 @@ const KEYS = [
   "identity_file",
   "timeout",
   "continue_on_failure",
+  "cluster",
 ];
 const S3_KEYS = [
   "endpoint",
@@ -126,6 +140,11 @@ const S3_KEYS = [
   "force_path_style",
 ];
 const GCS_KEYS = ["endpoint", "project_id", "bucket", "name", "credentials_path"];
+
+/** The default intervals of a history. A bucket charges for each request. */
+const FOLDER_INTERVAL_MS = 500;
+const BUCKET_INTERVAL_MS = 10_000;
+const HISTORY_INTERVAL_MS_MIN = 100;
 
 const VERSION = 1;
 const TIMEOUT_MS_DEFAULT = 600_000;
@@ -170,18 +189,52 @@ export function parseRestoreSettings(source: SettingsSource): RestoreSettings {
       throw new InvalidSettingsError("timeout must be a duration such as 30m, at most two weeks");
     }
     const continuesOnFailure = booleanField(file, "continue_on_failure");
-    const storage = storageOf(file, parsed, source.environment ?? {});
-    // Any other value is ignored, as it was before restores used this key.
-    const timestamp = file.timestamp === true;
-    if (!timestamp) assertNamed(storage);
     return {
       timeoutMs,
       continuesOnFailure,
-      timestamp,
+      // Any other value is ignored, as it was before restores used this key.
+      timestamp: file.timestamp === true,
       identityPath: identityPathOf(file),
-      storage,
+      cluster: stringField(file, "cluster"),
+      storage: storageOf(file, parsed, source.environment ?? {}, "optional"),
     };
   });
+}
+
+/** The settings of `--auto-restore` if it names the directory of a history. */
+export function defaultRestore(folder: string): RestoreSettings {
+  return {
+    ...{ timeoutMs: TIMEOUT_MS_MAX, continuesOnFailure: false, timestamp: false, cluster: "" },
+    ...{ identityPath: undefined, storage: { type: "file", folder, name: "" } as const },
+  };
+}
+
+/** @throws {FatalError} (status 1) that names the invalid field. */
+export function parseHistorySettings(source: SettingsSource): HistorySettings {
+  return parseSettings(source, (parsed) => {
+    const file = fileOf(parsed);
+    const storage = storageOf(file, parsed, source.environment ?? {}, "optional");
+    const intervalMs = durationField(file, "interval") ?? defaultHistory(storage).intervalMs;
+    if (!(intervalMs >= HISTORY_INTERVAL_MS_MIN)) {
+      throw new InvalidSettingsError("interval must be a duration such as 10s, at least 100ms");
+    }
+    const recipients = recipientsOf(file, parsed);
+    return { intervalMs, recipients, identityPath: identityPathOf(file), storage };
+  });
+}
+
+/** The default settings of a history in `storage`. */
+export function defaultHistory(storage: StorageSettings): HistorySettings {
+  const intervalMs = storage.type === "file" ? FOLDER_INTERVAL_MS : BUCKET_INTERVAL_MS;
+  return { intervalMs, recipients: [], identityPath: undefined, storage };
+}
+
+/** Takes the backup's name in `storage` for a folder, and locates `name` in that. */
+export function storageInside(storage: StorageSettings, name: string): StorageSettings {
+  const inside = (path: string): string => path === "" || path.endsWith("/") ? path : `${path}/`;
+  if (storage.type !== "file") return { ...storage, path: inside(storage.path) + name };
+  const folder = storage.name === "" ? storage.folder : inside(storage.folder) + storage.name;
+  return { type: "file", folder, name };
 }
 
 /** The backup's file name within its folder, without any timestamp prefix. */
@@ -267,6 +320,7 @@ function storageOf(
   file: JsonFields,
   { fields }: SettingsFile,
   environment: Environment,
+  naming: "required" | "optional" = "required",
 ): StorageSettings {
   const type = stringField(file, "type");
   if (type === "s3") return s3Of(fields(file.sub, "sub", S3_KEYS), environment);
@@ -275,7 +329,8 @@ function storageOf(
     throw new InvalidSettingsError(`type must be s3, gcs or file, not ${JSON.stringify(type)}`);
   }
   const sub = fields(file.sub, "sub", ["dir", "name"]);
-  const [folder, name] = [requiredText(sub, "dir"), requiredText(sub, "name")];
+  const folder = requiredText(sub, "dir");
+  const name = naming === "required" ? requiredText(sub, "name") : stringField(sub, "name");
   if (!folder.startsWith("/")) throw new InvalidSettingsError("sub.dir must be an absolute path");
   if (name.includes("/") || name.startsWith(".")) {
     throw new InvalidSettingsError("sub.name must be a plain file name");

@@ -44,6 +44,14 @@ export function parseDuration(text: string): number | undefined {
   return text.startsWith("-") && sumMs !== 0 ? -sumMs : sumMs;
 }
 
+/** Like `parseDuration`, but the text may begin with whole days, as in `7d` or `1d12h`. */
+export function parseDays(text: string): number | undefined {
+  const [, days, rest = ""] = /^(\d{1,5})d(\d.*)?$/.exec(text) ?? [];
+  if (days === undefined) return parseDuration(text);
+  const restMs = rest === "" ? 0 : parseDuration(rest);
+  return restMs === undefined ? undefined : Number(days) * 86_400_000 + restMs;
+}
+
 /** Formats as Go does: `0s`, `21.5µs`, `1ms`, `1m0.5s`, `2h0m0s`. Rounds to whole nanoseconds. */
 export function formatDuration(durationMs: number): string {
   const nanoseconds = Math.round(Math.abs(durationMs) * 1e6);

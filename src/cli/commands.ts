@@ -42,7 +42,7 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
       load: async () => (await import("./status.ts")).status,
       unlessDirectory: "status",
     },
-    // Users keep backups in folders of these two names, so only a node's log makes a data directory.
+    // Users keep backups in folders of these three names, so only a node's log makes a data directory.
     backup: {
       usage: "backup [options] FILE",
       summary: "Save a verified backup of a running node",
@@ -51,9 +51,15 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
     },
     restore: {
       usage: "restore [options] FILE",
-      summary: "Load a backup through a running node",
+      summary: "Load a backup, or a moment of a history (--from), through a running node",
       load: async () => (await import("./restore.ts")).restore,
       unlessDirectory: "restore/log",
+    },
+    history: {
+      usage: "history SOURCE [options]",
+      summary: "List the writes in a history, and the moments that can be restored",
+      load: async () => (await import("./history/history.ts")).history,
+      unlessDirectory: "history/log",
     },
     bench: {
       usage: "bench [options]",

@@ -1,4 +1,4 @@
-/** `dust restore FILE`: loads a backup in any format that `dust backup` writes. */
+/** `dust restore`: loads a backup in any format that `dust backup` writes, or a past state. */
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError } from "./client/client_error.ts";
 import {
@@ -8,12 +8,19 @@ import {
   loadFile,
   STANDARD_INPUT,
 } from "./client/restored_file.ts";
+import { RESTORE_FROM_FLAGS } from "./history/history_flags.ts";
 import { print } from "./print.ts";
+
+const FLAGS = { ...RESTORE_FROM_FLAGS, ...IDENTITY_FLAGS } as const;
 
 const HELP =
   `Loads an SQLite file, which replaces the whole database, or SQL text, which adds to it. Either may be
 of any size and compressed with gzip, and is loaded completely or not at all. With - for FILE it is
 read from standard input.
+
+With --from, rebuilds the database of a past moment from a history (see dust history). With --output
+the result is saved as an SQLite file, and no node is needed. Otherwise it is built in TMPDIR and,
+after a confirmation, replaces the database of the cluster.
 
 Exit status: 0 everything is loaded, 1 failure, 2 usage error.`;
 
@@ -26,7 +33,12 @@ export function restore(
     name: "restore",
     takesFile: true,
     help: HELP,
-    flags: IDENTITY_FLAGS,
+    flags: FLAGS,
+    instead: {
+      flag: "from",
+      usage: "--from SOURCE [--at TIME | --before INDEX] [--output FILE] [options]",
+      flags: Object.keys(RESTORE_FROM_FLAGS),
+    },
     needs: 'the "load" permission',
     interrupted: "interrupted; the database holds either all or none of the file",
     run,
@@ -34,9 +46,12 @@ export function restore(
   return runClientCommand(command, argv, environment);
 }
 
-async function run(
-  { client, values, file, progress }: ClientRun<typeof IDENTITY_FLAGS>,
-): Promise<number> {
+async function run({ client, values, file, progress }: ClientRun<typeof FLAGS>): Promise<number> {
+  if (file === "") {
+    // Imported lazily: it loads the database engine.
+    const { restoreFrom } = await import("./history/restore_from.ts");
+    return await restoreFrom({ client, values, file, progress });
+  }
   const isInput = file === "-";
   if (isInput && Deno.stdin.isTerminal()) {
     throw new ClientError("standard input is a terminal; redirect it, or name a file");

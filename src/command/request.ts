@@ -164,6 +164,8 @@ export interface BackupRequest {
   readonly tables: readonly string[];
   /** Check for corruption, which takes a few seconds per GB, and fail if any is found. */
   readonly isChecked?: boolean;
+  /** For `binary`: keep the system tables, so that a replay can continue from the copy. */
+  readonly isReplica?: boolean;
 }
 
 /** A load that does not fit one log entry (S6). */

@@ -123,6 +123,10 @@ export interface Config {
   readonly autoBackupPath: string | undefined;
   /** The restore settings file; undefined if a new cluster starts empty. */
   readonly autoRestorePath: string | undefined;
+  /** Undefined without `-history`. `path` is a directory or a settings file. */
+  readonly history:
+    | { readonly path: string; readonly retentionMs: number; readonly logBytesMax: number }
+    | undefined;
   /** The CDC destination: a URL (may contain a secret), `stdout` or a settings file, if any. */
   readonly changeEndpoint: string | undefined;
   /** Undefined disables the export of metrics to OpenTelemetry. */
@@ -346,6 +350,11 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
     maintenance: { vacuumMs: values["auto-vacuum-int"], optimizeMs: values["auto-optimize-int"] },
     autoBackupPath: values["auto-backup"] || undefined,
     autoRestorePath: values["auto-restore"] || undefined,
+    history: values.history === "" ? undefined : {
+      path: values.history,
+      retentionMs: values["history-retention"],
+      logBytesMax: values["history-max-log"],
+    },
     changeEndpoint: values["cdc-config"] || undefined,
     otlp: otlpConfig(values),
     profiles: {

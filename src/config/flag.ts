@@ -4,7 +4,7 @@
  * Invariant: `parse` accepts every documented form and nothing else. An octal-looking number, a
  * duration without a unit and an empty number are all rejected.
  */
-import { parseDuration } from "../base/duration.ts";
+import { parseDays, parseDuration } from "../base/duration.ts";
 
 /** One flag of a command; `Value` is the type of its parsed value. */
 export interface Flag<Value> {
@@ -149,13 +149,16 @@ export function sizeFlag(
   };
 }
 
-/** A duration in Go's syntax, parsed to milliseconds; at least `minMs` (default 0). */
+/**
+ * A duration in Go's syntax, parsed to milliseconds; at least `minMs` (default 0). `hasDays` also
+ * allows the unit `d`, for periods that no timer waits for.
+ */
 export function durationFlag(
-  help: FlagHelp & { readonly initial: string; readonly minMs?: number },
+  help: FlagHelp & { readonly initial: string; readonly minMs?: number; readonly hasDays?: true },
 ): Flag<number> {
   const minMs = help.minMs ?? 0;
   const parse = (text: string): number | undefined => {
-    const milliseconds = parseDuration(text);
+    const milliseconds = help.hasDays ? parseDays(text) : parseDuration(text);
     return milliseconds === undefined || milliseconds < minMs ? undefined : milliseconds;
   };
   return {

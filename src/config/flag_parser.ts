@@ -25,6 +25,8 @@ export interface FlagSource {
   readonly environment: Readonly<Record<string, string>>;
   /** Such as `DUST`. If undefined, the environment is ignored. */
   readonly environmentPrefix: string | undefined;
+  /** Whether flags may also follow the other arguments, up to a `--`. */
+  readonly isInterleaved?: boolean;
 }
 
 /** `wrong` carries a one-sentence error; `help` means that -h, -help or --help was passed. */
@@ -45,7 +47,7 @@ export function parseFlags<Table extends FlagTable>(
   source: FlagSource,
 ): FlagOutcome<Table> {
   const reader = new FlagReader(table);
-  const error = reader.readEnvironment(source) ?? reader.readArguments(source.argv);
+  const error = reader.readEnvironment(source) ?? reader.readArguments(source);
   if (error === "help") return { kind: "help" };
   if (error !== undefined) return { kind: "wrong", message: error.message };
   return {
@@ -101,7 +103,8 @@ class FlagReader {
     return undefined;
   }
 
-  readArguments(argv: readonly string[]): ParseError | "help" | undefined {
+  readArguments({ argv, isInterleaved }: FlagSource): ParseError | "help" | undefined {
+    const passed: string[] = [];
     let at = 0;
     while (at < argv.length) {
       const word = argv[at] ?? "";
@@ -109,12 +112,14 @@ class FlagReader {
         at += 1;
         break;
       }
-      if (!word.startsWith("-") || word === "-") break;
-      const step = this.#readFlag(word, argv[at + 1]);
+      const isOperand = !word.startsWith("-") || word === "-";
+      if (isOperand && !isInterleaved) break;
+      if (isOperand) passed.push(word);
+      const step = isOperand ? 1 : this.#readFlag(word, argv[at + 1]);
       if (step === "help" || typeof step === "object") return step;
       at += step;
     }
-    this.operands = argv.slice(at);
+    this.operands = [...passed, ...argv.slice(at)];
     return undefined;
   }
 

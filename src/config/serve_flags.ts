@@ -452,8 +452,29 @@ const OTHER_FLAGS = {
   ),
   "auto-restore": file(
     OTHER,
-    "JSON file that locates the backup from which a new cluster is restored",
+    "JSON file that locates the backup or history from which a new cluster is restored, or the " +
+      "directory of a history",
   ),
+  "history": textFlag({
+    group: OTHER,
+    placeholder: "PATH",
+    description:
+      "Directory in which every write is kept, so that dust restore can go back to any " +
+      "moment; or a JSON settings file, for S3, GCS or encryption",
+  }),
+  "history-retention": durationFlag({
+    group: OTHER,
+    initial: "7d",
+    minMs: 1_000,
+    hasDays: true,
+    description: "How far back the history can be restored",
+  }),
+  "history-max-log": sizeFlag({
+    group: OTHER,
+    initial: 2 ** 30,
+    description: "Size of the Raft log up to which it keeps entries that are not in the history " +
+      "yet; beyond it the history gets a gap",
+  }),
   "cdc-config": textFlag({
     group: OTHER,
     placeholder: "URL",

@@ -144,6 +144,16 @@ export interface PeersPort {
   readonly slowsWrites?: boolean;
 }
 
+/** The history (history/history_service.ts), which needs applied entries until it has stored them. */
+export interface HistoryPort {
+  /** Entries after this index should stay in the log; undefined once that costs too much space. */
+  readonly heldIndex: LogIndex | undefined;
+  /** Resolves once the entries up to `index` are stored, or after `timeoutMs`. */
+  untilStored(index: LogIndex, timeoutMs: number): Promise<void>;
+  /** A load (S6) has replaced the database. Apply waits until this resolves, for a second at most. */
+  onLoaded(): Promise<void>;
+}
+
 /** The state machine's position in the log. */
 export interface AppliedState {
   readonly index: LogIndex;
@@ -158,6 +168,8 @@ export interface AppliedState {
   readonly featureLevel?: number | undefined;
   /** The replicated time (T1), in milliseconds since 1970; absent if none is stored. */
   readonly timeMs?: number | undefined;
+  /** The result hash chain (S3) at `index`, as 16 hex digits; known only for the live database. */
+  readonly resultChain?: string | undefined;
 }
 
 /** Statements of an interactive transaction (F2), to run on the writer without a commit. */

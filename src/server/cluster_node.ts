@@ -33,6 +33,7 @@ import { FORWARD_TIMEOUT_MS_DEFAULT } from "../node/limits.ts";
 import { Node, type NodeObserver, type NodeOptions } from "../node/node.ts";
 import { ExtensionCompaction } from "../node/apply/extension_compaction.ts";
 import { Peers } from "../node/peers.ts";
+import type { HistoryPort } from "../node/ports.ts";
 import { PoisonCompaction } from "../node/runaway/poison_compaction.ts";
 import { StateScrubber } from "../node/integrity/state_scrubber.ts";
 import { TimeAlarm } from "../node/status/time_alarm.ts";
@@ -77,6 +78,7 @@ export interface ClusterNodeOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly trailingEntries: number;
+  readonly history: HistoryPort | undefined;
   /** See `ClusterViewOptions`. */
   readonly votersMin: number;
   /** Called when this node is removed from the cluster. */
@@ -335,6 +337,7 @@ function makeNode(
     clock,
     entropy,
     ...parts,
+    history: options.history,
     policy: {
       entriesMin: config.raft.snapshotEntries,
       entriesSuffice: config.raft.areSnapshotEntriesGiven,

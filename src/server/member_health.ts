@@ -1,7 +1,7 @@
 /** Builds this node's `MemberHealth` from the status of its parts. */
 import type { QuarantineCause } from "../node/integrity/replica_health.ts";
 import type { Node } from "../node/node.ts";
-import type { MemberHealth, Traffic } from "../node/status/member_health.ts";
+import type { HistoryHealth, MemberHealth, Traffic } from "../node/status/member_health.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 
 const QUARANTINE_ALARMS: Readonly<Record<QuarantineCause, string>> = {
@@ -19,10 +19,11 @@ export interface HealthSources {
   readonly logScrub: StatusTree | undefined;
   readonly stateScan: StatusTree | undefined;
   readonly backups: StatusTree | undefined;
+  readonly history?: HistoryHealth | undefined;
 }
 
 export function memberHealth(sources: HealthSources): MemberHealth {
-  const { node, commitIndex, traffic, replicas, logScrub, stateScan, backups } = sources;
+  const { node, commitIndex, traffic, replicas, logScrub, stateScan, backups, history } = sources;
   const backup = backups === undefined ? undefined : {
     destination: textIn(backups, "upload_destination"),
     interval: textIn(backups, "upload_interval"),
@@ -39,8 +40,9 @@ export function memberHealth(sources: HealthSources): MemberHealth {
     withCause("its database file is damaged", textIn(stateScan, "damage")),
     // Only the leader tries again, so another node's last error would stay for ever.
     node.isLeader && withCause("the last automatic backup failed", backup?.lastError),
+    withCause("it cannot store the history", history?.lastError),
   ].filter((alarm) => alarm !== false);
-  return { ...traffic, appliedIndex: node.appliedIndex, commitIndex, alarms, backup };
+  return { ...traffic, appliedIndex: node.appliedIndex, commitIndex, alarms, backup, history };
 }
 
 function textIn(section: StatusTree | undefined, key: string): string {

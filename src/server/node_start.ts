@@ -10,6 +10,7 @@ import { FEATURE_LEVEL } from "../command/feature_level.ts";
 import { INCARNATION_BYTES, isSameIdentity } from "../command/member_table.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
+import type { HistoryService } from "../history/history_service.ts";
 import type { NodeIdentity } from "../node/status/node_report.ts";
 import { StreamStatus } from "../node/status/stream_status.ts";
 import type { SnapshotPoint } from "../node/ports.ts";
@@ -44,6 +45,7 @@ import { joinCluster } from "./bootstrap/join.ts";
 import { PeerHandlers } from "./peer_handlers.ts";
 import { assertPeerPortAllowed, PeerPort } from "./peer_port.ts";
 import { ForeignKeyActivation } from "./services/foreign_key_activation.ts";
+import type { OpenHistory } from "./services/history.ts";
 import type { OwnBuild } from "./sqlite_fingerprint.ts";
 import type { Registration } from "./bootstrap/registration.ts";
 import {
@@ -110,6 +112,8 @@ export interface NodeParts {
   readonly ownBuild: OwnBuild;
   /** The configured SQLite extensions, in the format of command/extension_list.ts. */
   readonly extensions: string;
+  /** Undefined without `-history`. */
+  readonly openHistory: OpenHistory | undefined;
   /** Absent if the main thread serves HTTP. */
   readonly httpThreads?: HttpThreads | undefined;
 }
@@ -119,6 +123,7 @@ export interface RunningNode {
   readonly isRemoved: boolean;
   readonly cluster: ClusterNode;
   readonly data: OpenedData;
+  readonly history: HistoryService | undefined;
 }
 
 /** One attempt to start the node. */
@@ -132,6 +137,8 @@ export class NodeStart {
   #cluster: ClusterNode | undefined;
   #wasRemoved = false;
   #hasTriedRestore = false;
+  /** The cluster with whose data this start has created a new one. */
+  #predecessor: string | undefined;
   /** In quorum recovery: the node to join, which creates the new cluster. */
   #winner: Winner | undefined;
   /** Voters required for readiness. Above 1 while others must still replicate a restored backup. */
@@ -201,7 +208,7 @@ export class NodeStart {
   /** Fills a new cluster's initial database from a backup. @returns undefined to start it empty. */
   async #restore(snapshotPoint: SnapshotPoint): Promise<SnapshotPoint | undefined> {
     const {
-      config: { autoRestorePath, dataDirectory, nodeId },
+      config: { autoRestorePath, dataDirectory, nodeId, storage: { extensionPaths } },
       clock,
       logger,
       sqliteLibrary,
@@ -211,8 +218,10 @@ export class NodeStart {
     this.#hasTriedRestore = true;
     // Imported lazily: only -auto-restore needs it.
     const { restoreBackup } = await import("./services/auto_restore.ts");
-    const target = { dataDirectory, sqliteLibrary, snapshotPoint, extensions };
-    return await restoreBackup(autoRestorePath, { ...target, nodeId, clock, logger });
+    const target = { dataDirectory, sqliteLibrary, snapshotPoint, extensions, extensionPaths };
+    const restored = await restoreBackup(autoRestorePath, { ...target, nodeId, clock, logger });
+    this.#predecessor = restored?.predecessor;
+    return restored?.snapshotPoint;
   }
 
   /**
@@ -265,6 +274,7 @@ export class NodeStart {
     EXPVAR.store.num_recoveries += 1;
     if (winner.isSelf) {
       if (isReadOnly) logger.warn(REPLICA_BECOMES_VOTER);
+      this.#predecessor = data.log.identity.clusterId.toHex();
       const tools = { fileSystem, clock, entropy: this.#entropy, logger, stop };
       await createRecoveredCluster(
         {
@@ -438,9 +448,15 @@ export class NodeStart {
     const { config, discovery, registration, service, clock, logger, stop } = this.#parts;
     const { clusterId, incarnation, nodeId: id } = data.log.identity;
     const port = this.#port ?? this.#makePort({ clusterId, nodeId: nodeId(id), incarnation });
-    const cluster = new ClusterNode({
+    const history = await this.#parts.openHistory?.({
+      data,
+      predecessor: this.#predecessor,
+      cluster: () => cluster,
+    });
+    const cluster: ClusterNode = new ClusterNode({
       config,
       data,
+      history,
       port,
       database: service.database,
       clock,
@@ -479,11 +495,12 @@ export class NodeStart {
     }
     const { replicas, loadProgress, longWrites, commitStall, scrubber, stateScrubber } = cluster;
     service.add({
-      ...{ replicas, loadProgress, longWrites, commitStall, scrubber, stateScrubber },
+      ...{ replicas, loadProgress, longWrites, commitStall, scrubber, stateScrubber, history },
       peers: () => port.peers().map(peerStatusTree),
       streams: new StreamStatus({ node, genesis: cluster.genesis }),
     });
     node.observe({ onTick: () => port.setServing({ isServing: service.isReady }) });
+    if (history !== undefined) node.observe(history);
     if (config.storage.foreignKeys) {
       const { stateMachine } = data;
       const activation = new ForeignKeyActivation({ node, stateMachine, logger, onFatal: crash });
@@ -504,7 +521,7 @@ export class NodeStart {
       const place = { fileSystem: this.#fileSystem, path: config.dataDirectory, logger };
       await pruneArchives({ ...place, clusterId, appliedIndex: data.stateMachine.applied.index });
     }
-    return { isRemoved: this.#wasRemoved && !node.isReady, cluster, data };
+    return { isRemoved: this.#wasRemoved && !node.isReady, cluster, data, history };
   }
 
   /**

@@ -137,6 +137,9 @@ async function runUntilStopped(
     sqliteLibrary: sqlite.location.path,
     ownBuild,
     extensions: await readingSettings(() => openExtensions(config, sqlite.library)),
+    openHistory: await readingSettings(() =>
+      prepareHistory({ config, clock, logger, library: sqlite.library })
+    ),
   };
   const port = await listenForClients(parts, tls);
   if (port === undefined) return 1;
@@ -225,6 +228,17 @@ async function openBackups(
   // Imported lazily: most nodes have no automatic backups.
   const { openAutoBackup } = await import("./services/backups.ts");
   return await openAutoBackup(path, { nodeId, dataDirectory, clock, logger });
+}
+
+async function prepareHistory(
+  { config, ...tools }: Pick<NodeParts, "config" | "clock" | "logger"> & {
+    readonly library: Library;
+  },
+): Promise<NodeParts["openHistory"]> {
+  if (config.history === undefined) return undefined;
+  // Imported lazily: most nodes keep no history.
+  const { historyOpener } = await import("./services/history.ts");
+  return await historyOpener({ ...config.history, ...tools, config });
 }
 
 /** @returns the function that writes the profiles, if any were asked for. */

@@ -31,6 +31,9 @@ const WRITER_MS_MAX = 2_000;
 /** The limit for flushing the CDC position, and for each step of leaving the cluster. */
 const LEAVE_MS_MAX = 2_000;
 
+/** The limit for storing the last writes in the history. The next start stores what is left. */
+const HISTORY_MS_MAX = 1_500;
+
 interface Tools {
   readonly logger: Logger;
   readonly clock: DenoClock;
@@ -124,7 +127,8 @@ async function stopCleanly(
 }
 
 /** Afterwards the node takes no part in the cluster, and sends no more entries to the writer. */
-async function leaveService({ cluster }: RunningNode): Promise<void> {
+async function leaveService({ cluster, history }: RunningNode): Promise<void> {
+  await history?.close(HISTORY_MS_MAX);
   cluster.leaderWatch.stop();
   cluster.stateScrubber.stop();
   await cluster.scrubber.stop();

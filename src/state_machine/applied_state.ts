@@ -16,7 +16,9 @@ export function mergeWriterState(before: AppliedState, state: WriterState): Appl
 
 /** Combines a log position with the cluster's configuration, members and feature level. */
 export function appliedState(
-  state: Pick<WriterState, "index" | "term" | "entryChain" | "timeMs">,
+  state:
+    & Pick<WriterState, "index" | "term" | "entryChain" | "timeMs">
+    & Pick<AppliedState, "resultChain">,
   cluster: Pick<AppliedState, "configuration" | "members" | "featureLevel">,
 ): AppliedState {
   return {
@@ -27,5 +29,6 @@ export function appliedState(
     members: cluster.members,
     featureLevel: cluster.featureLevel,
     timeMs: state.timeMs,
+    resultChain: state.resultChain,
   };
 }

@@ -23,6 +23,7 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["maintenance", ["base", "telemetry", "os"]],
   ["discovery", ["base", "telemetry", "os", "config", "auth", "transport"]],
   ["node", ["base", "raft", "command", "telemetry", "os"]],
+  ["history", ["base", "command", "telemetry", "os", "backup", "node"]],
   ["log", ["base", "telemetry", "os", "node"]],
   ["state_machine", ["base", "command", "telemetry", "os", "node", "sqlite", "sql_text"]],
   ["transport", ["base", "raft", "command", "telemetry", "os", "node"]],
@@ -39,7 +40,13 @@ const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
 ]);
 
 /** Adapters depend only on the node's interfaces. */
-const ADAPTERS: ReadonlySet<string> = new Set(["log", "state_machine", "transport", "http"]);
+const ADAPTERS: ReadonlySet<string> = new Set([
+  "history",
+  "log",
+  "state_machine",
+  "transport",
+  "http",
+]);
 
 /** Folders that may import nothing from Deno, not even Node's modules. */
 const PURE: ReadonlySet<string> = new Set([

@@ -184,6 +184,10 @@ export class SimFileSystem implements FileSystem {
     return this.openSync(path, "write");
   }
 
+  create(path: string): Promise<File> {
+    return Promise.try(() => this.createSync(path));
+  }
+
   removeSync(path: string): void {
     this.#change("remove", path, () => {
       this.#inode(path, "remove");

@@ -24,6 +24,8 @@ export interface ClientRun<Flags extends FlagTable> {
 export interface ClientCommand<Flags extends FlagTable> {
   readonly name: string;
   readonly takesFile: boolean;
+  /** A flag that takes the place of FILE, and the flags that are valid only with it. */
+  readonly instead?: { readonly flag: string; readonly usage: string; readonly flags: string[] };
   readonly help: string;
   /** Its own flags, besides those of the connection. */
   readonly flags: Flags;
@@ -41,8 +43,9 @@ export async function runClientCommand<Flags extends FlagTable>(
   argv: readonly string[],
   environment: Readonly<Record<string, string>>,
 ): Promise<number> {
-  const { name, takesFile } = command;
-  const usage = `Usage: dust ${name} [options]${takesFile ? " FILE" : ""}`;
+  const { name, instead } = command;
+  const usage = `Usage: dust ${name} [options]${command.takesFile ? " FILE" : ""}` +
+    (instead === undefined ? "" : `\n       dust ${name} ${instead.usage}`);
   const refuse = (message: string): number =>
     print(Deno.stderr, `${message}\n${usage}; see dust ${name} --help\n`, 2);
   const flags = { ...command.flags, ...CONNECTION_FLAGS };
@@ -55,6 +58,10 @@ export async function runClientCommand<Flags extends FlagTable>(
   const { given, operands } = parsed;
   // The compiler cannot split the values of a table whose type is generic.
   const values = parsed.values as FlagValues<Flags> & FlagValues<typeof CONNECTION_FLAGS>;
+  const isReplaced = instead !== undefined && given.has(instead.flag);
+  const takesFile = command.takesFile && !isReplaced;
+  const stray = isReplaced ? undefined : instead?.flags.find((flag) => given.has(flag));
+  if (stray !== undefined) return refuse(`Flag -${stray} needs -${instead?.flag}`);
   const [file = ""] = operands;
   const excess = operands[takesFile ? 1 : 0];
   if (excess !== undefined) {

@@ -24,7 +24,7 @@ export const IDENTITY_FLAGS = {
   "identity": textFlag({
     group: "Encryption",
     placeholder: "KEY_FILE",
-    description: "File with the age secret key that opens an encrypted backup",
+    description: "File with the age secret key that opens an encrypted backup or history",
   }),
 } as const;
 

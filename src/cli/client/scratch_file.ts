@@ -2,25 +2,37 @@
 import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
 
-export class ScratchFile implements Disposable {
+class Scratch implements Disposable {
+  /** Unique, so that overlapping runs never share one. */
   readonly path: string;
   readonly #remove = (): void => {
-    if (existsSync(this.path)) Deno.removeSync(this.path);
+    if (existsSync(this.path)) Deno.removeSync(this.path, { recursive: true });
   };
 
-  /**
-   * Creates an empty, uniquely named file, so that overlapping runs never share one.
-   * @param beside the start of its path; by default the file is in TMPDIR.
-   */
-  constructor(beside = `${tmpdir()}/dust`, mode = 0o600) {
+  /** @param beside the start of its path. */
+  constructor(beside: string, create: (path: string) => void) {
     this.path = `${beside}.${crypto.randomUUID().slice(0, 8)}.unfinished`;
-    Deno.openSync(this.path, { write: true, createNew: true, mode }).close();
+    create(this.path);
     addEventListener("unload", this.#remove);
   }
 
   [Symbol.dispose](): void {
     removeEventListener("unload", this.#remove);
     this.#remove();
+  }
+}
+
+/** An empty file, by default in TMPDIR. */
+export class ScratchFile extends Scratch {
+  constructor(beside = `${tmpdir()}/dust`, mode = 0o600) {
+    super(beside, (path) => Deno.openSync(path, { write: true, createNew: true, mode }).close());
+  }
+}
+
+/** An empty, private directory, by default in TMPDIR. */
+export class ScratchFolder extends Scratch {
+  constructor(beside = `${tmpdir()}/dust`) {
+    super(beside, (path) => Deno.mkdirSync(path, { mode: 0o700 }));
   }
 }
 

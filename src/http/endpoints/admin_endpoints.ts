@@ -12,6 +12,7 @@ import type { StatusTree } from "../../telemetry/status_tree.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import type { Exchange } from "../exchange.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
+import { historyStatus } from "../response/history_status.ts";
 import { prettyJson } from "../response/pretty_json.ts";
 import type { Responses } from "../response/responses.ts";
 import type { WriteQueue } from "../write_queue.ts";
@@ -193,7 +194,7 @@ function nodeJson(node: NodesEntry, { health } = { health: false }): string {
   return `{${members.map(([name, json]) => `"${name}":${json}`).join()}}`;
 }
 
-function healthJson({ backup, ...health }: MemberHealth): string {
+function healthJson({ backup, history, ...health }: MemberHealth): string {
   return JSON.stringify({
     applied_index: health.appliedIndex,
     commit_index: health.commitIndex,
@@ -207,6 +208,7 @@ function healthJson({ backup, ...health }: MemberHealth): string {
       last_time: backup.lastTime,
       last_error: backup.lastError,
     },
+    history: history && historyStatus(history),
   });
 }
 

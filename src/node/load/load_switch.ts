@@ -39,7 +39,8 @@ export interface LoadSwitchOptions {
   readonly endIndexOf: (name: string) => Promise<number>;
   /** Takes a snapshot and deletes the log before it. */
   readonly dropLog: () => Promise<void>;
-  readonly onSwitched: (index: LogIndex) => void;
+  /** Later entries are applied once this has resolved. */
+  readonly onSwitched: (index: LogIndex) => Promise<void> | void;
   /** The file of the entry at `index` is not here. Called until this node is in quarantine (V2). */
   readonly onMissing: (index: LogIndex) => void;
   /** Called repeatedly while the disk is too full for the switch. */
@@ -116,7 +117,7 @@ export class LoadSwitch implements NodeObserver {
     this.#last = { index, atMs: node.clock.monotonicMs() };
     // A node may join right after the load, so the log is dropped at the next tick.
     if (this.#cleanUpMs !== Infinity) this.#cleanUpMs = 0;
-    onSwitched(index);
+    await onSwitched(index);
     applyQueue.finishLoad(result);
   }
 

@@ -14,7 +14,7 @@ import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
-import type { LogPort, QueryPort, SnapshotOutcome, SnapshotPort } from "../ports.ts";
+import type { HistoryPort, LogPort, QueryPort, SnapshotOutcome, SnapshotPort } from "../ports.ts";
 import { hasSqlEntry } from "./sql_entries.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
 
@@ -24,6 +24,9 @@ export const TRAILING_LOG_BYTES = 256 * 1024 * 1024;
 /** The number of polls while waiting for an entry to be applied, and their interval. */
 const APPLIED_POLLS_MAX = 50;
 const APPLIED_POLL_MS = 20;
+
+/** How long entries that must leave the log wait for the history, which then gets a gap. */
+const HISTORY_WAIT_MS_MAX = 60_000;
 
 /** The part of the state machine that compaction uses. */
 export type CompactionSource =
@@ -55,6 +58,7 @@ export class Compaction {
   readonly #policy: CompactionPolicy;
   readonly #saveSnapshotRecord: (snapshotPoint: LogPort["snapshotPoint"]) => Promise<boolean>;
   readonly #heldIndex: () => LogIndex | undefined;
+  readonly #history: HistoryPort | undefined;
   readonly #isTrusted: () => boolean;
   readonly #onFatal: (error: unknown) => void;
   #timer: Timer | undefined;
@@ -80,11 +84,13 @@ export class Compaction {
     readonly saveSnapshotRecord: (snapshotPoint: LogPort["snapshotPoint"]) => Promise<boolean>;
     /** Entries after this index must be retained; undefined if no member needs them. */
     readonly heldIndex?: () => LogIndex | undefined;
+    readonly history?: HistoryPort | undefined;
     /** False in quarantine (V2). The log is then not compacted. */
     readonly isTrusted?: () => boolean;
     readonly onFatal: (error: unknown) => void;
   }) {
     this.#heldIndex = options.heldIndex ?? (() => undefined);
+    this.#history = options.history;
     this.#isTrusted = options.isTrusted ?? (() => true);
     this.#log = options.log;
     this.#stateMachine = options.stateMachine;
@@ -164,12 +170,16 @@ export class Compaction {
     // Only whole segments are deleted. This record starts a new one, and the snapshot must cover
     // everything before it, while writes keep arriving.
     await ignoreDiskFull(this.#saveSnapshotRecord(this.#log.snapshotPoint));
-    await this.#untilApplied(this.#log.lastIndex);
+    const { lastIndex } = this.#log;
+    await this.#untilApplied(lastIndex);
+    const dropped = logIndex(Math.min(lastIndex, this.#stateMachine.applied.index));
+    await this.#history?.untilStored(dropped, HISTORY_WAIT_MS_MAX);
     if (this.#stopped || !this.#isTrusted()) return;
     await ignoreDiskFull(this.snapshot({ trailingEntries: 0 }));
     if (this.#stopped || !this.#isTrusted()) return;
     // Purge even if no snapshot was needed, or if it was another caller's that keeps a tail.
-    await this.#log.purge(this.#log.snapshotPoint.index);
+    const held = Math.max(dropped, this.#history?.heldIndex ?? Infinity);
+    await this.#log.purge(logIndex(Math.min(this.#log.snapshotPoint.index, held)));
   }
 
   /** Gives up after APPLIED_POLLS_MAX polls; a later `dropApplied` tries again. */
@@ -229,7 +239,7 @@ export class Compaction {
   /** Writes the snapshot record and purges the log. @returns false if it did neither. */
   async #record(snapshotPoint: SnapshotOutcome, trailingEntries: number): Promise<boolean> {
     if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;
-    const heldIndex = this.#heldIndex() ?? snapshotPoint.index;
+    const heldIndex = Math.min(this.#heldIndex() ?? Infinity, this.#history?.heldIndex ?? Infinity);
     await this.#log.purge(
       logIndex(Math.max(0, Math.min(snapshotPoint.index - trailingEntries, heldIndex))),
     );

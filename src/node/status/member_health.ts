@@ -15,6 +15,22 @@ export interface MemberHealth extends Traffic {
   readonly alarms: readonly string[];
   /** Absent without automatic backups. */
   readonly backup?: BackupHealth | undefined;
+  /** Absent without `--history`. */
+  readonly history?: HistoryHealth | undefined;
+}
+
+/** A follower repeats the leader's index and times. */
+export interface HistoryHealth {
+  readonly destination: string;
+  /** The history needs no entry up to here from the log. */
+  readonly storedIndex: number;
+  /** The age of the oldest write after `storedIndex`; 0 if there is none. */
+  readonly lagMs: number;
+  /** The first moment that can be restored and the last stored write, in Unix time; 0 for none. */
+  readonly oldestMs: number;
+  readonly newestMs: number;
+  /** Empty if the last attempt succeeded. */
+  readonly lastError: string;
 }
 
 export interface BackupHealth {

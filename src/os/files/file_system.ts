@@ -77,6 +77,8 @@ export interface FileSystem {
    * @throws {FatalError} also if it already exists.
    */
   createSync(path: string): File;
+  /** Asynchronous `createSync`, for a file system that may hang, such as a network mount. */
+  create(path: string): Promise<File>;
   /** Deletes a file. @throws {FatalError} also if it does not exist. */
   removeSync(path: string): void;
   /** Asynchronous `removeSync`: freeing a large file takes time. */

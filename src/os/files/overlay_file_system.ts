@@ -45,6 +45,10 @@ export class OverlayFileSystem implements FileSystem {
     throw new OperatingError("disk_full", `Cannot create ${path}: this is a read-only dry run`);
   }
 
+  create(path: string): Promise<File> {
+    return Promise.try(() => this.createSync(path));
+  }
+
   removeSync(path: string): void {
     this.#removed.add(path);
   }

@@ -1,6 +1,6 @@
 /**
- * Applies the rest of a node's log without a cluster, for quorum recovery (M3). Where an entry needs
- * a decision (long writes, A4), one in the log holds, because clients may have seen its outcome.
+ * Applies entries without a cluster, for quorum recovery (M3) and to restore a history. Where an entry
+ * needs a decision (long writes, A4), a recorded one holds, because clients may have seen its outcome.
  * Without one, this node decides as a leader would.
  */
 import { assert } from "../../base/assert.ts";
@@ -25,28 +25,42 @@ export interface ReplayOptions extends Pick<OpenedData, "log" | "stateMachine"> 
   readonly maxWriteMs: number;
 }
 
+export interface BatchOptions extends Omit<ReplayOptions, "log"> {
+  readonly findDecision: (index: LogIndex) => Promise<Decision | undefined>;
+}
+
 /** Applies all remaining log entries, committed or not. */
 export async function replayLog(options: ReplayOptions): Promise<void> {
-  const { log, stateMachine, maxWriteMs } = options;
-  stateMachine.setLongWriteLimits({ othersMemoryBytes: Infinity, timeMs: maxWriteMs });
+  const { log, stateMachine } = options;
+  const batchOptions = { ...options, findDecision: (at: LogIndex) => findDecision(at, options) };
   while (stateMachine.applied.index < log.lastIndex) {
     const from = logIndex(stateMachine.applied.index + 1);
     const to = logIndex(log.lastIndex + 1);
-    const entries = await log.read({ from, to, sizeBytesMax: APPLY_BATCH_BYTES_MAX });
-    // Later entries wait for these, and one that is suspected of a crash runs alone.
-    const cut = entries.findIndex((entry) =>
-      isExtensionsEntry(entry) || isCompareEntry(entry) ||
-      stateMachine.crashes.isSuspect(entry.index)
-    );
     // The old cluster's membership is discarded.
-    const batch = entries.slice(0, cut < 0 ? undefined : Math.max(cut, 1))
+    const entries = (await log.read({ from, to, sizeBytesMax: APPLY_BATCH_BYTES_MAX }))
       .map((entry): ApplyEntry => ({ ...entry, format: undefined, configuration: undefined }));
-    const { blocked, awaitedFile, appliedIndex, diskFull } = await applyBatch(batch, options);
+    const { awaitedFile, appliedIndex, diskFull } = await replayBatch(entries, batchOptions);
     if (diskFull) throw new FatalError(74, "Cannot recover: the disk is full");
-    if (blocked !== undefined) await unblock(blocked, options);
-    const next = batch[appliedIndex + 1 - from];
+    const next = entries[appliedIndex + 1 - from];
     if (awaitedFile !== undefined && next !== undefined) await load(next, awaitedFile, options);
   }
+}
+
+/** Applies the entries or a prefix of them. The caller continues after the applied index. */
+export async function replayBatch(
+  entries: readonly ApplyEntry[],
+  options: BatchOptions,
+): Promise<ApplyOutcome> {
+  const { stateMachine, maxWriteMs } = options;
+  stateMachine.setLongWriteLimits({ othersMemoryBytes: Infinity, timeMs: maxWriteMs });
+  // Later entries wait for these, and one that is suspected of a crash runs alone.
+  const cut = entries.findIndex((entry) =>
+    isExtensionsEntry(entry) || isCompareEntry(entry) ||
+    stateMachine.crashes.isSuspect(entry.index)
+  );
+  const outcome = await applyBatch(cut < 0 ? entries : entries.slice(0, cut || 1), options);
+  if (outcome.blocked !== undefined) await unblock(outcome.blocked, options);
+  return outcome;
 }
 
 /** Switches to the file of a load (S6), as node/load/load_switch.ts does. */
@@ -68,7 +82,10 @@ async function load(
 }
 
 /** Applies a batch, and decides on its long write if it has one. */
-async function applyBatch(batch: ApplyEntry[], options: ReplayOptions): Promise<ApplyOutcome> {
+async function applyBatch(
+  batch: readonly ApplyEntry[],
+  options: BatchOptions,
+): Promise<ApplyOutcome> {
   const { stateMachine, clock, maxWriteMs } = options;
   const applied = stateMachine.apply(batch);
   let isSearched = false;
@@ -77,7 +94,7 @@ async function applyBatch(batch: ApplyEntry[], options: ReplayOptions): Promise<
     if (outcome !== undefined) return outcome;
     const long = stateMachine.longWrite;
     if (long === undefined) continue;
-    const logged = isSearched ? undefined : await findDecision(long.index, options);
+    const logged = isSearched ? undefined : await options.findDecision(long.index);
     isSearched = true;
     const decision = logged ??
       decide(long, { nowMs: clock.monotonicMs(), maxWriteMs, isCanceled: false });
@@ -87,10 +104,10 @@ async function applyBatch(batch: ApplyEntry[], options: ReplayOptions): Promise<
   }
 }
 
-async function unblock(blocked: Blocked, options: ReplayOptions): Promise<void> {
+async function unblock(blocked: Blocked, options: BatchOptions): Promise<void> {
   const { stateMachine, maxWriteMs } = options;
   const { index, shortage } = blocked;
-  const logged = await findDecision(index, options);
+  const logged = await options.findDecision(index);
   if (logged !== undefined) return stateMachine.decision(logged);
   const { crashes } = stateMachine;
   if (crashes.mayAbort(index)) return stateMachine.decision(abortOf(index, CRASH_REASON));

@@ -1,19 +1,21 @@
 /**
- * Automatic restore (`--auto-restore`): initializes a new cluster from a backup. The backup is
- * downloaded and loaded into the initial database before the node opens, so no client can read or
- * write in the meantime. After a crash the restore starts over.
+ * Automatic restore (`--auto-restore`): initializes a new cluster from a backup or a history. The
+ * data is downloaded and loaded into the initial database before the node opens, so no client can
+ * read or write in the meantime. After a crash the restore starts over.
  */
-import { decrypt, IdentityError, parseIdentities } from "../../backup/encryption.ts";
-import { openBackup } from "../../backup/newest_backup.ts";
-import { backupName, parseRestoreSettings, type RestoreSettings } from "../../backup/settings.ts";
+import { resolve } from "node:path";
+import { IdentityError, parseIdentities } from "../../backup/encryption.ts";
+import {
+  defaultRestore,
+  parseRestoreSettings,
+  type RestoreSettings,
+} from "../../backup/settings.ts";
 import {
   type BackupStorage,
   NoCredentialsError,
   NotFoundError,
   TransientStorageError,
 } from "../../backup/storage.ts";
-import { timeOfName } from "../../backup/timestamped_name.ts";
-import { extractDatabase } from "../../backup/unpacking.ts";
 import { AssertionError } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { FatalError, isCode } from "../../base/errors.ts";
@@ -30,6 +32,8 @@ import { readingSettings } from "../crash.ts";
 import { storageFor } from "./backups.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
 import { readSettingsSource } from "../../os/deno_settings_file.ts";
+import { isDirectory } from "./history_location.ts";
+import { openRestoreSource, type RestoreSource, type SourceOptions } from "./restore_source.ts";
 
 /** The file name of the downloaded backup until it is fully loaded. */
 const FETCHED_NAME = "backup.sqlite";
@@ -45,22 +49,33 @@ const ATTEMPTS_MAX = 3;
 
 export interface RestoreOptions extends Omit<FillOptions, "from"> {
   readonly nodeId: string;
+  readonly extensionPaths: readonly string[];
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
+export interface Restored {
+  /** The snapshot record that starts the log. */
+  readonly snapshotPoint: SnapshotPoint;
+  /** The cluster whose history was restored; undefined for a backup. */
+  readonly predecessor: string | undefined;
+}
+
 /**
- * Fills the initial database of a new cluster, using the settings file at `path`.
- * @returns the snapshot record that starts the log; undefined if the cluster is to start empty.
+ * Fills the initial database of a new cluster.
+ * @param path a settings file, or the directory of a history.
+ * @returns undefined if the cluster is to start empty.
  * @throws {FatalError} (1) if the restore fails, unless the settings have `continue_on_failure`.
  */
 export async function restoreBackup(
   path: string,
   { nodeId, clock, logger, ...target }: RestoreOptions,
-): Promise<SnapshotPoint | undefined> {
-  const settings = await readingSettings(async () =>
-    parseRestoreSettings(await readSettingsSource(path, "-auto-restore", logger))
-  );
+): Promise<Restored | undefined> {
+  const settings = await isDirectory(path)
+    ? defaultRestore(resolve(path))
+    : await readingSettings(async () =>
+      parseRestoreSettings(await readSettingsSource(path, "-auto-restore", logger))
+    );
   const identities = await readIdentities(settings.identityPath, logger);
   // Nothing else needs the disk yet, so no space is reserved.
   const tools = { nodeId, clock, logger, assertFreeSpace: () => undefined };
@@ -70,23 +85,23 @@ export async function restoreBackup(
   removeTransfers(target.dataDirectory);
   const folder = makeIncomingFolder(target.dataDirectory);
   logger.warn("Restoring a backup; no requests are served until it is complete", { place });
+  let hasHistory = false;
+  const onHistory = (): void => void (hasHistory = true);
   try {
     const here = await storageFor({ type: "file", folder, name: FETCHED_NAME }, tools);
-    const { name, bytes } = await fetchBackup({ settings, identities, storage, here }, {
-      clock,
-      logger,
-    });
+    const source = { ...target, settings, identities, storage, folder, onHistory, clock, logger };
+    const { name, bytes, clusterId } = await fetchBackup(source, here);
     const snapshotPoint = await fillState({ ...target, from: here.place });
     EXPVAR.store.num_auto_restores += 1;
     logger.warn("Cluster initialized from a backup", { place, name, bytes });
-    return snapshotPoint;
+    return { snapshotPoint, predecessor: clusterId };
   } catch (error) {
     if (!(error instanceof Error) || error instanceof AssertionError) throw error;
     const needsKey = error instanceof IdentityError;
     const reason = needsKey ? `${error.message}; check identity_file in ${path}` : error.message;
     EXPVAR.store.num_auto_restores_failed += 1;
-    // A full disk or a wrong key is always fatal: the backup exists, and can still be restored.
-    if (!settings.continuesOnFailure || needsKey || isCode(error, "disk_full")) {
+    // These failures are always fatal: the data exists, and can still be restored.
+    if (!settings.continuesOnFailure || needsKey || hasHistory || isCode(error, "disk_full")) {
       throw new FatalError(1, `Cannot restore ${place}: ${reason}`, { cause: error });
     }
     logger.error("Cannot restore the backup; starting the cluster without data", { place, reason });
@@ -114,36 +129,22 @@ async function readIdentities(
 /**
  * Downloads the backup into `here`. An unreachable storage is retried until the timeout: a node may
  * start before its network, which must not result in an empty cluster.
- * @returns the name of the backup, and the size of the database file.
+ * @returns also the size of the database file.
  */
 async function fetchBackup(
-  { settings, identities, storage, here }: {
-    readonly settings: RestoreSettings;
-    readonly identities: readonly string[];
-    readonly storage: BackupStorage;
-    readonly here: BackupStorage;
-  },
-  { clock, logger }: Pick<RestoreOptions, "clock" | "logger">,
-): Promise<{ name: string; bytes: number }> {
+  options: Omit<SourceOptions, "signal">,
+  here: BackupStorage,
+): Promise<Omit<RestoreSource, "database"> & { readonly bytes: number }> {
+  const { settings, storage, clock, logger } = options;
   const signal = AbortSignal.timeout(settings.timeoutMs);
   let attemptsLeft = settings.continuesOnFailure ? ATTEMPTS_MAX : 1;
   for (let reason = "";;) {
     try {
       if (reason !== "") await clock.sleep(RETRY_MS, signal);
-      const { name, content } = await openBackup(storage, settings, signal);
-      logChoice(name, settings, logger);
-      const counted = content.pipeThrough(
-        new TransformStream<Uint8Array, Uint8Array>({
-          transform: (chunk, controller) => {
-            EXPVAR.downloader.download_bytes += chunk.length;
-            controller.enqueue(chunk);
-          },
-        }),
-      );
-      const database = extractDatabase(await decrypt(counted, identities));
+      const { database, ...source } = await openRestoreSource({ ...options, signal });
       const bytes = await here.save(database, { name: FETCHED_NAME, signal });
       EXPVAR.downloader.num_downloads_ok += 1;
-      return { name, bytes };
+      return { ...source, bytes };
     } catch (error) {
       EXPVAR.downloader.num_downloads_fail += 1;
       if (signal.aborted) throw timeoutError(settings, reason);
@@ -158,17 +159,6 @@ async function fetchBackup(
       reason = error.message;
       logger.warn("Cannot download the backup; retrying", { place: storage.place, reason });
     }
-  }
-}
-
-/** Logged before the download, so that the log of a failed restore also names the backup. */
-function logChoice(name: string, settings: RestoreSettings, logger: Logger): void {
-  if (name !== backupName(settings.storage)) {
-    logger.warn("Restoring the newest timestamped backup", { name });
-  } else if (settings.timestamp && timeOfName(name, name.replace(/^\d+_/, "")) === undefined) {
-    logger.warn("Restoring the backup without a timestamp; timestamped ones may be newer", {
-      name,
-    });
   }
 }
 

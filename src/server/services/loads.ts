@@ -7,6 +7,7 @@ import { LoadSwitch } from "../../node/load/load_switch.ts";
 import { Loads } from "../../node/load/loads.ts";
 import type { Node } from "../../node/node.ts";
 import type { Peers } from "../../node/peers.ts";
+import type { HistoryPort } from "../../node/ports.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import type { OpenedData } from "../data_directory/data_directory.ts";
@@ -15,8 +16,9 @@ import type { ReplicaIntegrity } from "./replica_integrity.ts";
 const NO_BYTES = new Uint8Array(0);
 
 export function makeLoads(
-  { data: { log, stateMachine }, entropy, logger, onFatal }: {
+  { data: { log, stateMachine }, history, entropy, logger, onFatal }: {
     readonly data: OpenedData;
+    readonly history: HistoryPort | undefined;
     readonly entropy: Entropy;
     readonly logger: Logger;
     readonly onFatal: (error: unknown) => void;
@@ -53,6 +55,7 @@ export function makeLoads(
       onSwitched: (index) => {
         isFull = false;
         logger.warn("The database was replaced by a load", { index });
+        return history?.onLoaded();
       },
       onMissing: (index) =>
         replicas.quarantine.begin({ index, verdictIndex: index }, "missed_load"),

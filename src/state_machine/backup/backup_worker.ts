@@ -36,6 +36,7 @@ const ENCODER = new TextEncoder();
 export async function makeBackup({ library: location, path, request }: BackupJob): Promise<string> {
   const library = openLibrary(location);
   if (request.isChecked === true) checkDatabase(library, { path });
+  if (request.isReplica === true) return request.compress ? await compress(path) : path;
   removeSystemTables(library, path);
   const made = transform(library, path, request);
   if (request.format !== "sql") fillVectorIndexes(library, made);

@@ -43,10 +43,14 @@ export class Backups {
   }
 
   /**
-   * Makes a backup.
+   * Makes a backup. `onCopied` is called once the live file is no longer read.
    * @throws {OperatingError} `overloaded`, `disk_full` or `bad_request`; no files are left behind.
    */
-  async make(live: LiveState, request: BackupRequest): Promise<Backup> {
+  async make(
+    live: LiveState,
+    request: BackupRequest,
+    onCopied?: (state: CopiedState) => void,
+  ): Promise<Backup> {
     if (this.#inFlight >= BACKUPS_AT_ONCE_MAX) await this.#downloads.cancelStalled();
     const { folder, end } = this.#begin(live);
     try {
@@ -54,13 +58,14 @@ export class Backups {
       const isPlain = request.format !== "sql" && !request.vacuum && !request.compress;
       assertBackupSpace(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
       const path = joinPath(folder, FILE_NAME);
-      const { index } = await this.#copy(path);
+      const state = await this.#copy(path);
+      onCopied?.(state);
       const worker = new URL("./backup_worker.ts", import.meta.url);
       const job = { library: live.location, path, request };
       const made = await runOnThread<typeof makeBackup>(worker, job);
       const sizeBytes = fileBytes(made);
       const content = this.#downloads.watch(fileStream(made, end));
-      return { content, sizeBytes, stateIndex: index };
+      return { content, sizeBytes, stateIndex: state.index };
     } catch (error) {
       await end();
       throw error;

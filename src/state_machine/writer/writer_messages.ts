@@ -59,6 +59,7 @@ export interface WriterState {
   readonly index: number;
   readonly term: number;
   readonly entryChain: string;
+  readonly resultChain: string;
   /** Set only if it has changed since the last reply. */
   readonly configuration: Uint8Array | undefined;
   /** The member table, likewise. */
@@ -163,6 +164,7 @@ type PlainHead = readonly [
   index: number,
   term: number,
   entryChain: string,
+  resultChain: string,
   timeMs: number,
   lengths: readonly number[],
 ];
@@ -177,7 +179,7 @@ export function writePlainReply(reply: AppliedReply): string | undefined {
     !wasLong && !isDiskFull;
   if (!isPlain) return undefined;
   const { text, lengths } = answers;
-  const head: PlainHead = [index, term, entryChain, timeMs, [...lengths]];
+  const head: PlainHead = [index, term, entryChain, state.resultChain, timeMs, [...lengths]];
   return `${JSON.stringify(head)}\n${text}`;
 }
 
@@ -185,13 +187,13 @@ export function writePlainReply(reply: AppliedReply): string | undefined {
 export function readPlainReply(id: number, plain: string): AppliedReply {
   const headEnd = plain.indexOf("\n");
   const text = plain.slice(headEnd + 1);
-  const [index, term, entryChain, timeMs, lengths] = JSON.parse(
+  const [index, term, entryChain, resultChain, timeMs, lengths] = JSON.parse(
     plain.slice(0, headEnd),
   ) as PlainHead;
   return {
     kind: "applied",
     id,
-    state: { index, term, entryChain, timeMs, ...UNCHANGED_FIELDS },
+    state: { index, term, entryChain, resultChain, timeMs, ...UNCHANGED_FIELDS },
     answers: { text, lengths: Int32Array.from(lengths), others: NO_OTHERS },
     blocked: undefined,
     wasLong: false,

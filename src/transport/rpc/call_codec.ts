@@ -212,6 +212,10 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerResponses[
       backup: optional(
         object({ destination: text, interval: text, lastTime: text, lastError: text }),
       ),
+      history: optional(object({
+        ...{ destination: text, lastError: text },
+        ...{ storedIndex: count, lagMs: count, oldestMs: count, newestMs: count },
+      })),
     })),
   }),
   join: object({ kind: oneOf("join"), clusterId: identifier, nodeId: node, genesis: bytes() }),

@@ -1,0 +1,164 @@
+/** `dust history SOURCE`: lists the ranges that can be restored, and the writes. */
+import { IdentityError } from "../../backup/encryption.ts";
+import { TransientStorageError } from "../../backup/storage.ts";
+import { formatFlags } from "../../config/flag_help.ts";
+import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
+import { type ClusterHistory, gapReason } from "../../history/cluster_history.ts";
+import type { HistoryStore } from "../../history/history_store.ts";
+import { momentText } from "../../history/moment.ts";
+import { findCluster } from "../../history/restore_plan.ts";
+import { isWrite } from "../../history/segment.ts";
+import { ClientError } from "../client/client_error.ts";
+import { IDENTITY_FLAGS } from "../client/restored_file.ts";
+import { print } from "../print.ts";
+import { historyError, openSource, timeOf } from "./history_access.ts";
+import { HISTORY_FLAGS } from "./history_flags.ts";
+import { type ListedWrite, listedWrite, statementTexts, writeJson } from "./listed_write.ts";
+
+const FLAGS = { ...HISTORY_FLAGS, ...IDENTITY_FLAGS } as const;
+
+const USAGE = "Usage: dust history SOURCE [options]";
+
+const HELP =
+  `Lists the ranges that dust restore --from can restore, and the writes in log order. SOURCE is the
+directory or settings file that the nodes have as --history. No node is needed. A write is listed as
+it was submitted, even if it then failed.
+
+Exit status: 0 success, 1 a part of the history is unreadable, 2 usage error.`;
+
+const INDEX_WIDTH_MIN = 7;
+
+interface Listing {
+  readonly store: HistoryStore;
+  readonly histories: readonly ClusterHistory[];
+  /** In lower case. */
+  readonly wanted: string;
+  readonly sinceMs: number;
+  readonly untilMs: number;
+  /** Reports a segment that cannot be read. The others are still listed. */
+  readonly onDamage: (error: unknown) => void;
+}
+
+/** Runs the command. @returns the exit status. */
+export async function history(argv: readonly string[]): Promise<number> {
+  const refuse = (message: string): number =>
+    print(Deno.stderr, `${message}\n${USAGE}; see dust history --help\n`, 2);
+  const input = { argv, environment: {}, environmentPrefix: undefined, isInterleaved: true };
+  const parsed = parseFlags(FLAGS, input);
+  if (parsed.kind === "help") {
+    return print(Deno.stdout, `${USAGE}\n\n${HELP}\n\n${formatFlags(FLAGS)}`);
+  }
+  if (parsed.kind === "wrong") return refuse(parsed.message);
+  const [source = "", excess] = parsed.operands;
+  if (source === "") return refuse("No history given");
+  if (excess !== undefined) return refuse(`Unexpected argument: ${excess}`);
+  let status = 0;
+  const report = (error: unknown): void => {
+    const shown = historyError(source, error);
+    if (!(shown instanceof ClientError)) throw shown;
+    status = print(Deno.stderr, `dust history: ${shown.message}\n`, 1);
+  };
+  await list(source, parsed.values, report).catch(report);
+  return status;
+}
+
+async function list(
+  source: string,
+  { grep, since, until, json, cluster, identity }: FlagValues<typeof FLAGS>,
+  onDamage: Listing["onDamage"],
+): Promise<void> {
+  const sinceMs = since === "" ? -Infinity : timeOf(since, Date.now());
+  // The table shows whole seconds, so a time copied from it includes that second.
+  const secondMs = /:\d\d:\d\d(?![.\d])/.test(until) ? 999 : 0;
+  const untilMs = until === "" ? Infinity : timeOf(until, Date.now()) + secondMs;
+  if (sinceMs > untilMs) throw new ClientError("--since is later than --until");
+  const { store, histories: all } = await openSource(source, identity);
+  const histories = cluster === "" ? all : [findCluster(all, cluster)];
+  const listing = { store, histories, wanted: grep.toLowerCase(), sinceMs, untilMs, onDamage };
+  if (json) return await printJson(listing);
+  if (grep + since + until === "") print(Deno.stdout, histories.map(rangesText).join(""));
+  await printTable(listing);
+}
+
+function rangesText(history: ClusterHistory): string {
+  const lines = history.ranges.flatMap((range) => {
+    const { first, last, startMs, endMs } = range;
+    const gap = gapReason(history, range);
+    return [
+      `  --at ${momentText(startMs)} to ${momentText(endMs)}, --before ${first + 1} to ${last + 1}`,
+      ...gap === undefined ? [] : [`  gap: ${gap}`],
+    ];
+  });
+  const text = lines.join("\n") || "  nothing, because it has no base copy";
+  return `Cluster ${history.clusterId} can be restored:\n${text}\n\n`;
+}
+
+async function printTable(listing: Listing): Promise<void> {
+  const { histories, wanted } = listing;
+  const last = Math.max(...histories.map(({ segments }) => segments.at(-1)?.last ?? 0));
+  const width = Math.max(INDEX_WIDTH_MIN, String(last).length);
+  const row = (index: string, time: string, sql: string): string =>
+    `${index.padStart(width)}  ${time.padEnd(20)}  ${sql}\n`;
+  for (const history of histories) {
+    if (histories.length > 1) print(Deno.stdout, `Cluster ${history.clusterId}\n`);
+    print(Deno.stdout, row("INDEX", "TIME", "SQL"));
+    for await (const writes of writesOf(history, listing)) {
+      const rows = writes.flatMap((write) =>
+        statementTexts(write, wanted).map((sql) =>
+          row(String(write.index), momentText(write.timeMs).replace(/\.\d+/, ""), sql)
+        )
+      );
+      print(Deno.stdout, rows.join(""));
+    }
+  }
+}
+
+/** One document, with one write per line. */
+async function printJson(listing: Listing): Promise<void> {
+  const { histories, wanted } = listing;
+  const ranges = histories.flatMap((history) =>
+    history.ranges.map((range) => ({
+      ...{ cluster: history.clusterId, first_index: range.first, last_index: range.last },
+      ...{ start_time: momentText(range.startMs), end_time: momentText(range.endMs) },
+      gap: gapReason(history, range),
+    }))
+  );
+  print(Deno.stdout, `{"ranges":${JSON.stringify(ranges)},"writes":[`);
+  let separator = "\n";
+  for (const history of histories) {
+    for await (const writes of writesOf(history, listing)) {
+      const lines = writes.filter((write) =>
+        wanted === "" || statementTexts(write, wanted).length > 0
+      )
+        .map((write) => writeJson(write, history.clusterId));
+      if (lines.length === 0) continue;
+      print(Deno.stdout, separator + lines.join(",\n"));
+      separator = ",\n";
+    }
+  }
+  print(Deno.stdout, "\n]}\n");
+}
+
+/** The writes between the two times, a segment at a time. */
+async function* writesOf(
+  { segments }: ClusterHistory,
+  { store, sinceMs, untilMs, onDamage }: Listing,
+): AsyncGenerator<readonly ListedWrite[]> {
+  let listedIndex = 0;
+  for (const [at, file] of segments.entries()) {
+    const isOutside = file.timeMs < sinceMs || (segments[at - 1]?.timeMs ?? 0) > untilMs;
+    if (isOutside || file.last <= listedIndex) continue;
+    try {
+      const { entries, aborts, last } = await store.readSegment(file);
+      const reasons = new Map(aborts.map(({ index, reason }) => [index, reason]));
+      yield entries.filter((entry) =>
+        entry.index > listedIndex && entry.timeMs >= sinceMs && entry.timeMs <= untilMs &&
+        isWrite(entry)
+      ).map((entry) => listedWrite(entry, reasons.get(entry.index)));
+      listedIndex = last;
+    } catch (error) {
+      if (error instanceof IdentityError || error instanceof TransientStorageError) throw error;
+      onDamage(error);
+    }
+  }
+}

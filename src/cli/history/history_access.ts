@@ -1,0 +1,50 @@
+/** What `dust history` and `dust restore --from` share: opening a history, moments, and errors. */
+import { IdentityError } from "../../backup/encryption.ts";
+import { assertDefined, AssertionError } from "../../base/assert.ts";
+import { momentText, parseMoment } from "../../history/moment.ts";
+import { DenoClock } from "../../os/deno_clock.ts";
+import {
+  type ListedHistory,
+  listHistory,
+  readHistorySettings,
+} from "../../server/services/history_location.ts";
+import { escapeControls } from "../../telemetry/log_text.ts";
+import { Logger } from "../../telemetry/logger.ts";
+import { ClientError } from "../client/client_error.ts";
+import { readIdentities } from "../client/restored_file.ts";
+import { print } from "../print.ts";
+
+export const TOOLS = {
+  clock: new DenoClock(),
+  logger: new Logger({
+    ...{ level: "WARN", format: "text", component: "history", wallClockMs: Date.now } as const,
+    sink: (line) => print(Deno.stderr, line),
+  }),
+} as const;
+
+/** @param identity the value of `--identity`. @throws {Error} */
+export async function openSource(source: string, identity: string): Promise<ListedHistory> {
+  const settings = await readHistorySettings(source, { ...TOOLS, flag: "the history" });
+  const identities = readIdentities(identity || (settings.identityPath ?? ""));
+  const { signal } = new AbortController();
+  return await listHistory(settings.storage, { ...TOOLS, identities, signal });
+}
+
+/** The time of a valid moment flag. Says which zone it assumes. */
+export function timeOf(text: string, nowMs: number): number {
+  const { timeMs, lacksZone } = assertDefined(parseMoment(text, nowMs), "timeOf: invalid moment");
+  if (lacksZone) {
+    print(Deno.stderr, `${text} has no time zone, so UTC is assumed: ${momentText(timeMs)}\n`);
+  }
+  return timeMs;
+}
+
+/** Turns an expected failure of reading `source` into a `ClientError`. */
+export function historyError(source: string, error: unknown): unknown {
+  const isBug = !(error instanceof Error) || error instanceof AssertionError;
+  if (isBug || error instanceof ClientError) return error;
+  const hint = error instanceof IdentityError
+    ? "; pass the secret key with --identity KEY_FILE"
+    : "";
+  return new ClientError(escapeControls(`${source}: ${error.message}${hint}`), { cause: error });
+}

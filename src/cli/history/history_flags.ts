@@ -1,0 +1,64 @@
+/** The flags of `dust history` and `dust restore --from`. */
+import { countFlag, type Flag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
+import { MOMENT_FORMS, parseMoment } from "../../history/moment.ts";
+
+const HISTORY = "History";
+
+const CLUSTER_FLAG = textFlag({
+  group: HISTORY,
+  placeholder: "ID",
+  description: "The start of a cluster's id, if several clusters share the history",
+});
+
+export const HISTORY_FLAGS = {
+  "grep": textFlag({
+    group: HISTORY,
+    placeholder: "TEXT",
+    description: "Only statements whose SQL or parameters contain TEXT, in any case",
+  }),
+  "since": momentFlag("Only writes at or after this time"),
+  "until": momentFlag("Only writes at or before this time"),
+  "json": switchFlag({ group: HISTORY, description: "Print JSON, with nothing shortened" }),
+  "cluster": CLUSTER_FLAG,
+} as const;
+
+export const RESTORE_FROM_FLAGS = {
+  "from": textFlag({
+    group: HISTORY,
+    placeholder: "SOURCE",
+    description: "Directory or settings file of the history to restore from",
+  }),
+  "at": momentFlag("Restore the state at this time"),
+  "before": countFlag({
+    group: HISTORY,
+    initial: 0,
+    min: 1,
+    description: "Restore the state just before the write with this index",
+    defaultText: "the latest state",
+  }),
+  "output": textFlag({
+    group: HISTORY,
+    placeholder: "FILE",
+    description: "Save the result as this new SQLite file, and leave the cluster as it is",
+  }),
+  "yes": switchFlag({ group: HISTORY, description: "Replace the database without asking" }),
+  "cluster": CLUSTER_FLAG,
+  "extensions-path": listFlag({
+    group: HISTORY,
+    placeholder: "PATH,...",
+    description: "The SQLite extensions that the cluster had",
+  }),
+} as const;
+
+/** The value is the text; "" if the flag is not given. */
+function momentFlag(description: string): Flag<string> {
+  return {
+    ...textFlag({
+      group: HISTORY,
+      placeholder: "TIME",
+      description: `${description}: ${MOMENT_FORMS}`,
+    }),
+    expected: MOMENT_FORMS,
+    parse: (text) => parseMoment(text, 0) === undefined ? undefined : text,
+  };
+}

@@ -1,0 +1,95 @@
+/**
+ * The names of the files of a history, format 1. A name says all that is needed to plan a restore,
+ * so there is no index file that two leaders could disagree on, and a node needs no key to read one.
+ *
+ *   dust1_CLUSTER_INDEX_base_TIME_BUILD.gz             the replicated database after entry INDEX
+ *   dust1_CLUSTER_FIRST_log_LAST_TIME_BYTES_CHAIN.gz   a segment (segment.ts): entries FIRST to LAST
+ *   dust1_CLUSTER_FIRST_load_LAST_TIME_BYTES_CHAIN.gz  a segment with only the entry of a load (S6)
+ *   dust1_CLUSTER_continues_CLUSTER                    the first cluster began with the second's data
+ *
+ * TIME is the replicated time (T1) after the last entry, in Unix milliseconds. An encrypted file also
+ * ends in `.age`.
+ */
+
+export const HISTORY_FORMAT = 1;
+
+export interface BaseFile {
+  readonly kind: "base";
+  readonly name: string;
+  /** As hexadecimal digits. */
+  readonly clusterId: string;
+  readonly index: number;
+  readonly timeMs: number;
+  /** Eight hexadecimal digits that identify the build of SQLite. */
+  readonly build: string;
+}
+
+export interface SegmentFile {
+  readonly kind: "log" | "load";
+  readonly name: string;
+  readonly clusterId: string;
+  readonly first: number;
+  readonly last: number;
+  readonly timeMs: number;
+  /** Before compression. */
+  readonly sizeBytes: number;
+  /** The entry hash chain (S3) at `last`. */
+  readonly entryChain: string;
+}
+
+export interface LinkFile {
+  readonly kind: "continues";
+  readonly name: string;
+  readonly clusterId: string;
+  readonly predecessor: string;
+}
+
+export type HistoryFile = BaseFile | SegmentFile | LinkFile;
+
+/** A file that has no name yet. */
+export type NewFile<File> = File extends HistoryFile ? Omit<File, "name"> : never;
+
+/** Names sort by index. */
+const INDEX_DIGITS = 12;
+
+const START = /^dust(\d+)_([0-9a-f]{32})_(.+)$/;
+const BASE = /^(\d+)_base_(\d+)_([0-9a-f]{8})\.gz(?:\.age)?$/;
+const SEGMENT = /^(\d+)_(log|load)_(\d+)_(\d+)_(\d+)_([0-9a-f]{16})\.gz(?:\.age)?$/;
+const LINK = /^continues_([0-9a-f]{32})$/;
+
+export function fileName(
+  file: NewFile<HistoryFile>,
+  { isEncrypted }: { readonly isEncrypted: boolean },
+): string {
+  const start = `dust${HISTORY_FORMAT}_${file.clusterId}`;
+  if (file.kind === "continues") return `${start}_continues_${file.predecessor}`;
+  const [index, ...fields] = file.kind === "base"
+    ? [file.index, file.kind, file.timeMs, file.build]
+    : [file.first, file.kind, file.last, file.timeMs, file.sizeBytes, file.entryChain];
+  const ending = isEncrypted ? ".gz.age" : ".gz";
+  return `${start}_${String(index).padStart(INDEX_DIGITS, "0")}_${fields.join("_")}${ending}`;
+}
+
+/**
+ * @returns undefined for a file that is no part of a history.
+ * @throws {Error} for a file of a later format.
+ */
+export function parseFileName(name: string): HistoryFile | undefined {
+  const [, format, clusterId, rest = ""] = START.exec(name) ?? [];
+  if (clusterId === undefined) return undefined;
+  if (Number(format) !== HISTORY_FORMAT) {
+    throw new Error(`${name} has history format ${format}, which needs a later release of Dust`);
+  }
+  const [, predecessor] = LINK.exec(rest) ?? [];
+  if (predecessor !== undefined) return { kind: "continues", name, clusterId, predecessor };
+  const [, index, baseTime, build] = BASE.exec(rest) ?? [];
+  if (build !== undefined) {
+    return { kind: "base", name, clusterId, index: Number(index), timeMs: Number(baseTime), build };
+  }
+  const [, first, kind, last, time, size, entryChain] = SEGMENT.exec(rest) ?? [];
+  if (entryChain === undefined) return undefined;
+  return {
+    ...{ kind: kind === "load" ? "load" : "log", name, clusterId, entryChain },
+    ...{ first: Number(first), last: Number(last), timeMs: Number(time), sizeBytes: Number(size) },
+  };
+}

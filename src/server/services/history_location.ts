@@ -1,0 +1,79 @@
+/** Opens a history that a user names by its directory or its settings file. */
+import { resolve } from "node:path";
+import {
+  defaultHistory,
+  type HistorySettings,
+  parseHistorySettings,
+  storageInside,
+  type StorageSettings,
+} from "../../backup/settings.ts";
+import { NotFoundError } from "../../backup/storage.ts";
+import { clusterHistories, type ClusterHistory } from "../../history/cluster_history.ts";
+import { HistoryStore } from "../../history/history_store.ts";
+import type { Clock } from "../../os/clock.ts";
+import { readSettingsSource } from "../../os/deno_settings_file.ts";
+import type { Logger } from "../../telemetry/logger.ts";
+import { storageFor } from "./backups.ts";
+
+export interface StoreOptions {
+  /** Tells this process's temporary files from those of others that write to the location. */
+  readonly writer: string;
+  readonly assertFreeSpace: (sizeBytes: number) => void;
+  readonly identities: readonly string[];
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+export interface ListedHistory {
+  readonly store: HistoryStore;
+  /** At least one. */
+  readonly histories: readonly ClusterHistory[];
+}
+
+/** A missing path counts as a directory, unless it ends in `.json`. */
+export async function isSettingsFile(path: string): Promise<boolean> {
+  // Using the path reports every other failure.
+  const [found] = await Promise.allSettled([Deno.stat(path)]);
+  return found.status === "fulfilled" ? !found.value.isDirectory : /\.json$/i.test(path);
+}
+
+export async function isDirectory(path: string): Promise<boolean> {
+  const [found] = await Promise.allSettled([Deno.stat(path)]);
+  return found.status === "fulfilled" && found.value.isDirectory;
+}
+
+/** @throws {FatalError} (1) if the settings file is unreadable or invalid. */
+export async function readHistorySettings(
+  path: string,
+  { flag, logger }: { readonly flag: string; readonly logger: Logger },
+): Promise<HistorySettings> {
+  if (await isSettingsFile(path)) {
+    return parseHistorySettings(await readSettingsSource(path, flag, logger));
+  }
+  return defaultHistory({ type: "file", folder: resolve(path), name: "" });
+}
+
+/** Opens a history for reading. @throws {NotFoundError} if there is none. @throws {Error} */
+export async function listHistory(
+  storage: StorageSettings,
+  options: Omit<StoreOptions, "writer" | "assertFreeSpace">,
+): Promise<ListedHistory> {
+  const reader = { ...options, writer: "", assertFreeSpace: (): void => undefined };
+  const store = await openHistoryStore({ storage, recipients: [] }, reader);
+  const histories = clusterHistories(await store.list());
+  if (histories.length === 0) throw new NotFoundError(`there is no history in ${store.place}`);
+  return { store, histories };
+}
+
+/** Opens no connection. */
+export async function openHistoryStore(
+  { storage: location, recipients }: Pick<HistorySettings, "storage" | "recipients">,
+  { writer, ...options }: StoreOptions,
+): Promise<HistoryStore> {
+  const open = (name: string): ReturnType<typeof storageFor> =>
+    storageFor(storageInside(location, name), { ...options, nodeId: writer });
+  const [storage, baseStorage] = [await open("segment"), await open("base")];
+  const place = storage.place.slice(0, -"/segment".length);
+  return new HistoryStore({ ...options, storage, baseStorage, place, recipients });
+}

@@ -1,0 +1,99 @@
+/** Opens what `--auto-restore` locates: a backup, or else a history. */
+import { decrypt } from "../../backup/encryption.ts";
+import { openBackup } from "../../backup/newest_backup.ts";
+import { backupName, type RestoreSettings } from "../../backup/settings.ts";
+import { AccessDeniedError, type BackupStorage, NotFoundError } from "../../backup/storage.ts";
+import { timeOfName } from "../../backup/timestamped_name.ts";
+import { extractDatabase } from "../../backup/unpacking.ts";
+import { momentText } from "../../history/moment.ts";
+import { planRestore } from "../../history/restore_plan.ts";
+import { EXPVAR } from "../../telemetry/expvar.ts";
+import { type HistoryReplayOptions, replayHistory } from "../recovery/history_replay.ts";
+import { isDirectory, type ListedHistory, listHistory } from "./history_location.ts";
+
+export interface SourceOptions
+  extends Pick<HistoryReplayOptions, "sqliteLibrary" | "extensionPaths" | "clock" | "logger"> {
+  readonly settings: RestoreSettings;
+  readonly storage: BackupStorage;
+  readonly identities: readonly string[];
+  /** A directory for a replay, which the caller deletes. */
+  readonly folder: string;
+  readonly signal: AbortSignal;
+  /** Called once a history is known to exist. */
+  readonly onHistory: () => void;
+}
+
+export interface RestoreSource {
+  /** For the log. */
+  readonly name: string;
+  readonly database: ReadableStream<Uint8Array>;
+  /** The cluster whose history it is; undefined for a backup. */
+  readonly clusterId: string | undefined;
+}
+
+/** @throws {Error} as `BackupStorage.read` and `replayHistory` do. */
+export async function openRestoreSource(options: SourceOptions): Promise<RestoreSource> {
+  const { settings, storage } = options;
+  const isFolder = backupName(settings.storage) === "" ||
+    (settings.storage.type === "file" && await isDirectory(storage.place));
+  if (isFolder && !settings.timestamp) {
+    return await replayLatest(await listHistory(settings.storage, options), options);
+  }
+  try {
+    return await readBackup(options);
+  } catch (missing) {
+    if (!(missing instanceof NotFoundError)) throw missing;
+    const history = await listHistory(settings.storage, options).catch((error) => {
+      // Keys that are meant for a backup need not be allowed to list.
+      throw error instanceof NotFoundError || error instanceof AccessDeniedError ? missing : error;
+    });
+    return await replayLatest(history, options);
+  }
+}
+
+async function readBackup(options: SourceOptions): Promise<RestoreSource> {
+  const { settings, storage, identities, signal, logger } = options;
+  const { name, content } = await openBackup(storage, settings, signal);
+  // Logged before the download, so that the log of a failed restore also names the backup.
+  if (name !== backupName(settings.storage)) {
+    logger.warn("Restoring the newest timestamped backup", { name });
+  } else if (settings.timestamp && timeOfName(name, name.replace(/^\d+_/, "")) === undefined) {
+    logger.warn("Restoring the backup without a timestamp; timestamped ones may be newer", {
+      name,
+    });
+  }
+  const counted = content.pipeThrough(
+    new TransformStream<Uint8Array, Uint8Array>({
+      transform: (chunk, controller) => {
+        EXPVAR.downloader.download_bytes += chunk.length;
+        controller.enqueue(chunk);
+      },
+    }),
+  );
+  return {
+    name,
+    database: extractDatabase(await decrypt(counted, identities)),
+    clusterId: undefined,
+  };
+}
+
+async function replayLatest(
+  { store, histories }: ListedHistory,
+  options: SourceOptions,
+): Promise<RestoreSource> {
+  const { settings: { cluster }, logger } = options;
+  options.onHistory();
+  const plan = planRestore(histories, { target: { kind: "latest" }, cluster });
+  const { clusterId, name } = plan.base;
+  logger.warn("Replaying a history", { base: name, segments: plan.segments.length });
+  // Each attempt needs an empty directory.
+  const folder = await Deno.makeTempDir({ dir: options.folder });
+  const { content, index, timeMs, isChecked } = await replayHistory({
+    ...options,
+    store,
+    plan,
+    folder,
+  });
+  logger.warn("Replayed the history", { index, time: momentText(timeMs), checked: isChecked });
+  return { name, database: content, clusterId };
+}
