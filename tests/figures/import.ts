@@ -6,7 +6,8 @@
  */
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { query } from "../limits/client.ts";
-import { dustCommand, startNode } from "../support/process.ts";
+import { startNode } from "../support/process.ts";
+import { timeCommand } from "./process_memory.ts";
 import { printRow } from "./table.ts";
 
 const ROWS_PER_CHUNK = 10_000;
@@ -25,22 +26,17 @@ function writeCsv(path: string, rows: number): void {
 
 async function measure(rows: number): Promise<{ fileMb: number; seconds: number; peakMb: number }> {
   using folder = new TemporaryFolder();
-  const [csv, usage] = [folder.file("rows.csv"), folder.file("usage")];
+  const csv = folder.file("rows.csv");
   writeCsv(csv, rows);
   await using node = await startNode();
   const [host = "", port = ""] = node.httpAddress.split(":");
-  const child = new Deno.Command("time", {
-    args: ["-f", "%e %M", "-o", usage, ...dustCommand(), "shell", "-H", host, "-p", port, "--bail"],
-    stdin: "piped",
-    stdout: "piped",
-  }).spawn();
-  await new Blob([`.import "${csv}" t\n`]).stream().pipeTo(child.stdin);
-  const { success, stdout } = await child.output();
-  if (!success) throw new Error(`The import failed: ${new TextDecoder().decode(stdout)}`);
+  const usage = await timeCommand(
+    ["shell", "-H", host, "-p", port, "--bail"],
+    `.import "${csv}" t\n`,
+  );
   const counted = await query(node.url, ["SELECT count(*) FROM t"]);
   if (!counted.includes(`[[${rows}]]`)) throw new Error(`Expected ${rows} rows: ${counted}`);
-  const [seconds = NaN, kib = NaN] = Deno.readTextFileSync(usage).split(" ").map(Number);
-  return { fileMb: Deno.statSync(csv).size / 1e6, seconds, peakMb: kib * 1024 / 1e6 };
+  return { fileMb: Deno.statSync(csv).size / 1e6, ...usage };
 }
 
 printRow("Rows", "File, MB", "Seconds", "Peak memory of the shell, MB");

@@ -3,7 +3,29 @@
  * Anything that disappears while it is being measured counts as zero.
  */
 
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { dustCommand } from "../support/process.ts";
+
 const MB = 1_000_000;
+
+/** Runs a command of Dust under GNU time. */
+export async function timeCommand(
+  words: readonly string[],
+  input = "",
+): Promise<{ readonly seconds: number; readonly peakMb: number }> {
+  using folder = new TemporaryFolder();
+  const usage = folder.file("usage");
+  const child = new Deno.Command("time", {
+    args: ["-f", "%e %M", "-o", usage, ...dustCommand(), ...words],
+    stdin: "piped",
+    stdout: "piped",
+  }).spawn();
+  await new Blob([input]).stream().pipeTo(child.stdin);
+  const { success, stdout } = await child.output();
+  if (!success) throw new Error(`dust ${words[0]} failed: ${new TextDecoder().decode(stdout)}`);
+  const [seconds = NaN, kib = NaN] = Deno.readTextFileSync(usage).split(" ").map(Number);
+  return { seconds, peakMb: kib * 1024 / MB };
+}
 
 /** Resident memory of a process in MB (10^6 bytes), with and without file-backed pages. */
 export function residentMb(pid: number): { readonly all: number; readonly own: number } {

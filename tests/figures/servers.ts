@@ -11,6 +11,7 @@ export interface Server {
 export interface Cluster extends AsyncDisposable {
   /** Followers first, and the leader last. */
   readonly servers: readonly Server[];
+  readonly leader: Server;
 }
 
 export async function dust(nodeCount: number, flags: readonly string[]): Promise<Cluster> {
@@ -22,7 +23,7 @@ export async function dust(nodeCount: number, flags: readonly string[]): Promise
   const cluster = stack.use(await TestCluster.start(nodeCount, { flags: all, ramFolder }));
   const leader = await cluster.leader();
   const servers = [...cluster.others(leader), leader].map(({ node }) => node);
-  return Object.assign(stack.move(), { servers });
+  return Object.assign(stack.move(), { servers, leader: leader.node });
 }
 
 export async function rqlited(
@@ -50,5 +51,5 @@ export async function rqlited(
     servers.unshift({ url: `http://${http}`, pid: child.pid });
     join ??= ["-join", raft];
   }
-  return Object.assign(stack.move(), { servers });
+  return Object.assign(stack.move(), { servers, leader: servers.at(-1) as Server });
 }

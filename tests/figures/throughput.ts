@@ -10,7 +10,7 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { makeTestCertificate } from "../../src/transport/testing/test_certificate.ts";
 import type { Workload } from "../../src/cli/bench/bench_workload.ts";
 import { residentMb } from "./process_memory.ts";
-import { type Cluster, dust, rqlited, type Server } from "./servers.ts";
+import { type Cluster, dust, rqlited } from "./servers.ts";
 import { median, printRow } from "./table.ts";
 import { type Figure, measure, read, setUp, WRITE } from "./workloads.ts";
 
@@ -54,8 +54,7 @@ const LOADS_BY_NODE_COUNT: ReadonlyMap<number, readonly Load[]> = new Map([
   ]],
 ]);
 
-async function runRound({ servers }: Cluster, loads: readonly Load[]): Promise<Round> {
-  const [leader] = servers.slice(-1) as [Server];
+async function runRound({ servers, leader }: Cluster, loads: readonly Load[]): Promise<Round> {
   await setUp(leader);
   for (const workload of [WRITE, read("linearizable")]) {
     await measure(servers, { workload, clients: 16 }, WARM_UP_SECONDS);
