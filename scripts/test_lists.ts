@@ -41,6 +41,8 @@ export const TEST_LISTS: TestLists = {
   ],
   slow: [
     "tests/features/gcs_backup_test.ts",
+    "tests/cluster/history_faults_test.ts",
+    "tests/features/history_shipping_test.ts",
     "tests/long_writes/wait_test.ts",
     "tests/long_writes/abort_test.ts",
     "tests/long_writes/finite_test.ts",

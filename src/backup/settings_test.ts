@@ -2,7 +2,7 @@
  * Tests parsing of rqlite's backup and restore files, and the errors for invalid ones.
  */
 import { deepStrictEqual, doesNotMatch, throws } from "node:assert/strict";
-import { parseBackupSettings, parseRestoreSettings } from "./settings.ts";
+import { backupName, parseBackupSettings, parseRestoreSettings } from "./settings.ts";
 import { sourceOf } from "./testing/settings_source.ts";
 
 const ENVIRONMENT = { KEY: "AKIA", SECRET: 'a"b\\', BUCKET: "backups" };
@@ -136,6 +136,7 @@ Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid sett
     continuesOnFailure: false,
     timestamp: false,
     identityPath: undefined,
+    cluster: "",
     storage,
   });
   deepStrictEqual(read({ timeout: "30s", continue_on_failure: true, identity_file: "/key" }), {
@@ -143,15 +144,20 @@ Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid sett
     continuesOnFailure: true,
     timestamp: false,
     identityPath: "/key",
+    cluster: "",
     storage,
   });
   deepStrictEqual(parseRestoreSettings(sourceOf(S3, ENVIRONMENT)).storage.type, "s3");
   const folder = S3.replace("/db.sqlite3.gz", "/");
   deepStrictEqual(parseRestoreSettings(sourceOf(folder, ENVIRONMENT)).timestamp, true);
-  throws(
-    () => parseRestoreSettings(sourceOf(folder.replace("true", "false"), ENVIRONMENT)),
-    /sub.path must end with the backup's name/,
-  );
+  // Without timestamps, a folder locates a history.
+  const history = parseRestoreSettings(sourceOf(folder.replace("true", "false"), ENVIRONMENT));
+  deepStrictEqual([history.timestamp, backupName(history.storage)], [false, ""]);
+  deepStrictEqual(read({ sub: { dir: "/backups" }, cluster: "3f" }), {
+    ...read({}) as object,
+    cluster: "3f",
+    storage: { ...storage, name: "" },
+  });
   throws(() => read({ identity_file: "AGE-SECRET-KEY-1X" }), /path of a key file, not the key$/);
   const reason = "timeout must be a duration such as 30m, at most two weeks";
   for (const timeout of ["0s", "soon", "337h"]) {

@@ -31,11 +31,14 @@ export class HistoryLeader {
   readonly #shipper: SegmentShipper;
   #files: readonly HistoryFile[];
   #history: ClusterHistory;
+  /** Changes together with `#history`: a position beyond its files would look like a gap. */
+  #position: Position;
 
   /** Use `HistoryLeader.begin`. */
   constructor(options: HistoryLeaderOptions, files: readonly HistoryFile[], position: Position) {
     this.#options = options;
     this.#files = files;
+    this.#position = position;
     this.#history = new ClusterHistory(options.source.clusterId, files);
     this.#shipper = new SegmentShipper({ ...options, position });
   }
@@ -70,7 +73,7 @@ export class HistoryLeader {
 
   /** The log is needed only after this position. */
   get position(): Position {
-    return this.#shipper.position;
+    return this.#position;
   }
 
   get history(): ClusterHistory {
@@ -100,10 +103,16 @@ export class HistoryLeader {
     range: { readonly last: number; readonly commitIndex: number; readonly checks: Check[] },
   ): Promise<void> {
     const [segment, merged] = await this.#shipper.ship(range);
-    if (merged === undefined) return this.update({ added: segment });
-    // Reading the listing now and then also notices files that were deleted by hand.
-    this.#files = await this.#options.store.list();
-    this.update({});
+    if (merged !== undefined) {
+      // Reading the listing now and then also notices files that were deleted by hand.
+      const known = new Set(this.#files);
+      const listed = await this.#options.store.list();
+      // The listing may lack a base that was stored in the meantime.
+      const added = this.#files.filter((file) => !known.has(file));
+      this.#files = [...listed.filter(({ name }) => !added.some((f) => f.name === name)), ...added];
+    }
+    this.#position = this.#shipper.position;
+    this.update({ added: merged ?? segment });
   }
 
   /** The files to delete. The time of the last write limits the harm of a clock that is far ahead. */

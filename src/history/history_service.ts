@@ -91,14 +91,18 @@ export class HistoryService implements HistoryPort {
     if (this.#options.source.databaseBytes() <= PREPARED_BYTES_MAX) await this.#bases.prepare();
   }
 
-  /** Stores the last writes, for at most `timeoutMs`, and ends all requests. */
-  async close(timeoutMs: number): Promise<void> {
-    const { source, stop } = this.#options;
+  /** On the leader, stores the applied writes now. Waits for at most `timeoutMs`. */
+  async flush(timeoutMs: number): Promise<void> {
+    const { source } = this.#options;
     this.#sample();
-    if (source.leadership() !== undefined && this.#checks.length > 0) {
-      await this.#until(source.applied().index, { timeoutMs, needsBase: true });
-    }
-    stop.abort();
+    if (source.leadership() === undefined) return;
+    await this.#until(this.#checks.at(-1)?.index ?? 0, { timeoutMs, needsBase: true });
+  }
+
+  /** Flushes, and ends all requests. */
+  async close(timeoutMs: number): Promise<void> {
+    await this.flush(timeoutMs);
+    this.#options.stop.abort();
     await this.#bases.discard(Infinity);
   }
 
@@ -120,8 +124,10 @@ export class HistoryService implements HistoryPort {
 
   health(): HistoryHealth {
     const { store, clock } = this.#options;
-    const nowMs = clock.monotonicMs();
-    const lagMs = Math.round(nowMs - (this.#checks[0]?.atMs ?? nowMs));
+    // Followers take a lag of 0 to mean that every applied write is stored.
+    this.#sample();
+    const [oldest] = this.#checks;
+    const lagMs = oldest ? Math.max(1, Math.round(clock.monotonicMs() - oldest.atMs)) : 0;
     const lastError = this.#errors.entries || this.#errors.maintenance;
     return { destination: store.place, ...this.#stored, lagMs, lastError };
   }
@@ -149,9 +155,12 @@ export class HistoryService implements HistoryPort {
     const { storedIndex } = this.#stored;
     const sinceMs = nowMs - this.#steppedMs;
     const isWanted = storedIndex < this.#wantedIndex;
-    const hasWork = this.#checks.length > 0 ||
+    // A member that receives the snapshot cannot store the entries before it, if it is elected.
+    const hasWork = this.#checks.length > 0 || source.log.snapshotPoint.index > storedIndex ||
       source.applied().index - storedIndex >= IDLE_ENTRIES_MAX;
-    if (term === undefined) return sinceMs >= (hasWork || isWanted ? ASK_MS : IDLE_ASK_MS);
+    if (term === undefined) {
+      return sinceMs >= (this.#checks.length > 0 || isWanted ? ASK_MS : IDLE_ASK_MS);
+    }
     return this.#leader === undefined || isWanted ||
       (hasWork && sinceMs >= intervalMs * PAUSE_SHARE);
   }
@@ -171,8 +180,12 @@ export class HistoryService implements HistoryPort {
   async #askLeader(): Promise<void> {
     this.#errors.entries = this.#errors.maintenance = "";
     try {
-      const report = await this.#options.source.askLeader();
+      const { history: report, appliedIndex = 0 } = await this.#options.source.askLeader() ?? {};
       if (report !== undefined) this.#setStored(report);
+      // A check may be at an entry without SQL, which an idle leader does not store.
+      if (report?.lagMs === 0) {
+        this.#checks = this.#checks.filter(({ index }) => index > appliedIndex);
+      }
       if (report?.storedIndex !== 0) await this.#bases.discard(Infinity);
     } catch (error) {
       // The leader is unknown or unreachable, which the node reports itself.

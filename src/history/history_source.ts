@@ -1,6 +1,6 @@
 /** What the history needs from the node whose entries it stores. */
 import type { AppliedState, LogPort } from "../node/ports.ts";
-import type { HistoryHealth } from "../node/status/member_health.ts";
+import type { MemberHealth } from "../node/status/member_health.ts";
 import type { Build } from "./segment.ts";
 
 /** The state after the entry at `index`. */
@@ -20,7 +20,10 @@ export interface HistorySource {
   /** The cluster with whose data this process has just created this one, if any. */
   readonly predecessor: string | undefined;
   readonly build: Build;
-  readonly log: Pick<LogPort, "firstIndex" | "lastIndex" | "sizeBytes" | "read" | "entryChain">;
+  readonly log: Pick<
+    LogPort,
+    "firstIndex" | "lastIndex" | "snapshotPoint" | "sizeBytes" | "read" | "entryChain"
+  >;
   applied(): AppliedState;
   databaseBytes(): number;
   hasFreeSpace(): boolean;
@@ -28,6 +31,6 @@ export interface HistorySource {
   leadership(): { readonly term: number; readonly commitIndex: number } | undefined;
   /** @param onCopied called once later writes can no longer get into the copy. */
   copyState(onCopied: () => void): Promise<StateCopy>;
-  /** The leader's report; undefined if it stores no history. @throws {OperatingError} */
-  askLeader(): Promise<HistoryHealth | undefined>;
+  /** The leader's report, if it has one. @throws {OperatingError} */
+  askLeader(): Promise<Pick<MemberHealth, "appliedIndex" | "history"> | undefined>;
 }

@@ -31,7 +31,10 @@ const WRITER_MS_MAX = 2_000;
 /** The limit for flushing the CDC position, and for each step of leaving the cluster. */
 const LEAVE_MS_MAX = 2_000;
 
-/** The limit for storing the last writes in the history. The next start stores what is left. */
+/**
+ * The limit for storing the last writes in the history, before the leadership transfer and again after
+ * the drain. The next start stores what is left.
+ */
 const HISTORY_MS_MAX = 1_500;
 
 interface Tools {
@@ -66,7 +69,9 @@ export async function shutDown(options: {
     manager.extendStop(limitMs + MANAGER_MARGIN_MS, "Taking a snapshot before stopping");
   };
   // Record the CDC delivery position while still leader, or the next leader resends those events.
-  await Promise.race([changes, clock.sleep(LEAVE_MS_MAX)]);
+  // The history cannot rely on the next leader either, which may be stopping too.
+  const flushed = running?.history?.flush(HISTORY_MS_MAX);
+  await Promise.race([Promise.all([changes, flushed]), clock.sleep(LEAVE_MS_MAX)]);
   if (running !== undefined) await warnOnFailure(transferLeadership(running, config), logger);
   const drainedMs = clock.monotonicMs() + DRAIN_MS_MAX;
   await Promise.race([

@@ -89,7 +89,7 @@ function sourceOf({ data, predecessor, cluster }: OpenedNode, library: Library):
       const address = node.isLeader ? undefined : port.addressOfLeader(node.leaderId);
       if (address === undefined) throw notLeader();
       const options = { timeoutMs: ASK_TIMEOUT_MS };
-      return (await port.call<"identify">(address, { kind: "identify" }, options)).health?.history;
+      return (await port.call<"identify">(address, { kind: "identify" }, options)).health;
     },
   };
 }
