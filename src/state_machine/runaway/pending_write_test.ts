@@ -12,7 +12,7 @@ function finished(index: number, elapsedMs = 0): LongWriteReport {
 
 /** The reply to a batch that has committed a long write at `index`. */
 function committed(index: number): AppliedReply {
-  const reply = readPlainReply(1, `[${index},1,"",0,[]]\n`);
+  const reply = readPlainReply(1, `[${index},1,"","",0,[]]\n`);
   return { ...reply, answers: packResults(["[]"]), wasLong: true };
 }
 

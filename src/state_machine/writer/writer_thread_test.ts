@@ -5,7 +5,7 @@ import { WriterMailbox } from "./writer_mailbox.ts";
 import { readPlainReply, type WriterRequest } from "./writer_messages.ts";
 import { WriterThread } from "./writer_thread.ts";
 
-const PLAIN = '[7,1,"",0,[]]\n';
+const PLAIN = '[7,1,"","",0,[]]\n';
 
 /** A fake worker. A thread replies to mailbox batches and signals that in `answered`. */
 class TestWriterThread implements Disposable {
