@@ -102,6 +102,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/api/tokens_test.ts",
   "tests/api/users_test.ts",
   "tests/cli/bench_test.ts",
+  "tests/cli/history_test.ts",
   "tests/cli/main_test.ts",
   "tests/cli/secure_cluster_test.ts",
   "tests/cli/service_test.ts",

@@ -1,5 +1,5 @@
 import { ok, strictEqual } from "node:assert/strict";
-import { formatDuration, parseDuration } from "./duration.ts";
+import { formatDuration, parseDays, parseDuration } from "./duration.ts";
 
 Deno.test("parseDuration() accepts Go's syntax", () => {
   const cases: [string, number][] = [
@@ -49,4 +49,13 @@ Deno.test("formatDuration() matches Go's output", () => {
     [90_061_001, "25h1m1.001s"],
   ];
   for (const [ms, text] of cases) strictEqual(formatDuration(ms), text);
+});
+
+Deno.test("parseDays() accepts whole days before a duration", () => {
+  for (const [text, hours] of Object.entries({ "7d": 168, "1d12h": 36, "0d": 0, "90m": 1.5 })) {
+    strictEqual(parseDays(text), hours * 3_600_000, text);
+  }
+  for (const text of ["", "d", "7", "1.5d", "-1d", "1d-1h", "1d2", "1h1d", "1d1d", "100000d"]) {
+    strictEqual(parseDays(text), undefined, text);
+  }
 });

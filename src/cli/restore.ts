@@ -1,4 +1,5 @@
 /** `dust restore`: loads a backup in any format that `dust backup` writes, or a past state. */
+import type { FlagValues } from "../config/flag_parser.ts";
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError } from "./client/client_error.ts";
 import {
@@ -40,7 +41,12 @@ export function restore(
       flags: Object.keys(RESTORE_FROM_FLAGS),
     },
     needs: 'the "load" permission',
-    interrupted: "interrupted; the database holds either all or none of the file",
+    interrupted: ({ from, output }: FlagValues<typeof FLAGS>): string =>
+      output !== ""
+        ? "interrupted; no file was saved"
+        : `interrupted; the database holds either all or none of the ${
+          from === "" ? "file" : "restored state"
+        }`,
     run,
   };
   return runClientCommand(command, argv, environment);

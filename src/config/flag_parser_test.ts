@@ -174,3 +174,15 @@ Deno.test("formatFlags() groups flags and folds at 100 columns", () => {
   ok(text.includes("  --body BYTES                          Bytes (default 1MiB)\n"));
   ok(text.includes("  -H, --host HOST "));
 });
+
+Deno.test("parseFlags() reads flags after operands only with isInterleaved, and up to --", () => {
+  const argv = ["a", "--node-id", "--b", "-", "-fk", "c", "--", "--wait", "d"];
+  const source = { argv, environment: {}, environmentPrefix: undefined, isInterleaved: true };
+  const outcome = parseFlags(TABLE, source);
+  ok(outcome.kind !== "help" && outcome.kind !== "wrong");
+  deepStrictEqual(outcome.operands, ["a", "-", "c", "--wait", "d"]);
+  deepStrictEqual([outcome.values["node-id"], outcome.values.fk], ["--b", true]);
+  strictEqual(parseFlags(TABLE, { ...source, argv: ["a", "--nope"] }).kind, "wrong");
+  strictEqual(parseFlags(TABLE, { ...source, argv: ["a", "--help"] }).kind, "help");
+  deepStrictEqual(summary(argv), [{}, ...argv]);
+});

@@ -7,6 +7,7 @@
  *
  * Little-endian. gzip's checksum detects damage, and the checks detect wrong entries or results.
  */
+import { entryChainText, nextEntryChain, parseEntryChain } from "../base/entry_chain.ts";
 import { logIndex, term } from "../base/ids.ts";
 import { KIND, kindByteOf, LITTLE_ENDIAN } from "../command/command_format.ts";
 import { CommandReader } from "../command/command_reader.ts";
@@ -124,19 +125,46 @@ export function decodeSegment(bytes: Uint8Array, file: SegmentFile): Segment {
     entries.push(entry);
     at = to;
   }
-  if (at !== bytes.length || entries.at(-1)?.index !== head.last) {
+  const isWhole = at === bytes.length && at - headBytes === file.sizeBytes;
+  if (!isWhole || entries.at(-1)?.index !== head.last) {
     throw new Error("it does not hold the entries that its name states");
   }
   return { ...head, entries };
 }
 
+/**
+ * Compares the entries with the hash chain in the file's name. A replay does not need this, because
+ * its state machine computes the chain.
+ * @param previous the chain starts at its end, so nothing is checked unless it is adjacent.
+ * @throws {Error} if an entry was altered.
+ */
+export function assertChained(
+  { entries, first, last }: Segment,
+  { file, previous }: { readonly file: SegmentFile; readonly previous: SegmentFile | undefined },
+): void {
+  if (previous?.last !== first - 1 || file.last !== last) return;
+  const chain = entries.reduce(nextEntryChain, parseEntryChain(previous.entryChain));
+  if (entryChainText(chain) === file.entryChain) return;
+  throw new Error(`${file.name} was altered: its entries do not match the hash in its name`);
+}
+
 function decodeHead(line: Uint8Array, { clusterId, first, last }: SegmentFile): SegmentHead {
-  const head = line[0] === "{".charCodeAt(0) ? JSON.parse(new TextDecoder().decode(line)) : {};
-  const isWhole = Array.isArray(head.aborts) && Array.isArray(head.checks) &&
+  const head = parseHead(line);
+  const isWhole = Array.isArray(head?.aborts) && Array.isArray(head.checks) &&
     typeof head.startMs === "number" && typeof head.build?.version === "string";
   if (!isWhole) throw new Error("it is not a segment of a history");
   if (head.clusterId !== clusterId || head.first !== first || head.last !== last) {
     throw new Error("it holds other entries than its name states");
   }
   return head;
+}
+
+/** Unchecked; undefined if the line is not JSON. */
+function parseHead(line: Uint8Array): SegmentHead | undefined {
+  try {
+    return JSON.parse(new TextDecoder().decode(line));
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined;
+    throw error;
+  }
 }

@@ -171,6 +171,10 @@ async function checkBackup({ page, own }: Scene): Promise<void> {
     page.getByLabel(label).setInputFiles({ name, mimeType: "", buffer: Buffer.from(content) });
   await go(page, "Backup");
   await shown(page, "The last one was made at");
+  const history = page.getByRole("region", { name: "History" });
+  await shown(history, "The restorable window is");
+  await shown(history, "All writes are stored");
+  match(await history.innerText(), /dust restore --from \/\S+\/history --at 20\S+Z --output/);
   await page.getByLabel("Compress with gzip").check();
   const backup = await download(page, "Download");
   deepStrictEqual([...backup.subarray(0, 2)], [0x1f, 0x8b]);
@@ -282,7 +286,7 @@ Deno.test({
     await using cluster = await TestCluster.start(3, {
       flags: [
         ...STEADY_LEADER,
-        ...["--auth", usersPath, "--auto-backup", backupPath],
+        ...["--auth", usersPath, "--auto-backup", backupPath, "--history", folder.file("history")],
         `--transaction-idle-timeout=${IDLE_MS}ms`,
       ],
     });

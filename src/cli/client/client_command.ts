@@ -32,7 +32,7 @@ export interface ClientCommand<Flags extends FlagTable> {
   /** For the message about status 401, such as `the "load" permission`. */
   readonly needs: string;
   /** The message for SIGINT and SIGTERM. */
-  readonly interrupted: string;
+  readonly interrupted: string | ((values: FlagValues<Flags>) => string);
   /** @returns the exit status. @throws {ClientError} */
   readonly run: (run: ClientRun<Flags>) => Promise<number>;
 }
@@ -84,9 +84,11 @@ async function runReportingErrors<Flags extends FlagTable>(
     progress.stop();
     return print(Deno.stderr, `dust ${command.name}: ${message}\n`, status);
   };
+  const { interrupted } = command;
+  const message = typeof interrupted === "string" ? interrupted : interrupted(run.values);
   // Unlike death by a signal, an exit removes the temporary files.
   for (const [signal, status] of SIGNAL_STATUSES) {
-    Deno.addSignalListener(signal, () => Deno.exit(fail(command.interrupted, status)));
+    Deno.addSignalListener(signal, () => Deno.exit(fail(message, status)));
   }
   try {
     return await command.run(run);

@@ -7,7 +7,7 @@ import { type ClusterHistory, gapReason } from "../../history/cluster_history.ts
 import type { HistoryStore } from "../../history/history_store.ts";
 import { momentText } from "../../history/moment.ts";
 import { findCluster } from "../../history/restore_plan.ts";
-import { isWrite } from "../../history/segment.ts";
+import { assertChained, isWrite } from "../../history/segment.ts";
 import { ClientError } from "../client/client_error.ts";
 import { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { print } from "../print.ts";
@@ -69,7 +69,7 @@ async function list(
 ): Promise<void> {
   const sinceMs = since === "" ? -Infinity : timeOf(since, Date.now());
   // The table shows whole seconds, so a time copied from it includes that second.
-  const secondMs = /:\d\d:\d\d(?![.\d])/.test(until) ? 999 : 0;
+  const secondMs = /:\d\d:\d\d(?![.,\d])/.test(until) ? 999 : 0;
   const untilMs = until === "" ? Infinity : timeOf(until, Date.now()) + secondMs;
   if (sinceMs > untilMs) throw new ClientError("--since is later than --until");
   const { store, histories: all } = await openSource(source, identity);
@@ -149,7 +149,9 @@ async function* writesOf(
     const isOutside = file.timeMs < sinceMs || (segments[at - 1]?.timeMs ?? 0) > untilMs;
     if (isOutside || file.last <= listedIndex) continue;
     try {
-      const { entries, aborts, last } = await store.readSegment(file);
+      const segment = await store.readSegment(file);
+      assertChained(segment, { file, previous: segments[at - 1] });
+      const { entries, aborts, last } = segment;
       const reasons = new Map(aborts.map(({ index, reason }) => [index, reason]));
       yield entries.filter((entry) =>
         entry.index > listedIndex && entry.timeMs >= sinceMs && entry.timeMs <= untilMs &&

@@ -36,11 +36,16 @@ export const RESTORE_FROM_FLAGS = {
     description: "Restore the state just before the write with this index",
     defaultText: "the latest state",
   }),
-  "output": textFlag({
-    group: HISTORY,
-    placeholder: "FILE",
-    description: "Save the result as this new SQLite file, and leave the cluster as it is",
-  }),
+  "output": {
+    ...textFlag({
+      group: HISTORY,
+      placeholder: "FILE",
+      description: "Save the result as this new SQLite file, and leave the cluster as it is",
+    }),
+    // An unset variable in a script must not turn a copy into a restore of the cluster.
+    expected: "the name of a file",
+    parse: (text: string): string | undefined => text === "" || text === "-" ? undefined : text,
+  },
   "yes": switchFlag({ group: HISTORY, description: "Replace the database without asking" }),
   "cluster": CLUSTER_FLAG,
   "extensions-path": listFlag({

@@ -7,7 +7,7 @@ import { momentText } from "../../history/moment.ts";
 import type { TimedEntry } from "../../history/segment.ts";
 import { escapeControls, sanitizeText } from "../../telemetry/log_text.ts";
 
-const LOAD_TEXT = "-- load of a database file";
+export const LOAD_TEXT = "-- load of a database file";
 
 export interface ListedWrite {
   readonly index: number;

@@ -1,6 +1,7 @@
 /** `dust restore --from`: rebuilds a past state from a history, and saves or loads it. */
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
+import { shellWord } from "../../base/shell_word.ts";
 import { momentText } from "../../history/moment.ts";
 import { planRestore, type Target } from "../../history/restore_plan.ts";
 import { replayHistory, type RestoredState } from "../../server/recovery/history_replay.ts";
@@ -14,7 +15,7 @@ import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.
 import { print } from "../print.ts";
 import { historyError, openSource, timeOf, TOOLS } from "./history_access.ts";
 import type { RESTORE_FROM_FLAGS } from "./history_flags.ts";
-import { listedWrite, statementTexts } from "./listed_write.ts";
+import { listedWrite, LOAD_TEXT, statementTexts } from "./listed_write.ts";
 
 type Run = ClientRun<typeof RESTORE_FROM_FLAGS & typeof IDENTITY_FLAGS>;
 
@@ -50,7 +51,6 @@ async function save(run: Run, target: Target): Promise<number> {
 
 /** SQLite would apply a journal that is left beside the new file to it. */
 function assertNew(output: string): void {
-  if (output === "-") throw new ClientError("--output needs the name of a file");
   const found = ["", "-wal", "-journal"].map((end) => output + end).find((path) =>
     existsSync(path)
   );
@@ -58,7 +58,7 @@ function assertNew(output: string): void {
 }
 
 async function load(run: Run, target: Target): Promise<number> {
-  const { client, values: { from, yes }, progress } = run;
+  const { client, values: { from, yes, identity }, progress } = run;
   if (!yes && !Deno.stdin.isTerminal()) {
     throw new ClientError(
       "this would replace the database of the cluster; confirm with --yes, or save a file with --output",
@@ -81,7 +81,8 @@ async function load(run: Run, target: Target): Promise<number> {
     throw new ClientError("canceled; nothing was changed");
   }
   await loadFile(client, { ...inspectFile(file.path), name: "the restored state" }, progress);
-  const undo = `dust history ${from} --grep 'load of'`;
+  const key = identity === "" ? [] : ["--identity", identity];
+  const undo = ["dust", "history", from, ...key, "--grep", LOAD_TEXT].map(shellWord).join(" ");
   return print(Deno.stderr, `Restored. To undo it, restore --before the last index in: ${undo}\n`);
 }
 

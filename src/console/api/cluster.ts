@@ -35,6 +35,14 @@ export interface Member {
       readonly last_time: string;
       readonly last_error: string;
     };
+    readonly history?: {
+      readonly destination: string;
+      readonly lag_seconds: number;
+      /** Both are empty until a base copy is stored. */
+      readonly oldest_time: string;
+      readonly newest_time: string;
+      readonly last_error: string;
+    };
   };
 }
 

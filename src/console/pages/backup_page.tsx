@@ -1,8 +1,9 @@
-/** The Backup page: download, restore, automatic backups and the import of a file. */
+/** The Backup page: download, restore, automatic backups, the history and the import of a file. */
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { getJson, readMembers } from "../api/cluster.ts";
+import { shellWord } from "../../base/shell_word.ts";
+import { getJson, type Member, readMembers } from "../api/cluster.ts";
 import { load, saveFile, transfer } from "../api/http.ts";
 import { Confirm } from "../parts/confirm.tsx";
 import { useLoaded } from "../parts/hooks.ts";
@@ -17,7 +18,23 @@ interface LoadStatus {
   readonly total_bytes: number;
 }
 
+/** The leader's report. */
+type Report = Required<Pick<Member, "id" | "health">>;
+
 export function BackupPage(props: PageProps): VNode {
+  const isPolled = props.isShown && props.may("status");
+  const { value: members, error } = useLoaded(
+    async () => isPolled ? await readMembers() : undefined,
+    [isPolled],
+    isPolled ? 2_000 : undefined,
+  );
+  const leader = members?.find((member) => member.leader);
+  const reported = (Part: (leader: Report) => VNode): VNode =>
+    error !== undefined
+      ? <ErrorText text={error} />
+      : leader?.health === undefined
+      ? <p>The leader has not reported yet.</p>
+      : <Part id={leader.id} health={leader.health} />;
   const section = (title: string, permission: string, content: VNode): VNode => (
     <section class="card" aria-label={title}>
       <h2>{title}</h2>
@@ -28,7 +45,8 @@ export function BackupPage(props: PageProps): VNode {
     <>
       {section("Download a backup", "backup", <Download />)}
       {section("Restore a backup", "load", <Restore {...props} />)}
-      {section("Automatic backups", "status", <Automatic isShown={props.isShown} />)}
+      {section("Automatic backups", "status", reported(Automatic))}
+      {section("History", "status", reported(History))}
       {section("Import a file", props.may("load") ? "load" : "execute", <FileImport {...props} />)}
     </>
   );
@@ -144,12 +162,7 @@ function Restore({ may, onChanged }: PageProps): VNode {
   );
 }
 
-function Automatic({ isShown }: Pick<PageProps, "isShown">): VNode {
-  const { value: members, error } = useLoaded(readMembers, [isShown], isShown ? 2_000 : undefined);
-  if (error !== undefined) return <ErrorText text={error} />;
-  const leader = members?.find((member) => member.leader);
-  if (leader?.health === undefined) return <p>The leader makes them, and has not reported yet.</p>;
-  const { backup } = leader.health;
+function Automatic({ id, health: { backup } }: Report): VNode {
   if (backup === undefined) {
     return (
       <p>
@@ -162,13 +175,42 @@ function Automatic({ isShown }: Pick<PageProps, "isShown">): VNode {
     <>
       <p>
         Every {backup.interval}, if the data has changed, to <code>{backup.destination}</code>.{" "}
-        {time
-          ? `The last one was made at ${time}.`
-          : `Node ${leader.id} has made none since its start.`}
+        {time ? `The last one was made at ${time}.` : `Node ${id} has made none since its start.`}
       </p>
       <ErrorText
         text={backup.last_error ? `The last attempt failed: ${backup.last_error}` : undefined}
       />
+    </>
+  );
+}
+
+function History({ health: { history } }: Report): VNode {
+  if (history === undefined) {
+    return (
+      <p>
+        It is off. Start the nodes with <code>--history</code> to be able to restore any moment.
+      </p>
+    );
+  }
+  const { destination, oldest_time, newest_time, lag_seconds, last_error } = history;
+  // A bucket is named by its settings file, of which the node does not report the path.
+  const source = destination.startsWith("/") ? shellWord(destination) : "SETTINGS_FILE";
+  const local = (time: string): string => new Date(time).toLocaleString();
+  return (
+    <>
+      <p>
+        Writes are kept in <code>{destination}</code>. {oldest_time === ""
+          ? "Nothing can be restored until the first base copy is stored."
+          : `The restorable window is ${local(oldest_time)} to ${local(newest_time)}.`}{" "}
+        {lag_seconds === 0 ? "All writes are stored." : `The lag is ${lag_seconds.toFixed(1)} s.`}
+      </p>
+      <ErrorText text={last_error ? `The last attempt failed: ${last_error}` : undefined} />
+      {oldest_time !== "" && (
+        <pre>
+          {`dust history ${source}  # lists the writes, and any gaps\n`}
+          {`dust restore --from ${source} --at ${newest_time} --output restored.sqlite`}
+        </pre>
+      )}
     </>
   );
 }

@@ -80,6 +80,10 @@ export async function replayHistory(options: HistoryReplayOptions): Promise<Rest
     verifyHistory: () => Promise.resolve(false),
     onDamagedCopy: () => Promise.resolve(),
     onFatal: failure.reject,
+  }).catch((error) => {
+    // The user knows the base by its name, and not by the path of its temporary copy.
+    if (!(error instanceof FatalError) || !error.message.includes(path)) throw error;
+    throw new Error(error.message.replace(path, base.name), { cause: error });
   });
   try {
     const replay = new HistoryReplay({ ...options, machine, library });
@@ -110,6 +114,8 @@ class HistoryReplay {
     const isAtBase = target.kind === "before" && target.index === base.index + 1;
     for (const file of isAtBase ? [] : segments) {
       if (file.last > machine.applied.index) await this.#replay(await store.readSegment(file));
+      // The name covers the entries even if the segment has no check.
+      if (machine.applied.index === file.last) this.#assertEntries(file.entryChain);
       if (this.#copy !== undefined && !this.#isUnchecked) break;
     }
     return { ...this.#copy ?? await this.#takeCopy(undefined), isChecked: !this.#isUnchecked };
@@ -160,14 +166,20 @@ class HistoryReplay {
 
   #check(check: Segment["checks"][number] | undefined): void {
     if (check === undefined) return;
-    const { index, entryChain, resultChain } = this.#options.machine.applied;
-    if (entryChain !== check.entryChain) {
-      throw new Error(`the entries up to ${index} are not those that the cluster applied`);
-    }
+    const { index, resultChain } = this.#options.machine.applied;
+    this.#assertEntries(check.entryChain);
     if (resultChain !== check.resultChain) {
       throw new Error(`the replay up to entry ${index} gives other results than the cluster had`);
     }
     this.#isUnchecked = false;
+  }
+
+  #assertEntries(expectedChain: string): void {
+    const { index, entryChain } = this.#options.machine.applied;
+    if (entryChain === expectedChain) return;
+    throw new Error(
+      `a segment was altered: the entries up to ${index} are not those that the cluster applied`,
+    );
   }
 
   /** Replay by another build (D8). */
