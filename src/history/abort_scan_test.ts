@@ -2,8 +2,8 @@ import { deepStrictEqual } from "node:assert/strict";
 import { CRASH_REASON } from "../command/command.ts";
 import { encodeCommand } from "../command/command_encoder.ts";
 import type { LogEntry } from "../node/ports.ts";
-import { entry } from "../state_machine/testing/fixtures.ts";
 import { AbortScan } from "./abort_scan.ts";
+import { entry } from "./testing/log_entries.ts";
 
 /** A decision about an index, where no reason means `run`; or a configuration change. */
 type Step = readonly [index: number, reason?: string] | "change";
@@ -11,11 +11,11 @@ type Step = readonly [index: number, reason?: string] | "change";
 /** The steps are the entries from index 10. */
 function entriesOf(steps: readonly Step[]): LogEntry[] {
   return steps.map((step, at) => {
-    if (step === "change") return { ...entry(10 + at, []), kind: "conf_change" };
+    if (step === "change") return { ...entry(10 + at), kind: "conf_change" };
     const [index, reason = ""] = step;
     const decision = reason === "" ? "run" : "abort";
     const payload = encodeCommand({ kind: "decision", index, decision, reason });
-    return { ...entry(10 + at, []), payload };
+    return entry(10 + at, payload);
   });
 }
 

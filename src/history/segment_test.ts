@@ -3,16 +3,16 @@ import { Buffer } from "node:buffer";
 import { entryChainText, nextEntryChain, parseEntryChain } from "../base/entry_chain.ts";
 import { encodeCommand } from "../command/command_encoder.ts";
 import type { LogEntry } from "../node/ports.ts";
-import { entry } from "../state_machine/testing/fixtures.ts";
 import { assertChained, decodeSegment, encodeEntries, encodeHead } from "./segment.ts";
+import { entry, write } from "./testing/log_entries.ts";
 import { A, B, segment } from "./testing/named_files.ts";
 
 const ENTRIES: readonly LogEntry[] = [
-  { ...entry(5, []), payload: new Uint8Array(0) },
-  entry(6, ["DELETE FROM t"], { nowMs: 9_000 }),
-  entry(7, ["SELECT 1"], { nowMs: 8_000 }),
-  { ...entry(8, []), kind: "conf_change", payload: Uint8Array.of(1, 10, 3) },
-  { ...entry(9, []), payload: encodeCommand({ kind: "set_time", nowMs: 2_000 }) },
+  entry(5),
+  write(6, "DELETE FROM t", 9_000),
+  write(7, "SELECT 1", 8_000),
+  { ...entry(8, Uint8Array.of(1, 10, 3)), kind: "conf_change" },
+  entry(9, encodeCommand({ kind: "set_time", nowMs: 2_000 })),
 ];
 const HEAD = {
   ...{ clusterId: A, first: 5, last: 9, startMs: 4_000, checks: [] },
