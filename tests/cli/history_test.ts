@@ -167,6 +167,7 @@ Deno.test("dust history and dust restore --from undo a mistake", async (t) => {
     match((await scene.run("dust history history --grep üNIQUE")).stdout, /^.*\n.*Ünique.*\n$/);
     await scene.fails("dust history history --since 1m --until 1h", /--since is later/);
     await scene.fails("dust history nowhere", /there is no history in .*nowhere/);
+    await scene.fails("dust history no.json", /^dust history: Cannot read no.json of the history/);
   });
 
   await t.step("saves the state before an index, at a time, at an age, or the latest", async () => {

@@ -14,6 +14,9 @@ import { ClientError } from "../client/client_error.ts";
 import { readIdentities } from "../client/restored_file.ts";
 import { print } from "../print.ts";
 
+/** Stands in messages where a node names its flag. */
+const OWNER = "the history";
+
 export const TOOLS = {
   clock: new DenoClock(),
   logger: new Logger({
@@ -24,7 +27,7 @@ export const TOOLS = {
 
 /** @param identity the value of `--identity`. @throws {Error} */
 export async function openSource(source: string, identity: string): Promise<ListedHistory> {
-  const settings = await readHistorySettings(source, { ...TOOLS, flag: "the history" });
+  const settings = await readHistorySettings(source, { ...TOOLS, flag: OWNER });
   const identities = readIdentities(identity || (settings.identityPath ?? ""));
   const { signal } = new AbortController();
   return await listHistory(settings.storage, { ...TOOLS, identities, signal });
@@ -46,5 +49,7 @@ export function historyError(source: string, error: unknown): unknown {
   const hint = error instanceof IdentityError
     ? "; pass the secret key with --identity KEY_FILE"
     : "";
-  return new ClientError(escapeControls(`${source}: ${error.message}${hint}`), { cause: error });
+  // An error of the settings file names the file itself.
+  const prefix = error.message.includes(`${source} of ${OWNER}`) ? "" : `${source}: `;
+  return new ClientError(escapeControls(`${prefix}${error.message}${hint}`), { cause: error });
 }
