@@ -139,24 +139,33 @@ Deno.test("a history begins on an existing data directory", async (t) => {
   });
 
   await t.step("a change of extensions starts a base, whose restore needs them", async () => {
-    const extension = ["--extensions-path", compileExtension(folder.path, "!")];
-    await single.start(["--history", directory, ...extension]);
-    const member = { node: single.process };
-    await eventually(async () => await single.sql("SELECT shout('a')") === '[["A!"]]', "shout");
-    await eventually(async () => (await historiesAt(source))[0]?.bases.length === 2, "a base");
-    const index = await writeIndex(member, "INSERT INTO t VALUES(shout('loud'))");
-    await untilRestorable(member, { source, index });
-    const output = folder.file("restored");
-    const refused = await dust("restore", "--from", directory, "--output", output);
-    match(refused.stderr, /shout\.so/);
-    ok(refused.code !== 0);
-    const saved = await dust("restore", "--from", directory, "--output", output, ...extension);
-    strictEqual(saved.code, 0, saved.stderr);
-    match(await Deno.readTextFile(output), /LOUD!/);
+    const untilBases = (count: number): Promise<void> =>
+      eventually(async () => (await historiesAt(source))[0]?.bases.length === count, "a base");
+    for (const mark of ["!", "?"]) {
+      const extension = ["--extensions-path", compileExtension(folder.path, mark)];
+      await single.start(["--history", directory, ...extension]);
+      const member = { node: single.process };
+      const isInUse = async (): Promise<boolean> =>
+        await single.sql("SELECT shout('a')") === `[["A${mark}"]]`;
+      await eventually(isInUse, "the extension");
+      // An update gets its base without a write, because a replay across it needs both files.
+      if (mark === "?") await untilBases(3);
+      const index = await writeIndex(member, "INSERT INTO t VALUES(shout('loud'))");
+      await untilRestorable(member, { source, index });
+      if (mark === "!") await untilBases(2);
+      await single.stop();
+      const output = folder.file(`restored${mark}`);
+      const refused = await dust("restore", "--from", directory, "--output", output);
+      match(refused.stderr, /shout\.so/);
+      ok(refused.code !== 0);
+      const saved = await dust("restore", "--from", directory, "--output", output, ...extension);
+      strictEqual(saved.code, 0, saved.stderr);
+      ok((await Deno.readTextFile(output)).includes(`LOUD${mark}`));
+    }
+    strictEqual((await historiesAt(source))[0]?.ranges.length, 1);
   });
 
   await t.step("retention keeps its window restorable, and another cluster's files", async () => {
-    await single.stop();
     const names = (): string[] => [...Deno.readDirSync(directory)].map(({ name }) => name).sort();
     const others = names();
     const retentionMs = 2_000;

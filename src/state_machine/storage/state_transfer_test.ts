@@ -36,6 +36,7 @@ for (const mode of ["ram", "disk"] as const) {
     const sender = await openNode(folder.file("a"), "disk");
     await write(sender, "CREATE TABLE t(a)");
     await write(sender, "INSERT INTO t VALUES(1)");
+    const { resultChain } = sender.applied;
     const sent = await sender.exportState();
     await write(sender, "INSERT INTO t VALUES(2)");
     deepStrictEqual([sent.index, sent.sizeBytes], [3, Deno.statSync(sent.path).size]);
@@ -54,7 +55,7 @@ for (const mode of ["ram", "disk"] as const) {
     const activating = receiver.activateGeneration(2);
     strictEqual(await rowsOf(receiver), '"1"', "reads wait for it");
     await activating;
-    deepStrictEqual(receiver.applied, state);
+    deepStrictEqual(receiver.applied, { ...state, resultChain });
     await receiver.releaseGenerations(2);
     await write(receiver, "INSERT INTO t VALUES(3)");
     strictEqual(await rowsOf(receiver), '"1,3"');
