@@ -9,7 +9,10 @@ import { buildTag } from "./history_leader.ts";
 import type { HistorySource, Position, StateCopy } from "./history_source.ts";
 import type { HistoryStore } from "./history_store.ts";
 
-/** By then a copy has begun its read transaction, so it has no later write even if it is not done. */
+/**
+ * By then a copy has normally begun its read transaction, so it has no later write even if it is not
+ * done. On an overloaded machine the base is at a later index, and the range begins there.
+ */
 const COPY_WAIT_MS_MAX = 1_000;
 
 interface Prepared {

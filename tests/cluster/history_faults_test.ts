@@ -202,7 +202,7 @@ async function assertHistory(source: string): Promise<void> {
     ranges: { first_index: number; last_index: number; gap?: string }[];
     writes: { index: number; statements: { parameters: unknown[] }[]; aborted?: string }[];
   } = JSON.parse(stdout);
-  const loadIndex = listing.ranges[1]?.first_index ?? 0;
+  const loadIndex = (listing.ranges[0]?.last_index ?? 0) + 1;
   deepStrictEqual(listing.ranges.map(({ gap }) => gap), [
     `entry ${loadIndex} loaded a database file`,
     undefined,
@@ -216,7 +216,10 @@ async function assertHistory(source: string): Promise<void> {
   ok(aborted !== undefined && other === undefined);
   strictEqual((await historiesAt(source)).length, 1);
 
-  const indexes = [...writes.keys()].sort((a, b) => a - b);
+  // On a busy machine, writes may resume before the copy after the load has begun.
+  const baseIndex = listing.ranges[1]?.first_index ?? 0;
+  const indexes = [...writes.keys()].filter((index) => index < loadIndex || index >= baseIndex)
+    .sort((a, b) => a - b);
   const random = new SeededRandom(testSeed());
   const chosen = new Set([aborted.index, loadIndex].map((at) => indexes.find((each) => each > at)));
   while (chosen.size < Math.min(RESTORE_COUNT + 2, indexes.length)) {
