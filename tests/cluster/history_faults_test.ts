@@ -22,6 +22,7 @@ import {
   untilRestorable,
   writeIndex,
 } from "../support/stored_history.ts";
+import { CLIENT } from "../support/test_network.ts";
 
 const RESTORE_COUNT = Number(Deno.env.get("TEST_HISTORY_RESTORES") ?? 6);
 /** On each side of the load. */
@@ -124,17 +125,26 @@ async function replaceLeader(
   const old = await cluster.leader();
   const others = cluster.others(old).map(({ name }) => name);
   if (fault === "kill") await old.node.stop("SIGKILL");
-  else cluster.network.partition([old.name], others);
-  await eventually(async () => await cluster.leader(cluster.others(old)[0]) !== old, "an election");
-  // Clients that wait for a partitioned node would write nothing.
-  for (const member of cluster.others(old)) {
-    await eventually(async () => {
-      const text = await execute(member, [[INSERT, "after an election"]]);
-      return text.includes("rows_affected");
-    }, "a write");
+  else {
+    cluster.network.partition([old.name], others);
+    // A connection whose process the network failed to find would cross the partition.
+    for (const { name } of cluster.members) cluster.network.cut({ from: CLIENT, to: name });
+  }
+  try {
+    const witness = cluster.others(old)[0];
+    await eventually(async () => await cluster.leader(witness) !== old, "an election");
+    // Clients that wait for a partitioned node would write nothing.
+    for (const member of cluster.others(old)) {
+      await eventually(async () => {
+        const text = await execute(member, [[INSERT, "after an election"]]);
+        return text.includes("rows_affected");
+      }, "a write");
+    }
+  } finally {
+    // Also after a failure, or the clients might never end.
+    cluster.network.heal();
   }
   if (fault === "kill") await cluster.restart(old);
-  else cluster.network.heal();
   await workload.advance();
 }
 
