@@ -8,7 +8,7 @@
 import { Buffer } from "node:buffer";
 import { AssertionError } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
-import type { ChangesRequest } from "../command/request.ts";
+import type { DeliveryRequest } from "../command/request.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import type { FeedSettings } from "./settings.ts";
@@ -46,7 +46,7 @@ export interface ChangeSource {
    */
   retainAfter(deliveredIndex: number): Promise<void>;
   /** Returns comma-separated JSON events and the last index scanned. @throws {OperatingError} */
-  read(request: ChangesRequest): Promise<{ readonly payload: string; readonly index: number }>;
+  read(request: DeliveryRequest): Promise<{ readonly payload: string; readonly index: number }>;
 }
 
 /** A request body, and the last log index that it covers. */

@@ -3,7 +3,7 @@
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../base/errors.ts";
-import type { ChangesRequest } from "../command/request.ts";
+import type { DeliveryRequest } from "../command/request.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { Logger } from "../telemetry/logger.ts";
 import { ChangeFeed, type ChangeSource } from "./change_feed.ts";
@@ -54,7 +54,7 @@ class Fixture implements ChangeSource {
     return Promise.resolve();
   }
 
-  read({ afterIndex, countMax }: ChangesRequest): ReturnType<ChangeSource["read"]> {
+  read({ afterIndex, countMax }: DeliveryRequest): ReturnType<ChangeSource["read"]> {
     const index = Math.min(afterIndex + countMax, this.lastIndex);
     const entries = Array.from({ length: index - afterIndex }, (_, at) => afterIndex + 1 + at);
     return Promise.resolve({ payload: entries.join(), index });

@@ -155,6 +155,16 @@ export interface KeepChangesCommand {
 }
 
 /**
+ * Like `KeepChangesCommand`, for subscribers: events are kept by their age, and those from before
+ * `sinceMs` are deleted. Needs feature level 3.
+ */
+export interface RetainChangesCommand {
+  readonly kind: "retain_changes";
+  /** Unix time in milliseconds. */
+  readonly sinceMs: number;
+}
+
+/**
  * From this entry on, every database connection loads exactly these SQLite extensions
  * (extension_list.ts). Every member has confirmed that it has them. Earlier reads count as
  * invalidated, since the same query may now return other results.
@@ -174,4 +184,5 @@ export type Command =
   | SetTimeCommand
   | RaiseLevelCommand
   | KeepChangesCommand
+  | RetainChangesCommand
   | UseExtensionsCommand;

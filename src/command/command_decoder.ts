@@ -44,6 +44,8 @@ export function decodeCommand(payload: Uint8Array): Command {
       return { kind: "set_time", nowMs: reader.nowMs };
     case KIND.raiseLevel:
       return { kind: "raise_level", level: reader.featureLevel };
+    case KIND.retainChanges:
+      return { kind: "retain_changes", sinceMs: reader.sinceMs };
     case KIND.keepChanges:
       return { kind: "keep_changes", deliveredIndex: reader.deliveredIndex };
     case KIND.useExtensions:

@@ -93,6 +93,10 @@ export class CommandEncoder {
         this.#header({ kind: KIND.keepChanges, flags: 0 });
         this.#uint64(command.deliveredIndex);
         break;
+      case "retain_changes":
+        this.#header({ kind: KIND.retainChanges, flags: 0 });
+        this.#uint64(command.sinceMs);
+        break;
       case "use_extensions":
         this.#header({ kind: KIND.useExtensions, flags: 0 });
         this.#text(command.extensions);
@@ -373,7 +377,7 @@ function sizeOfAscii(command: Command): number {
   if (command.kind === "decision") return HEADER_BYTES + 13 + command.reason.length;
   if (command.kind === "open_session") return HEADER_BYTES + 24;
   if (command.kind === "raise_level") return HEADER_BYTES + 4;
-  if (command.kind === "keep_changes") return HEADER_BYTES + 8;
+  if (command.kind === "keep_changes" || command.kind === "retain_changes") return HEADER_BYTES + 8;
   if (command.kind === "use_extensions") return HEADER_BYTES + 4 + command.extensions.length;
   if (command.kind === "compare" || command.kind === "set_time") return HEADER_BYTES;
   if (command.kind === "check_result") {

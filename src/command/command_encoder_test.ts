@@ -107,6 +107,9 @@ const anyCommand: fc.Arbitrary<Command> = fc.oneof(
   ),
   fc.record(
     { kind: fc.constant("keep_changes" as const), deliveredIndex: fc.maxSafeNat() },
+  ),
+  fc.record(
+    { kind: fc.constant("retain_changes" as const), sinceMs: fc.maxSafeNat() },
     { noNullPrototype: true },
   ),
   fc.record(

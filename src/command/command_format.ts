@@ -21,6 +21,7 @@
  *   raise_level   u32 feature level
  *   keep_changes   u64 delivered index
  *   use_extensions   u32 length, extension list
+ *   retain_changes   u64 time of the oldest events to keep
  *
  * A command with an unknown flag comes from a newer build and is rejected.
  */
@@ -53,6 +54,7 @@ export const KIND = {
   raiseLevel: 8,
   keepChanges: 9,
   useExtensions: 10,
+  retainChanges: 11,
 } as const;
 
 /**

@@ -95,6 +95,8 @@ export class CommandReader {
   featureLevel = 0;
   /** keep_changes: the index up to which change events were delivered. */
   deliveredIndex = 0;
+  /** retain_changes: the time of the oldest change events to keep. */
+  sinceMs = 0;
   /** Decision: the entry's index, and one of `DECISION`. The reason is the bytes `[from, to)`. */
   targetIndex = 0;
   decision = 0;
@@ -188,6 +190,10 @@ export class CommandReader {
       case KIND.keepChanges:
         this.#expectNoFlags();
         this.deliveredIndex = this.#safe(this.#take(8));
+        return this.#expectEnd();
+      case KIND.retainChanges:
+        this.#expectNoFlags();
+        this.sinceMs = this.#safe(this.#take(8));
         return this.#expectEnd();
       case KIND.useExtensions:
         this.#expectNoFlags();

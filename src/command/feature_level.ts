@@ -8,7 +8,7 @@
  *   1   Dust 0.1.0
  *   2   Dust 0.2.0: apply version 2; connections (F4); the write lock of interactive
  *       transactions (F2); loads of files and of scripts (S6)
- *   3   Dust 0.3.0: apply version 3
+ *   3   Dust 0.3.0: apply version 3; change events that are kept for subscribers
  */
 import { FatalError } from "../base/errors.ts";
 
@@ -23,6 +23,9 @@ export const FEATURE_LEVEL_CONNECTIONS = 2;
 
 /** The first level at which an entry may load a file, or have a script that is all or nothing. */
 export const FEATURE_LEVEL_LOADS = 2;
+
+/** The first level that has the `retain_changes` command. */
+export const FEATURE_LEVEL_RETENTION = 3;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {

@@ -125,8 +125,22 @@ export interface QueryRequest {
   readonly credentials?: string | undefined;
 }
 
-/** Selects retained change events (change data capture). */
-export interface ChangesRequest {
+/** Selects stored change events (system_tables/cdc_reader.ts). */
+export type ChangesRequest = DeliveryRequest | StreamRequest;
+
+/** For subscribers. */
+export interface StreamRequest {
+  readonly kind: "stream";
+  /** Only events of entries after `afterIndex`, up to `untilIndex`. */
+  readonly afterIndex: number;
+  readonly untilIndex: number;
+  /** In lower case; empty for all tables. */
+  readonly tables: readonly string[];
+}
+
+/** For the endpoint of `--cdc-config`. */
+export interface DeliveryRequest {
+  readonly kind?: undefined;
   /** Only events of entries after this index. */
   readonly afterIndex: number;
   /** The maximum number of entries. */

@@ -129,6 +129,11 @@ export interface Config {
     | undefined;
   /** The CDC destination: a URL (may contain a secret), `stdout` or a settings file, if any. */
   readonly changeEndpoint: string | undefined;
+  readonly subscriptions: {
+    /** 0 if no change events are kept for subscribers. */
+    readonly changesRetentionMs: number;
+    readonly countMax: number;
+  };
   /** Undefined disables the export of metrics to OpenTelemetry. */
   readonly otlp: OtlpConfig | undefined;
   /** The files that profiles are written to at a clean stop; undefined for no profile. */
@@ -356,6 +361,10 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       logBytesMax: values["history-max-log"],
     },
     changeEndpoint: values["cdc-config"] || undefined,
+    subscriptions: {
+      changesRetentionMs: values["changes-retention"],
+      countMax: values["max-subscribers"],
+    },
     otlp: otlpConfig(values),
     profiles: {
       cpuPath: values["cpu-profile"] || undefined,

@@ -482,6 +482,17 @@ const OTHER_FLAGS = {
       "Destination of change data capture (CDC) events: a URL, stdout, or the path of a " +
       "JSON settings file",
   }),
+  "changes-retention": durationFlag({
+    group: OTHER,
+    initial: "0s",
+    hasDays: true,
+    description: "How long change events are kept for /db/changes; 0s turns that route off",
+  }),
+  "max-subscribers": countFlag({
+    group: OTHER,
+    initial: 10_000,
+    description: "Maximum number of open /db/changes and /db/live streams on this node",
+  }),
   "otlp-endpoint": textFlag({
     group: OTHER,
     placeholder: "HOST:PORT",

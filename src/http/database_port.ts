@@ -19,6 +19,11 @@ import type {
   RunningWrite,
   StreamCall,
 } from "../command/request.ts";
+import type {
+  ChangesSubscription,
+  LiveSubscription,
+  Subscription,
+} from "../command/subscription.ts";
 import type { Readiness } from "../node/status/node_report.ts";
 import type { RelayLeases } from "../node/transaction/relay_leases.ts";
 import type { Transaction } from "../node/transaction/transaction.ts";
@@ -87,6 +92,14 @@ export interface StreamsPort {
   readonly relayLeases: Pick<RelayLeases, "grant" | "isSilent" | "poll">;
   /** Sets the handler for the calls of other nodes. */
   onCall(serve: (call: StreamCall, from: number) => Promise<string>): void;
+}
+
+/** Streams of changes and of query results. Implemented by subscriptions/subscriptions.ts. */
+export interface SubscriptionsPort {
+  /** @throws {OperatingError} @throws {ExpiredIndexError} */
+  changes(request: ChangesSubscription): Promise<Subscription>;
+  /** @throws {OperatingError} */
+  live(request: LiveSubscription): Promise<Subscription>;
 }
 
 /** Status, administration and leader lookup. Implemented by server/database_service.ts. */

@@ -7,10 +7,11 @@ import { BackupEndpoint } from "./endpoints/backup_endpoint.ts";
 import { BootEndpoint } from "./endpoints/boot_endpoint.ts";
 import { type ConsoleOptions, serveConsole } from "./endpoints/console_endpoint.ts";
 import { Counters } from "./counters.ts";
+import { SubscriptionEndpoints } from "./endpoints/subscription_endpoints.ts";
 import { DataResponses } from "./response/data_responses.ts";
 import { addDataRoutes, DataEndpoints } from "./endpoints/data_endpoints.ts";
 import { ClusterEndpoints } from "./endpoints/cluster_endpoints.ts";
-import type { AdminPort, DatabasePort } from "./database_port.ts";
+import type { AdminPort, DatabasePort, SubscriptionsPort } from "./database_port.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 import { DelayedCalls } from "./server/delayed_calls.ts";
 import { Dispatcher, type DispatcherSettings } from "./dispatcher.ts";
@@ -38,6 +39,7 @@ import type { Traffic } from "../node/status/member_health.ts";
 export interface HttpApiOptions extends Omit<DispatcherSettings, "inFlight"> {
   readonly database: DatabasePort;
   readonly admin: AdminPort;
+  readonly subscriptions: SubscriptionsPort;
   readonly clock: Clock;
   /** The source of unguessable values, such as Hrana batons. */
   readonly entropy: Entropy;
@@ -120,6 +122,7 @@ export class HttpApi {
       queue: new QueueEndpoint({ admin, clock, responses, dataResponses, bodies, counters, queue }),
       hrana: new HranaEndpoint({ pipelines, clock, counters, responses, unread, bodies, users }),
       load: new LoadEndpoint({ database, admin, dataResponses, bodies, uploads, counters }),
+      streams: new SubscriptionEndpoints({ ...options, responses, unread, bodies }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({
         admin,
@@ -200,6 +203,7 @@ function routeTable(endpoints: {
   readonly queue: QueueEndpoint;
   readonly hrana: HranaEndpoint;
   readonly load: LoadEndpoint;
+  readonly streams: SubscriptionEndpoints;
   readonly admin: AdminEndpoints;
   readonly cluster: ClusterEndpoints;
 }): Routes {
@@ -245,6 +249,8 @@ function routeTable(endpoints: {
     .prefix("/db/backup", { methods: get, handle: (each) => backup.handle(each) })
     .prefix("/db/load", { methods: post, contentType, handle: (each) => load.handle(each) })
     .prefix("/db/sql", { methods: getAndPost, contentType, handle: (each) => data.sql(each) })
+    .exact("/db/changes", { methods: get, handle: (each) => endpoints.streams.changes(each) })
+    .exact("/db/live", { methods: getAndPost, handle: (each) => endpoints.streams.live(each) })
     .exact("/v1", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v2", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v3", { methods: get, handle: () => hrana.version("JSON") })

@@ -27,6 +27,7 @@ function setUp(options: {
   const api = new HttpApi({
     database,
     admin: database,
+    subscriptions: database,
     clock,
     entropy: new DenoEntropy(),
     version: "v1.2.3",

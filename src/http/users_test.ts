@@ -24,6 +24,7 @@ function setUp(perms: readonly Permission[] = []): Setup {
   const api = new HttpApi({
     database,
     admin: database,
+    subscriptions: database,
     clock: new FakeClock(),
     entropy: new DenoEntropy(),
     version: "1",

@@ -172,6 +172,12 @@ export interface AppliedState {
   readonly resultChain?: string | undefined;
 }
 
+/**
+ * The tables that applied entries may have written, in lower case. `schema` stands for all of them:
+ * the schema may have changed, or the database was replaced.
+ */
+export type WrittenTables = readonly string[] | "schema";
+
 /** Statements of an interactive transaction (F2), to run on the writer without a commit. */
 export interface TransactionStep {
   /** Identifies the transaction; above 0. */
@@ -430,8 +436,8 @@ export interface QueryPort {
   /** Begins a read transaction. @throws {OperatingError} `overloaded`, `conflict`. */
   openSnapshot(): Promise<ReadSnapshot>;
   /**
-   * Reads change events, as comma-separated JSON objects. The result's `index` is the last entry
-   * examined, or the request's index if no entry follows it.
+   * Reads change events, as system_tables/cdc_reader.ts describes. The result's `index` is the last
+   * entry that they cover.
    */
   changes(request: ChangesRequest): Promise<QueryOutcome>;
   /**

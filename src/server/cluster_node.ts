@@ -13,6 +13,7 @@ import { isSameIdentity, type MemberRow } from "../command/member_table.ts";
 import type { DatabaseResponse } from "../command/request.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
+import { ChangeRetention } from "../node/apply/change_retention.ts";
 import { ClusterView, type ClusterViewOptions } from "../node/membership/cluster_view.ts";
 import type { Database } from "../node/database.ts";
 import { TICK_MS } from "../node/event_loop.ts";
@@ -180,6 +181,13 @@ export class ClusterNode {
     }
     if (options.config.changeEndpoint !== undefined) {
       this.node.observe(new CdcActivation({ node: this.node, onFatal: options.onFatal }));
+    }
+    const retentionMs = options.config.subscriptions.changesRetentionMs;
+    if (retentionMs > 0) {
+      const lastWriteMs = (): number => options.data.stateMachine.applied.timeMs ?? 0;
+      this.node.observe(
+        new ChangeRetention({ ...options, node: this.node, retentionMs, lastWriteMs }),
+      );
     }
     this.node.observe({ onMembersChanged: () => port.setMembers(this.node.loop.members) });
     port.setMembers(this.node.loop.members);

@@ -75,12 +75,13 @@ export function withoutSecrets(args: readonly string[]): readonly string[] {
 }
 
 async function startServer(
-  { config: { http, ...config }, access, service, clock, logger }: NodeParts,
+  { config: { http, ...config }, access, service, subscriptions, clock, logger }: NodeParts,
   certificate: ServerCertificate | undefined,
 ): Promise<HttpPort> {
   const apiOptions: HttpApiOptions = {
     database: service.database,
     admin: service,
+    subscriptions,
     clock,
     entropy: new DenoEntropy(),
     version: DUST_VERSION,

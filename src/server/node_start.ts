@@ -20,6 +20,7 @@ import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { memoryBytesMax } from "../os/deno_memory.ts";
 import { joinPath } from "../os/files/file_system.ts";
 import { NO_NODE } from "../raft/types.ts";
+import type { Subscriptions } from "../subscriptions/subscriptions.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 import type { LocalIdentity } from "../transport/peer_identity.ts";
@@ -103,6 +104,7 @@ export interface NodeParts {
   /** The same object as `discovery` if nodes register in etcd or Consul; otherwise undefined. */
   readonly registration: Registration | undefined;
   readonly service: DatabaseService;
+  readonly subscriptions: Subscriptions;
   readonly clock: DenoClock;
   readonly logger: Logger;
   /** Aborted when the process receives a stop signal. */
@@ -487,6 +489,8 @@ export class NodeStart {
       cluster: view,
       loads,
     });
+    const catchUp = (waitMs: number): Promise<void> => service.database.catchUp(waitMs);
+    this.#parts.subscriptions.attach({ node, stateMachine: data.stateMachine, catchUp });
     const { httpThreads } = this.#parts;
     if (httpThreads !== undefined) {
       // The first read goes to the main thread, because /readyz depends on whether there was one.

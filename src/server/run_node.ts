@@ -26,6 +26,7 @@ import { ServiceManager } from "../os/deno_service_manager.ts";
 import { nonUtcZone } from "../os/deno_time_zone.ts";
 import type { Library } from "../sqlite/library.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
+import { Subscriptions } from "../subscriptions/subscriptions.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { loadAccess } from "./access.ts";
@@ -124,8 +125,10 @@ async function runUntilStopped(
     discovery,
     stop,
   });
-  service.add({ settings: settingsStatus(config), log });
+  const subscriptions = new Subscriptions({ ...config.subscriptions, clock, stop });
+  service.add({ settings: settingsStatus(config), log, subscriptions });
   const parts = {
+    subscriptions,
     config,
     access,
     discovery,
@@ -274,11 +277,12 @@ async function openCdc(
     readonly library: Library;
   },
 ): Promise<ChangeFeed | undefined> {
-  const { changeEndpoint, nodeId } = config;
-  if (changeEndpoint === undefined) return undefined;
-  if (!library.isPinned) {
-    throw new FatalError(1, "Flag -cdc-config requires Dust's own build of SQLite");
+  const { changeEndpoint, nodeId, subscriptions } = config;
+  if (!library.isPinned && (changeEndpoint !== undefined || subscriptions.changesRetentionMs > 0)) {
+    const flag = changeEndpoint === undefined ? "-changes-retention" : "-cdc-config";
+    throw new FatalError(1, `Flag ${flag} requires Dust's own build of SQLite`);
   }
+  if (changeEndpoint === undefined) return undefined;
   // Imported lazily: most nodes do not use CDC.
   const { openChangeFeed } = await import("./services/cdc.ts");
   return await openChangeFeed(changeEndpoint, { nodeId, clock, logger });

@@ -196,6 +196,7 @@ Deno.test("HttpServer.renew() lets in-flight requests finish, and keeps its cert
   const api = new HttpApi({
     database,
     admin: database,
+    subscriptions: database,
     clock,
     entropy: new DenoEntropy(),
     version: "v1",

@@ -61,6 +61,7 @@ if (import.meta.main) {
     const api = new HttpApi({
       database,
       admin: database,
+      subscriptions: new FakeDatabase(),
       clock,
       entropy: new DenoEntropy(),
       version: "bench",

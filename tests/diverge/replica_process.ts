@@ -6,6 +6,7 @@
  */
 import { entryChainText } from "../../src/base/entry_chain.ts";
 import { logIndex, term } from "../../src/base/ids.ts";
+import { linesOf } from "../../src/base/text_lines.ts";
 import type { ApplyEntry, EntryResult } from "../../src/node/ports.ts";
 import { ClockVfs } from "../../src/sqlite/hooks/clock_vfs.ts";
 import { cString } from "../../src/sqlite/library.ts";
@@ -209,16 +210,6 @@ async function runJob(job: Job, manner: Manner): Promise<Report> {
   }
 }
 
-/** Lines of the input as they come. */
-async function* inputLines(): AsyncGenerator<string> {
-  let rest = "";
-  for await (const chunk of Deno.stdin.readable.pipeThrough(new TextDecoderStream())) {
-    const lines = (rest + chunk).split("\n");
-    rest = lines.pop() ?? "";
-    yield* lines;
-  }
-}
-
 async function main(): Promise<void> {
   const manner = MANNERS[Number(Deno.args[0])];
   if (manner === undefined) throw new RangeError("Cannot find the manner");
@@ -227,7 +218,7 @@ async function main(): Promise<void> {
   // As the writer's thread does.
   Deno.env.set("TZ", "UTC");
   skewDefaultClock(manner.clockOffsetMs);
-  for await (const line of inputLines()) {
+  for await (const line of linesOf(Deno.stdin.readable)) {
     const report = JSON.stringify(await runJob(JSON.parse(line) as Job, manner));
     const bytes = new TextEncoder().encode(`${report}\n`);
     for (let at = 0; at < bytes.length;) at += Deno.stdout.writeSync(bytes.subarray(at));

@@ -9,6 +9,8 @@ const CLIENT_COUNTS = [1, 64];
 export interface Variant {
   readonly title: string;
   readonly flags?: readonly string[];
+  /** The main.ts of another build. */
+  readonly program?: string;
   /** Starts what runs beside the writes. */
   readonly start?: (cluster: Cluster) => Promise<AsyncDisposable>;
 }
@@ -20,8 +22,8 @@ export interface Variant {
 export async function printWriteCosts(variants: readonly Variant[], turns: number): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const leaders = [];
-  for (const { flags = [], start } of variants) {
-    const cluster = stack.use(await dust(3, flags));
+  for (const { flags = [], program, start } of variants) {
+    const cluster = stack.use(await dust(3, flags, program));
     await setUp(cluster.leader);
     stack.use(await start?.(cluster));
     await measure([cluster.leader], { workload: WRITE, clients: 16 }, WARM_UP_SECONDS);

@@ -14,13 +14,19 @@ export interface Cluster extends AsyncDisposable {
   readonly leader: Server;
 }
 
-export async function dust(nodeCount: number, flags: readonly string[]): Promise<Cluster> {
+export async function dust(
+  nodeCount: number,
+  flags: readonly string[],
+  program?: string,
+): Promise<Cluster> {
   await using stack = new AsyncDisposableStack();
   const ramFolder = await Deno.makeTempDir({ dir: "/dev/shm", prefix: "dust-figures-" });
   stack.defer(() => Deno.remove(ramFolder, { recursive: true }));
   // Test nodes have one HTTP thread, whatever the machine.
-  const all = ["--http-threads=0", ...flags];
-  const cluster = stack.use(await TestCluster.start(nodeCount, { flags: all, ramFolder }));
+  const own = program === undefined
+    ? { flags: ["--http-threads=0", ...flags] }
+    : { flags, program };
+  const cluster = stack.use(await TestCluster.start(nodeCount, { ...own, ramFolder }));
   const leader = await cluster.leader();
   const servers = [...cluster.others(leader), leader].map(({ node }) => node);
   return Object.assign(stack.move(), { servers, leader: leader.node });

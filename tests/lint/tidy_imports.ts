@@ -24,6 +24,7 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["discovery", ["base", "telemetry", "os", "config", "auth", "transport"]],
   ["node", ["base", "raft", "command", "telemetry", "os"]],
   ["history", ["base", "command", "telemetry", "os", "backup", "node"]],
+  ["subscriptions", ["base", "command", "telemetry", "os", "node", "sql_text"]],
   ["log", ["base", "telemetry", "os", "node"]],
   ["state_machine", ["base", "command", "telemetry", "os", "node", "sqlite", "sql_text"]],
   ["transport", ["base", "raft", "command", "telemetry", "os", "node"]],
@@ -42,6 +43,7 @@ const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
 /** Adapters depend only on the node's interfaces. */
 const ADAPTERS: ReadonlySet<string> = new Set([
   "history",
+  "subscriptions",
   "log",
   "state_machine",
   "transport",

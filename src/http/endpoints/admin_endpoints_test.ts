@@ -19,6 +19,7 @@ function setUp(): Setup {
   const api = new HttpApi({
     database,
     admin: database,
+    subscriptions: database,
     clock: new FakeClock(),
     entropy: new DenoEntropy(),
     version: "v1",

@@ -26,6 +26,7 @@ function setUp({ bodyBytesMax = BODY_BYTES_MAX } = {}): Setup {
   const api = new HttpApi({
     database,
     admin: database,
+    subscriptions: database,
     clock,
     entropy: new DenoEntropy(),
     version: "v1.2.3",

@@ -12,6 +12,7 @@ function setUp(): { readonly database: FakeDatabase; readonly api: HttpApi } {
   const api = new HttpApi({
     database,
     admin: database,
+    subscriptions: database,
     clock: new FakeClock(),
     entropy: new DenoEntropy(),
     version: "1",

@@ -234,7 +234,7 @@ function isPlainText(request: ClientRequest): boolean {
 }
 
 /** The statements of /db/execute or /db/query. A GET has plain SQL in its query string. */
-function statementsBody(request: ClientRequest, text: BodyText): RequestBody {
+export function statementsBody(request: ClientRequest, text: BodyText): RequestBody {
   const isSql = request.method === "GET" || isPlainText(request);
   return isSql ? { kind: "sql", text } : jsonBody(text);
 }

@@ -18,6 +18,7 @@ class Setup {
   readonly #api = new HttpApi({
     database: this.database,
     admin: this.database,
+    subscriptions: this.database,
     clock: this.clock,
     entropy: new DenoEntropy(),
     version: "1",

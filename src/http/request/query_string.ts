@@ -28,6 +28,7 @@ export interface RequestOptions {
   readonly timings: boolean;
   readonly transaction: boolean;
   readonly raftIndex: boolean;
+  readonly stateIndex: boolean;
   /** Combines `associative`, `timings`, `blob_array`, `qualify_columns` and `errors`. */
   readonly format: ResultFormat;
   /** For /db/query: results in the form of libSQL's protocol. */
@@ -107,6 +108,7 @@ export function parseQueryString(query: string): RequestOptions {
     timings: values.has("timings"),
     transaction: values.has("transaction"),
     raftIndex: values.has("raft_index"),
+    stateIndex: values.has("state_index"),
     format: resultFormat(values),
     typed: values.has("typed"),
     level: readLevel(values.get("level")),

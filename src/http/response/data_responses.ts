@@ -74,12 +74,13 @@ export class DataResponses {
 
   /** Builds the response to a request that succeeded. */
   respond(exchange: Exchange, result: DatabaseResponse): Response {
+    const index = result.stateIndex ?? result.raftIndex;
     const response = this.envelope(exchange, {
+      stateIndex: exchange.options.stateIndex ? index : undefined,
       results: result.results,
       raftIndex: exchange.options.raftIndex ? result.raftIndex : undefined,
     });
     response.headers.append("X-RQLITE-SERVED-BY", this.#servedBy);
-    const index = result.stateIndex ?? result.raftIndex;
     if (index > 0) response.headers.append("Dust-Raft-Index", String(index));
     return response;
   }
@@ -107,6 +108,7 @@ export class DataResponses {
     readonly error?: string;
     readonly sequenceNumber?: bigint;
     readonly raftIndex?: number | undefined;
+    readonly stateIndex?: number | undefined;
   }): Response {
     const { pretty, timings } = exchange.options;
     const { results, error, sequenceNumber, raftIndex } = members;
@@ -114,6 +116,7 @@ export class DataResponses {
     let tail = error === undefined ? "" : `,"error":${goString(error)}`;
     if (timings) tail += `,"time":${goSeconds(this.#clock.monotonicMs() - exchange.startedMs)}`;
     if (sequenceNumber !== undefined) tail += `,"sequence_number":${sequenceNumber}`;
+    if (members.stateIndex) tail += `,"state_index":${members.stateIndex}`;
     tail += raftIndex ? `,"raft_index":${raftIndex}}` : "}";
     const textLengthMax = pretty ? INDENTED_BYTES_MAX : RESPONSE_TEXT_CHARACTERS_MAX;
     if (typeof results === "string" && results.length <= textLengthMax) {

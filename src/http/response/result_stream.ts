@@ -39,6 +39,8 @@ export class UnreadResponses {
   /** By abort function, least recently read first. */
   readonly #held = new Map<(cause: OperatingError) => void, { length: number; stall: number }>();
 
+  #heldLength = 0;
+
   /** The delay of `stalls` is how long a client may read nothing. */
   constructor(stalls: DelayedCalls) {
     this.#stalls = stalls;
@@ -49,6 +51,7 @@ export class UnreadResponses {
     const before = this.#held.get(abort);
     if (before !== undefined) this.#stalls.cancel(before.stall);
     this.#held.delete(abort);
+    this.#heldLength += length - (before?.length ?? 0);
     if (length === 0) return;
     const stall = this.#stalls.add(() =>
       this.#abort(abort, new OperatingError("canceled", STALLED_MESSAGE))
@@ -86,10 +89,8 @@ export class UnreadResponses {
   }
 
   #evictIdle(): void {
-    let all = this.#held.values().reduce((sum, { length }) => sum + length, 0);
-    for (const [abort, { length }] of this.#held) {
-      if (all <= UNREAD_BYTES_MAX || this.#held.size === 1) return;
-      all -= length;
+    for (const abort of this.#held.keys()) {
+      if (this.#heldLength <= UNREAD_BYTES_MAX || this.#held.size === 1) return;
       this.#abort(abort, new OperatingError("overloaded", EVICTED_MESSAGE));
     }
   }

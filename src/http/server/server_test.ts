@@ -29,6 +29,7 @@ async function setUp(kind: Kind): Promise<Setup> {
   const api = new HttpApi({
     database,
     admin: database,
+    subscriptions: database,
     clock: new DenoClock(),
     entropy: new DenoEntropy(),
     version: "v1",

@@ -14,11 +14,17 @@ import type {
   RunningWrite,
 } from "../../command/request.ts";
 import type { Readiness } from "../../node/status/node_report.ts";
-import type { AdminPort, DatabasePort, NodesEntry, StreamsPort } from "../database_port.ts";
+import type {
+  AdminPort,
+  DatabasePort,
+  NodesEntry,
+  StreamsPort,
+  SubscriptionsPort,
+} from "../database_port.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
-export class FakeDatabase implements DatabasePort, AdminPort {
+export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort {
   readonly nodeId = "1";
   readonly calls: { readonly name: string; readonly argument: unknown }[] = [];
   answer: DatabaseResponse | Error | (() => Promise<DatabaseResponse>) = {
@@ -56,6 +62,9 @@ export class FakeDatabase implements DatabasePort, AdminPort {
   metrics: string | Error = "metric 1\n";
   /** The content of a backup. */
   backupText: string | Error = "backup";
+
+  readonly changes = (): Promise<never> => Promise.reject(new OperatingError("conflict", "fake"));
+  readonly live = this.changes;
 
   execute(request: ExecuteRequest): Promise<DatabaseResponse> {
     return this.#answer("execute", request);

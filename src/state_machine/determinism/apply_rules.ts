@@ -31,6 +31,8 @@ export interface ApplyRules {
   readonly sharesRowid?: true;
   /** Whether a loaded script can defer its foreign keys to its end (sql/script_keys.ts). */
   readonly defersScriptKeys?: true;
+  /** Whether stored change events tell of schema changes and loads (system_tables/cdc_store.ts). */
+  readonly marksChangeKinds?: true;
   /**
    * `timeoutMs` is the client's `db_timeout`, 0 for none. `softLimitSteps` is the replicated
    * setting of that name, which only tests set below `DECISION_STEPS`.
@@ -84,6 +86,7 @@ const VERSION_3: ApplyRules = {
   hasAddedSql: true,
   sharesRowid: true,
   defersScriptKeys: true,
+  marksChangeKinds: true,
 };
 
 const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2, VERSION_3];

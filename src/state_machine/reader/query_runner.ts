@@ -232,7 +232,12 @@ export class QueryRunner {
       this.#json.clear();
       try {
         this.#changes ??= new CdcReader(this.#session);
-        this.#stateIndex = this.#changes.write(this.#json, request, isWanted);
+        const reader = this.#changes;
+        this.#stateIndex = this.shareSnapshot(() =>
+          request.kind === "stream"
+            ? reader.writeStream(this.#json, request, this.#stateIndex)
+            : reader.writeDelivery(this.#json, request, isWanted)
+        );
         return;
       } catch (error) {
         const message = this.#messageOf(error, "");

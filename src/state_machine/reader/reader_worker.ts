@@ -200,7 +200,7 @@ function handleQuery(query: {
   const { cells, runner, gate } = require();
   if ((flags & QUERY_FLAG.changes) !== 0) {
     const request: ChangesRequest = JSON.parse(text);
-    const isWanted = tablePredicate(request.tableFilter);
+    const isWanted = tablePredicate(request.kind === "stream" ? "" : request.tableFilter);
     gate.pass(READ_GATE_MS_MAX);
     // Publish the ticket so that queries behind it get reassigned: a large entry takes a second.
     Atomics.store(cells, CELL.current, ticket);

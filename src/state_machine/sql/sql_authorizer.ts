@@ -96,6 +96,8 @@ export class SqlAuthorizer {
   createsTemporary = false;
   /** Whether the statement compiled last reads `table_list`. Cleared by the caller. */
   listsTables = false;
+  /** Receives the tables that a statement, its triggers and its cascades write, in lower case. */
+  writtenTables = new Set<string>();
   /** Set once a statement may have changed the temporary database. Cleared when that is closed. */
   hasUsedTemporary = false;
   /** Set while the writer runs a query that stays out of the log, and so may read node-local values. */
@@ -212,6 +214,7 @@ export class SqlAuthorizer {
   #change(request: AuthorizationRequest): Authorization {
     const name = (request.first ?? "").toLowerCase();
     if (name.startsWith(SYSTEM_TABLE_PREFIX)) return "deny";
+    this.writtenTables.add(name);
     if (!name.startsWith(STATISTICS_PREFIX)) return "allow";
     // Dumps write statistics and the planner uses them, so treat this as a schema change (planner
     // statistics, A6; schema reload, Q5). Deny it in triggers, which could also fire from

@@ -41,6 +41,8 @@ export interface StatementInfo {
   readonly createsTemporary: boolean;
   /** Reads `table_list`, whose result depends on the tables that the connection has used. */
   readonly listsTables: boolean;
+  /** @see SqlAuthorizer.writtenTables */
+  readonly writtenTables: Set<string>;
   /** No other statement follows in the string. */
   readonly isOnlyStatement: boolean;
   /** Parameter numbers by name, without the prefix. Built when named values are first bound. */
@@ -279,7 +281,7 @@ export class SqlSession {
     infoOf.set(statement, {
       ...{ keyword: "ALTER", isDml: false, touchesSchema: true, alterColumn: parsed.alter },
       ...{ control: undefined, pragma: undefined, parameters: undefined },
-      ...{ createsTemporary: false, listsTables: false },
+      ...{ createsTemporary: false, listsTables: false, writtenTables: new Set<string>() },
       isOnlyStatement: isBlank(sql.slice(parsed.length)),
     });
     return { statement, tail: Buffer.byteLength(own) };
@@ -294,6 +296,7 @@ export class SqlSession {
     authorizer.isPastExistenceCheck = false;
     authorizer.createsTemporary = false;
     authorizer.listsTables = false;
+    authorizer.writtenTables = new Set();
     // Memoized: needed for every reference to certain columns, and a statement can have a million
     // of those after megabytes of comment.
     authorizer.keyword = () => keyword ??= findKeyword();
@@ -324,6 +327,7 @@ export class SqlSession {
       pragma: keyword === "PRAGMA" ? pragma : undefined,
       createsTemporary: createsTemporary && keyword === "CREATE",
       listsTables,
+      writtenTables: this.authorizer.writtenTables,
       isOnlyStatement,
       parameters: undefined,
     };

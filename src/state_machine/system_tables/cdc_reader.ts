@@ -2,18 +2,20 @@
  * Encodes stored change events (cdc_store.ts) in rqlite's JSON format: one object per entry, with
  * one event per row. Runs on a reader thread as an internal query.
  */
-import type { ChangesRequest } from "../../command/request.ts";
+import type { DeliveryRequest, StreamRequest } from "../../command/request.ts";
 import {
   type ChangedValue,
   readChanges,
   type RowChange,
 } from "../../sqlite/hooks/change_capture.ts";
+import { RetentionRow } from "./cdc_retention.ts";
 import { CHANGE_KIND } from "./cdc_store.ts";
 import type { JsonWriter } from "../results/json_writer.ts";
 import { CHANGES_READ_BYTES } from "../limits.ts";
 import { CHANGES_BYTES_MAX, ENTRY_CHANGES_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
+const LINE_FEED = 0x0a;
 const COMMA = 0x2c;
 const COLON = 0x3a;
 const MIB = 1024 * 1024;
@@ -24,46 +26,118 @@ const TOO_MANY = `the changes of this entry are missing: it is a load, or they h
 const DROPPED = "changes up to this index are missing: they were not delivered in time, or over " +
   `${CHANGES_BYTES_MAX / MIB} MiB were waiting`;
 
-/** One per reader. */
+const LOST = `the changes of this entry are missing: they have over ${
+  ENTRY_CHANGES_BYTES_MAX / MIB
+} MiB`;
+
+/** The event that each kind of row adds for the CDC endpoint, and for subscribers. */
+const DELIVERY_MARKS: Marks = new Map([
+  [CHANGE_KIND.tooMany, `{"error":"${TOO_MANY}"}`],
+  [CHANGE_KIND.load, `{"error":"${TOO_MANY}"}`],
+  [CHANGE_KIND.dropped, `{"error":"${DROPPED}"}`],
+]);
+const STREAM_MARKS: Marks = new Map([
+  [CHANGE_KIND.tooMany, `{"op":"LOST","error":"${LOST}"}`],
+  [CHANGE_KIND.load, '{"op":"LOAD"}'],
+  [CHANGE_KIND.schema, '{"op":"SCHEMA"}'],
+]);
+
+const STREAM_ENTRIES_MAX = 10_000;
+
+type Marks = ReadonlyMap<unknown, string>;
+
+interface Selection {
+  readonly afterIndex: number;
+  readonly untilIndex: number;
+  readonly countMax: number;
+  readonly isWanted: (table: string) => boolean;
+  readonly rowIdsOnly: boolean;
+  readonly marks: Marks;
+  /** The byte between two entries. */
+  readonly separator: number;
+}
+
+/** One per reader. Its methods need a read transaction, and throw `SqliteError`. */
 export class CdcReader {
   readonly #kept: InternalStatement;
+  readonly #next: InternalStatement;
+  readonly #retention: RetentionRow;
 
   constructor(session: SqlSession) {
     this.#kept = session.own(`SELECT raft_index, kind, time_ms, content FROM sqlite_dust_change
-      WHERE raft_index > ?1 AND total_bytes - size_bytes < ?2 +
+      WHERE raft_index > ?1 AND raft_index <= ?4 AND total_bytes - size_bytes < ?2 +
         (SELECT total_bytes - size_bytes FROM sqlite_dust_change WHERE raft_index > ?1
           ORDER BY raft_index LIMIT 1)
       ORDER BY raft_index LIMIT ?3`);
+    this.#next = session.own(
+      "SELECT raft_index, kind FROM sqlite_dust_change WHERE raft_index > ? ORDER BY raft_index LIMIT 1",
+    );
+    this.#retention = new RetentionRow(session);
   }
 
   /**
    * Writes comma-separated objects, skipping entries that have no matching events.
    * @returns the index of the last entry examined, or `afterIndex` if there was none.
-   * @throws {SqliteError}
    */
-  write(
+  writeDelivery(
     json: JsonWriter,
-    request: ChangesRequest,
+    request: DeliveryRequest,
     isWanted: (table: string) => boolean,
   ): number {
-    const { afterIndex, countMax } = request;
+    const retention = this.#retention.read();
+    if (retention?.deliveredIndex === null) return request.afterIndex;
+    return this.#write(json, {
+      ...{ ...request, isWanted, marks: DELIVERY_MARKS, separator: COMMA },
+      afterIndex: Math.max(request.afterIndex, retention?.deliveredIndex ?? 0),
+      untilIndex: Number.MAX_SAFE_INTEGER,
+    });
+  }
+
+  /**
+   * Writes the index after which events are kept, or `null` if none are kept for subscribers. Unless
+   * the request is for earlier ones, a line follows for each entry that has matching events.
+   * @returns the index up to which the lines are complete.
+   */
+  writeStream(json: JsonWriter, request: StreamRequest, stateIndex: number): number {
+    const { afterIndex, tables } = request;
+    const retention = this.#retention.read();
+    const [[first, kind] = []] = this.#next.rows(0);
+    const dropped = kind === CHANGE_KIND.dropped ? Number(first) : 0;
+    const keptAfter = retention && Math.max(retention.keptAfter, dropped);
+    json.raw(String(keptAfter ?? null));
+    if (keptAfter === undefined || afterIndex < keptAfter) return afterIndex;
+    const untilIndex = Math.min(request.untilIndex, stateIndex);
+    const last = this.#write(json, {
+      ...{ afterIndex, untilIndex, countMax: STREAM_ENTRIES_MAX, rowIdsOnly: false },
+      ...{ marks: STREAM_MARKS, separator: LINE_FEED },
+      isWanted: (table) => tables.length === 0 || tables.includes(table.toLowerCase()),
+    });
+    const [[next = Infinity] = []] = this.#next.rows(last);
+    return Math.max(afterIndex, Math.min(Number(next) - 1, untilIndex));
+  }
+
+  #write(json: JsonWriter, selection: Selection): number {
+    const { afterIndex, untilIndex, countMax, isWanted, marks, separator } = selection;
+    // Otherwise the query would pass over all later rows to find that they exceed the size.
+    const indexMax = Math.min(
+      untilIndex,
+      Number(this.#next.rows(afterIndex)[0]?.[0] ?? 0) + Math.max(countMax, STREAM_ENTRIES_MAX),
+    );
     let last = afterIndex;
-    for (const row of this.#kept.rows(afterIndex, CHANGES_READ_BYTES, countMax)) {
+    for (const row of this.#kept.rows(afterIndex, CHANGES_READ_BYTES, countMax, indexMax)) {
       const [index, kind, timeMs, content] = row;
       last = Number(index);
       const start = json.size;
-      if (start > 0) json.byte(COMMA);
+      if (start > 0) json.byte(separator);
       json.raw(`{"index":${last},"commit_timestamp":${Number(timeMs) * 1000},"events":[`);
       const eventsFrom = json.size;
-      if (kind === CHANGE_KIND.tooMany) json.raw(`{"error":"${TOO_MANY}"}`);
-      else if (kind === CHANGE_KIND.dropped) json.raw(`{"error":"${DROPPED}"}`);
-      else if (content instanceof Uint8Array) {
-        for (const change of readChanges(content)) {
-          if (!isWanted(change.table)) continue;
-          if (json.size > eventsFrom) json.byte(COMMA);
-          writeEvent(json, change, request);
-        }
+      for (const change of content instanceof Uint8Array ? readChanges(content) : []) {
+        if (!isWanted(change.table)) continue;
+        if (json.size > eventsFrom) json.byte(COMMA);
+        writeEvent(json, change, selection);
       }
+      const mark = marks.get(kind);
+      if (mark !== undefined) json.raw(json.size > eventsFrom ? `,${mark}` : mark);
       if (json.size > eventsFrom) json.raw("]}");
       else json.truncate(start);
     }
@@ -74,7 +148,7 @@ export class CdcReader {
 function writeEvent(
   json: JsonWriter,
   { operation, table, oldRowid, newRowid, columns }: RowChange,
-  { rowIdsOnly }: ChangesRequest,
+  { rowIdsOnly }: Selection,
 ): void {
   json.raw(`{"op":"${operation}","table":`);
   json.string(table);

@@ -1,13 +1,14 @@
 /**
  * Stores change events for change data capture (CDC) in the replicated database, so that they
  * survive crashes, leader changes and snapshots (durable CDC, S5). Events are written in the
- * entry's own transaction and deleted once the log records their delivery.
+ * entry's own transaction. They are deleted once the log records their delivery to the CDC endpoint
+ * (`keep_changes`), and that they are too old for subscribers (`retain_changes`, cdc_retention.ts).
  *
  * `sqlite_dust_change` maps an entry's index to its time and events
  * (sqlite/hooks/change_capture.ts). The difference between the first and last running totals is the
  * size of all stored events.
  *
- * Events are captured only while a leader keeps requesting them (`keep_changes`). At the size limit
+ * Events are captured only while a leader keeps repeating one of these commands. At the size limit
  * the oldest are dropped, and a row in their place records the gap. If no leader requests them for
  * long, all are dropped; the gap row remains for a later consumer. All of this is determined by the
  * log alone.
@@ -22,6 +23,7 @@ import {
 } from "../determinism/replicated_limits.ts";
 import type { InternalStatement } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
+import { RetentionRow } from "./cdc_retention.ts";
 
 /** Row kinds. These values are stored on disk and must not change. */
 export const CHANGE_KIND = {
@@ -30,9 +32,18 @@ export const CHANGE_KIND = {
   tooMany: 2,
   /** Events up to this entry were dropped before they were delivered. */
   dropped: 3,
+  /** Like `changes`, and the entry has also changed the schema. */
+  schema: 4,
+  load: 5,
 } as const;
 
+/** One command deletes the events of at most this many entries for their age. */
+const AGED_AT_ONCE = 50_000;
+
 const NOTHING = new Uint8Array(0);
+
+/** All rows but that of cdc_retention.ts. */
+const EVENTS = "sqlite_dust_change WHERE raft_index > 0";
 
 /** One per writer. */
 export class CdcStore {
@@ -43,6 +54,13 @@ export class CdcStore {
   readonly #first: InternalStatement;
   readonly #firstKept: InternalStatement;
   readonly #drop: InternalStatement;
+  readonly #lastAged: InternalStatement;
+  readonly #readSchemaVersion: InternalStatement;
+  readonly #retention: RetentionRow;
+  /** SQLite's count of schema changes, as of the last entry. Only its changes are deterministic. */
+  #schemaVersion = 0;
+  /** The running totals before the first and after the last row, read once per transaction. */
+  #totals: { readonly before: number; last: number } | undefined;
 
   constructor(context: WriterContext) {
     this.#context = context;
@@ -52,12 +70,19 @@ export class CdcStore {
     });
     this.#add = session.own("INSERT INTO sqlite_dust_change VALUES(?, ?, ?, ?, ?, ?)");
     this.#ends = session.own(`SELECT
-      ifnull((SELECT total_bytes - size_bytes FROM sqlite_dust_change ORDER BY raft_index LIMIT 1), 0),
-      ifnull((SELECT total_bytes FROM sqlite_dust_change ORDER BY raft_index DESC LIMIT 1), 0)`);
-    this.#first = session.own("SELECT min(raft_index) FROM sqlite_dust_change");
-    this.#firstKept = session.own(`SELECT raft_index FROM sqlite_dust_change
-      WHERE total_bytes - size_bytes >= ? ORDER BY raft_index LIMIT 1`);
-    this.#drop = session.own("DELETE FROM sqlite_dust_change WHERE raft_index <= ?");
+      ifnull((SELECT total_bytes - size_bytes FROM ${EVENTS} ORDER BY raft_index LIMIT 1), 0),
+      ifnull((SELECT total_bytes FROM ${EVENTS} ORDER BY raft_index DESC LIMIT 1), 0)`);
+    this.#first = session.own(`SELECT min(raft_index) FROM ${EVENTS}`);
+    this.#firstKept = session.own(
+      `SELECT raft_index FROM ${EVENTS} AND total_bytes - size_bytes >= ? ORDER BY raft_index LIMIT 1`,
+    );
+    this.#drop = session.own(`DELETE FROM ${EVENTS} AND raft_index <= ?`);
+    const events = `${EVENTS} AND kind <> ${CHANGE_KIND.dropped}`;
+    this.#lastAged = session.own(`SELECT max(raft_index) FROM ${events} AND raft_index < ifnull(
+      (SELECT raft_index FROM ${events} AND raft_index <= ?1 AND time_ms >= ?2
+        ORDER BY raft_index LIMIT 1), ?1 + 1)`);
+    this.#readSchemaVersion = session.own("PRAGMA main.schema_version");
+    this.#retention = new RetentionRow(session);
     this.follow();
   }
 
@@ -66,14 +91,60 @@ export class CdcStore {
     this.#capture.set({ isOn: this.#context.record.changesUntilMs > 0 });
   }
 
+  /** Call at the start of a transaction. VACUUM, which runs outside one, counts as a schema change. */
+  onTransaction(): void {
+    this.#totals = undefined;
+    if (this.#capture.isOn) this.#hasSchemaChanged();
+  }
+
   /**
    * Handles a leader's request to keep capturing. It has delivered events up to `deliveredIndex`.
    */
   keep(deliveredIndex: number): void {
     const { record } = this.#context;
-    const wasFinished = record.changesUntilMs === 0 && this.#firstIndex() !== undefined;
-    if (wasFinished) this.#forget(record.appliedIndex + 1);
-    else this.#drop.run(deliveredIndex);
+    const retention = this.#retention.read();
+    const known = retention === undefined ? 0 : retention.deliveredIndex ?? record.appliedIndex;
+    const delivered = Math.max(known, deliveredIndex);
+    const deliveryUntilMs = record.logClockMs + CHANGES_KEPT_MS;
+    if (retention !== undefined && record.logClockMs < retention.untilMs) {
+      this.#retention.write({ ...retention, deliveredIndex: delivered, deliveryUntilMs });
+    } else {
+      if (retention !== undefined) this.#retention.delete();
+      if (this.#hasExpired()) this.#forget(record.appliedIndex + 1);
+      else this.#dropUpTo(delivered);
+    }
+    this.#renew();
+  }
+
+  /** Handles a leader's request to keep the events since `sinceMs` for subscribers. */
+  retain(sinceMs: number): void {
+    const { record } = this.#context;
+    const index = record.appliedIndex + 1;
+    const hadEndpoint = record.changesUntilMs > 0 || this.#hasExpired();
+    if (this.#hasExpired()) this.#forget(index);
+    const { keptAfter, deliveredIndex, deliveryUntilMs } = this.#retention.read() ?? {
+      keptAfter: index,
+      deliveredIndex: hadEndpoint ? 0 : null,
+      deliveryUntilMs: record.changesUntilMs,
+    };
+    const heldAfter = record.logClockMs < deliveryUntilMs ? deliveredIndex ?? index : index;
+    const lastMax = Math.min(heldAfter, (this.#firstIndex() ?? index) + AGED_AT_ONCE);
+    const last = Number(this.#lastAged.rows(lastMax, sinceMs)[0]?.[0] ?? 0);
+    if (last > (deliveredIndex ?? last)) this.#forget(last);
+    else this.#dropUpTo(last);
+    const untilMs = record.logClockMs + CHANGES_KEPT_MS;
+    const kept = { keptAfter: Math.max(keptAfter, last), untilMs };
+    this.#retention.write({ ...kept, deliveredIndex, deliveryUntilMs });
+    this.#renew();
+  }
+
+  /** Whether capture has been on, and only the row that records the gap is left. */
+  #hasExpired(): boolean {
+    return this.#context.record.changesUntilMs === 0 && this.#firstIndex() !== undefined;
+  }
+
+  #renew(): void {
+    const { record } = this.#context;
     record.changesUntilMs = record.logClockMs + CHANGES_KEPT_MS;
     this.#switch();
   }
@@ -87,6 +158,7 @@ export class CdcStore {
     if (record.changesUntilMs === 0 || record.logClockMs < record.changesUntilMs) return;
     const index = record.appliedIndex + 1;
     const lastDropped = Math.min((this.#firstIndex() ?? index) + CHANGES_EXPIRED_AT_ONCE, index);
+    this.#retention.delete();
     this.#forget(lastDropped);
     if (lastDropped < index) return;
     record.changesUntilMs = 0;
@@ -105,24 +177,42 @@ export class CdcStore {
   end(index: number): void {
     if (!this.#capture.isOn) return;
     const content = this.#capture.take();
-    if (content?.length !== 0) this.#store(index, content);
+    const isSchema = this.#hasSchemaChanged() && this.#context.rules.marksChangeKinds === true;
+    if (content === undefined) this.#store(index, CHANGE_KIND.tooMany, NOTHING);
+    else if (isSchema) this.#store(index, CHANGE_KIND.schema, content);
+    else if (content.length > 0) this.#store(index, CHANGE_KIND.changes, content);
   }
 
-  /** Records that the entry has changed more than events can tell. @throws {SqliteError} */
-  recordGap(index: number): void {
-    if (this.#capture.isOn) this.#store(index, undefined);
+  /** Records that the entry has replaced the database. @throws {SqliteError} */
+  recordLoad(index: number): void {
+    const kind = this.#context.rules.marksChangeKinds ? CHANGE_KIND.load : CHANGE_KIND.tooMany;
+    if (this.#capture.isOn) this.#store(index, kind, NOTHING);
   }
 
-  #store(index: number, content: Uint8Array | undefined): void {
-    const kind = content === undefined ? CHANGE_KIND.tooMany : CHANGE_KIND.changes;
-    const sizeBytes = CHANGES_OVERHEAD_BYTES + (content?.length ?? 0);
-    const [[before, last] = []] = this.#ends.rows();
-    const totalBytes = Number(last) + sizeBytes;
-    const { lastTimeMs } = this.#context.record;
-    this.#add.run(index, kind, lastTimeMs, sizeBytes, totalBytes, content ?? NOTHING);
-    if (totalBytes - Number(before) <= CHANGES_BYTES_MAX) return;
-    const [[first] = []] = this.#firstKept.rows(totalBytes - CHANGES_BYTES_MAX);
+  #hasSchemaChanged(): boolean {
+    const before = this.#schemaVersion;
+    this.#schemaVersion = this.#readSchemaVersion.number();
+    return this.#schemaVersion !== before;
+  }
+
+  #store(index: number, kind: number, content: Uint8Array): void {
+    const sizeBytes = CHANGES_OVERHEAD_BYTES + content.length;
+    const totals = this.#totals ??= this.#readTotals();
+    totals.last += sizeBytes;
+    this.#add.run(index, kind, this.#context.record.lastTimeMs, sizeBytes, totals.last, content);
+    if (totals.last - totals.before <= CHANGES_BYTES_MAX) return;
+    const [[first] = []] = this.#firstKept.rows(totals.last - CHANGES_BYTES_MAX);
     this.#forget(Number(first) - 1);
+  }
+
+  #readTotals(): { readonly before: number; last: number } {
+    const [[before, last] = []] = this.#ends.rows();
+    return { before: Number(before), last: Number(last) };
+  }
+
+  #dropUpTo(index: number): void {
+    this.#totals = undefined;
+    this.#drop.run(index);
   }
 
   /** Undefined when the table is empty. */
@@ -133,15 +223,16 @@ export class CdcStore {
 
   /** Drops the events up to `lastDropped` and inserts a row that records the gap. */
   #forget(lastDropped: number): void {
-    this.#drop.run(lastDropped);
-    const [[before] = []] = this.#ends.rows();
+    this.#dropUpTo(lastDropped);
+    const { before } = this.#readTotals();
     const { lastTimeMs } = this.#context.record;
-    this.#add.run(lastDropped, CHANGE_KIND.dropped, lastTimeMs, 0, Number(before), NOTHING);
+    this.#add.run(lastDropped, CHANGE_KIND.dropped, lastTimeMs, 0, before, NOTHING);
   }
 
   #switch(): void {
     if (this.#capture.isOn === this.#context.record.changesUntilMs > 0) return;
     this.follow();
     this.#context.session.reloadSchema();
+    this.onTransaction();
   }
 }

@@ -2,7 +2,7 @@
  * The change events stored for an entry are exactly those that were not rolled back, in order.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import type { ChangesRequest } from "../../command/request.ts";
+import type { DeliveryRequest } from "../../command/request.ts";
 import { tableFilter } from "../../command/table_filter.ts";
 import { type ChangedValue, readChanges } from "../../sqlite/hooks/change_capture.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -23,6 +23,7 @@ import {
   type EntrySettings,
   EPOCH_MS,
   keepChangesEntry,
+  retainChangesEntry,
   type ShortStatement,
   TestWriter,
 } from "../testing/fixtures.ts";
@@ -33,9 +34,9 @@ class Setup implements Disposable {
   readonly path = this.#folder.file("a.sqlite");
   writer = new TestWriter(this.path);
 
-  constructor(schema: string) {
+  constructor(schema: string, { hasEndpoint = true } = {}) {
     this.writer.run([schema]);
-    this.keep();
+    if (hasEndpoint) this.keep();
   }
 
   /** Acts as a leader that has delivered all events so far. */
@@ -58,13 +59,34 @@ class Setup implements Disposable {
   }
 
   /** The JSON that would be sent for all stored events. */
-  sent(request: Partial<ChangesRequest> = {}): string {
+  sent(request: Partial<DeliveryRequest> = {}): string {
     const session = openReader(testLibrary(), { path: this.path });
     using _connection = session.connection;
     const json = new JsonWriter();
     const whole = { afterIndex: 0, countMax: 100, tableFilter: "", rowIdsOnly: false, ...request };
-    new CdcReader(session).write(json, whole, tableFilter(whole.tableFilter));
+    new CdcReader(session).writeDelivery(json, whole, tableFilter(whole.tableFilter));
     return json.text();
+  }
+
+  /** Acts as a leader whose subscribers need the events from the entry `firstIndex` on. */
+  retain(firstIndex = 0): number {
+    const index = this.writer.nextIndex;
+    this.writer.apply([retainChangesEntry(index, EPOCH_MS + firstIndex * 1000)]);
+    return index;
+  }
+
+  /** The index after which events are kept, and the operations of each entry after `afterIndex`. */
+  streamed(afterIndex: number, tables: readonly string[] = []): readonly unknown[] {
+    const session = openReader(testLibrary(), { path: this.path });
+    using _connection = session.connection;
+    const json = new JsonWriter();
+    const untilIndex = this.writer.nextIndex - 1;
+    const request = { kind: "stream", afterIndex, untilIndex, tables } as const;
+    new CdcReader(session).writeStream(json, request, untilIndex);
+    const [keptAfter, ...entries] = json.text().split("\n").map((line) => JSON.parse(line));
+    const short = ({ index, events }: { index: number; events: { op: string }[] }): string =>
+      `${index} ${events.map(({ op }) => op)}`;
+    return [keptAfter, ...entries.map(short)];
   }
 
   rows(sql: string): ReadValue[][] {
@@ -353,4 +375,49 @@ Deno.test("at the size limit the oldest events are dropped, and the consumer is 
   ]);
   test.writer.run(["INSERT INTO t VALUES(5)"]);
   match(test.sent(), dropped);
+});
+
+Deno.test("subscribers get the events of their tables, schema changes and losses", () => {
+  using test = new Setup("CREATE TABLE t(a); CREATE TABLE u(b)", { hasEndpoint: false });
+  deepStrictEqual(test.streamed(0), [null]);
+  const start = test.retain();
+  test.writer.run(["INSERT INTO t VALUES(1)", "INSERT INTO u VALUES(1)"]);
+  test.writer.run(["DELETE FROM u"]);
+  test.writer.run(["ALTER TABLE t ADD c", "UPDATE t SET c = 2"]);
+  test.writer.run(["CREATE TABLE IF NOT EXISTS t(a)"]);
+  test.writer.run(["BEGIN; DROP TABLE u; ROLLBACK"]);
+  test.writer.run([`INSERT INTO u VALUES(zeroblob(${ENTRY_CHANGES_BYTES_MAX}))`]);
+  deepStrictEqual(test.streamed(start, ["t"]), [
+    ...[start, `${start + 1} INSERT`, `${start + 3} UPDATE,SCHEMA`, `${start + 6} LOST`],
+  ]);
+  deepStrictEqual(test.streamed(start - 1), [start]);
+  strictEqual(test.sent(), "");
+});
+
+Deno.test("events stay until they are both delivered and too old for subscribers", () => {
+  using test = new Setup("CREATE TABLE t(a)");
+  const start = test.retain();
+  for (const value of [1, 2, 3]) test.writer.run([`INSERT INTO t VALUES(${value})`]);
+  const sent = (): unknown => JSON.parse(`[${test.sent()}]`).map(({ index = 0 }) => index - start);
+  test.keep(start + 1);
+  deepStrictEqual([sent(), test.streamed(start).length], [[2, 3], 4]);
+  test.retain(start + 3);
+  deepStrictEqual(sent(), [2, 3]);
+  deepStrictEqual(test.streamed(start + 1), [
+    start + 1,
+    `${start + 2} INSERT`,
+    `${start + 3} INSERT`,
+  ]);
+  test.keep(start + 3);
+  test.retain(start + 3);
+  deepStrictEqual([sent(), test.streamed(start + 2)], [[], [start + 2, `${start + 3} INSERT`]]);
+});
+
+Deno.test("an endpoint that is added later gets no earlier events, and no gap", () => {
+  using test = new Setup("CREATE TABLE t(a)", { hasEndpoint: false });
+  test.retain();
+  test.writer.run(["INSERT INTO t VALUES(1)"]);
+  test.keep(0);
+  test.writer.run(["INSERT INTO t VALUES(2)"]);
+  match(test.sent(), /^\{[^[]*\[\{[^}]*"after":\{"a":2\}\}\]\}$/);
 });

@@ -135,6 +135,12 @@ export function keepChangesEntry(index: number, deliveredIndex = 0): ApplyEntry 
   return { ...entry(index, []), index: logIndex(index), payload };
 }
 
+/** A leader's entry that keeps the change events since `sinceMs` for subscribers. */
+export function retainChangesEntry(index: number, sinceMs: number): ApplyEntry {
+  const payload = encodeCommand({ kind: "retain_changes", sinceMs });
+  return { ...entry(index, []), index: logIndex(index), payload };
+}
+
 /** What a test may choose of a writer. */
 export type TestWriterOptions = Partial<Omit<WriterOptions, "library" | "path">>;
 

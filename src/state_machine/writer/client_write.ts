@@ -183,7 +183,7 @@ export class ClientWrite {
     if (name !== this.#host.loadedFile) throw new Interruption({ kind: "load", name });
     record.lastWriteIndex = index;
     digest.end();
-    this.#changes.recordGap(index);
+    this.#changes.recordLoad(index);
     return "[]";
   }
 
@@ -283,6 +283,7 @@ export class ClientWrite {
     session.createRepeated = false;
     if (session.schemaTouched) {
       session.schemaTouched = false;
+      context.written.addSchema();
       this.#host.reloadSchema();
     }
   }

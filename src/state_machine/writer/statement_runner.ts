@@ -56,12 +56,16 @@ export class StatementRunner {
     const startedMs = this.#hasTimings(options) ? context.nowMs() : 0;
     if (info.pragma !== undefined) this.#notePragma(info.pragma);
     if (isGuarded) context.savepoints.open("statement");
+    // SQLite compiles the statement again after a schema change, and may then find more tables.
+    context.session.authorizer.writtenTables = info.writtenTables;
     let rows: string | undefined;
     try {
       if (options.isQuery) rows = this.#rows(statement, { options, startedMs, isDml: info.isDml });
       else this.#drain(statement);
     } catch (error) {
       this.#fail(statement, info, { error, options, isGuarded });
+    } finally {
+      context.written.add(info.writtenTables);
     }
     statement.reset();
     context.monitor.count(statement);

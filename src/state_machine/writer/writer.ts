@@ -9,7 +9,13 @@
 import { assert } from "../../base/assert.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
-import type { Decision, PageCounts, StepOutcome, TransactionStep } from "../../node/ports.ts";
+import type {
+  Decision,
+  PageCounts,
+  StepOutcome,
+  TransactionStep,
+  WrittenTables,
+} from "../../node/ports.ts";
 import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -183,6 +189,11 @@ export class Writer implements Disposable {
   apply(batch: ApplyBatch): BatchOutcome {
     this.#transaction.rollback();
     return this.#batches.apply(batch);
+  }
+
+  /** The tables that may have been written since the last call. */
+  takeWritten(): WrittenTables {
+    return this.#context.written.take();
   }
 
   /** @see BatchRunner.retry */

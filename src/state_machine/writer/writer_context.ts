@@ -12,6 +12,7 @@ import type { StateRecord } from "../system_tables/state_record.ts";
 import type { WriteMonitor } from "../runaway/write_monitor.ts";
 import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
 import { APPLY_VERSION_FIRST } from "../../command/command_format.ts";
+import { WrittenTableSet } from "./written_tables.ts";
 
 export class WriterContext {
   readonly session: SqlSession;
@@ -21,6 +22,7 @@ export class WriterContext {
   readonly monitor: WriteMonitor;
   readonly digest = new ResultDigest();
   readonly json = new JsonWriter();
+  readonly written = new WrittenTableSet();
   /** A monotonic clock in milliseconds, for `timings` only. */
   readonly nowMs: () => number;
   record: StateRecord;

@@ -12,6 +12,7 @@ import type {
   PageCounts,
   StepOutcome,
   TransactionStep,
+  WrittenTables,
 } from "../../node/ports.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { LongWriteReport } from "../runaway/supervisor.ts";
@@ -78,6 +79,7 @@ export type WriterReply =
     readonly id: number;
     readonly state: WriterState;
     readonly answers: PackedResults;
+    readonly written: WrittenTables;
     readonly blocked: Blocked | undefined;
     readonly awaitedFile?: string | undefined;
     /** Whether a `long` message was sent during the batch. */
@@ -167,6 +169,7 @@ type PlainHead = readonly [
   resultChain: string,
   timeMs: number,
   lengths: readonly number[],
+  written: WrittenTables,
 ];
 
 /** Encodes a batch's reply for the mailbox. Undefined if it has any rarely used field set. */
@@ -179,7 +182,15 @@ export function writePlainReply(reply: AppliedReply): string | undefined {
     !wasLong && !isDiskFull;
   if (!isPlain) return undefined;
   const { text, lengths } = answers;
-  const head: PlainHead = [index, term, entryChain, state.resultChain, timeMs, [...lengths]];
+  const head: PlainHead = [
+    index,
+    term,
+    entryChain,
+    state.resultChain,
+    timeMs,
+    [...lengths],
+    reply.written,
+  ];
   return `${JSON.stringify(head)}\n${text}`;
 }
 
@@ -187,7 +198,7 @@ export function writePlainReply(reply: AppliedReply): string | undefined {
 export function readPlainReply(id: number, plain: string): AppliedReply {
   const headEnd = plain.indexOf("\n");
   const text = plain.slice(headEnd + 1);
-  const [index, term, entryChain, resultChain, timeMs, lengths] = JSON.parse(
+  const [index, term, entryChain, resultChain, timeMs, lengths, written] = JSON.parse(
     plain.slice(0, headEnd),
   ) as PlainHead;
   return {
@@ -195,6 +206,7 @@ export function readPlainReply(id: number, plain: string): AppliedReply {
     id,
     state: { index, term, entryChain, resultChain, timeMs, ...UNCHANGED_FIELDS },
     answers: { text, lengths: Int32Array.from(lengths), others: NO_OTHERS },
+    written,
     blocked: undefined,
     wasLong: false,
     isDiskFull: false,

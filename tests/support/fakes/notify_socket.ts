@@ -2,6 +2,7 @@
  * A Unix datagram socket like the one that systemd opens for a service. python3 does the listening,
  * because Deno needs an unstable flag for it, and passes on each datagram as one line.
  */
+import { linesOf } from "../../../src/base/text_lines.ts";
 import { findMissingProgram } from "../toolchains.ts";
 
 const LISTENER = `
@@ -34,7 +35,7 @@ export class NotifySocket implements AsyncDisposable {
       stdout: "piped",
       stderr: "inherit",
     }).spawn();
-    this.#lines = lines(this.#process.stdout);
+    this.#lines = linesOf(this.#process.stdout);
   }
 
   /** Listens on a path, or on an abstract name, which begins with `@`. */
@@ -54,14 +55,5 @@ export class NotifySocket implements AsyncDisposable {
     this.#process.kill("SIGKILL");
     await this.#process.status;
     await this.#lines.return?.();
-  }
-}
-
-async function* lines(stream: ReadableStream<Uint8Array>): AsyncGenerator<string> {
-  let rest = "";
-  for await (const piece of stream.pipeThrough(new TextDecoderStream())) {
-    const parts = (rest + piece).split("\n");
-    rest = parts.pop() ?? "";
-    yield* parts;
   }
 }

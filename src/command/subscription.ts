@@ -1,0 +1,50 @@
+/** What the HTTP API and src/subscriptions exchange. */
+import { OperatingError } from "../base/errors.ts";
+import type { RequestBody, ResultFormat } from "./request.ts";
+
+export interface ChangesSubscription {
+  /** Undefined to start now. */
+  readonly since: number | undefined;
+  /** The id of the cluster that `since` comes from, if the client has kept it. */
+  readonly cluster: string | undefined;
+  /** Empty for all. */
+  readonly tables: readonly string[];
+}
+
+export interface LiveSubscription {
+  readonly body: RequestBody & { readonly text: string };
+  readonly format: ResultFormat;
+  /** `db_timeout` in milliseconds; 0 for the default. */
+  readonly timeoutMs: number;
+}
+
+/** Subscribers that get the same message share the object. */
+export interface Message {
+  /**
+   * JSON objects that begin with `{"index":N`, separated by line feeds. Empty if the message only
+   * shows that the connection is alive.
+   */
+  readonly lines: string;
+}
+
+/** One client's stream. It holds no messages: a client that reads slowly gets them later. */
+export interface Subscription {
+  /** Waits for the next message. @throws {OperatingError} with the reason why the stream ends. */
+  next(): Promise<Message>;
+  /** May be called at any time, and repeatedly. */
+  close(): void;
+}
+
+/** The events after a subscriber's index are no longer kept. */
+export class ExpiredIndexError extends OperatingError {
+  /** The smallest `since` that works. */
+  readonly oldestIndex: number;
+
+  constructor(since: number, oldestIndex: number) {
+    super(
+      "conflict",
+      `Cannot stream changes since index ${since}: the oldest index that is kept is ${oldestIndex}; read the tables again`,
+    );
+    this.oldestIndex = oldestIndex;
+  }
+}

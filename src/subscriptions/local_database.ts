@@ -1,0 +1,120 @@
+/** This node's database, as subscriptions read it. */
+import { assert } from "../base/assert.ts";
+import { OperatingError } from "../base/errors.ts";
+import type { QueryRequest, StreamRequest } from "../command/request.ts";
+import type { QueryOutcome, QueryPort, WrittenTables } from "../node/ports.ts";
+import { RUN_MS_MAX } from "./limits.ts";
+
+export type StatePort = Pick<QueryPort, "applied" | "query" | "changes"> & {
+  onWritten(listener: (tables: WrittenTables) => void): void;
+};
+
+/** A result, and the last entry that it reflects. */
+export interface Reading {
+  readonly text: string;
+  readonly index: number;
+}
+
+/** `isSchema`: the schema may have changed. */
+type Listener = (written: { readonly isSchema: boolean }) => void;
+
+/** The key of the listeners for all tables. Real names are in lower case. */
+const ALL = "ALL";
+/** The key of the listeners for no table, which hear only of schema changes. */
+const NONE = "NONE";
+
+/** A read that needs no other node, and that no client can cancel. */
+const LOCAL = {
+  id: 0,
+  transaction: false,
+  level: "none",
+  freshnessMs: 0,
+  freshnessStrict: false,
+  linearizableTimeoutMs: 0,
+} as const;
+
+export class LocalDatabase {
+  readonly #state: StatePort;
+  readonly #listeners = new Map<string, Set<Listener>>();
+  /** The number of batches that have concerned a listener. */
+  wakeCount = 0;
+
+  constructor(state: StatePort) {
+    this.#state = state;
+    state.onWritten((tables) => this.#onWritten(tables));
+  }
+
+  get appliedIndex(): number {
+    return this.#state.applied.index;
+  }
+
+  /**
+   * Calls `listener` after each batch of entries that may have changed the schema or one of `tables`.
+   * @param tables in lower case; undefined for every batch.
+   * @returns the function that stops it.
+   */
+  watch(tables: readonly string[] | undefined, listener: Listener): () => void {
+    const keys = tables === undefined ? [ALL] : tables.length === 0 ? [NONE] : tables;
+    for (const key of keys) {
+      this.#listeners.set(key, (this.#listeners.get(key) ?? new Set()).add(listener));
+    }
+    return () => {
+      for (const key of keys) {
+        const listeners = this.#listeners.get(key);
+        if (listeners?.delete(listener) && listeners.size === 0) this.#listeners.delete(key);
+      }
+    };
+  }
+
+  /** @throws {OperatingError} `too_large` if the results exceed `sizeBytesMax`. */
+  async query(
+    request: Pick<QueryRequest, "body" | "format" | "timeoutMs">,
+    sizeBytesMax = Infinity,
+  ): Promise<Reading> {
+    const timeoutMs = Math.min(request.timeoutMs || Infinity, RUN_MS_MAX);
+    const query = { ...request, ...LOCAL, timeoutMs };
+    return await readingOf(await this.#state.query(query, { unified: false }), sizeBytesMax);
+  }
+
+  /** Runs internal statements on one state. @returns the rows or the error of each. */
+  async rows(statements: readonly unknown[]): Promise<readonly Rows[]> {
+    const body = { kind: "json", text: JSON.stringify(statements) } as const;
+    return JSON.parse((await this.query({ body, format: 0, timeoutMs: 0 })).text);
+  }
+
+  /** @throws {OperatingError} */
+  async changes(request: Omit<StreamRequest, "kind">): Promise<Reading> {
+    return await readingOf(await this.#state.changes({ ...request, kind: "stream" }), Infinity);
+  }
+
+  #onWritten(tables: WrittenTables): void {
+    if (this.#listeners.size === 0) return;
+    const isSchema = tables === "schema";
+    const keys = isSchema ? [...this.#listeners.keys()] : [ALL, ...tables];
+    const listeners = new Set(keys.flatMap((key) => [...this.#listeners.get(key) ?? []]));
+    if (listeners.size > 0) this.wakeCount += 1;
+    for (const listener of listeners) listener({ isSchema });
+  }
+}
+
+export interface Rows {
+  readonly values?: readonly (readonly unknown[])[];
+  readonly error?: string;
+}
+
+async function readingOf(outcome: QueryOutcome, sizeBytesMax: number): Promise<Reading> {
+  assert(outcome.kind === "answer", "LocalDatabase: a read turned into a write");
+  const { results, index } = outcome;
+  if (typeof results === "string") return { text: results, index };
+  const decoder = new TextDecoder();
+  let [text, sizeBytes] = ["", 0];
+  for await (const chunk of results) {
+    sizeBytes += chunk.length;
+    if (sizeBytes > sizeBytesMax) {
+      const limit = `${sizeBytesMax / 2 ** 20} MiB`;
+      throw new OperatingError("too_large", `The result of a live query may have at most ${limit}`);
+    }
+    text += decoder.decode(chunk, { stream: true });
+  }
+  return { text, index };
+}

@@ -1,0 +1,95 @@
+/**
+ * Finds the tables that a query reads. Its compiled program names the pages of all ordinary tables,
+ * also behind views. It does not name virtual tables, so these are found by the names in the SQL.
+ */
+import type { Statement } from "../command/command.ts";
+import { skipBlank } from "../sql_text/statements.ts";
+import { tokensOf, unquote } from "../sql_text/tokenizer.ts";
+import type { LocalDatabase } from "./local_database.ts";
+
+const SCHEMA = "SELECT lower(name), lower(tbl_name), rootpage, " +
+  "iif(rootpage = 0 AND type <> 'trigger', sql, NULL) FROM sqlite_schema";
+
+/** The opcodes whose second operand is the root page of a table or index. */
+const OPENING: ReadonlySet<unknown> = new Set(["OpenRead", "ReopenIdx"]);
+
+/** Tables that change without a statement that names them. */
+const IMPLICIT = /^(?:pragma_|dbstat$|sqlite_(?:sequence$|stat|dbpage$))/;
+
+interface SchemaObject {
+  readonly name: string;
+  readonly table: string;
+  readonly rootPage: number;
+  /** Set for a view and a virtual table. */
+  readonly sql: string | undefined;
+}
+
+/**
+ * @returns the names in lower case, or undefined if any write may change the result. A query that
+ * does not compile reads no table.
+ * @throws {OperatingError}
+ */
+export async function tablesOf(
+  { sql, positional, named }: Statement,
+  database: Pick<LocalDatabase, "rows">,
+): Promise<readonly string[] | undefined> {
+  const values = [...positional.map(() => null), ...named.map(({ name }) => ({ [name]: null }))];
+  const [schema, program] = await database.rows([SCHEMA, [
+    `EXPLAIN ${sql.slice(skipBlank(sql))}`,
+    ...values,
+  ]]);
+  if (schema?.error !== undefined) return undefined;
+  if (program?.error !== undefined) return /^no such /.test(program.error) ? [] : undefined;
+  const objects = (schema?.values ?? []).map(([name, table, rootPage, text]): SchemaObject => ({
+    ...{
+      name: String(name).toLowerCase(),
+      table: String(table).toLowerCase(),
+      rootPage: Number(rootPage),
+    },
+    sql: typeof text === "string" ? text : undefined,
+  }));
+  const steps = program?.values ?? [];
+  const pages = new Set(
+    steps.filter(([, opcode]) => OPENING.has(opcode)).map(([, , , page]) => page),
+  );
+  const tables = new Set(
+    objects.filter(({ rootPage }) => pages.has(rootPage)).map(({ table }) => table),
+  );
+  if (steps.some(([, opcode]) => opcode === "VOpen")) {
+    for (const name of virtualSources(sql, objects)) tables.add(name);
+  }
+  // A virtual table keeps its data in tables whose names begin with its own.
+  for (const { name } of objects.filter(isVirtual)) {
+    if (tables.values().some((table) => table.startsWith(`${name}_`))) tables.add(name);
+  }
+  return tables.values().some((table) => IMPLICIT.test(table)) ? undefined : [...tables];
+}
+
+/** The virtual tables that `sql` may read, and the tables that these name, such as their content. */
+function virtualSources(sql: string, objects: readonly SchemaObject[]): readonly string[] {
+  const byName = new Map(objects.map((object) => [object.name, object]));
+  const sources = new Set<string>();
+  const seen = new Set<string>();
+  const visit = (text: string, { isOfVirtual }: { readonly isOfVirtual: boolean }): void => {
+    for (const token of tokensOf(text)) {
+      const name = unquote(token.text).toLowerCase();
+      const object = byName.get(name);
+      if (object === undefined) {
+        if (IMPLICIT.test(name)) sources.add(name);
+        continue;
+      }
+      // An index is named as the argument of a table-valued function.
+      if (isOfVirtual || isVirtual(object) || object.table !== name) sources.add(object.table);
+      const key = `${isOfVirtual} ${name}`;
+      if (object.sql === undefined || seen.has(key)) continue;
+      seen.add(key);
+      visit(object.sql, { isOfVirtual: isOfVirtual || isVirtual(object) });
+    }
+  };
+  visit(sql, { isOfVirtual: false });
+  return [...sources];
+}
+
+function isVirtual({ sql }: SchemaObject): boolean {
+  return sql?.startsWith("CREATE VIRTUAL") === true;
+}
