@@ -118,6 +118,19 @@ async function execute(node: TestNode, ...statements: string[]): Promise<void> {
   ok(response.ok && !text.includes('"error"'), text);
 }
 
+Deno.test(".watch prints each new result, until Ctrl-C or the end of the node", async () => {
+  await using node = await startNode();
+  await execute(node, "CREATE TABLE t(a)");
+  await using terminal = await Terminal.open(node);
+  match(await terminal.run(".watch DELETE FROM t"), /ERR! .*must be one SELECT statement/);
+  await terminal.type(".watch SELECT count(*) + 100 FROM t;\r", /-- index \d+\n[^]*\| 100/);
+  await execute(node, "INSERT INTO t VALUES(1)");
+  await terminal.type("", "101");
+  doesNotMatch(await terminal.type(CTRL_C, PROMPT), /ERR!/);
+  await terminal.type(".watch SELECT a FROM t\r", "-- index");
+  await Promise.all([terminal.type("", /ERR! This node is stopping/), node.stop("SIGTERM")]);
+});
+
 Deno.test("dust shell completes tables, columns and dot commands", async (test) => {
   await using node = await startNode();
   await execute(

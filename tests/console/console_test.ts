@@ -7,6 +7,7 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import {
   eventually,
   execute,
+  get,
   type Member,
   mustExecute,
   STEADY_LEADER,
@@ -49,6 +50,30 @@ interface Scene {
 async function confirm(page: Page, verb: string): Promise<void> {
   await button(page.getByRole("dialog"), verb).click();
   await page.getByRole("dialog").waitFor({ state: "detached" });
+}
+
+async function checkLive({ page, own, cluster }: Scene): Promise<void> {
+  const [other = own] = cluster.others(own);
+  await mustExecute(own, ["CREATE TABLE watched(a)"]);
+  await go(page, "SQL");
+  await run(page, "SELECT a FROM watched");
+  await page.getByRole("switch", { name: "Live" }).check();
+  await mustExecute(other, [["INSERT INTO watched VALUES(?)", MARKUP]]);
+  await shown(page.getByRole("grid"), MARKUP);
+  await screenshot(page, "live");
+  // The example of docs/subscriptions.md.
+  const source = await page.evaluateHandle(`new Promise((resolve) => {
+    const source = new EventSource("/db/live?q=" + encodeURIComponent("SELECT count(*) FROM watched"));
+    source.onmessage = ({ data }) => resolve(Object.assign(source, JSON.parse(data)));
+  })`);
+  await mustExecute(other, ["INSERT INTO watched VALUES(2)"]);
+  await page.waitForFunction((each) => each.results[0].values[0][0] === 2, source);
+  await source.evaluate((each) => each.close());
+  await mustExecute(other, ["DROP TABLE watched"]);
+  await shown(page.getByRole("alert"), "no such table: watched");
+  await page.getByRole("switch", { name: "Live" }).uncheck();
+  const isGone = async () => (await get(own, "/metrics")).includes("\ndust_live_queries 0\n");
+  await eventually(isGone, "the end of the live queries");
 }
 
 async function checkSql({ page, own }: Scene): Promise<void> {
@@ -308,6 +333,7 @@ Deno.test({
     await shown(page, "this node");
     const scene = { cluster, browser, own, page };
     await test.step("runs a selection, completes, explains, exports", () => checkSql(scene));
+    await test.step("follows a result that another node changes", () => checkLive(scene));
     await test.step("scrolls through 100,000 rows", () => checkLargeResult(scene));
     await test.step("has real transactions", () => checkTransaction(scene));
     await test.step("shows and changes tables", () => checkTables(scene));

@@ -30,3 +30,6 @@ export function fileError(file: string, error: unknown): unknown {
   if (!(error instanceof Error)) return error;
   return new ClientError(`${file}: ${error.message}`, { cause: error });
 }
+
+/** The user has pressed Ctrl-C. */
+export class CanceledError extends ClientError {}

@@ -8,7 +8,7 @@
 import { InvalidPemError } from "../../base/pem.ts";
 import { readPemSync } from "../../os/deno_pem_file.ts";
 import { abortableFetch } from "../../os/deno_workarounds/deno_abortable_fetch.ts";
-import { ClientError } from "./client_error.ts";
+import { CanceledError, ClientError } from "./client_error.ts";
 import type { ConnectionOptions } from "./connection_options.ts";
 
 /** A request whose path is relative to `--prefix`. */
@@ -193,7 +193,7 @@ export class NodeClient {
       const seconds = this.#options.timeoutMs / 1000;
       return new ClientError(`No response within ${seconds} s${mayHaveHappened}`);
     }
-    if (error.name === "AbortError") return new ClientError(`Canceled${mayHaveHappened}`);
+    if (error.name === "AbortError") return new CanceledError(`Canceled${mayHaveHappened}`);
     if (error instanceof ClientError || !(error instanceof TypeError)) return error;
     return new ClientError(`No response: ${messageOf(error)}${mayHaveHappened}`);
   }

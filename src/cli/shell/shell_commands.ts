@@ -19,6 +19,7 @@ import { readFile } from "./read_command.ts";
 import { RESULT_MODES } from "./result_text.ts";
 import { SHELL_LEVELS, type ShellSession } from "./shell_session.ts";
 import { formatTree } from "./tree_text.ts";
+import { watch } from "./watch_command.ts";
 
 /**
  * A command handler. `argument` is the trimmed text after the command name; "" for none.
@@ -125,10 +126,15 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     ),
   }],
   ["timer", toggle("Show how long statements took", "timer")],
+  ["watch", {
+    usage: "SQL",
+    help: "Show the result of a query whenever it changes, until Ctrl-C",
+    run: watch,
+  }],
 ]);
 
-/** Commands that write outside the shell's transaction, and would wait for its lock. */
-const OUTSIDE_TRANSACTION: ReadonlySet<string> = new Set(["boot", "import", "restore"]);
+/** Commands that wait for writes outside the shell's transaction, which its lock would block. */
+const OUTSIDE_TRANSACTION: ReadonlySet<string> = new Set(["boot", "import", "restore", "watch"]);
 
 /** Runs a line that starts with a dot. @returns false for `.exit` and `.quit`. */
 export async function runDotCommand(session: ShellSession, line: string): Promise<boolean> {

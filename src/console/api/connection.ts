@@ -7,7 +7,7 @@
 import { messageOf } from "../../base/errors.ts";
 import type { Statement } from "../sql/statements.ts";
 import type { Rows, Value } from "../sql/values.ts";
-import { NoResponse, request } from "./http.ts";
+import { NoResponse, request, streamLines } from "./http.ts";
 
 export interface Result extends Rows {
   readonly changedRows: number;
@@ -19,6 +19,12 @@ interface WireResult {
   readonly cols: readonly { readonly name: string | null }[];
   readonly rows: readonly (readonly Value[])[];
   readonly affected_row_count: number;
+}
+
+/** A response of rqlite's API with the parameter `typed`. */
+interface TypedResponse {
+  readonly results: readonly [WireResult & { readonly error?: string }];
+  readonly error?: string;
 }
 
 type Outcome =
@@ -46,6 +52,22 @@ const UNKNOWN = "If this was a write, check whether it took effect";
 export async function query(sql: string): Promise<Result> {
   const { results } = await pipeline(null, [{ type: "execute", stmt: { sql } }, { type: "close" }]);
   return await wholeResultOf(results[0], sql);
+}
+
+/**
+ * Yields a query's result, or its error, whenever that changes.
+ * @throws {Error} with the reason why the node has ended the stream.
+ */
+export async function* liveResults(
+  sql: string,
+  signal: AbortSignal,
+): AsyncGenerator<Result | string> {
+  for await (const line of streamLines("/db/live?typed", { json: [sql], signal })) {
+    const { results, error }: TypedResponse = JSON.parse(line);
+    if (error !== undefined) throw new Error(error);
+    const [result] = results;
+    yield result.error ?? resultOf({ type: "ok", response: { result } });
+  }
 }
 
 /** The connection of the SQL page. */
@@ -151,7 +173,7 @@ async function wholeResultOf(
 ): Promise<Result> {
   if (outcome?.type !== "error" || !TOO_LARGE.test(outcome.error.message)) return resultOf(outcome);
   const text = await request("/db/query?typed", { method: "POST", json: [sql], signal });
-  const body: { results: [WireResult & { error?: string }]; error?: string } = JSON.parse(text);
+  const body: TypedResponse = JSON.parse(text);
   const [result] = body.results;
   const error = body.error ?? result.error;
   if (error !== undefined) throw new Error(error);

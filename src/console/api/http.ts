@@ -1,4 +1,5 @@
 /** Requests to the node that served the page, with the browser's credentials. */
+import { linesOf } from "../../base/text_lines.ts";
 
 /** The node did not respond, so the request may or may not have taken effect. */
 export class NoResponse extends Error {}
@@ -17,18 +18,42 @@ export async function request(
   path: string,
   { json, ...init }: RequestInit & { readonly json?: unknown } = {},
 ): Promise<string> {
-  const body = { body: JSON.stringify(json), headers: { "content-type": "application/json" } };
   let response: Response;
   let text: string;
   try {
-    response = await fetch(urlOf(path), { ...init, ...json === undefined ? {} : body });
+    response = await fetch(urlOf(path), { ...init, ...json === undefined ? {} : jsonBody(json) });
     text = await readText(response);
   } catch (error) {
-    if (!(error instanceof TypeError || error instanceof DOMException)) throw error;
-    throw new NoResponse(error.name === "AbortError" ? "Canceled" : "The node does not respond");
+    throw noResponse(error);
   }
   if (!response.ok) throw failure(response.status, text);
   return text;
+}
+
+/** Yields the lines of a response as they arrive. @throws {Error} with a message for the user. */
+export async function* streamLines(
+  path: string,
+  { json, signal }: { readonly json: unknown; readonly signal: AbortSignal },
+): AsyncGenerator<string> {
+  try {
+    const response = await fetch(urlOf(path), { method: "POST", signal, ...jsonBody(json) });
+    if (!response.ok || response.body === null) {
+      throw failure(response.status, await response.text());
+    }
+    yield* linesOf(response.body);
+  } catch (error) {
+    throw noResponse(error);
+  }
+}
+
+function jsonBody(json: unknown): RequestInit {
+  return { body: JSON.stringify(json), headers: { "content-type": "application/json" } };
+}
+
+/** Other errors than those of `fetch` are unchanged. */
+function noResponse(error: unknown): unknown {
+  if (!(error instanceof TypeError || error instanceof DOMException)) return error;
+  return new NoResponse(error.name === "AbortError" ? "Canceled" : "The node does not respond");
 }
 
 /** Downloads, or with `upload` uploads, and reports the share that is done. */

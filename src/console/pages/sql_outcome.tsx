@@ -1,7 +1,9 @@
 /** The outcome of one statement: rows, a query plan, a count or an error. */
+// deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
-import type { Result } from "../api/connection.ts";
+import { useEffect, useState } from "preact/hooks";
+import { messageOf } from "../../base/errors.ts";
+import { liveResults, type Result } from "../api/connection.ts";
 import { saveFile } from "../api/http.ts";
 import { Grid, type Place } from "../parts/grid.tsx";
 import { counted, ErrorText } from "../parts/notices.tsx";
@@ -12,6 +14,7 @@ export type Outcome =
   | { readonly statement: Statement; readonly result: Result; readonly durationMs: number }
   | { readonly statement: Statement; readonly error: string };
 
+const QUERY = /^(SELECT|VALUES|WITH)\b/;
 const CHANGE = /^(INSERT|REPLACE|UPDATE|DELETE|WITH)\b/;
 
 export function OutcomeView({ outcome }: { readonly outcome: Outcome }): VNode {
@@ -21,7 +24,9 @@ export function OutcomeView({ outcome }: { readonly outcome: Outcome }): VNode {
     const { result, durationMs } = outcome;
     const time = `in ${durationMs.toFixed(0)} ms`;
     if (head.startsWith("EXPLAIN QUERY PLAN")) return <Plan rows={result.rows} parent="0" />;
-    if (result.columns.length > 0) return <RowsView data={result} time={time} />;
+    if (result.columns.length > 0) {
+      return <RowsView statement={outcome.statement} first={result} time={time} />;
+    }
     const text = CHANGE.test(head) ? `${counted(result.changedRows, "row")} changed` : "Done";
     return <p>{text} {time}</p>;
   };
@@ -33,15 +38,50 @@ export function OutcomeView({ outcome }: { readonly outcome: Outcome }): VNode {
   );
 }
 
-function RowsView({ data, time }: { readonly data: Rows; readonly time: string }): VNode {
+function RowsView({ statement, first, time }: {
+  readonly statement: Statement;
+  readonly first: Rows;
+  readonly time: string;
+}): VNode {
   const [opened, setOpened] = useState<Place>();
+  const [isLive, setIsLive] = useState(false);
+  const [data, setData] = useState(first);
+  const [error, setError] = useState<string>();
+  useEffect(() => {
+    if (!isLive) return undefined;
+    const stop = new AbortController();
+    const follow = async (): Promise<void> => {
+      for await (const result of liveResults(statement.sql, stop.signal)) {
+        setError(typeof result === "string" ? result : undefined);
+        if (typeof result !== "string") setData(result);
+      }
+    };
+    follow().catch((reason) => {
+      if (stop.signal.aborted) return;
+      setError(`Live updates have stopped: ${messageOf(reason)}`);
+      setIsLive(false);
+    });
+    return () => stop.abort();
+  }, [isLive]);
   const save = (name: string, text: string): void => saveFile(name, new Blob([text]));
   return (
     <>
       <Grid data={data} label="Rows" onOpen={setOpened} onSelect={() => setOpened(undefined)} />
       {opened && <pre aria-label="Value">{textOf(data.rows[opened.row]?.[opened.column])}</pre>}
+      <ErrorText text={error} />
       <div class="bar">
-        <span class="grow">{counted(data.rows.length, "row")} {time}</span>
+        <span class="grow">{counted(data.rows.length, "row")} {data === first && time}</span>
+        {QUERY.test(statement.head) && (
+          <label>
+            <input
+              type="checkbox"
+              role="switch"
+              checked={isLive}
+              onChange={() => setIsLive(!isLive)}
+            />{" "}
+            Live
+          </label>
+        )}
         <button type="button" onClick={() => save("result.csv", toCsv(data))}>Export CSV</button>
         <button type="button" onClick={() => save("result.json", toJson(data))}>Export JSON</button>
       </div>
