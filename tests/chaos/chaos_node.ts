@@ -11,6 +11,9 @@ const STOP_MS_MAX = 20_000;
 /** Enough attempts to outlast any fault. */
 const JOIN_ATTEMPTS = "600";
 
+/** Longer than most faults, and short enough that events are deleted throughout a run. */
+export const CHANGES_RETENTION_MS = 30_000;
+
 /** Where a node lives. */
 export interface NodeSite {
   readonly name: string;
@@ -104,6 +107,7 @@ export class ChaosNode {
       ...["--raft-snap", "500", "--raft-snap-int", "1s"],
       // A client whose request is lost leaves the write lock held for this long.
       ...["--transaction-idle-timeout", "2s"],
+      ...["--changes-retention", `${CHANGES_RETENTION_MS}ms`],
       ...(options.join === undefined
         ? []
         : ["--join", options.join, "--join-attempts", JOIN_ATTEMPTS, "--join-interval", "1s"]),

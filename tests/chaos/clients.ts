@@ -93,6 +93,13 @@ export class History {
     writeCommits: 0,
     deferredCommits: 0,
     readCommits: 0,
+    streams: 0,
+    changeEvents: 0,
+    /** Comparisons of a subscriber's copy with its table, before the final one. */
+    copyChecks: 0,
+    rereadsAfter410: 0,
+    rereadsAfterMark: 0,
+    liveResults: 0,
   };
 }
 

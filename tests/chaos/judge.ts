@@ -1,13 +1,15 @@
 /**
  * The final checks of a chaos run: every node recovers and holds the same rows, no acknowledged
- * write is missing, no refused write is present, nothing is duplicated, and the register and list
- * histories are ones that a single database could have produced.
+ * write is missing, no refused write is present, nothing is duplicated, the register and list
+ * histories are ones that a single database could have produced, and each subscriber has what the
+ * database has.
  */
 import { type ChaosCluster, get } from "./chaos_cluster.ts";
 import type { History, InsertedRow } from "./clients.ts";
 import { checkLists, type ListTransaction } from "./list_checker.ts";
 import { checkRegister } from "./register_checker.ts";
 import { checkSerialOrder } from "./serial_checker.ts";
+import type { MovingSubscriber } from "./subscribers.ts";
 
 const EQUAL_MS_MAX = 60_000;
 const TABLES = [
@@ -26,22 +28,31 @@ interface Content {
  * Heals all faults, waits for convergence, and runs the checks.
  * @returns one sentence per anomaly.
  */
-export async function judge(cluster: ChaosCluster, history: History): Promise<readonly string[]> {
+export async function judge(
+  cluster: ChaosCluster,
+  history: History,
+  subscribers: readonly MovingSubscriber[],
+): Promise<readonly string[]> {
   cluster.network.heal();
   for (const node of cluster.nodes) {
     node.resume();
     if (node.pid === undefined) cluster.startNode(node);
   }
-  const anomalies = [...history.anomalies];
+  const anomalies: string[] = [];
   for (const node of cluster.nodes) {
     await cluster.untilReady(node);
     anomalies.push(...node.surprises, ...node.internalErrors);
   }
   const content = await untilEqual(cluster);
-  if (content === undefined) return [...anomalies, "The nodes do not come to equal contents"];
+  if (content === undefined) {
+    return [...history.anomalies, ...anomalies, "The nodes do not come to equal contents"];
+  }
+  const differences = await Promise.all(subscribers.map((each) => each.compareWithDatabase()));
   const [, list = [], row = []] = content.tables;
   return [
+    ...history.anomalies,
     ...anomalies,
+    ...differences.flat(),
     ...checkRegisters(history),
     ...checkTransactions(history, list),
     ...checkRows(history.rows, row),

@@ -13,6 +13,7 @@ import { ChaosCluster } from "./chaos_cluster.ts";
 import { Client, History, probe, SCHEMA } from "./clients.ts";
 import { judge } from "./judge.ts";
 import { Nemesis } from "./nemesis.ts";
+import { createSubscribers, type MovingSubscriber } from "./subscribers.ts";
 import { SeededRandom } from "../raft_chaos/random.ts";
 
 const CLIENTS = 8;
@@ -42,6 +43,8 @@ export async function runChaos(
   const cluster = new ChaosCluster(folder, modes);
   const history = new History();
   const { liveness } = history;
+  let subscribers: readonly MovingSubscriber[] = [];
+  let following: Promise<unknown> = Promise.resolve();
   let isGood = false;
   try {
     await cluster.start();
@@ -63,6 +66,8 @@ export async function runChaos(
       { length: CLIENTS },
       (_, name) => new Client({ cluster, random: stream(), history, name }),
     );
+    subscribers = createSubscribers(() => ({ cluster, random: stream(), history }));
+    following = Promise.all(subscribers.map((subscriber) => subscriber.run()));
     const reporter = setInterval(() => print(summary(history, nemesis)), REPORT_MS);
     const probing = new AbortController();
     const watchers = [
@@ -70,9 +75,10 @@ export async function runChaos(
       ...cluster.nodes.map((node) => probe(node, { liveness, signal: probing.signal })),
     ];
     const work = [nemesis.run(), ...clients.map((client) => client.run())];
-    await Promise.race([Promise.all([...work, ...watchers]), sleep(minutes * 60_000)]);
+    await Promise.race([Promise.all([...work, ...watchers, following]), sleep(minutes * 60_000)]);
     nemesis.end();
     for (const client of clients) client.end();
+    for (const subscriber of subscribers) subscriber.settle();
     await Promise.all(work);
     liveness.end();
     probing.abort();
@@ -82,7 +88,7 @@ export async function runChaos(
     const measurements = liveness.report(startedMs);
     const anomalies = [
       ...measurements.filter(({ isExcessive }) => isExcessive).map(({ text }) => text),
-      ...await judge(cluster, history),
+      ...await judge(cluster, history, subscribers),
     ];
     print(summary(history, nemesis));
     for (const { text } of measurements) print(text);
@@ -97,7 +103,9 @@ export async function runChaos(
     );
     if (anomalies.length > 0) writeHistory(folder, history);
   } finally {
+    for (const subscriber of subscribers) subscriber.end();
     await cluster.close();
+    await following;
     if (isGood) await Deno.remove(folder, { recursive: true });
   }
   return isGood;
@@ -137,6 +145,11 @@ function tooFew(
     writeCommits: 5 * run.minutes,
     deferredCommits: 5 * run.minutes,
     readCommits: 5 * run.minutes,
+    streams: 10 * run.minutes,
+    changeEvents: 50 * run.minutes,
+    copyChecks: 2 * run.minutes,
+    rereadsAfter410: Math.floor(rounds / 2),
+    liveResults: 20 * run.minutes,
     longWrites: Math.floor(rounds / 2),
     aborts: Math.floor(rounds / 2),
     // A round of faults takes a minute or two, and some operations that need a majority fail.

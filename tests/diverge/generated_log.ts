@@ -3,6 +3,7 @@
  * commands. Each replica generates the log independently; the entry hash chain verifies that all
  * have the same one.
  */
+import type { Command } from "../../src/command/command.ts";
 import { CommandEncoder, stampCommand } from "../../src/command/command_encoder.ts";
 import { APPLY_VERSION } from "../../src/command/command_format.ts";
 import { type ConnectionState, connectionText } from "../../src/command/connection_state.ts";
@@ -36,7 +37,7 @@ export interface GeneratedStatement {
 export interface GeneratedEntry {
   readonly number: number;
   /** A command that the leader itself issues; such an entry has no statements. */
-  readonly own: "set_time" | "keep_changes" | undefined;
+  readonly own: "set_time" | "keep_changes" | "retain_changes" | undefined;
   /** The client's `db_timeout`, in milliseconds; 0 for none. */
   readonly timeoutMs: number;
   readonly applyVersion: number;
@@ -82,8 +83,10 @@ const LONG_TURN = 37;
 const LONG_ROWS = [5_850, 40_000, 12_000, 23_500, 5_900, 26_000];
 /** One in this many backward clock steps is made by a `set_time` entry. */
 const SET_TIME_TURN = 3;
-/** Every other log enables change capture, and repeats `keep_changes` at this entry interval. */
+/** Every other log enables change capture, and repeats its two commands at this entry interval. */
 const KEEP_CHANGES_TURN = 50;
+/** Used in rotation. They span fewer and more entries than are waiting for delivery. */
+const RETENTIONS_MS = [30 * 60_000, 4 * 3_600_000, 0];
 /** Share of entries that drop something and are followed by statements with missing parameters. */
 const TOO_FEW_SHARE = 0.5;
 /** Share of entries that drop something and repeat an earlier EXPLAIN of what may now be gone. */
@@ -104,7 +107,11 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
     if (stepMs < 0 && number % SET_TIME_TURN === 0) {
       entries.push(ownEntry("set_time", { number, nowMs }));
     } else if (seed % 2 === 1 && number % KEEP_CHANGES_TURN === 1) {
-      entries.push(ownEntry("keep_changes", { number, nowMs }));
+      // Either command may be the one that turns capture on.
+      const commands = ["keep_changes", "retain_changes"] as const;
+      for (const own of seed % 4 === 1 ? commands : commands.toReversed()) {
+        entries.push(ownEntry(own, { number: entries.length, nowMs }));
+      }
     }
     const isSetUp = number < 2 * schema.length;
     const turn = Math.floor(number / VERSION_TURN);
@@ -254,32 +261,43 @@ const encoder = new CommandEncoder();
 export function encodeEntry(entry: GeneratedEntry): Uint8Array<ArrayBuffer> {
   const { nowMs, elapsedMs, seed, key, timeoutMs, applyVersion, connection } = entry;
   const payload = encoder.encode(
-    entry.own === "set_time" ? { kind: "set_time", nowMs: 0 } : entry.own === "keep_changes"
-      // Change events of the latest entries are still in flight.
-      ? { kind: "keep_changes", deliveredIndex: Math.max(0, entry.number - 20) }
-      : {
-        kind: "execute",
-        options: {
-          transaction: entry.isTransaction,
-          rows: entry.isRows,
-          timeoutMs,
-          ...connection && { connection },
-        },
-        nowMs: 0,
-        elapsedMs: 0,
-        seed: 0n,
-        statements: entry.statements.map(({ sql, values }) => ({
-          sql,
-          positional: values,
-          named: [],
-        })),
-        ...(key === undefined
-          ? {}
-          : { retry: { kind: "key", user: "", key, format: formatOf(key) } }),
+    ownCommand(entry) ?? {
+      kind: "execute",
+      options: {
+        transaction: entry.isTransaction,
+        rows: entry.isRows,
+        timeoutMs,
+        ...connection && { connection },
       },
+      nowMs: 0,
+      elapsedMs: 0,
+      seed: 0n,
+      statements: entry.statements.map(({ sql, values }) => ({
+        sql,
+        positional: values,
+        named: [],
+      })),
+      ...(key === undefined
+        ? {}
+        : { retry: { kind: "key", user: "", key, format: formatOf(key) } }),
+    },
   );
   stampCommand(payload, { nowMs, elapsedMs, seed, applyVersion });
   return payload;
+}
+
+function ownCommand({ own, number, nowMs }: GeneratedEntry): Command | undefined {
+  switch (own) {
+    case "set_time":
+      return { kind: own, nowMs: 0 };
+    case "keep_changes":
+      // Change events of the latest entries are still in flight.
+      return { kind: own, deliveredIndex: Math.max(0, number - 20) };
+    case "retain_changes":
+      return { kind: own, sinceMs: nowMs - (RETENTIONS_MS[number % RETENTIONS_MS.length] ?? 0) };
+    case undefined:
+      return undefined;
+  }
 }
 
 /** The format in which the response to an entry with this key is stored. */
