@@ -27,14 +27,6 @@ export interface Message {
   readonly lines: string;
 }
 
-/** One client's stream. It holds no messages: a client that reads slowly gets them later. */
-export interface Subscription {
-  /** Waits for the next message. @throws {OperatingError} with the reason why the stream ends. */
-  next(): Promise<Message>;
-  /** May be called at any time, and repeatedly. */
-  close(): void;
-}
-
 /** The events after a subscriber's index are no longer kept. */
 export class ExpiredIndexError extends OperatingError {
   /** The smallest `since` that works. */

@@ -19,11 +19,8 @@ import type {
   RunningWrite,
   StreamCall,
 } from "../command/request.ts";
-import type {
-  ChangesSubscription,
-  LiveSubscription,
-  Subscription,
-} from "../command/subscription.ts";
+import type { ChangesSubscription, LiveSubscription } from "../command/subscription.ts";
+import type { Subscription } from "../node/ports.ts";
 import type { Readiness } from "../node/status/node_report.ts";
 import type { RelayLeases } from "../node/transaction/relay_leases.ts";
 import type { Transaction } from "../node/transaction/transaction.ts";

@@ -17,6 +17,7 @@ import type {
   RequestBody,
   ResultFormat,
 } from "../command/request.ts";
+import type { Message as StreamMessage } from "../command/subscription.ts";
 
 /** A log entry with its payload. */
 export interface LogEntry {
@@ -576,4 +577,12 @@ export interface StateMachineStats {
   /** Index of the last entry that changed the database. */
   readonly lastWriteIndex: number;
   readonly foreignKeys: boolean;
+}
+
+/** One client's stream of changes or results. It holds no messages: a client that reads slowly gets them later. */
+export interface Subscription {
+  /** Waits for the next message. @throws {OperatingError} with the reason why the stream ends. */
+  next(): Promise<StreamMessage>;
+  /** May be called at any time, and repeatedly. */
+  close(): void;
 }

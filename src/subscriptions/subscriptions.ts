@@ -7,13 +7,9 @@ import { isCode, OperatingError } from "../base/errors.ts";
 import type { Statement } from "../command/command.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
 import { FORMAT } from "../command/request.ts";
-import type {
-  ChangesSubscription,
-  LiveSubscription,
-  Message,
-  Subscription,
-} from "../command/subscription.ts";
+import type { ChangesSubscription, LiveSubscription, Message } from "../command/subscription.ts";
 import type { Node } from "../node/node.ts";
+import type { Subscription } from "../node/ports.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import { isBlank, isScript, mainKeyword } from "../sql_text/statements.ts";
 import { counter, gauge, metricText } from "../telemetry/prometheus.ts";

@@ -109,7 +109,7 @@ export abstract class MovingSubscriber {
   protected async follow(
     url: string,
     { accept, onLine }: { readonly accept: string; readonly onLine: (line: Line) => boolean },
-  ): Promise<"expired" | undefined> {
+  ): Promise<"expired" | void> {
     if (this.#isOver) return;
     const { random, history: { counts } } = this.options;
     const leaveMs = performance.now() + random.below(STAY_MS_MAX) * random.pick([1, 1, 10]);

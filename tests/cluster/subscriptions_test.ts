@@ -3,7 +3,13 @@ import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { makeTestCertificate } from "../../src/transport/testing/test_certificate.ts";
-import { eventually, mustExecute, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import {
+  eventually,
+  type Member,
+  mustExecute,
+  STEADY_LEADER,
+  TestCluster,
+} from "../support/cluster.ts";
 import { install, installedPath } from "../support/conda.ts";
 import { freePort, isReady, startNode } from "../support/process.ts";
 import { Subscriber } from "../support/subscriber.ts";
@@ -14,9 +20,10 @@ const RETENTION = "--changes-retention=1h";
 Deno.test("a subscriber resumes on any node, and a node without a leader ends its streams", async () => {
   await using cluster = await TestCluster.start(3, { flags: [RETENTION, ...STEADY_LEADER] });
   const leader = await cluster.leader();
-  const [first, second] = cluster.others(leader);
-  const insert = (member, value) => mustExecute(member, [`INSERT INTO t VALUES(${value})`]);
-  const follow = ({ node }, query = "") =>
+  const [first, second] = cluster.others(leader) as [Member, Member];
+  const insert = (member: Member, value: number) =>
+    mustExecute(member, [`INSERT INTO t VALUES(${value})`]);
+  const follow = ({ node }: Member, query = "") =>
     Subscriber.open(`${node.url}/db/changes?table=t&${query}`);
   await mustExecute(leader, ["CREATE TABLE t(a)"]);
   using early = await follow(leader);
@@ -27,18 +34,18 @@ Deno.test("a subscriber resumes on any node, and a node without a leader ends it
   await insert(second, 2);
   await leader.node.stop("SIGKILL");
   await insert(second, 4);
-  await live.until(({ results }) => results[0].values[0][0] === 7);
+  await live.until(({ results }) => results?.[0]?.values?.[0]?.[0] === 7);
   await cluster.restart(leader);
   for (const member of cluster.members) {
     using stream = await follow(member, `since=${index}&cluster=${id}`);
     const writes = [await stream.write(), await stream.write()];
-    deepStrictEqual(writes.map(({ events }) => events[0].after.a), [2, 4]);
+    deepStrictEqual(writes.map(({ events }) => events[0].after?.a), [2, 4]);
   }
 
   using changes = await follow(first);
   await Promise.all([leader.node.stop("SIGKILL"), second.node.stop("SIGKILL")]);
   for (const stream of [live, changes]) {
-    match((await stream.until(({ error }) => error)).error, /has no contact with a leader/);
+    match(await stream.reason(), /has no contact with a leader/);
   }
   await rejects(follow(first), /503 .*no contact with a leader/);
 });
@@ -98,7 +105,7 @@ Deno.test(
     );
     Deno.writeTextFileSync(
       folder.file("nginx.conf"),
-      `daemon off; master_process off; pid nginx.pid; events {}
+      `user root root; daemon off; master_process off; pid nginx.pid; events {}
     http { access_log off; ${
         paths.join(" ")
       } server { listen ${address}; location / { proxy_pass ${node.url}; } } }`,

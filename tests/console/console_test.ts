@@ -62,10 +62,12 @@ async function checkLive({ page, own, cluster }: Scene): Promise<void> {
   await shown(page.getByRole("grid"), MARKUP);
   await screenshot(page, "live");
   // The example of docs/subscriptions.md.
-  const source = await page.evaluateHandle(`new Promise((resolve) => {
+  const source = await page.evaluateHandle<{ results: [{ values: [[number]] }]; close(): void }>(
+    `new Promise((resolve) => {
     const source = new EventSource("/db/live?q=" + encodeURIComponent("SELECT count(*) FROM watched"));
     source.onmessage = ({ data }) => resolve(Object.assign(source, JSON.parse(data)));
-  })`);
+  })`,
+  );
   await mustExecute(other, ["INSERT INTO watched VALUES(2)"]);
   await page.waitForFunction((each) => each.results[0].values[0][0] === 2, source);
   await source.evaluate((each) => each.close());

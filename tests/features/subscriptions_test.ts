@@ -2,12 +2,12 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { linesOf } from "../../src/base/text_lines.ts";
 import { eventually, get, mustExecute } from "../support/cluster.ts";
-import { startNode } from "../support/process.ts";
+import { startNode, type TestNode } from "../support/process.ts";
 import { Subscriber } from "../support/subscriber.ts";
 
 const JSON_TYPE = { "content-type": "application/json" };
 
-async function metric(node, name) {
+async function metric(node: TestNode, name: string) {
   const line = (await get({ node }, "/metrics")).split("\n").find((each) =>
     each.startsWith(`${name} `)
   );
@@ -16,10 +16,11 @@ async function metric(node, name) {
 
 Deno.test("changes", async (t) => {
   await using node = await startNode({ flags: ["--changes-retention=1h"] });
-  const run = (...statements) => mustExecute({ node }, statements, "?transaction");
+  const run = (...statements: unknown[]) => mustExecute({ node }, statements, "?transaction");
   const changes = (query = "", init = {}) =>
     Subscriber.open(`${node.url}/db/changes?${query}`, init);
-  const operations = async (stream) => (await stream.write()).events.map(({ op }) => op).join();
+  const operations = async (stream: Subscriber) =>
+    (await stream.write()).events.map(({ op }) => op).join();
   await run("CREATE TABLE t(id INTEGER PRIMARY KEY, a)", "CREATE TABLE u(b)", "CREATE TABLE v(c)");
 
   await t.step("a stream starts now, and has each write whole, for its tables", async () => {
@@ -58,7 +59,7 @@ Deno.test("changes", async (t) => {
     for (const { results, state_index } of counts) {
       using stream = await changes(`table=u&since=${state_index}`);
       let count = results[0].values[0][0];
-      while ((await stream.write()).events[0].after.b !== "last") count += 1;
+      while ((await stream.write()).events[0].after?.b !== "last") count += 1;
       strictEqual(count, 200);
     }
   });
@@ -81,15 +82,15 @@ Deno.test("changes", async (t) => {
     await run(["INSERT INTO u VALUES(?)", text]);
     const headers = { accept: "text/event-stream", "last-event-id": `${index}` };
     using stream = await changes("since=1", { headers });
-    const lines = [];
-    while (lines.length < 6) lines.push(await stream.text());
+    const lines: string[] = [];
+    while (lines.length < 6) lines.push(String(await stream.text()));
     deepStrictEqual([0, 2, 3, 5].map((at) => lines[at]), [
       `id: ${index}`,
       "",
       `id: ${index + 1}`,
       "",
     ]);
-    strictEqual(JSON.parse(lines[4].slice("data: ".length)).events[0].after.b, text);
+    strictEqual(JSON.parse(String(lines[4]).slice("data: ".length)).events[0].after.b, text);
   });
 
   await t.step("bad input is refused with its cause", async () => {
@@ -109,6 +110,7 @@ Deno.test("changes", async (t) => {
     }
     await run("INSERT INTO v VALUES('last')");
     let count = 0;
+    ok(idle.body);
     for await (const line of linesOf(idle.body)) {
       if (line.includes('"last"')) break;
       count += JSON.parse(line).events.length;
@@ -119,7 +121,7 @@ Deno.test("changes", async (t) => {
   await t.step("a node that stops gives the reason", async () => {
     using stream = await changes();
     const stopped = node.stop("SIGTERM");
-    match((await stream.until(({ error }) => error)).error, /is stopping/);
+    match(await stream.reason(), /is stopping/);
     strictEqual(await stream.text(), undefined);
     strictEqual((await stopped).code, 0);
   });
@@ -139,13 +141,13 @@ Deno.test("an index that is older than the retention gets 410 with the oldest th
   const { oldest_index } = await (await fetch(url + index)).json();
   using again = await Subscriber.open(url + oldest_index);
   await mustExecute({ node }, ["INSERT INTO t VALUES(1)"]);
-  deepStrictEqual(await again.write(), await stream.until(({ events }) => events[0]?.table));
+  deepStrictEqual(await again.write(), await stream.until(({ events }) => events?.[0]?.table));
 });
 
 Deno.test("live queries", async (t) => {
   await using node = await startNode({ flags: ["--fk", "--max-subscribers=30"] });
-  const run = (...statements) => mustExecute({ node }, statements, "?transaction");
-  const live = (sql) => Subscriber.live(node, sql);
+  const run = (...statements: unknown[]) => mustExecute({ node }, statements, "?transaction");
+  const live = (sql: string) => Subscriber.live(node, sql);
   const runs = () => metric(node, "dust_live_query_runs_total");
   await run(
     "CREATE TABLE t(id INTEGER PRIMARY KEY, a)",
@@ -191,7 +193,7 @@ Deno.test("live queries", async (t) => {
     ]
   ) {
     await t.step(`the result follows ${title}`, async () => {
-      using stream = await live(sql);
+      using stream = await live(String(sql));
       strictEqual(await stream.rows(), before);
       await run(write);
       strictEqual(await stream.rows(), after);

@@ -152,7 +152,7 @@ export class TestCluster implements AsyncDisposable {
 
 /** Runs statements that must all succeed. @throws {Error} with the response otherwise. */
 export async function mustExecute(
-  member: Pick<Member, "node">,
+  member: { readonly node: Pick<TestNode, "url"> },
   statements: readonly unknown[],
   query = "",
 ): Promise<void> {
@@ -168,7 +168,7 @@ export async function mustExecute(
  * @returns the response body.
  */
 export async function execute(
-  { node }: Pick<Member, "node">,
+  { node }: { readonly node: Pick<TestNode, "url"> },
   statements: readonly unknown[],
   query = "",
 ): Promise<string> {

@@ -23,13 +23,16 @@ export class Subscriber implements Disposable {
   readonly #lines: AsyncIterator<string>;
   readonly #abort: AbortController;
 
-  private constructor(body: ReadableStream<Uint8Array>, abort: AbortController) {
+  constructor(body: ReadableStream<Uint8Array>, abort: AbortController) {
     this.#lines = linesOf(body);
     this.#abort = abort;
   }
 
   /** @throws {Error} with the status and the body, unless the status is 200. */
-  static async open(url: string, init: RequestInit = {}): Promise<Subscriber> {
+  static async open(
+    url: string,
+    init: RequestInit & { client?: Deno.HttpClient } = {},
+  ): Promise<Subscriber> {
     const abort = new AbortController();
     const signal = AbortSignal.any([abort.signal, ...init.signal ? [init.signal] : []]);
     const response = await abortableFetch(url, { ...init, signal });
@@ -63,8 +66,17 @@ export class Subscriber implements Disposable {
   }
 
   /** The next line with events. */
-  write(): Promise<Line> {
-    return this.until(({ events }) => events?.length);
+  async write(): Promise<Line & { readonly events: readonly [ChangeEvent, ...ChangeEvent[]] }> {
+    for (;;) {
+      const line = await this.until(({ events }) => events);
+      const [first, ...rest] = line.events ?? [];
+      if (first !== undefined) return { ...line, events: [first, ...rest] };
+    }
+  }
+
+  /** Skips lines up to the last, and returns why the stream has ended. */
+  async reason(): Promise<string> {
+    return String((await this.until(({ error }) => error)).error);
   }
 
   /** The rows of the next result as JSON, or its error. */

@@ -2,7 +2,8 @@
 import { OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { decodeBody, FORMAT } from "../../command/request.ts";
-import { ExpiredIndexError, type Message, type Subscription } from "../../command/subscription.ts";
+import { ExpiredIndexError, type Message } from "../../command/subscription.ts";
+import type { Subscription } from "../../node/ports.ts";
 import type { SubscriptionsPort } from "../database_port.ts";
 import type { Exchange } from "../exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
