@@ -33,6 +33,8 @@ export interface Config {
     /** 0 chooses by the machine. */
     readonly threads: number;
     readonly streamIdleMsMax: number;
+    /** SQL that takes this long is logged; 0 for none. */
+    readonly slowQueryMs: number;
     /** The file of users and permissions; undefined if there are no users. */
     readonly usersPath: string | undefined;
     /** The file of public keys for tokens. Authentication is off if both files are undefined. */
@@ -321,6 +323,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       requestsInFlightMax: values["http-max-requests"],
       threads: values["http-threads"],
       streamIdleMsMax: values["transaction-idle-timeout"],
+      slowQueryMs: values["slow-query-time"],
       usersPath: values.auth || undefined,
       tokenKeysPath: values["auth-jwt-key-file"] || undefined,
       tls: values["http-cert"] === ""

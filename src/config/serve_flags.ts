@@ -493,6 +493,11 @@ const OTHER_FLAGS = {
     initial: 10_000,
     description: "Maximum number of open /db/changes and /db/live streams on this node",
   }),
+  "slow-query-time": durationFlag({
+    group: OTHER,
+    initial: "0s",
+    description: "Log SQL that takes at least this long, without its values; 0s logs none",
+  }),
   "otlp-endpoint": textFlag({
     group: OTHER,
     placeholder: "HOST:PORT",

@@ -296,6 +296,7 @@ function routeTable(endpoints: {
       handle: (each) =>
         each.request.method === "GET" ? admin.runningWrite(each) : cluster.cancelWrite(each),
     })
+    .exact("/statements", { methods: ["GET", "DELETE"], handle: (each) => admin.statements(each) })
     .prefix("/status", { methods: get, contentType, handle: (each) => admin.status(each) })
     .prefix("/nodes", { methods: get, contentType, handle: (each) => admin.nodes(each) })
     .prefix("/readyz", { ...healthCheck, handle: (each) => admin.readyz(each) })

@@ -38,6 +38,7 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   // Shows SQL, which may contain data.
   "/running-write": ["status", "query"],
   "/snapshot": ["snapshot"],
+  "/statements": ["status", "query"],
   "/status*": ["status"],
   "/sync/*": [],
   "/time": ["leader-ops"],
@@ -64,6 +65,7 @@ const METHOD_PERMISSIONS: Readonly<Record<string, MethodPermissions>> = {
   "": new Map([["POST", ["query"]]]),
   "/": new Map([["POST", ["query"]]]),
   "/running-write": new Map([["DELETE", ["leader-ops"]]]),
+  "/statements": new Map([["DELETE", ["execute"]]]),
 };
 
 /** Returns the exceptions to `permissionsOf`, by method. */

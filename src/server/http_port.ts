@@ -19,6 +19,7 @@ import { crash } from "./crash.ts";
 import type { HttpThreads } from "./http_threads/http_threads.ts";
 import { httpThreadCount } from "./http_threads/thread_count.ts";
 import type { NodeParts } from "./node_start.ts";
+import { withSlowQueryLog } from "./slow_query_log.ts";
 
 /** Flags whose value (a URL or inline settings) may contain a secret, and its replacement. */
 const SECRET_FLAG = /^--?(?:cdc|disco)-config$/;
@@ -79,7 +80,11 @@ async function startServer(
   certificate: ServerCertificate | undefined,
 ): Promise<HttpPort> {
   const apiOptions: HttpApiOptions = {
-    database: service.database,
+    database: withSlowQueryLog(service.database, {
+      ...http,
+      clock,
+      logger: logger.forComponent("sql"),
+    }),
     admin: service,
     subscriptions,
     clock,

@@ -1,8 +1,9 @@
 /**
- * The counters of /debug/vars for work that any thread may do: the `db` group, and the statements
- * received. All threads count in memory that the main thread owns, so the counts outlast a replaced
- * thread and can be read during a long write.
+ * Counts work that any thread may do: the `db` group and the statements received for /debug/vars,
+ * and the costs for /statements. All threads count in memory that the main thread owns, so the counts
+ * outlast a replaced thread and can be read during a long write.
  */
+import { STATEMENT_COSTS_BYTES, StatementCosts } from "./statement_costs.ts";
 
 const NAMES = {
   /** A write counts each time that it runs, also in a replay or retry. */
@@ -31,16 +32,24 @@ const CELLS = Object.fromEntries(
   Object.values(NAMES).flat().map((name, cell) => [name, cell]),
 ) as Readonly<Record<Name, number>>;
 
+const CELLS_BYTES = Object.keys(CELLS).length * BigInt64Array.BYTES_PER_ELEMENT;
+
 /** The main thread passes its instance to the other threads. */
 export const STATEMENT_COUNTER_MEMORY: SharedArrayBuffer = new SharedArrayBuffer(
-  Object.keys(CELLS).length * BigInt64Array.BYTES_PER_ELEMENT,
+  CELLS_BYTES + STATEMENT_COSTS_BYTES,
 );
 
 let cells = new BigInt64Array(STATEMENT_COUNTER_MEMORY);
+let costs = new StatementCosts(STATEMENT_COUNTER_MEMORY, CELLS_BYTES);
 
 /** Makes this thread count in the main thread's memory. */
 export function shareStatementCounters(memory: SharedArrayBuffer): void {
   cells = new BigInt64Array(memory);
+  costs = new StatementCosts(memory, CELLS_BYTES);
+}
+
+export function statementCosts(): StatementCosts {
+  return costs;
 }
 
 export function addToCounter(name: Name, count = 1): void {

@@ -18,6 +18,7 @@ import { expandHome, fileArgument, singleArgument, splitArguments } from "./comm
 import { readFile } from "./read_command.ts";
 import { RESULT_MODES } from "./result_text.ts";
 import { SHELL_LEVELS, type ShellSession } from "./shell_session.ts";
+import { showStats } from "./stats_command.ts";
 import { formatTree } from "./tree_text.ts";
 import { watch } from "./watch_command.ts";
 
@@ -110,6 +111,11 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     usage: "[TRAILING]",
     help: "Take a snapshot, keeping TRAILING log entries",
     run: snapshot,
+  }],
+  ["stats", {
+    usage: "[COUNT|reset]",
+    help: "Show the statements that have cost the node most",
+    run: showStats,
   }],
   ["status", { usage: "[KEY]", help: "Show the node's status", run: tree("status") }],
   ["stepdown", { usage: "[NODEID]", help: "Transfer leadership to another node", run: stepDown }],

@@ -1,11 +1,12 @@
 /**
  * Status and administration endpoints: /status, /nodes, /leader, /readyz, /snapshot, /reap,
- * /debug/vars, /metrics, /licenses.
+ * /debug/vars, /metrics, /statements, /licenses.
  */
 import { formatDuration } from "../../base/duration.ts";
 import { unreachable } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Readiness } from "../../node/status/node_report.ts";
+import { statementCosts } from "../../telemetry/statement_counters.ts";
 import type { Counters } from "../counters.ts";
 import type { AdminPort, NodesEntry } from "../database_port.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
@@ -100,6 +101,20 @@ export class AdminEndpoints {
       elapsed_seconds: elapsedMs / 1000,
       limit_seconds: limit,
     });
+    return this.#responses.json(pretty ? prettyJson(text) : text);
+  }
+
+  /** GET and DELETE /statements. */
+  statements({ request, options: { pretty } }: Exchange): Response {
+    if (request.method === "DELETE") {
+      statementCosts().clear();
+      return this.#responses.empty({ status: 200 });
+    }
+    const seconds = (ms: number): number => Number((ms / 1000).toFixed(9));
+    const statements = statementCosts().list().map(({ sql, calls, totalMs, worstMs, rows }) => (
+      { sql, calls, total_seconds: seconds(totalMs), worst_seconds: seconds(worstMs), rows }
+    ));
+    const text = JSON.stringify({ statements });
     return this.#responses.json(pretty ? prettyJson(text) : text);
   }
 

@@ -25,11 +25,11 @@ export class RandomSource {
   }
 
   /** Runs `work`, which is no part of the entry, with another sequence. The entry's is unchanged. */
-  detached(work: () => void): void {
+  detached<Result>(work: () => Result): Result {
     const saved = [this.#a, this.#b, this.#c, this.#counter, this.#isReady] as const;
     this.seed(~this.#a, this.#b + ++this.#detachedCount);
     try {
-      work();
+      return work();
     } finally {
       [this.#a, this.#b, this.#c, this.#counter, this.#isReady] = saved;
     }

@@ -22,6 +22,7 @@ import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
+import type { StatementRun } from "../../telemetry/statement_costs.ts";
 import { CdcReader } from "../system_tables/cdc_reader.ts";
 import { foreignKeyDefaults } from "../system_tables/state_record.ts";
 import { hranaDescription } from "../results/hrana_result.ts";
@@ -40,9 +41,14 @@ import {
 } from "../results/result_encoder.ts";
 import { ConnectionSettings, isSetting, substituteOf } from "../sql/connection_settings.ts";
 import { DML_KEYWORDS } from "../sql/sql_keyword.ts";
-import type { InternalStatement, SqlSession, StatementInfo } from "../sql/sql_session.ts";
+import {
+  type InternalStatement,
+  shapeOfStatement,
+  type SqlSession,
+  type StatementInfo,
+} from "../sql/sql_session.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
-import { addToCounter } from "../../telemetry/statement_counters.ts";
+import { addToCounter, statementCosts } from "../../telemetry/statement_counters.ts";
 import { firstKeyword } from "../../sql_text/statements.ts";
 
 const COMMA = 0x2c;
@@ -80,6 +86,8 @@ export interface QueryHost {
    * @throws {QueryStopped} if the request should move to another thread.
    */
   onNext?(): void;
+  /** Whether another thread may repeat the request. Its costs then count only at `countRun`. */
+  readonly mayPassOn?: boolean;
   /** SQLite's memory limit for one request. */
   readonly memoryBytes: number;
   readonly nowMs: () => number;
@@ -107,6 +115,7 @@ export class QueryRunner {
   /** The statements of the current request that have run, and those of them that failed. */
   #runCount = 0;
   #errorCount = 0;
+  #uncounted: StatementRun[] = [];
   /** Created lazily, because few nodes deliver change events. */
   #changes: CdcReader | undefined;
 
@@ -165,6 +174,7 @@ export class QueryRunner {
     this.#isTransaction = options.isTransaction === true;
     this.#runCount = 0;
     this.#errorCount = 0;
+    this.#uncounted = [];
     uninterrupted(() => this.#settings.begin(connection));
     json.byte(OPEN_BRACKET);
     try {
@@ -181,6 +191,7 @@ export class QueryRunner {
 
   /** Adds the last `run` to /debug/vars. Separate, because a run may be repeated on another thread. */
   countRun({ kind }: RequestBody, isUnified: boolean): void {
+    for (const run of this.#uncounted) statementCosts().add(run);
     addToCounter("queries", this.#runCount);
     if (this.#errorCount > 0) addToCounter("query_errors", this.#errorCount);
     if (this.#isTransaction) addToCounter("query_transactions");
@@ -387,29 +398,38 @@ export class QueryRunner {
       using other = this.#session.compileSubstitute(substitute);
       return this.#one(other, this.#session.info(other), { ...run, values: NO_VALUES });
     }
-    if (info.pragma?.name === "foreign_keys") return this.#showForeignKeys(statement, run.format);
-    this.#rows(statement, run.format);
+    // Only this pragma depends on the setting, which may have changed since the last request.
+    if (info.pragma?.name === "foreign_keys") {
+      this.#settings.applyForeignKeys(foreignKeyDefaults(this.#numberOf(this.#foreignKeys)));
+    }
+    this.#rows(statement, info, run.format);
   }
 
-  #rows(statement: Statement, format: ResultFormat): void {
-    const { nowMs } = this.#host;
-    const startedMs = (format & FORMAT.timings) === 0 ? 0 : nowMs();
+  #rows(statement: Statement, info: StatementInfo, format: ResultFormat): void {
+    const { nowMs, mayPassOn } = this.#host;
+    const startedMs = nowMs();
     const onChunk = (): void => this.#host.onChunk();
     const sink: RowSink = (format & FORMAT.timings) === 0
       ? { onChunk }
       : { onChunk, elapsedSeconds: () => (nowMs() - startedMs) / 1000 };
-    writeRows(this.#json, statement, { format, sink });
+    if (info.keyword === "EXPLAIN") return void writeRows(this.#json, statement, { format, sink });
+    let rows = 0;
+    try {
+      rows = writeRows(this.#json, statement, { format, sink });
+    } finally {
+      const run = {
+        shape: shapeOfStatement(statement, info),
+        durationMs: nowMs() - startedMs,
+        rows,
+      };
+      if (mayPassOn === true) this.#uncounted.push(run);
+      else statementCosts().add(run);
+    }
   }
 
   #maybeSet({ pragma }: StatementInfo): void {
     if (pragma === undefined || !isSetting(pragma)) return;
     uninterrupted(() => this.#settings.set(pragma, { isInTransaction: this.#isTransaction }));
-  }
-
-  /** Only this pragma depends on the setting, which may have changed since the last request. */
-  #showForeignKeys(statement: Statement, format: ResultFormat): void {
-    this.#settings.applyForeignKeys(foreignKeyDefaults(this.#numberOf(this.#foreignKeys)));
-    this.#rows(statement, format);
   }
 
   /** Runs an internal query. It may need recompiling, which reloads the whole schema. */

@@ -131,6 +131,7 @@ export class ShortReader {
           if (!shouldContinue()) passToPool();
         },
         onMemoryLimit: passToPool,
+        mayPassOn: true,
         memoryBytes: SHORT_READ_MEMORY_BYTES,
         nowMs: () => clock.monotonicMs(),
       });

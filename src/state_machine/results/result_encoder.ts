@@ -115,6 +115,7 @@ export interface RowSink {
 
 /**
  * Runs a statement to completion and writes its rows as one result.
+ * @returns their number.
  * @throws {SqliteError} like `Statement.step`.
  * @throws {UnencodableValueError} for a value that cannot be encoded.
  */
@@ -122,21 +123,22 @@ export function writeRows(
   writer: JsonWriter,
   statement: Statement,
   options: { readonly format: ResultFormat; readonly sink: RowSink },
-): void {
+): number {
   const { format, sink } = options;
   const isStepped = statement.step();
   const plan = columnPlan(statement, format);
   const hasRow = isStepped && skipHiddenRows(statement, plan, sink);
   if ((format & FORMAT.hrana) !== 0) {
     writer.raw(hranaHead(statement, plan.names));
-    if (hasRow) allRows(writer, statement, { plan, sink });
-    return writer.raw(hranaTail(sink.changes?.() ?? NO_CHANGES));
+    const count = hasRow ? allRows(writer, statement, { plan, sink }) : 0;
+    writer.raw(hranaTail(sink.changes?.() ?? NO_CHANGES));
+    return count;
   }
   const isAssociative = (format & FORMAT.associative) !== 0;
   writer.rawBytes(headBytes(plan, statement, { hasRow }));
   if (isAssociative) writer.rawBytes(ROWS);
   else if (hasRow) writer.rawBytes(VALUES);
-  if (hasRow) allRows(writer, statement, { plan, sink });
+  const count = hasRow ? allRows(writer, statement, { plan, sink }) : 0;
   if (isAssociative || hasRow) writer.byte(CLOSE_BRACKET);
   const seconds = sink.elapsedSeconds?.();
   if (seconds !== undefined) {
@@ -144,6 +146,7 @@ export function writeRows(
     writer.raw((isFirst ? "" : ",") + timeMember(seconds));
   }
   writer.byte(CLOSE_BRACE);
+  return count;
 }
 
 /** Ends a result of which some rows have already been sent. `code` is as for `errorResult`. */
@@ -171,7 +174,7 @@ function allRows(
   writer: JsonWriter,
   statement: Statement,
   options: { readonly plan: ColumnPlan; readonly sink: RowSink },
-): void {
+): number {
   const { plan, sink } = options;
   const { onChunk } = sink;
   let isVerified = false;
@@ -182,11 +185,11 @@ function allRows(
     isVerified = true;
     onChunk();
   };
-  for (let isFirst = true;; isFirst = false) {
+  for (let count = 1;; count++) {
     const from = writer.size;
     isVerified = false;
     try {
-      if (!isFirst) writer.byte(COMMA);
+      if (count > 1) writer.byte(COMMA);
       oneRow(writer, statement, { plan, onPiece });
     } catch (error) {
       // Earlier rows may have been sent. Discard the partial row, so that the error can follow
@@ -194,7 +197,7 @@ function allRows(
       writer.truncate(from);
       throw error;
     }
-    if (!statement.step() || !skipHiddenRows(statement, plan, sink)) return;
+    if (!statement.step() || !skipHiddenRows(statement, plan, sink)) return count;
     if (writer.size >= STREAM_CHUNK_BYTES) onChunk?.();
   }
 }

@@ -9,6 +9,7 @@
 import { Buffer } from "node:buffer";
 import { assert } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
+import { shapeOf } from "../../sql_text/shape.ts";
 import type { Connection, Prepared } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { showAddedSql } from "../../sqlite/settings.ts";
@@ -17,6 +18,7 @@ import type { Statement } from "../../sqlite/statement.ts";
 import type { BindValue, ReadValue } from "../../sqlite/values.ts";
 import { StatementCache } from "../../sqlite/statement_cache.ts";
 import { firstKeyword, isBlank } from "../../sql_text/statements.ts";
+import { hashShape, type Shape } from "../../telemetry/statement_costs.ts";
 import { applyRulesOf } from "../determinism/apply_rules.ts";
 import { STATEMENTS_CACHED_MAX } from "../limits.ts";
 import { type AlterColumn, parseAlterColumn } from "./alter_column_syntax.ts";
@@ -47,6 +49,13 @@ export interface StatementInfo {
   readonly isOnlyStatement: boolean;
   /** Parameter numbers by name, without the prefix. Built when named values are first bound. */
   parameters: ReadonlyMap<string, readonly number[]> | undefined;
+  /** @see shapeOfStatement */
+  shape: Shape | undefined;
+}
+
+/** Computed at the first run, because many compiled statements never run or count. */
+export function shapeOfStatement(statement: Statement, info: StatementInfo): Shape {
+  return info.shape ??= hashShape(shapeOf(statement.sql));
 }
 
 const HARMLESS = new Set([
@@ -280,7 +289,7 @@ export class SqlSession {
     const statement = this.trusted(() => this.connection.prepare(PLACEHOLDER));
     infoOf.set(statement, {
       ...{ keyword: "ALTER", isDml: false, touchesSchema: true, alterColumn: parsed.alter },
-      ...{ control: undefined, pragma: undefined, parameters: undefined },
+      ...{ control: undefined, pragma: undefined, parameters: undefined, shape: undefined },
       ...{ createsTemporary: false, listsTables: false, writtenTables: new Set<string>() },
       isOnlyStatement: isBlank(sql.slice(parsed.length)),
     });
@@ -330,6 +339,7 @@ export class SqlSession {
       writtenTables: this.authorizer.writtenTables,
       isOnlyStatement,
       parameters: undefined,
+      shape: undefined,
     };
     // System table protection (Q7): SQL stored in the schema must not even mention a system table.
     if (touchesSchema && sql.toLowerCase().includes(SYSTEM_TABLE_PREFIX)) {

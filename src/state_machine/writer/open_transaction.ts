@@ -55,6 +55,7 @@ export class OpenTransaction {
   run(step: TransactionStep): StepOutcome {
     if (!step.isFirst && step.id !== this.#id) return { kind: "suspended" };
     const { monitor } = this.#context;
+    this.#context.isTentative = true;
     try {
       this.#command.open(step.payload);
       if (step.isFirst && !this.#begin(step)) return { kind: "changed" };
@@ -65,6 +66,8 @@ export class OpenTransaction {
       const cause = causeOf(stop);
       this.rollback();
       return cause.kind === "busy" ? { kind: "suspended" } : ended(cause);
+    } finally {
+      this.#context.isTentative = false;
     }
   }
 
@@ -143,7 +146,11 @@ export class OpenTransaction {
           if (json.size <= TRANSACTION_RESULT_BYTES_MAX) return;
           throw new StatementError(`The response exceeds ${TRANSACTION_RESULT_BYTES_MAX} bytes`);
         };
-        random.detached(() => writeRows(json, statement, { format, sink: { onChunk } }));
+        const startedMs = this.#context.nowMs();
+        const rows = random.detached(() =>
+          writeRows(json, statement, { format, sink: { onChunk } })
+        );
+        this.#context.addCost(statement, { startedMs, rows });
         return json.text();
       });
     } catch (error) {

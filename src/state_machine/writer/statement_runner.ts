@@ -39,6 +39,8 @@ export interface StatementOutcome {
 /** One per writer. */
 export class StatementRunner {
   readonly #context: WriterContext;
+  /** The rows that the current statement has returned. */
+  #rowCount = 0;
 
   constructor(context: WriterContext) {
     this.#context = context;
@@ -53,7 +55,8 @@ export class StatementRunner {
   run(statement: Statement, info: StatementInfo, options: StatementOptions): StatementOutcome {
     const context = this.#context;
     const isGuarded = this.#isGuarded(statement, options);
-    const startedMs = this.#hasTimings(options) ? context.nowMs() : 0;
+    const startedMs = context.nowMs();
+    this.#rowCount = 0;
     if (info.pragma !== undefined) this.#notePragma(info.pragma);
     if (isGuarded) context.savepoints.open("statement");
     // SQLite compiles the statement again after a schema change, and may then find more tables.
@@ -63,6 +66,7 @@ export class StatementRunner {
       if (options.isQuery) rows = this.#rows(statement, { options, startedMs, isDml: info.isDml });
       else this.#drain(statement);
     } catch (error) {
+      if (!context.isTentative) context.addCost(statement, { startedMs, rows: 0 });
       this.#fail(statement, info, { error, options, isGuarded });
     } finally {
       context.written.add(info.writtenTables);
@@ -70,6 +74,8 @@ export class StatementRunner {
     statement.reset();
     context.monitor.count(statement);
     this.#remember(info);
+    const rowCount = info.isDml ? context.record.rowsAffected : this.#rowCount;
+    if (!context.isTentative) context.addCost(statement, { startedMs, rows: rowCount });
     context.monitor.check();
     if (isGuarded) this.#closeGuard(options);
     const seconds = this.#hasTimings(options) ? (context.nowMs() - startedMs) / 1000 : undefined;
@@ -171,6 +177,7 @@ export class StatementRunner {
 
   #countRow(statement: Statement): void {
     const context = this.#context;
+    this.#rowCount += 1;
     // Read the column count now: the first step may have recompiled it after a schema change.
     context.resultBytes += context.digest.row(statement, statement.columnCount);
     if (context.resultBytes > ENTRY_RESULT_BYTES_MAX) {

@@ -2,12 +2,14 @@
  * State shared by the parts of the writer while they apply entries. One per writer, used on one
  * thread. Invariant: `record` is what the state row will contain when the open transaction commits.
  */
+import type { Statement } from "../../sqlite/statement.ts";
+import { statementCosts } from "../../telemetry/statement_counters.ts";
 import type { RandomSource } from "../determinism/random_source.ts";
 import { ConnectionSettings } from "../sql/connection_settings.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import { ResultDigest } from "../integrity/result_digest.ts";
 import type { Savepoints } from "./savepoints.ts";
-import type { SqlSession } from "../sql/sql_session.ts";
+import { shapeOfStatement, type SqlSession } from "../sql/sql_session.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
 import type { WriteMonitor } from "../runaway/write_monitor.ts";
 import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
@@ -23,7 +25,7 @@ export class WriterContext {
   readonly digest = new ResultDigest();
   readonly json = new JsonWriter();
   readonly written = new WrittenTableSet();
-  /** A monotonic clock in milliseconds, for `timings` only. */
+  /** A monotonic clock in milliseconds, for `timings` and statement costs only. */
   readonly nowMs: () => number;
   record: StateRecord;
   /** Those of the current entry's apply version (F3). */
@@ -51,6 +53,9 @@ export class WriterContext {
    */
   hasDeferredKeys = false;
 
+  /** Whether an interactive transaction is running statements, which run again as its entry. */
+  isTentative = false;
+
   constructor(options: {
     readonly session: SqlSession;
     readonly random: RandomSource;
@@ -66,6 +71,11 @@ export class WriterContext {
     this.monitor = options.monitor;
     this.nowMs = options.nowMs;
     this.record = options.record;
+  }
+
+  addCost(statement: Statement, run: { readonly startedMs: number; readonly rows: number }): void {
+    const shape = shapeOfStatement(statement, this.session.info(statement));
+    statementCosts().add({ shape, durationMs: this.nowMs() - run.startedMs, rows: run.rows });
   }
 
   /** Keeps the connection's `last_insert_rowid()` for later results. */

@@ -1,0 +1,118 @@
+/**
+ * `--slow-query-time`: logs slow SQL on the node that has the client, which alone knows the user. The
+ * time is that of a whole request, including its waits for other writes and other nodes.
+ */
+import { parseAuthorization, parseToken } from "../auth/credentials.ts";
+import { OperatingError } from "../base/errors.ts";
+import { parseStatements } from "../command/parsing/statement_parser.ts";
+import { type DatabaseResponse, decodeBody, type RequestBody } from "../command/request.ts";
+import type { DatabasePort, StreamsPort } from "../http/database_port.ts";
+import type { Clock } from "../os/clock.ts";
+import { CUT, SHAPE_CHARACTERS_MAX, shapeOf } from "../sql_text/shape.ts";
+import type { Logger } from "../telemetry/logger.ts";
+
+/** Of a larger request, only the start of the first statement is logged. */
+const BODY_CHARACTERS_MAX = 64 * 1024;
+
+/** A JSON string without its closing quote, which may be cut off. */
+const FIRST_STRING = /^[[\s]*("(?:[^"\\]|\\[^u]|\\u\w{4})*)/;
+const FIRST_SQL = /"sql":("(?:[^"\\]|\\[^u]|\\u\w{4})*)/;
+
+interface Options {
+  readonly slowQueryMs: number;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+interface Sql {
+  readonly body: RequestBody;
+  readonly credentials?: string | undefined;
+}
+
+export function withSlowQueryLog(database: DatabasePort, options: Options): DatabasePort {
+  if (options.slowQueryMs === 0) return database;
+  const timed =
+    <Request extends Sql>(run: (request: Request) => Promise<DatabaseResponse>) =>
+    (request: Request): Promise<DatabaseResponse> => untilLastRow(request, run, options);
+  const begin: StreamsPort["begin"] = (settings) => {
+    const transaction = database.streams.begin(settings);
+    return withMembers(transaction, {
+      run: (request) => {
+        const end = startTiming(request, options);
+        return transaction.run(request).finally(end);
+      },
+    });
+  };
+  return withMembers(database, {
+    execute: timed((request) => database.execute(request)),
+    query: timed((request) => database.query(request)),
+    request: timed((request) => database.request(request)),
+    streams: withMembers(database.streams, { begin }),
+  });
+}
+
+/** A view of `target` in which some members are replaced. */
+function withMembers<Target extends object>(target: Target, members: Partial<Target>): Target {
+  return new Proxy(target, {
+    get: (_, name) => {
+      const value = Reflect.get(members, name) ?? Reflect.get(target, name);
+      return typeof value === "function" ? value.bind(target) : value;
+    },
+  });
+}
+
+async function untilLastRow<Request extends Sql>(
+  request: Request,
+  run: (request: Request) => Promise<DatabaseResponse>,
+  options: Options,
+): Promise<DatabaseResponse> {
+  const end = startTiming(request, options);
+  let isStreamed = false;
+  try {
+    const response = await run(request);
+    if (typeof response.results === "string") return response;
+    isStreamed = true;
+    const ending = { flush: end, cancel: end };
+    return { ...response, results: response.results.pipeThrough(new TransformStream(ending)) };
+  } finally {
+    if (!isStreamed) end();
+  }
+}
+
+/** @returns the function to call at the end of the request. */
+function startTiming(
+  { body, credentials }: Sql,
+  { slowQueryMs, clock, logger }: Options,
+): () => void {
+  const startedMs = clock.monotonicMs();
+  const isCut = body.text.length > BODY_CHARACTERS_MAX;
+  // A large body moves to another thread.
+  const text = decodeBody(isCut ? body.text.slice(0, SHAPE_CHARACTERS_MAX) : body.text);
+  return () => {
+    const durationMs = clock.monotonicMs() - startedMs;
+    if (durationMs < slowQueryMs) return;
+    const user = parseAuthorization(credentials)?.name ?? (parseToken(credentials) && "(token)");
+    const sql = shapesOf({ kind: body.kind, text }, { isCut });
+    logger.warn("Slow SQL", { duration_ms: Math.round(durationMs), user, sql });
+  };
+}
+
+/** The different shapes of a request. */
+function shapesOf(
+  body: RequestBody & { readonly text: string },
+  { isCut }: { readonly isCut: boolean },
+): string {
+  try {
+    if (isCut) return shapeOf(firstSql(body)) + CUT;
+    const all = [...new Set(parseStatements(body).map(({ sql }) => shapeOf(sql)))].join("; ");
+    return all.length > SHAPE_CHARACTERS_MAX ? all.slice(0, SHAPE_CHARACTERS_MAX) + CUT : all;
+  } catch (error) {
+    if (error instanceof OperatingError || error instanceof SyntaxError) return "(malformed)";
+    throw error;
+  }
+}
+
+function firstSql({ kind, text }: RequestBody & { readonly text: string }): string {
+  if (kind === "sql") return text;
+  return JSON.parse(`${(kind === "json" ? FIRST_STRING : FIRST_SQL).exec(text)?.[1] ?? '"'}"`);
+}

@@ -1,0 +1,138 @@
+/**
+ * A bounded table of the costliest statement shapes, in memory that all threads share. It has no
+ * locks, because a thread may be terminated at any point. A race with the replacement of a slot can
+ * therefore credit one run to the wrong shape.
+ *
+ * A shape's hash selects a bucket. A full bucket gives up the shape with the least total time.
+ */
+
+const BUCKET_COUNT = 64;
+const BUCKET_SLOTS = 8;
+export const SHAPES_MAX = BUCKET_COUNT * BUCKET_SLOTS;
+
+/** Only the pages of used slots take memory. */
+const TEXT_BYTES = 4096;
+
+/** The keys of a slot without a shape, and of one that a thread is filling. */
+const EMPTY = 0;
+const FILLING = 1;
+
+/** A slot's counters. Times are in nanoseconds. */
+const [CALLS, TOTAL, WORST, ROWS, CELL_COUNT] = [0, 1, 2, 3, 4];
+
+const CELLS_BYTES = SHAPES_MAX * CELL_COUNT * BigInt64Array.BYTES_PER_ELEMENT;
+const KEYS_BYTES = SHAPES_MAX * Int32Array.BYTES_PER_ELEMENT;
+export const STATEMENT_COSTS_BYTES = CELLS_BYTES + KEYS_BYTES + SHAPES_MAX * TEXT_BYTES;
+
+const ENCODER = new TextEncoder();
+const UTF8 = new TextDecoder();
+
+/** A shape with its hash, which is worth keeping with a compiled statement. */
+export interface Shape {
+  readonly text: string;
+  readonly key: number;
+}
+
+export interface StatementRun {
+  readonly shape: Shape;
+  readonly durationMs: number;
+  /** Returned or changed. */
+  readonly rows: number;
+}
+
+export interface StatementCost {
+  readonly sql: string;
+  readonly calls: number;
+  readonly totalMs: number;
+  readonly worstMs: number;
+  readonly rows: number;
+}
+
+export function hashShape(text: string): Shape {
+  // FNV-1a.
+  let hash = 0x811c9dc5;
+  for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
+  // The multiplication spreads the last character over the bits that select the bucket.
+  return { text, key: Math.imul(hash, 0x9e3779b1) | 2 };
+}
+
+/** One thread's view of the table. */
+export class StatementCosts {
+  readonly #cells: BigInt64Array;
+  readonly #keys: Int32Array;
+  readonly #texts: Uint8Array;
+
+  constructor(memory: SharedArrayBuffer, from: number) {
+    this.#cells = new BigInt64Array(memory, from, SHAPES_MAX * CELL_COUNT);
+    this.#keys = new Int32Array(memory, from + CELLS_BYTES, SHAPES_MAX);
+    this.#texts = new Uint8Array(memory, from + CELLS_BYTES + KEYS_BYTES, SHAPES_MAX * TEXT_BYTES);
+  }
+
+  add({ shape, durationMs, rows }: StatementRun): void {
+    const cells = this.#cells;
+    const at = this.#slotOf(shape) * CELL_COUNT;
+    const duration = BigInt(Math.round(durationMs * 1e6));
+    Atomics.add(cells, at + CALLS, 1n);
+    Atomics.add(cells, at + TOTAL, duration);
+    if (rows > 0) Atomics.add(cells, at + ROWS, rows === 1 ? 1n : BigInt(rows));
+    for (let worst = Atomics.load(cells, at + WORST); worst < duration;) {
+      worst = Atomics.compareExchange(cells, at + WORST, worst, duration);
+    }
+  }
+
+  /** The greatest total time first. */
+  list(): readonly StatementCost[] {
+    const costs = new Map<string, StatementCost>();
+    for (let slot = 0; slot < SHAPES_MAX; slot++) {
+      const key = Atomics.load(this.#keys, slot);
+      if (key === EMPTY || key === FILLING) continue;
+      const bytes = this.#texts.slice(slot * TEXT_BYTES, (slot + 1) * TEXT_BYTES);
+      const sql = UTF8.decode(bytes.subarray(0, bytes.indexOf(0)));
+      const cell = (at: number): number =>
+        Number(Atomics.load(this.#cells, slot * CELL_COUNT + at));
+      // Two threads may have given a new shape a slot each.
+      const { calls = 0, totalMs = 0, worstMs = 0, rows = 0 } = costs.get(sql) ?? {};
+      const cost = {
+        sql,
+        calls: calls + cell(CALLS),
+        totalMs: totalMs + cell(TOTAL) / 1e6,
+        worstMs: Math.max(worstMs, cell(WORST) / 1e6),
+        rows: rows + cell(ROWS),
+      };
+      if (Atomics.load(this.#keys, slot) === key && cost.calls > 0) costs.set(sql, cost);
+    }
+    return [...costs.values()].sort((a, b) => b.totalMs - a.totalMs);
+  }
+
+  clear(): void {
+    for (let slot = 0; slot < SHAPES_MAX; slot++) Atomics.store(this.#keys, slot, EMPTY);
+  }
+
+  #slotOf(shape: Shape): number {
+    const first = (shape.key >>> 26) % BUCKET_COUNT * BUCKET_SLOTS;
+    for (let slot = first; slot < first + BUCKET_SLOTS; slot++) {
+      if (Atomics.load(this.#keys, slot) === shape.key) return slot;
+    }
+    const slot = this.#cheapestSlot(first);
+    if (Atomics.exchange(this.#keys, slot, FILLING) === FILLING) return slot;
+    this.#cells.fill(0n, slot * CELL_COUNT, (slot + 1) * CELL_COUNT);
+    const bytes = ENCODER.encode(shape.text).subarray(0, TEXT_BYTES - 1);
+    this.#texts.set(bytes, slot * TEXT_BYTES);
+    this.#texts[slot * TEXT_BYTES + bytes.length] = 0;
+    Atomics.store(this.#keys, slot, shape.key);
+    return slot;
+  }
+
+  #cheapestSlot(first: number): number {
+    const total = (slot: number): bigint => Atomics.load(this.#cells, slot * CELL_COUNT + TOTAL);
+    let cheapest: number | undefined;
+    for (let slot = first; slot < first + BUCKET_SLOTS; slot++) {
+      const key = Atomics.load(this.#keys, slot);
+      if (key === EMPTY) return slot;
+      if (key !== FILLING && (cheapest === undefined || total(slot) < total(cheapest))) {
+        cheapest = slot;
+      }
+    }
+    return cheapest ?? first;
+  }
+}

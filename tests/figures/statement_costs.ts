@@ -1,0 +1,57 @@
+/**
+ * Prints what the table of statement costs adds to a request. That is far below the noise between two
+ * runs of a node, so it is timed by itself, and compared with the time per request at full load.
+ *
+ *   deno run -A tests/figures/statement_costs.ts
+ */
+import { shapeOf } from "../../src/sql_text/shape.ts";
+import { hashShape, type Shape } from "../../src/telemetry/statement_costs.ts";
+import { statementCosts } from "../../src/telemetry/statement_counters.ts";
+import { printWriteCosts } from "./cost_of.ts";
+import { dust } from "./servers.ts";
+import { median, printRow } from "./table.ts";
+import { measure, read, setUp, WRITE } from "./workloads.ts";
+
+const RUNS = 200_000;
+const TURNS = 9;
+
+/** What a runner does for each statement, in microseconds. */
+function countingTime(shape: (run: number) => Shape): number {
+  return median(Array.from({ length: TURNS }, () => {
+    const firstMs = performance.now();
+    for (let run = 0; run < RUNS; run++) {
+      const startedMs = performance.now();
+      statementCosts().add({
+        shape: shape(run),
+        durationMs: performance.now() - startedMs,
+        rows: 1,
+      });
+    }
+    return (performance.now() - firstMs) * 1000 / RUNS;
+  }));
+}
+
+const texts = Array.from({ length: 1_000 }, (_, id) => `SELECT * FROM dust_bench WHERE id = ${id}`);
+const known = hashShape(shapeOf("SELECT * FROM dust_bench WHERE id = ?"));
+const times = [
+  countingTime(() => known),
+  countingTime((run) => hashShape(shapeOf(texts[run % texts.length] ?? ""))),
+];
+{
+  await using cluster = await dust(1, []);
+  await setUp(cluster.leader);
+  printRow("One node, 64 clients", "µs a request", "Counting, with parameters", "With literals");
+  for (const [title, workload] of [["Write", WRITE], ["Read", read("none")]] as const) {
+    const load = { workload, clients: 64 };
+    await measure([cluster.leader], load, 5);
+    const micros = 1e6 / (await measure([cluster.leader], load, 5)).perSecond;
+    const shares = times.map((each) =>
+      `${each.toFixed(2)} µs, ${(100 * each / micros).toFixed(1)}%`
+    );
+    printRow(title, micros.toFixed(0), ...shares);
+  }
+}
+await printWriteCosts([
+  { title: "Default" },
+  { title: "`--slow-query-time`", flags: ["--slow-query-time=1s"] },
+], TURNS);
