@@ -1,8 +1,10 @@
 /** Subscribers on three nodes, and through TLS and nginx. */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { testUnless } from "../../src/base/testing/skip.ts";
+import { linesOf } from "../../src/base/text_lines.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { makeTestCertificate } from "../../src/transport/testing/test_certificate.ts";
+import { readPage } from "../lint/readme_examples.ts";
 import {
   eventually,
   type Member,
@@ -13,6 +15,7 @@ import {
 import { install, installedPath } from "../support/conda.ts";
 import { freePort, isReady, startNode } from "../support/process.ts";
 import { Subscriber } from "../support/subscriber.ts";
+import { findMissingProgram } from "../support/toolchains.ts";
 
 const NGINX = { package: "nginx", version: "1.31.1", name: "nginx" };
 const RETENTION = "--changes-retention=1h";
@@ -122,5 +125,35 @@ Deno.test(
     await mustExecute({ node }, ["INSERT INTO t VALUES(1)"]);
     strictEqual(await live.rows(), "[[1]]");
     deepStrictEqual((await changes.write()).events[0].after, { a: 1 });
+  },
+);
+
+Deno.test(
+  testUnless(findMissingProgram("python3 --version"), "the Python example keeps its copy current"),
+  async () => {
+    await using node = await startNode({ flags: [RETENTION] });
+    const run = (sql: string) => mustExecute({ node }, [sql]);
+    await run("CREATE TABLE pet(id INTEGER PRIMARY KEY, name); INSERT INTO pet VALUES(1, 'Rex')");
+    // Only its second node is running.
+    const down = `127.0.0.1:${freePort()}`;
+    const program = String(/```python\n([^]+?)```/.exec(readPage("docs/subscriptions.md"))?.[1])
+      .replace("localhost:4003", node.httpAddress).replace(/localhost:400[15]\b/g, down);
+    await using python = new Deno.Command("python3", { args: ["-c", program], stdout: "piped" })
+      .spawn();
+    const lines = linesOf(python.stdout);
+    const until = async (copy: string) => {
+      for (;;) {
+        const { value: line } = await lines.next();
+        if (line.endsWith(copy)) return line;
+      }
+    };
+    await until("{1: {'id': 1, 'name': 'Rex'}}");
+    await run("UPDATE pet SET id = 2");
+    await until("{2: {'id': 2, 'name': 'Rex'}}");
+    await run("ALTER TABLE pet DROP COLUMN name");
+    await until("{2: {'id': 2}}");
+    await run("DELETE FROM pet");
+    match(await until(" {}"), /^\d+ \{\}$/);
+    await lines.return(undefined);
   },
 );
