@@ -26,9 +26,16 @@ export async function generateFlagsPage(): Promise<string> {
   const commands = [...(await readHelp([])).matchAll(/^ {2}dust \[?(\w+)/gm)]
     .map(([, name = ""]) => name);
   if (commands.length === 0) throw new Error("dust --help lists no commands");
-  const sections = await Promise.all(
-    commands.map(async (name) => `## dust ${name}\n\n${helpToMarkdown(await readHelp([name]))}`),
-  );
+  const helps = await Promise.all(commands.map((name) => readHelp([name])));
+  const firstUse = new Map<string, string>();
+  const sections = commands.map((name, at) => {
+    const groups = helpToMarkdown(helps[at] ?? "").split(/\n\n(?=### )/).map((group) => {
+      const first = firstUse.get(group);
+      if (first === undefined) firstUse.set(group, name);
+      return first ? `${group.split("\n")[0]}\n\nAs for [dust ${first}](#dust-${first}).` : group;
+    });
+    return [`## dust ${name}`, ...groups].join("\n\n");
+  });
   const contents = commands.map((name) => `[${name}](#dust-${name})`).join(", ");
   return `${[INTRODUCTION, `Commands: ${contents}.`, ...sections].join("\n\n")}\n`;
 }

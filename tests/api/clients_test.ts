@@ -13,6 +13,9 @@ import { findMissingToolchain, runScript, TOOLCHAIN_CHECKS } from "../support/to
 const EXAMPLE =
   /```sh\n([^`]+)```\s+```(\w+)\n((?:\/\/|#) (\S+)\n[^]+?)```\s+`(.+)` prints:\s+```text\n([^`]+)```/;
 
+/** Turns off Prisma's update check, and the download of an engine that `generate` does not use. */
+const OFFLINE_PRISMA = "export CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/false";
+
 interface ClientExample {
   readonly title: string;
   readonly install: string;
@@ -50,7 +53,7 @@ for (const { title, install, language, program, fileName, command, output } of e
     fn: async () => {
       const directory = await Deno.makeTempDir({ prefix: "dust-client-" });
       try {
-        await runScript(install, directory);
+        await runScript(`${OFFLINE_PRISMA}\n${install}`, directory);
         await using node = await startNode();
         const { hostname, port } = new URL(node.url);
         const source = program.replaceAll("localhost", hostname).replaceAll("4001", port);
