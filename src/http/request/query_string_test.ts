@@ -20,6 +20,7 @@ Deno.test("parseQueryString() has rqlite's defaults", () => {
     timings: false,
     transaction: false,
     raftIndex: false,
+    stateIndex: false,
     format: 0,
     level: "weak",
     freshnessMs: 0,
@@ -55,7 +56,7 @@ Deno.test("parseQueryString() recognizes every supported flag and value", () => 
     "timings&transaction&raft_index&associative&blob_array&qualify_columns&level=STRONG" +
       "&freshness=1.5s&freshness_strict&linearizable_timeout=2s&timeout=3s&db_timeout=10us&redirect" +
       "&queue&wait&noleader&trailing_logs=7&min_index=9&nonvoters&health&typed&ver=2&sync&key=a.b&retries=2&unknown=1" +
-      "&fmt=Delete&vacuum&compress&tables=a+b,%20,c",
+      "&fmt=Delete&vacuum&compress&tables=a+b,%20,c&state_index",
   );
   deepStrictEqual(all, {
     backup: { format: "delete", vacuum: true, compress: true, tables: ["a b", "c"] },
@@ -64,6 +65,7 @@ Deno.test("parseQueryString() recognizes every supported flag and value", () => 
     timings: true,
     transaction: true,
     raftIndex: true,
+    stateIndex: true,
     format: FORMAT.associative | FORMAT.timings | FORMAT.blobArray | FORMAT.qualifyColumns,
     level: "strong",
     freshnessMs: 1500,

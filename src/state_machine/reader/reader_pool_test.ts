@@ -255,8 +255,8 @@ Deno.test("ReaderPool.changes() does not block later queries while it reads an e
   await using test = new TestPool();
   {
     using writer = TestWriter.reopen(test.path);
-    writer.apply([keepChangesEntry(writer.nextIndex)]);
     writer.run(["CREATE TABLE t(a, b, c)"]);
+    writer.apply([keepChangesEntry(writer.nextIndex)]);
     writer.run([`WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c WHERE x<190000)
       INSERT INTO t SELECT x, 'abc', x*0.5 FROM c`]);
   }
