@@ -74,8 +74,8 @@ const LEAKS: readonly PlantedBug[] = [
   }),
   bug("schema_not_forgotten", "plans do not follow a replica's past (rule Q5)", {
     in: WRITES,
-    find: "      session.schemaTouched = false;\n      this.#host.reloadSchema();\n",
-    replace: "      session.schemaTouched = false;\n",
+    find: "      context.written.addSchema();\n      this.#host.reloadSchema();\n",
+    replace: "      context.written.addSchema();\n",
   }),
   bug("statistics_survive_rollback", "plans do not follow a replica's past (rule Q5)", {
     in: "src/state_machine/writer/savepoints.ts",
