@@ -1,75 +1,171 @@
 /** Infers a column's type. A column is numeric only if no value loses anything as a number. */
-import type { Row } from "./table_reader.ts";
+import type { Cell, ImportOptions, TableReader } from "./table_reader.ts";
+
+type Mark = "." | ",";
+
+/** How to read the values of a column. */
+export interface ColumnType {
+  /** The declared type of a new column. It is "" for values of several types, which keep them. */
+  readonly type: "INTEGER" | "REAL" | "TEXT" | "BLOB" | "";
+  /** Whether each value has its own type, and needs no conversion. */
+  readonly isExact: boolean;
+  readonly decimalMark: Mark;
+  /** The words such as `NA`, if the column has no other text. */
+  readonly missing: { readonly count: number; readonly words: readonly string[] };
+  /** Whether a numeric column has more than plain numbers: `NA`, `.5` or `1.234,50`. */
+  readonly isFormatted: boolean;
+  /** A value whose marks were, or might be, separators of thousands. */
+  readonly grouped: string | undefined;
+}
 
 /** No leading zero or plus sign, and at most 15 digits: other digit strings are identifiers. */
 const INTEGER = /^(0|-?[1-9]\d{0,14})$/;
 
 /** An exponent needs a fraction or a sign, because `12E3` is more often a code than a number. */
-const DECIMAL = /^-?(0|[1-9]\d{0,14})(?:([.,])(\d+)(?:[eE][+-]?\d\d?)?|[eE][+-]\d\d?)$/;
+const DECIMAL = /^-?(0|[1-9]\d{0,14}|(?=\.))(?:\.(\d+)(?:[eE][+-]?\d\d?)?|[eE][+-]\d\d?)$/;
+
+/** A whole part with one kind of separator, by the decimal mark. India groups by hundreds. */
+const GROUPED = {
+  ".": /^-?[1-9](?:\d{0,2}([, '’\xa0\u202f])\d{3}(?:\1\d{3}){0,3}|\d?(?:,\d\d){1,5},\d{3})(?=\.|$)/,
+  ",": /^-?[1-9]\d{0,2}([. '’\xa0\u202f])\d{3}(?:\1\d{3}){0,3}(?=,|$)/,
+} as const;
 
 /** Enough to identify every double. */
 const DIGITS_MAX = 17;
 
-/** In `1,234` and `1.234`, the mark may separate thousands or decimals. */
-const MAYBE_THOUSANDS = /^-?[1-9]\d{0,2}[.,]\d{3}$/;
-
-export type ColumnType = "INTEGER" | "REAL" | "TEXT";
+/** How R, pandas, spreadsheets and databases write a missing number. */
+const MISSING = /^(?:NA|na|#?N\/A|n\/a|N\/a|<NA>|NULL|Null|null|NaN|nan|None|\\N)$/;
 
 export class TypeInference {
-  readonly #delimiter: string | undefined;
-  readonly #marks = new Set<string>();
-  #isMarkCertain = false;
-  #hasValue = false;
-  #hasText = false;
-  #hasFraction = false;
+  readonly #reader: Pick<TableReader, "typing" | "delimiter">;
+  /** The decimal marks with which every value so far is a number. */
+  #marks: readonly Mark[];
+  readonly #isMarkGiven: boolean;
+  /** The marks that occur in the values. */
+  readonly #seenMarks = new Set<Mark>();
+  /** For each decimal mark, the first value that then has separators. */
+  readonly #grouped: { [mark in Mark]?: string } = {};
+  readonly #types = new Set<ColumnType["type"]>();
+  readonly #missingWords = new Set<string>();
+  #missingCount = 0;
   #hasBigInteger = false;
+  #hasExponent = false;
+  #hasBareFraction = false;
 
-  /** @param delimiter undefined for JSON, whose strings are never numbers. */
-  constructor(delimiter: string | undefined) {
-    this.#delimiter = delimiter;
+  constructor(reader: Pick<TableReader, "typing" | "delimiter">, { decimalMark }: ImportOptions) {
+    this.#reader = reader;
+    this.#marks = decimalMark === undefined ? [".", ","] : [decimalMark];
+    this.#isMarkGiven = decimalMark !== undefined;
   }
 
   get hasValue(): boolean {
-    return this.#hasValue;
+    return this.#types.size > 0 || this.#missingCount > 0;
   }
 
-  get type(): ColumnType {
-    if (!this.#hasValue || this.#hasText || this.#marks.size > 1) return "TEXT";
-    if (!this.#hasFraction) return "INTEGER";
-    return this.#hasBigInteger || (this.#marks.size > 0 && !this.#isMarkCertain) ? "TEXT" : "REAL";
-  }
-
-  add(value: Row["values"][number]): void {
-    if (value === null || this.#hasText) return;
-    this.#hasValue = true;
-    if (typeof value === "bigint") this.#hasBigInteger = true;
-    else if (typeof value === "number") this.#hasFraction ||= !Number.isSafeInteger(value);
-    else if (this.#delimiter === undefined) this.#hasText = true;
-    else this.#addField(value.trim());
-  }
-
-  #addField(text: string): void {
-    if (INTEGER.test(text)) return;
-    const [match, whole = "", mark, fraction = ""] = DECIMAL.exec(text) ?? [];
-    if (
-      match === undefined || (whole + fraction).replace(/^0+|(?<!0)0+$/g, "").length > DIGITS_MAX
-    ) {
-      this.#hasText = true;
-      return;
+  add(value: Cell): void {
+    if (value === null) return;
+    if (typeof value === "string") return this.#addText(value);
+    if (typeof value === "object") this.#types.add(value.type);
+    else if (typeof value === "number") {
+      this.#types.add(Number.isSafeInteger(value) ? "INTEGER" : "REAL");
+    } else {
+      this.#types.add("INTEGER");
+      this.#hasBigInteger = true;
     }
-    this.#hasFraction = true;
-    if (mark === undefined) return;
-    this.#marks.add(mark);
+  }
+
+  result(): ColumnType {
+    const types = this.#types;
+    if (this.#reader.typing === "exact" || types.has("BLOB")) {
+      const [only = "TEXT"] = types;
+      return { ...TEXT_COLUMN, type: types.size > 1 ? "" : only, isExact: true };
+    }
+    if (types.has("TEXT") || (this.#hasBigInteger && types.has("REAL"))) return TEXT_COLUMN;
+    const missing = { count: this.#missingCount, words: [...this.#missingWords] };
+    if (types.size === 0) return { ...TEXT_COLUMN, missing };
+    const decimalMark = this.#decimalMark();
+    if (decimalMark === undefined) {
+      return {
+        ...TEXT_COLUMN,
+        grouped: this.#marks.map((mark) => this.#grouped[mark]).find(Boolean),
+      };
+    }
+    const grouped = this.#grouped[decimalMark];
+    const isReal = types.has("REAL") || this.#hasExponent || this.#seenMarks.has(decimalMark);
+    return {
+      type: isReal ? "REAL" : "INTEGER",
+      isExact: false,
+      decimalMark,
+      missing,
+      isFormatted: missing.count > 0 || grouped !== undefined || this.#hasBareFraction,
+      grouped,
+    };
+  }
+
+  #addText(value: string): void {
+    if (this.#types.has("TEXT")) return;
+    const { typing } = this.#reader;
+    const text = value.trim();
+    if (typing === "fields" && this.#addNumber(text)) this.#types.add("INTEGER");
+    else if (typing !== "exact" && MISSING.test(text)) {
+      this.#missingCount++;
+      this.#missingWords.add(text);
+    } else this.#types.add("TEXT");
+  }
+
+  /** @returns whether `text` is a number with a decimal mark that fits the earlier values. */
+  #addNumber(text: string): boolean {
+    if (INTEGER.test(text)) return true;
+    const marks = this.#marks.filter((mark) => numberText(text, mark) !== undefined);
+    if (marks.length === 0) return false;
+    this.#marks = marks;
+    for (const mark of marks) {
+      if (text.includes(mark)) this.#seenMarks.add(mark);
+      if (GROUPED[mark].test(text)) this.#grouped[mark] ??= text;
+    }
+    this.#hasExponent ||= /e/i.test(text);
+    this.#hasBareFraction ||= /^-?[.,]/.test(text);
+    return true;
+  }
+
+  /**
+   * undefined if the values leave it open, as `1,234` does. Without any fraction, groups of digits
+   * may also be telephone numbers, IP addresses or lists.
+   */
+  #decimalMark(): Mark | undefined {
+    const [first = ".", second] = this.#marks;
+    const isPlain = this.#grouped[first] === undefined;
+    if (second === undefined) {
+      return this.#isMarkGiven || isPlain || this.#seenMarks.has(first) ? first : undefined;
+    }
     // Spreadsheets write semicolons in the locales where a point separates thousands.
-    this.#isMarkCertain ||= !MAYBE_THOUSANDS.test(text) ||
-      (mark === "." && this.#delimiter !== ";");
+    return isPlain && (!this.#seenMarks.has(".") || this.#reader.delimiter !== ";")
+      ? "."
+      : undefined;
   }
 }
 
-/** The SQL spelling of a value of a numeric column; undefined if it is not a number. */
-export function numberText(value: string | number | bigint): string | undefined {
-  if (typeof value !== "string") return String(value);
-  const text = value.trim();
+export const TEXT_COLUMN: ColumnType = {
+  type: "TEXT",
+  isExact: false,
+  decimalMark: ".",
+  missing: { count: 0, words: [] },
+  isFormatted: false,
+  grouped: undefined,
+};
+
+/** The SQL spelling of a field; undefined if it is not a number. */
+export function numberText(field: string, decimalMark: Mark): string | undefined {
+  let text = field.trim();
   if (INTEGER.test(text)) return text;
-  return DECIMAL.test(text) ? text.replace(",", ".") : undefined;
+  text = text.replace(GROUPED[decimalMark], (whole) => whole.replace(/[^\d-]/g, ""));
+  if (INTEGER.test(text)) return text;
+  if (decimalMark === ",") {
+    if (text.includes(".")) return undefined;
+    text = text.replace(",", ".");
+  }
+  const [match, whole = "", fraction = ""] = DECIMAL.exec(text) ?? [];
+  if (match === undefined) return undefined;
+  const digits = (whole + fraction).replace(/^0+|(?<!0)0+$/g, "");
+  return digits.length > DIGITS_MAX ? undefined : text;
 }

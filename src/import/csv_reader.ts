@@ -6,8 +6,17 @@ import {
   parseRecords,
   quoteError,
 } from "./csv_records.ts";
-import { addName, plural, type Row, type TableReader } from "./table_reader.ts";
+import { addName, type ImportOptions, plural, type Row, type TableReader } from "./table_reader.ts";
 import { FormatError } from "./text_chunks.ts";
+
+/** The number of fields that each row must have. */
+interface Shape {
+  /** The line that sets it, for messages. */
+  readonly source: string;
+  readonly width: number;
+  /** Empty fields beyond the last named column are optional. */
+  readonly widthMin: number;
+}
 
 /** In order of preference: values contain commas more often than tabs or semicolons. */
 const FORMATS: ReadonlyMap<string, string> = new Map([
@@ -24,34 +33,55 @@ const SEP_LINE = /^"?sep=([^\r\n"])"?[,;\t]*[\r\n]/i;
 const NUMBER = /^-?\d[\d.,:/-]*$/;
 
 /** @param head the start of the file's text; it ends with a line break if that is all of it. */
-export function csvReader(head: string): TableReader {
+export function csvReader(head: string, options: ImportOptions): TableReader {
+  const { hasNoHeader = false, skipLines } = options;
+  const firstLine = (skipLines ?? 0) + 1;
   const newline = /^[^\r\n]*\r+[^\r\n]/.test(head.replace(/"[^"]*"/g, "x")) ? "\r" : "\n";
   const declared = SEP_LINE.exec(head)?.[1];
-  const dialect: Dialect = { newline, delimiter: declared ?? detectDelimiter(head, newline) };
-  const parsed = parseRecords(head, dialect, 1);
+  const delimiter = givenDelimiter(options) ?? declared ?? detectDelimiter(head, newline);
+  const dialect: Dialect = { newline, delimiter };
+  const parsed = parseRecords(head, dialect, firstLine);
   const records = parsed.records.slice(declared === undefined ? 0 : 1);
-  const header = findHeader(records);
-  if (header === undefined) {
+  const isGuessed = !hasNoHeader && skipLines === undefined;
+  const first = isGuessed ? findHeader(records) : records.find((each) => filledCount(each) > 0);
+  if (first === undefined) {
     throw parsed.rest.includes('"') ? quoteError(parsed.line) : new FormatError("it has no header");
   }
-  const titles = records.filter((each) => each.line < header.line && filledCount(each) > 0);
-  const invalid = [...titles, header].find((each) => each.hasInvalidQuote);
+  const titles = records.filter((each) => each.line < first.line && filledCount(each) > 0);
+  const invalid = [...titles, first].find((each) => each.hasInvalidQuote);
   if (invalid !== undefined) throw quoteError(invalid.line);
-  requireOneHeaderRow(header, records);
-  const names = headerNames(header);
+  if (isGuessed) {
+    requireOneHeaderRow(first, records);
+    requireNames(first);
+  }
+  const names: string[] = [];
+  for (const field of first.fields) addName(names, hasNoHeader ? "" : field.trim(), first.line);
+  const shape: Shape = {
+    source: `${hasNoHeader ? "the row" : "the header"} on line ${first.line}`,
+    width: names.length,
+    widthMin: first.fields.findLastIndex(isFilled) + 1,
+  };
+  const dataLine = hasNoHeader ? first.line : first.line + 1;
   return {
-    format: FORMATS.get(dialect.delimiter) ?? `CSV with "${dialect.delimiter}"`,
-    delimiter: dialect.delimiter,
+    format: FORMATS.get(delimiter) ?? `CSV with "${delimiter}"`,
+    typing: "fields",
+    delimiter,
     titleLines: titles.length,
     names,
     async *rows(chunks): AsyncGenerator<readonly Row[]> {
-      const namedCount = names.findLastIndex((name) => name !== "") + 1;
-      for await (const batch of csvRecords(chunks, dialect)) {
-        yield batch.filter((each) => each.line > header.line && each.fields.some(isFilled))
-          .map((each) => toRow(each, header, namedCount));
+      for await (const batch of csvRecords(chunks, dialect, firstLine)) {
+        yield batch.filter((each) => each.line >= dataLine && each.fields.some(isFilled))
+          .map((each) => toRow(each, shape));
       }
     },
   };
+}
+
+function givenDelimiter({ delimiter }: ImportOptions): string | undefined {
+  if (delimiter === undefined) return undefined;
+  if (/^(?:\\t|tab)$/i.test(delimiter)) return "\t";
+  if (/^[^"\r\n\ufeff]+$/.test(delimiter)) return delimiter;
+  throw new FormatError("--delimiter must not be empty, a double quote or a line break");
 }
 
 /**
@@ -101,33 +131,27 @@ function requireOneHeaderRow(header: CsvRecord, records: readonly CsvRecord[]): 
     return;
   }
   throw new FormatError(
-    `lines ${header.line} and ${next.line} both look like a header; remove one, or name every column`,
+    `lines ${header.line} and ${next.line} both look like a header; ` +
+      "name every column, or set --skip to the number of lines above the header",
   );
 }
 
-function headerNames({ fields, line }: CsvRecord): readonly string[] {
+function requireNames({ fields, line }: CsvRecord): void {
   // Later names may be numbers, as in `country,2023,2024`.
   const first = fields.find(isFilled)?.trim() ?? "";
   if (NUMBER.test(first)) {
     throw new FormatError(
-      `line ${line} starts with ${first}, not with a column name; add a header line`,
+      `line ${line} starts with ${first}, not with a column name; if the file has no header, set --no-header`,
     );
   }
-  const names: string[] = [];
-  for (const field of fields) addName(names, field.trim(), line);
-  return names;
 }
 
-/** Empty fields beyond the last named column are optional. */
-function toRow(record: CsvRecord, header: CsvRecord, namedCount: number): Row {
+function toRow(record: CsvRecord, { source, width, widthMin }: Shape): Row {
   const { fields, line } = record;
   if (record.hasInvalidQuote) throw quoteError(line);
-  const width = header.fields.length;
-  if (fields.length < namedCount || (fields.length > width && fields.slice(width).some(isFilled))) {
-    throw new FormatError(
-      `line ${line} has ${plural(fields.length, "field")}, ` +
-        `but the header on line ${header.line} has ${width}`,
-    );
+  if (fields.length < widthMin || (fields.length > width && fields.slice(width).some(isFilled))) {
+    const count = plural(fields.length, "field");
+    throw new FormatError(`line ${line} has ${count}, but ${source} has ${width}`);
   }
   return { line, values: fields.map((field) => field === "" ? null : field) };
 }

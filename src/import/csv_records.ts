@@ -13,6 +13,8 @@ export interface CsvRecord {
   readonly line: number;
   readonly fields: readonly string[];
   readonly hasInvalidQuote: boolean;
+  /** The record as the file has it, with its line break. */
+  readonly raw: string;
 }
 
 /** What `Papa.Parser` passes to `step` for each record. */
@@ -37,10 +39,11 @@ export function parseRecords(text: string, dialect: Dialect, line: number): Pars
     const raw = text.slice(start, cursor);
     const last = fields.at(-1) ?? "";
     // The CR of a CRLF remains in an unquoted last field.
-    if (last.endsWith("\r") && raw.endsWith(`${last}\n`)) {
+    const { delimiter } = dialect;
+    if (last.endsWith("\r") && (delimiter + raw).endsWith(`${delimiter}${last}\n`)) {
       fields[fields.length - 1] = last.replace(/(?<!\r)\r+$/, "");
     }
-    records.push({ line, fields, hasInvalidQuote: errors.length > 0 });
+    records.push({ line, fields, hasInvalidQuote: errors.length > 0, raw });
     line += countOf(dialect.newline, raw);
     start = cursor;
   };
@@ -54,8 +57,9 @@ export function parseRecords(text: string, dialect: Dialect, line: number): Pars
 export async function* csvRecords(
   chunks: AsyncIterable<string>,
   dialect: Dialect,
+  firstLine = 1,
 ): AsyncGenerator<readonly CsvRecord[]> {
-  let parsed: Parsed = { records: [], rest: "", line: 1 };
+  let parsed: Parsed = { records: [], rest: "", line: firstLine };
   let text = "";
   for await (const chunk of chunks) {
     text += chunk;

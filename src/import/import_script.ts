@@ -1,13 +1,28 @@
 /** The second pass of an import: turns a scanned file into SQL. */
 import { numberText } from "./column_type.ts";
-import { type Cell, ImportError, type TableFile } from "./table_file.ts";
-import { foldName } from "./table_reader.ts";
+import { blobText } from "./sql_value.ts";
+import { changedError, type Column, ImportError, type TableFile } from "./table_file.ts";
+import { type Cell, cellText, foldName, plural } from "./table_reader.ts";
 import { quoteName } from "../base/quote_name.ts";
+
+export interface ExistingColumn {
+  readonly name: string;
+  /** The declared type. */
+  readonly type: string;
+  readonly isGenerated: boolean;
+}
 
 export interface ImportTarget {
   readonly table: string;
   /** undefined if the table must be created. */
-  readonly existingColumns: readonly string[] | undefined;
+  readonly existingColumns: readonly ExistingColumn[] | undefined;
+}
+
+/** A column of the file, and the one of an existing table that receives it. */
+interface Pair {
+  readonly at: number;
+  readonly column: Column;
+  readonly existing: ExistingColumn | undefined;
 }
 
 export interface ImportStatement {
@@ -35,19 +50,21 @@ export async function* importStatements(
   target: ImportTarget,
 ): AsyncIterable<ImportStatement> {
   const table = quoteName(target.table);
-  const names = targetColumns(file, target).map(quoteName);
-  const isNew = target.existingColumns === undefined;
-  if (isNew) {
-    const definitions = file.columns.map(({ type }, at) => `${names[at]} ${type}`);
+  const pairs = pairColumns(file, target).filter(({ existing }) => !existing?.isGenerated);
+  const names = pairs.map(({ column, existing }) => quoteName((existing ?? column).name));
+  if (target.existingColumns === undefined) {
+    const definitions = file.columns.map(({ type }, at) => `${names[at]} ${type}`.trimEnd());
     yield { sql: `CREATE TABLE ${table} (${definitions.join(", ")});\n` };
   }
-  const literal = (value: Cell, at: number): string => {
-    if (value === null) return "NULL";
-    if (file.columns[at]?.type === "TEXT") return quoteText(String(value));
-    const text = numberText(value);
-    if (text === undefined) throw changedError(file);
-    return isNew || typeof value !== "string" || keepsSpelling(text) ? text : quoteText(text);
-  };
+  const literals = pairs.map((pair) => {
+    const convert = converter(pair);
+    return (values: readonly Cell[]): string => {
+      const value = values[pair.at] ?? null;
+      const sql = value === null ? "NULL" : convert(value);
+      if (sql === undefined) throw changedError(file.name);
+      return sql;
+    };
+  });
   let tuples: string[] = [];
   let [firstLine, lastLine, characters, rowCount] = [0, 0, 0, 0];
   const takeInsert = (): ImportStatement => {
@@ -59,7 +76,7 @@ export async function* importStatements(
     for (const { line, values } of batch) {
       if (tuples.length === 0) firstLine = line;
       lastLine = line;
-      const tuple = `(${values.map(literal).join(",")})`;
+      const tuple = `(${literals.map((literal) => literal(values)).join(",")})`;
       tuples.push(tuple);
       characters += tuple.length;
       if (tuples.length >= INSERT_ROWS_MAX || characters >= INSERT_CHARACTERS_MAX) {
@@ -68,21 +85,83 @@ export async function* importStatements(
     }
     rowCount += batch.length;
   }
-  if (rowCount !== file.rowCount) throw changedError(file);
+  if (rowCount !== file.rowCount) throw changedError(file.name);
   if (tuples.length > 0) yield takeInsert();
 }
 
-/** The table's name for each of the file's columns. */
-function targetColumns(file: TableFile, { table, existingColumns }: ImportTarget): string[] {
-  return file.columns.map(({ name }) => {
-    if (existingColumns === undefined) return name;
-    const found = existingColumns.find((each) => foldName(each) === foldName(name));
-    if (found !== undefined) return found;
-    throw new ImportError(
-      `cannot import ${file.name}: table ${table} has no column "${name}"; ` +
-        `its columns are ${existingColumns.join(", ")}`,
-    );
+/**
+ * What the user should know about the import, one sentence each.
+ * @throws {ImportError} if the table lacks a column.
+ */
+export function importNotes(file: TableFile, target: ImportTarget): string[] {
+  const notes = pairColumns(file, target).flatMap((pair) => {
+    const { column: { type, missing, grouped, decimalMark }, existing } = pair;
+    const { name } = existing ?? pair.column;
+    if (existing?.isGenerated) return [`column ${name} is generated, so its values are ignored`];
+    const texts: string[] = [];
+    const isNumeric = takesNumbers(pair);
+    if (isNumeric && missing.count > 0) {
+      texts.push(`${missing.words.join(", ")} read as NULL in ${plural(missing.count, "row")}`);
+    }
+    if (grouped !== undefined && isNumeric) {
+      texts.push(`${grouped} read as ${Number(numberText(grouped, decimalMark))}`);
+    } else if (grouped !== undefined && type === "TEXT" && !hasTextAffinity(existing)) {
+      texts.push(`${grouped} is ambiguous and read as text; for numbers, set --decimal to . or ,`);
+    }
+    return texts.map((text) => `column ${name}: ${text}`);
   });
+  return [...file.notes, ...notes];
+}
+
+function pairColumns(file: TableFile, { table, existingColumns }: ImportTarget): Pair[] {
+  const fail = (problem: string): never => {
+    throw new ImportError(`cannot import ${file.name}: ${problem}`);
+  };
+  if (existingColumns === undefined) {
+    if (file.columns.length === 0) {
+      fail("it has no rows, and so no columns; create the table first");
+    }
+    return file.columns.map((column, at) => ({ at, column, existing: undefined }));
+  }
+  const listed = `its columns are ${existingColumns.map(({ name }) => name).join(", ")}`;
+  const { length } = file.columns;
+  const ordered = length === existingColumns.length
+    ? existingColumns
+    : existingColumns.filter(({ isGenerated }) => !isGenerated);
+  if (!file.hasHeader && length !== ordered.length) {
+    fail(`it has ${plural(length, "column")}, but table ${table} has ${ordered.length}; ${listed}`);
+  }
+  return file.columns.map((column, at) => {
+    const existing = file.hasHeader
+      ? existingColumns.find(({ name }) => foldName(name) === foldName(column.name))
+      : ordered[at];
+    if (existing === undefined) fail(`table ${table} has no column "${column.name}"; ${listed}`);
+    return { at, column, existing };
+  });
+}
+
+/** Returns a function from a value to its SQL, or to undefined if the scan has not seen it. */
+function converter(pair: Pair): (value: NonNullable<Cell>) => string | undefined {
+  const { column: { isExact, isFormatted, decimalMark, missing }, existing } = pair;
+  if (isExact) return (value) => typeof value === "string" ? quoteText(value) : cellText(value);
+  if (!takesNumbers(pair)) return (value) => quoteText(cellText(value));
+  const isAlwaysNumber = existing === undefined || isFormatted;
+  return (value) => {
+    if (typeof value !== "string") return cellText(value);
+    const text = numberText(value, decimalMark);
+    if (text === undefined) return missing.words.includes(value.trim()) ? "NULL" : undefined;
+    return isAlwaysNumber || keepsSpelling(text) ? text : quoteText(text);
+  };
+}
+
+/** A table's TEXT column keeps `NA` and `1.234,50`, and its numeric column never gets `NA`. */
+function takesNumbers({ column, existing }: Pair): boolean {
+  if (column.type !== "TEXT") return !(column.isFormatted && hasTextAffinity(existing));
+  return column.missing.count > 0 && /INT|REAL|FLOA|DOUB|NUM|DEC/i.test(existing?.type ?? "");
+}
+
+function hasTextAffinity(column: ExistingColumn | undefined): boolean {
+  return /^(?!.*INT).*(?:CHAR|CLOB|TEXT)/is.test(column?.type ?? "");
 }
 
 /**
@@ -96,10 +175,5 @@ function keepsSpelling(text: string): boolean {
 function quoteText(text: string): string {
   if (!text.includes("\0")) return `'${text.replaceAll("'", "''")}'`;
   // A NUL character would end the SQL text.
-  const bytes = Array.from(new TextEncoder().encode(text));
-  return `CAST(x'${bytes.map((byte) => byte.toString(16).padStart(2, "0")).join("")}' AS TEXT)`;
-}
-
-function changedError({ name }: TableFile): ImportError {
-  return new ImportError(`cannot import ${name}: it changed while it was being read`);
+  return `CAST(${blobText(new TextEncoder().encode(text))} AS TEXT)`;
 }

@@ -1,4 +1,4 @@
-/** Decodes a file as UTF-8 or UTF-16, as a stream. */
+/** Decodes a file as a stream. */
 
 export interface Source {
   readonly name: string;
@@ -6,16 +6,24 @@ export interface Source {
   readonly open: () => ReadableStream<Uint8Array>;
 }
 
-export type Encoding = "utf-8" | "utf-16le" | "utf-16be";
+export interface Encoding {
+  /** As `TextDecoder` names it. */
+  readonly name: string;
+  readonly hasByteOrderMark: boolean;
+}
 
 /** Invalid content. table_file.ts turns it into an `ImportError` that names the file. */
 export class FormatError extends Error {}
 
-/** Bounds the memory that a missing closing quote or line break takes. */
-export const RECORD_CHARACTERS_MAX = 16 * 1024 * 1024;
+/**
+ * Bounds the memory that a missing closing quote or line break takes. The largest row of an export
+ * fits: a blob of 12 MiB, in hexadecimal.
+ */
+export const RECORD_CHARACTERS_MAX = 30_000_000;
 
 const SIGNATURE_BYTES = 16;
 const CHUNK_BYTES = 64 * 1024;
+const NAME_ENCODING = "set --encoding to the file's encoding, such as windows-1252 or shift_jis";
 const SAVE_AS = 'save it as "CSV UTF-8"';
 
 /** The first bytes of files that are mistaken for CSV. */
@@ -28,8 +36,27 @@ const SIGNATURES: readonly (readonly [string, string])[] = [
   ["\0\0\xfe\xff", `it is UTF-32 text; ${SAVE_AS}`],
 ];
 
-/** @throws {FormatError} for a known binary format. */
-export async function detectEncoding(source: Source): Promise<Encoding> {
+const BYTE_ORDER_MARKS = [
+  ["\xef\xbb\xbf", "utf-8"],
+  ["\xff\xfe", "utf-16le"],
+  ["\xfe\xff", "utf-16be"],
+] as const;
+
+/** Names from Windows and Python that the Encoding Standard lacks. */
+const ALIASES: ReadonlyMap<string, string> = new Map([
+  ["cp932", "shift_jis"],
+  ["shiftjis", "shift_jis"],
+  ["cp936", "gbk"],
+  ["cp949", "euc-kr"],
+  ["cp950", "big5"],
+  ["latin-1", "latin1"],
+  ["macroman", "macintosh"],
+  ["utf-8-sig", "utf-8"],
+]);
+
+/** @throws {FormatError} for a known binary format, or an unknown `label`. */
+export async function detectEncoding(source: Source, label: string | undefined): Promise<Encoding> {
+  const given = label === undefined ? undefined : encodingName(label);
   let head = "";
   for await (const chunk of byteChunks(source)) {
     head += String.fromCharCode(...chunk.subarray(0, SIGNATURE_BYTES));
@@ -37,9 +64,27 @@ export async function detectEncoding(source: Source): Promise<Encoding> {
   }
   const known = SIGNATURES.find(([signature]) => head.startsWith(signature));
   if (known !== undefined) throw new FormatError(known[1]);
+  const marked = BYTE_ORDER_MARKS.find(([mark]) => head.startsWith(mark))?.[1];
   // Without a byte order mark, the zero byte of an ASCII character shows the byte order.
-  if (head.startsWith("\xff\xfe") || head[1] === "\0") return "utf-16le";
-  return head.startsWith("\xfe\xff") || head[0] === "\0" ? "utf-16be" : "utf-8";
+  const guessed = head[1] === "\0" ? "utf-16le" : head[0] === "\0" ? "utf-16be" : "utf-8";
+  return { name: marked ?? given ?? guessed, hasByteOrderMark: marked !== undefined };
+}
+
+/** The name for messages. */
+export function encodingTitle({ name }: Encoding): string {
+  return name.startsWith("utf-") ? name.toUpperCase().replace(/[LB]E$/, "") : name;
+}
+
+function encodingName(label: string): string {
+  const name = label.trim().toLowerCase().replace(/[ _]/g, "-");
+  for (const each of [label, ALIASES.get(name) ?? name]) {
+    try {
+      return new TextDecoder(each).encoding;
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error;
+    }
+  }
+  throw new FormatError(`the encoding ${label} is unknown; ${NAME_ENCODING}`);
 }
 
 /**
@@ -48,7 +93,7 @@ export async function detectEncoding(source: Source): Promise<Encoding> {
  * @throws {FormatError} with the line of the first invalid byte.
  */
 export async function* textChunks(source: Source, encoding: Encoding): AsyncGenerator<string> {
-  const decoder = new TextDecoder(encoding, { fatal: true });
+  const decoder = new TextDecoder(encoding.name, { fatal: true });
   let validCharacters = 0;
   const decode = async (chunk?: Uint8Array): Promise<string> => {
     try {
@@ -57,12 +102,33 @@ export async function* textChunks(source: Source, encoding: Encoding): AsyncGene
       return text;
     } catch (cause) {
       const line = await invalidLine(source, encoding, validCharacters);
-      const name = encoding === "utf-8" ? "UTF-8" : "UTF-16";
-      throw new FormatError(`line ${line} is not valid ${name}; save the file as UTF-8`, { cause });
+      const advice = encoding.hasByteOrderMark ? "save the file as UTF-8" : NAME_ENCODING;
+      const problem = `line ${line} is not valid ${encodingTitle(encoding)}`;
+      throw new FormatError(`${problem}; ${advice}`, { cause });
     }
   };
   for await (const chunk of byteChunks(source)) yield await decode(chunk);
   yield await decode();
+}
+
+/** Drops the first lines, without regard to quotes. */
+export async function* afterLines(
+  chunks: AsyncIterable<string>,
+  count: number,
+): AsyncGenerator<string> {
+  let isAfterReturn = false;
+  for await (const chunk of chunks) {
+    let at = 0;
+    for (; at < chunk.length && (count > 0 || isAfterReturn); at++) {
+      const character = chunk[at];
+      const endsReturn = isAfterReturn && character === "\n";
+      isAfterReturn = count > 0 && character === "\r";
+      if (endsReturn) continue;
+      if (count === 0) break;
+      if (character === "\r" || character === "\n") count--;
+    }
+    yield chunk.slice(at);
+  }
 }
 
 export function countOf(character: string, text: string): number {
@@ -73,7 +139,7 @@ export function countOf(character: string, text: string): number {
 
 /** Reads the file again, because a fatal `TextDecoder` does not report a position. */
 async function invalidLine(source: Source, encoding: Encoding, from: number): Promise<number> {
-  const decoder = new TextDecoder(encoding);
+  const decoder = new TextDecoder(encoding.name);
   let [lineFeeds, returns] = [0, 0];
   for await (const chunk of byteChunks(source)) {
     const text = decoder.decode(chunk, { stream: true });

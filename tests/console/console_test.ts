@@ -98,7 +98,7 @@ async function checkSql({ page, own }: Scene): Promise<void> {
   match(text, /<img src=x.*9223372036854775807.*no such column: nope.*1 later statement did not/s);
   strictEqual(
     Buffer.from(await download(page, "Export CSV")).toString(),
-    `\ufeff"${MARKUP}","b","c"\r\n"${MARKUP}","'=1+1",9223372036854775807\r\n`,
+    `\ufeff${MARKUP},"b","c"\r\n"${MARKUP}","'=1+1",9223372036854775807\r\n`,
   );
   match(Buffer.from(await download(page, "Export JSON")).toString(), /"c":9223372036854775807/);
   await page.reload();

@@ -1,6 +1,7 @@
 /**
- * Prints the time and the shell's peak memory for `.import` of a CSV file into a new single node.
- * The time includes the shell's startup. Needs GNU time.
+ * Prints the time and the shell's peak memory for `.import` of a CSV file into a new single node,
+ * and then for `.export` of that table in each format and `.import` of the result. The times include
+ * the shell's startup. Needs GNU time.
  *
  *   deno run -A tests/figures/import.ts [ROWS...]
  */
@@ -24,23 +25,32 @@ function writeCsv(path: string, rows: number): void {
   }
 }
 
-async function measure(rows: number): Promise<{ fileMb: number; seconds: number; peakMb: number }> {
+async function measure(rows: number): Promise<void> {
   using folder = new TemporaryFolder();
-  const csv = folder.file("rows.csv");
-  writeCsv(csv, rows);
+  writeCsv(folder.file("rows.csv"), rows);
   await using node = await startNode();
-  const [host = "", port = ""] = node.httpAddress.split(":");
-  const usage = await timeCommand(
-    ["shell", "-H", host, "-p", port, "--bail"],
-    `.import "${csv}" t\n`,
-  );
-  const counted = await query(node.url, ["SELECT count(*) FROM t"]);
-  if (!counted.includes(`[[${rows}]]`)) throw new Error(`Expected ${rows} rows: ${counted}`);
-  return { fileMb: Deno.statSync(csv).size / 1e6, ...usage };
+  const time = async (command: string, name: string, table: string): Promise<void> => {
+    const path = folder.file(name);
+    const { seconds, peakMb } = await timeCommand(
+      ["shell", "-H", node.url, "--bail"],
+      `${command} "${path}" ${table}\n`,
+    );
+    const counted = await query(node.url, [`SELECT count(*) FROM ${table}`]);
+    if (!counted.includes(`[[${rows}]]`)) throw new Error(`Expected ${rows} rows: ${counted}`);
+    const fileMb = Deno.statSync(path).size / 1e6;
+    printRow(
+      ...[rows.toLocaleString("en"), `${command} ${name}`],
+      ...[fileMb.toFixed(0), seconds.toFixed(1), peakMb.toFixed(0)],
+    );
+  };
+  await time(".import", "rows.csv", "t");
+  for (const format of ["csv", "json", "jsonl"]) {
+    await time(".export", `exported.${format}`, "t");
+    await time(".import", `exported.${format}`, format);
+  }
 }
 
-printRow("Rows", "File, MB", "Seconds", "Peak memory of the shell, MB");
+printRow("Rows", "Command", "File, MB", "Seconds", "Peak memory of the shell, MB");
 for (const rows of Deno.args.length > 0 ? Deno.args.map(Number) : [1, 100_000, 1_000_000]) {
-  const { fileMb, seconds, peakMb } = await measure(rows);
-  printRow(rows.toLocaleString("en"), fileMb.toFixed(0), seconds.toFixed(1), peakMb.toFixed(0));
+  await measure(rows);
 }

@@ -9,9 +9,7 @@ import { ClientError, PermissionError } from "./client_error.ts";
 import { CONNECTION_FLAGS, connectionOptions } from "./connection_options.ts";
 import { createClient, type NodeClient } from "./node_client.ts";
 import { ProgressLine } from "./progress_line.ts";
-
-/** As in shells: 128 plus the number of the signal. */
-const SIGNAL_STATUSES = [["SIGINT", 130], ["SIGTERM", 143]] as const;
+import { exitOnSignals } from "./scratch_file.ts";
 
 export interface ClientRun<Flags extends FlagTable> {
   readonly client: NodeClient;
@@ -86,10 +84,7 @@ async function runReportingErrors<Flags extends FlagTable>(
   };
   const { interrupted } = command;
   const message = typeof interrupted === "string" ? interrupted : interrupted(run.values);
-  // Unlike death by a signal, an exit removes the temporary files.
-  for (const [signal, status] of SIGNAL_STATUSES) {
-    Deno.addSignalListener(signal, () => Deno.exit(fail(message, status)));
-  }
+  using _signals = exitOnSignals(() => fail(message, 1));
   try {
     return await command.run(run);
   } catch (error) {

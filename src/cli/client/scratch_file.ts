@@ -2,6 +2,23 @@
 import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
 
+/** As in shells: 128 plus the number of the signal. */
+const SIGNAL_STATUSES = [["SIGINT", 130], ["SIGTERM", 143]] as const;
+
+/** Turns signals into an exit, which unlike death by a signal removes the temporary files. */
+export function exitOnSignals(beforeExit: () => void = () => {}): Disposable {
+  const stack = new DisposableStack();
+  for (const [signal, status] of SIGNAL_STATUSES) {
+    const exit = (): void => {
+      beforeExit();
+      Deno.exit(status);
+    };
+    Deno.addSignalListener(signal, exit);
+    stack.defer(() => Deno.removeSignalListener(signal, exit));
+  }
+  return stack;
+}
+
 class Scratch implements Disposable {
   /** Unique, so that overlapping runs never share one. */
   readonly path: string;

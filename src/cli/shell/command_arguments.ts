@@ -2,21 +2,28 @@
 import { homedir } from "node:os";
 import { ClientError } from "../client/client_error.ts";
 
-const ARGUMENT = /"([^"]*)"(?=\s|$)|'([^']*)'(?=\s|$)|\S+/g;
+const ARGUMENT = /(--[\w-]+=)?(?:"([^"]*)"|'([^']*)')(?=\s|$)|\S+/g;
 
 /**
  * Splits `text` at whitespace. An argument in single or double quotes may contain whitespace, and
- * loses its quotes. Backslashes and quotes inside a word are ordinary characters.
+ * loses its quotes, as does the value of `--option="value"`. Backslashes and other quotes inside a
+ * word are ordinary characters.
  * @throws {ClientError} for a quote that is not closed.
  */
 export function splitArguments(text: string): string[] {
-  return [...text.matchAll(ARGUMENT)].map(([word, double, single]) => {
+  return [...text.matchAll(ARGUMENT)].map(([word, option = "", double, single]) => {
     const quoted = double ?? single;
     if (quoted === undefined && /^["']/.test(word)) {
       throw new ClientError(`missing closing quote in ${text}`);
     }
-    return quoted ?? word;
+    return quoted === undefined ? word : option + quoted;
   });
+}
+
+/** Splits `text` into its first argument and the rest, which keeps its quotes. */
+export function firstArgument(text: string): readonly [string, string] {
+  const [word = ""] = text.match(ARGUMENT) ?? [];
+  return [splitArguments(word)[0] ?? "", text.trimStart().slice(word.length).trim()];
 }
 
 /** Replaces the `~` of a leading `~/` with the user's home directory. */

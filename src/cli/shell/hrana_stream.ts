@@ -21,6 +21,11 @@ export interface StreamResult {
   readonly isInTransaction: boolean;
 }
 
+/** The message of an SQL error as /db/request has it. */
+export function withoutErrorPrefix(message: string): string {
+  return message.replace(ERROR_PREFIX, "");
+}
+
 export class HranaStream {
   readonly #client: NodeConnection;
   #baton: string | null = null;
@@ -50,7 +55,7 @@ export class HranaStream {
     return {
       result,
       lastInsertId: this.#lastInsertId,
-      error: error?.replace(ERROR_PREFIX, ""),
+      error: error && withoutErrorPrefix(error),
       isInTransaction: !isAborted &&
         memberOf(memberOf(state, "response"), "is_autocommit") === false,
     };

@@ -4,16 +4,18 @@
  */
 import process from "node:process";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
-import { type ImportStatement, importStatements } from "../../import/import_script.ts";
+import { importNotes, type ImportStatement, importStatements } from "../../import/import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "../../import/table_file.ts";
 import { plural } from "../../import/table_reader.ts";
+import { escapeControls } from "../../telemetry/log_text.ts";
 import { ClientError, fileError, PermissionError } from "../client/client_error.ts";
 import { elementsOf, memberOf, plainText } from "../client/exact_json.ts";
 import { megabytes } from "../client/progress_line.ts";
 import { parseResponse, statusError } from "../client/responses.ts";
 import { loadFile } from "../client/restored_file.ts";
-import { expandHome, splitArguments } from "./command_arguments.ts";
+import { expandHome } from "./command_arguments.ts";
 import { ImportInput, SpoolFile } from "./import_files.ts";
+import { parseImportArguments } from "./import_options.ts";
 import type { ShellSession } from "./shell_session.ts";
 
 interface Script {
@@ -30,11 +32,12 @@ interface Origin {
 }
 
 export async function importFile(session: ShellSession, argument: string): Promise<void> {
-  const [path, table, ...rest] = splitArguments(argument);
-  if (!path || !table || rest.length > 0) {
-    throw new ClientError("usage: .import FILE TABLE; put a name with spaces in quotes");
-  }
-  const existingColumns = await columnsOf(session, table);
+  const parsed = parseImportArguments(argument);
+  if (typeof parsed === "string") return session.print(parsed);
+  const { path, table, options } = parsed;
+  const found = await session.columnsOf(table);
+  const existingColumns = found.length === 0 ? undefined : found;
+  const target = { table, existingColumns };
   using interrupt = watchInterrupt(session);
   try {
     using input = await ImportInput.open(expandHome(path), interrupt.signal);
@@ -43,10 +46,9 @@ export async function importFile(session: ShellSession, argument: string): Promi
         `${stage} ${megabytes(input.readBytes)} of ${megabytes(input.sizeBytes)} (${path})`
       );
     showProgress("checking");
-    const file = await scanTableFile(input);
+    const file = await scanTableFile(input, options);
     showProgress("converting");
-    const statements = (): AsyncIterable<ImportStatement> =>
-      importStatements(file, { table, existingColumns });
+    const statements = (): AsyncIterable<ImportStatement> => importStatements(file, target);
     using text = new SpoolFile();
     const origins = await writeScript(statements(), text);
     interrupt.signal.throwIfAborted();
@@ -54,22 +56,17 @@ export async function importFile(session: ShellSession, argument: string): Promi
     session.progress?.stop();
     const into = `${existingColumns === undefined ? "new table " : ""}${table}`;
     session.print(`imported ${plural(file.rowCount, "row")} into ${into} (${file.description})\n`);
-    if (existingColumns !== undefined) return;
-    // Shows a column that one stray value, such as `n/a`, has made TEXT.
-    const columns = file.columns.map(({ name, type }) => `${name} ${type}`);
-    session.print(`columns: ${columns.join(", ")}\n`);
+    if (existingColumns === undefined) {
+      // Shows a column that one stray value has made TEXT.
+      const columns = file.columns.map(({ name, type }) => `${name} ${type}`.trimEnd());
+      session.print(`columns: ${columns.join(", ")}\n`);
+    }
+    for (const note of importNotes(file, target)) session.print(`note: ${escapeControls(note)}\n`);
   } catch (error) {
     throw error instanceof ImportError ? new ClientError(error.message, { cause: error }) : error;
   } finally {
     session.progress?.stop();
   }
-}
-
-/** undefined if there is no such table. */
-async function columnsOf(session: ShellSession, table: string): Promise<string[] | undefined> {
-  const name = `'${table.replaceAll("'", "''")}'`;
-  const { rows } = await session.query(`SELECT name FROM pragma_table_info(${name})`);
-  return rows.length === 0 ? undefined : rows.map(([column]) => plainText(column));
 }
 
 /** At a terminal, Ctrl-C is a key that cancels only a request. This extends it to the file passes. */

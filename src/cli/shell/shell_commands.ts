@@ -3,7 +3,7 @@
  * API; a node that does not implement an operation reports that itself. Names are case-insensitive.
  * The commands do their own file I/O; the session does none.
  */
-import { ClientError, fileError, PermissionError, withFile } from "../client/client_error.ts";
+import { ClientError, PermissionError, withFile } from "../client/client_error.ts";
 import {
   formatExactJson,
   isJsonObject,
@@ -13,8 +13,8 @@ import {
 } from "../client/exact_json.ts";
 import { fetchJson, fetchOk } from "../client/responses.ts";
 import { inspectFile, loadFile, upload } from "../client/restored_file.ts";
-import { saveFile } from "../client/saved_file.ts";
 import { expandHome, fileArgument, singleArgument, splitArguments } from "./command_arguments.ts";
+import { download } from "./download.ts";
 import { readFile } from "./read_command.ts";
 import { RESULT_MODES } from "./result_text.ts";
 import { SHELL_LEVELS, type ShellSession } from "./shell_session.ts";
@@ -51,6 +51,12 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     run: dump,
   }],
   ["exit", { usage: "", help: "Exit the shell", run: () => undefined }],
+  ["export", {
+    usage: "FILE TABLE|QUERY",
+    help: "Write rows to FILE as CSV, TSV, JSON or JSON lines, by its ending",
+    run: async (session, argument) =>
+      await (await import("./export_command.ts")).exportFile(session, argument),
+  }],
   ["expvar", { usage: "[KEY]", help: "Show the node's variables", run: tree("debug/vars") }],
   ["extensions", { usage: "", help: "Show loaded SQLite extensions", run: extensions }],
   ["forcewrites", toggle("Send every statement to /db/execute", "forceWrites")],
@@ -58,7 +64,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   ["help", { usage: "", help: "Show this list", run: (session) => session.print(helpText()) }],
   ["import", {
     usage: "FILE TABLE",
-    help: "Import CSV, TSV or JSON lines into TABLE, which is created if missing",
+    help: "Import CSV, TSV or JSON into TABLE, or create it; see .import --help",
     run: async (session, argument) =>
       await (await import("./import_command.ts")).importFile(session, argument),
   }],
@@ -139,8 +145,13 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   }],
 ]);
 
-/** Commands that wait for writes outside the shell's transaction, which its lock would block. */
-const OUTSIDE_TRANSACTION: ReadonlySet<string> = new Set(["boot", "import", "restore", "watch"]);
+/**
+ * Commands that wait for writes outside the shell's transaction, which its lock would block, and
+ * `.export`, which would not see the transaction's changes.
+ */
+const OUTSIDE_TRANSACTION: ReadonlySet<string> = new Set(
+  ["boot", "export", "import", "restore", "watch"],
+);
 
 /** Runs a line that starts with a dot. @returns false for `.exit` and `.quit`. */
 export async function runDotCommand(session: ShellSession, line: string): Promise<boolean> {
@@ -323,7 +334,7 @@ async function stepDown(session: ShellSession, id: string): Promise<void> {
 }
 
 async function backup(session: ShellSession, file: string): Promise<void> {
-  await download(session, { path: "db/backup", file });
+  await download(session, { request: { method: "GET", path: "db/backup" }, file });
   session.print("backup file written successfully\n");
 }
 
@@ -333,7 +344,7 @@ async function dump(session: ShellSession, argument: string): Promise<void> {
   const tables = words.join(" ");
   if (tables !== "") await requireTables(session, tables.split(","));
   const only = tables === "" ? "" : `&tables=${encodeURIComponent(tables)}`;
-  await download(session, { path: `db/backup?fmt=sql${only}`, file });
+  await download(session, { request: { method: "GET", path: `db/backup?fmt=sql${only}` }, file });
   session.print("SQL text file written successfully\n");
 }
 
@@ -353,21 +364,6 @@ async function requireTables(session: ShellSession, names: readonly string[]): P
     // A user with the backup permission may lack the query permission.
     if (!(error instanceof PermissionError)) throw error;
   }
-}
-
-/** The file appears only once the download is complete. */
-async function download(
-  session: ShellSession,
-  { path, file }: { readonly path: string; readonly file: string },
-): Promise<void> {
-  const into = async (content: ReadableStream<Uint8Array>): Promise<void> => {
-    try {
-      await saveFile(file, content);
-    } catch (error) {
-      throw fileError(file, error);
-    }
-  };
-  await fetchOk(session.client, { method: "GET", path, unlimited: true, into });
 }
 
 async function boot(session: ShellSession, path: string): Promise<void> {

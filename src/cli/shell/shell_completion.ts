@@ -29,7 +29,8 @@ const CLAUSE = /^(select|from|where|by|having|set|values|returning|using|window|
 /** Other contexts of a table, as the statement's tokens with a space between them. */
 const ENDS_BEFORE_TABLE = /^create (unique )?index .* on$|^create .*trigger .* on$|update or \w+$/i;
 /** A dot command up to an argument that is a table. */
-const COMMAND_BEFORE_TABLE = /^\s*\.(?:schema|import\s+(?:"[^"]*"|'[^']*'|[^\s"']+))\s+$/i;
+const COMMAND_BEFORE_TABLE =
+  /^\s*\.(?:schema|tables|(?:import|export|dump)\s+(?:"[^"]*"|'[^']*'|[^\s"']+))\s+$/i;
 
 const NOTHING: Completion = { word: "", candidates: [] };
 

@@ -4,6 +4,7 @@
  * (sql_runner.ts). A failure is printed and affects only that line, unless `--bail` is set or a
  * script has a transaction open.
  */
+import type { ExistingColumn } from "../../import/import_script.ts";
 import { controlOf } from "../../sql_text/transaction_scope.ts";
 import { ClientError } from "../client/client_error.ts";
 import type { ProgressLine } from "../client/progress_line.ts";
@@ -209,6 +210,20 @@ export class ShellSession {
   /** Runs a query for a dot command: in the open transaction, or at the session's level. */
   query(sql: string): Promise<ResultTable> {
     return this.#sql.query(sql);
+  }
+
+  /** The columns of a table or view; none if there is no such table. */
+  async columnsOf(table: string): Promise<ExistingColumn[]> {
+    const { rows } = await this.query(
+      `SELECT name, type, hidden FROM pragma_table_xinfo('${table.replaceAll("'", "''")}') ` +
+        // These are the hidden columns of a virtual table.
+        "WHERE hidden <> 1",
+    );
+    return rows.map(([name, type, hidden]) => ({
+      name: plainText(name),
+      type: plainText(type),
+      isGenerated: plainText(hidden) !== "0",
+    }));
   }
 
   /** Prints to standard output, regardless of `.output`. */

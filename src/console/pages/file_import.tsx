@@ -1,43 +1,44 @@
-/** Imports CSV, TSV or JSON lines into a table, after a preview. It reads files as the shell does. */
+/** Imports CSV, TSV or JSON into a table, after a preview. It reads files as the shell does. */
 import type { VNode } from "preact";
-import { useMemo, useState } from "preact/hooks";
-import { importScript } from "../../import/import_script.ts";
-import { type Cell, scanTableFile, type TableFile } from "../../import/table_file.ts";
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { messageOf } from "../../base/errors.ts";
+import { importNotes, importScript, type ImportTarget } from "../../import/import_script.ts";
+import { ImportError, scanTableFile, type TableFile } from "../../import/table_file.ts";
+import { type Cell, cellText, foldName, type ImportOptions } from "../../import/table_reader.ts";
 import { load } from "../api/http.ts";
-import { readSchema } from "../api/schema.ts";
+import { readSchema, type SchemaEntry } from "../api/schema.ts";
 import { Grid } from "../parts/grid.tsx";
-import { counted } from "../parts/notices.tsx";
+import { counted, ErrorText } from "../parts/notices.tsx";
 import { useJob } from "../parts/progress.tsx";
 import { NULL, type Value } from "../sql/values.ts";
+import { ImportOptionFields, withLabels } from "./import_options.tsx";
 import type { PageProps } from "./page.ts";
 
 export function FileImport({ may, schema, onChanged }: PageProps): VNode {
-  const [file, setFile] = useState<TableFile>();
+  const [chosen, setChosen] = useState<File>();
+  const [options, setOptions] = useState<ImportOptions>({});
   const [table, setTable] = useState("");
   const job = useJob();
-  const isNamed = ({ name }: { readonly name: string }): boolean =>
-    name.toLowerCase() === table.toLowerCase();
+  const scanned = useScan(chosen, options);
+  const file = typeof scanned === "object" ? scanned : undefined;
   const preview = useMemo(() =>
     file && {
       columns: file.columns.map(({ name, type }) => `${name} ${type}`),
       rows: file.sample.map((row) => row.map(valueOf)),
     }, [file]);
-  const choose = (chosen: File | undefined): void => {
-    setFile(undefined);
-    if (chosen === undefined) return;
-    setTable(chosen.name.replace(/\.[^.]*$/, ""));
-    job.start(async (report) => {
-      report("Reading the file");
-      setFile(await scanTableFile({ name: chosen.name, open: () => chosen.stream() }));
-      return "";
-    });
+  const target = targetOf(table, schema.value ?? []);
+  const notes = file === undefined ? [] : notesOf(file, target);
+  const choose = (next: File | undefined): void => {
+    setChosen(next);
+    if (next !== undefined) setTable(next.name.replace(/\.[^.]*$/, ""));
+    // Clears the outcome of the previous import.
+    job.start(() => Promise.resolve(""));
   };
   const start = (source: TableFile): void =>
     job.start(async (report) => {
       report("Reading the file");
-      const existingColumns = (await readSchema()).find(isNamed)?.columns.map(({ name }) => name);
       const parts: Blob[] = [];
-      for await (const text of importScript(source, { table, existingColumns })) {
+      for await (const text of importScript(source, targetOf(table, await readSchema()))) {
         parts.push(new Blob([text]));
       }
       if (parts.every(({ size }) => size === 0)) return "The file has no rows.";
@@ -46,23 +47,35 @@ export function FileImport({ may, schema, onChanged }: PageProps): VNode {
         upload: new Blob(parts, { type: "text/plain" }),
         onProgress: (share) => share < 1 ? report("Uploading", share) : report("Importing"),
       });
-      setFile(undefined);
+      setChosen(undefined);
       onChanged();
       return `Imported ${counted(source.rowCount, "row")} into ${table}.`;
     });
   return (
     <>
-      <p>CSV, TSV or JSON lines. All rows are imported, or none.</p>
+      <p>CSV, TSV, JSON or JSON lines. All rows are imported, or none.</p>
       <input
         type="file"
         aria-label="File to import"
         disabled={job.isRunning}
         onChange={({ currentTarget }) => choose(currentTarget.files?.[0])}
       />
+      <ImportOptionFields isDisabled={job.isRunning} onChange={setOptions} />
+      {chosen && scanned === undefined && (
+        <p class="bar" role="status">
+          <progress /> Reading the file…
+        </p>
+      )}
+      {typeof scanned === "string" && <ErrorText text={withLabels(scanned)} />}
       {file && preview && (
         <>
           <p>{counted(file.rowCount, "row")}: {file.description}. The first are:</p>
           <Grid data={preview} label="Preview" />
+          {notes.length > 0 && (
+            <ul aria-label="Notes">
+              {notes.map((note) => <li key={note}>{withLabels(note)}</li>)}
+            </ul>
+          )}
           <div class="bar">
             <label class="bar">
               Table
@@ -76,9 +89,7 @@ export function FileImport({ may, schema, onChanged }: PageProps): VNode {
             >
               Import
             </button>
-            <small>
-              {schema.value?.some(isNamed) ? "Adds to this table" : "Creates this table"}
-            </small>
+            <small>{target.existingColumns ? "Adds to this table" : "Creates this table"}</small>
           </div>
         </>
       )}
@@ -87,7 +98,45 @@ export function FileImport({ may, schema, onChanged }: PageProps): VNode {
   );
 }
 
+/** Scans the file again whenever an option changes. @returns a string for an error. */
+function useScan(file: File | undefined, options: ImportOptions): TableFile | string | undefined {
+  const [done, setDone] = useState<
+    { readonly file: File; readonly options: ImportOptions; readonly result: TableFile | string }
+  >();
+  useEffect(() => {
+    if (file === undefined) return undefined;
+    const stop = new AbortController();
+    const { signal } = stop;
+    const open = (): ReadableStream<Uint8Array> =>
+      file.stream().pipeThrough(new TransformStream(), { signal });
+    const finish = (result: TableFile | string): void => {
+      if (!signal.aborted) setDone({ file, options, result });
+    };
+    scanTableFile({ name: file.name, open }, options).then(
+      finish,
+      (error) => finish(messageOf(error)),
+    );
+    return () => stop.abort();
+  }, [file, options]);
+  return done?.file === file && done?.options === options ? done.result : undefined;
+}
+
+function targetOf(table: string, schema: readonly SchemaEntry[]): ImportTarget {
+  const found = schema.find(({ name }) => foldName(name) === foldName(table));
+  return { table, existingColumns: found?.columns };
+}
+
+/** A table that does not fit the file is only a note, because the user may still be typing. */
+function notesOf(file: TableFile, target: ImportTarget): readonly string[] {
+  try {
+    return importNotes(file, target);
+  } catch (error) {
+    if (!(error instanceof ImportError)) throw error;
+    return [error.message];
+  }
+}
+
 function valueOf(cell: Cell): Value {
   if (cell === null) return NULL;
-  return { type: typeof cell === "string" ? "text" : "integer", value: String(cell) };
+  return { type: typeof cell === "string" ? "text" : "integer", value: cellText(cell) };
 }

@@ -3,12 +3,13 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { messageOf } from "../../base/errors.ts";
+import { type ExportFormat, exportText } from "../../import/table_writer.ts";
 import { liveResults, type Result } from "../api/connection.ts";
 import { saveFile } from "../api/http.ts";
 import { Grid, type Place } from "../parts/grid.tsx";
 import { counted, ErrorText } from "../parts/notices.tsx";
 import type { Statement } from "../sql/statements.ts";
-import { type Rows, textOf, toCsv, toJson } from "../sql/values.ts";
+import { type Rows, textOf } from "../sql/values.ts";
 
 export type Outcome =
   | { readonly statement: Statement; readonly result: Result; readonly durationMs: number }
@@ -63,7 +64,8 @@ function RowsView({ statement, first, time }: {
     });
     return () => stop.abort();
   }, [isLive]);
-  const save = (name: string, text: string): void => saveFile(name, new Blob([text]));
+  const save = (format: ExportFormat): void =>
+    saveFile(`result.${format}`, new Blob([exportText(format, data)]));
   return (
     <>
       <Grid data={data} label="Rows" onOpen={setOpened} onSelect={() => setOpened(undefined)} />
@@ -82,8 +84,8 @@ function RowsView({ statement, first, time }: {
             Live
           </label>
         )}
-        <button type="button" onClick={() => save("result.csv", toCsv(data))}>Export CSV</button>
-        <button type="button" onClick={() => save("result.json", toJson(data))}>Export JSON</button>
+        <button type="button" onClick={() => save("csv")}>Export CSV</button>
+        <button type="button" onClick={() => save("json")}>Export JSON</button>
       </div>
     </>
   );

@@ -91,8 +91,7 @@ export class HranaEndpoint {
       const { baton = null, results } = await pipelines.run(readPipeline(decodeBody(body)), caller);
       const head = `{"baton":${JSON.stringify(baton)},"base_url":null`;
       const text = `${head},"results":[${results.join()}]}`;
-      // The shell and the console show the sign of an infinity.
-      return this.#text(exchange.query === "infinity" ? text : withoutInfinities(text), JSON_TYPE);
+      return this.#text(jsonFor(exchange, text), JSON_TYPE);
     });
   }
 
@@ -100,7 +99,7 @@ export class HranaEndpoint {
   cursor(exchange: Exchange): Promise<Response> {
     const { pipelines, responses, unread } = this.#options;
     const linesOf = (entries: readonly string[]): string =>
-      withoutInfinities(`${entries.join("\n")}\n`);
+      jsonFor(exchange, `${entries.join("\n")}\n`);
     return this.#serve(exchange, "JSON", async (body, caller) => {
       const pipeline = cursorPipeline(decodeBody(body));
       const { baton = null, cursor } = await pipelines.openCursor(pipeline, caller);
@@ -196,4 +195,9 @@ export class HranaEndpoint {
 /** A request without a body is read as empty text. */
 function bytesOf(body: BodyText): Uint8Array {
   return typeof body === "string" ? new Uint8Array() : body;
+}
+
+/** The shell and the console ask for infinities, whose sign they show and export. */
+function jsonFor({ query }: Exchange, json: string): string {
+  return query === "infinity" ? json : withoutInfinities(json);
 }

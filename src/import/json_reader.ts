@@ -1,6 +1,8 @@
-/** Reads JSON lines: one object per line, whose keys are the columns. */
-import { addName, type Row, type TableReader } from "./table_reader.ts";
-import { FormatError, RECORD_CHARACTERS_MAX } from "./text_chunks.ts";
+/** Reads JSON lines, or a JSON array of objects. The keys are the columns. */
+import { exportedMembers, parseBlob } from "./exported_json.ts";
+import { arrayRecords, type JsonRecord, lineRecords } from "./json_records.ts";
+import { addName, type Cell, type Row, type TableReader } from "./table_reader.ts";
+import { FormatError } from "./text_chunks.ts";
 
 /** "JSON.parse source text access", which TypeScript does not declare. */
 const EXACT_JSON = JSON as JSON & { readonly rawJSON?: (text: string) => unknown };
@@ -8,36 +10,43 @@ const EXACT_JSON = JSON as JSON & { readonly rawJSON?: (text: string) => unknown
 /** Lines without a match skip the reviver, which is several times slower. */
 const MAY_LOSE_DIGITS = /\d{16}|\d[eE]\+?\d{3}/;
 
-export function jsonLinesReader(): TableReader {
+export function jsonReader(
+  { isArray, firstLine }: { readonly isArray: boolean; readonly firstLine: number },
+): TableReader {
   const names: string[] = [];
   const positions = new Map<string, number>();
-  const toRow = (text: string, line: number): Row => {
-    const values: Row["values"][number][] = [];
-    for (const [key, value] of Object.entries(parseObject(text, line))) {
+  let typing: "json" | "exact" | undefined;
+  const toRow = ({ text, line }: JsonRecord): Row => {
+    const exported = typing === "json" ? undefined : exportedMembers(text);
+    typing ??= exported === undefined ? "json" : "exact";
+    const members = exported ??
+      Object.entries(parseObject(text, line)).map(([key, value]) =>
+        [key, toValue(value, line)] as const
+      );
+    const values: Cell[] = [];
+    for (const [key, value] of members) {
       const at = positions.get(key) ?? names.length;
       if (at === names.length) {
         addName(names, key, line);
         positions.set(key, at);
       }
       while (values.length < at) values.push(null);
-      values[at] = toValue(value, line);
+      values[at] = value;
     }
     return { line, values };
   };
-  async function* rows(chunks: AsyncIterable<string>): AsyncGenerator<readonly Row[]> {
-    let rest = "";
-    let line = 1;
-    for await (const chunk of chunks) {
-      const lines = chunk.split("\n");
-      lines[0] = rest + lines[0];
-      rest = lines.pop() ?? "";
-      yield lines.flatMap((text, at) => text.trim() === "" ? [] : [toRow(text, line + at)]);
-      line += lines.length;
-      if (rest.length > RECORD_CHARACTERS_MAX) throw new FormatError(`line ${line} is too long`);
-    }
-    if (rest.trim() !== "") yield [toRow(rest, line)];
-  }
-  return { format: "JSON lines", delimiter: undefined, titleLines: 0, names, rows };
+  return {
+    format: isArray ? "JSON" : "JSON lines",
+    get typing(): TableReader["typing"] {
+      return typing ?? "json";
+    },
+    titleLines: 0,
+    names,
+    async *rows(chunks): AsyncGenerator<readonly Row[]> {
+      const records = isArray ? arrayRecords : lineRecords;
+      for await (const batch of records(chunks, firstLine)) yield batch.map(toRow);
+    },
+  };
 }
 
 function parseObject(text: string, line: number): object {
@@ -82,14 +91,17 @@ function keepDigits(_key: string, value: unknown, context?: { source?: string })
 }
 
 /** Booleans become 1 and 0, arrays and objects JSON text, and integers over 64 bits text. */
-function toValue(value: unknown, line: number): Row["values"][number] {
+function toValue(value: unknown, line: number): Cell {
   if (value === null || typeof value === "number") return value;
   if (typeof value === "boolean") return Number(value);
   if (typeof value === "string") {
     if (value.isWellFormed()) return value;
     throw new FormatError(`line ${line} has a string with half of a UTF-16 surrogate pair`);
   }
-  if (!isExact(value)) return JSON.stringify(value);
+  if (!isExact(value)) {
+    const json = JSON.stringify(value);
+    return parseBlob(json) ?? json;
+  }
   const integer = /^-?\d+$/.test(value.text) ? BigInt(value.text) : undefined;
   return integer !== undefined && BigInt.asIntN(64, integer) === integer ? integer : value.text;
 }

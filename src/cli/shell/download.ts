@@ -1,0 +1,28 @@
+/** Saves a response of any size for `.backup`, `.dump` and `.export`. */
+import { ClientError, fileError } from "../client/client_error.ts";
+import type { NodeRequest } from "../client/node_client.ts";
+import { fetchOk } from "../client/responses.ts";
+import { saveFile } from "../client/saved_file.ts";
+import { exitOnSignals } from "../client/scratch_file.ts";
+import type { ShellSession } from "./shell_session.ts";
+
+/** The file appears only once the download is complete. @throws {ClientError} */
+export async function download(
+  session: ShellSession,
+  { request, file, convert = (content) => content }: {
+    readonly request: NodeRequest;
+    readonly file: string;
+    readonly convert?: (content: ReadableStream<Uint8Array>) => AsyncIterable<Uint8Array>;
+  },
+): Promise<void> {
+  using _signals = exitOnSignals();
+  const into = async (content: ReadableStream<Uint8Array>): Promise<void> => {
+    try {
+      await saveFile(file, convert(content));
+    } catch (error) {
+      const isCanceled = error instanceof Error && error.name === "AbortError";
+      throw isCanceled || error instanceof ClientError ? error : fileError(file, error);
+    }
+  };
+  await fetchOk(session.client, { ...request, unlimited: true, into });
+}

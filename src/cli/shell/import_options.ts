@@ -1,0 +1,95 @@
+/** Parses the arguments of `.import`. */
+import { choiceFlag, countFlag, type Flag, switchFlag, textFlag } from "../../config/flag.ts";
+import { formatFlags } from "../../config/flag_help.ts";
+import { parseFlags } from "../../config/flag_parser.ts";
+import type { ImportOptions } from "../../import/table_reader.ts";
+import { ClientError } from "../client/client_error.ts";
+import { splitArguments } from "./command_arguments.ts";
+
+export interface ImportArguments {
+  readonly path: string;
+  readonly table: string;
+  readonly options: ImportOptions;
+}
+
+const USAGE = "usage: .import FILE TABLE [OPTIONS]";
+const group = "Options";
+
+/** @returns the help text for `--help`. @throws {ClientError} */
+export function parseImportArguments(argument: string): ImportArguments | string {
+  const words = splitArguments(argument);
+  // A file or table name may begin with a dash.
+  const hasOptions = words.length !== 2 || words.some((word) => word.startsWith("--"));
+  const flags = importFlags();
+  const parsed = parseFlags(flags, {
+    argv: hasOptions ? words : ["--", ...words],
+    environment: {},
+    environmentPrefix: undefined,
+    isInterleaved: true,
+  });
+  if (parsed.kind === "help") return `${USAGE}\n\n${formatFlags(flags)}`;
+  if (parsed.kind === "wrong") throw new ClientError(`${parsed.message} (see .import --help)`);
+  const { values, given, operands: [path, table, ...rest] } = parsed;
+  if (!path || !table || rest.length > 0) {
+    const advice = values.text === "all" && rest.length > 0
+      ? "name columns as --text=A,B"
+      : "put a name with spaces in quotes";
+    throw new ClientError(`${USAGE}; ${advice}`);
+  }
+  const options = {
+    encoding: given.has("encoding") ? values.encoding : undefined,
+    delimiter: given.has("delimiter") ? values.delimiter : undefined,
+    hasNoHeader: values["no-header"],
+    skipLines: given.has("skip") ? values.skip : undefined,
+    nullTexts: values.null,
+    textColumns: values.text,
+    decimalMark: given.has("decimal") ? values.decimal : undefined,
+  };
+  return { path, table, options };
+}
+
+/** Each parse needs its own table, because `--null` collects its values. */
+function importFlags() {
+  const nullTexts: string[] = [];
+  const nullFlag: Flag<readonly string[]> = {
+    ...textFlag({ group, placeholder: "TEXT", description: "Read TEXT as NULL; may be repeated" }),
+    defaultValue: nullTexts,
+    parse: (text) => {
+      nullTexts.push(text);
+      return nullTexts;
+    },
+  };
+  const textColumnsFlag: Flag<NonNullable<ImportOptions["textColumns"]>> = {
+    ...switchFlag({ group, description: "Read all columns as text; with --text=A,B, only those" }),
+    defaultValue: [],
+    parse: (text) => text === "true" ? "all" : text.split(",").map((name) => name.trim()),
+  };
+  return {
+    "encoding": textFlag({
+      group,
+      placeholder: "NAME",
+      description: "The file's encoding, such as windows-1252 or shift_jis",
+    }),
+    "delimiter": textFlag({
+      group,
+      placeholder: "TEXT",
+      description: "What separates the fields; \\t is a tab",
+    }),
+    "no-header": switchFlag({ group, description: "The first row is data" }),
+    "skip": countFlag({
+      group,
+      initial: 0,
+      defaultText: "",
+      description: "Ignore the first N lines",
+    }),
+    "null": nullFlag,
+    "text": textColumnsFlag,
+    "decimal": choiceFlag({
+      group,
+      choices: [".", ","],
+      initial: ".",
+      defaultText: "",
+      description: "The decimal mark, for numbers such as 1,234",
+    }),
+  } as const;
+}
