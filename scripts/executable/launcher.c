@@ -161,6 +161,8 @@ int main(int argc, char **argv, char **envp) {
   *next++ = (size_t)embedded;
   /* Deno then keeps its caches in memory. */
   *next++ = (size_t)"DENO_DIR=/dev/null";
+  /* At a terminal, Deno would report that as an error. */
+  if (getenv("DENO_LOG") == NULL) *next++ = (size_t)"DENO_LOG=error,deno::cache::cache_db=off";
   *next++ = (size_t)"DENO_NO_UPDATE_CHECK=1";
   *next++ = 0;
 

@@ -2,6 +2,7 @@
  * The table of commands, and the rule that tells a command from a data directory. Commands are
  * imported lazily, so that a client does not load the database.
  */
+import { closestWord } from "../base/spelling.ts";
 
 /** Runs a command with the arguments that follow its name. @returns the exit status. */
 type Run = (
@@ -109,6 +110,23 @@ export function selectCommand(
   return command === undefined || isDataDirectory
     ? { command: SERVE, argv }
     : { command, argv: rest };
+}
+
+/**
+ * A warning if `argv` starts a node in a directory whose name is close to that of a command. The
+ * node starts all the same, because a script may mean that directory.
+ */
+export function misspellingWarning(argv: readonly string[]): string | undefined {
+  const [word = "", ...rest] = argv;
+  if (COMMANDS.has(word) || !/^[a-z]+$/i.test(word)) return undefined;
+  const names = [...COMMANDS.keys()].filter((name) => name !== undefined);
+  const meant = closestWord(word.toLowerCase(), [...names, "help", "version"]);
+  if (meant === undefined) return undefined;
+  const question = `No such command: dust ${word}; did you mean dust ${meant}?`;
+  // Nothing may follow a data directory, so `serve` refuses to start.
+  if (rest.length > 0) return question;
+  if (isDirectory(word)) return undefined;
+  return `${question} Starting a node with the new data directory ./${word}; Ctrl-C stops it.`;
 }
 
 function isDirectory(path: string): boolean {

@@ -1,10 +1,10 @@
 /** What a node says to someone who starts it as they would start rqlite or SQLite. */
-import { match, strictEqual } from "node:assert/strict";
+import { doesNotMatch, match, strictEqual } from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../support/cluster.ts";
-import { dust, dustCommand, freePort, startNode } from "../support/process.ts";
+import { dust, dustCommand, freePort, newDustCommand, startNode } from "../support/process.ts";
 
 function addresses(): string[] {
   return ["-http-addr", `127.0.0.1:${freePort()}`, "-raft-addr", `127.0.0.1:${freePort()}`];
@@ -66,6 +66,66 @@ Deno.test("a joiner without the CA is told the flag, and a joined node names its
     await outputOf(folder, ...join, ...ca),
     /^Node b is in a cluster of 2 \(a, b\); the leader is a\.$/m,
   );
+});
+
+/** Runs a command in a pseudo-terminal until it exits or prints `last`. @returns its output. */
+async function atTerminal(
+  args: readonly string[],
+  { last, ...options }: Deno.CommandOptions & { readonly last?: RegExp } = {},
+): Promise<string> {
+  const command = `exec ${[...dustCommand(), ...args].join(" ")}`;
+  const child = new Deno.Command("script", {
+    ...{ ...options, stdin: "piped", stdout: "piped", signal: AbortSignal.timeout(60_000) },
+    args: ["-qec", command, "/dev/null"],
+  }).spawn();
+  const keys = child.stdin.getWriter();
+  let output = "";
+  for await (const text of child.stdout.pipeThrough(new TextDecoderStream())) {
+    const isNew = last?.test(output) === false;
+    output += text;
+    if (isNew && last?.test(output)) await keys.write(Uint8Array.of(3));
+  }
+  await child.status;
+  await keys.close();
+  return output;
+}
+
+Deno.test("a misspelled command gets a suggestion, and still works as a data directory", async () => {
+  using folder = new TemporaryFolder();
+  const [, http = "", , raft = ""] = addresses();
+  const env = { DUST_HTTP_ADDR: http, DUST_RAFT_ADDR: raft, DUST_ON_DISK: "true" };
+  const options = { cwd: folder.path, env, last: /is ready/ };
+  match(
+    await atTerminal(["stauts"], options),
+    /did you mean dust status\? Starting a node with the new data directory .\/stauts[^]*is ready/,
+  );
+  const again = await atTerminal(["stauts"], options);
+  match(again, /is ready/);
+  doesNotMatch(again, /did you mean/);
+  match(await atTerminal(["shel", "-H", http], options), /did you mean dust shell\?\r\n/);
+});
+
+Deno.test("plain HTTP to a port that serves HTTPS is told so, with a URL that works", async () => {
+  using folder = new TemporaryFolder();
+  strictEqual((await dust("cert", folder.path, "127.0.0.1")).code, 0);
+  const own = folder.file("127.0.0.1");
+  const [, http = "", ...raft] = addresses();
+  const tls = ["--http-cert", `${own}/node.pem`, "--http-key", `${own}/node-key.pem`];
+  const args = ["-http-addr", http, ...raft, ...tls, "--on-disk", folder.file("node")];
+  const node = newDustCommand({ args, stdout: "null", stderr: "null" }).spawn();
+  try {
+    const secure = ["-H", `https://${http}`, "--ca-cert", `${own}/ca.pem`];
+    await eventually(async () => (await dust("status", ...secure)).code === 0, "the node");
+    for (const command of ["shell", "status"]) {
+      match(
+        await atTerminal([command, "-H", http]),
+        new RegExp(`seems to serve HTTPS, not plain HTTP; use -H https://${http}`),
+      );
+    }
+  } finally {
+    node.kill("SIGKILL");
+    await node.status;
+  }
 });
 
 Deno.test("with --log-format json, a node prints only JSON", async () => {

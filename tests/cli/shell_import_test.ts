@@ -1,7 +1,8 @@
-/** `.import` in `dust shell`, as a process, against a real node. */
+/** `.import` and `.export` in `dust shell`, as a process, against a real node. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { waitUntil } from "../limits/process_figures.ts";
 import { dustCommand, newDustCommand, startNode } from "../support/process.ts";
 
 /** Larger scripts take the path of large loads, and exceed what `app` may send. */
@@ -18,7 +19,7 @@ function numberedRows(count: number): string {
   return Array.from({ length: count }, (_, at) => `${at + 1},"two\nlines"\n`).join("");
 }
 
-Deno.test("dust shell .import", async (test) => {
+Deno.test("dust shell .import and .export", async (test) => {
   using folder = new TemporaryFolder();
   const write = (name: string, content: string | Uint8Array): void =>
     Deno.writeFileSync(folder.file(name), Buffer.from(content));
@@ -106,6 +107,72 @@ Deno.test("dust shell .import", async (test) => {
     for (const [, message] of cases) match(output, message);
     strictEqual(await rows("SELECT * FROM absent"), "no such table: absent");
     deepStrictEqual([...Deno.readDirSync(folder.file("tmp"))], []);
+  });
+
+  await test.step("takes options anywhere, and reports what it changed", async () => {
+    const text = 'Stand: 5" Disketten\nZoë;1.234,50;NA;7;-\nAl;7,25;3;8;?\n';
+    write("legacy.csv", Buffer.from(text, "latin1"));
+    const output = await shell(
+      "admin",
+      ".import legacy.csv legacy",
+      ".import --encoding windows-1252 --skip=1 legacy.csv legacy --no-header --delimiter=';' " +
+        "--null - --null ? --text=column4",
+      ".import --encodng x a b",
+      ".import --help",
+    );
+    match(output, /line 2 is not valid UTF-8; set --encoding/);
+    match(output, /imported 2 rows into new table legacy \(CSV with semicolons, windows-1252\)/);
+    match(output, /note: column column3: NA read as NULL in 1 row/);
+    match(output, /did you mean -encoding\?[^]*--no-header +The first row is data/);
+    deepStrictEqual(await rows("SELECT * FROM legacy"), [
+      ["Zoë", 1234.5, null, "7", null],
+      ["Al", 7.25, 3, "8", null],
+    ]);
+  });
+
+  await test.step("exports a query, and a table with a generated column", async () => {
+    const definition = "(a, twice AS (2 * a))";
+    const output = await shell(
+      "admin",
+      `CREATE TABLE "values"${definition}; CREATE TABLE copy${definition};`,
+      'INSERT INTO "values" VALUES (4);',
+      ".export v.JSONL values",
+      ".import v.JSONL copy",
+      `.export "a query.csv" SELECT a, 'x  "y"' AS a FROM "values";`,
+    );
+    match(output, /exported 1 row to v.JSONL\n.*\nnote: column twice is generated/);
+    deepStrictEqual(await rows("SELECT * FROM copy"), [[4, 8]]);
+    strictEqual(
+      Deno.readTextFileSync(folder.file("a query.csv")),
+      '\ufeffa,"a"\r\n4,"x  ""y"""\r\n',
+    );
+  });
+
+  await test.step("a failed or interrupted export leaves the old file, and no other", async () => {
+    Deno.mkdirSync(folder.file("out"));
+    write("out/old.csv", "old");
+    const names = (): string[] =>
+      Array.from(Deno.readDirSync(folder.file("out")), ({ name }) => name);
+    const series = "WITH RECURSIVE c(n) AS (VALUES(1) UNION ALL SELECT n + 1 FROM c) SELECT";
+    const cases = [
+      [`out/old.csv ${series} iif(n < 50000, n, json('{')) FROM c`, /malformed JSON; nothing was/],
+      ["out/old.csv DELETE FROM copy RETURNING a", /neither a table nor one SELECT/],
+      ["out/old.csv absent", /no such table: absent/],
+      ["out/old.xlsx copy", /must end with one of .csv, /],
+      ["missing/new.csv copy", /missing\/new.csv: No such file/],
+    ] as const;
+    const output = await shell("app", ...cases.map(([line]) => `.export ${line}`));
+    for (const [, message] of cases) match(output, message);
+    const args = [...shellArguments("app"), `.export out/old.csv ${series} n FROM c`];
+    const child = newDustCommand({ ...options, stdin: "null", args }).spawn();
+    try {
+      await waitUntil(() => Promise.resolve(names().length > 1), "the unfinished file");
+    } finally {
+      child.kill("SIGINT");
+    }
+    strictEqual((await child.output()).code, 130);
+    deepStrictEqual(names(), ["old.csv"]);
+    strictEqual(Deno.readTextFileSync(folder.file("out/old.csv")), "old");
   });
 
   await test.step("is refused inside a transaction", async () => {

@@ -1,4 +1,4 @@
-/** `dust shell` in a pseudo-terminal against a real node: completion, history and Ctrl-R. */
+/** `dust shell` in a pseudo-terminal against a real node: statements, commands and keys. */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { stripVTControlCharacters } from "node:util";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -28,9 +28,10 @@ class Terminal implements AsyncDisposable {
   #hasExited = false;
 
   constructor(node: TestNode, environment: Record<string, string>) {
-    const shell = `${dustCommand().join(" ")} shell -H 127.0.0.1 -p ${new URL(node.url).port}`;
+    const shell = `${dustCommand().join(" ")} shell -H ${node.url}`;
     this.#child = new Deno.Command("script", {
       args: ["--quiet", "--return", "--command", `stty cols 200; exec ${shell}`, "/dev/null"],
+      cwd: this.#home.path,
       stdin: "piped",
       stdout: "piped",
       env: { ...homeVariables(this.#home.path), TERM: "xterm", ...environment },
@@ -43,6 +44,12 @@ class Terminal implements AsyncDisposable {
     const terminal = new Terminal(node, environment);
     await terminal.#waitFor(PROMPT);
     return terminal;
+  }
+
+  /** The names in the shell's working directory, except hidden ones. */
+  get files(): string[] {
+    return Array.from(Deno.readDirSync(this.#home.path), ({ name }) => name)
+      .filter((name) => !name.startsWith(".")).sort();
   }
 
   /** Sends keys. @returns the output since then, without escape sequences, once it matches. */
@@ -129,6 +136,63 @@ Deno.test(".watch prints each new result, until Ctrl-C or the end of the node", 
   doesNotMatch(await terminal.type(CTRL_C, PROMPT), /ERR!/);
   await terminal.type(".watch SELECT a FROM t\r", "-- index");
   await Promise.all([terminal.type("", /ERR! This node is stopping/), node.stop("SIGTERM")]);
+});
+
+Deno.test("dust shell continues statements, filters the schema and says what it did", async (test) => {
+  await using node = await startNode();
+  await execute(node, "CREATE TABLE z(a)", "CREATE TABLE zoo(b)", "CREATE TABLE other(c)");
+  await using terminal = await Terminal.open(node);
+
+  await test.step("a statement that changes no rows reports none", async () => {
+    match(await terminal.run("INSERT INTO z VALUES (101), (102), (103);"), /3 rows affected/);
+    match(await terminal.run("CREATE TABLE y(a);"), /0 row affected/);
+    match(await terminal.run("DROP TABLE y; CREATE INDEX by_b ON zoo(b);"), /0 row affected/);
+    match(await terminal.run("BEGIN; UPDATE z SET a = a; COMMIT;"), /3 rows affected/);
+  });
+
+  await test.step("a query waits for its semicolon", async () => {
+    for (const line of ["SELECT 1 + a", "FROM z", "", "WHERE a < 103 UNION", "SELECT 7"]) {
+      doesNotMatch(await terminal.type(`${line}\r`, /\n *\.\.\.> $/), /Error|\|/);
+    }
+    match(await terminal.run("ORDER BY 1;"), /\| 7 .*\n\| 102 .*\n\| 103 .*\n\+-/);
+  });
+
+  await test.step("or for the next statement of a script without semicolons", async () => {
+    await terminal.type("SELECT 40 + 1\rSELECT 40 + 2\r.mode\r", /41 [^]*42 [^]*column\n.*> $/);
+  });
+
+  await test.step(".tables, .schema and .indexes take a pattern", async () => {
+    const cases = [
+      [".tables z%", ["z", "zoo"]],
+      [".tables *O", ["zoo"]],
+      [".tables z_o", []],
+      [".schema Z", ["CREATE TABLE z(a)"]],
+      ['.schema "zoo";', ["CREATE TABLE zoo(b)", "CREATE INDEX by_b ON zoo(b)"]],
+      [".indexes z", []],
+    ] as const;
+    for (const [line, expected] of cases) {
+      const cells = [...(await terminal.run(line)).matchAll(/^\| (.*?) +\|$/gm)];
+      deepStrictEqual(cells.slice(1).map(([, text]) => text), expected, line);
+    }
+  });
+
+  await test.step(".dump with the name of a table says that it wrote a file", async () => {
+    match(await terminal.run(".dump z"), /whole database to the file z\nz is also a table/);
+    deepStrictEqual(terminal.files, ["z"]);
+  });
+
+  await test.step(".export shows its progress, and leaves no file after Ctrl-C", async () => {
+    const endless =
+      "WITH RECURSIVE c(n) AS (VALUES(1) UNION ALL SELECT n + 1 FROM c) SELECT n FROM c";
+    await terminal.type(`.export all.csv ${endless}\r`, /exporting, [1-9]\d* rows/);
+    await terminal.type(CTRL_C, /Canceled; nothing was exported\n.*> $/);
+    deepStrictEqual(terminal.files, ["z"]);
+  });
+
+  await test.step("Ctrl-D runs a complete query", async () => {
+    await terminal.type("SELECT 40 + 3\r", "...> ");
+    await terminal.type(CTRL_D, /\| 43 [^]*bye~/);
+  });
 });
 
 Deno.test("dust shell completes tables, columns and dot commands", async (test) => {

@@ -258,7 +258,7 @@ Deno.test("dust shell at a terminal runs every line that is pasted", async () =>
   deepStrictEqual(bodies, ['["INSERT 1;"]', '["INSERT 2;"]', '["INSERT 3;"]']);
 });
 
-Deno.test("dust shell at a terminal runs a write only at its semicolon", async () => {
+Deno.test("dust shell at a terminal runs a statement only at its semicolon", async () => {
   const bodies: string[] = [];
   await using server = startListener(bodies);
   const statements = [
@@ -267,6 +267,8 @@ Deno.test("dust shell at a terminal runs a write only at its semicolon", async (
     "WITH u AS (SELECT 1) DELETE FROM t\nWHERE a IN u;",
     "INSERT INTO t SELECT * FROM u\nWHERE a;",
     "SELECT 1; DELETE FROM t\nWHERE a;",
+    "SELECT a\nFROM t\n\nWHERE b;",
+    // This one runs when the next command begins.
     "SELECT 2",
   ];
   const lines = statements.flatMap((sql) => sql.split("\n")).map((line) => `${line}\r`);

@@ -134,6 +134,12 @@ Deno.test("A running node still starts its threads after an upgrade has replaced
   strictEqual((await status.json()).os.pid, node.pid);
 });
 
+Deno.test("At a terminal, the executable prints nothing about Deno's caches", async () => {
+  const args = ["-qec", `'${EXECUTABLE}' --version`, "/dev/null"];
+  const output = UTF8.decode((await new Deno.Command("script", { args }).output()).stdout);
+  ok(/^dust [^\n]*\n$/.test(output), output);
+});
+
 Deno.test("The executable contains no test library and no source of SQLite", () => {
   ok(BYTES.includes("sqlite_dust_state"));
   const found = [

@@ -12,7 +12,8 @@ export const USER_VARIABLE = "DUST_USER";
 /** Supplies a JWT, which is sent if there is no user. */
 const TOKEN_VARIABLE = "DUST_TOKEN";
 
-const HOST_VARIABLE = /^(?:([a-z]+):)?\/\/(\[[^\]/]+\]|[^:/]+)(?::(\d+))?\/?$/;
+/** `URL` would not tell port 80 or 443 from no port, which means `--port`. */
+const NODE_URL = /^(?:(?:([a-z]+):)?\/\/)?(\[[^\]/]+\]|[^:/@?#]+)(?::([^:/]+))?(\/[^?#]*)?$/i;
 
 const CONNECTION = "Connection";
 
@@ -21,7 +22,7 @@ export const CONNECTION_FLAGS = {
     group: CONNECTION,
     placeholder: "HOST",
     initial: "127.0.0.1",
-    description: "Node to connect to",
+    description: "Node to connect to: a name, HOST:PORT, or a URL such as https://db1:4001",
     aliases: ["H"],
   }),
   "port": textFlag({
@@ -124,7 +125,7 @@ export function connectionOptions(source: Source): ConnectionOptions | string {
   return {
     origins: [`${target.host}:${target.port}`, ...values.alternatives]
       .map((address) => `${target.scheme}://${address}`),
-    prefix: `/${values.prefix.replace(/^\/+|\/+$/g, "")}/`.replace("//", "/"),
+    prefix: `/${target.prefix.replace(/^\/+|\/+$/g, "")}/`.replace("//", "/"),
     ...sender,
     timeoutMs: values["http-timeout"],
     isUnverified: values.insecure,
@@ -156,28 +157,32 @@ interface Target {
   readonly scheme: string;
   readonly host: string;
   readonly port: string;
+  readonly prefix: string;
 }
 
 /** The host variable applies only if none of --host, --port and --scheme is given. */
 function targetOf({ values, given, environment }: Source): Target | string {
-  let { scheme, host, port }: Target = values;
   const name = environment["DUST_HOST"] ? "DUST_HOST" : "RQLITE_HOST";
   const variable = environment[name] ?? "";
-  const isGiven = given.has("host") || given.has("port") || given.has("scheme");
-  if (variable !== "" && !isGiven) {
-    const match = HOST_VARIABLE.exec(variable);
-    if (match === null) return `Variable ${name} must look like http://host:4001, not ${variable}`;
-    scheme = match[1] ?? scheme;
-    host = match[2] ?? host;
-    port = match[3] ?? port;
-  }
+  const isVariable = variable !== "" && !["host", "port", "scheme"].some((each) => given.has(each));
+  const text = isVariable ? variable : values.host;
+  const source = isVariable ? `Variable ${name}` : "Flag --host";
+  if (text.includes("@")) return `${source} must not contain credentials; set ${USER_VARIABLE}`;
+  const isBareIpv6 = /^[^/[]*:[^/]*:[^/]*$/.test(text);
+  const match = NODE_URL.exec(isBareIpv6 ? `[${text}]` : text);
+  if (match === null) return `${source} must look like http://host:4001, not ${text}`;
+  const [, urlScheme, host = "", urlPort, path = "/"] = match;
+  const scheme = urlScheme?.toLowerCase() ?? values.scheme;
+  const port = urlPort ?? values.port;
+  const conflict = (["scheme", "port"] as const).find((flag) =>
+    given.has(flag) && values[flag] !== { scheme, port }[flag]
+  );
+  if (conflict !== undefined) return `Flag --${conflict} contradicts --host ${text}`;
+  const prefix = given.has("prefix") ? values.prefix : path;
   if (scheme !== "http" && scheme !== "https") return `Scheme must be http or https, not ${scheme}`;
   if (!/^\d{1,5}$/.test(port) || Number(port) > 65_535) {
     return `Port must be a number up to 65535, not ${port}`;
   }
-  // One colon means host:port. Two or more mean an IPv6 address.
-  if (/\/|^[^:]*:[^:]*$/.test(host)) {
-    return `Host must be a name or an address, not ${host}; use -p for the port, -s for the scheme`;
-  }
-  return { scheme, host: host.includes(":") && !host.startsWith("[") ? `[${host}]` : host, port };
+  if (!URL.canParse(`http://${host}`)) return `${source} has an invalid host name: ${host}`;
+  return { scheme, host, port, prefix };
 }

@@ -195,6 +195,14 @@ export class NodeClient {
     }
     if (error.name === "AbortError") return new CanceledError(`Canceled${mayHaveHappened}`);
     if (error instanceof ClientError || !(error instanceof TypeError)) return error;
+    // A TLS server responds to plain HTTP with an alert, which is no status line.
+    const origin = request.origin ?? this.#origin();
+    if (
+      origin.startsWith("http:") && /invalid HTTP version|Expected HTTP\//.test(messageOf(error))
+    ) {
+      const secure = origin.replace("http:", "https:");
+      return new ClientError(`${origin} seems to serve HTTPS, not plain HTTP; use -H ${secure}`);
+    }
     return new ClientError(`No response: ${messageOf(error)}${mayHaveHappened}`);
   }
 }

@@ -69,9 +69,9 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
       await (await import("./import_command.ts")).importFile(session, argument),
   }],
   ["indexes", {
-    usage: "",
-    help: "Show the indexes",
-    run: schemaQuery('SELECT sql FROM sqlite_master WHERE type="index"'),
+    usage: "[PATTERN]",
+    help: "Show the indexes, or those of the matching tables",
+    run: schemaQuery((only) => `SELECT sql FROM sqlite_master WHERE type='index'${only}`),
   }],
   ["leader", { usage: "", help: "Show the leader", run: leader }],
   ["mode", {
@@ -103,9 +103,11 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
   }],
   ["running", { usage: "", help: "Show the running long write", run: runningWrite }],
   ["schema", {
-    usage: "[NAME]",
-    help: "Show the schema, or that of one table; % in NAME matches any text",
-    run: schema,
+    usage: "[PATTERN]",
+    help: "Show the schema, or that of the matching tables",
+    run: schemaQuery((only) =>
+      `SELECT sql FROM sqlite_master WHERE sql IS NOT NULL${only} ORDER BY rowid ASC`
+    ),
   }],
   ["show", { usage: "", help: "Show the settings of this shell", run: show }],
   ["settime", {
@@ -131,10 +133,10 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     run: systemDump,
   }],
   ["tables", {
-    usage: "",
-    help: "Show the tables and views",
-    run: schemaQuery(
-      "SELECT name FROM sqlite_master WHERE type IN ('table','view') ORDER BY name ASC",
+    usage: "[PATTERN]",
+    help: "Show the tables and views; % or * in PATTERN matches any text",
+    run: schemaQuery((only) =>
+      `SELECT name FROM sqlite_master WHERE type IN ('table','view')${only} ORDER BY name ASC`
     ),
   }],
   ["timer", toggle("Show how long statements took", "timer")],
@@ -245,17 +247,15 @@ function show(session: ShellSession): void {
   );
 }
 
-function schemaQuery(sql: string): Run {
-  return async (session) => session.printTable(await session.query(sql));
-}
-
-/** A table's schema includes its indexes and triggers. */
-async function schema(session: ShellSession, argument: string): Promise<void> {
-  const name = singleArgument(argument.replace(/;$/, ""));
-  const pattern = `'${name.replaceAll("'", "''").replace(/[_\\]/g, "\\$&")}' ESCAPE '\\'`;
-  const only = name === "" ? "" : ` AND (name LIKE ${pattern} OR tbl_name LIKE ${pattern})`;
-  const sql = `SELECT sql FROM sqlite_master WHERE sql IS NOT NULL${only} ORDER BY rowid ASC`;
-  session.printTable(await session.query(sql));
+/** @param sql gets the condition for the pattern. A table's indexes and triggers match with it. */
+function schemaQuery(sql: (only: string) => string): Run {
+  return async (session, argument) => {
+    const name = singleArgument(argument.replace(/;$/, "").trimEnd());
+    const like = name.replaceAll("'", "''").replace(/[_\\]/g, "\\$&").replaceAll("*", "%");
+    const pattern = `'${like}' ESCAPE '\\'`;
+    const only = name === "" ? "" : ` AND (name LIKE ${pattern} OR tbl_name LIKE ${pattern})`;
+    session.printTable(await session.query(sql(only)));
+  };
 }
 
 function tree(path: string): Run {
@@ -342,27 +342,38 @@ async function dump(session: ShellSession, argument: string): Promise<void> {
   const [name = "", ...words] = splitArguments(argument);
   const file = expandHome(name);
   const tables = words.join(" ");
-  if (tables !== "") await requireTables(session, tables.split(","));
+  // In the sqlite3 shell, the argument of `.dump` is a table.
+  const mayBeTable = tables === "" && !/[./]/.test(name);
+  const known = tables !== "" || mayBeTable ? await tableNames(session) : undefined;
+  if (known !== undefined) requireTables(tables.split(","), known);
   const only = tables === "" ? "" : `&tables=${encodeURIComponent(tables)}`;
   await download(session, { request: { method: "GET", path: `db/backup?fmt=sql${only}` }, file });
   session.print("SQL text file written successfully\n");
+  session.print(`wrote ${tables === "" ? "the whole database" : tables} to the file ${name}\n`);
+  if (mayBeTable && known?.some((each) => each.toLowerCase() === name.toLowerCase())) {
+    session.print(`${name} is also a table; to dump only that table, use .dump FILE ${name}\n`);
+  }
 }
 
 /**
  * Rejects unknown tables, which the node would silently skip. Otherwise a file name that contains a
  * space would be split into a file and a table name, and produce an empty dump.
  */
-async function requireTables(session: ShellSession, names: readonly string[]): Promise<void> {
+function requireTables(names: readonly string[], known: readonly string[]): void {
+  const missing = names.map((name) => name.trim()).find((name) =>
+    name !== "" && !known.includes(name)
+  );
+  if (missing !== undefined) throw new ClientError(`no such table: ${missing}`);
+}
+
+/** undefined for a user who has the backup permission but lacks the query permission. */
+async function tableNames(session: ShellSession): Promise<string[] | undefined> {
   try {
     const { rows } = await session.query("SELECT name FROM sqlite_master WHERE type='table'");
-    const known = new Set(rows.map(([name]) => plainText(name)));
-    const missing = names.map((name) => name.trim()).find((name) =>
-      name !== "" && !known.has(name)
-    );
-    if (missing !== undefined) throw new ClientError(`no such table: ${missing}`);
+    return rows.map(([name]) => plainText(name));
   } catch (error) {
-    // A user with the backup permission may lack the query permission.
-    if (!(error instanceof PermissionError)) throw error;
+    if (error instanceof PermissionError) return undefined;
+    throw error;
   }
 }
 

@@ -58,20 +58,36 @@ Deno.test("parseShellOptions() reads RQLITE_HOST unless the command line names t
   strictEqual(origin("", "//[::1]:7"), "http://[::1]:7");
   strictEqual(origin("-p 9", "//db:5001"), "http://127.0.0.1:9");
   strictEqual(optionsOf("", { RQLITE_HOST: "//a", DUST_HOST: "//b" }).origins[0], "http://b:4001");
-  ok(refusalOf("", { RQLITE_HOST: "db:5001" }).startsWith("Variable RQLITE_HOST must look like"));
+  ok(refusalOf("", { RQLITE_HOST: "http:///" }).startsWith("Variable RQLITE_HOST must look like"));
   strictEqual(optionsOf("", { RQLITE_HISTFILESIZE: "7" }).historyLinesMax, 7);
   strictEqual(optionsOf("", { RQLITE_HISTFILESIZE: "x" }).historyLinesMax, 100);
+});
+
+Deno.test("parseShellOptions() takes a URL as the host", () => {
+  const cases = [
+    ["-H https://db1:443/dust", "https://db1:443/dust/"],
+    ["-H HTTP://db1/", "http://db1:4001/"],
+    ["-H https://db1 -p 5001 -P x", "https://db1:5001/x/"],
+    ["-H db1:5001 -s https", "https://db1:5001/"],
+    ["-H http://[::1]:5001", "http://[::1]:5001/"],
+    ["-H ::1", "http://[::1]:4001/"],
+  ] as const;
+  for (const [line, url] of cases) {
+    const { origins, prefix } = optionsOf(line);
+    strictEqual(origins[0] + prefix, url);
+  }
 });
 
 Deno.test("parseShellOptions() rejects invalid options with a one-sentence error", () => {
   strictEqual(refusalOf("-x"), "Unknown flag: -x");
   strictEqual(refusalOf("SELECT -p 1"), "Options must come before the SQL: -p");
   strictEqual(refusalOf("-s ftp"), "Scheme must be http or https, not ftp");
-  for (const host of ["db1:4001", "http://db1"]) {
-    const text =
-      `Host must be a name or an address, not ${host}; use -p for the port, -s for the scheme`;
-    strictEqual(refusalOf(`-H ${host}`), text);
-  }
+  strictEqual(refusalOf("-H ftp://db1"), "Scheme must be http or https, not ftp");
+  strictEqual(refusalOf("-H db1:5001 -p 1"), "Flag --port contradicts --host db1:5001");
+  strictEqual(
+    refusalOf("-H http://me:secret@db1"),
+    "Flag --host must not contain credentials; set DUST_USER",
+  );
   strictEqual(refusalOf("-p http"), "Port must be a number up to 65535, not http");
   strictEqual(refusalOf("-p 65536"), "Port must be a number up to 65535, not 65536");
   strictEqual(

@@ -5,6 +5,7 @@
  * script has a transaction open.
  */
 import type { ExistingColumn } from "../../import/import_script.ts";
+import { mainKeyword } from "../../sql_text/statements.ts";
 import { controlOf } from "../../sql_text/transaction_scope.ts";
 import { ClientError } from "../client/client_error.ts";
 import type { ProgressLine } from "../client/progress_line.ts";
@@ -66,6 +67,8 @@ export type DotCommandRunner = (session: ShellSession, line: string) => Promise<
 /** SQLite's error for a truncated statement. No part of that statement has been executed. */
 const INCOMPLETE = "incomplete input";
 
+const CHANGES_ROWS = /^(?:INSERT|REPLACE|UPDATE|DELETE)$/;
+
 /** Maximum length of an input line that is quoted in an error message. */
 const QUOTED_CHARACTERS_MAX = 200;
 
@@ -117,7 +120,7 @@ export class ShellSession {
     readonly runDotCommand: DotCommandRunner;
     /** Whether to stop at the first failed line. */
     readonly bails: boolean;
-    /** Whether `runLine` gets its lines from a terminal, where a write needs a semicolon to run. */
+    /** Whether `runLine` gets its lines from a terminal, where a statement waits for its semicolon. */
     readonly isInteractive: boolean;
     /** By default errors go to standard output, as in rqlite's shell, except in the mode `csv`. */
     readonly hasErrorsOnStderr?: boolean;
@@ -156,7 +159,8 @@ export class ShellSession {
    * @returns false if the shell should exit.
    */
   async runLine(input: string, peek: PeekLine = () => undefined): Promise<boolean> {
-    await this.#reportingFailure(() => this.#runLine(input, peek));
+    await this.#runWaitingQuery(input);
+    if (!this.#isStopped) await this.#reportingFailure(() => this.#runLine(input, peek));
     return !this.#isStopped;
   }
 
@@ -188,6 +192,7 @@ export class ShellSession {
 
   /** Called at end of input and at exit. Rolls back an open transaction. */
   async close(): Promise<void> {
+    await this.#runWaitingQuery(undefined);
     this.endStatement();
     await this.#endTransaction("the input");
     await this.#reportingFailure(() => this.#sql.sendHeldPragma());
@@ -263,9 +268,13 @@ export class ShellSession {
         if (!await this.#runDotCommand(this, line)) this.#hasExited = true;
       } else if (line !== "") this.#hasExited = true;
     } finally {
-      if (this.#hasUsedOnceFile) this.settings.onceFile = undefined;
-      this.#hasUsedOnceFile = false;
+      this.#releaseOnceFile();
     }
+  }
+
+  #releaseOnceFile(): void {
+    if (this.#hasUsedOnceFile) this.settings.onceFile = undefined;
+    this.#hasUsedOnceFile = false;
   }
 
   async #runSqlLine(line: string, peek: PeekLine): Promise<void> {
@@ -273,8 +282,25 @@ export class ShellSession {
     statement.add(line);
     this.#unfinished = statement;
     // The user may still be about to type a WHERE clause.
-    if (this.#input.isInteractive && statement.mayContinue && statement.mayWrite) return;
-    if (!statement.isDone(statement.mayContinue ? await peek() : undefined)) return;
+    if (this.#input.isInteractive && statement.mayContinue) return;
+    if (statement.isDone(statement.mayContinue ? await peek() : undefined)) {
+      await this.#runStatement(statement);
+    }
+  }
+
+  /**
+   * At a terminal, a query without a semicolon still runs once the next statement or command
+   * begins, or the input ends, so that a pasted script needs none. A write never does.
+   */
+  async #runWaitingQuery(nextLine: string | undefined): Promise<void> {
+    const statement = this.#unfinished;
+    if (!this.#input.isInteractive || statement?.mayContinue !== true) return;
+    if (statement.mayWrite || statement.hasTerminator || !statement.isDone(nextLine)) return;
+    await this.#reportingFailure(() => this.#runStatement(statement));
+    this.#releaseOnceFile();
+  }
+
+  async #runStatement(statement: ShellStatement): Promise<void> {
     this.#unfinished = undefined;
     if (statement.isEmpty) return;
     const { parts } = statement;
@@ -328,7 +354,9 @@ export class ShellSession {
   ): Promise<boolean> {
     const message = errorOf(result);
     if (message === undefined) {
-      if (part === undefined || controlOf(part.sql) === undefined) this.#printResult(result);
+      const last = (part === undefined ? statement.parts : [part])
+        .findLast(({ sql }) => controlOf(sql) === undefined);
+      if (part === undefined || last !== undefined) this.#printResult(result, last);
     } else if (message === INCOMPLETE && !statement.hasTerminator) this.#unfinished = statement;
     else {
       this.#printFailure(`Error: ${message}\n`);
@@ -394,7 +422,7 @@ export class ShellSession {
     else this.print(text);
   }
 
-  #printResult(result: Json): void {
+  #printResult(result: Json, part: StatementPart | undefined): void {
     const seconds = this.settings.timer
       ? Number(plainText(memberOf(result, "time"))) || 0
       : undefined;
@@ -404,7 +432,9 @@ export class ShellSession {
       if (seconds !== undefined) this.printResult(`Run Time: ${seconds.toFixed(6)} seconds\n`);
       return;
     }
-    const rows = plainText(memberOf(result, "rows_affected")) || "0";
+    // After other statements, SQLite repeats the count of the last one that changed rows.
+    const hasCount = CHANGES_ROWS.test(mainKeyword(part?.sql ?? ""));
+    const rows = (hasCount && plainText(memberOf(result, "rows_affected"))) || "0";
     const took = seconds === undefined ? "" : ` (${seconds.toFixed(6)} sec)`;
     this.printResult(`${rows} row${Number(rows) > 1 ? "s" : ""} affected${took}\n`);
     if (this.settings.changes) {

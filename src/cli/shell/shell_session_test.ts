@@ -173,7 +173,7 @@ Deno.test(".tables, .indexes and .schema query at the session's level", async ()
   deepStrictEqual(sent, [
     'POST db/query?level=strong&blob_array ["SELECT name FROM sqlite_master WHERE ' +
     `type IN ('table','view') ORDER BY name ASC"]`,
-    'POST db/query?level=strong&blob_array ["SELECT sql FROM sqlite_master WHERE type=\\"index\\""]',
+    `POST db/query?level=strong&blob_array ["SELECT sql FROM sqlite_master WHERE type='index'"]`,
     'POST db/query?level=strong&blob_array ["SELECT sql FROM sqlite_master WHERE sql IS NOT ' +
     'NULL ORDER BY rowid ASC"]',
   ]);
@@ -299,6 +299,7 @@ Deno.test(".backup, .dump, .restore, .boot, .read and .output use files", async 
     strictEqual(
       printed().replace(/none: .*\n/, "none: ...\n"),
       "backup file written successfully\nSQL text file written successfully\n" +
+        `wrote t,u to the file ${folder}/d\n` +
         "ERR! no such table: dump.sql\n" +
         "Node booted successfully.\nlast inserted ID: 4\nrows affected: 1\n" +
         "Database restored successfully.\nDatabase restored successfully.\n" +
@@ -330,7 +331,7 @@ Deno.test(".dump of some tables needs no permission to query", async () => {
   try {
     const { session, printed } = script([401, ""], "CREATE TABLE t(a);");
     await session.runLine(`.dump ${file} t`);
-    strictEqual(printed(), "SQL text file written successfully\n");
+    strictEqual(printed(), `SQL text file written successfully\nwrote t to the file ${file}\n`);
     strictEqual(await Deno.readTextFile(file), "CREATE TABLE t(a);");
   } finally {
     await Deno.remove(file);
