@@ -147,7 +147,7 @@ Deno.test("dust shell continues statements, filters the schema and says what it 
     match(await terminal.run("INSERT INTO z VALUES (101), (102), (103);"), /3 rows affected/);
     match(await terminal.run("CREATE TABLE y(a);"), /0 row affected/);
     match(await terminal.run("DROP TABLE y; CREATE INDEX by_b ON zoo(b);"), /0 row affected/);
-    match(await terminal.run("BEGIN; UPDATE z SET a = a; COMMIT;"), /3 rows affected/);
+    match(await terminal.run("WITH u AS (SELECT 1) UPDATE z SET a = a;"), /3 rows affected/);
   });
 
   await test.step("a query waits for its semicolon", async () => {

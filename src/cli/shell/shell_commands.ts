@@ -179,11 +179,17 @@ export function dotCommandNames(): readonly string[] {
   return [...COMMANDS.keys()].map((name) => `.${name}`);
 }
 
-function helpText(): string {
-  const lines = [...COMMANDS].map(([name, { usage, help }]) =>
-    `${`.${name} ${usage}`.padEnd(26)} ${help}\n`
+/** The help text of each command, by its name and arguments. */
+export function dotCommandUsages(): ReadonlyMap<string, string> {
+  return new Map(
+    Array.from(COMMANDS, ([name, { usage, help }]) => [`.${name} ${usage}`.trimEnd(), help]),
   );
-  return lines.join("");
+}
+
+function helpText(): string {
+  return Array.from(dotCommandUsages(), ([usage, help]) => `${usage.padEnd(26)} ${help}\n`).join(
+    "",
+  );
 }
 
 type Switch = "blobArray" | "changes" | "forceWrites" | "headers" | "timer";

@@ -354,9 +354,9 @@ export class ShellSession {
   ): Promise<boolean> {
     const message = errorOf(result);
     if (message === undefined) {
-      const last = (part === undefined ? statement.parts : [part])
-        .findLast(({ sql }) => controlOf(sql) === undefined);
-      if (part === undefined || last !== undefined) this.#printResult(result, last);
+      if (part === undefined || controlOf(part.sql) === undefined) {
+        this.#printResult(result, part ?? statement.parts.at(-1));
+      }
     } else if (message === INCOMPLETE && !statement.hasTerminator) this.#unfinished = statement;
     else {
       this.#printFailure(`Error: ${message}\n`);

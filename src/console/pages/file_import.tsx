@@ -16,6 +16,7 @@ import type { PageProps } from "./page.ts";
 
 export function FileImport({ may, schema, onChanged }: PageProps): VNode {
   const [chosen, setChosen] = useState<File>();
+  const [choiceCount, setChoiceCount] = useState(0);
   const [options, setOptions] = useState<ImportOptions>({});
   const [table, setTable] = useState("");
   const job = useJob();
@@ -30,6 +31,9 @@ export function FileImport({ may, schema, onChanged }: PageProps): VNode {
   const notes = file === undefined ? [] : notesOf(file, target);
   const choose = (next: File | undefined): void => {
     setChosen(next);
+    // The options of one file, such as lines to skip, would lose rows of the next.
+    setOptions({});
+    setChoiceCount(choiceCount + 1);
     if (next !== undefined) setTable(next.name.replace(/\.[^.]*$/, ""));
     // Clears the outcome of the previous import.
     job.start(() => Promise.resolve(""));
@@ -60,7 +64,9 @@ export function FileImport({ may, schema, onChanged }: PageProps): VNode {
         disabled={job.isRunning}
         onChange={({ currentTarget }) => choose(currentTarget.files?.[0])}
       />
-      <ImportOptionFields isDisabled={job.isRunning} onChange={setOptions} />
+      {chosen && (
+        <ImportOptionFields key={choiceCount} isDisabled={job.isRunning} onChange={setOptions} />
+      )}
       {chosen && scanned === undefined && (
         <p class="bar" role="status">
           <progress /> Reading the file…
