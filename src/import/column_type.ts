@@ -16,6 +16,8 @@ export interface ColumnType {
   readonly isFormatted: boolean;
   /** A value whose marks were, or might be, separators of thousands. */
   readonly grouped: string | undefined;
+  /** The first of a few values that make a column of numbers TEXT, such as `12 kg` or `Total`. */
+  readonly stray?: string | undefined;
 }
 
 /** No leading zero or plus sign, and at most 15 digits: other digit strings are identifiers. */
@@ -36,6 +38,9 @@ const DIGITS_MAX = 17;
 /** How R, pandas, spreadsheets and databases write a missing number. */
 const MISSING = /^(?:NA|na|#?N\/A|n\/a|N\/a|<NA>|NULL|Null|null|NaN|nan|None|\\N)$/;
 
+/** A column with more texts than this is meant to be text. */
+const STRAYS_MAX = 10;
+
 export class TypeInference {
   readonly #reader: Pick<TableReader, "typing" | "delimiter">;
   /** The decimal marks with which every value so far is a number. */
@@ -48,6 +53,8 @@ export class TypeInference {
   readonly #types = new Set<ColumnType["type"]>();
   readonly #missingWords = new Set<string>();
   #missingCount = 0;
+  #numberCount = 0;
+  readonly #strays: string[] = [];
   #hasBigInteger = false;
   #hasExponent = false;
   #hasBareFraction = false;
@@ -65,6 +72,7 @@ export class TypeInference {
   add(value: Cell): void {
     if (value === null) return;
     if (typeof value === "string") return this.#addText(value);
+    this.#numberCount++;
     if (typeof value === "object") this.#types.add(value.type);
     else if (typeof value === "number") {
       this.#types.add(Number.isSafeInteger(value) ? "INTEGER" : "REAL");
@@ -80,7 +88,13 @@ export class TypeInference {
       const [only = "TEXT"] = types;
       return { ...TEXT_COLUMN, type: types.size > 1 ? "" : only, isExact: true };
     }
-    if (types.has("TEXT") || (this.#hasBigInteger && types.has("REAL"))) return TEXT_COLUMN;
+    if (types.has("TEXT")) {
+      const { length } = this.#strays;
+      if (length > STRAYS_MAX || length >= this.#numberCount) return TEXT_COLUMN;
+      // Digits such as 01234 are text on purpose.
+      return { ...TEXT_COLUMN, stray: this.#strays.find((text) => !/^\+?\d*$/.test(text)) };
+    }
+    if (this.#hasBigInteger && types.has("REAL")) return TEXT_COLUMN;
     const missing = { count: this.#missingCount, words: [...this.#missingWords] };
     if (types.size === 0) return { ...TEXT_COLUMN, missing };
     const decimalMark = this.#decimalMark();
@@ -103,14 +117,19 @@ export class TypeInference {
   }
 
   #addText(value: string): void {
-    if (this.#types.has("TEXT")) return;
+    if (this.#strays.length > STRAYS_MAX) return;
     const { typing } = this.#reader;
     const text = value.trim();
-    if (typing === "fields" && this.#addNumber(text)) this.#types.add("INTEGER");
-    else if (typing !== "exact" && MISSING.test(text)) {
+    if (typing === "fields" && this.#addNumber(text)) {
+      this.#types.add("INTEGER");
+      this.#numberCount++;
+    } else if (typing !== "exact" && MISSING.test(text)) {
       this.#missingCount++;
       this.#missingWords.add(text);
-    } else this.#types.add("TEXT");
+    } else {
+      this.#types.add("TEXT");
+      this.#strays.push(text.slice(0, 40));
+    }
   }
 
   /** @returns whether `text` is a number with a decimal mark that fits the earlier values. */

@@ -95,7 +95,7 @@ export async function* importStatements(
  */
 export function importNotes(file: TableFile, target: ImportTarget): string[] {
   const notes = pairColumns(file, target).flatMap((pair) => {
-    const { column: { type, missing, grouped, decimalMark }, existing } = pair;
+    const { column: { type, missing, grouped, stray, decimalMark }, existing } = pair;
     const { name } = existing ?? pair.column;
     if (existing?.isGenerated) return [`column ${name} is generated, so its values are ignored`];
     const texts: string[] = [];
@@ -107,6 +107,9 @@ export function importNotes(file: TableFile, target: ImportTarget): string[] {
       texts.push(`${grouped} read as ${Number(numberText(grouped, decimalMark))}`);
     } else if (grouped !== undefined && type === "TEXT" && !hasTextAffinity(existing)) {
       texts.push(`${grouped} is ambiguous and read as text; for numbers, set --decimal to . or ,`);
+    }
+    if (stray !== undefined && !hasTextAffinity(existing)) {
+      texts.push(`"${stray}" is text among numbers; if it means no value, set --null to it`);
     }
     return texts.map((text) => `column ${name}: ${text}`);
   });

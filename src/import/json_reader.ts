@@ -55,7 +55,7 @@ function parseObject(text: string, line: number): object {
     value = JSON.parse(text, MAY_LOSE_DIGITS.test(text) ? keepDigits : undefined);
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause;
-    const reason = cause.message.replace(/ \(line \d+ column \d+\)/, "");
+    const reason = cause.message.replace(/ \(line \d+ column \d+\)/, "").replace(/\s+/g, " ");
     throw new FormatError(`line ${line} is not a complete JSON object: ${reason}`, { cause });
   }
   if (typeof value !== "object" || value === null || Array.isArray(value) || isExact(value)) {

@@ -223,6 +223,13 @@ Deno.test("NA and separators stay in a table's TEXT column, and what changes is 
   ]);
 });
 
+Deno.test("a stray value that makes a column of numbers TEXT is reported", async () => {
+  const file = await scan("a,zip,name\n-,01234,x\n1,10115,y\n2,20095,3\n");
+  deepStrictEqual(importNotes(file, targetOf()), [
+    'column a: "-" is text among numbers; if it means no value, set --null to it',
+  ]);
+});
+
 Deno.test("a repeated name is numbered, and a header with a number is reported", async () => {
   const file = await scan("a,A,a_2,a\nw,x,y,z\n");
   strictEqual(columnsOf(file), "a TEXT, A_3 TEXT, a_2 TEXT, a_4 TEXT");

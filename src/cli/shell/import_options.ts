@@ -49,7 +49,7 @@ export function parseImportArguments(argument: string): ImportArguments | string
 }
 
 /** Each parse needs its own table, because `--null` collects its values. */
-function importFlags() {
+export function importFlags() {
   const nullTexts: string[] = [];
   const nullFlag: Flag<readonly string[]> = {
     ...textFlag({ group, placeholder: "TEXT", description: "Read TEXT as NULL; may be repeated" }),
