@@ -3,7 +3,7 @@ import { deepStrictEqual, doesNotMatch, match, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import fc from "fast-check";
 import { quoteName } from "../../src/base/quote_name.ts";
-import { testSeed } from "../../src/base/testing/seed.ts";
+import { assertProperty } from "../../src/base/testing/property.ts";
 import { createClient } from "../../src/cli/client/node_client.ts";
 import { runDotCommand } from "../../src/cli/shell/shell_commands.ts";
 import { ShellSession } from "../../src/cli/shell/shell_session.ts";
@@ -152,6 +152,6 @@ Deno.test("random tables are equal in value and type after .export and .import",
         deepStrictEqual(await contents(target), expected);
       }
     });
-    await test.step(format, () => fc.assert(property, { seed: testSeed(), numRuns: TABLE_COUNT }));
+    await test.step(format, () => assertProperty(property, { numRuns: TABLE_COUNT }));
   }
 });

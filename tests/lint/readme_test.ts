@@ -6,7 +6,7 @@ import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { FLAGS_PAGE, generateFlagsPage, helpToMarkdown } from "../../scripts/flags_page.ts";
-import { importFlags } from "../../src/cli/shell/import_options.ts";
+import { IMPORT_FLAGS } from "../../src/cli/shell/import_options.ts";
 import {
   EXAMPLE_PAGES,
   PAGES,
@@ -88,7 +88,7 @@ Deno.test(`${FLAGS_PAGE} matches the flag definitions`, async () => {
 Deno.test("README.md and docs/: every flag of dust exists", () => {
   const flagsIn = (text: string): string[] => text.match(/--[a-z][a-z-]+/g) ?? [];
   const defined = new Set((readPage(FLAGS_PAGE).match(/^\| `[^`]+/gm) ?? []).flatMap(flagsIn));
-  for (const name of Object.keys(importFlags())) defined.add(`--${name}`);
+  for (const name of Object.keys(IMPORT_FLAGS)) defined.add(`--${name}`);
   const used = PAGES.filter((page) => page !== FLAGS_PAGE).flatMap((page) => {
     const pattern = CONTRIBUTOR_PAGES.has(page) ? /^dust .*/gm : /`--[a-z-]+|^dust .*/gm;
     return (readPage(page).match(pattern) ?? []).flatMap(flagsIn).map((flag) => ({ page, flag }));

@@ -40,7 +40,8 @@ export async function exportFile(session: ShellSession, argument: string): Promi
     });
   } catch (error) {
     if (error instanceof CanceledError) throw new ClientError("Canceled; nothing was exported");
-    throw error;
+    if (!(error instanceof ClientError)) throw error;
+    throw new ClientError(`${error.message}; nothing was exported`, { cause: error });
   } finally {
     session.progress?.stop();
   }
@@ -73,7 +74,7 @@ async function* fileChunks(
   for await (const line of lines) {
     const entry = parseEntry(line);
     if ("error" in entry) {
-      throw new ClientError(`${withoutErrorPrefix(entry.error.message)}; nothing was exported`);
+      throw new ClientError(withoutErrorPrefix(entry.error.message));
     }
     if (entry.type === "step_begin") {
       writer = tableWriter(format, entry.cols.map(({ name }) => name));
@@ -87,7 +88,7 @@ async function* fileChunks(
     text = "";
   }
   if (!isComplete || writer === undefined) {
-    throw new ClientError("the response ended before the last row; nothing was exported");
+    throw new ClientError("the response ended before the last row");
   }
   yield encoder.encode(text + writer.end);
 }

@@ -15,12 +15,57 @@ export interface ImportArguments {
 const USAGE = "usage: .import FILE TABLE [OPTIONS]";
 const group = "Options";
 
+const TEXT_FLAG: Flag<NonNullable<ImportOptions["textColumns"]>> = {
+  ...switchFlag({ group, description: "Read all columns as text; with --text=A,B, only those" }),
+  defaultValue: [],
+  parse: (text) => text === "true" ? "all" : text.split(",").map((name) => name.trim()),
+};
+
+export const IMPORT_FLAGS = {
+  "encoding": textFlag({
+    group,
+    placeholder: "NAME",
+    description: "The file's encoding, such as windows-1252 or shift_jis",
+  }),
+  "delimiter": textFlag({
+    group,
+    placeholder: "TEXT",
+    description: "What separates the fields; \\t is a tab",
+  }),
+  "no-header": switchFlag({ group, description: "The first row is data" }),
+  "skip": countFlag({
+    group,
+    initial: 0,
+    defaultText: "",
+    description: "Ignore the first N lines",
+  }),
+  "null": textFlag({
+    group,
+    placeholder: "TEXT",
+    description: "Read TEXT as NULL; may be repeated",
+  }),
+  "text": TEXT_FLAG,
+  "decimal": choiceFlag({
+    group,
+    choices: [".", ","],
+    initial: ".",
+    defaultText: "",
+    description: "The decimal mark, for numbers such as 1,234",
+  }),
+} as const;
+
 /** @returns the help text for `--help`. @throws {ClientError} */
 export function parseImportArguments(argument: string): ImportArguments | string {
   const words = splitArguments(argument);
   // A file or table name may begin with a dash.
   const hasOptions = words.length !== 2 || words.some((word) => word.startsWith("--"));
-  const flags = importFlags();
+  // The parser keeps only the last value of a flag.
+  const nullTexts: string[] = [];
+  const collect = (text: string): string => {
+    nullTexts.push(text);
+    return text;
+  };
+  const flags = { ...IMPORT_FLAGS, null: { ...IMPORT_FLAGS.null, parse: collect } };
   const parsed = parseFlags(flags, {
     argv: hasOptions ? words : ["--", ...words],
     environment: {},
@@ -41,55 +86,9 @@ export function parseImportArguments(argument: string): ImportArguments | string
     delimiter: given.has("delimiter") ? values.delimiter : undefined,
     hasNoHeader: values["no-header"],
     skipLines: given.has("skip") ? values.skip : undefined,
-    nullTexts: values.null,
+    nullTexts,
     textColumns: values.text,
     decimalMark: given.has("decimal") ? values.decimal : undefined,
   };
   return { path, table, options };
-}
-
-/** Each parse needs its own table, because `--null` collects its values. */
-export function importFlags() {
-  const nullTexts: string[] = [];
-  const nullFlag: Flag<readonly string[]> = {
-    ...textFlag({ group, placeholder: "TEXT", description: "Read TEXT as NULL; may be repeated" }),
-    defaultValue: nullTexts,
-    parse: (text) => {
-      nullTexts.push(text);
-      return nullTexts;
-    },
-  };
-  const textColumnsFlag: Flag<NonNullable<ImportOptions["textColumns"]>> = {
-    ...switchFlag({ group, description: "Read all columns as text; with --text=A,B, only those" }),
-    defaultValue: [],
-    parse: (text) => text === "true" ? "all" : text.split(",").map((name) => name.trim()),
-  };
-  return {
-    "encoding": textFlag({
-      group,
-      placeholder: "NAME",
-      description: "The file's encoding, such as windows-1252 or shift_jis",
-    }),
-    "delimiter": textFlag({
-      group,
-      placeholder: "TEXT",
-      description: "What separates the fields; \\t is a tab",
-    }),
-    "no-header": switchFlag({ group, description: "The first row is data" }),
-    "skip": countFlag({
-      group,
-      initial: 0,
-      defaultText: "",
-      description: "Ignore the first N lines",
-    }),
-    "null": nullFlag,
-    "text": textColumnsFlag,
-    "decimal": choiceFlag({
-      group,
-      choices: [".", ","],
-      initial: ".",
-      defaultText: "",
-      description: "The decimal mark, for numbers such as 1,234",
-    }),
-  } as const;
 }
