@@ -77,9 +77,9 @@ function shellHelp(): string {
   return `Usage: dust shell [options] [SQL ...]
 
 An SQL shell for a running node. If no option selects the node, DUST_HOST (or RQLITE_HOST) does, for
-example //db1:4001. At a terminal, only SELECT, VALUES and EXPLAIN run without a semicolon; any
-other statement waits for it, and Ctrl-C discards it. In a pipe, a statement without a semicolon
-runs when the next line starts another statement or the input ends.
+example //db1:4001. At a terminal, a statement waits for its semicolon, and Ctrl-C discards it. In
+a pipe, a statement without a semicolon runs when the next line starts another statement or the
+input ends.
 
 With arguments, the shell runs each as SQL or a dot command, and exits. The first error goes to
 standard error and stops it with status 1.
