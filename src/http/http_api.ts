@@ -5,7 +5,12 @@ import type { Entropy } from "../os/entropy.ts";
 import { AdminEndpoints } from "./endpoints/admin_endpoints.ts";
 import { BackupEndpoint } from "./endpoints/backup_endpoint.ts";
 import { BootEndpoint } from "./endpoints/boot_endpoint.ts";
-import { type ConsoleOptions, serveConsole } from "./endpoints/console_endpoint.ts";
+import {
+  CONSOLE_LOCATION,
+  consoleLocation,
+  type ConsoleOptions,
+  serveConsole,
+} from "./endpoints/console_endpoint.ts";
 import { Counters } from "./counters.ts";
 import { SubscriptionEndpoints } from "./endpoints/subscription_endpoints.ts";
 import { DataResponses } from "./response/data_responses.ts";
@@ -226,12 +231,11 @@ function routeTable(endpoints: {
   };
   const toConsole: Endpoint = {
     methods: "any",
-    handle: ({ request }) =>
-      responses.redirect({
-        status: 302,
-        location: "/console/",
-        ...(request.method === "GET" ? { html: '<a href="/console/">Found</a>.\n\n' } : {}),
-      }),
+    handle: ({ request }) => {
+      const location = consoleLocation(request);
+      const html = `<a href="${location}">Found</a>.\n\n`;
+      return responses.redirect({ status: 302, location, ...request.method === "GET" && { html } });
+    },
   };
   const root: Endpoint = {
     methods: "any",
@@ -269,7 +273,7 @@ function routeTable(endpoints: {
     .exact("/", root)
     .exact("/console", {
       methods: "any",
-      handle: () => responses.redirect({ status: 301, location: "/console/" }),
+      handle: () => responses.redirect({ status: 301, location: CONSOLE_LOCATION }),
     })
     .prefix("/console", {
       methods: ["GET", "HEAD"],

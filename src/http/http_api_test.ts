@@ -201,11 +201,21 @@ Deno.test("HttpApi.handle() names the alternatives to /debug/pprof", async () =>
 Deno.test("HttpApi.handle() redirects / and /console to the console", async () => {
   const root = await expectText(call(setUp(), "/"), {
     status: 302,
-    text: '<a href="/console/">Found</a>.\n\n',
+    text: '<a href="console/">Found</a>.\n\n',
   });
-  strictEqual(root.headers.get("Location"), "/console/");
+  strictEqual(root.headers.get("Location"), "console/");
   const bare = await expectText(call(setUp(), "/console"), { status: 301, text: "" });
-  strictEqual(bare.headers.get("Location"), "/console/");
+  strictEqual(bare.headers.get("Location"), "console/");
+  const locations = {
+    "/dust": "/dust/console/",
+    "/a/b/": "/a/b/console/",
+    "//other.example": "console/",
+    '/a"><b': "console/",
+  };
+  for (const [prefix, location] of Object.entries(locations)) {
+    const response = await call(setUp(), "/", { headers: { "x-forwarded-prefix": prefix } });
+    strictEqual(response.headers.get("Location"), location);
+  }
 });
 
 Deno.test("every file that the console page references is served, and the page cannot be framed", async () => {

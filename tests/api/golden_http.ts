@@ -35,9 +35,9 @@ const METHODS: Block = {
         "access-control-allow-headers": "Content-Type",
       },
     }),
-    step("GET /", '<a href="/console/">Found</a>.\n\n', {
+    step("GET /", '<a href="console/">Found</a>.\n\n', {
       status: 302,
-      headers: { location: "/console/" },
+      headers: { location: "console/" },
     }),
   ],
 };

@@ -193,7 +193,7 @@ for (const [name, flags] of SERVERS) {
       own.close();
       const response = await fetch(node.url, { redirect: "manual" });
       await response.body?.cancel();
-      strictEqual(response.headers.get("location"), "/console/");
+      strictEqual(response.headers.get("location"), "console/");
     });
 
     await test.step("a malformed message closes the socket and frees its lock", async () => {

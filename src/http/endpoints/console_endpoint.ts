@@ -3,7 +3,7 @@ import { PERMISSIONS } from "../../auth/permission.ts";
 import type { Users } from "../../auth/users.ts";
 import { embeddedPath } from "../../os/deno_embedded_files.ts";
 import type { AdminPort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { ClientRequest, Exchange } from "../exchange.ts";
 import type { Responses } from "../response/responses.ts";
 
 /** The page may load only its own files and call only its own node, and must not be framed. */
@@ -19,11 +19,27 @@ const POLICY = [
   "frame-ancestors 'none'",
 ].join("; ");
 
+/** Relative, so that a redirect from `/` or `/console` keeps the path prefix of a proxy. */
+export const CONSOLE_LOCATION = "console/";
+
+/** A path that can neither name another host nor end an HTML attribute. */
+const PLAIN_PATH = /^\/\w[\w./~-]*$/;
+
 export interface ConsoleOptions {
   readonly admin: Pick<AdminPort, "nodeId" | "readiness">;
   readonly responses: Responses;
   readonly users: Users | undefined;
   readonly version: string;
+}
+
+/**
+ * Where `/` redirects to. A relative location would lose the prefix if a proxy maps `/dust`, without
+ * a slash, to `/`. Proxies that do so, such as Traefik, name the prefix in a header.
+ */
+export function consoleLocation({ headers }: ClientRequest): string {
+  const prefix = headers.get("x-forwarded-prefix") ?? "";
+  if (!PLAIN_PATH.test(prefix)) return CONSOLE_LOCATION;
+  return `${prefix}${prefix.endsWith("/") ? "" : "/"}${CONSOLE_LOCATION}`;
 }
 
 /** Handles GET and HEAD. */
