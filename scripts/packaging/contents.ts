@@ -24,7 +24,7 @@ export interface Contents {
   readonly epochSeconds: number;
   readonly executable: Uint8Array;
   readonly license: string;
-  /** The README and the pages that it links to. */
+  /** The README, the pages that it links to, and the alert rules. */
   readonly manual: readonly PackedFile[];
   readonly unit: string;
   readonly settings: string;
@@ -38,7 +38,7 @@ export async function readContents(executable: string): Promise<Contents> {
     throw new BuildError(`${executable} is not an executable of Dust ${DUST_VERSION}`);
   }
   const pages = [...Deno.readDirSync(`${PROJECT}/docs`)].map(({ name }) => `docs/${name}`)
-    .filter((path) => path.endsWith(".md")).sort();
+    .filter((path) => /\.(md|yml)$/.test(path)).sort();
   return {
     version,
     os,

@@ -117,6 +117,11 @@ export class AutoBackup {
         "dust_auto_backup_last_time_seconds",
         this.#lastMs / 1000,
         "Unix time of this node's last automatic backup; 0 if there was none",
+      ) +
+      gauge(
+        "dust_auto_backup_failing",
+        this.#lastError === "" ? 0 : 1,
+        "Whether this node's last attempt at an automatic backup failed",
       ) + (this.#retention?.metricsText() ?? "");
   }
 

@@ -1,7 +1,7 @@
 /**
  * Tests when automatic backups are taken: on the leader, after writes, and soon after a failure.
  */
-import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import type { Clock } from "../os/clock.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
@@ -82,6 +82,7 @@ Deno.test("AutoBackup.run() saves changes while this node is the leader, and ret
   await pass(hour);
   match(lines.join(), /Automatic backup failed; will retry place=\/backups\/db reason="no room"/);
   strictEqual(autoBackup.status().last_error, "no room");
+  ok(autoBackup.metricsText().includes("\ndust_auto_backup_failing 1\n"));
   failure = undefined;
   await pass(60_000);
   await pass(hour);
@@ -90,6 +91,7 @@ Deno.test("AutoBackup.run() saves changes while this node is the leader, and ret
   strictEqual(canceled, 3);
   deepStrictEqual(saved, ["19700101030100_db", "19700101050100_db"]);
   deepStrictEqual([autoBackup.status().last_error, autoBackup.status().last_upload_bytes], ["", 5]);
+  ok(autoBackup.metricsText().includes("\ndust_auto_backup_failing 0\n"));
   match(autoBackup.metricsText(), /outcome="saved"} 2\n.*outcome="failed"} 1\n/);
   stop.abort();
   await pass(hour);

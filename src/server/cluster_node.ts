@@ -221,7 +221,7 @@ function makeEarlyCompactions(
 }
 
 /** All other members, each with the reason if it is not connected. */
-function otherMembers(port: PeerPort, node: Node): readonly MemberReachability[] {
+export function otherMembers(port: PeerPort, node: Node): readonly MemberReachability[] {
   const others = node.loop.members.members.filter((row) => row.nodeId !== port.identity.nodeId);
   return others.map((row) => {
     const { name } = row;

@@ -26,7 +26,7 @@ import type { StatusTree } from "../telemetry/status_tree.ts";
 import type { LocalIdentity } from "../transport/peer_identity.ts";
 import type { PeerStatus } from "../transport/peer_status.ts";
 import type { Access } from "./access.ts";
-import { ClusterNode } from "./cluster_node.ts";
+import { ClusterNode, otherMembers } from "./cluster_node.ts";
 import { crash, readingSettings } from "./crash.ts";
 import {
   archiveData,
@@ -501,6 +501,8 @@ export class NodeStart {
     service.add({
       ...{ replicas, loadProgress, longWrites, commitStall, scrubber, stateScrubber, history },
       peers: () => port.peers().map(peerStatusTree),
+      otherMembers: () => otherMembers(port, node),
+      peerTls: () => port.tlsFiles(),
       streams: new StreamStatus({ node, genesis: cluster.genesis }),
     });
     node.observe({ onTick: () => port.setServing({ isServing: service.isReady }) });

@@ -24,6 +24,7 @@ import type { LocalIdentity, RemoteIdentity } from "../transport/peer_identity.t
 import type { PeerNetwork } from "../transport/peer_network.ts";
 import type { PeerServices } from "../transport/peer_services.ts";
 import type { PeerStatus } from "../transport/peer_status.ts";
+import type { PeerTls } from "../transport/tls/peer_tls.ts";
 
 const CANNOT_OPEN = "Cannot open the peer port; other nodes cannot join for now";
 
@@ -43,6 +44,8 @@ export class PeerPort implements PeerTransport {
   readonly #options: PeerPortOptions;
   #identity: LocalIdentity;
   #network: PeerNetwork | undefined;
+  /** That of `#network`. */
+  #tls: PeerTls | undefined;
   #opening: Promise<PeerNetwork> | undefined;
   #placeholder: Deno.Listener | undefined;
   #table: MemberTable | undefined;
@@ -208,6 +211,20 @@ export class PeerPort implements PeerTransport {
     return this.#network?.peers() ?? [];
   }
 
+  /**
+   * The TLS files in use or, before the port is open, those that it would use. Undefined without
+   * TLS, or if they are invalid.
+   */
+  async tlsFiles(): Promise<PeerTls | undefined> {
+    try {
+      return this.#tls ?? await loadTls(this.#options.config.cluster.tls);
+    } catch (error) {
+      // `#validateTlsFiles` logs it.
+      if (!(error instanceof FatalError)) throw error;
+      return undefined;
+    }
+  }
+
   /** A leader should transfer leadership before calling this. */
   async close(): Promise<void> {
     this.#isClosed = true;
@@ -222,11 +239,12 @@ export class PeerPort implements PeerTransport {
     const refusal = insecureReason(config);
     if (refusal !== undefined) throw new OperatingError("conflict", refusal);
     const { PeerNetwork: Network } = await import("../transport/peer_network.ts");
+    const tls = await loadTls(config.cluster.tls);
     const network = new Network({
       identity: this.#identity,
       compressesSnapshots: config.cluster.compressesSnapshots,
       listen: config.raft.listen,
-      tls: await loadTls(config.cluster.tls),
+      tls,
       clock,
       entropy,
       logger: logger.forComponent("peers"),
@@ -238,6 +256,7 @@ export class PeerPort implements PeerTransport {
       if (clusterId !== undefined) network.setMember({ clusterId, nodeId });
     }
     this.#network = network;
+    this.#tls = tls;
     if (this.#table !== undefined) this.setMembers(this.#table);
     return network;
   }
@@ -276,9 +295,7 @@ export class PeerPort implements PeerTransport {
   }
 }
 
-async function loadTls(
-  settings: PeerTlsConfig | undefined,
-): Promise<ConstructorParameters<typeof PeerNetwork>[0]["tls"]> {
+async function loadTls(settings: PeerTlsConfig | undefined): Promise<PeerTls | undefined> {
   if (settings === undefined) return undefined;
   const { PeerTls } = await import("../transport/tls/peer_tls.ts");
   return await PeerTls.load(settings);

@@ -127,6 +127,7 @@ async function runUntilStopped(
   });
   const subscriptions = new Subscriptions({ ...config.subscriptions, clock, stop });
   service.add({ settings: settingsStatus(config), log, subscriptions });
+  service.add({ dataDirectory: config.dataDirectory, httpTls: tls });
   const parts = {
     subscriptions,
     config,

@@ -74,6 +74,7 @@ Deno.test("the archive has the unchanged executable, the licenses and the servic
   ]);
   await succeed(["cmp", executable, `${root}/dust`]);
   await succeed(["diff", "-r", `${PROJECT}/scripts/systemd`, `${root}/systemd`]);
+  await succeed(["cmp", `${PROJECT}/docs/alerts.yml`, `${root}/docs/alerts.yml`]);
   const license = await Deno.readTextFile(`${root}/LICENSE`);
   // A direct import, an indirect one, and one that only a Worker has.
   for (const name of ["@grpc/grpc-js", "protobufjs", "bcryptjs", "@aws-sdk/core"]) {

@@ -13,6 +13,7 @@ import { extractPem, InvalidPemError, type PemKind } from "../../base/pem.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { TLS_RELOAD_INTERVAL_MS } from "../limits.ts";
+import { earliestExpiryMs } from "./certificate_content.ts";
 
 const DAY_MS = 86_400_000;
 
@@ -86,6 +87,12 @@ export class TlsFiles {
   /** The expiry date of the certificate. */
   get validTo(): string {
     return validToOf(this.#material);
+  }
+
+  /** The earliest expiry in the certificate's chain, and among the CAs (Infinity without any). */
+  get expiryMs(): { readonly certificate: number; readonly ca: number } {
+    const { certificate, ca = "" } = this.#material;
+    return { certificate: earliestExpiryMs(`${certificate}`), ca: earliestExpiryMs(`${ca}`) };
   }
 
   /**
