@@ -3,7 +3,7 @@
  * `deno task console` bundles it. All data is rendered as text, never as HTML.
  */
 import { render, type VNode } from "preact";
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { getJson, type Session } from "./api/cluster.ts";
 import { Connection, type TransactionState } from "./api/connection.ts";
 import { request } from "./api/http.ts";
@@ -11,6 +11,7 @@ import { readSchema } from "./api/schema.ts";
 import { BackupPage } from "./pages/backup_page.tsx";
 import { ClusterPage } from "./pages/cluster_page.tsx";
 import { SqlPage } from "./pages/sql_page.tsx";
+import { StatementsPage } from "./pages/statements_page.tsx";
 import { TablesPage } from "./pages/tables_page.tsx";
 import { useLoaded } from "./parts/hooks.ts";
 import { ErrorText } from "./parts/notices.tsx";
@@ -19,6 +20,7 @@ const PAGES = [
   { hash: "#cluster", title: "Cluster", Page: ClusterPage },
   { hash: "#sql", title: "SQL", Page: SqlPage },
   { hash: "#tables", title: "Tables", Page: TablesPage },
+  { hash: "#statements", title: "Statements", Page: StatementsPage },
   { hash: "#backup", title: "Backup", Page: BackupPage },
 ] as const;
 
@@ -49,7 +51,7 @@ function Console({ session, trouble }: {
   readonly trouble: string | undefined;
 }): VNode {
   const may = (permission: string): boolean => session.permissions.includes(permission);
-  const hash = useHash();
+  const { hash, searches } = useLocation();
   const shown = PAGES.find((page) => page.hash === hash) ?? PAGES[may("status") ? 0 : 1];
   const [transaction, setTransaction] = useState<TransactionState>("none");
   const connection = useMemo(() => new Connection(setTransaction), []);
@@ -72,7 +74,11 @@ function Console({ session, trouble }: {
         <h1>Dust</h1>
         <nav>
           {PAGES.map((page) => (
-            <a key={page.hash} href={page.hash} aria-current={page === shown && "page"}>
+            <a
+              key={page.hash}
+              href={page.hash + (searches.get(page.hash) ?? "")}
+              aria-current={page === shown && "page"}
+            >
               {page.title}
             </a>
           ))}
@@ -92,8 +98,12 @@ function Console({ session, trouble }: {
           <ErrorText text="The transaction has ended early, and its changes are undone. Roll back on the SQL page to continue." />
         )}
         {PAGES.map((page) => (
-          <div key={page.hash} hidden={page !== shown}>
-            <page.Page {...shared} isShown={page === shown} />
+          <div key={page.hash} class={`${page.hash.slice(1)}-page`} hidden={page !== shown}>
+            <page.Page
+              {...shared}
+              isShown={page === shown}
+              search={searches.get(page.hash) ?? ""}
+            />
           </div>
         ))}
       </main>
@@ -101,10 +111,14 @@ function Console({ session, trouble }: {
   );
 }
 
-function useHash(): string {
-  const [hash, setHash] = useState(location.hash);
-  globalThis.onhashchange = () => setHash(location.hash);
-  return hash;
+/** The page that the URL names, and the last `?…` of each page, which its link returns to. */
+function useLocation(): { readonly hash: string; readonly searches: ReadonlyMap<string, string> } {
+  const [whole, setWhole] = useState(location.hash);
+  globalThis.onhashchange = () => setWhole(location.hash);
+  const { current: searches } = useRef(new Map<string, string>());
+  const [hash = ""] = whole.split("?");
+  searches.set(hash, whole.slice(hash.length));
+  return { hash, searches };
 }
 
 render(<App />, document.body);

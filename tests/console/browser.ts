@@ -60,7 +60,12 @@ export function shown(within: Page | Locator, text: string | RegExp): Promise<vo
 }
 
 export function go(page: Page, name: string): Promise<void> {
-  return page.getByRole("link", { name }).click();
+  return page.getByRole("navigation").getByRole("link", { name }).click();
+}
+
+export async function confirm(page: Page, verb: string): Promise<void> {
+  await button(page.getByRole("dialog"), verb).click();
+  await page.getByRole("dialog").waitFor({ state: "detached" });
 }
 
 export function editorOf(page: Page): Locator {

@@ -18,6 +18,7 @@ import { sleep } from "../support/process.ts";
 import {
   type Browser,
   button,
+  confirm,
   download,
   editorOf,
   go,
@@ -45,11 +46,6 @@ interface Scene {
   /** The node that serves the page. */
   readonly own: Member;
   readonly page: Page;
-}
-
-async function confirm(page: Page, verb: string): Promise<void> {
-  await button(page.getByRole("dialog"), verb).click();
-  await page.getByRole("dialog").waitFor({ state: "detached" });
 }
 
 async function checkLive({ page, own, cluster }: Scene): Promise<void> {
@@ -139,11 +135,15 @@ async function checkTransaction({ page, own }: Scene): Promise<void> {
   await shown(page, "Canceled");
 }
 
-/** Delays the page's requests for the schema. @returns the function that lets them through. */
+/** Delays the page's next request for the schema. @returns the function that lets it through. */
 async function delaySchema(page: Page): Promise<() => void> {
   const { promise, resolve } = Promise.withResolvers<void>();
+  let isFirst = true;
   await page.route(/\/pipeline\b/, async (route) => {
-    if (route.request().postData()?.includes("pragma_table_list")) await promise;
+    if (isFirst && route.request().postData()?.includes("t.wr")) {
+      isFirst = false;
+      await promise;
+    }
     await route.continue();
   });
   return resolve;
@@ -205,12 +205,17 @@ async function checkBackup({ page, own }: Scene): Promise<void> {
   await page.getByLabel("Compress with gzip").check();
   const backup = await download(page, "Download");
   deepStrictEqual([...backup.subarray(0, 2)], [0x1f, 0x8b]);
+  await screenshot(page, "backup");
+  await go(page, "Tables");
+  await button(page, "Import a file").click();
   await choose("File to import", "zips.csv", "\ufeffzip;town\r\n01234;Zürich\r\n99999;Bern\r\n");
   await shown(page.getByLabel("Preview"), "01234");
-  await screenshot(page, "backup");
+  await screenshot(page, "import");
   await button(page, "Import").click();
   await shown(page, "Imported 2 rows into zips");
   strictEqual(await values(own, "SELECT * FROM zips"), '[["01234","Zürich"],["99999","Bern"]]');
+  await button(page.getByLabel("Tables"), "zips").waitFor();
+  await go(page, "Backup");
   await choose("Backup file", "bad.sql", "DROP TABLE zips;\nDROP TABLE nope;");
   await button(page, "Restore").click();
   await confirm(page, "Restore");
@@ -284,13 +289,19 @@ async function checkReader({ browser, own, cluster }: Scene, usersPath: string):
     viewport: { width: 375, height: 700 },
   });
   await editorOf(page).waitFor();
-  for (let count = 0; count < 5; count++) await page.keyboard.press("Tab");
+  for (let count = 0; count < 6; count++) await page.keyboard.press("Tab");
   await page.keyboard.insertText("SELECT * FROM customer; DELETE FROM k");
   await page.keyboard.press("Control+Enter");
   await shown(page, "writing needs the permission execute");
   await screenshot(page, "phone");
   strictEqual(await page.evaluate("getComputedStyle(document.body).color"), "rgb(228, 230, 234)");
-  const pages = { Tables: "page 1 of", Cluster: "status", Backup: "load", SQL: "250 rows" };
+  const pages = {
+    Tables: "page 1 of",
+    Cluster: "status",
+    Statements: "status",
+    Backup: "load",
+    SQL: "250 rows",
+  };
   for (const [name, text] of Object.entries(pages)) {
     await page.getByRole("link", { name }).press("Enter");
     await shown(page, text);

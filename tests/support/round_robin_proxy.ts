@@ -4,9 +4,12 @@ export class RoundRobinProxy implements AsyncDisposable {
   readonly url: string;
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
   readonly #targets: readonly string[];
+  readonly #prefix: string;
   #requests = 0;
 
-  constructor(targets: readonly string[]) {
+  /** It serves only the paths under `prefix`, which it removes. */
+  constructor(targets: readonly string[], { prefix = "" } = {}) {
+    this.#prefix = prefix;
     this.#targets = targets;
     const options = { hostname: "127.0.0.1", port: 0, onListen: (): void => {} };
     this.#server = Deno.serve(options, (request) => this.#forward(request));
@@ -16,7 +19,8 @@ export class RoundRobinProxy implements AsyncDisposable {
   async #forward(request: Request): Promise<Response> {
     const target = this.#targets[this.#requests++ % this.#targets.length];
     const { pathname, search } = new URL(request.url);
-    const response = await fetch(`${target}${pathname}${search}`, {
+    if (!pathname.startsWith(`${this.#prefix}/`)) return new Response(null, { status: 404 });
+    const response = await fetch(`${target}${pathname.slice(this.#prefix.length)}${search}`, {
       method: request.method,
       headers: request.headers,
       body: request.body === null ? null : await request.bytes(),

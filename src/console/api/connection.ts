@@ -49,9 +49,29 @@ const LOST = `${ROLLED_BACK}, so this did not run. Run ROLLBACK to continue`;
 const UNKNOWN = "If this was a write, check whether it took effect";
 
 /** Runs one statement outside any transaction. @throws {Error} */
-export async function query(sql: string): Promise<Result> {
-  const { results } = await pipeline(null, [{ type: "execute", stmt: { sql } }, { type: "close" }]);
-  return await wholeResultOf(results[0], sql);
+export async function query(
+  sql: string,
+  { args = [], signal = null }: {
+    readonly args?: readonly Value[];
+    readonly signal?: AbortSignal | null;
+  } = {},
+): Promise<Result> {
+  const requests = [{ type: "execute", stmt: { sql, args } }, { type: "close" }];
+  const { results } = await pipeline(null, requests, { signal });
+  return args.length > 0 ? resultOf(results[0]) : await wholeResultOf(results[0], sql, signal);
+}
+
+/** Runs SQL, followed by its parameters, through a route that refuses to write. @throws {Error} */
+export async function readOnlyQuery(
+  statement: readonly [string, ...null[]],
+  signal: AbortSignal | null = null,
+): Promise<Result> {
+  const text = await request("/db/query?typed", { method: "POST", json: [statement], signal });
+  const body: TypedResponse = JSON.parse(text);
+  const [result] = body.results;
+  const error = body.error ?? result.error;
+  if (error !== undefined) throw new Error(error);
+  return resultOf({ type: "ok", response: { result } });
 }
 
 /**
@@ -172,12 +192,7 @@ async function wholeResultOf(
   signal: AbortSignal | null = null,
 ): Promise<Result> {
   if (outcome?.type !== "error" || !TOO_LARGE.test(outcome.error.message)) return resultOf(outcome);
-  const text = await request("/db/query?typed", { method: "POST", json: [sql], signal });
-  const body: TypedResponse = JSON.parse(text);
-  const [result] = body.results;
-  const error = body.error ?? result.error;
-  if (error !== undefined) throw new Error(error);
-  return resultOf({ type: "ok", response: { result } });
+  return await readOnlyQuery([sql], signal);
 }
 
 function resultOf(outcome: Outcome | undefined): Result {

@@ -1,7 +1,7 @@
 /** Reads the database's tables and views. */
 import { messageOf } from "../../base/errors.ts";
 import { quoteText } from "../sql/statements.ts";
-import type { Column, Table } from "../sql/table_sql.ts";
+import { type Column, type ForeignKey, isSameName, type Table } from "../sql/table_sql.ts";
 import { textOf, type Value } from "../sql/values.ts";
 import { query } from "./connection.ts";
 
@@ -15,13 +15,15 @@ export interface SchemaEntry extends Table {
 }
 
 export async function readSchema(): Promise<readonly SchemaEntry[]> {
-  const [tables, columns] = await Promise.all([
+  const [tables, columns, keys] = await Promise.all([
     query(`SELECT t.name, t.type, t.wr ${TABLES} ORDER BY t.name COLLATE NOCASE`),
     query(`SELECT ${COLUMN}, t.name FROM (SELECT t.name ${TABLES} AND t.type = 'table') t,
       pragma_table_xinfo(t.name) c`),
+    query(`SELECT t.name, k.id, k."table", k."from", k."to", k.on_update, k.on_delete
+      FROM (SELECT t.name ${TABLES} AND t.type = 'table') t, pragma_foreign_key_list(t.name) k`),
   ]);
   const byTable = Map.groupBy(columns.rows, (row) => textOf(row.at(-1)));
-  return await Promise.all(tables.rows.map(async (row) => {
+  const entries = await Promise.all(tables.rows.map(async (row) => {
     const [name = "", kind, withoutRowid] = row.map((value) => textOf(value));
     const table = { name, kind: kind as Table["kind"], hasRowid: withoutRowid === "0" };
     try {
@@ -33,6 +35,32 @@ export async function readSchema(): Promise<readonly SchemaEntry[]> {
       return { ...table, columns: [], error: messageOf(error) };
     }
   }));
+  const keysByTable = Map.groupBy(keys.rows, ([name]) => textOf(name));
+  return entries.map((table) => {
+    const byKey = Map.groupBy(keysByTable.get(table.name) ?? [], ([, id]) => textOf(id));
+    return {
+      ...table,
+      foreignKeys: [...byKey.values()].flatMap((rows) => foreignKeyOf(rows, entries)),
+    };
+  });
+}
+
+/** `rows` has one row for each column of the key. Empty if the parent or a column is missing. */
+function foreignKeyOf(
+  rows: readonly (readonly Value[])[],
+  tables: readonly Pick<Table, "name" | "columns">[],
+): ForeignKey[] {
+  const [, , parentName, , , onUpdate, onDelete] = rows[0] ?? [];
+  const parent = tables.find(({ name }) => isSameName(name, textOf(parentName)));
+  const columns = rows.flatMap(([, , , from, to], at) => {
+    // A key that names no columns refers to the primary key.
+    const target = parent?.columns.find(({ name, keyPlace }) =>
+      to?.type === "text" ? isSameName(name, to.value) : keyPlace === at + 1
+    );
+    return target === undefined ? [] : [{ from: textOf(from), to: target.name }];
+  });
+  if (parent === undefined || columns.length < rows.length) return [];
+  return [{ parent: parent.name, columns, onUpdate: textOf(onUpdate), onDelete: textOf(onDelete) }];
 }
 
 /** Empty for a hidden column of a virtual table. */

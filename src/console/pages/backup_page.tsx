@@ -1,4 +1,4 @@
-/** The Backup page: download, restore, automatic backups, the history and the import of a file. */
+/** The Backup page: download, restore, automatic backups and the history. */
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -9,7 +9,6 @@ import { Confirm } from "../parts/confirm.tsx";
 import { useLoaded } from "../parts/hooks.ts";
 import { ErrorText, Needs } from "../parts/notices.tsx";
 import { useJob } from "../parts/progress.tsx";
-import { FileImport } from "./file_import.tsx";
 import type { PageProps } from "./page.ts";
 
 interface LoadStatus {
@@ -47,7 +46,6 @@ export function BackupPage(props: PageProps): VNode {
       {section("Restore a backup", "load", <Restore {...props} />)}
       {section("Automatic backups", "status", reported(Automatic))}
       {section("History", "status", reported(History))}
-      {section("Import a file", props.may("load") ? "load" : "execute", <FileImport {...props} />)}
     </>
   );
 }

@@ -9,6 +9,8 @@ export interface PageProps {
   readonly may: (permission: string) => boolean;
   /** Pages stay in the document while hidden, so that they keep their state. */
   readonly isShown: boolean;
+  /** The part of the URL after the page's name. A hidden page keeps its last one. */
+  readonly search: string;
   readonly schema: Loaded<readonly SchemaEntry[]>;
   /** Has the schema, and what depends on it, read again. */
   readonly onChanged: () => void;

@@ -1,8 +1,12 @@
-/** The dialog that edits a cell, adds a row or deletes one. It shows the SQL before it runs it. */
+/** The dialog that edits a cell, adds a row or deletes one. It first shows the SQL and its effects. */
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import { query } from "../api/connection.ts";
+import { readEffects } from "../api/effects.ts";
 import { Confirm } from "../parts/confirm.tsx";
+import { useLoaded } from "../parts/hooks.ts";
+import { ErrorText } from "../parts/notices.tsx";
+import { withLineEndingsOf, withLineFeeds } from "../sql/edited_text.ts";
 import {
   type Column,
   deleteSql,
@@ -11,7 +15,10 @@ import {
   type Table,
   updateSql,
 } from "../sql/table_sql.ts";
-import { literalOf, textOf, type Value } from "../sql/values.ts";
+import { textOf, type Value } from "../sql/values.ts";
+
+/** Of longer SQL, the dialog shows the start and the end. */
+const SHOWN_CHARACTERS_MAX = 20_000;
 
 export type Change =
   & { readonly table: Table }
@@ -22,7 +29,7 @@ export type Change =
       readonly kind: "edit";
       readonly row: readonly Value[];
       readonly column: Column;
-      readonly old: Value | undefined;
+      readonly old: Value;
     }
   );
 
@@ -35,16 +42,34 @@ export function ChangeDialog({ change, onDone, onClose }: {
   const [inputs, setInputs] = useState<readonly string[]>(table.columns.map(() => ""));
   /** Undefined until the user has changed the cell; null for NULL. */
   const [input, setInput] = useState<string | null>();
-  const dialog = (title: string, sql: string, fields?: ComponentChildren): VNode => {
+  const { value: effects, error } = useLoaded(
+    async () => change.kind === "add" ? [] : await readEffects(change),
+    [change],
+  );
+  const isChecked = effects !== undefined || error !== undefined;
+  /** `sql` is undefined while there is nothing to change. */
+  const dialog = (title: string, sql: string | undefined, fields?: ComponentChildren): VNode => {
     const run = async (): Promise<void> => {
+      if (sql === undefined) return;
       const { changedRows } = await query(sql);
       onDone();
       if (changedRows === 0) throw new Error("No row was changed: it may no longer exist");
     };
     return (
-      <Confirm title={title} verb="Run" action={run} onClose={onClose}>
+      <Confirm title={title} verb="Run" action={run} isReady={isChecked} onClose={onClose}>
         {fields}
-        <pre aria-label="SQL to run">{sql}</pre>
+        <pre aria-label="SQL to run">{shortened(sql ?? "-- The value is unchanged.")}</pre>
+        <ErrorText text={error && `Cannot check what else this changes: ${error}`} />
+        {change.kind === "delete" && !error && !effects?.length && (
+          <p role="status">
+            {isChecked ? "No other rows are affected." : "Checking what else this changes…"}
+          </p>
+        )}
+        {!!effects?.length && (
+          <ul class="notice warning" aria-label="Other effects">
+            {effects.map((text) => <li key={text}>{text}</li>)}
+          </ul>
+        )}
       </Confirm>
     );
   };
@@ -67,17 +92,18 @@ export function ChangeDialog({ change, onDone, onClose }: {
     return dialog("Add a row", insertSql(table, inputs), fields);
   }
   const { row, column, old } = change;
-  const oldText = old?.type === "null" ? null : textOf(old);
-  const text = input === undefined ? oldText : input;
-  const changed = typeof input === "string" ? inputLiteral(input, column, old) : "NULL";
-  const literal = input === undefined ? literalOf(old) : changed;
+  const oldText = old.type === "null" ? null : textOf(old);
+  const oldInput = oldText && withLineFeeds(oldText);
+  const text = input === undefined ? oldInput : input;
+  const literal = (): string =>
+    text === null ? "NULL" : inputLiteral(withLineEndingsOf(oldText ?? "", text), column, old);
   return dialog(
     `Edit ${column.name}`,
-    updateSql(table, { row, column, literal }),
+    text === oldInput ? undefined : updateSql(table, { row, column, literal: literal() }),
     <>
       <textarea
         aria-label="Value"
-        rows={3}
+        rows={Math.min(12, 2 + (oldInput ?? "").split("\n").length)}
         value={text ?? ""}
         onInput={({ currentTarget }) => setInput(currentTarget.value)}
       />
@@ -85,10 +111,20 @@ export function ChangeDialog({ change, onDone, onClose }: {
         <input
           type="checkbox"
           checked={text === null}
-          onChange={({ currentTarget }) => setInput(currentTarget.checked ? null : oldText ?? "")}
+          onChange={({ currentTarget }) => setInput(currentTarget.checked ? null : oldInput ?? "")}
         />
         NULL
       </label>
+      {oldText?.includes("\ufffd") && (
+        <p class="notice warning">
+          Bytes that are not valid UTF-8 are shown as {"\ufffd"}, and an edit stores them as that.
+        </p>
+      )}
     </>,
   );
+}
+
+function shortened(sql: string): string {
+  const half = SHOWN_CHARACTERS_MAX / 2;
+  return sql.length <= SHOWN_CHARACTERS_MAX ? sql : `${sql.slice(0, half)} … ${sql.slice(-half)}`;
 }

@@ -8,8 +8,10 @@ import { liveResults, type Result } from "../api/connection.ts";
 import { saveFile } from "../api/http.ts";
 import { Grid, type Place } from "../parts/grid.tsx";
 import { counted, ErrorText } from "../parts/notices.tsx";
+import { Plan } from "../parts/plan.tsx";
+import { needsPreview, ValueView } from "../parts/value_view.tsx";
 import type { Statement } from "../sql/statements.ts";
-import { type Rows, textOf } from "../sql/values.ts";
+import type { Rows } from "../sql/values.ts";
 
 export type Outcome =
   | { readonly statement: Statement; readonly result: Result; readonly durationMs: number }
@@ -48,6 +50,8 @@ function RowsView({ statement, first, time }: {
   const [isLive, setIsLive] = useState(false);
   const [data, setData] = useState(first);
   const [error, setError] = useState<string>();
+  const valueAt = ({ row, column }: Place) => data.rows[row]?.[column];
+  const value = opened && valueAt(opened);
   useEffect(() => {
     if (!isLive) return undefined;
     const stop = new AbortController();
@@ -68,8 +72,13 @@ function RowsView({ statement, first, time }: {
     saveFile(`result.${format}`, new Blob([exportText(format, data)]));
   return (
     <>
-      <Grid data={data} label="Rows" onOpen={setOpened} onSelect={() => setOpened(undefined)} />
-      {opened && <pre aria-label="Value">{textOf(data.rows[opened.row]?.[opened.column])}</pre>}
+      <Grid
+        data={data}
+        label="Rows"
+        onOpen={setOpened}
+        onSelect={(place) => setOpened(needsPreview(valueAt(place)) ? place : undefined)}
+      />
+      {value && <ValueView value={value} />}
       <ErrorText text={error} />
       <div class="bar">
         <span class="grow">{counted(data.rows.length, "row")} {data === first && time}</span>
@@ -88,20 +97,5 @@ function RowsView({ statement, first, time }: {
         <button type="button" onClick={() => save("json")}>Export JSON</button>
       </div>
     </>
-  );
-}
-
-/** The rows of EXPLAIN QUERY PLAN are an id, the parent's id, an unused value and the text. */
-function Plan({ rows, parent }: { readonly rows: Rows["rows"]; readonly parent: string }): VNode {
-  if (rows.length === 0) return <p>This statement has no query plan.</p>;
-  return (
-    <ul class="plan">
-      {rows.filter((row) => textOf(row[1]) === parent).map(([id, , , detail]) => (
-        <li key={textOf(id)}>
-          {textOf(detail)}
-          {textOf(id) !== parent && <Plan rows={rows} parent={textOf(id)} />}
-        </li>
-      ))}
-    </ul>
   );
 }

@@ -1,68 +1,76 @@
-/** The Tables page: the list of tables and views, and the rows and structure of one. */
+/** The Tables page: the list of tables and views, the rows and structure of one, and the import. */
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
 import { query } from "../api/connection.ts";
+import type { SchemaEntry } from "../api/schema.ts";
 import { useLoaded } from "../parts/hooks.ts";
 import { ErrorText, Needs } from "../parts/notices.tsx";
 import { quoteText } from "../sql/statements.ts";
-import type { Table } from "../sql/table_sql.ts";
+import { isSameName } from "../sql/table_sql.ts";
 import { textOf } from "../sql/values.ts";
+import { FileImport } from "./file_import.tsx";
 import type { PageProps } from "./page.ts";
+import { TableList } from "./table_list.tsx";
 import { TableRows } from "./table_rows.tsx";
+import { type Part, show, viewOf } from "./tables_url.ts";
 
-export function TablesPage({ may, schema, transaction, isShown }: PageProps): VNode {
-  const [chosen, setChosen] = useState<string>();
-  const [part, setPart] = useState<"Rows" | "Structure">("Rows");
+export function TablesPage(props: PageProps): VNode {
+  const { may, schema: { value: tables, error }, transaction, isShown } = props;
   if (!may("query")) return <Needs permission="query" />;
-  const { value: tables, error } = schema;
-  const table = tables?.find(({ name }) => name === chosen) ?? tables?.[0];
-  if (tables === undefined || table === undefined) {
-    const text = tables
-      ? "There are no tables yet. Create one in SQL, or import a file."
-      : "Loading…";
-    return error === undefined ? <p>{text}</p> : <ErrorText text={error} />;
+  if (tables === undefined) {
+    return error === undefined ? <p>Loading…</p> : <ErrorText text={error} />;
   }
-  const mayEdit = may("execute") && transaction !== "open";
+  const asked = viewOf(props.search);
+  const table = tables.find(({ name }) => isSameName(name, asked.table ?? name));
+  const view = { ...asked, table: table?.name ?? asked.table };
+  const isImport = view.part === "import";
+  const tab = (part: Part, label: string): VNode => (
+    <button
+      type="button"
+      aria-pressed={view.part === part}
+      onClick={() => show({ ...view, part })}
+    >
+      {label}
+    </button>
+  );
+  const content = (): VNode => {
+    if (table === undefined) {
+      return tables.length === 0
+        ? <p class="notice">There are no tables yet. Create one in SQL, or import a file.</p>
+        : <ErrorText text={`There is no table named ${view.table}.`} />;
+    }
+    if (view.part === "structure") return <Structure key={table.name} table={table} />;
+    if (table.error !== undefined) return <ErrorText text={table.error} />;
+    const mayEdit = may("execute") && transaction !== "open";
+    return <TableRows key={table.name} {...{ table, view, mayEdit }} />;
+  };
   return (
     <div class="split list-first">
-      <aside aria-label="Tables">
-        {tables.map(({ name, kind }) => (
-          <button
-            key={name}
-            type="button"
-            class="item"
-            aria-current={name === table.name}
-            onClick={() => setChosen(name)}
-          >
-            {name} {kind !== "table" && <span class="tag">{kind}</span>}
-          </button>
-        ))}
-      </aside>
-      <div>
+      {isShown && (
+        <TableList
+          tables={tables}
+          current={isImport ? undefined : table?.name}
+          onChoose={(name) => show({ table: name, part: isImport ? "rows" : view.part })}
+        />
+      )}
+      <div class="table-view">
         <div class="bar">
-          <h2 class="grow">{table.name}</h2>
-          {(["Rows", "Structure"] as const).map((name) => (
-            <button
-              key={name}
-              type="button"
-              aria-pressed={part === name}
-              onClick={() => setPart(name)}
-            >
-              {name}
-            </button>
-          ))}
+          <h2 class="grow">{isImport ? "Import a file" : table?.name}</h2>
+          {table && <div class="tabs">{tab("rows", "Rows")}{tab("structure", "Structure")}</div>}
+          {(may("load") || may("execute")) && tab("import", "Import a file")}
         </div>
-        <ErrorText text={table.error} />
-        {isShown && part === "Structure" && <Structure key={table.name} table={table} />}
-        {isShown && part === "Rows" && table.error === undefined && (
-          <TableRows key={table.name} table={table} mayEdit={mayEdit} />
-        )}
+        {isShown && !isImport && content()}
+        {/* It stays in the document, so that an import keeps its progress. */}
+        <section class="card" aria-label="Import a file" hidden={!isImport}>
+          {may("load") || may("execute")
+            ? <FileImport {...props} />
+            : <Needs permission="execute" />}
+        </section>
       </div>
     </div>
   );
 }
 
-function Structure({ table }: { readonly table: Table }): VNode {
+function Structure({ table }: { readonly table: SchemaEntry }): VNode {
   const { value, error } = useLoaded(async () => {
     const name = quoteText(table.name);
     const results = await Promise.all([
@@ -71,7 +79,7 @@ function Structure({ table }: { readonly table: Table }): VNode {
       `SELECT l.name, (SELECT group_concat(coalesce(name, '<expression>'), ', ')
         FROM pragma_index_info(l.name)), iif(l."unique", 'yes', '') FROM pragma_index_list(${name}) l`,
       `SELECT sql || ';' FROM sqlite_schema WHERE tbl_name = ${name} COLLATE NOCASE AND sql NOT NULL`,
-    ].map(query));
+    ].map((sql) => query(sql)));
     return results.map(({ rows }) => rows.map((row) => row.map((each) => textOf(each))));
   }, [table]);
   const [keys = [], indexes = [], texts = []] = value ?? [];
@@ -84,7 +92,7 @@ function Structure({ table }: { readonly table: Table }): VNode {
   ]);
   return (
     <>
-      <ErrorText text={error} />
+      <ErrorText text={table.error ?? error} />
       <List title="Columns" heads={["Name", "Type", "Key", "Not null", "Default"]} rows={columns} />
       <List
         title="Foreign keys"

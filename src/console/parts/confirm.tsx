@@ -5,11 +5,13 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { messageOf } from "../../base/errors.ts";
 import { ErrorText } from "./notices.tsx";
 
-export function Confirm({ title, verb, action, onClose, children }: {
+export function Confirm({ title, verb, action, isReady = true, onClose, children }: {
   readonly title: string;
   /** The label of the button that confirms. */
   readonly verb: string;
   readonly action: () => unknown;
+  /** While false, the action cannot be confirmed. */
+  readonly isReady?: boolean;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
 }): VNode {
@@ -19,7 +21,7 @@ export function Confirm({ title, verb, action, onClose, children }: {
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
-    if (isBusy) return;
+    if (isBusy || !isReady) return;
     setBusy(true);
     try {
       await action();
@@ -44,7 +46,7 @@ export function Confirm({ title, verb, action, onClose, children }: {
           <button type="button" disabled={isBusy} onClick={() => dialog.current?.close()}>
             Back
           </button>
-          <button type="submit" class="primary" aria-disabled={isBusy}>
+          <button type="submit" class="primary" aria-disabled={isBusy || !isReady}>
             {isBusy ? "Working…" : verb}
           </button>
         </div>

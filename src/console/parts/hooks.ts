@@ -38,6 +38,16 @@ export function useLoaded<T>(
   return loaded;
 }
 
+/** `value`, once it has not changed for `delayMs`. */
+export function useSettled<T>(value: T, delayMs: number): T {
+  const [settled, setSettled] = useState(value);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(value), delayMs);
+    return () => clearTimeout(timer);
+  }, [value]);
+  return settled;
+}
+
 /** Undefined also if the browser forbids storage. */
 export function readStored(key: string): unknown {
   try {

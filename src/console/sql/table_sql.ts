@@ -1,6 +1,7 @@
 /** The SQL with which the Tables page reads and changes rows. */
 import { quoteName } from "../../base/quote_name.ts";
 import { quoteText } from "./statements.ts";
+import { blobBytes } from "./value_kinds.ts";
 import { literalOf, NULL, type Value } from "./values.ts";
 
 export interface Column {
@@ -14,24 +15,48 @@ export interface Column {
   readonly isGenerated: boolean;
 }
 
+/** The names are spelled as in the tables' definitions. */
+export interface ForeignKey {
+  readonly parent: string;
+  readonly columns: readonly { readonly from: string; readonly to: string }[];
+  /** Such as CASCADE or SET NULL. */
+  readonly onUpdate: string;
+  readonly onDelete: string;
+}
+
 export interface Table {
   readonly name: string;
   readonly kind: "table" | "view" | "virtual";
   readonly hasRowid: boolean;
   readonly columns: readonly Column[];
+  /** Only those whose parent exists. */
+  readonly foreignKeys: readonly ForeignKey[];
 }
 
 export interface Selection {
   /** Text that some column must contain. */
   readonly filter: string;
-  readonly sort: { readonly column: number; readonly isDescending: boolean } | undefined;
+  /** By column name: text that it must contain, or a comparison such as `>=10`. */
+  readonly columnFilters: ReadonlyMap<string, string>;
+  readonly sort: { readonly column: string; readonly isDescending: boolean } | undefined;
   readonly page: number;
 }
 
 export const PAGE_ROWS = 100;
+/** A page has only the start of a longer blob. A page of photos would not fit into a response. */
+export const PAGE_BLOB_BYTES = 16_384;
 
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
 const BLOB = /^x'[0-9a-f]*'$/i;
+const COMPARISON = /^(<=|>=|<>|!=|=|<|>)\s*(.*)$/s;
+/** Unlike `=` and `!=`, these work with NULL. */
+const OPERATORS: Readonly<Record<string, string>> = { "=": "IS", "!=": "IS NOT", "<>": "IS NOT" };
+
+/** SQLite ignores the case of ASCII letters only. */
+export function isSameName(left: string, right: string): boolean {
+  const lower = (name: string): string => name.replace(/[A-Z]+/g, (each) => each.toLowerCase());
+  return left.length === right.length && lower(left) === lower(right);
+}
 
 /** The expressions that identify a row; empty if nothing does, as in a view. */
 export function keysOf({ kind, hasRowid, columns }: Table): readonly string[] {
@@ -42,17 +67,38 @@ export function keysOf({ kind, hasRowid, columns }: Table): readonly string[] {
 }
 
 /** One page. Each row has the table's columns, and then its keys. */
-export function selectSql(table: Table, { filter, sort, page }: Selection): string {
+export function selectSql(table: Table, selection: Selection): string {
+  const { sort, page } = selection;
   const keys = keysOf(table);
-  const names = table.columns.map(({ name }) => quoteName(name));
-  const first = sort === undefined ? [] : [`${sort.column + 1}${sort.isDescending ? " DESC" : ""}`];
+  const values = table.columns.map(({ name }) => quoteName(name)).map((name) =>
+    keys.length === 0
+      ? name
+      : `iif(typeof(${name}) = 'blob' AND length(${name}) > ${PAGE_BLOB_BYTES}, ` +
+        `substr(${name}, 1, ${PAGE_BLOB_BYTES}), ${name})`
+  );
+  const first = table.columns.filter(({ name }) => name === sort?.column)
+    .map(({ name }) => `${quoteName(name)}${sort?.isDescending ? " DESC" : ""}`);
   const order = [...first, ...keys].join(", ");
-  return `SELECT ${[...names, ...keys].join(", ")} ${fromSql(table, filter)}` +
+  return `SELECT ${[...values, ...keys].join(", ")} ${fromSql(table, selection)}` +
     `${order && ` ORDER BY ${order}`} LIMIT ${PAGE_ROWS} OFFSET ${page * PAGE_ROWS}`;
 }
 
-export function countSql(table: Table, filter: string): string {
-  return `SELECT count(*) ${fromSql(table, filter)}`;
+/** Whether a value from `selectSql` may be only the start of one, which `cellSql` reads in full. */
+export function isCut(table: Table, value: Value): boolean {
+  return keysOf(table).length > 0 && value.type === "blob" && blobBytes(value) === PAGE_BLOB_BYTES;
+}
+
+export function cellSql(table: Table, row: readonly Value[], column: Column): string {
+  return `SELECT ${quoteName(column.name)} FROM ${quoteName(table.name)} ${whereSql(table, row)}`;
+}
+
+export function countSql(table: Table, selection: Selection): string {
+  return `SELECT count(*) ${fromSql(table, selection)}`;
+}
+
+/** The column filter that finds exactly this value. */
+export function equalsFilter(value: Value): string {
+  return `=${value.type === "text" ? `'${value.value}'` : literalOf(value)}`;
 }
 
 /** `row` is from `selectSql`. */
@@ -87,18 +133,44 @@ export function insertSql(table: Table, inputs: readonly string[]): string {
 export function inputLiteral(input: string, { type }: Column, old: Value = NULL): string {
   const isText = old.type === "text" || /char|clob|text/i.test(type);
   const isBlob = old.type === "blob" || /blob/i.test(type);
-  const isBlobLiteral = isBlob && input.length % 2 === 1 && BLOB.test(input);
-  return !isText && NUMBER.test(input) || isBlobLiteral ? input : quoteText(input);
+  return !isText && NUMBER.test(input) || isBlob && isBlobLiteral(input) ? input : quoteText(input);
 }
 
-function fromSql({ name, columns }: Table, filter: string): string {
-  const tests = columns.map((column) =>
-    `instr(lower(${quoteName(column.name)}), lower(${quoteText(filter)}))`
-  );
-  return `FROM ${quoteName(name)}${filter && ` WHERE ${tests.join(" OR ")}`}`;
+function fromSql({ name, columns }: Table, { filter, columnFilters }: Selection): string {
+  const tests = columns.flatMap((column) => {
+    const text = columnFilters.get(column.name);
+    return text ? [columnTest(column, text)] : [];
+  });
+  if (filter !== "") {
+    tests.push(`(${columns.map((each) => containsSql(each, filter)).join(" OR ")})`);
+  }
+  return `FROM ${quoteName(name)}${tests.length === 0 ? "" : ` WHERE ${tests.join(" AND ")}`}`;
 }
 
-function whereSql(table: Table, row: readonly Value[]): string {
+function columnTest(column: Column, text: string): string {
+  const [, operator, operand = ""] = COMPARISON.exec(text) ?? [];
+  if (operator === undefined) return containsSql(column, text);
+  return `${quoteName(column.name)} ${OPERATORS[operator] ?? operator} ${
+    operandLiteral(operand, column)
+  }`;
+}
+
+/** Quotes make it text, whatever is between them. */
+function operandLiteral(operand: string, column: Column): string {
+  if (/^'.*'$/s.test(operand)) return quoteText(operand.slice(1, -1));
+  if (/^null$/i.test(operand) || isBlobLiteral(operand)) return operand;
+  return inputLiteral(operand, column);
+}
+
+function containsSql({ name }: Column, text: string): string {
+  return `instr(lower(${quoteName(name)}), lower(${quoteText(text)}))`;
+}
+
+function isBlobLiteral(text: string): boolean {
+  return text.length % 2 === 1 && BLOB.test(text);
+}
+
+export function whereSql(table: Table, row: readonly Value[]): string {
   const keys = row.slice(table.columns.length);
   return `WHERE ${keysOf(table).map((key, at) => `${key} = ${literalOf(keys[at])}`).join(" AND ")}`;
 }
