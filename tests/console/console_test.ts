@@ -1,7 +1,7 @@
 /** The web console in Chromium, against three nodes. The steps share the cluster and its data. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import type { Page } from "playwright-core";
+import type { Locator, Page } from "playwright-core";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import {
@@ -193,6 +193,41 @@ async function checkTables({ page, own }: Scene): Promise<void> {
   );
 }
 
+async function checkStatements({ page, own }: Scene): Promise<void> {
+  await go(page, "Statements");
+  await button(page, "Reset").click();
+  await confirm(page, "Reset");
+  const rowOf = (text: string): Locator => page.getByRole("row").filter({ hasText: text });
+  await rowOf("CREATE TABLE k").waitFor({ state: "detached" });
+  for (let id = 1; id <= 30; id++) {
+    await values(
+      own,
+      `SELECT name AS "?" FROM customer WHERE city IN (SELECT -a FROM k) AND id > ${id}`,
+    );
+  }
+  await values(own, `${series(300_000)} SELECT max(n) FROM c`);
+  await values(own, `SELECT ${"name || city, ".repeat(400)} id FROM customer LIMIT 1`);
+  await mustExecute(own, ["DELETE FROM k WHERE a > 100"]);
+  await eventually(async () => (await get(own, "/statements")).includes("DELETE"), "the write");
+  await button(page, "Refresh").click();
+  await rowOf("DELETE FROM k").waitFor();
+  const first = page.locator(".statements tbody tr").first();
+  match(await first.innerText(), /^\s*WITH RECURSIVE.*\s1\s+([\d.]+ m?s)\s+\1\s+\1\s+1\s/s);
+  strictEqual(await button(rowOf("…"), "Plan").count(), 0);
+  await button(page, "Calls").click();
+  await shown(first, "AND id > ?");
+  await button(first, "Plan").click();
+  await shown(page.locator(".statements .plan .plan"), "SCAN k");
+  await screenshot(page, "statements");
+  await page.setViewportSize({ width: 375, height: 700 });
+  await screenshot(page, "statements-phone");
+  strictEqual(await page.evaluate("document.documentElement.scrollWidth"), 375);
+  await page.setViewportSize({ width: 1200, height: 720 });
+  await button(rowOf("DELETE FROM k"), "Plan").click();
+  await shown(page.locator(".statements .plan"), "SEARCH k");
+  match(await get(own, "/statements"), /"DELETE FROM k WHERE a > \?","calls":1,/);
+}
+
 async function checkBackup({ page, own }: Scene): Promise<void> {
   const choose = (label: string, name: string, content: Uint8Array | string) =>
     page.getByLabel(label).setInputFiles({ name, mimeType: "", buffer: Buffer.from(content) });
@@ -307,6 +342,7 @@ async function checkReader({ browser, own, cluster }: Scene, usersPath: string):
     await shown(page, text);
     strictEqual(await page.evaluate("document.documentElement.scrollWidth"), 375, name);
     strictEqual(await button(page, "Add row").count(), 0);
+    await screenshot(page, `phone-${name}`);
   }
 }
 
@@ -350,6 +386,7 @@ Deno.test({
     await test.step("scrolls through 100,000 rows", () => checkLargeResult(scene));
     await test.step("has real transactions", () => checkTransaction(scene));
     await test.step("shows and changes tables", () => checkTables(scene));
+    await test.step("lists costly statements, with their plans", () => checkStatements(scene));
     await test.step("backs up, imports and restores", () => checkBackup(scene));
     await test.step("shows and operates the cluster", () => checkCluster(scene));
     await test.step("reports lost nodes, and recovers", () => checkLosses(scene));

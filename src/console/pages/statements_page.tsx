@@ -2,6 +2,7 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
+import { CUT } from "../../sql_text/shape.ts";
 import { tokensOf } from "../../sql_text/tokenizer.ts";
 import { getJson } from "../api/cluster.ts";
 import { readOnlyQuery } from "../api/connection.ts";
@@ -96,7 +97,7 @@ export function StatementsPage({ may, isShown, session }: PageProps): VNode {
                       </td>
                       {FIGURES.map(({ title, of, text }) => <td key={title}>{text(of(shape))}</td>)}
                       <td class="actions">
-                        {PLANNED.test(sql) && !sql.endsWith("…") && (
+                        {PLANNED.test(sql) && !sql.endsWith(CUT) && (
                           <button
                             type="button"
                             aria-expanded={isOpen}

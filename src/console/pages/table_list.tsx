@@ -1,7 +1,7 @@
 /** The list of tables and views, with the space that they and the database take. */
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { readDatabaseSize, readTableSizes } from "../api/sizes.ts";
 import { useLoaded } from "../parts/hooks.ts";
 import { bytesText, ErrorText } from "../parts/notices.tsx";
@@ -16,12 +16,18 @@ export function TableList({ tables, current, onChoose }: {
   readonly onChoose: (name: string) => void;
 }): VNode {
   const [isAsked, setAsked] = useState(false);
-  const { value: database } = useLoaded(readDatabaseSize, [tables]);
+  const { value: database } = useLoaded(readDatabaseSize, [tables, current]);
   const isMeasured = isAsked || database !== undefined && database.bytes <= MEASURED_BYTES_MAX;
   const { value: sizes, error } = useLoaded(
     async () => isMeasured ? await readTableSizes() : undefined,
     [isMeasured, database?.bytes, database?.freeBytes, tables.length],
   );
+  useEffect(() => {
+    document.querySelector('.tables li:has([aria-current="true"])')?.scrollIntoView({
+      block: "nearest",
+      inline: "nearest",
+    });
+  }, [current, sizes === undefined]);
   return (
     <aside class="tables" aria-label="Tables">
       <p>
