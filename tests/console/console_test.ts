@@ -185,7 +185,7 @@ async function checkTables({ page, own }: Scene): Promise<void> {
   await button(page, "Delete row").click();
   await confirm(page, "Run");
   await button(page, "Add row").click();
-  await page.getByRole("textbox", { name: "name" }).fill("01234");
+  await page.getByRole("dialog").getByRole("textbox", { name: "name" }).fill("01234");
   await confirm(page, "Run");
   strictEqual(
     await values(own, "SELECT id, name FROM customer WHERE id = 77 OR id > 250"),
@@ -194,6 +194,9 @@ async function checkTables({ page, own }: Scene): Promise<void> {
 }
 
 async function checkStatements({ page, own }: Scene): Promise<void> {
+  await go(page, "Statements");
+  await button(page, "Reset").click();
+  await page.goBack();
   await go(page, "Statements");
   await button(page, "Reset").click();
   await confirm(page, "Reset");

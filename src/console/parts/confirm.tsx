@@ -18,7 +18,13 @@ export function Confirm({ title, verb, action, isReady = true, onClose, children
   const dialog = useRef<HTMLDialogElement>(null);
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<string>();
-  useLayoutEffect(() => dialog.current?.showModal(), []);
+  useLayoutEffect(() => {
+    dialog.current?.showModal();
+    // After the browser's Back button, a dialog on a hidden page would still block all input.
+    const close = (): void => dialog.current?.close();
+    addEventListener("hashchange", close);
+    return () => removeEventListener("hashchange", close);
+  }, []);
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
     if (isBusy || !isReady) return;
