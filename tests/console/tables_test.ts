@@ -193,11 +193,11 @@ async function checkEffects({ page, node }: Scene): Promise<void> {
   strictEqual(await values({ node }, left), "[[2,1,0]]");
   await mustExecute({ node }, [
     `CREATE TABLE visit(customer REFERENCES customer ON DELETE CASCADE);
-    INSERT INTO visit SELECT 9 FROM customer, customer, orders`,
+    INSERT INTO visit SELECT 9 FROM customer, customer`,
   ]);
   match(
     (await effectsOf("Customer 9", "Delete row")).join(),
-    /At least 100,000 rows will be deleted/,
+    /At least 50,000 rows of visit will be deleted/,
   );
   await button(page, "Back").click();
 }

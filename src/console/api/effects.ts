@@ -1,14 +1,12 @@
 /** Says what else deleting a row or editing a cell does, through foreign keys and triggers. */
-import { messageOf } from "../../base/errors.ts";
 import { tokensOf } from "../../sql_text/tokenizer.ts";
 import { counted } from "../parts/notices.tsx";
-import { type Effect, effectsSql, REACHED_ROWS_MAX, type RowChange } from "../sql/effects_sql.ts";
 import { isSameName } from "../sql/table_sql.ts";
 import { textOf } from "../sql/values.ts";
 import { query } from "./connection.ts";
+import { countRelatedRows, type Effect, type RowChange } from "./related_rows.ts";
 import { readSchema } from "./schema.ts";
 
-const COUNT_MS_MAX = 10_000;
 const EVENTS = ["DELETE", "INSERT", "UPDATE"];
 const UPDATING_ACTIONS = ["CASCADE", "SET NULL", "SET DEFAULT"];
 
@@ -21,10 +19,8 @@ export async function readEffects(change: RowChange): Promise<readonly string[]>
     query("SELECT name, tbl_name, sql FROM sqlite_schema WHERE type = 'trigger' ORDER BY name"),
   ]);
   const hasForeignKeys = textOf(setting.rows[0]?.[0]) === "1";
-  const { effects, sql } = effectsSql(change, { tables, hasForeignKeys });
-  const { counts, note } = await countRows(sql, effects);
-  const found = effects.map((effect, at) => ({ ...effect, count: counts[at] }))
-    .filter(({ count }) => count !== 0);
+  const { effects, stopReason } = await countRelatedRows(change, { tables, hasForeignKeys });
+  const found = effects.filter(({ count }) => count > 0 || stopReason !== undefined);
   const own = { table: change.table.name, action: change.column ? "CASCADE" : "DELETE" };
   const triggerTexts = triggers.rows.flatMap((row) => {
     const [name, on = "", definition = ""] = row.map((each) => textOf(each));
@@ -34,30 +30,17 @@ export async function readEffects(change: RowChange): Promise<readonly string[]>
     );
     return mayRun ? [`The trigger ${name} on ${on} may make other changes.`] : [];
   });
-  return [...found.map(sentenceOf), ...note === undefined ? [] : [note], ...triggerTexts];
+  const texts = found.map((effect) => {
+    const rows = counted(effect.count, "row");
+    if (stopReason === undefined) return sentenceOf(effect, rows);
+    return sentenceOf(effect, effect.count > 0 ? `At least ${rows}` : "Any related rows");
+  });
+  const notes = stopReason === undefined ? [] : [`Not all rows were counted: ${stopReason}.`];
+  return [...notes, ...texts, ...triggerTexts];
 }
 
-/** A count is missing if it is unknown. */
-async function countRows(
-  sql: string,
-  effects: readonly Effect[],
-): Promise<{ readonly counts: readonly number[]; readonly note?: string }> {
-  if (sql === "") return { counts: [] };
-  try {
-    const { rows } = await query(sql, { signal: AbortSignal.timeout(COUNT_MS_MAX) });
-    const counts = rows.map(([count]) => Number(textOf(count)));
-    const deleted = counts.filter((_, at) => effects[at]?.action === "DELETE");
-    if (deleted.reduce((sum, each) => sum + each, 0) < REACHED_ROWS_MAX) return { counts };
-    return { counts: [], note: `At least ${counted(REACHED_ROWS_MAX, "row")} will be deleted.` };
-  } catch (error) {
-    return { counts: [], note: `These rows could not be counted: ${messageOf(error)}` };
-  }
-}
-
-function sentenceOf(
-  { table, action, columns, count }: Effect & { readonly count: number | undefined },
-): string {
-  const rows = `${count === undefined ? "Any related rows" : counted(count, "row")} of ${table}`;
+function sentenceOf({ table, action, columns }: Effect, amount: string): string {
+  const rows = `${amount} of ${table}`;
   const names = columns.join(", ");
   switch (action) {
     case "DELETE":

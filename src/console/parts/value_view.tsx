@@ -8,6 +8,8 @@ import { useLoaded } from "./hooks.ts";
 import { bytesText, counted } from "./notices.tsx";
 
 const JSON_CHARACTERS_MAX = 1_000_000;
+/** Megabytes of hexadecimal digits take the browser seconds. A multiple of 4, so it decodes. */
+const BASE64_CHARACTERS_MAX = 20_000;
 
 /** Whether a cell of a grid is too small for it. */
 export function needsPreview(value: Value | undefined): boolean {
@@ -35,9 +37,15 @@ export function ValueView({ value }: { readonly value: Value }): VNode {
       <figcaption>{kind}{size}</figcaption>
       {image
         ? <img alt={kind} src={`data:image/${image.format};base64,${image.base64}`} />
-        : <pre tabIndex={0}>{json ?? textOf(value)}</pre>}
+        : <pre tabIndex={0}>{json ?? shownText(value)}</pre>}
     </figure>
   );
+}
+
+function shownText(value: Value): string {
+  if (value.type !== "blob" || value.base64.length <= BASE64_CHARACTERS_MAX) return textOf(value);
+  const start = textOf({ type: "blob", base64: value.base64.slice(0, BASE64_CHARACTERS_MAX) });
+  return `${start.slice(0, -1)}…`;
 }
 
 /** SQLite does it, because it also reads JSONB, and `JSON.parse` would round large numbers. */

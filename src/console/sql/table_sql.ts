@@ -170,7 +170,7 @@ function isBlobLiteral(text: string): boolean {
   return text.length % 2 === 1 && BLOB.test(text);
 }
 
-export function whereSql(table: Table, row: readonly Value[]): string {
+function whereSql(table: Table, row: readonly Value[]): string {
   const keys = row.slice(table.columns.length);
   return `WHERE ${keysOf(table).map((key, at) => `${key} = ${literalOf(keys[at])}`).join(" AND ")}`;
 }
