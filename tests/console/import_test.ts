@@ -17,7 +17,8 @@ import {
 } from "./browser.ts";
 
 async function choose(page: Page, name: string, content: Uint8Array): Promise<void> {
-  await go(page, "Backup");
+  await go(page, "Tables");
+  await button(page, "Import a file").click();
   const file = { name, mimeType: "text/plain", buffer: Buffer.from(content) };
   await page.getByLabel("File to import").setInputFiles(file);
 }

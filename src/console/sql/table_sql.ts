@@ -1,5 +1,6 @@
 /** The SQL with which the Tables page reads and changes rows. */
 import { quoteName } from "../../base/quote_name.ts";
+import { foldName } from "../../import/table_reader.ts";
 import { quoteText } from "./statements.ts";
 import { blobBytes } from "./value_kinds.ts";
 import { literalOf, NULL, type Value } from "./values.ts";
@@ -54,8 +55,7 @@ const OPERATORS: Readonly<Record<string, string>> = { "=": "IS", "!=": "IS NOT",
 
 /** SQLite ignores the case of ASCII letters only. */
 export function isSameName(left: string, right: string): boolean {
-  const lower = (name: string): string => name.replace(/[A-Z]+/g, (each) => each.toLowerCase());
-  return left.length === right.length && lower(left) === lower(right);
+  return left.length === right.length && foldName(left) === foldName(right);
 }
 
 /** The expressions that identify a row; empty if nothing does, as in a view. */

@@ -263,7 +263,7 @@ V8: BSD 3-Clause License
 SQLite: in the public domain
 @grpc/grpc-js, OpenTelemetry for JavaScript: Apache License 2.0
 @peculiar/x509, jose, papaparse, ws: MIT License
-asn1js, bcryptjs: BSD 3-Clause License
+asn1js, bcryptjs, diff: BSD 3-Clause License
 CodeMirror, Lezer, Preact, uPlot: MIT License
 reflect-metadata: Apache License 2.0
 `;
