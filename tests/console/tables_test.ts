@@ -191,6 +191,8 @@ async function checkEffects({ page, node }: Scene): Promise<void> {
   const left =
     "SELECT (SELECT count(*) FROM orders), (SELECT count(*) FROM item), count(referrer) FROM customer";
   strictEqual(await values({ node }, left), "[[2,1,0]]");
+  // The rows move up, so a click before that could hit the next one.
+  await cell(page, "Customer 1").waitFor({ state: "detached" });
   await mustExecute({ node }, [
     `CREATE TABLE visit(customer REFERENCES customer ON DELETE CASCADE);
     INSERT INTO visit SELECT 9 FROM customer, customer`,
