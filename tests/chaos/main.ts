@@ -17,6 +17,7 @@ import { createSubscribers, type MovingSubscriber } from "./subscribers.ts";
 import { SeededRandom } from "../raft_chaos/random.ts";
 
 const CLIENTS = 8;
+const EXTRA_SECONDS_MAX = 120;
 const REPORT_MS = 15_000;
 const ANOMALIES_SHOWN = 20;
 
@@ -75,7 +76,13 @@ export async function runChaos(
       ...cluster.nodes.map((node) => probe(node, { liveness, signal: probing.signal })),
     ];
     const work = [nemesis.run(), ...clients.map((client) => client.run())];
-    await Promise.race([Promise.all([...work, ...watchers, following]), sleep(minutes * 60_000)]);
+    const running = Promise.all([...work, ...watchers, following]);
+    await Promise.race([running, sleep(minutes * 60_000)]);
+    // A busy machine gets more time to do enough of everything.
+    for (let seconds = 0; seconds < EXTRA_SECONDS_MAX; seconds++) {
+      if (tooFew(history, nemesis, { minutes, canTrace: reason === undefined }).length === 0) break;
+      await Promise.race([running, sleep(1_000)]);
+    }
     nemesis.end();
     for (const client of clients) client.end();
     for (const subscriber of subscribers) subscriber.settle();
