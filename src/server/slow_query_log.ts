@@ -4,15 +4,13 @@
  */
 import { parseAuthorization, parseToken } from "../auth/credentials.ts";
 import { OperatingError } from "../base/errors.ts";
+import { LARGE_BODY_CHARACTERS } from "../base/limits.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
 import { type DatabaseResponse, decodeBody, type RequestBody } from "../command/request.ts";
 import type { DatabasePort, StreamsPort } from "../http/database_port.ts";
 import type { Clock } from "../os/clock.ts";
 import { CUT, SHAPE_CHARACTERS_MAX, shapeOf } from "../sql_text/shape.ts";
 import type { Logger } from "../telemetry/logger.ts";
-
-/** Of a larger request, only the start of the first statement is logged. */
-const BODY_CHARACTERS_MAX = 64 * 1024;
 
 /** A JSON string without its closing quote, which may be cut off. */
 const FIRST_STRING = /^[[\s]*("(?:[^"\\]|\\[^u]|\\u\w{4})*)/;
@@ -85,8 +83,8 @@ function startTiming(
   { slowQueryMs, clock, logger }: Options,
 ): () => void {
   const startedMs = clock.monotonicMs();
-  const isCut = body.text.length > BODY_CHARACTERS_MAX;
-  // A large body moves to another thread.
+  // A large body moves to another thread, so only the start of its first statement is kept.
+  const isCut = body.text.length > LARGE_BODY_CHARACTERS;
   const text = decodeBody(isCut ? body.text.slice(0, SHAPE_CHARACTERS_MAX) : body.text);
   return () => {
     const durationMs = clock.monotonicMs() - startedMs;
