@@ -20,6 +20,14 @@ groups:
           summary: "{{ $labels.instance }} is not ready to serve"
           description: Its /readyz gives the reason.
 
+      - alert: DustNodeImpaired
+        expr: dust_impaired == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is impaired: {{ $labels.cause }}"
+          description: See "A node is stalled or slow".
+
       - alert: DustMemberUnreachable
         expr: dust_member_reachable == 0
         for: 1m
@@ -134,5 +142,5 @@ groups:
         expr: increase(dust_history_failures_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has failed to store or delete files of the history"
+          summary: "{{ $labels.instance }} has failed to store, find or delete files of the history"
           description: See history.last_error in its /status.

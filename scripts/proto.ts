@@ -37,7 +37,7 @@ const PEERS: Group = {
 };
 const HRANA: Group = {
   names: ["hrana"],
-  target: "src/http/hrana/generated",
+  target: "src/hrana/protocol/generated",
   // As in the protocol's JSON form.
   options: ["forceLong=string", "snakeToCamel=false"],
 };

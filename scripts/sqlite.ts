@@ -4,7 +4,7 @@
  * If lib/ is up to date, it only checks that the patches and options still match the declared
  * build id. The library is built in a temporary directory and renamed into place when complete.
  * A concurrent build waits for the first one's lock and reuses its result.
- * src/sqlite/build/ defines what is built; see docs/sqlite.md.
+ * src/sqlite/build/ defines what is built; see docs/contributing/sqlite.md.
  */
 import { fileURLToPath } from "node:url";
 import { FatalError } from "../src/base/errors.ts";

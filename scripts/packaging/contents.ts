@@ -37,8 +37,10 @@ export async function readContents(executable: string): Promise<Contents> {
   if (version !== DUST_VERSION || (arch !== "x86_64" && arch !== "aarch64")) {
     throw new BuildError(`${executable} is not an executable of Dust ${DUST_VERSION}`);
   }
-  const pages = [...Deno.readDirSync(`${PROJECT}/docs`)].map(({ name }) => `docs/${name}`)
-    .filter((path) => /\.(md|yml)$/.test(path)).sort();
+  const pages = ["docs", "docs/contributing"].flatMap((folder) =>
+    Array.from(Deno.readDirSync(`${PROJECT}/${folder}`), ({ name }) => `${folder}/${name}`)
+  )
+    .filter((path) => /\.(md|yml|cfg|conf)$/.test(path)).sort();
   return {
     version,
     os,

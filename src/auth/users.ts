@@ -31,7 +31,9 @@ export type HashChecker = Pick<HashChecks, "check"> & Partial<Pick<HashChecks, "
  * The result of an authorization. Access ends at `untilMs` on the wall clock, which is infinite
  * unless a token expires. `denial` gives no reason, so that it reveals nothing about users.
  */
-export type Decision = Pick<Grant, "kind" | "untilMs"> | Refusal | { readonly kind: "denial" };
+export type Decision = Pick<Grant, "kind" | "untilMs"> & Partial<Grant> | Refusal | {
+  readonly kind: "denial";
+};
 
 const GRANT: Decision = { kind: "grant", untilMs: Infinity };
 const DENIAL: Decision = { kind: "denial" };

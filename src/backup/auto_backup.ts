@@ -12,13 +12,16 @@ import { encrypt } from "./encryption.ts";
 import { type FormerBackup, keepFormerBackup, markOwner, type NewOwner } from "./former_backup.ts";
 import { Retention } from "./retention.ts";
 import { backupName, type BackupSettings } from "./settings.ts";
-import type { BackupStorage } from "./storage.ts";
+import { type BackupStorage, TransientStorageError } from "./storage.ts";
 import { timestampedName } from "./timestamped_name.ts";
 import { gauge, metricText, outcomeSamples } from "../telemetry/prometheus.ts";
 import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** Delay before retrying a failed backup, unless the interval is shorter. */
 const RETRY_MS = 60_000;
+
+/** How often at most the leader of an idle cluster checks that its last backup still exists. */
+const CHECK_MS = 60_000;
 
 /** Long intervals are slept in steps, because a timer cannot wait for a month. */
 const SLEEP_MS_MAX = 86_400_000;
@@ -33,6 +36,8 @@ export interface BackupSource {
    * @throws {Error} if the index cannot be determined at the moment.
    */
   writtenIndex(): Promise<number | undefined>;
+  /** The replicated time (T1), which names backups: this node's clock may be wrong. */
+  nowMs(): number;
   /** @throws {Error} if no backup can be taken at the moment. */
   backup(request: BackupRequest): Promise<Backup>;
 }
@@ -49,6 +54,8 @@ export class AutoBackup {
    * cluster does not replace the lost cluster's backup.
    */
   #savedIndex = 0;
+  /** That backup, and when it was last known to exist. Undefined if it cannot be checked. */
+  #saved: { readonly name: string; readonly checkedMs: number } | undefined;
   /** Whether writing the owner mark last failed. Credentials may cover only the backup's name. */
   #lacksMark = false;
   #savedCount = 0;
@@ -138,16 +145,19 @@ export class AutoBackup {
   async #save(source: BackupSource, signal: AbortSignal): Promise<void> {
     const { compress, vacuum, recipients } = this.#settings;
     const startedMs = this.#clock.monotonicMs();
-    const wallMs = this.#clock.wallMs();
     try {
       const writtenIndex = await source.writtenIndex();
       if (writtenIndex !== undefined) EXPVAR.store.num_provider_checks += 1;
+      if (writtenIndex !== undefined && writtenIndex <= this.#savedIndex) {
+        await this.#checkSaved(signal);
+      }
       if ((writtenIndex ?? 0) <= this.#savedIndex) {
         if (writtenIndex !== undefined) EXPVAR.uploader.num_uploads_skipped += 1;
         // Clear any earlier error: there is nothing to save, or another node now takes the backups.
         this.#lastError = "";
         return;
       }
+      const wallMs = source.nowMs();
       // Check its integrity: this backup replaces a good one, and may become the only copy.
       const checked = { tables: [], isChecked: true } as const;
       const request = { format: "binary", vacuum, compress, ...checked } as const;
@@ -171,6 +181,7 @@ export class AutoBackup {
       this.#lastBytes = await this.#storage.save(whole, { name, signal, ifAbsent });
       if (ifAbsent) await this.#mark(owner);
       this.#savedIndex = stateIndex;
+      this.#saved = { name, checkedMs: this.#clock.monotonicMs() };
       this.#savedCount += 1;
       EXPVAR.uploader.num_uploads_ok += 1;
       EXPVAR.uploader.total_upload_bytes += this.#lastBytes;
@@ -191,6 +202,28 @@ export class AutoBackup {
       this.#lastError = error.message;
       const { place } = this.#storage;
       this.#logger.error("Automatic backup failed; will retry", { place, reason: error.message });
+    }
+  }
+
+  /** A lifecycle rule may delete the only backup of an idle cluster. A new one is then due. */
+  async #checkSaved(signal: AbortSignal): Promise<void> {
+    const checkedMs = this.#clock.monotonicMs();
+    if (this.#saved === undefined || checkedMs - this.#saved.checkedMs < CHECK_MS) return;
+    const { name } = this.#saved;
+    try {
+      const isListed = (await this.#storage.list({ signal })).includes(name);
+      this.#saved = { name, checkedMs };
+      if (isListed) return;
+      this.#savedIndex = 0;
+      this.#logger.warn("The last automatic backup is missing; taking a new one", { name });
+    } catch (error) {
+      const isKept = error instanceof AssertionError || error instanceof TransientStorageError;
+      if (!(error instanceof Error) || isKept || signal.aborted) throw error;
+      // The credentials need not allow listing.
+      this.#saved = undefined;
+      this.#logger.warn("Cannot check that the last backup still exists", {
+        reason: error.message,
+      });
     }
   }
 

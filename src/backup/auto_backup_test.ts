@@ -19,9 +19,10 @@ const SETTINGS = {
 } as const;
 
 function open(
-  { clock, save, lines = [], ...more }: {
+  { clock, save, list, lines = [], ...more }: {
     readonly clock: Clock;
     readonly save: BackupStorage["save"];
+    readonly list?: BackupStorage["list"];
     readonly lines?: string[];
     readonly intervalMs?: number;
   },
@@ -29,7 +30,7 @@ function open(
   const read = (): Promise<never> => Promise.reject(new Error("timestamped backups read nothing"));
   return new AutoBackup({
     settings: { ...SETTINGS, ...more },
-    storage: { place: "/backups/db", save, read, list: read, remove: read },
+    storage: { place: "/backups/db", save, read, list: list ?? read, remove: read },
     clock,
     logger: new Logger({
       level: "ERROR",
@@ -61,6 +62,7 @@ Deno.test("AutoBackup.run() saves changes while this node is the leader, and ret
   const stop = new AbortController();
   const source = {
     clusterId: "c1",
+    nowMs: () => clock.wallMs(),
     writtenIndex: () => Promise.resolve(index),
     backup: () => {
       const content = new ReadableStream<Uint8Array>({ cancel: () => void canceled++ });
@@ -107,6 +109,7 @@ Deno.test("AutoBackup.run() supports an interval of a month, which exceeds the t
   const stop = new AbortController();
   const source = {
     clusterId: "c1",
+    nowMs: () => 0,
     writtenIndex: () => Promise.resolve(1),
     backup: () => Promise.reject(new Error("too early")),
   };
@@ -136,6 +139,7 @@ Deno.test("AutoBackup.run() discards a backup if leadership is lost, since the n
   const stop = new AbortController();
   const source = {
     clusterId: "c1",
+    nowMs: () => clock.wallMs(),
     writtenIndex: () => Promise.resolve(index),
     backup: () => {
       index = undefined;
@@ -160,6 +164,7 @@ Deno.test("AutoBackup.run() continues if the written index is temporarily unavai
   const stop = new AbortController();
   const source = {
     clusterId: "c1",
+    nowMs: () => clock.wallMs(),
     writtenIndex: () => Promise.reject(new Error("too busy")),
     backup: () => Promise.reject(new Error("never reached")),
   };
@@ -179,6 +184,7 @@ Deno.test("AutoBackup.status() clears the last error once another node takes the
   let index: number | undefined = 1;
   const source = {
     clusterId: "c1",
+    nowMs: () => clock.wallMs(),
     writtenIndex: () => Promise.resolve(index),
     backup: () =>
       Promise.resolve({ content: new Blob(["x"]).stream(), sizeBytes: 1, stateIndex: 1 }),
@@ -195,4 +201,27 @@ Deno.test("AutoBackup.status() clears the last error once another node takes the
   stop.abort();
   clock.advance(SETTINGS.intervalMs);
   await running;
+});
+
+Deno.test("AutoBackup.run() replaces the deleted backup of an idle cluster", async () => {
+  const [clock, stop] = [new FakeClock(), new AbortController()];
+  const names: string[] = [];
+  const running = open({
+    clock,
+    save: (_content, { name }) => Promise.resolve(names.push(name)),
+    list: () => Promise.resolve(names),
+  }).run({
+    clusterId: "c1",
+    nowMs: () => clock.wallMs(),
+    writtenIndex: () => Promise.resolve(1),
+    backup: () => Promise.resolve({ content: new Blob([]).stream(), sizeBytes: 0, stateIndex: 1 }),
+  }, stop.signal);
+  for (let hour = 1; hour <= 5; hour++) {
+    if (hour === 3) names.length = 0;
+    if (hour === 5) stop.abort();
+    clock.advance(SETTINGS.intervalMs);
+    await new Promise((resolve) => setTimeout(resolve));
+  }
+  await running;
+  deepStrictEqual(names, ["19700101030000_db"]);
 });

@@ -2,6 +2,7 @@
  * Stores backups as files in a directory. A backup is written to a temporary file, and renamed into
  * place once all of it is on disk.
  */
+import { journalPaths, staleJournalText } from "../base/journal_files.ts";
 import { type FileSystem, joinPath } from "../os/files/file_system.ts";
 import type { FolderSettings } from "./settings.ts";
 import {
@@ -61,6 +62,9 @@ export class FolderStorage implements BackupStorage {
       const path = joinPath(this.#folder, name);
       if (ifAbsent && await this.#fileSystem.exists(path)) {
         throw new AlreadyExistsError(`${path} exists`);
+      }
+      for (const journal of journalPaths(path)) {
+        if (await this.#fileSystem.exists(journal)) throw new Error(staleJournalText(journal));
       }
       await this.#fileSystem.rename(unfinished, path);
       await this.#fileSystem.syncDirectory(this.#folder);

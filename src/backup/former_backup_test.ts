@@ -28,6 +28,7 @@ class SteppingClock extends DenoClock {
 
 /** Starts a leader. Each call of the result attempts a backup to "db" and returns `last_error`. */
 function leaderOf(clusterId: string, storage: BackupStorage): (text: string) => Promise<string> {
+  const clock = new SteppingClock();
   const autoBackup = new AutoBackup({
     settings: {
       intervalMs: 1,
@@ -38,7 +39,7 @@ function leaderOf(clusterId: string, storage: BackupStorage): (text: string) => 
       storage: { type: "file", folder: "/unused", name: "db" },
     },
     storage,
-    clock: new SteppingClock(),
+    clock,
     logger: new Logger({
       level: "ERROR",
       format: "text",
@@ -55,6 +56,7 @@ function leaderOf(clusterId: string, storage: BackupStorage): (text: string) => 
     let lastError = "";
     await autoBackup.run({
       clusterId,
+      nowMs: () => clock.wallMs(),
       writtenIndex: () => Promise.resolve(stateIndex + 1_000),
       backup: () => {
         if (hasRun) {

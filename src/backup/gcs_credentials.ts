@@ -13,6 +13,7 @@ import {
 } from "../base/settings_file.ts";
 import type { Clock } from "../os/clock.ts";
 import { errorOf, INVALID_RESPONSE, jsonOf, send } from "./gcs_http.ts";
+import { RequestTimeouts } from "./request_timeouts.ts";
 
 const TOKEN_URL_DEFAULT = "https://oauth2.googleapis.com/token";
 const SCOPE = "https://www.googleapis.com/auth/devstorage.read_write";
@@ -55,11 +56,13 @@ export function parseServiceAccount({ subject, content, warn }: SettingsSource):
 export class AccessTokens {
   readonly #account: ServiceAccount;
   readonly #clock: Clock;
+  readonly #timeouts: RequestTimeouts;
   #current: { readonly token: string; readonly renewAtMs: number } | undefined;
 
   constructor(account: ServiceAccount, clock: Clock) {
     this.#account = account;
     this.#clock = clock;
+    this.#timeouts = new RequestTimeouts(clock);
   }
 
   /** @throws {TransientStorageError} if a retry may succeed. */
@@ -69,7 +72,7 @@ export class AccessTokens {
     try {
       const body = new URLSearchParams({ grant_type: GRANT_TYPE, assertion: this.#assertion() });
       const request = { method: "POST", body, signal } as const;
-      const response = await send(this.#account.tokenUrl, request, this.#clock);
+      const response = await send(this.#account.tokenUrl, request, this.#timeouts);
       if (response.status !== 200) throw await errorOf(response);
       const { access_token: token, expires_in: seconds } = await jsonOf(response);
       if (typeof token !== "string") throw new Error(INVALID_RESPONSE);

@@ -3,12 +3,12 @@
  * retry strategy does: 408, 429, 5xx, timeouts and lost connections are transient.
  */
 import type { JsonFields } from "../base/settings_file.ts";
-import type { Clock } from "../os/clock.ts";
 import { abortableFetch } from "../os/deno_workarounds/deno_abortable_fetch.ts";
+import type { RequestTimeouts } from "./request_timeouts.ts";
 import { AlreadyExistsError, TransientStorageError } from "./storage.ts";
 
-/** Timeout for a response, and for each chunk of its body. Enough to upload at 30 kB/s. */
-const WAIT_MS_MAX = 300_000;
+/** The wait for each chunk of a response is longer, because a download is not resumed. */
+const CHUNK_WAIT_MS = 30_000;
 /** Limit for JSON responses. The largest is a page of 1,000 names of up to 1,024 bytes. */
 const TEXT_CHARACTERS_MAX = 4 * 1024 * 1024;
 /** Maximum length of the service's error text in a message. */
@@ -34,26 +34,25 @@ export interface GcsResponse {
  * Sends one request. Redirects are not followed: status 308 is part of the upload protocol.
  * @throws {TransientStorageError} if the connection fails or stalls. So does the response's body.
  */
-export async function send(url: string, request: GcsRequest, clock: Clock): Promise<GcsResponse> {
+export async function send(
+  url: string,
+  request: GcsRequest,
+  timeouts: RequestTimeouts,
+): Promise<GcsResponse> {
   const timeout = new AbortController();
-  const wait = async <Result>(work: Promise<Result>): Promise<Result> => {
-    const timer = clock.startTimer(WAIT_MS_MAX, () => {
-      timeout.abort(new TransientStorageError("the storage stopped responding"));
-    });
-    try {
-      return await work;
-    } catch (error) {
-      throw asTransient(error);
-    } finally {
-      timer.cancel();
-    }
-  };
+  const sizeBytes = request.body instanceof Uint8Array ? request.body.length : 0;
   const signal = AbortSignal.any([request.signal, timeout.signal]);
-  const response = await wait(abortableFetch(url, { ...request, signal, redirect: "manual" }));
+  const response = await timeouts.within(
+    { timeout, sizeBytes },
+    () => abortableFetch(url, { ...request, signal, redirect: "manual" }).catch(throwTransient),
+  );
   const reader = (response.body ?? new Blob([]).stream()).getReader();
   const body = new ReadableStream<Uint8Array>({
     pull: async (controller) => {
-      const { done, value } = await wait(reader.read());
+      const { done, value } = await timeouts.within(
+        { timeout, waitMsMin: CHUNK_WAIT_MS },
+        () => reader.read().catch(throwTransient),
+      );
       if (done) controller.close();
       else controller.enqueue(value);
     },
@@ -116,8 +115,8 @@ function reasonOf(text: string): string {
 }
 
 /** Deno reports network failures as TypeErrors. The URL is removed: an upload's is a credential. */
-function asTransient(error: unknown): unknown {
-  if (!(error instanceof TypeError)) return error;
+function throwTransient(error: unknown): never {
+  if (!(error instanceof TypeError)) throw error;
   const { message } = error.cause instanceof Error ? error.cause : error;
-  return new TransientStorageError(message.replaceAll(/ for (url )?\(?https?:\/\/\S*/g, ":"));
+  throw new TransientStorageError(message.replaceAll(/ for (url )?\(?https?:\/\/\S*/g, ":"));
 }

@@ -19,6 +19,7 @@ import {
   send,
 } from "./gcs_http.ts";
 import { type UploadOptions, uploadTo } from "./gcs_upload.ts";
+import { RequestTimeouts } from "./request_timeouts.ts";
 import { withRetries } from "./retry.ts";
 import type { GcsSettings } from "./settings.ts";
 import {
@@ -34,7 +35,8 @@ type Named = Pick<SaveOptions, "name" | "signal">;
 
 /** Dependencies of `GcsStorage`. */
 export interface GcsStorageOptions {
-  readonly account: ServiceAccount;
+  /** Undefined for an emulator that needs no credentials. */
+  readonly account: ServiceAccount | undefined;
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly logger: Logger;
@@ -46,7 +48,7 @@ export class GcsStorage implements BackupStorage {
   readonly #uploadsUrl: string;
   /** The start of every object name: empty, or ending with a slash. */
   readonly #folder: string;
-  readonly #tokens: AccessTokens;
+  readonly #tokens: AccessTokens | undefined;
   readonly #tools: Omit<UploadOptions, "signal">;
 
   constructor(
@@ -58,10 +60,10 @@ export class GcsStorage implements BackupStorage {
     this.#objectsUrl = `${endpoint}/${objects}`;
     this.#uploadsUrl = `${endpoint}/upload/${objects}`;
     this.#folder = path.slice(0, path.lastIndexOf("/") + 1);
-    this.#tokens = new AccessTokens(account, clock);
+    this.#tokens = account && new AccessTokens(account, clock);
     const onRetry = ({ message }: Error): void =>
       logger.warn("GCS request failed; retrying", { reason: message });
-    this.#tools = { clock, entropy, onRetry };
+    this.#tools = { clock, entropy, onRetry, timeouts: new RequestTimeouts(clock) };
   }
 
   async save(content: ReadableStream<Uint8Array>, options: SaveOptions): Promise<number> {
@@ -153,10 +155,11 @@ export class GcsStorage implements BackupStorage {
 
   /** Sends an authorized request, and once more with a new token if the token is rejected. */
   async #send(url: string, request: GcsRequest): Promise<GcsResponse> {
+    if (this.#tokens === undefined) return await send(url, request, this.#tools.timeouts);
     for (let isFirst = true;; isFirst = false) {
       const authorization = `Bearer ${await this.#tokens.get(request.signal)}`;
       const headers = { ...request.headers, authorization };
-      const response = await send(url, { ...request, headers }, this.#tools.clock);
+      const response = await send(url, { ...request, headers }, this.#tools.timeouts);
       if (response.status !== 401 || !isFirst) return response;
       await response.body.cancel();
       this.#tokens.discard();

@@ -4,8 +4,8 @@
  * a week, so it needs no cleanup.
  */
 import { crc32c } from "../base/crc32c.ts";
-import type { Clock } from "../os/clock.ts";
 import { checksumText, errorOf, INVALID_RESPONSE, jsonOf, send } from "./gcs_http.ts";
+import type { RequestTimeouts } from "./request_timeouts.ts";
 import { type RetryOptions, withRetries } from "./retry.ts";
 import { TransientStorageError } from "./storage.ts";
 
@@ -15,7 +15,7 @@ export const CHUNK_BYTES = 8 * 1024 * 1024;
 /** The status of a session that expects more bytes. */
 const RESUME_INCOMPLETE = 308;
 
-export type UploadOptions = RetryOptions & { readonly clock: Clock };
+export type UploadOptions = RetryOptions & { readonly timeouts: RequestTimeouts };
 
 /** The bytes of the object from `offset` on. */
 interface Chunk {
@@ -70,7 +70,7 @@ async function sendChunk(url: string, chunk: Chunk, options: UploadOptions): Pro
 async function put(
   url: string,
   chunk: Chunk,
-  { clock, signal }: UploadOptions,
+  { timeouts, signal }: UploadOptions,
 ): Promise<Chunk | undefined> {
   const { bytes, offset, checksum } = chunk;
   const end = offset + bytes.length;
@@ -79,7 +79,7 @@ async function put(
   const headers = checksum === undefined
     ? { "content-range": `bytes ${range}/*` }
     : { "content-range": `bytes ${range}/${end}`, "x-goog-hash": `crc32c=${checksum}` };
-  const response = await send(url, { method: "PUT", headers, body: bytes, signal }, clock);
+  const response = await send(url, { method: "PUT", headers, body: bytes, signal }, timeouts);
   if (response.status === 200 || response.status === 201) {
     const { size, crc32c: stored = checksum } = await jsonOf(response);
     if (checksum === undefined || size === undefined) throw new Error(INVALID_RESPONSE);

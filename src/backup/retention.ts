@@ -11,6 +11,7 @@ import { formatDuration } from "../base/duration.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { counter } from "../telemetry/prometheus.ts";
 import { markOwner, type NewOwner } from "./former_backup.ts";
+import { retentionCutoff } from "./retention_cutoff.ts";
 import type { RetentionSettings } from "./settings.ts";
 import { type BackupStorage, NotFoundError, TransientStorageError } from "./storage.ts";
 import { timeOfName } from "./timestamped_name.ts";
@@ -99,17 +100,21 @@ export class Retention {
 
   /** @returns the names to delete, oldest first, including those of which only the mark is left. */
   async #findExpired(newest: NewOwner, names: ReadonlySet<string>): Promise<string[]> {
-    const { keepLast = 1, keepWithinMs = 0 } = this.#settings;
+    const { keepLast = 1, keepWithinMs: periodMs } = this.#settings;
     const newestMs = timeOfName(newest.name, this.#name);
     assert(newestMs !== undefined, "the newest backup has a timestamp");
     // A later name comes from a new leader or a wrong clock. Counting it could displace newer data.
     const older = this.#marked(names).filter(({ wallMs }) => wallMs < newestMs);
     this.#isOwn = new Map([...this.#isOwn].filter(([name]) => names.has(name + MARK_SUFFIX)));
+    const times = older.map(({ wallMs }) => wallMs).reverse();
+    const cutoffMs = periodMs === undefined
+      ? newestMs
+      : retentionCutoff(times, { nowMs: newestMs, periodMs });
     const expired: string[] = [];
     let keptCount = 1;
     for (const { name, wallMs } of older) {
       if (!(await this.#owns({ ...newest, name }))) continue;
-      const isKept = keptCount < keepLast || newestMs - wallMs <= keepWithinMs;
+      const isKept = keptCount < keepLast || wallMs >= cutoffMs;
       if (isKept && names.has(name)) keptCount += 1;
       else expired.push(name);
     }

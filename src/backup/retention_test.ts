@@ -80,10 +80,6 @@ class Leader extends FakeClock {
     this.autoBackup = new AutoBackup({ settings, storage: this.storage, clock: this, logger });
   }
 
-  override wallMs(): number {
-    return this.#wallMs;
-  }
-
   override sleep(): Promise<void> {
     return Promise.resolve(this.#onSleep());
   }
@@ -98,6 +94,7 @@ class Leader extends FakeClock {
     };
     await this.autoBackup.run({
       clusterId: this.#clusterId,
+      nowMs: () => this.#wallMs,
       writtenIndex: () => Promise.resolve(this.#index + 1),
       backup: () =>
         Promise.resolve({
@@ -269,4 +266,14 @@ Deno.test("parseBackupSettings() rejects invalid retention", () => {
   for (const [fields, reason] of cases) {
     throws(() => parseBackupSettings(sourceOf(fileWith(fields), {})), reason);
   }
+});
+
+Deno.test("retention does not count a jump of the time by a year", async () => {
+  using folder = new TemporaryFolder();
+  const leader = new Leader(folder, "a", { retention: { keep_within: "3h" } });
+  const backupCount = (): number => [...Deno.readDirSync(folder.path)].length / 2;
+  await leader.backUpAt(1, 2, 3, 8_763, 8_764);
+  deepStrictEqual(backupCount(), 5);
+  await leader.backUpAt(8_767);
+  deepStrictEqual(backupCount(), 2);
 });

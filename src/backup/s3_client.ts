@@ -6,15 +6,11 @@ import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { Fetch } from "../os/fetch.ts";
 import type { Logger } from "../telemetry/logger.ts";
+import { RequestTimeouts } from "./request_timeouts.ts";
 import { withRetries } from "./retry.ts";
 import { elementOf, errorOf, readResponse, type S3Response } from "./s3_responses.ts";
 import type { AwsKeys } from "./settings.ts";
 import { TransientStorageError } from "./storage.ts";
-
-/** How long S3 may take to respond, or to send the next chunk of a download. */
-const WAIT_MS_MAX = 300_000;
-/** A request with a large body gets time to send it at 60 kB/s. */
-const BYTES_PER_MS_MIN = 60;
 
 /** Supplies the keys for each request. */
 export interface AwsCredentials {
@@ -38,6 +34,8 @@ export interface S3Request {
   readonly url: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Uint8Array<ArrayBuffer> | string;
+  /** For a request that takes longer than its size suggests. */
+  readonly waitMsMin?: number;
   readonly signal: AbortSignal;
 }
 
@@ -51,9 +49,11 @@ export interface OpenResponse extends Pick<Response, "status" | "headers"> {
 
 export class S3Client {
   readonly #options: S3ClientOptions;
+  readonly #timeouts: RequestTimeouts;
 
   constructor(options: S3ClientOptions) {
     this.#options = options;
+    this.#timeouts = new RequestTimeouts(options.clock);
   }
 
   /** Repeats `request` after transient errors, and logs them. */
@@ -79,8 +79,8 @@ export class S3Client {
    */
   async send(request: S3Request): Promise<S3Response> {
     const timeout = new AbortController();
-    const waitMs = Math.max(WAIT_MS_MAX, (request.body?.length ?? 0) / BYTES_PER_MS_MIN);
-    const response = await this.#within(waitMs, timeout, async () => {
+    const limit = { timeout, sizeBytes: request.body?.length ?? 0, waitMsMin: request.waitMsMin };
+    const response = await this.#timeouts.within(limit, async () => {
       const signal = AbortSignal.any([request.signal, timeout.signal]);
       return await readBody(await this.#fetch({ ...request, signal }));
     });
@@ -93,7 +93,7 @@ export class S3Client {
     const end = new AbortController();
     const signal = AbortSignal.any([request.signal, end.signal]);
     const wait = <Result>(work: () => Promise<Result>): Promise<Result> =>
-      this.#within(WAIT_MS_MAX, end, work);
+      this.#timeouts.within({ timeout: end }, work);
     const { status, headers, body } = await wait(() => this.#fetch({ ...request, signal }));
     const reader = body?.getReader();
     return {
@@ -102,22 +102,6 @@ export class S3Client {
       nextChunk: () => wait(async () => (await reader?.read().catch(throwConnectionLost))?.value),
       close: () => end.abort(),
     };
-  }
-
-  /** Aborts `timeout` if `work` takes too long, as when the connection stays open but is silent. */
-  async #within<Result>(
-    waitMs: number,
-    timeout: AbortController,
-    work: () => Promise<Result>,
-  ): Promise<Result> {
-    const timer = this.#options.clock.startTimer(waitMs, () => {
-      timeout.abort(new TransientStorageError("the storage stopped responding"));
-    });
-    try {
-      return await work();
-    } finally {
-      timer.cancel();
-    }
   }
 
   /** @throws {Error} unless the status is 2xx. */

@@ -62,7 +62,9 @@ export function errorOf({ status, headers, text }: S3Response, region: string): 
   if (status === 301 || code === "AuthorizationHeaderMalformed") {
     const actual = headers.get("x-amz-bucket-region") || elementOf(text, "Region") || region;
     if (actual !== region) {
-      return new Error(`the bucket is in region ${actual}, not ${region}; set sub.region`);
+      return new Error(
+        `the bucket is in region ${actual}, not ${region}; set sub.region or AWS_REGION`,
+      );
     }
   }
   return new Error(reason);

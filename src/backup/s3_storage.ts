@@ -21,6 +21,9 @@ import {
 /** Time for deleting the parts of a failed upload. A shutdown waits for it. */
 const ABORT_MS_MAX = 10_000;
 
+/** S3 may take several minutes to join the parts of an upload. */
+const COMPLETE_MS = 300_000;
+
 type Target = Pick<S3Request, "url" | "headers" | "signal">;
 
 interface Upload {
@@ -145,7 +148,8 @@ export class S3Storage implements BackupStorage {
     const body = `<CompleteMultipartUpload>${parts.join("")}</CompleteMultipartUpload>`;
     await this.#client.retry(object.signal, async (attempt) => {
       try {
-        const { text } = await this.#client.send({ ...object, method: "POST", url, body });
+        const request = { ...object, url, body, waitMsMin: COMPLETE_MS };
+        const { text } = await this.#client.send({ ...request, method: "POST" });
         // S3 sends white space while it works; without the result, the outcome is unknown.
         if (!text.includes("<CompleteMultipartUploadResult")) {
           throw new TransientStorageError(INVALID_RESPONSE);

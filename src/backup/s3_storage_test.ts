@@ -192,7 +192,7 @@ Deno.test("S3Storage names the region of a bucket that redirects", async () => {
   const headers = { "x-amz-bucket-region": "ap-south-1" };
   server.readFaults = [new Response(null, { status: 301, headers })];
   await rejects(storageAt(server.endpoint, "backups").read({ name: "db.gz", signal: SIGNAL }), {
-    message: "the bucket is in region ap-south-1, not eu-west-1; set sub.region",
+    message: "the bucket is in region ap-south-1, not eu-west-1; set sub.region or AWS_REGION",
   });
 });
 

@@ -3,6 +3,7 @@
  * `--auto-restore` (where a new cluster gets its initial data). The formats are rqlite's.
  */
 import { parseDuration } from "../base/duration.ts";
+import { FatalError } from "../base/errors.ts";
 import {
   asJsonFields,
   booleanField,
@@ -16,6 +17,7 @@ import {
   withKnownKeys,
 } from "../base/settings_file.ts";
 import { closestWord } from "../base/spelling.ts";
+import { schemeOf } from "../base/url_scheme.ts";
 
 /** The contents of the `--auto-backup` file. */
 export interface BackupSettings {
@@ -100,8 +102,8 @@ export interface GcsSettings {
   readonly bucket: string;
   /** The object name, which may contain slashes. */
   readonly path: string;
-  /** The key file of a service account. */
-  readonly credentialsPath: string;
+  /** The key file of a service account. Only an emulator needs none. */
+  readonly credentialsPath: string | undefined;
 }
 
 /** A local or mounted directory. */
@@ -201,11 +203,45 @@ export function parseRestoreSettings(source: SettingsSource): RestoreSettings {
   });
 }
 
-/** The settings of `--auto-restore` if it names the directory of a history. */
-export function defaultRestore(folder: string): RestoreSettings {
+/**
+ * The storage at an `s3://` or `gs://` URL, with the variables that the providers' tools read. As for
+ * those tools, the path is literal, without percent-encoding.
+ * @returns undefined if `location` is not a URL.
+ * @throws {FatalError} (1) for any other URL. It is not quoted, because it may hold a password.
+ */
+export function parseStorageUrl(
+  location: string,
+  { flag, environment }: { readonly flag: string; readonly environment: Environment },
+): StorageSettings | undefined {
+  const scheme = schemeOf(location);
+  if (scheme === undefined) return undefined;
+  try {
+    if (scheme !== "s3" && scheme !== "gs") {
+      throw new InvalidSettingsError(
+        `the scheme ${scheme}:// is not supported; give s3://, gs://, a directory or a settings file`,
+      );
+    }
+    const [, bucket, path = ""] = /^..:\/\/(\w[\w.-]*)(?:\/+([^?#]*))?$/.exec(location) ?? [];
+    if (bucket === undefined) {
+      throw new InvalidSettingsError(
+        `it must be ${scheme}://BUCKET/PATH; keys, an endpoint and options go into variables or a settings file`,
+      );
+    }
+    if (scheme === "gs") return { type: "gcs", bucket, path, ...gcsAccessOf(environment) };
+    const s3 = s3Of({ bucket, path: `/${path}` }, environment);
+    // Few compatible services have a host name for each bucket.
+    return { ...s3, forcePathStyle: s3.endpoint !== undefined };
+  } catch (cause) {
+    if (!(cause instanceof InvalidSettingsError)) throw cause;
+    throw new FatalError(1, `Cannot use the URL of ${flag}: ${cause.message}`, { cause });
+  }
+}
+
+/** The settings of `--auto-restore` if it names a directory or a URL. */
+export function defaultRestore(storage: StorageSettings): RestoreSettings {
   return {
     ...{ timeoutMs: TIMEOUT_MS_MAX, continuesOnFailure: false, timestamp: false, cluster: "" },
-    ...{ identityPath: undefined, storage: { type: "file", folder, name: "" } as const },
+    ...{ identityPath: undefined, storage },
   };
 }
 
@@ -387,17 +423,33 @@ function awsKeysOf(sub: JsonFields, environment: Environment): AwsKeys | undefin
 
 /** rqlite's `project_id` is ignored: only the creation of a bucket would need it. */
 function gcsOf(sub: JsonFields): GcsSettings {
-  const endpoint = stringField(sub, "endpoint").replace(/\/+$/, "");
-  if (endpoint !== "" && !(/^https?:\/\/[^@?#]+$/.test(endpoint) && URL.canParse(endpoint))) {
-    throw new InvalidSettingsError("sub.endpoint must be an http or https URL, without a user");
-  }
   return {
     type: "gcs",
-    endpoint: endpoint || undefined,
+    endpoint: gcsEndpointOf(stringField(sub, "endpoint"), { source: "sub.endpoint" }),
     bucket: requiredText(sub, "bucket"),
     path: requiredText(sub, "name"),
     credentialsPath: requiredText(sub, "credentials_path"),
   };
+}
+
+function gcsAccessOf(environment: Environment): Pick<GcsSettings, "endpoint" | "credentialsPath"> {
+  const host = environment.STORAGE_EMULATOR_HOST ?? "";
+  const url = host === "" || host.includes("://") ? host : `http://${host}`;
+  const credentialsPath = environment.GOOGLE_APPLICATION_CREDENTIALS || undefined;
+  if (credentialsPath === undefined && host === "") {
+    throw new InvalidSettingsError(
+      "GOOGLE_APPLICATION_CREDENTIALS must name the key file of a service account",
+    );
+  }
+  return { endpoint: gcsEndpointOf(url, { source: "STORAGE_EMULATOR_HOST" }), credentialsPath };
+}
+
+function gcsEndpointOf(url: string, { source }: { readonly source: string }): string | undefined {
+  const endpoint = url.replace(/\/+$/, "");
+  if (endpoint !== "" && !(/^https?:\/\/[^@?#]+$/.test(endpoint) && URL.canParse(endpoint))) {
+    throw new InvalidSettingsError(`${source} must be an http or https URL, without a user`);
+  }
+  return endpoint || undefined;
 }
 
 function requiredText(sub: JsonFields, name: string): string {

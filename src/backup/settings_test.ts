@@ -2,7 +2,12 @@
  * Tests parsing of rqlite's backup and restore files, and the errors for invalid ones.
  */
 import { deepStrictEqual, doesNotMatch, throws } from "node:assert/strict";
-import { backupName, parseBackupSettings, parseRestoreSettings } from "./settings.ts";
+import {
+  backupName,
+  parseBackupSettings,
+  parseRestoreSettings,
+  parseStorageUrl,
+} from "./settings.ts";
 import { sourceOf } from "./testing/settings_source.ts";
 
 const ENVIRONMENT = { KEY: "AKIA", SECRET: 'a"b\\', BUCKET: "backups" };
@@ -182,4 +187,21 @@ Deno.test("parseBackupSettings() rejects recipients that would leave backups une
     throws(() => read({ [key]: list }), new RegExp(`unknown key "${key}"; to encrypt`));
   }
   throws(() => read({ sub: { ...sub, recipients: list } }), /put "recipients" beside "type"/);
+});
+
+Deno.test("parseStorageUrl() tells buckets from paths, and names what is wrong with a URL", () => {
+  const parse = (url: string, environment = {}): unknown =>
+    parseStorageUrl(url, { flag: "-history", environment });
+  for (const path of ["history", "./s3://b", "/mnt/a://b", "a:b"]) {
+    deepStrictEqual(parse(path), undefined);
+  }
+  deepStrictEqual(parse("GS://b/a%20b/", { STORAGE_EMULATOR_HOST: "emulator:1" }), {
+    ...{ type: "gcs", bucket: "b", path: "a%20b/" },
+    ...{ endpoint: "http://emulator:1", credentialsPath: undefined },
+  });
+  for (const url of ["s3://", "s3:///p", "s3:/b/p", "s3://k:s@b/p", "s3://h:9/b", "s3://b/p?x=y"]) {
+    throws(() => parse(url), /it must be s3:\/\/BUCKET\/PATH/);
+  }
+  for (const url of ["file:///p", "gcs://b", "s3a://b"]) throws(() => parse(url), /not supported/);
+  throws(() => parse("gs://b/p"), /GOOGLE_APPLICATION_CREDENTIALS must name/);
 });

@@ -24,6 +24,8 @@ const REASONS = {
     "outcome_unknown",
     "timed out waiting for the write, which may still be applied",
   ],
+  /** The crash-loop breaker (A4b) has aborted a write. The log holds this text. */
+  crashed: ["internal", "statement aborted: it hung or crashed a node"],
   /** There is no other voter to take over as the leader. */
   no_peer: ["internal", "cannot find peer"],
   /** A write was sent as a query. */
@@ -56,8 +58,36 @@ export function reasonText(reason: ErrorReason): string {
   return REASONS[reason][1];
 }
 
+export function reasonOf(text: string): ErrorReason | undefined {
+  return BY_TEXT.get(text);
+}
+
 /** Rebuilds an error that comes from another node or thread, or from the result of an entry. */
 export function receivedError(code: ErrorCode, message: string): OperatingError {
-  const reason = BY_TEXT.get(message);
+  const reason = reasonOf(message);
   return reason === undefined ? new OperatingError(code, message) : new ReasonError(reason, code);
+}
+
+/** The error of a script's statement that begins on `line`. */
+export function withLine(message: string, line: number): string {
+  return `${message} (line ${line})`;
+}
+
+/** Texts with a variable part, which the groups capture. */
+export const PATTERNS = {
+  withLine: /^(.*) \(line (\d+)\)$/s,
+  notAByte: /^unsupported type (-?\d.*)$/,
+  tooFewArguments: /^not enough args to execute query: want \d+ got (\d+)$/,
+} as const;
+
+/** The fixed parts of the texts with which a node refuses a peer's connection. The rest names nodes. */
+export const REFUSALS = {
+  removed: (nodeId: number): string => `Node ${nodeId} was removed from the cluster`,
+  build: " has build fingerprint ",
+} as const;
+
+/** Why a connection of node `self` was refused. `removed` means `self`, never the peer. */
+export function refusalReason(text: string, self: number): keyof typeof REFUSALS | undefined {
+  if (text.startsWith(REFUSALS.removed(self))) return "removed";
+  return text.includes(REFUSALS.build) ? "build" : undefined;
 }

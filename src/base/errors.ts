@@ -45,6 +45,27 @@ export function isCode(error: unknown, code: ErrorCode): error is OperatingError
   return error instanceof OperatingError && error.code === code;
 }
 
+/** The result of `call`; undefined if it rejects with an `OperatingError`. */
+export async function unlessFailed<Result>(call: Promise<Result>): Promise<Result | undefined> {
+  try {
+    return await call;
+  } catch (error) {
+    if (error instanceof OperatingError) return undefined;
+    throw error;
+  }
+}
+
+/** The `OperatingError` with which `task` rejects; undefined if it succeeds. */
+export async function failureOf(task: Promise<unknown>): Promise<OperatingError | undefined> {
+  try {
+    await task;
+    return undefined;
+  } catch (error) {
+    if (error instanceof OperatingError) return error;
+    throw error;
+  }
+}
+
 /** The error of a node that is not the leader, or that knows no leader. */
 export function notLeader(options?: ErrorOptions): OperatingError {
   return new OperatingError("not_leader", "leader not found", options);

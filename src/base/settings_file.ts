@@ -136,3 +136,18 @@ function parseJson(text: string): unknown {
     throw new InvalidSettingsError(`invalid JSON at ${describeJsonError(text)}`);
   }
 }
+
+/**
+ * Runs a step that reads a node's settings. Its failure gets exit status 2, after which the systemd
+ * unit does not restart the node. The readers themselves use 1, because other commands share them.
+ */
+export async function readingSettings<Result>(
+  step: () => Result | Promise<Result>,
+): Promise<Result> {
+  try {
+    return await step();
+  } catch (error) {
+    if (!(error instanceof FatalError) || error.exitStatus !== 1) throw error;
+    throw new FatalError(2, error.message, { cause: error.cause });
+  }
+}

@@ -7,7 +7,7 @@
  */
 import { Buffer } from "node:buffer";
 import { AssertionError } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { failureOf } from "../base/errors.ts";
 import type { DeliveryRequest } from "../command/request.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
@@ -289,13 +289,7 @@ export class ChangeFeed {
 
   /** @returns false if the node cannot do the work now, for example during a leadership change. */
   async #attempt(work: () => Promise<void>): Promise<boolean> {
-    try {
-      await work();
-      return true;
-    } catch (error) {
-      if (!(error instanceof OperatingError)) throw error;
-      return false;
-    }
+    return !await failureOf(Promise.try(work));
   }
 
   async #sleep(durationMs: number, stop: AbortSignal): Promise<void> {

@@ -1,11 +1,12 @@
 /** `dust backup FILE`: downloads a backup, verifies it, and only then saves it. */
+import { sizeText } from "../base/size_text.ts";
 import { switchFlag } from "../config/flag.ts";
 import { checkBackup } from "./client/backup_check.ts";
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError, fileError } from "./client/client_error.ts";
 import { messageOf } from "./client/node_client.ts";
 import { megabytes } from "./client/progress_line.ts";
-import { fetchOk } from "./client/responses.ts";
+import { fetchDownload } from "./client/responses.ts";
 import { saveFile, saveToOutput } from "./client/saved_file.ts";
 import { print } from "./print.ts";
 
@@ -84,7 +85,7 @@ async function run({ client, values, file, progress }: ClientRun<typeof FLAGS>):
   progress.start((seconds) => `the node is preparing the backup, ${seconds.toFixed(0)} s`);
   // `delete` is an SQLite file in rollback mode, which can be read on read-only storage.
   const query = `fmt=${format.isSql ? "sql" : "delete"}${format.isCompressed ? "&compress" : ""}`;
-  const { status } = await fetchOk(client, {
+  const { status } = await fetchDownload(client, {
     method: "GET",
     path: `db/backup?${query}`,
     unlimited: true,
@@ -94,7 +95,7 @@ async function run({ client, values, file, progress }: ClientRun<typeof FLAGS>):
   if (receivedBytes === 0) throw new ClientError(`status ${status} without a backup`);
   // Cron mails any output, so success is silent there.
   if (Deno.stderr.isTerminal() && !isOutput) {
-    print(Deno.stderr, `Saved ${file} (${megabytes(receivedBytes)})\n`);
+    print(Deno.stderr, `Saved ${file} (${sizeText(receivedBytes)})\n`);
   }
   return 0;
 }

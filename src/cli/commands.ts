@@ -62,6 +62,12 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
       load: async () => (await import("./history/history.ts")).history,
       unlessDirectory: "history/log",
     },
+    migrate: {
+      usage: "migrate [options] DIR",
+      summary: "Apply the pending SQL migrations of a folder",
+      load: async () => (await import("./migrate/migrate.ts")).migrate,
+      unlessDirectory: "migrate",
+    },
     bench: {
       usage: "bench [options]",
       summary: "Benchmark a running node",

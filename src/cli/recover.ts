@@ -4,9 +4,9 @@
  * from another machine. Nothing is modified unless one of these flags is given:
  *
  * - `--write-peers` writes the raft/peers.json that the nodes act on at their next start
- *   (server/recovery/quorum_recovery.ts). On other machines the operator writes the same file.
+ *   (recovery/quorum_recovery.ts). On other machines the operator writes the same file.
  * - `--trust` makes one node's database authoritative when every replica is known to be wrong.
- * - `--cut-log` truncates a single node's log at the damage (server/recovery/log_repair.ts).
+ * - `--cut-log` truncates a single node's log at the damage (recovery/log_repair.ts).
  *
  * Exit statuses are those of `dust check`; a refused request also exits with 1.
  */
@@ -17,27 +17,23 @@ import { parseFlags } from "../config/flag_parser.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
 import { inspectDirectory, INSPECTION_FLAGS, runReportingErrors, usageError } from "./check.ts";
-import { InspectionError } from "../server/recovery/inspection.ts";
-import {
-  type InspectionReport,
-  nameOf,
-  parseReport,
-} from "../server/recovery/inspection_report.ts";
-import { repairLog } from "../server/recovery/log_repair.ts";
+import { InspectionError } from "../recovery/inspection.ts";
+import { type InspectionReport, nameOf, parseReport } from "../recovery/inspection_report.ts";
+import { repairLog } from "../recovery/log_repair.ts";
 import { print } from "./print.ts";
 import {
   assertSameUser,
   statIfExists,
   trustState,
   writePeersFile,
-} from "../server/recovery/recovery_files.ts";
-import { overview } from "../server/recovery/recovery_overview.ts";
+} from "../recovery/recovery_files.ts";
+import { overview } from "../recovery/recovery_overview.ts";
 import {
   type PeerEntry,
   peersFor,
   planRecovery,
   reasonAgainstTrust,
-} from "../server/recovery/recovery_plan.ts";
+} from "../recovery/recovery_plan.ts";
 
 const RECOVERY = "Recovery";
 

@@ -21,7 +21,7 @@ read from standard input.
 
 With --from, rebuilds the database of a past moment from a history (see dust history). With --output
 the result is saved as an SQLite file, and no node is needed. Otherwise it is built in TMPDIR and,
-after a confirmation, replaces the database of the cluster.
+after a confirmation, replaces the database of the cluster, which must first store all its writes.
 
 Exit status: 0 everything is loaded, 1 failure, 2 usage error.`;
 
@@ -52,11 +52,12 @@ export function restore(
   return runClientCommand(command, argv, environment);
 }
 
-async function run({ client, values, file, progress }: ClientRun<typeof FLAGS>): Promise<number> {
+async function run(command: ClientRun<typeof FLAGS>): Promise<number> {
+  const { client, values, file, progress } = command;
   if (file === "") {
     // Imported lazily: it loads the database engine.
     const { restoreFrom } = await import("./history/restore_from.ts");
-    return await restoreFrom({ client, values, file, progress });
+    return await restoreFrom(command);
   }
   const isInput = file === "-";
   if (isInput && Deno.stdin.isTerminal()) {

@@ -2,6 +2,7 @@
  * `dust serve`: parses the flags and the environment, then runs a node (server/run_node.ts).
  */
 import { parseConfig } from "../config/config.ts";
+import { missingInternals } from "../os/deno_workarounds/deno_serve_connection.ts";
 import { tryWrite } from "../server/output.ts";
 import { runNode } from "../server/run_node.ts";
 import { processVersion } from "./version.ts";
@@ -25,7 +26,11 @@ export async function serve(
     case "refused":
       tryWrite(Deno.stderr, `${outcome.text}\n`);
       return outcome.status;
-    case "run":
-      return await runNode(outcome, environment);
+    case "run": {
+      const refusal = missingInternals();
+      if (refusal === undefined) return await runNode(outcome, environment);
+      tryWrite(Deno.stderr, `fatal: ${refusal}\n`);
+      return 1;
+    }
   }
 }

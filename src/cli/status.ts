@@ -1,10 +1,10 @@
 /** `dust status`: a summary of /readyz, /status and /nodes, for people or as JSON. */
+import { sizeText } from "../base/size_text.ts";
 import { switchFlag } from "../config/flag.ts";
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError } from "./client/client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "./client/exact_json.ts";
 import type { NodeClient } from "./client/node_client.ts";
-import { megabytes } from "./client/progress_line.ts";
 import { fetchJson, statusError } from "./client/responses.ts";
 import { print } from "./print.ts";
 
@@ -135,7 +135,7 @@ function reportText({ address, error, node, members }: Report): string {
   if (node !== null) {
     lines.push(
       `Version ${node.version}, up ${node.uptime}, ${
-        megabytes(node.database_bytes)
+        sizeText(node.database_bytes)
       } in ${node.storage} mode`,
       `Raft: ${node.state} in term ${node.term}, applied ${node.applied_index} of ${node.commit_index} committed entries`,
     );

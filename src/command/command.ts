@@ -8,6 +8,8 @@
  * fixed offsets, because the leader sets them at the moment it proposes: replicated time (T1).
  */
 import type { EntryChain } from "../base/entry_chain.ts";
+import { reasonText } from "../base/error_reasons.ts";
+import type { CheckPlan } from "./check_plan.ts";
 import type { ConnectionState } from "./connection_state.ts";
 import type { DedupId } from "./deduplication.ts";
 import type { NamedValue, Value } from "./value.ts";
@@ -54,11 +56,11 @@ export interface ExecuteOptions {
    */
   readonly timeoutMs: number;
   /** Precondition (command format, F2): apply only if the last write's index is at most this. */
-  readonly lastWriteIndexMax?: number;
+  readonly lastWriteIndexMax?: number | undefined;
   /** Set when the statements are an interactive transaction whose results the client has seen. */
   readonly replay?: Replay;
   /** Set when the client has a connection, whose state the statements begin with (F4). */
-  readonly connection?: ConnectionState;
+  readonly connection?: ConnectionState | undefined;
   /** The name of a file that replaces the database (loads, S6). The statements then do not run. */
   readonly loadedFile?: string;
 }
@@ -91,7 +93,7 @@ export interface DecisionCommand {
  * The abort reason of the crash-loop breaker (A4b). The text is part of the log format: only an
  * abort with exactly this reason overrides an earlier `run`.
  */
-export const CRASH_REASON = "statement aborted: it hung or crashed a node";
+export const CRASH_REASON = reasonText("crashed");
 
 /**
  * Opens the session of a node's process for forwarded-write deduplication (X1), replacing that of
@@ -109,6 +111,8 @@ export interface OpenSessionCommand {
 /** Starts a consistency check (V1): every replica hashes its database right after this entry. */
 export interface CompareCommand {
   readonly kind: "compare";
+  /** From feature level 4 on. */
+  readonly plan?: CheckPlan | undefined;
 }
 
 /** One member's report in a consistency check. */

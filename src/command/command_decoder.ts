@@ -2,8 +2,13 @@
  * Decodes commands into plain objects, for tests, tools and infrequent command kinds. Hot paths
  * use `CommandReader` directly.
  */
-import { unreachable } from "../base/assert.ts";
-import type { CheckResultCommand, Command, MemberDigest, Statement } from "./command.ts";
+import type {
+  CheckResultCommand,
+  Command,
+  CompareCommand,
+  MemberDigest,
+  Statement,
+} from "./command.ts";
 import { DECISION, FLAG, KIND, TAG } from "./command_format.ts";
 import { CommandReader, undecodable } from "./command_reader.ts";
 import type { DedupId } from "./deduplication.ts";
@@ -37,7 +42,7 @@ export function decodeCommand(payload: Uint8Array): Command {
         seenIndex: reader.seenIndex,
       };
     case KIND.compare:
-      return { kind: "compare" };
+      return decodeCompare(decodeText(reader));
     case KIND.checkResult:
       return decodeCheckResult(reader);
     case KIND.setTime:
@@ -52,6 +57,14 @@ export function decodeCommand(payload: Uint8Array): Command {
       return { kind: "use_extensions", extensions: decodeText(reader) };
     default:
       return decodeExecute(reader);
+  }
+}
+
+function decodeCompare(plan: string): CompareCommand {
+  try {
+    return plan === "" ? { kind: "compare" } : { kind: "compare", plan: JSON.parse(plan) };
+  } catch (error) {
+    throw error instanceof SyntaxError ? undecodable("its plan is not JSON") : error;
   }
 }
 
@@ -103,21 +116,28 @@ function decodeDedupId(reader: CommandReader): DedupId | undefined {
 }
 
 function decodeStatement(reader: CommandReader): Statement {
-  const { bytes } = reader;
   const sql = decodeText(reader);
-  const positional: Value[] = [];
-  const named: NamedValue[] = [];
-  while (reader.nextPositional()) positional.push(decodeValue(reader));
-  while (reader.nextNamed()) {
-    const name = decodeText({ bytes, from: reader.nameFrom, to: reader.nameTo });
-    named.push({ name, value: decodeValue(reader) });
-  }
-  return { sql, positional, named, ...(reader.isScript ? { isScript: true } : {}) };
+  return { sql, ...decodeValues(reader), ...(reader.isScript ? { isScript: true } : {}) };
 }
 
-function decodeValue(reader: CommandReader): Value {
-  const tag = Object.values(TAG).find((known) => known === reader.tag);
-  switch (tag) {
+/** Decodes the values of the reader's current statement. */
+export function decodeValues(
+  reader: CommandReader,
+  decode = decodeText,
+): Pick<Statement, "positional" | "named"> {
+  const { bytes } = reader;
+  const positional: Value[] = [];
+  const named: NamedValue[] = [];
+  while (reader.nextPositional()) positional.push(decodeValue(reader, decode));
+  while (reader.nextNamed()) {
+    const name = decode({ bytes, from: reader.nameFrom, to: reader.nameTo });
+    named.push({ name, value: decodeValue(reader, decode) });
+  }
+  return { positional, named };
+}
+
+function decodeValue(reader: CommandReader, decode: typeof decodeText): Value {
+  switch (reader.tag) {
     case TAG.null:
       return null;
     case TAG.int32:
@@ -127,13 +147,11 @@ function decodeValue(reader: CommandReader): Value {
     case TAG.real:
       return new Real(reader.number);
     case TAG.text:
-      return decodeText(reader);
+      return decode(reader);
     case TAG.blob:
       return reader.bytes.slice(reader.from, reader.to);
-    case undefined:
-      throw undecodable("unknown value tag");
     default:
-      return unreachable(tag);
+      throw undecodable("unknown value tag");
   }
 }
 

@@ -37,7 +37,7 @@ import {
 import { CONNECTION_BYTES, type ConnectionState, writeConnection } from "./connection_state.ts";
 import { ENCODER_SHARED_BYTES_MAX, ENCODER_SLAB_BYTES } from "./limits.ts";
 import { dedupFlag, encodeDedupId, KEY_BYTES_MIN, SESSION_BYTES } from "./deduplication.ts";
-import { Real, type Value } from "./value.ts";
+import { type Value } from "./value.ts";
 
 /** Up to this length, a loop over the characters is faster than calling TextEncoder. */
 const LOOP_LENGTH_MAX = 24;
@@ -78,6 +78,7 @@ export class CommandEncoder {
         break;
       case "compare":
         this.#header({ kind: KIND.compare, flags: 0 });
+        if (command.plan !== undefined) this.#text(JSON.stringify(command.plan));
         break;
       case "check_result":
         this.#checkResult(command);
@@ -251,11 +252,9 @@ export class CommandEncoder {
       this.#integer(value);
     } else if (value === null) {
       this.#byte(TAG.null);
-    } else if (value instanceof Real) {
-      this.#byte(TAG.real);
-      this.#reserve(8);
-      this.#view.setFloat64(this.#at, value.value, LITTLE_ENDIAN);
-      this.#at += 8;
+    } else if (value instanceof Uint8Array) {
+      this.#byte(TAG.blob);
+      this.#blob(value);
     } else if (typeof value === "bigint") {
       assert(BigInt.asIntN(64, value) === value, "CommandEncoder: integer exceeds 64 bits");
       this.#byte(TAG.int64);
@@ -263,8 +262,10 @@ export class CommandEncoder {
       this.#view.setBigInt64(this.#at, value, LITTLE_ENDIAN);
       this.#at += 8;
     } else {
-      this.#byte(TAG.blob);
-      this.#blob(value);
+      this.#byte(TAG.real);
+      this.#reserve(8);
+      this.#view.setFloat64(this.#at, value.value, LITTLE_ENDIAN);
+      this.#at += 8;
     }
   }
 

@@ -6,8 +6,9 @@
  *    1  u8   apply version       14  u16  elapsed, milliseconds (0 in format 1)
  *    2  u8   kind                16  u64  seed
  *    3  u8   flags               24  u32  timeout, milliseconds
- *    4  u32  database id         28  u32  count of statements
- *                                32  optional sections, in the order of their flag bits; the body
+ *    4  u32  count of rowid runs 28  u32  count of statements
+ *                                32  optional sections, in the order of their flag bits; the body;
+ *                                    from feature level 4 on, the rowid runs (rowid_runs.ts)
  *
  *   execute   per statement: u8 flags | u32 length, SQL | u32 count of positional values |
  *             u32 count of named values | the values | per named value: u32 length, name | value
@@ -40,7 +41,7 @@ export const FORMAT_VERSION_MIN = 1;
  * build reads; the leader then stamps it with the cluster's (feature_level.ts).
  */
 export const APPLY_VERSION_FIRST = 1;
-export const APPLY_VERSION = 3;
+export const APPLY_VERSION = 4;
 
 /** The byte at `OFFSET.kind`. */
 export const KIND = {
@@ -94,7 +95,7 @@ export const OFFSET = {
   applyVersion: 1,
   kind: 2,
   flags: 3,
-  databaseId: 4,
+  rowidRunCount: 4,
   nowMs: 8,
   elapsedMs: 14,
   seed: 16,

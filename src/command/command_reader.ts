@@ -29,6 +29,7 @@ import {
 } from "./command_format.ts";
 import { CONNECTION_BYTES, type ConnectionState, readConnection } from "./connection_state.ts";
 import { parseStagedName } from "./load_name.ts";
+import { NO_RUNS, readRowidRuns, ROWID_RUN_BYTES, type RowidRun } from "./rowid_runs.ts";
 
 const TWO_TO_32 = 2 ** 32;
 
@@ -72,6 +73,8 @@ export class CommandReader {
   connection: ConnectionState | undefined = undefined;
   /** Execute: the name of the file that replaces the database, if any. */
   loadedFile: string | undefined = undefined;
+  /** Execute: the rowids that the leader has chosen. */
+  rowidRuns: readonly RowidRun[] = NO_RUNS;
   /** Execute: the statements are the bytes `[bodyFrom, bodyTo)`. */
   bodyFrom = 0;
   bodyTo = 0;
@@ -151,15 +154,15 @@ export class CommandReader {
     if (!isKnown || applyVersion < APPLY_VERSION_FIRST || applyVersion > APPLY_VERSION) {
       throw undecodable(`format ${formatVersion}, apply version ${applyVersion} are not known`);
     }
-    if (view.getUint32(from + OFFSET.databaseId, LITTLE_ENDIAN) !== 0) {
-      throw undecodable("unknown database");
-    }
+    const runsFrom = to -
+      view.getUint32(from + OFFSET.rowidRunCount, LITTLE_ENDIAN) * ROWID_RUN_BYTES;
+    this.rowidRuns = runsFrom === to ? NO_RUNS : this.#readRuns(from, { runsFrom, to });
     this.applyVersion = applyVersion;
     this.kind = view.getUint8(from + OFFSET.kind);
     this.flags = view.getUint8(from + OFFSET.flags);
     this.elapsedMs = view.getUint16(from + OFFSET.elapsedMs, LITTLE_ENDIAN);
     this.#at = from + HEADER_BYTES;
-    this.#to = to;
+    this.#to = runsFrom;
     this.#statementsLeft =
       this.#positionalLeft =
       this.#namedLeft =
@@ -176,6 +179,8 @@ export class CommandReader {
         return this.#openSessionCommand();
       case KIND.compare:
         this.#expectNoFlags();
+        this.from = this.to = this.#at;
+        if (this.#at < this.#to) this.#takeRange();
         return this.#expectEnd();
       case KIND.checkResult:
         return this.#openCheckResult();
@@ -226,6 +231,14 @@ export class CommandReader {
       throw undecodable(`it has no room for ${this.statementCount} statements`);
     }
     this.#statementsLeft = this.statementCount;
+  }
+
+  #readRuns(from: number, { runsFrom, to }: { runsFrom: number; to: number }): readonly RowidRun[] {
+    const fits = runsFrom >= from + HEADER_BYTES &&
+      this.#bytes[from + OFFSET.kind] === KIND.execute;
+    const runs = fits ? readRowidRuns(this.#view, runsFrom, to) : undefined;
+    if (runs === undefined) throw undecodable("its rowids are malformed");
+    return runs;
   }
 
   #takeReplay(): Replay {

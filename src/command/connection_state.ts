@@ -17,12 +17,14 @@ export const SWITCH = {
   legacy_alter_table: 8,
   ignore_check_constraints: 16,
   query_only: 32,
+  /** Dust's own, from feature level 4 on: a name in double quotes is never a string. */
+  strict_quotes: 128,
 } as const;
 
 /** Set once the client has set `foreign_keys`. Until then the cluster's default applies. */
 export const FOREIGN_KEYS_CHOSEN = 64;
 
-const SWITCHES_KNOWN = 127;
+const SWITCHES_KNOWN = 255;
 
 export interface ConnectionState {
   readonly switches: number;
@@ -43,8 +45,6 @@ export const NEW_CONNECTION: ConnectionState = {
 export const CONNECTION_BYTES = 32;
 
 const TEXT = /^(\d{1,3})_(\d{1,9})_(-?\d{1,19})_(\d{1,15})_(\d{1,15})$/;
-const RESULT_HEAD = '{"connection":"';
-const RESULT_TAIL = '"}';
 
 /** The form in request bodies, results and batons. */
 export function connectionText(state: ConnectionState): string {
@@ -66,17 +66,6 @@ export function parseConnection(text: unknown): ConnectionState {
 
 function isInt64(value: bigint): boolean {
   return BigInt.asIntN(64, value) === value;
-}
-
-/** The element that follows the statements' results, if they have changed the state. */
-export function connectionResult(state: ConnectionState): string {
-  return RESULT_HEAD + connectionText(state) + RESULT_TAIL;
-}
-
-/** The state's text, if `result` came from `connectionResult`. */
-export function connectionIn(result: string | undefined): string | undefined {
-  if (result?.startsWith(RESULT_HEAD) !== true) return undefined;
-  return result.slice(RESULT_HEAD.length, -RESULT_TAIL.length);
 }
 
 export function writeConnection(view: DataView, at: number, state: ConnectionState): void {

@@ -5,8 +5,6 @@ import { encodeCommand } from "./command_encoder.ts";
 import { checkCommand } from "./command_reader.ts";
 import {
   CONNECTION_BYTES,
-  connectionIn,
-  connectionResult,
   type ConnectionState,
   connectionText,
   NEW_CONNECTION,
@@ -40,13 +38,11 @@ function command(connection: ConnectionState): ExecuteCommand {
   };
 }
 
-Deno.test("A connection's state is unchanged by its text, its result and its command (F4)", () => {
+Deno.test("A connection's state is unchanged by its text and its command (F4)", () => {
   for (const state of STATES) {
     deepStrictEqual(parseConnection(connectionText(state)), state);
-    deepStrictEqual(parseConnection(connectionIn(connectionResult(state))), state);
     deepStrictEqual(decodeCommand(encodeCommand(command(state))), command(state));
   }
-  strictEqual(connectionIn('{"columns":["connection"]}'), undefined);
 });
 
 Deno.test("writeConnection() keeps the layout that logs on disk have (F4)", () => {
@@ -70,14 +66,14 @@ Deno.test("writeConnection() keeps the layout that logs on disk have (F4)", () =
 });
 
 Deno.test("parseConnection() rejects a malformed state", () => {
-  const wrong = [null, 1, "", "0_0_0_0", "128_0_0_0_0", `0_0_${2n ** 63n}_0_0`, "0_0_0_-1_0"];
+  const wrong = [null, 1, "", "0_0_0_0", "256_0_0_0_0", `0_0_${2n ** 63n}_0_0`, "0_0_0_-1_0"];
   for (const text of wrong) {
     throws(() => parseConnection(text), { code: "bad_request", message: /connection state/ });
   }
 });
 
 Deno.test("checkCommand() refuses a connection with a newer build's switch or a malformed counter (F1, F4)", () => {
-  for (const change of [{ switches: 128 }, { changes: NaN }, { totalChanges: 0.5 }]) {
+  for (const change of [{ switches: 256 }, { changes: NaN }, { totalChanges: 0.5 }]) {
     const payload = encodeCommand(command({ ...NEW_CONNECTION, ...change }));
     throws(() => checkCommand(payload), /connection state is not known/);
   }

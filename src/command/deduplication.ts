@@ -13,7 +13,6 @@ import { OperatingError } from "../base/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 import { FLAG, FORMAT_VERSION, HEADER_BYTES, LITTLE_ENDIAN, OFFSET } from "./command_format.ts";
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from "./limits.ts";
-import type { ResultFormat } from "./request.ts";
 
 /** A client's `Idempotency-Key` header, scoped to the user who sent it. */
 export interface ClientKey {
@@ -23,7 +22,7 @@ export interface ClientKey {
   /** See `checkIdempotencyKey`. */
   readonly key: string;
   /** The format of the result, for the first response and for retries. */
-  readonly format: ResultFormat;
+  readonly format: number;
 }
 
 /**
@@ -38,7 +37,7 @@ export interface ForwardingSession {
   readonly sequence: number;
   /** The lowest sequence for which the forwarder still awaits a result; at most `sequence`. */
   readonly lowestOutstanding: number;
-  readonly format: ResultFormat;
+  readonly format: number;
 }
 
 /** A command carries at most one deduplication id. */

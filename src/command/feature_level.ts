@@ -9,11 +9,13 @@
  *   2   Dust 0.2.0: apply version 2; connections (F4); the write lock of interactive
  *       transactions (F2); loads of files and of scripts (S6)
  *   3   Dust 0.3.0: apply version 3; change events that are kept for subscribers
+ *   4   Dust 0.4.0: apply version 4; concurrent transactions and their rowids (F6); consistency
+ *       checks by ranges (V1); caches of any size; strict quotes
  */
 import { FatalError } from "../base/errors.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
-export const FEATURE_LEVEL = 3;
+export const FEATURE_LEVEL = 4;
 
 /** The level of a new cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
@@ -27,9 +29,18 @@ export const FEATURE_LEVEL_LOADS = 2;
 /** The first level that has the `retain_changes` command. */
 export const FEATURE_LEVEL_RETENTION = 3;
 
+/** The first level at which entries may carry rowids. */
+export const FEATURE_LEVEL_CONCURRENT = 4;
+
+/** The first level at which a check may cover a range, and the writers' caches may differ. */
+export const FEATURE_LEVEL_LARGE = 4;
+
+/** The first level at which a connection may have the switch `strict_quotes`. */
+export const FEATURE_LEVEL_QUOTES = 4;
+
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {
-  return Math.min(level, 3);
+  return Math.min(level, 4);
 }
 
 /** @throws {FatalError} (65), prefixed with `what`, if this build does not support `level`. */

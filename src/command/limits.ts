@@ -29,3 +29,16 @@ export const ENCODER_SLAB_BYTES = 65_536;
 
 /** An encoder starts a new slab when less than this is left in the current one. */
 export const ENCODER_SHARED_BYTES_MAX = 8_192;
+
+/**
+ * The budget of a concurrent transaction (F6), whose statements run again before each new one. Steps
+ * and time count for one such run. The steps take about 5 ms.
+ */
+export const TRANSACTION_BUDGET = {
+  statements: 32,
+  bytes: 64 * 1024,
+  steps: 250_000,
+  ms: 100,
+  resultBytes: 1024 * 1024,
+  rowidRuns: 256,
+} as const;

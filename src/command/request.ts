@@ -2,6 +2,9 @@
  * Database requests and responses, as plain data that can be posted between threads: from src/http
  * to the node, and from the node to the threads that run SQL.
  */
+import type { Statement } from "./command.ts";
+import type { ConnectionState } from "./connection_state.ts";
+import type { Value } from "./value.ts";
 
 /**
  * The text of a request body. A large body stays UTF-8 until it reaches the thread that parses it.
@@ -10,14 +13,46 @@
 export type BodyText = string | Uint8Array<ArrayBuffer>;
 
 /**
- * An unparsed request body; parsing is deferred to the thread where it is cheapest. `json` is an
- * array of statements, and `sql` is one SQL string.
+ * A body of rqlite's API, which is parsed on the thread where that is cheapest. `json` is an array
+ * of statements, and `sql` is one SQL string.
  */
-export type RequestBody =
-  | { readonly kind: "json"; readonly text: BodyText }
-  | { readonly kind: "sql"; readonly text: BodyText }
-  /** From libSQL clients (parsing/hrana_statements.ts). */
-  | { readonly kind: "hrana"; readonly text: BodyText };
+export interface TextBody {
+  readonly kind: "json" | "sql";
+  readonly text: BodyText;
+}
+
+/** What both protocols parse their requests into. */
+export interface ParsedRequest {
+  readonly kind: "parsed";
+  readonly statements: readonly Statement[];
+  /** Only libSQL clients have one. */
+  readonly connection: ConnectionState | undefined;
+}
+
+export type RequestBody = TextBody | ParsedRequest;
+
+/** About the number of characters in a body. */
+export function bodyLength(body: RequestBody): number {
+  if (body.kind !== "parsed") return body.text.length;
+  let length = 0;
+  for (const { sql, positional, named } of body.statements) {
+    length += sql.length;
+    for (const value of positional) length += valueLength(value);
+    for (const { value } of named) length += valueLength(value);
+  }
+  return length;
+}
+
+function valueLength(value: Value): number {
+  return 8 + (typeof value === "string" || value instanceof Uint8Array ? value.length : 0);
+}
+
+/** Whether sending the body to another thread leaves it empty on this one. */
+export function isTransferred(
+  body: RequestBody,
+): body is TextBody & { readonly text: Uint8Array<ArrayBuffer> } {
+  return body.kind !== "parsed" && typeof body.text !== "string";
+}
 
 const UTF8 = new TextDecoder();
 
@@ -42,6 +77,8 @@ export const FORMAT = {
   hrana: 32,
   /** Describe a query's statements instead of running them. */
   description: 64,
+  /** With `hrana`: records (hrana/result_records.ts) instead of a JSON array. Never in the log. */
+  records: 128,
 } as const;
 
 /**
@@ -62,6 +99,8 @@ export interface ExecuteRequest {
   readonly isAcknowledged?: boolean;
   readonly body: RequestBody;
   readonly transaction: boolean;
+  /** Whether queries return their rows, as on /db/request. */
+  readonly rows?: boolean;
   /** The body is the SQL of a load (`Statement.isScript`). Has no effect at feature level 1. */
   readonly isScript?: boolean;
   readonly format: ResultFormat;
@@ -73,10 +112,11 @@ export interface ExecuteRequest {
   readonly credentials?: string | undefined;
 }
 
-/** One SQL string of an interactive transaction. */
+/** SQL strings of an interactive transaction. Only one that is writing may send several. */
 export interface TransactionRequest {
-  readonly body: RequestBody;
-  readonly format: ResultFormat;
+  readonly body: ParsedRequest;
+  /** Describe the statement instead of running it. */
+  readonly describes: boolean;
   /**
    *   read     must not write, and fails if it would
    *   write    needs the write lock
@@ -238,4 +278,12 @@ export interface Cancellation {
   readonly index: number;
   /** `pending`: it cannot be aborted yet, and the leader aborts it as soon as it can. */
   readonly outcome: "aborted" | "finished" | "pending";
+}
+
+/** A request body that is parsed off the main thread. */
+export interface LargeBody {
+  readonly body: RequestBody;
+  readonly transaction: boolean;
+  readonly rows: boolean;
+  readonly timeoutMs: number;
 }

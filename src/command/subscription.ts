@@ -1,6 +1,6 @@
 /** What the HTTP API and src/subscriptions exchange. */
 import { OperatingError } from "../base/errors.ts";
-import type { RequestBody, ResultFormat } from "./request.ts";
+import type { ResultFormat, TextBody } from "./request.ts";
 
 export interface ChangesSubscription {
   /** Undefined to start now. */
@@ -12,7 +12,7 @@ export interface ChangesSubscription {
 }
 
 export interface LiveSubscription {
-  readonly body: RequestBody & { readonly text: string };
+  readonly body: TextBody & { readonly text: string };
   readonly format: ResultFormat;
   /** `db_timeout` in milliseconds; 0 for the default. */
   readonly timeoutMs: number;

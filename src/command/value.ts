@@ -26,3 +26,9 @@ export interface NamedValue {
   readonly name: string;
   readonly value: Value;
 }
+
+/** A REAL in its shortest form. JSON has no infinity, so that is a number that parses to it. */
+export function realJson(value: number): string {
+  if (Number.isFinite(value)) return Object.is(value, -0) ? "-0" : String(value);
+  return value > 0 ? "9.0e+999" : "-9.0e+999";
+}

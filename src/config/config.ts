@@ -33,6 +33,8 @@ export interface Config {
     /** 0 chooses by the machine. */
     readonly threads: number;
     readonly streamIdleMsMax: number;
+    readonly isConcurrentByDefault: boolean;
+    readonly hasStrictQuotes: boolean;
     /** SQL that takes this long is logged; 0 for none. */
     readonly slowQueryMs: number;
     /** The file of users and permissions; undefined if there are no users. */
@@ -56,6 +58,8 @@ export interface Config {
     readonly ramDirectory: string | undefined;
     /** Reader threads, at least 1. */
     readonly readers: number;
+    /** The limit of the page cache; 0 for a share of the memory. */
+    readonly cacheBytes: number;
     readonly foreignKeys: boolean;
     /** Undefined for the pinned library, or the fallback if that is missing. */
     readonly sqliteLibrary: string | undefined;
@@ -322,6 +326,8 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       bodyBytesMax: values["http-max-body"],
       requestsInFlightMax: values["http-max-requests"],
       threads: values["http-threads"],
+      hasStrictQuotes: values["strict-quotes"],
+      isConcurrentByDefault: values["concurrent-transactions"],
       streamIdleMsMax: values["transaction-idle-timeout"],
       slowQueryMs: values["slow-query-time"],
       usersPath: values.auth || undefined,
@@ -341,6 +347,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       mode: values["on-disk"] ? "disk" : "ram",
       ramDirectory: values["ram-dir"] || undefined,
       readers: Math.min(values.readers, values["db-max-ro-conns"] || Infinity),
+      cacheBytes: values["cache-size"],
       foreignKeys: values.fk,
       sqliteLibrary: values["sqlite-lib"] || undefined,
       allowsCrossBuildReplay: values["allow-cross-build-replay"],

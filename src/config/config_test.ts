@@ -35,6 +35,7 @@ Deno.test("parseConfig() has rqlited's defaults", () => {
   deepStrictEqual(config.http.advertised, config.http.listen);
   strictEqual(config.http.allowOrigin, undefined);
   deepStrictEqual(config.storage, {
+    cacheBytes: 0,
     mode: "ram",
     // The log names this directory when it is full.
     ramDirectory: "/dev/shm",

@@ -84,6 +84,15 @@ const NODE_FLAGS = {
     description: "Number of threads that serve HTTP; 0 for half of the cores, at most 16 and at " +
       "most one per 512 MiB of memory",
   }),
+  "concurrent-transactions": switchFlag({
+    group: HTTP,
+    description:
+      "Treat BEGIN and BEGIN IMMEDIATE as BEGIN CONCURRENT; applications must retry on SQLITE_BUSY",
+  }),
+  "strict-quotes": switchFlag({
+    group: HTTP,
+    description: "For libSQL clients, make an unknown name in double quotes an error, not a string",
+  }),
   "transaction-idle-timeout": durationFlag({
     group: HTTP,
     initial: "10s",
@@ -104,6 +113,12 @@ const STORAGE_FLAGS = {
     placeholder: "DIR",
     initial: "/dev/shm",
     description: "Directory on tmpfs that holds the database file, unless --on-disk is set",
+  }),
+  "cache-size": sizeFlag({
+    group: STORAGE,
+    initial: 0,
+    description: "Limit of the page cache for writes, which grows from 4MiB to an eighth of the " +
+      "database; 0 for a sixteenth of the memory limit",
   }),
   "readers": countFlag({
     group: STORAGE,
@@ -452,15 +467,15 @@ const OTHER_FLAGS = {
   ),
   "auto-restore": file(
     OTHER,
-    "JSON file that locates the backup or history from which a new cluster is restored, or the " +
-      "directory of a history",
+    "Backup or history from which a new cluster is restored: a JSON settings file, an s3:// or " +
+      "gs:// URL, or the directory of a history",
   ),
   "history": textFlag({
     group: OTHER,
     placeholder: "PATH",
     description:
-      "Directory in which every write is kept, so that dust restore can go back to any " +
-      "moment; or a JSON settings file, for S3, GCS or encryption",
+      "Where every write is kept, so that dust restore can go back to any moment: a directory, " +
+      "an s3:// or gs:// URL, or a JSON settings file",
   }),
   "history-retention": durationFlag({
     group: OTHER,

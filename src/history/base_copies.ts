@@ -5,8 +5,12 @@
  */
 import type { Clock } from "../os/clock.ts";
 import type { HistoryFile } from "./history_file.ts";
-import { buildTag } from "./history_leader.ts";
-import type { HistorySource, Position, StateCopy } from "./history_source.ts";
+import {
+  type HistorySource,
+  nextWriteMs,
+  type Position,
+  type StateCopy,
+} from "./history_source.ts";
 import type { HistoryStore } from "./history_store.ts";
 
 /**
@@ -17,6 +21,8 @@ const COPY_WAIT_MS_MAX = 1_000;
 
 interface Prepared {
   readonly position: Position;
+  /** On the monotonic clock. */
+  readonly begunMs: number;
   /** Undefined if the copy failed. The attempt that replaces it reports the cause. */
   readonly copy: Promise<StateCopy | undefined>;
 }
@@ -49,9 +55,10 @@ export class BaseCopies {
     const replaced = this.discard(Infinity);
     const { promise: copied, resolve } = Promise.withResolvers<unknown>();
     const position = this.#currentPosition();
+    const begunMs = this.#clock.monotonicMs();
     const copy = Promise.allSettled([this.#source.copyState(() => resolve(undefined))])
       .then(([outcome]) => outcome.status === "fulfilled" ? outcome.value : undefined);
-    this.#prepared = { position, copy };
+    this.#prepared = { position, begunMs, copy };
     const timer = this.#clock.startTimer(COPY_WAIT_MS_MAX, () => resolve(undefined));
     await Promise.race([copied, Promise.all([copy, replaced])]);
     timer.cancel();
@@ -71,16 +78,28 @@ export class BaseCopies {
     const prepared = this.#prepared;
     this.#prepared = undefined;
     const ready = await prepared?.copy;
-    const begun = (ready && prepared?.position) ?? this.#currentPosition();
-    const { content, index, timeMs } = ready ?? await this.#source.copyState(() => undefined);
+    const begunMs = (ready && prepared?.begunMs) ?? this.#clock.monotonicMs();
+    const copy = ready ?? await this.#source.copyState(() => undefined);
+    const { content, index } = copy;
+    const timeMs = await this.#timeOf(copy, begunMs).catch(async (error) => {
+      await content.cancel();
+      throw error;
+    });
     const { clusterId, build } = this.#source;
-    const file = { clusterId, index, timeMs: timeMs || begun.timeMs, build: buildTag(build) };
+    const file = { clusterId, index, timeMs, build: this.#store.baseTag(build) };
     return await this.#store.saveBase({ kind: "base", ...file }, content);
   }
 
-  /** A database has no time before its first write. */
+  /** A database has no time before its first write, so it gets that at which it was copied. */
+  async #timeOf({ index, timeMs }: Position, begunMs: number): Promise<number> {
+    if (timeMs !== 0) return timeMs;
+    const copiedMs = this.#source.nowMs() - Math.ceil(this.#clock.monotonicMs() - begunMs);
+    // After a restart, the log may have writes that are older than the copy.
+    return Math.min(copiedMs, (await nextWriteMs(this.#source, index) ?? Infinity) - 1);
+  }
+
   #currentPosition(): Position {
-    const { index, timeMs } = this.#source.applied();
-    return { index, timeMs: timeMs || this.#clock.wallMs() };
+    const { index, timeMs = 0 } = this.#source.applied();
+    return { index, timeMs };
   }
 }

@@ -5,7 +5,7 @@
  * Segments may overlap, because a deposed leader may finish an upload and small segments are merged.
  * All hold committed entries, so overlapping segments agree.
  */
-import type { BaseFile, HistoryFile, SegmentFile } from "./history_file.ts";
+import type { BaseFile, HistoryFile, RekeyFile, SegmentFile } from "./history_file.ts";
 
 /** The states after the entries `first` to `last`, each of which can be restored. */
 export interface Range {
@@ -27,6 +27,7 @@ export class ClusterHistory {
   /** Without those that another segment contains. */
   readonly segments: readonly SegmentFile[];
   readonly ranges: readonly Range[];
+  readonly rekeys: readonly RekeyFile[];
   readonly #contained: readonly SegmentFile[];
 
   /** Ignores the files of other clusters. */
@@ -35,6 +36,7 @@ export class ClusterHistory {
     this.clusterId = clusterId;
     this.predecessor = files.find((file) => file.kind === "continues")?.predecessor;
     this.bases = files.filter((file) => file.kind === "base").sort((a, b) => a.index - b.index);
+    this.rekeys = files.filter((file) => file.kind === "rekey");
     const sorted = files.filter((file): file is SegmentFile => "first" in file)
       .sort((a, b) => a.first - b.first || b.last - a.last || (a.name < b.name ? -1 : 1));
     const [segments, contained]: [SegmentFile[], SegmentFile[]] = [[], []];
@@ -49,10 +51,9 @@ export class ClusterHistory {
   /** The segments that hold the entries after `index`, up to the first load or missing entry. */
   segmentsAfter(index: number): readonly SegmentFile[] {
     const found: SegmentFile[] = [];
-    for (const file of this.segments) {
-      const last = found.at(-1)?.last ?? index;
-      if (file.last <= last) continue;
-      if (file.first > last + 1 || file.kind === "load") break;
+    for (let at = this.#positionAfter(index);; at++) {
+      const [file, last] = [this.segments[at], found.at(-1)?.last ?? index];
+      if (file === undefined || file.first > last + 1 || file.kind === "load") break;
       found.push(file);
     }
     return found;
@@ -68,20 +69,39 @@ export class ClusterHistory {
       ...this.bases.filter(({ index }) => index < oldest),
       ...this.segments.filter(({ last }) => last <= oldest),
       ...this.#contained,
+      ...this.rekeys.filter(({ index }) => index <= (this.bases.at(-1)?.index ?? 0)),
     ];
+  }
+
+  /** The position of the first segment that ends after `index`. */
+  #positionAfter(index: number): number {
+    let [low, high] = [0, this.segments.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((this.segments[middle]?.last ?? 0) > index) high = middle;
+      else low = middle + 1;
+    }
+    return low;
   }
 
   #findRanges(): readonly Range[] {
     const ranges: Range[] = [];
     const newest = Math.max(this.segments.at(-1)?.last ?? 0, this.bases.at(-1)?.index ?? 0);
     for (const { index, timeMs } of this.bases) {
-      if (index <= (ranges.at(-1)?.last ?? -1)) continue;
+      const previous = ranges.at(-1);
+      const isWithin = previous !== undefined && index <= previous.last;
+      if (isWithin && timeMs >= previous.startMs) continue;
+      // The earlier bases of this range were dated by a clock that was ahead.
+      if (isWithin) ranges.pop();
       const end = this.segmentsAfter(index).at(-1);
       const last = end?.last ?? index;
-      const load = this.segments.find(({ kind, first }) => kind === "load" && first === last + 1);
+      const following = this.segments[this.#positionAfter(last)];
+      const load = following?.kind === "load" && following.first === last + 1
+        ? following
+        : undefined;
       const endMs = Math.max(timeMs, end?.timeMs ?? 0, (load?.timeMs ?? 0) - 1);
       const next = load !== undefined ? "load" : last < newest ? "missing" : "nothing";
-      ranges.push({ first: index, last, startMs: timeMs, endMs, next });
+      ranges.push({ first: isWithin ? previous.first : index, last, startMs: timeMs, endMs, next });
     }
     return ranges;
   }
@@ -89,13 +109,15 @@ export class ClusterHistory {
 
 /** The clusters that have stored entries or bases among `files`, by the time of their last write. */
 export function clusterHistories(files: readonly HistoryFile[]): readonly ClusterHistory[] {
-  const ids = new Set(files.flatMap((file) => file.kind === "continues" ? [] : [file.clusterId]));
+  const ids = new Set(files.flatMap((file) => "timeMs" in file ? [file.clusterId] : []));
   return [...ids].map((id) => new ClusterHistory(id, files)).sort((a, b) => lastMs(a) - lastMs(b));
 }
 
 /** The time of a cluster's last stored write. */
 export function lastMs({ bases, segments }: ClusterHistory): number {
-  return Math.max(bases.at(-1)?.timeMs ?? 0, segments.at(-1)?.timeMs ?? 0);
+  const [base, end] = [bases.at(-1), segments.at(-1)];
+  // Not the later of both times, because an operator may have set the time back.
+  return ((end?.last ?? 0) > (base?.index ?? 0) && end?.timeMs) || (base?.timeMs ?? 0);
 }
 
 /** Why the history cannot be replayed past `range`; undefined if nothing follows it. */

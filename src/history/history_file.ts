@@ -6,6 +6,7 @@
  *   dust1_CLUSTER_FIRST_log_LAST_TIME_BYTES_CHAIN.gz   a segment (segment.ts): entries FIRST to LAST
  *   dust1_CLUSTER_FIRST_load_LAST_TIME_BYTES_CHAIN.gz  a segment with only the entry of a load (S6)
  *   dust1_CLUSTER_continues_CLUSTER                    the first cluster began with the second's data
+ *   dust1_CLUSTER_INDEX_rekey                          a note among leaders; no restore reads it
  *
  * TIME is the replicated time (T1) after the last entry, in Unix milliseconds. An encrypted file also
  * ends in `.age`.
@@ -20,7 +21,7 @@ export interface BaseFile {
   readonly clusterId: string;
   readonly index: number;
   readonly timeMs: number;
-  /** Eight hexadecimal digits that identify the build of SQLite. */
+  /** Eight hexadecimal digits that identify the build of SQLite and the recipients. */
   readonly build: string;
 }
 
@@ -44,7 +45,18 @@ export interface LinkFile {
   readonly predecessor: string;
 }
 
-export type HistoryFile = BaseFile | SegmentFile | LinkFile;
+/**
+ * Segments after the newest base may have other recipients than it. Exists only until there is a base
+ * at `index` or later. Dust 0.3.0 ignores it.
+ */
+export interface RekeyFile {
+  readonly kind: "rekey";
+  readonly name: string;
+  readonly clusterId: string;
+  readonly index: number;
+}
+
+export type HistoryFile = BaseFile | SegmentFile | LinkFile | RekeyFile;
 
 /** A file that has no name yet. */
 export type NewFile<File> = File extends HistoryFile ? Omit<File, "name"> : never;
@@ -55,6 +67,7 @@ const INDEX_DIGITS = 12;
 const START = /^dust(\d+)_([0-9a-f]{32})_(.+)$/;
 const BASE = /^(\d+)_base_(\d+)_([0-9a-f]{8})\.gz(?:\.age)?$/;
 const SEGMENT = /^(\d+)_(log|load)_(\d+)_(\d+)_(\d+)_([0-9a-f]{16})\.gz(?:\.age)?$/;
+const REKEY = /^(\d+)_rekey$/;
 const LINK = /^continues_([0-9a-f]{32})$/;
 
 export function fileName(
@@ -63,6 +76,7 @@ export function fileName(
 ): string {
   const start = `dust${HISTORY_FORMAT}_${file.clusterId}`;
   if (file.kind === "continues") return `${start}_continues_${file.predecessor}`;
+  if (file.kind === "rekey") return `${start}_${file.index}_rekey`;
   const [index, ...fields] = file.kind === "base"
     ? [file.index, file.kind, file.timeMs, file.build]
     : [file.first, file.kind, file.last, file.timeMs, file.sizeBytes, file.entryChain];
@@ -82,6 +96,8 @@ export function parseFileName(name: string): HistoryFile | undefined {
   }
   const [, predecessor] = LINK.exec(rest) ?? [];
   if (predecessor !== undefined) return { kind: "continues", name, clusterId, predecessor };
+  const [, rekeyed] = REKEY.exec(rest) ?? [];
+  if (rekeyed !== undefined) return { kind: "rekey", name, clusterId, index: Number(rekeyed) };
   const [, index, baseTime, build] = BASE.exec(rest) ?? [];
   if (build !== undefined) {
     return { kind: "base", name, clusterId, index: Number(index), timeMs: Number(baseTime), build };
@@ -89,7 +105,13 @@ export function parseFileName(name: string): HistoryFile | undefined {
   const [, first, kind, last, time, size, entryChain] = SEGMENT.exec(rest) ?? [];
   if (entryChain === undefined) return undefined;
   return {
-    ...{ kind: kind === "load" ? "load" : "log", name, clusterId, entryChain },
-    ...{ first: Number(first), last: Number(last), timeMs: Number(time), sizeBytes: Number(size) },
+    kind: kind === "load" ? "load" : "log",
+    name,
+    clusterId,
+    entryChain,
+    first: Number(first),
+    last: Number(last),
+    timeMs: Number(time),
+    sizeBytes: Number(size),
   };
 }

@@ -1,74 +1,85 @@
 /**
- * The leader's work on the history, for one term or until an error: it finds where the stored
- * entries end, continues from there, and says when a base is due and which files can go.
+ * The leader's work on the history, for one term: it finds where the stored entries end, continues
+ * from there, stores a base when one is due, merges and deletes files, and checks that none is lost.
  *
  * A deposed leader does no harm. It stores only committed entries, under names that depend on their
- * content, and deletes only files that others make unnecessary.
+ * content, and deletes only files that others make unnecessary. A follower may therefore `ship` too.
  */
 import { logIndex } from "../base/ids.ts";
+import type { Logger } from "../telemetry/logger.ts";
+import type { BaseCopies } from "./base_copies.ts";
 import { ClusterHistory } from "./cluster_history.ts";
 import type { HistoryFile } from "./history_file.ts";
-import type { HistorySource, Position } from "./history_source.ts";
+import { type HistorySource, nextWriteMs, type Position } from "./history_source.ts";
 import type { HistoryStore } from "./history_store.ts";
-import type { Build, Check } from "./segment.ts";
-import { SegmentShipper } from "./segment_shipper.ts";
+import type { Listings } from "./listings.ts";
+import { type RestorableWindow, restorableWindow } from "./restorable_window.ts";
+import type { Check } from "./segment.ts";
+import { SegmentMerger } from "./segment_merger.ts";
+import { SegmentPacker } from "./segment_packer.ts";
+import { StoredFiles } from "./stored_files.ts";
 
 /** A base is due once the entries after the last one are as large as the database, or this large. */
 const REPLAY_BYTES_MIN = 64 * 1024 * 1024;
+
+/** Or once they take as long to apply as this many copies of the database, and at least a minute. */
+const REPLAY_COPIES = 10;
+const REPLAY_MS_MIN = 60_000;
 
 /** A base is also due this many times per retention period, so that old files can be deleted. */
 const BASES_PER_RETENTION = 7;
 
 export interface HistoryLeaderOptions {
-  readonly term: number;
+  /** A follower's log may end before the history does. */
+  readonly isLeader: boolean;
   readonly source: HistorySource;
   readonly store: HistoryStore;
+  readonly listings: Listings;
+  readonly bases: BaseCopies;
   readonly retentionMs: number;
+  readonly logger: Logger;
 }
 
 export class HistoryLeader {
   readonly #options: HistoryLeaderOptions;
-  readonly #shipper: SegmentShipper;
-  #files: readonly HistoryFile[];
-  #history: ClusterHistory;
-  /** Changes together with `#history`: a position beyond its files would look like a gap. */
+  readonly #files: StoredFiles;
+  readonly #baseTag: string;
+  readonly #merger = new SegmentMerger();
+  /** Undefined after a failure. */
+  #packer: SegmentPacker | undefined;
+  /** Changes together with `#files`: a position beyond them would look like a gap. */
   #position: Position;
+  /** The newest base must be at this index or later. */
+  #wantedBase = { index: 0, reason: "" };
 
   /** Use `HistoryLeader.begin`. */
   constructor(options: HistoryLeaderOptions, files: readonly HistoryFile[], position: Position) {
     this.#options = options;
-    this.#files = files;
+    this.#files = new StoredFiles(files, { ...options, clusterId: options.source.clusterId });
+    this.#baseTag = options.store.baseTag(options.source.build);
     this.#position = position;
-    this.#history = new ClusterHistory(options.source.clusterId, files);
-    this.#shipper = new SegmentShipper({ ...options, position });
   }
 
-  /** @param fresh where to begin if the log no longer continues the history. */
-  static async begin(options: HistoryLeaderOptions, fresh: () => Position): Promise<HistoryLeader> {
-    const { source: { clusterId, predecessor, log }, store } = options;
-    const files = (await store.list()).filter((file) => file.clusterId === clusterId);
+  static async begin(options: HistoryLeaderOptions): Promise<HistoryLeader> {
+    const { source: { clusterId, log }, listings, bases, isLeader } = options;
+    const files = await listings.list();
     const history = new ClusterHistory(clusterId, files);
-    if (predecessor !== undefined && history.predecessor === undefined) {
-      files.push(await store.saveLink(clusterId, predecessor));
-    }
     const end = history.segments.at(-1);
-    const isAhead = Math.max(end?.last ?? 0, history.bases.at(-1)?.index ?? 0) > log.lastIndex;
+    const isAhead = isLeader &&
+      Math.max(end?.last ?? 0, history.bases.at(-1)?.index ?? 0) > log.lastIndex;
     const chain = end && await log.entryChain(logIndex(end.last));
     if (isAhead || (chain !== undefined && chain !== end?.entryChain)) {
       throw new Error(
         "the history has entries that this node's log lacks; if the data directory is an older copy, give it another -history",
       );
     }
-    const ends: readonly Position[] = [
+    const position = await resumedPosition(options, [
       ...end === undefined ? [] : [{ index: end.last, timeMs: end.timeMs }],
       ...history.bases.filter(({ index }) => index > (end?.last ?? 0)),
-    ];
-    const position = ends.find(({ index }) => index + 1 >= log.firstIndex) ?? fresh();
+    ]);
+    // The segments after an older copy may have other recipients.
+    await bases.discard(position.index - 1);
     return new HistoryLeader(options, files, position);
-  }
-
-  get term(): number {
-    return this.#options.term;
   }
 
   /** The log is needed only after this position. */
@@ -76,63 +87,139 @@ export class HistoryLeader {
     return this.#position;
   }
 
-  get history(): ClusterHistory {
-    return this.#history;
+  /** The index of the newest base; 0 if there is none. */
+  get baseIndex(): number {
+    return this.#files.bases.at(-1)?.index ?? 0;
+  }
+
+  /** Whether the state at `position`, or a later one, can be restored. */
+  get isRestorable(): boolean {
+    return (this.#files.ranges.at(-1)?.last ?? -1) >= this.#position.index;
+  }
+
+  get window(): RestorableWindow {
+    return restorableWindow(this.#files.ranges, this.#position.index);
+  }
+
+  get needsBase(): boolean {
+    return this.#baseReason() !== undefined;
+  }
+
+  get needsMaintenance(): boolean {
+    return this.needsBase || this.#merger.hasMerged || this.#files.unneeded !== undefined;
+  }
+
+  /** Stores one segment, which ends at `last` or earlier. */
+  async ship(last: number, checks: readonly Check[]): Promise<void> {
+    const { source, store, bases, listings } = this.#options;
+    const packer = this.#packer ?? new SegmentPacker(source, this.#position);
+    this.#packer = undefined;
+    if (this.#position.index + 1 < source.log.firstIndex) {
+      const first = this.#position.index + 1;
+      this.#position = await resumedPosition(this.#options, this.#files.bases);
+      throw new Error(
+        `entries ${first} to ${this.#position.index} were compacted out of the log before they could be stored`,
+      );
+    }
+    await listings.saveLink();
+    await this.#noteRecipients();
+    const packed = await packer.next(last, checks);
+    this.#files.onStored(await store.saveSegment(packed, { isMerged: false }));
+    this.#position = { index: packed.file.last, timeMs: packed.file.timeMs };
+    this.#packer = packer;
+    this.#wantBase(packer.extensionsIndex, "the extensions have changed");
+    this.#merger.forget(this.#files.bases[0]?.index ?? 0);
+    this.#merger.add(packed);
+    if (!this.needsBase) await bases.discard(this.#position.index);
+  }
+
+  /** Stores a base or a merged segment, or deletes a file, whichever is most urgent. */
+  async maintain(): Promise<void> {
+    const { store, bases, listings, logger } = this.#options;
+    const reason = this.#baseReason();
+    if (reason !== undefined) {
+      await listings.saveLink();
+      // A copy from before the wanted index is of use only if it makes more moments restorable.
+      const isCovered = this.isRestorable && this.#files.rekeyIndex === 0 &&
+        this.#files.bases.at(-1)?.build === this.#baseTag;
+      if (isCovered) await bases.discard(this.#wantedBase.index - 1);
+      const base = await bases.save(this.baseIndex);
+      this.#files.onStored(base);
+      return logger.info("Stored a base copy in the history", { name: base.name, reason });
+    }
+    const [merged, unneeded] = [this.#merger.take(), this.#files.unneeded];
+    if (merged !== undefined) {
+      const { name } = await store.saveSegment(merged, { isMerged: true });
+      this.#files.onMerged({ ...merged.file, name });
+    } else if (unneeded !== undefined) {
+      await store.remove(unneeded);
+      this.#files.onDeleted(unneeded);
+    }
+  }
+
+  /** Compares the storage with what was stored. @throws {Error} once for each loss. */
+  async check(): Promise<void> {
+    const lost = await this.#files.refresh(() => this.#options.listings.list());
+    for (const file of lost) if ("index" in file) this.#wantBase(file.index, "a file was lost");
+    const [first] = lost;
+    if (first === undefined) return await this.#options.listings.saveLink();
+    const subject = lost.length === 1
+      ? `${first.name} is`
+      : `${first.name} and ${lost.length - 1} more are`;
+    throw new Error(`${subject} missing; a lifecycle rule or another program may delete files`);
+  }
+
+  /**
+   * Runs before a segment is stored. If this leader fails before its base is stored, the next one
+   * must store a base even if it has the recipients of the last.
+   */
+  async #noteRecipients(): Promise<void> {
+    const { source: { clusterId }, store } = this.#options;
+    const base = this.#files.bases.at(-1);
+    if (base === undefined || base.build === this.#baseTag || this.#files.rekeyIndex > 0) return;
+    if (!store.isEncrypted && !base.name.endsWith(".age")) return;
+    const index = Math.max(this.#position.index, base.index + 1);
+    this.#files.onStored(await store.saveNote({ kind: "rekey", clusterId, index }));
+  }
+
+  #wantBase(index: number, reason: string): void {
+    const isApplied = index <= this.#options.source.applied().index;
+    if (isApplied && index > this.#wantedBase.index) this.#wantedBase = { index, reason };
   }
 
   /** Why a new base is due; undefined if none is. */
-  baseReason(): string | undefined {
+  #baseReason(): string | undefined {
     const { source, retentionMs } = this.#options;
-    const base = this.#history.bases.at(-1);
+    const base = this.#files.bases.at(-1);
+    if (this.#wantedBase.index > this.baseIndex) return this.#wantedBase.reason;
     if (base === undefined) return "the history is new";
-    const segments = this.#history.segmentsAfter(base.index);
-    const { index, timeMs } = this.position;
-    if ((segments.at(-1)?.last ?? base.index) < index) return "the history has a gap";
+    if (!this.isRestorable) return "the history has a gap";
     // A second base at one index would be no better than the first.
+    if (source.applied().index <= base.index) return undefined;
+    if (this.#files.rekeyIndex > 0 || base.build !== this.#baseTag) {
+      return "the recipients or the build of SQLite have changed";
+    }
+    const { index, timeMs } = this.#position;
     if (index <= base.index) return undefined;
-    if (base.build !== buildTag(source.build)) return "the build of SQLite has changed";
-    if (this.#shipper.extensionsIndex > base.index) return "the extensions have changed";
-    const sizeBytes = segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-    const isLong = sizeBytes >= Math.max(REPLAY_BYTES_MIN, source.databaseBytes()) ||
+    if (timeMs !== 0 && timeMs < base.timeMs) return "the time was set back";
+    const { costs } = source;
+    const isSlow = costs !== undefined &&
+      costs.replayMs(base.index) >= Math.max(REPLAY_MS_MIN, REPLAY_COPIES * costs.copyMs);
+    const isLong = isSlow ||
+      this.#files.replayBytes >= Math.max(REPLAY_BYTES_MIN, source.databaseBytes()) ||
       timeMs - base.timeMs >= retentionMs / BASES_PER_RETENTION;
     return isLong ? "to keep replay short" : undefined;
   }
-
-  /** Stores one segment. @see SegmentShipper.ship */
-  async ship(
-    range: { readonly last: number; readonly commitIndex: number; readonly checks: Check[] },
-  ): Promise<void> {
-    const [segment, merged] = await this.#shipper.ship(range);
-    if (merged !== undefined) {
-      // Reading the listing now and then also notices files that were deleted by hand.
-      const known = new Set(this.#files);
-      const listed = await this.#options.store.list();
-      // The listing may lack a base that was stored in the meantime.
-      const added = this.#files.filter((file) => !known.has(file));
-      this.#files = [...listed.filter(({ name }) => !added.some((f) => f.name === name)), ...added];
-    }
-    this.#position = this.#shipper.position;
-    this.update({ added: merged ?? segment });
-  }
-
-  /** The files to delete. The time of the last write limits the harm of a clock that is far ahead. */
-  unneeded(wallMs: number): readonly HistoryFile[] {
-    const nowMs = Math.min(wallMs, this.position.timeMs);
-    return this.#history.unneeded(nowMs - this.#options.retentionMs);
-  }
-
-  /** Records files that were stored or deleted. */
-  update({ added, removed = [] }: {
-    readonly added?: HistoryFile | undefined;
-    readonly removed?: readonly HistoryFile[];
-  }): void {
-    const gone = new Set([added, ...removed].map((file) => file?.name));
-    this.#files = [...this.#files.filter(({ name }) => !gone.has(name)), ...added ? [added] : []];
-    this.#history = new ClusterHistory(this.#options.source.clusterId, this.#files);
-  }
 }
 
-/** The `build` of a base's name. */
-export function buildTag({ id, options }: Build): string {
-  return (id ?? options).slice(0, 8);
+/** The first of `ends` that the log continues, or else the position of the next base. */
+async function resumedPosition(
+  { source, bases }: HistoryLeaderOptions,
+  ends: readonly Position[],
+): Promise<Position> {
+  const end = ends.find(({ index }) => index + 1 >= source.log.firstIndex) ?? bases.nextPosition();
+  const { timeMs: appliedMs = 0 } = source.applied();
+  if (end.timeMs <= appliedMs) return end;
+  // The base of a database without writes has a time of its own, which must not date later writes.
+  return { index: end.index, timeMs: await nextWriteMs(source, end.index) ?? appliedMs };
 }

@@ -12,13 +12,13 @@ export function historyMetricsText(health: HistoryHealth, failureCount: number):
     gauge(
       "dust_history_oldest_time_seconds",
       health.oldestMs / 1000,
-      "Unix time of the oldest moment that can be restored; 0 if there is none",
+      "Unix time since which every moment can be restored; 0 if there is none",
     ),
     gauge("dust_history_stored_index", health.storedIndex, "The last log index in the history"),
     counter(
       "dust_history_failures_total",
       failureCount,
-      "Failures of this node to store or delete files of the history",
+      "Failures of this node to store, find or delete files of the history",
     ),
   ].join("");
 }

@@ -1,12 +1,14 @@
 /**
  * The history (`--history`) on one node. The leader stores entries and bases. Every node keeps the
  * entries that are not stored yet in its log, and the hash chains that it has computed for them, so
- * that it can continue without a gap if it is elected.
+ * that it can continue without a gap if it is elected. Every node also checks the storage: the leader
+ * for lost files, and a follower for what the leader has stored.
  *
  * No write waits for the storage. A failure is reported and retried, and never stops the node.
  */
 import { AssertionError } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
+import { formatDuration } from "../base/duration.ts";
 import { OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import { requestFailure } from "../base/internal_errors.ts";
@@ -15,11 +17,15 @@ import type { HistoryHealth } from "../node/status/member_health.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { BaseCopies } from "./base_copies.ts";
+import { ClusterHistory, type Range } from "./cluster_history.ts";
 import { HistoryLeader } from "./history_leader.ts";
 import { historyMetricsText } from "./history_metrics.ts";
 import type { HistorySource } from "./history_source.ts";
 import type { HistoryStore } from "./history_store.ts";
+import { Listings } from "./listings.ts";
+import type { RestorableWindow } from "./restorable_window.ts";
 import type { Check } from "./segment.ts";
+import { StorageTask, type StorageTaskOptions } from "./storage_task.ts";
 
 /** The share of the interval between two uploads. The rest is for the upload itself. */
 const PAUSE_SHARE = 0.8;
@@ -32,6 +38,14 @@ const IDLE_ASK_MS = 10_000;
 const RETRY_MS = 1_000;
 const BASE_RETRY_MS = 5_000;
 const BASE_RETRY_FACTOR = 4;
+const BASE_RETRY_MS_MAX = 600_000;
+
+/** After this long, a segment or a listing that is not done is reported. */
+const SEGMENT_MS_MAX = 15_000;
+const LISTING_MS_MAX = 60_000;
+
+/** A follower checks the storage this many times less often than the leader. */
+const FOLLOWER_PAUSE_FACTOR = 3;
 
 /** Entries without SQL are stored with the next write, or once there are this many. */
 const IDLE_ENTRIES_MAX = 50_000;
@@ -42,15 +56,19 @@ const CHECKS_MAX = 10_000;
 /** A larger database is not copied at startup in case a base is needed. */
 const PREPARED_BYTES_MAX = 64 * 1024 * 1024;
 
+/** Below the default timeout of the commands. */
+const CONFIRM_MS_MAX = 20_000;
+
 const STORED_POLL_MS = 20;
 
-type Stored = Pick<HistoryHealth, "storedIndex" | "oldestMs" | "newestMs">;
+type Stored = Pick<HistoryHealth, "storedIndex"> & RestorableWindow;
 
 export interface HistoryServiceOptions {
   readonly source: HistorySource;
   readonly store: HistoryStore;
   /** Aborts the storage's requests. */
   readonly stop: AbortController;
+  readonly isBucket: boolean;
   readonly intervalMs: number;
   readonly retentionMs: number;
   /** The size of the log beyond which it is compacted even if the history lacks entries. */
@@ -62,28 +80,57 @@ export interface HistoryServiceOptions {
 export class HistoryService implements HistoryPort {
   readonly #options: HistoryServiceOptions;
   readonly #bases: BaseCopies;
+  readonly #listings: Listings;
+  /** None waits for another, so a large base delays no segment. */
+  readonly #tasks: Readonly<Record<"entries" | "maintenance" | "check", StorageTask>>;
   /** One for each tick in which a write was applied, until that write is stored. */
   #checks: (Check & { readonly atMs: number })[] = [];
   #resultChain: string | undefined;
-  /** Undefined on a follower, and after a failure. */
+  /** The term in which this node leads, as of the last tick. */
+  #term: number | undefined;
+  /** Undefined on a follower, and until the leader has listed the files. */
   #leader: HistoryLeader | undefined;
   /** This node's own figures while it leads, and otherwise the leader's. */
-  #stored: Stored = { storedIndex: 0, oldestMs: 0, newestMs: 0 };
+  #stored: Stored = { storedIndex: 0, oldestMs: 0, newestMs: 0, otherPeriods: [] };
+  /** Since when the stored entries have lacked a base; on a follower, when the leader's lag began. */
+  #unrestorableMs = Infinity;
   /** Entries up to here are stored without waiting for the interval. */
   #wantedIndex = 0;
-  #isStepping = false;
-  #isMaintaining = false;
-  /** Whether the files have changed since maintenance last began. */
-  #isMaintenanceDue = false;
-  #steppedMs = -Infinity;
-  #retryMs = 0;
-  #maintenanceRetryMs = 0;
-  readonly #errors = { entries: "", maintenance: "" };
-  #failureCount = 0;
+  /** When a follower last asked the leader; Infinity while it waits for the response. */
+  #askedMs = -Infinity;
+  #leaderLacksHistory = false;
+  /** The stored index when the last check of the storage began. */
+  #checkedIndex = 0;
 
   constructor(options: HistoryServiceOptions) {
     this.#options = options;
     this.#bases = new BaseCopies(options);
+    this.#listings = new Listings(options);
+    const { clock, logger, store: { place } } = options;
+    const task = (
+      message: string,
+      limits: Pick<StorageTaskOptions, "retryMs" | "overdueMs">,
+    ): StorageTask =>
+      new StorageTask({
+        ...limits,
+        clock,
+        onFailing: (reason) => logger.error(message, { place, reason }),
+      });
+    this.#tasks = {
+      entries: task("Cannot store entries in the history; will retry", {
+        retryMs: () => RETRY_MS,
+        overdueMs: SEGMENT_MS_MAX,
+      }),
+      maintenance: task("Cannot store a base copy or delete old files in the history; will retry", {
+        retryMs: (durationMs) =>
+          Math.min(Math.max(BASE_RETRY_MS, BASE_RETRY_FACTOR * durationMs), BASE_RETRY_MS_MAX),
+        overdueMs: Infinity,
+      }),
+      check: task("The check of the history's files failed", {
+        retryMs: () => RETRY_MS,
+        overdueMs: LISTING_MS_MAX,
+      }),
+    };
   }
 
   /** Call before the node starts. */
@@ -95,8 +142,38 @@ export class HistoryService implements HistoryPort {
   async flush(timeoutMs: number): Promise<void> {
     const { source } = this.#options;
     this.#sample();
-    if (source.leadership() === undefined) return;
-    await this.#until(this.#checks.at(-1)?.index ?? 0, { timeoutMs, needsBase: true });
+    if (source.leaderTerm() === undefined) return;
+    const index = this.#checks.at(-1)?.index ?? 0;
+    this.#want(index);
+    await this.#until(
+      () => this.#stored.storedIndex >= index && this.#leader?.needsBase === false,
+      timeoutMs,
+    );
+  }
+
+  /**
+   * On any node, stores the applied entries now, and sees in a new listing that the state at `index`
+   * or a later one can be restored.
+   * @returns the reason why it cannot; undefined if it can.
+   */
+  async confirm(index: number): Promise<string | undefined> {
+    const timeout = new AbortController();
+    const overdue = Promise.withResolvers<string>();
+    const timer = this.#options.clock.startTimer(CONFIRM_MS_MAX, () => {
+      const limit = formatDuration(CONFIRM_MS_MAX);
+      overdue.resolve(
+        this.health().lastError || `a segment or a base copy is still missing after ${limit}`,
+      );
+      timeout.abort();
+    });
+    try {
+      return await Promise.race([overdue.promise, this.#confirm(index, timeout.signal)]);
+    } catch (error) {
+      if (!(error instanceof Error) || error instanceof AssertionError) throw error;
+      return error.message;
+    } finally {
+      timer.cancel();
+    }
   }
 
   /** Flushes, and ends all requests. */
@@ -113,56 +190,78 @@ export class HistoryService implements HistoryPort {
   }
 
   async untilStored(index: LogIndex, timeoutMs: number): Promise<void> {
-    await this.#until(index, { timeoutMs, needsBase: false });
+    this.#want(index);
+    await this.#until(() => this.#stored.storedIndex >= index, timeoutMs);
   }
 
   async onLoaded(): Promise<void> {
     const { source } = this.#options;
     this.#wantedIndex = source.applied().index;
-    if (source.leadership() !== undefined) await this.#bases.prepare();
+    if (source.leaderTerm() !== undefined) await this.#bases.prepare();
   }
 
-  health(): HistoryHealth {
+  health(): HistoryHealth & RestorableWindow {
     const { store, clock } = this.#options;
     // Followers take a lag of 0 to mean that every applied write is stored.
     this.#sample();
-    const [oldest] = this.#checks;
-    const lagMs = oldest ? Math.max(1, Math.round(clock.monotonicMs() - oldest.atMs)) : 0;
-    const lastError = this.#errors.entries || this.#errors.maintenance;
+    const sinceMs = Math.min(this.#checks[0]?.atMs ?? Infinity, this.#unrestorableMs);
+    const lagMs = sinceMs === Infinity ? 0 : Math.max(1, Math.round(clock.monotonicMs() - sinceMs));
+    const lastError = Object.values(this.#tasks).find(({ error }) => error !== "")?.error ?? "";
     return { destination: store.place, ...this.#stored, lagMs, lastError };
   }
 
   metricsText(): string {
-    return historyMetricsText(this.health(), this.#failureCount);
+    const failureCount = Object.values(this.#tasks).reduce(
+      (sum, task) => sum + task.failureCount,
+      0,
+    );
+    return historyMetricsText(this.health(), failureCount);
   }
 
   onTick(nowMs: number): void {
     const { source, stop } = this.#options;
     if (stop.signal.aborted) return;
     this.#sample();
-    const term = source.leadership()?.term;
-    if (this.#leader?.term !== term) this.#leader = undefined;
-    this.#maintain();
-    if (this.#isStepping || nowMs < this.#retryMs || !this.#isDue(nowMs, term)) return;
-    this.#isStepping = true;
-    this.#steppedMs = nowMs;
-    const step = term === undefined ? this.#askLeader() : this.#lead(term);
-    runInBackground(step.finally(() => this.#isStepping = false), requestFailure);
+    const term = source.leaderTerm();
+    if (term !== this.#term) this.#changeRole(term);
+    const [{ entries, maintenance, check }, leader] = [this.#tasks, this.#leader];
+    const isWanted = (): boolean => !stop.signal.aborted && source.leaderTerm() === term;
+    if (check.poll(nowMs) && this.#isCheckDue(nowMs)) check.start(() => this.#check(), isWanted);
+    if (term === undefined) return this.#maybeAskLeader(nowMs);
+    if (entries.poll(nowMs) && this.#isSegmentDue(nowMs)) {
+      entries.start(() => this.#lead(term), isWanted);
+    }
+    if (
+      leader && maintenance.poll(nowMs) && (leader.needsMaintenance || maintenance.error !== "")
+    ) {
+      maintenance.start(() => this.#maintain(leader), isWanted);
+    }
   }
 
-  #isDue(nowMs: number, term: number | undefined): boolean {
+  #changeRole(term: number | undefined): void {
+    this.#term = term;
+    this.#leader = undefined;
+    this.#unrestorableMs = Infinity;
+    for (const task of Object.values(this.#tasks)) task.error = "";
+  }
+
+  #isSegmentDue(nowMs: number): boolean {
     const { source, intervalMs } = this.#options;
-    const { storedIndex } = this.#stored;
-    const sinceMs = nowMs - this.#steppedMs;
-    const isWanted = storedIndex < this.#wantedIndex;
+    const [{ storedIndex }, { startedMs, error }] = [this.#stored, this.#tasks.entries];
     // A member that receives the snapshot cannot store the entries before it, if it is elected.
     const hasWork = this.#checks.length > 0 || source.log.snapshotPoint.index > storedIndex ||
       source.applied().index - storedIndex >= IDLE_ENTRIES_MAX;
-    if (term === undefined) {
-      return sinceMs >= (this.#checks.length > 0 || isWanted ? ASK_MS : IDLE_ASK_MS);
-    }
-    return this.#leader === undefined || isWanted ||
-      (hasWork && sinceMs >= intervalMs * PAUSE_SHARE);
+    return this.#leader === undefined || error !== "" || storedIndex < this.#wantedIndex ||
+      (hasWork && nowMs - startedMs >= intervalMs * PAUSE_SHARE);
+  }
+
+  #isCheckDue(nowMs: number): boolean {
+    const { startedMs, error } = this.#tasks.check;
+    const isIdle = error === "" && this.#stored.storedIndex === this.#checkedIndex;
+    const pauseMs = this.#listings.pauseMs({ isIdle });
+    if (this.#term !== undefined) return this.#leader !== undefined && nowMs - startedMs >= pauseMs;
+    const hasReport = this.#stored.newestMs !== 0 || this.#leaderLacksHistory;
+    return hasReport && nowMs - startedMs >= pauseMs * (error === "" ? FOLLOWER_PAUSE_FACTOR : 1);
   }
 
   #sample(): void {
@@ -177,11 +276,27 @@ export class HistoryService implements HistoryPort {
     this.#checks.push({ index, entryChain, resultChain, atMs: clock.monotonicMs() });
   }
 
+  #maybeAskLeader(nowMs: number): void {
+    const { storedIndex, newestMs } = this.#stored;
+    const isWaiting = this.#checks.length > 0 || this.#unrestorableMs !== Infinity ||
+      storedIndex < this.#wantedIndex || newestMs === 0;
+    if (nowMs - this.#askedMs < (isWaiting ? ASK_MS : IDLE_ASK_MS)) return;
+    this.#askedMs = Infinity;
+    runInBackground(this.#askLeader().finally(() => this.#askedMs = nowMs), requestFailure);
+  }
+
   async #askLeader(): Promise<void> {
-    this.#errors.entries = this.#errors.maintenance = "";
     try {
-      const { history: report, appliedIndex = 0 } = await this.#options.source.askLeader() ?? {};
-      if (report !== undefined) this.#setStored(report);
+      const health = await this.#options.source.askLeader();
+      if (this.#term !== undefined) return;
+      const { history: report, appliedIndex = 0 } = health ?? {};
+      const lacksHistory = health !== undefined && report === undefined;
+      if (lacksHistory !== this.#leaderLacksHistory) this.#tasks.check.startedMs = -Infinity;
+      this.#leaderLacksHistory = lacksHistory;
+      if (report !== undefined) this.#setStored({ ...report, otherPeriods: [] });
+      this.#unrestorableMs = report?.lagMs
+        ? this.#options.clock.monotonicMs() - report.lagMs
+        : Infinity;
       // A check may be at an entry without SQL, which an idle leader does not store.
       if (report?.lagMs === 0) {
         this.#checks = this.#checks.filter(({ index }) => index > appliedIndex);
@@ -193,100 +308,110 @@ export class HistoryService implements HistoryPort {
     }
   }
 
+  #begin(role: { readonly isLeader: boolean }): Promise<HistoryLeader> {
+    return HistoryLeader.begin({
+      ...this.#options,
+      ...role,
+      bases: this.#bases,
+      listings: this.#listings,
+    });
+  }
+
   async #lead(term: number): Promise<void> {
     const { source, clock } = this.#options;
-    try {
-      const leader = this.#leader ??
-        await HistoryLeader.begin({ ...this.#options, term }, () => this.#bases.nextPosition());
-      this.#leader = leader;
-      this.#sample();
-      const last = source.applied().index;
-      for (;;) {
-        this.#report(leader);
-        this.#isMaintenanceDue = true;
-        this.#maintain();
-        const leadership = source.leadership();
-        if (leadership?.term !== term || leader.position.index >= last) break;
-        await leader.ship({ last, commitIndex: leadership.commitIndex, checks: this.#checks });
-      }
-      this.#errors.entries = "";
-    } catch (error) {
-      this.#leader = undefined;
-      this.#retryMs = clock.monotonicMs() + RETRY_MS;
-      this.#fail("entries", error);
+    const leader = this.#leader ?? await this.#begin({ isLeader: true });
+    if (this.#term !== term) return;
+    // Its first listing counts as a check.
+    if (this.#leader === undefined) this.#tasks.check.startedMs = clock.monotonicMs();
+    this.#leader = leader;
+    this.#report();
+    this.#sample();
+    const last = source.applied().index;
+    while (source.leaderTerm() === term && leader.position.index < last) {
+      this.#tasks.entries.onProgress();
+      await leader.ship(last, this.#checks).finally(() => this.#report());
     }
   }
 
-  /** Starts to store a base or to delete files, if that is due. Segments do not wait for either. */
-  #maintain(): void {
-    const { clock } = this.#options;
-    const [leader, startedMs] = [this.#leader, clock.monotonicMs()];
-    if (!this.#isMaintenanceDue || this.#isMaintaining || leader === undefined) return;
-    if (startedMs < this.#maintenanceRetryMs) return;
-    this.#isMaintaining = true;
-    this.#isMaintenanceDue = false;
-    const work = this.#saveAndPrune(leader).catch((error) => {
-      this.#isMaintenanceDue = true;
-      const pauseMs = Math.max(
-        BASE_RETRY_MS,
-        BASE_RETRY_FACTOR * (clock.monotonicMs() - startedMs),
-      );
-      this.#maintenanceRetryMs = clock.monotonicMs() + pauseMs;
-      this.#fail("maintenance", error);
-    });
-    runInBackground(work.finally(() => this.#isMaintaining = false), requestFailure);
+  async #maintain(leader: HistoryLeader): Promise<void> {
+    while (leader === this.#leader && leader.needsMaintenance) {
+      this.#options.stop.signal.throwIfAborted();
+      this.#tasks.maintenance.onProgress();
+      await leader.maintain();
+      // The entries up to a new base join it to the earlier ones.
+      this.#want(leader.baseIndex);
+      this.#report();
+    }
   }
 
-  async #saveAndPrune(leader: HistoryLeader): Promise<void> {
-    const { store, clock, logger } = this.#options;
-    const reason = leader.baseReason();
-    if (reason !== undefined) {
-      const added = await this.#bases.save(leader.history.bases.at(-1)?.index ?? 0);
-      logger.info("Stored a base copy in the history", { name: added.name, reason });
-      // After a failure, the object that replaced `leader` may have listed the files too early.
-      for (const each of [leader, this.#leader]) each?.update({ added });
-      this.#isMaintenanceDue = true;
-    } else await this.#bases.discard(leader.position.index);
-    const removed = leader.unneeded(clock.wallMs());
-    for (const file of removed) await store.remove(file);
-    if (removed.length > 0) leader.update({ removed });
-    this.#errors.maintenance = "";
-    if (leader === this.#leader) this.#report(leader);
+  async #check(): Promise<void> {
+    const { storedIndex, newestMs } = this.#stored;
+    this.#checkedIndex = storedIndex;
+    if (this.#leader !== undefined) return await this.#leader.check().finally(() => this.#report());
+    if (this.#leaderLacksHistory) {
+      throw new Error("the leader has no -history, so no write is stored");
+    }
+    const isReported = ({ last, endMs }: Range): boolean =>
+      last >= storedIndex || endMs >= newestMs;
+    if (await this.#isListed(isReported)) return;
+    // A listing during a merge may show neither the parts nor the result.
+    await this.#options.clock.sleep(RETRY_MS);
+    if (await this.#isListed(isReported)) return;
+    throw new Error(
+      `this node does not see what the leader has stored, up to index ${storedIndex}; all nodes need the same -history, and a directory must be shared`,
+    );
   }
 
-  #report({ position, history: { ranges } }: HistoryLeader): void {
-    const [oldestMs, newestMs] = [ranges[0]?.startMs ?? 0, ranges.at(-1)?.endMs ?? 0];
-    this.#setStored({ storedIndex: position.index, oldestMs, newestMs });
+  async #confirm(index: number, signal: AbortSignal): Promise<undefined> {
+    const { source, clock } = this.#options;
+    const { entries, check } = this.#tasks;
+    if (source.leaderTerm() === undefined) {
+      const deputy = await this.#begin({ isLeader: false });
+      while (!signal.aborted && deputy.position.index < index) {
+        this.#sample();
+        await deputy.ship(source.applied().index, this.#checks);
+      }
+    } else {
+      const { failureCount } = entries;
+      const isStored = (): boolean => this.#stored.storedIndex >= index;
+      this.#want(index);
+      await this.#until(() => isStored() || entries.failureCount > failureCount, CONFIRM_MS_MAX);
+      if (!isStored()) throw new Error(entries.error || "the node has stopped storing entries");
+    }
+    while (!await this.#isListed(({ last }) => last >= index)) {
+      // The leader stores a base once it knows of a loss.
+      check.startedMs = -Infinity;
+      await clock.sleep(ASK_MS, signal);
+    }
   }
 
-  #setStored({ storedIndex, oldestMs, newestMs }: Stored): void {
-    this.#stored = { storedIndex, oldestMs, newestMs };
+  async #isListed(isWanted: (range: Range) => boolean): Promise<boolean> {
+    const { clusterId } = this.#options.source;
+    const files = await this.#listings.list();
+    await this.#listings.saveLink();
+    return new ClusterHistory(clusterId, files).ranges.some(isWanted);
+  }
+
+  #report(): void {
+    if (this.#leader === undefined) return;
+    const { position, window, isRestorable } = this.#leader;
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#unrestorableMs = isRestorable ? Infinity : Math.min(this.#unrestorableMs, nowMs);
+    this.#setStored({ storedIndex: position.index, ...window });
+  }
+
+  #setStored({ storedIndex, oldestMs, newestMs, otherPeriods }: Stored): void {
+    this.#stored = { storedIndex, oldestMs, newestMs, otherPeriods };
     this.#checks = this.#checks.filter(({ index }) => index > storedIndex);
   }
 
-  /** Logs each cause once. A bug is also counted, and the history is retried like after a failure. */
-  #fail(work: "entries" | "maintenance", error: unknown): void {
-    const { source, store, stop, logger } = this.#options;
-    if (stop.signal.aborted || source.leadership() === undefined) return;
-    if (!(error instanceof Error) || error instanceof AssertionError) requestFailure(error);
-    const reason = error instanceof Error ? error.message : String(error);
-    this.#failureCount += 1;
-    if (this.#errors[work] === "") {
-      const what = work === "entries" ? "store entries" : "store a base copy or delete old files";
-      logger.error(`Cannot ${what} in the history; will retry`, { place: store.place, reason });
-    }
-    this.#errors[work] = reason;
+  #want(index: number): void {
+    this.#wantedIndex = Math.max(this.#wantedIndex, index);
   }
 
-  async #until(
-    index: number,
-    { timeoutMs, needsBase }: { readonly timeoutMs: number; readonly needsBase: boolean },
-  ): Promise<void> {
+  async #until(isDone: () => boolean, timeoutMs: number): Promise<void> {
     const { clock, stop } = this.#options;
-    this.#wantedIndex = Math.max(this.#wantedIndex, index);
     const untilMs = clock.monotonicMs() + timeoutMs;
-    const isDone = (): boolean =>
-      this.#stored.storedIndex >= index && !(needsBase && this.#isMaintaining);
     while (!isDone() && !stop.signal.aborted && clock.monotonicMs() < untilMs) {
       await clock.sleep(STORED_POLL_MS);
     }

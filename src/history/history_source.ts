@@ -1,11 +1,17 @@
 /** What the history needs from the node whose entries it stores. */
-import type { AppliedState, LogPort } from "../node/ports.ts";
+import { logIndex } from "../base/ids.ts";
+import type { AppliedState, CatchUpCosts, LogPort } from "../node/ports.ts";
+import type { DecisionScan } from "../node/runaway/decision_scan.ts";
 import type { MemberHealth } from "../node/status/member_health.ts";
-import type { Build } from "./segment.ts";
+import { type Build, isWrite, timeAfter } from "./segment.ts";
+
+/** Thousands of entries without SQL. */
+const SEARCHED_BYTES_MAX = 1024 * 1024;
 
 /** The state after the entry at `index`. */
 export interface Position {
   readonly index: number;
+  /** The replicated time (T1); 0 before the first write. */
   readonly timeMs: number;
 }
 
@@ -17,8 +23,8 @@ export interface StateCopy extends Position {
 export interface HistorySource {
   /** As hexadecimal digits. */
   readonly clusterId: string;
-  /** The cluster with whose data this process has just created this one, if any. */
-  readonly predecessor: string | undefined;
+  /** The clusters from whose data this one descends, the nearest first. Only its first node knows. */
+  readonly ancestors: readonly string[];
   readonly build: Build;
   readonly log: Pick<
     LogPort,
@@ -26,11 +32,30 @@ export interface HistorySource {
   >;
   applied(): AppliedState;
   databaseBytes(): number;
+  readonly costs?: CatchUpCosts;
   hasFreeSpace(): boolean;
+  commitIndex(): number;
+  /** Finds the aborted long writes (A4), so that a segment can state the outcome of each entry. */
+  newDecisionScan(): DecisionScan;
   /** Undefined unless this node is the leader, is ready and is not quarantined. */
-  leadership(): { readonly term: number; readonly commitIndex: number } | undefined;
+  leaderTerm(): number | undefined;
+  /** The current replicated time (T1). */
+  nowMs(): number;
   /** @param onCopied called once later writes can no longer get into the copy. */
   copyState(onCopied: () => void): Promise<StateCopy>;
   /** The leader's report, if it has one. @throws {OperatingError} */
   askLeader(): Promise<Pick<MemberHealth, "appliedIndex" | "history"> | undefined>;
+}
+
+/** The time of the first applied write after `index`, if the log has one soon after it. */
+export async function nextWriteMs(
+  source: HistorySource,
+  index: number,
+): Promise<number | undefined> {
+  const [from, to] = [logIndex(index + 1), logIndex(source.applied().index + 1)];
+  if (from >= to) return undefined;
+  const write = (await source.log.read({ from, to, sizeBytesMax: SEARCHED_BYTES_MAX })).find(
+    isWrite,
+  );
+  return write && timeAfter(0, write);
 }

@@ -1,9 +1,10 @@
 /** Stores and reads the files of a history through a backup storage, with gzip and encryption. */
+import { createHash } from "node:crypto";
 import { decrypt, encrypt, IdentityError } from "../backup/encryption.ts";
 import { type BackupStorage, NotFoundError, TransientStorageError } from "../backup/storage.ts";
 import { extractDatabase } from "../backup/unpacking.ts";
 import { AssertionError } from "../base/assert.ts";
-import { isCode } from "../base/errors.ts";
+import { isCode, isOutOfSpace } from "../base/errors.ts";
 import type { Clock } from "../os/clock.ts";
 import { unpack } from "../os/unpacked_stream.ts";
 import { ClusterHistory } from "./cluster_history.ts";
@@ -11,18 +12,38 @@ import {
   type BaseFile,
   fileName,
   type HistoryFile,
+  type LinkFile,
   type NewFile,
   parseFileName,
+  type RekeyFile,
   type SegmentFile,
 } from "./history_file.ts";
-import { decodeSegment, type Segment } from "./segment.ts";
+import {
+  type Build,
+  decodeSegment,
+  encodeHead,
+  type Segment,
+  type SegmentHead,
+} from "./segment.ts";
 
 /** Compressing this much takes about a millisecond, and other work runs between the pieces. */
 const PIECE_BYTES = 64 * 1024;
+/** The same for parsing names. */
+const PIECE_NAMES = 1_000;
+
+/** A file exists, but cannot be read or is not what its name says. */
+export class DamagedFileError extends Error {}
+
+/** A segment before compression. */
+export interface PackedSegment {
+  readonly file: NewFile<SegmentFile>;
+  readonly head: SegmentHead;
+  readonly parts: readonly Uint8Array[];
+}
 
 export interface HistoryStoreOptions {
   readonly storage: BackupStorage;
-  /** For bases. It must be able to save while `storage` does. */
+  /** For bases and merged segments. It must be able to save while `storage` does. */
   readonly baseStorage: BackupStorage;
   /** The location, for messages. */
   readonly place: string;
@@ -36,6 +57,8 @@ export interface HistoryStoreOptions {
 /** Its methods throw the errors of `BackupStorage`. */
 export class HistoryStore {
   readonly #options: HistoryStoreOptions;
+  /** The last save of each storage. A folder has one temporary file, so its saves must not overlap. */
+  readonly #saves = new Map<BackupStorage, Promise<unknown>>();
 
   constructor(options: HistoryStoreOptions) {
     this.#options = options;
@@ -45,24 +68,46 @@ export class HistoryStore {
     return this.#options.place;
   }
 
+  get isEncrypted(): boolean {
+    return this.#options.recipients.length > 0;
+  }
+
+  /** The `build` of a new base's name. An age file does not tell its recipients, so this does. */
+  baseTag({ id, options }: Build): string {
+    const text = [id ?? options, ...new Set(this.#options.recipients.toSorted())].join();
+    return (this.isEncrypted ? createHash("sha256").update(text).digest("hex") : text).slice(0, 8);
+  }
+
   /** The files of all clusters. */
   async list(): Promise<readonly HistoryFile[]> {
-    const { storage, signal } = this.#options;
-    return (await storage.list({ signal })).flatMap((name) => parseFileName(name) ?? []);
+    const { storage, signal, clock } = this.#options;
+    const names = await storage.list({ signal });
+    const files: HistoryFile[] = [];
+    for (let at = 0; at < names.length; at += PIECE_NAMES) {
+      if (at > 0) await clock.sleep(0);
+      files.push(...names.slice(at, at + PIECE_NAMES).flatMap((name) => parseFileName(name) ?? []));
+    }
+    return files;
   }
 
   /** @param content a gzipped database. */
   saveBase(file: NewFile<BaseFile>, content: ReadableStream<Uint8Array>): Promise<HistoryFile> {
-    return this.#save(file, content);
+    return this.#save(file, content, this.#options.baseStorage);
   }
 
-  saveSegment(file: NewFile<SegmentFile>, parts: readonly Uint8Array[]): Promise<HistoryFile> {
-    const pieces = ReadableStream.from(this.#pieces(parts));
-    return this.#save(file, pieces.pipeThrough(new CompressionStream("gzip")));
+  saveSegment(
+    { file, head, parts }: PackedSegment,
+    { isMerged }: { readonly isMerged: boolean },
+  ): Promise<HistoryFile> {
+    const { storage, baseStorage } = this.#options;
+    const content = ReadableStream.from(this.#pieces([encodeHead(head), ...parts]))
+      .pipeThrough(new CompressionStream("gzip"));
+    return this.#save(file, content, isMerged ? baseStorage : storage);
   }
 
-  saveLink(clusterId: string, predecessor: string): Promise<HistoryFile> {
-    return this.#save({ kind: "continues", clusterId, predecessor }, new Blob(["\n"]).stream());
+  /** Stores a file of which only the name matters. */
+  saveNote(file: NewFile<LinkFile | RekeyFile>): Promise<HistoryFile> {
+    return this.#save(file, new Blob(["\n"]).stream(), this.#options.storage);
   }
 
   async remove({ name }: HistoryFile): Promise<void> {
@@ -117,20 +162,28 @@ export class HistoryStore {
     } catch (error) {
       if (error instanceof NotFoundError) throw new NotFoundError(`${name} is missing`);
       if (error instanceof IdentityError) throw new IdentityError(`${name}: ${error.message}`);
-      const isKept = error instanceof AssertionError || error instanceof TransientStorageError;
-      if (!(error instanceof Error) || isKept || isCode(error, "disk_full")) throw error;
-      throw new Error(`cannot read ${name}: ${error.message}`, { cause: error });
+      const isKept = error instanceof AssertionError || error instanceof TransientStorageError ||
+        signal.aborted;
+      if (!(error instanceof Error) || isKept) throw error;
+      const { message } = error;
+      if (isCode(error, "disk_full") || isOutOfSpace(error)) throw error;
+      throw new DamagedFileError(`cannot read ${name}: ${message}`, { cause: error });
     }
   }
 
   async #save(
     file: NewFile<HistoryFile>,
     content: ReadableStream<Uint8Array>,
+    storage: BackupStorage,
   ): Promise<HistoryFile> {
-    const { storage, baseStorage, recipients, signal } = this.#options;
-    const name = fileName(file, { isEncrypted: recipients.length > 0 });
+    const { recipients, signal } = this.#options;
+    const name = fileName(file, this);
     const stored = await encrypt(content, recipients);
-    await (file.kind === "base" ? baseStorage : storage).save(stored, { name, signal });
+    const saved = Promise.allSettled([this.#saves.get(storage)]).then(() =>
+      storage.save(stored, { name, signal })
+    );
+    this.#saves.set(storage, saved);
+    await saved;
     return { ...file, name };
   }
 

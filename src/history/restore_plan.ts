@@ -14,6 +14,8 @@ export type Target =
 
 export interface RestorePlan {
   readonly target: Target;
+  readonly history: ClusterHistory;
+  readonly range: Range;
   readonly base: BaseFile;
   /** All that follow the base without a gap. A replay stops at the first check past its target. */
   readonly segments: readonly SegmentFile[];
@@ -50,7 +52,20 @@ export function planRestore(
     (target.kind !== "at" || timeMs <= target.timeMs)
   );
   const found = assertDefined(base, "planRestore: a range without a base");
-  return { target, base: found, segments: history.segmentsAfter(found.index) };
+  return { target, history, range, base: found, segments: history.segmentsAfter(found.index) };
+}
+
+/** The same restore from the previous base; undefined if no other base leads to the target. */
+export function planFromOlderBase(plan: RestorePlan): RestorePlan | undefined {
+  const { history, range } = plan;
+  const base = history.bases[history.bases.indexOf(plan.base) - 1];
+  if (base === undefined || base.index < range.first) return undefined;
+  return { ...plan, base, segments: history.segmentsAfter(base.index) };
+}
+
+/** Whether the target is past the last stored write, so that writes may be missing from the result. */
+export function isPastEnd({ target, range }: RestorePlan): boolean {
+  return target.kind === "latest" || (target.kind === "at" && target.timeMs > range.endMs);
 }
 
 /** @throws {Error} unless `start` begins the id of exactly one cluster. */
@@ -66,7 +81,8 @@ export function findCluster(histories: readonly ClusterHistory[], start: string)
  */
 function lineOf(histories: readonly ClusterHistory[]): readonly ClusterHistory[] {
   const continues = (later: ClusterHistory, earlier: ClusterHistory): boolean =>
-    later.predecessor === earlier.clusterId && lastMs(earlier) <= (later.bases[0]?.timeMs ?? 0);
+    later.predecessor === earlier.clusterId &&
+    lastMs(earlier) <= (later.bases[0]?.timeMs ?? Infinity);
   const line = histories.filter((each) => !histories.some((other) => continues(other, each)));
   if (line.length !== 1) {
     throw new Error(
@@ -117,7 +133,7 @@ function placeBefore(places: readonly Place[], index: number): Place {
 
 function placeAt(places: readonly Place[], { timeMs, nowMs }: Target & { kind: "at" }): Place {
   const earlier = places.findLast(({ range }) => range.startMs <= timeMs);
-  // A cluster that stores nothing is idle, so its last state lasts until now.
+  // A cluster that stores nothing may be idle. Only the cluster can tell; see `isPastEnd`.
   const isCurrent = earlier === places.at(-1) && earlier?.range.next === "nothing";
   const endMs = Math.max(earlier?.range.endMs ?? 0, isCurrent ? nowMs : 0);
   if (earlier !== undefined && timeMs <= endMs) return earlier;

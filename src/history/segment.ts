@@ -27,7 +27,7 @@ export interface Abort {
   readonly reason: string;
 }
 
-/** As in server/data_directory/build_record.ts. */
+/** As in data_directory/build_record.ts. */
 export interface Build {
   readonly version: string;
   readonly id: string | null;

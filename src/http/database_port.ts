@@ -11,31 +11,19 @@ import type {
   BackupRequest,
   Cancellation,
   DatabaseResponse,
-  ExecuteRequest,
   LoadRequest,
-  MixedRequest,
-  QueryRequest,
   ReadLevel,
   RunningWrite,
-  StreamCall,
 } from "../command/request.ts";
 import type { ChangesSubscription, LiveSubscription } from "../command/subscription.ts";
+import type { DataPort, StreamsPort } from "../node/client_ports.ts";
 import type { Subscription } from "../node/ports.ts";
 import type { Readiness } from "../node/status/node_report.ts";
-import type { RelayLeases } from "../node/transaction/relay_leases.ts";
-import type { Transaction } from "../node/transaction/transaction.ts";
-import type { Entropy } from "../os/entropy.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 import type { MemberHealth } from "../node/status/member_health.ts";
 
 /** Reads and writes. Implemented by the node's `Database`. */
-export interface DatabasePort {
-  /** Runs a write. Resolves once it is durable and applied. */
-  execute(request: ExecuteRequest): Promise<DatabaseResponse>;
-  /** Runs a read. */
-  query(request: QueryRequest): Promise<DatabaseResponse>;
-  /** Runs a mix of reads and writes. */
-  request(request: MixedRequest): Promise<DatabaseResponse>;
+export interface DatabasePort extends DataPort {
   readonly streams: StreamsPort;
   /**
    * Loads a database file, or SQL of any size, all or nothing. The results are `[]` for a file, and
@@ -43,52 +31,6 @@ export interface DatabasePort {
    * @throws {OperatingError} only `outcome_unknown` if the load may have taken effect.
    */
   load(request: LoadRequest): Promise<DatabaseResponse>;
-  /**
-   * Cancels a `query` or `request` whose client disconnected. Unknown ids are ignored, because the
-   * request may just have finished.
-   */
-  cancel(id: number): void;
-}
-
-/** The part that /db/execute, /db/query and /db/request need. */
-export type DataPort = Pick<DatabasePort, "execute" | "query" | "request" | "cancel">;
-
-/** What the streams of libSQL clients need. Its members throw `not_ready` during startup. */
-export interface StreamsPort {
-  readonly nodeId: number;
-  readonly clusterId: Uint8Array;
-  /** Whether requests may carry a connection (F4), which needs feature level 2. */
-  readonly hasConnections: boolean;
-  /** Whether transactions begin on this node. Otherwise their streams must move to the leader. */
-  readonly hostsTransactions: boolean;
-  begin(options: {
-    /** Whether the first statement opens the transaction, so that no BEGIN must be added. */
-    readonly beginsItself: boolean;
-    /** The limit on its statements that write. */
-    readonly sizeBytesMax: number;
-    readonly entropy: Entropy;
-  }): Transaction;
-  /**
-   * Has another node serve a pipeline.
-   * @throws {OperatingError} `not_leader` if the call cannot have reached that node;
-   * `outcome_unknown` if it may have, and no response came; or that node's error.
-   */
-  callNode(nodeId: number, call: StreamCall): Promise<string>;
-  /** Like `callNode`, and waits for a leader. @returns undefined if that is this node. */
-  callLeader(call: StreamCall, onAttempt: (leader: number) => void): Promise<string | undefined>;
-  /** Like `callNode`, and retries for a while. @returns whether the call has arrived. */
-  revoke(nodeId: number, call: StreamCall): Promise<boolean>;
-  /**
-   * Waits a few seconds for proof that a transaction on a lost node can no longer commit.
-   * @param evidence.isRelay Whether the transaction's previous request went through this node.
-   */
-  isOver(
-    nodeId: number,
-    evidence: { readonly revoked: Promise<boolean>; readonly isRelay: boolean },
-  ): Promise<boolean>;
-  readonly relayLeases: Pick<RelayLeases, "grant" | "isSilent" | "poll">;
-  /** Sets the handler for the calls of other nodes. */
-  onCall(serve: (call: StreamCall, from: number) => Promise<string>): void;
 }
 
 /** Streams of changes and of query results. Implemented by subscriptions/subscriptions.ts. */
@@ -161,6 +103,8 @@ export interface AdminPort {
    * @throws {OperatingError} `conflict` if that write is not running or is already decided.
    */
   cancelWrite(index: number | undefined, options: AdminRequestOptions): Promise<Cancellation>;
+  /** Stores all acknowledged writes in the history. @throws {OperatingError} without a leader. */
+  flushHistory(): Promise<HistoryFlush>;
   /** Takes a snapshot now. @throws {OperatingError} */
   snapshot(options: {
     /** Log entries to retain before the snapshot; 0 for the configured number. */
@@ -170,6 +114,18 @@ export interface AdminPort {
   variables(): { readonly [name: string]: StatusTree };
   /** All metrics, in Prometheus' text format. */
   metricsText(): Promise<string>;
+}
+
+export interface HistoryFlush {
+  readonly clusterId: string;
+  /** The last entry that changed the database. */
+  readonly writeIndex: number;
+  /** The replicated time (T1) when the request arrived, if it is known. */
+  readonly timeMs: number | undefined;
+  /** False without `--history`. */
+  readonly isEnabled: boolean;
+  /** Why the history lacks writes; undefined if it has all. */
+  readonly error: string | undefined;
 }
 
 /** One member of the cluster, as `/nodes` reports it. */

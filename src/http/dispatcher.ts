@@ -5,6 +5,7 @@
  * Expected failures become responses, here or in the endpoints. Any other exception fails the
  * request with status 500 (base/internal_errors.ts).
  */
+import { parseToken } from "../auth/credentials.ts";
 import type { Users } from "../auth/users.ts";
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
@@ -57,6 +58,7 @@ export interface DispatcherOptions extends DispatcherSettings {
 
 /** One per thread that serves HTTP. */
 export class Dispatcher {
+  isStopping = false;
   readonly #clock: Clock;
   readonly #responses: Responses;
   readonly #counters: Counters;
@@ -106,7 +108,9 @@ export class Dispatcher {
     const startedMs = this.#clock.monotonicMs();
     const { method } = request;
     if (method === "OPTIONS" && !this.#isProbe(request)) {
-      return this.#responses.empty({ status: 200 });
+      return request.headers.has("access-control-request-method")
+        ? this.#responses.preflight()
+        : this.#responses.empty({ status: 200 });
     }
     const host = request.headers.get("host") ?? "";
     if (host !== this.#lastValidHost && !this.#isValidHost(host, request)) {
@@ -154,7 +158,8 @@ export class Dispatcher {
     const { client, request: { method, headers } } = exchange;
     const permissions = route.methodPermissions.get(method) ?? route.permissions;
     if (permissions.length === 0) return await this.#serve(endpoint, method, exchange);
-    const credentials = headers.get("authorization") ?? undefined;
+    const credentials = headers.get("authorization") ??
+      (endpoint.isEventSource === true ? bearerIn(exchange.query) : undefined);
     const decision = await users.decide(credentials, permissions, client);
     // Idempotency keys (X2) are scoped to a user, so verify the user even if anyone may write.
     const isAllowed = decision.kind === "grant" &&
@@ -166,12 +171,15 @@ export class Dispatcher {
     }
     this.#counters.add("auth_ok");
     const sender = credentials === undefined ? undefined : { credentials };
-    return await this.#serve(endpoint, method, { ...exchange, sender });
+    return await this.#serve(endpoint, method, { ...exchange, sender, grant: decision });
   }
 
   #serve(endpoint: Endpoint, method: string, exchange: Exchange): Response | Promise<Response> {
     if (endpoint.methods !== "any" && !endpoint.methods.includes(method)) {
       return this.#responses.empty({ status: 405, contentType: endpoint.contentType });
+    }
+    if (this.isStopping && endpoint.isHealthCheck === true) {
+      return this.#responses.error({ status: 503, message: "this node is stopping" });
     }
     return endpoint.handle(exchange);
   }
@@ -185,4 +193,10 @@ export class Dispatcher {
       message: isUnknown ? `${message}; its outcome is unknown` : message,
     });
   }
+}
+
+/** Only a token, which expires. A password does not belong in a URL. */
+function bearerIn(query: string | undefined): string | undefined {
+  const credentials = `Bearer ${new URLSearchParams(query).get("access_token")}`;
+  return parseToken(credentials) && credentials;
 }

@@ -3,6 +3,7 @@
  * sent, exactly or by prefix: `//` and `..` are not normalized.
  */
 import type { Permission } from "../auth/permission.ts";
+import type { Grant } from "../auth/token_claims.ts";
 import type { Origin } from "../auth/users.ts";
 import { type MethodPermissions, methodPermissionsOf, permissionsOf } from "./permissions.ts";
 import type { RequestOptions } from "./request/query_string.ts";
@@ -49,6 +50,8 @@ export interface Exchange {
   readonly startedMs: number;
   /** The client's `Authorization`, for forwarding to the leader; undefined if auth is off. */
   readonly sender: { readonly credentials: string } | undefined;
+  /** What the client's token allows, and until when; undefined without one. */
+  readonly grant?: Partial<Grant>;
 }
 
 /** The handler of one route. */
@@ -57,6 +60,8 @@ export interface Endpoint {
   readonly methods: readonly string[] | "any";
   /** Load balancers probe it, some with OPTIONS, which must then be answered as GET is. */
   readonly isHealthCheck?: boolean;
+  /** A browser's EventSource cannot send a header, so its token may be the parameter `access_token`. */
+  readonly isEventSource?: boolean;
   /** The content type to set even on an empty 401 or 405; undefined for none. */
   readonly contentType?: string;
   /** @throws {OperatingError} which `adminErrorResponse` turns into a response. */

@@ -18,7 +18,6 @@ import { addDataRoutes, DataEndpoints } from "./endpoints/data_endpoints.ts";
 import { ClusterEndpoints } from "./endpoints/cluster_endpoints.ts";
 import type { AdminPort, DatabasePort, SubscriptionsPort } from "./database_port.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
-import { DelayedCalls } from "./server/delayed_calls.ts";
 import { Dispatcher, type DispatcherSettings } from "./dispatcher.ts";
 import { QueueEndpoint } from "./endpoints/queue_endpoint.ts";
 import {
@@ -28,10 +27,10 @@ import {
   type Endpoint,
   Routes,
 } from "./exchange.ts";
-import { BODY_IDLE_MS_MAX, STREAM_IDLE_MS_DEFAULT } from "./limits.ts";
-import { HranaEndpoint } from "./hrana/hrana_endpoint.ts";
-import { Pipelines } from "./hrana/pipelines.ts";
-import { SocketEndpoint } from "./hrana/socket_endpoint.ts";
+import { STREAM_IDLE_MS_DEFAULT } from "./limits.ts";
+import { addPipelineRoutes, HranaEndpoint } from "./endpoints/hrana_endpoint.ts";
+import { Pipelines, type PipelinesOptions } from "../hrana/routing/pipelines.ts";
+import { SocketEndpoint } from "./websocket/socket_endpoint.ts";
 import { refuseReplica } from "./endpoints/replica_refusal.ts";
 import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
 import { Uploads } from "./endpoints/uploads.ts";
@@ -41,7 +40,10 @@ import { WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
 import type { Traffic } from "../node/status/member_health.ts";
 
 /** The API's dependencies and settings. */
-export interface HttpApiOptions extends Omit<DispatcherSettings, "inFlight"> {
+export interface HttpApiOptions
+  extends
+    Omit<DispatcherSettings, "inFlight">,
+    Pick<PipelinesOptions, "isConcurrentByDefault" | "hasStrictQuotes" | "onLockExpired"> {
   readonly database: DatabasePort;
   readonly admin: AdminPort;
   readonly subscriptions: SubscriptionsPort;
@@ -73,6 +75,7 @@ export interface HttpApiOptions extends Omit<DispatcherSettings, "inFlight"> {
 
 /** A node's HTTP API. */
 export class HttpApi {
+  readonly pipelines: Pipelines;
   readonly #counters = new Counters();
   readonly #inFlight = new Int32Array(new SharedArrayBuffer(4));
   readonly #admin: HttpApiOptions["admin"];
@@ -92,16 +95,25 @@ export class HttpApi {
       counters,
       settings: options.writeQueue,
     });
-    const bodies = new BodyReader({
-      stalls: new DelayedCalls({ clock, delayMs: BODY_IDLE_MS_MAX }),
-      bodyBytesMax: options.bodyBytesMax,
-    });
+    const bodies = new BodyReader({ clock, bodyBytesMax: options.bodyBytesMax });
     const servedBy = options.advertisedAddress;
     let lastId = 0;
     const nextId = (): number => lastId = lastId === Number.MAX_SAFE_INTEGER ? 1 : lastId + 1;
-    const dataResponses = new DataResponses({ admin, clock, responses, counters, servedBy });
+    const clusterId = (): Uint8Array => database.streams.clusterId;
+    const dataResponses = new DataResponses({
+      ...options,
+      responses,
+      counters,
+      servedBy,
+      clusterId,
+    });
     const { streamIdleMsMax: idleMsMax = STREAM_IDLE_MS_DEFAULT } = options;
-    const pipelines = new Pipelines({ ...options, nextId, idleMsMax });
+    const pipelines = this.pipelines = new Pipelines({
+      ...options,
+      host: database.streams,
+      nextId,
+      idleMsMax,
+    });
     const { unread } = dataResponses;
     this.#bodies = bodies;
     const { bodyBytesMax, version } = options;
@@ -126,6 +138,7 @@ export class HttpApi {
       data: new DataEndpoints({ database, clock, dataResponses, bodies, counters, nextId }),
       queue: new QueueEndpoint({ admin, clock, responses, dataResponses, bodies, counters, queue }),
       hrana: new HranaEndpoint({ pipelines, clock, counters, responses, unread, bodies, users }),
+      pipelines,
       load: new LoadEndpoint({ database, admin, dataResponses, bodies, uploads, counters }),
       streams: new SubscriptionEndpoints({ ...options, responses, unread, bodies }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
@@ -152,6 +165,11 @@ export class HttpApi {
     this.#bodies.onShutdown();
     this.#queue.onShutdown();
     return this.#sockets.stop();
+  }
+
+  /** Fails health checks from now on, and serves all else. */
+  announceStop(): void {
+    this.#dispatcher.isStopping = true;
   }
 
   /** @see WriteQueue.flush */
@@ -207,6 +225,7 @@ function routeTable(endpoints: {
   readonly data: DataEndpoints;
   readonly queue: QueueEndpoint;
   readonly hrana: HranaEndpoint;
+  readonly pipelines: Pipelines;
   readonly load: LoadEndpoint;
   readonly streams: SubscriptionEndpoints;
   readonly admin: AdminEndpoints;
@@ -214,6 +233,7 @@ function routeTable(endpoints: {
 }): Routes {
   const { responses, version, sockets, backup, boot, data, queue, hrana, load, admin, cluster } =
     endpoints;
+  const { pipelines } = endpoints;
   const get = ["GET"];
   const post = ["POST"];
   const getAndPost = ["GET", "POST"];
@@ -249,23 +269,29 @@ function routeTable(endpoints: {
   const replica: Endpoint = { methods: "any", handle: (each) => refuseReplica(each, responses) };
   const execute: Endpoint["handle"] = (each) =>
     each.options.queue ? queue.handle(each) : data.execute(each);
-  return addDataRoutes(new Routes(), data, execute)
+  return addDataRoutes(addPipelineRoutes(new Routes(), hrana), data, execute)
     .prefix("/db/backup", { methods: get, handle: (each) => backup.handle(each) })
     .prefix("/db/load", { methods: post, contentType, handle: (each) => load.handle(each) })
     .prefix("/db/sql", { methods: getAndPost, contentType, handle: (each) => data.sql(each) })
-    .exact("/db/changes", { methods: get, handle: (each) => endpoints.streams.changes(each) })
-    .exact("/db/live", { methods: getAndPost, handle: (each) => endpoints.streams.live(each) })
+    .exact("/db/changes", {
+      methods: get,
+      isEventSource: true,
+      handle: (each) => endpoints.streams.changes(each),
+    })
+    .exact("/db/live", {
+      methods: getAndPost,
+      isEventSource: true,
+      handle: (each) => endpoints.streams.live(each),
+    })
     .exact("/v1", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v2", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v3", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v3-protobuf", { methods: get, handle: () => hrana.version("Protobuf") })
-    .exact("/v1/execute", { methods: post, handle: (each) => hrana.single(each, "execute") })
-    .exact("/v1/batch", { methods: post, handle: (each) => hrana.single(each, "batch") })
-    .exact("/v2/pipeline", { methods: post, handle: (each) => hrana.pipeline(each) })
-    .exact("/v3/pipeline", { methods: post, handle: (each) => hrana.pipeline(each) })
-    .exact("/v3/cursor", { methods: post, handle: (each) => hrana.cursor(each) })
-    .exact("/v3-protobuf/pipeline", { methods: post, handle: (each) => hrana.binaryPipeline(each) })
-    .exact("/v3-protobuf/cursor", { methods: post, handle: (each) => hrana.binaryCursor(each) })
+    .exact("/v3/cursor", { methods: post, handle: (each) => hrana.cursor(each, pipelines) })
+    .exact("/v3-protobuf/cursor", {
+      methods: post,
+      handle: (each) => hrana.binaryCursor(each, pipelines),
+    })
     .exact("/health", { ...healthCheck, handle: () => responses.empty({ status: 200 }) })
     .exact("/version", { methods: get, handle: () => responses.text(`dust ${version}`) })
     .exact("/dump", { methods: get, handle: (each) => backup.dump(each) })
@@ -284,6 +310,7 @@ function routeTable(endpoints: {
     })
     .exact("/boot", { methods: post, handle: (each) => boot.handle(each) })
     .exact("/snapshot", { methods: post, handle: (each) => admin.snapshot(each) })
+    .exact("/history/flush", { methods: post, handle: () => admin.flushHistory() })
     .exact("/reap", { methods: post, handle: () => admin.reap() })
     .exact("/leader", {
       methods: getAndPost,

@@ -58,9 +58,6 @@ export const DISCONNECT_WATCH_DELAY_MS = 25;
 /** How long a libSQL stream with a transaction or stored SQL may be idle, by default. */
 export const STREAM_IDLE_MS_DEFAULT = 10_000;
 
-/** How far a cursor's queries run ahead of its client, and about how much is sent at once. */
-export const CURSOR_CHARACTERS_MAX = 256 * 1024;
-
 /** Limits of one libSQL WebSocket: open streams, and requests that have no response yet. */
 export const SOCKET_STREAMS_MAX = 1024;
 export const SOCKET_REQUESTS_MAX = 4096;

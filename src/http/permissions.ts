@@ -26,6 +26,7 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "/dump": ["dump"],
   "/export/*": [],
   "/health": [],
+  "/history/flush": ["load"],
   "/info": [],
   "/leader": ["leader-ops"],
   "/licenses": ["status"],

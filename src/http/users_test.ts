@@ -74,6 +74,7 @@ const MATRIX: readonly (readonly [method: string, path: string, ...needed: Permi
   ["POST", "/db/load", "load"],
   ["GET", "/db/sql?q=x", "query"],
   ["POST", "/boot", "load"],
+  ["POST", "/history/flush", "load"],
   ["POST", "/snapshot", "snapshot"],
   ["POST", "/reap", "snapshot"],
   ["DELETE", "/remove", "remove"],

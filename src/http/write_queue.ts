@@ -388,8 +388,5 @@ function summarizeStatements(text: string): typeof NO_STATEMENTS {
 function isAborted(batch: readonly QueuedWrite[], { results }: DatabaseResponse): boolean {
   const resultCount = batch.reduce((count, queued) => count + queued.resultCount, 0);
   if (resultCount < 2 || typeof results !== "string") return false;
-  if (results.length > ABORTED_RESULTS_LENGTH_MAX || !results.startsWith('[{"error":')) {
-    return false;
-  }
-  return JSON.parse(results).length === 1;
+  return results.length <= ABORTED_RESULTS_LENGTH_MAX && JSON.parse(results).length === 1;
 }

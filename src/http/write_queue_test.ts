@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../base/errors.ts";
 import { expectInternalErrors } from "../base/testing/internal_errors.ts";
-import { decodeBody, type ExecuteRequest } from "../command/request.ts";
+import { decodeBody, type ExecuteRequest, type TextBody } from "../command/request.ts";
 import { Counters } from "./counters.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { FakeDatabase } from "./testing/fake_database.ts";
@@ -40,7 +40,9 @@ async function settle(): Promise<void> {
 }
 
 function batches(database: FakeDatabase): string[] {
-  return database.calls.map(({ argument }) => decodeBody((argument as ExecuteRequest).body.text));
+  return database.calls.map(({ argument }) =>
+    decodeBody((argument as { body: TextBody }).body.text)
+  );
 }
 
 const now = { wait: false, timeoutMs: 30_000 };

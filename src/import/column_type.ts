@@ -18,6 +18,12 @@ export interface ColumnType {
   readonly grouped: string | undefined;
   /** The first of a few values that make a column of numbers TEXT, such as `12 kg` or `Total`. */
   readonly stray?: string | undefined;
+  /** The first value that has another spelling as a number, such as `1.10` or `007`. */
+  readonly respelled?: string | undefined;
+  /** The first value that `booleanText` reads. */
+  readonly booleanWord?: string | undefined;
+  /** How to read a column that is text only for lack of proof, if a table wants numbers. */
+  readonly ifNumeric?: ColumnType;
 }
 
 /** No leading zero or plus sign, and at most 15 digits: other digit strings are identifiers. */
@@ -58,6 +64,8 @@ export class TypeInference {
   #hasBigInteger = false;
   #hasExponent = false;
   #hasBareFraction = false;
+  #respelled: string | undefined;
+  #booleanWord: string | undefined;
 
   constructor(reader: Pick<TableReader, "typing" | "delimiter">, { decimalMark }: ImportOptions) {
     this.#reader = reader;
@@ -83,6 +91,14 @@ export class TypeInference {
   }
 
   result(): ColumnType {
+    const column = { ...this.#infer(), respelled: this.#respelled, booleanWord: this.#booleanWord };
+    // Where commas separate the fields, `"2,4"` is as likely a list.
+    const isUnproven = column.decimalMark === "," && this.#reader.delimiter === "," &&
+      !this.#isMarkGiven && column.grouped === undefined;
+    return isUnproven ? { ...TEXT_COLUMN, grouped: this.#respelled, ifNumeric: column } : column;
+  }
+
+  #infer(): ColumnType {
     const types = this.#types;
     if (this.#reader.typing === "exact" || types.has("BLOB")) {
       const [only = "TEXT"] = types;
@@ -117,9 +133,11 @@ export class TypeInference {
   }
 
   #addText(value: string): void {
-    if (this.#strays.length > STRAYS_MAX) return;
     const { typing } = this.#reader;
     const text = value.trim();
+    if (this.#respelled === undefined && isRespelled(text)) this.#respelled = text;
+    if (this.#booleanWord === undefined && booleanText(text)) this.#booleanWord = text;
+    if (this.#strays.length > STRAYS_MAX) return;
     if (typing === "fields" && this.#addNumber(text)) {
       this.#types.add("INTEGER");
       this.#numberCount++;
@@ -187,4 +205,15 @@ export function numberText(field: string, decimalMark: Mark): string | undefined
   if (match === undefined) return undefined;
   const digits = (whole + fraction).replace(/^0+|(?<!0)0+$/g, "");
   return digits.length > DIGITS_MAX ? undefined : text;
+}
+
+/** `t` and `f` are PostgreSQL's. */
+export function booleanText(field: string): "1" | "0" | undefined {
+  if (/^\s*(?:true|t|yes)\s*$/i.test(field)) return "1";
+  return /^\s*(?:false|f|no)\s*$/i.test(field) ? "0" : undefined;
+}
+
+function isRespelled(text: string): boolean {
+  if (text.length > 40 || /^(?:0|-?[1-9]\d{0,18})(?:\.0)?$/.test(text)) return false;
+  return /^[+-]?\d*[.,]?\d+(?:e[+-]?\d+)?$/i.test(text) && String(Number(text)) !== text;
 }

@@ -4,6 +4,7 @@ import {
   csvRecords,
   type Dialect,
   parseRecords,
+  quotedFields,
   quoteError,
 } from "./csv_records.ts";
 import { addName, type ImportOptions, plural, type Row, type TableReader } from "./table_reader.ts";
@@ -71,7 +72,7 @@ export function csvReader(head: string, options: ImportOptions): TableReader {
     async *rows(chunks): AsyncGenerator<readonly Row[]> {
       for await (const batch of csvRecords(chunks, dialect, firstLine)) {
         yield batch.filter((each) => each.line >= dataLine && each.fields.some(isFilled))
-          .map((each) => toRow(each, shape));
+          .map((each) => toRow(each, shape, delimiter));
       }
     },
   };
@@ -146,14 +147,17 @@ function requireNames({ fields, line }: CsvRecord): void {
   }
 }
 
-function toRow(record: CsvRecord, { source, width, widthMin }: Shape): Row {
+function toRow(record: CsvRecord, { source, width, widthMin }: Shape, delimiter: string): Row {
   const { fields, line } = record;
   if (record.hasInvalidQuote) throw quoteError(line);
   if (fields.length < widthMin || (fields.length > width && fields.slice(width).some(isFilled))) {
     const count = plural(fields.length, "field");
     throw new FormatError(`line ${line} has ${count}, but ${source} has ${width}`);
   }
-  return { line, values: fields.map((field) => field === "" ? null : field) };
+  const values = fields.map((field) => field === "" ? null : field);
+  if (!record.raw.includes('""')) return { line, values };
+  const blanks = quotedFields(record, delimiter).map((isQuoted) => isQuoted ? "quotes" : undefined);
+  return { line, values, blanks };
 }
 
 function isFilled(field: string): boolean {

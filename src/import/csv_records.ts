@@ -82,3 +82,13 @@ export function quoteError(line: number): FormatError {
     `line ${line} has a quoted field without a closing quote, or with a quote that is not doubled`,
   );
 }
+
+/** For each field, whether the file has it in quotes. */
+export function quotedFields({ fields, raw }: CsvRecord, delimiter: string): boolean[] {
+  let at = 0;
+  return fields.map((field) => {
+    const isQuoted = raw[at] === '"';
+    at += field.length + delimiter.length + (isQuoted ? 2 + countOf('"', field) : 0);
+    return isQuoted;
+  });
+}

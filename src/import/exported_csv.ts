@@ -8,7 +8,7 @@
  * header quotes all names but one, as in `id,"name","price"`. If that proves nothing, as with one
  * column, the signature is a byte order mark, CRLF, and no line break after the last row.
  */
-import { type CsvRecord, csvRecords, parseRecords } from "./csv_records.ts";
+import { type CsvRecord, csvRecords, parseRecords, quotedFields } from "./csv_records.ts";
 import { parseLiteral, type SqlValue, valueText } from "./sql_value.ts";
 import {
   addName,
@@ -17,7 +17,7 @@ import {
   type TableReader,
   type TableWriter,
 } from "./table_reader.ts";
-import { countOf, FormatError } from "./text_chunks.ts";
+import { FormatError } from "./text_chunks.ts";
 
 /** The file begins like an export, but is none. It must be read again as ordinary CSV. */
 export class NotExportedError extends Error {
@@ -101,7 +101,7 @@ async function* readRows(
     if (hasEnded && !isSigned) throw new NotExportedError(undefined);
     hasEnded = !raw.endsWith("\r\n");
     if (line === 1 || (isSigned && raw.trim() === "" && fields.length === 1)) return [];
-    const values = fields.length === width ? decodeFields(record) : undefined;
+    const values = fields.length === width ? decodeFields(record, delimiter) : undefined;
     if (values === undefined) throw new NotExportedError(isSigned ? line : undefined);
     return [{ line, values }];
   };
@@ -116,14 +116,14 @@ async function* readRows(
 }
 
 /** undefined if an export would not have written the record. */
-function decodeFields({ fields, raw, hasInvalidQuote }: CsvRecord): Cell[] | undefined {
+function decodeFields(record: CsvRecord, delimiter: string): Cell[] | undefined {
+  const { fields, hasInvalidQuote } = record;
   if (hasInvalidQuote) return undefined;
   const isAlone = fields.length === 1;
   const values: Cell[] = [];
-  let at = 0;
-  for (const field of fields) {
-    const isQuoted = raw[at] === '"';
-    at += field.length + 1 + (isQuoted ? 2 + countOf('"', field) : 0);
+  const quoted = quotedFields(record, delimiter);
+  for (const [at, field] of fields.entries()) {
+    const isQuoted = quoted[at];
     if (field === "" && isQuoted === isAlone) values.push(null);
     else if (!isQuoted) {
       const literal = parseLiteral(field);

@@ -1,8 +1,8 @@
 /** The second pass of an import: turns a scanned file into SQL. */
-import { numberText } from "./column_type.ts";
+import { booleanText, numberText } from "./column_type.ts";
 import { blobText } from "./sql_value.ts";
 import { changedError, type Column, ImportError, type TableFile } from "./table_file.ts";
-import { type Cell, cellText, foldName, plural } from "./table_reader.ts";
+import { type Blank, type Cell, cellText, foldName, plural, type Row } from "./table_reader.ts";
 import { quoteName } from "../base/quote_name.ts";
 
 export interface ExistingColumn {
@@ -10,12 +10,17 @@ export interface ExistingColumn {
   /** The declared type. */
   readonly type: string;
   readonly isGenerated: boolean;
+  readonly isRequired?: boolean;
+  /** SQL. */
+  readonly defaultValue?: string | undefined;
 }
 
 export interface ImportTarget {
   readonly table: string;
   /** undefined if the table must be created. */
   readonly existingColumns: readonly ExistingColumn[] | undefined;
+  /** Whether a foreign key names the table itself, so that a row may come before its parent. */
+  readonly refersToItself?: boolean | undefined;
 }
 
 /** A column of the file, and the one of an existing table that receives it. */
@@ -56,11 +61,12 @@ export async function* importStatements(
     const definitions = file.columns.map(({ type }, at) => `${names[at]} ${type}`.trimEnd());
     yield { sql: `CREATE TABLE ${table} (${definitions.join(", ")});\n` };
   }
+  if (target.refersToItself) yield { sql: "PRAGMA defer_foreign_keys=ON;\n" };
   const literals = pairs.map((pair) => {
     const convert = converter(pair);
-    return (values: readonly Cell[]): string => {
+    return ({ values, blanks }: Row): string => {
       const value = values[pair.at] ?? null;
-      const sql = value === null ? "NULL" : convert(value);
+      const sql = value === null ? blankSql(file, pair, blanks?.[pair.at]) : convert(value);
       if (sql === undefined) throw changedError(file.name);
       return sql;
     };
@@ -73,10 +79,10 @@ export async function* importStatements(
     return { sql, lines: [firstLine, lastLine] };
   };
   for await (const batch of file.rows()) {
-    for (const { line, values } of batch) {
-      if (tuples.length === 0) firstLine = line;
-      lastLine = line;
-      const tuple = `(${literals.map((literal) => literal(values)).join(",")})`;
+    for (const row of batch) {
+      if (tuples.length === 0) firstLine = row.line;
+      lastLine = row.line;
+      const tuple = `(${literals.map((literal) => literal(row)).join(",")})`;
       tuples.push(tuple);
       characters += tuple.length;
       if (tuples.length >= INSERT_ROWS_MAX || characters >= INSERT_CHARACTERS_MAX) {
@@ -87,6 +93,8 @@ export async function* importStatements(
   }
   if (rowCount !== file.rowCount) throw changedError(file.name);
   if (tuples.length > 0) yield takeInsert();
+  // The check of the keys would otherwise blame the lines of the last INSERT.
+  if (target.refersToItself) yield { sql: "SELECT 1;\n" };
 }
 
 /**
@@ -108,7 +116,15 @@ export function importNotes(file: TableFile, target: ImportTarget): string[] {
     } else if (grouped !== undefined && type === "TEXT" && !hasTextAffinity(existing)) {
       texts.push(`${grouped} is ambiguous and read as text; for numbers, set --decimal to . or ,`);
     }
-    if (stray !== undefined && !hasTextAffinity(existing)) {
+    const { respelled, booleanWord, isExact } = pair.column;
+    if (respelled !== undefined && grouped === undefined && !isExact) {
+      const number = Number(isNumeric ? numberText(respelled, decimalMark) : respelled);
+      const isConverted = existing === undefined ? isNumeric : hasNumericAffinity(existing);
+      if (isConverted && !Number.isNaN(number)) texts.push(`${respelled} read as ${number}`);
+    }
+    if (booleanWord !== undefined && takesBooleans(pair)) {
+      texts.push(`${booleanWord} read as ${booleanText(booleanWord)}`);
+    } else if (stray !== undefined && !hasTextAffinity(existing)) {
       texts.push(`"${stray}" is text among numbers; if it means no value, set --null to it`);
     }
     return texts.map((text) => `column ${name}: ${text}`);
@@ -139,7 +155,8 @@ function pairColumns(file: TableFile, { table, existingColumns }: ImportTarget):
       ? existingColumns.find(({ name }) => foldName(name) === foldName(column.name))
       : ordered[at];
     if (existing === undefined) fail(`table ${table} has no column "${column.name}"; ${listed}`);
-    return { at, column, existing };
+    const numeric = hasNumericAffinity(existing) ? column.ifNumeric : undefined;
+    return { at, column: numeric ? { ...numeric, name: column.name } : column, existing };
   });
 }
 
@@ -147,6 +164,9 @@ function pairColumns(file: TableFile, { table, existingColumns }: ImportTarget):
 function converter(pair: Pair): (value: NonNullable<Cell>) => string | undefined {
   const { column: { isExact, isFormatted, decimalMark, missing }, existing } = pair;
   if (isExact) return (value) => typeof value === "string" ? quoteText(value) : cellText(value);
+  if (takesBooleans(pair)) {
+    return (value) => booleanText(cellText(value)) ?? quoteText(cellText(value));
+  }
   if (!takesNumbers(pair)) return (value) => quoteText(cellText(value));
   const isAlwaysNumber = existing === undefined || isFormatted;
   return (value) => {
@@ -159,8 +179,33 @@ function converter(pair: Pair): (value: NonNullable<Cell>) => string | undefined
 
 /** A table's TEXT column keeps `NA` and `1.234,50`, and its numeric column never gets `NA`. */
 function takesNumbers({ column, existing }: Pair): boolean {
-  if (column.type !== "TEXT") return !(column.isFormatted && hasTextAffinity(existing));
+  if (column.type !== "TEXT") {
+    return !((column.isFormatted || column.respelled !== undefined) && hasTextAffinity(existing));
+  }
   return column.missing.count > 0 && /INT|REAL|FLOA|DOUB|NUM|DEC/i.test(existing?.type ?? "");
+}
+
+/** ORMs also declare booleans as integers. There, only the two plain words count. */
+function takesBooleans({ column: { booleanWord, isExact }, existing }: Pair): boolean {
+  if (booleanWord === undefined || isExact || !hasNumericAffinity(existing)) return false;
+  return /BOOL/i.test(existing?.type ?? "") || /^(?:true|false)$/i.test(booleanWord);
+}
+
+/** A key that JSON leaves out gets the column's default, and so does an empty field if NULL is not allowed. */
+function blankSql({ typing }: TableFile, { existing }: Pair, blank: Blank | undefined): string {
+  if (existing === undefined || blank === "null" || typing === "exact") return "NULL";
+  const { isRequired, defaultValue = "NULL" } = existing;
+  if (typing === "fields" && !isRequired) return "NULL";
+  if (blank === "quotes" && !hasNumericAffinity(existing)) return "''";
+  // SQLite takes a bare word as a default for text.
+  const isWord = /^(?!(?:NULL|TRUE|FALSE|CURRENT_(?:TIME|DATE|TIMESTAMP))$)[a-z_]\w*$/i.test(
+    defaultValue,
+  );
+  return isWord ? quoteText(defaultValue) : defaultValue;
+}
+
+function hasNumericAffinity(column: ExistingColumn | undefined): boolean {
+  return !hasTextAffinity(column) && !/^(?:ANY)?$|BLOB/i.test(column?.type ?? "");
 }
 
 function hasTextAffinity(column: ExistingColumn | undefined): boolean {

@@ -1,7 +1,7 @@
 /** Reads JSON lines, or a JSON array of objects. The keys are the columns. */
 import { exportedMembers, parseBlob } from "./exported_json.ts";
 import { arrayRecords, type JsonRecord, lineRecords } from "./json_records.ts";
-import { addName, type Cell, type Row, type TableReader } from "./table_reader.ts";
+import { addName, type Blank, type Cell, type Row, type TableReader } from "./table_reader.ts";
 import { FormatError } from "./text_chunks.ts";
 
 /** "JSON.parse source text access", which TypeScript does not declare. */
@@ -24,6 +24,7 @@ export function jsonReader(
         [key, toValue(value, line)] as const
       );
     const values: Cell[] = [];
+    const blanks: Blank[] = [];
     for (const [key, value] of members) {
       const at = positions.get(key) ?? names.length;
       if (at === names.length) {
@@ -32,8 +33,9 @@ export function jsonReader(
       }
       while (values.length < at) values.push(null);
       values[at] = value;
+      if (value === null) blanks[at] = "null";
     }
-    return { line, values };
+    return { line, values, blanks };
   };
   return {
     format: isArray ? "JSON" : "JSON lines",

@@ -6,6 +6,7 @@ import { type ColumnType, numberText, TEXT_COLUMN, TypeInference } from "./colum
 import { csvReader } from "./csv_reader.ts";
 import { exportedCsvReader, NotExportedError } from "./exported_csv.ts";
 import { jsonReader } from "./json_reader.ts";
+import { chooseArray, readWrapper, textOfArray, type WrappedArray } from "./json_wrapper.ts";
 import {
   type Cell,
   cellText,
@@ -41,6 +42,7 @@ export interface TableFile {
   readonly columns: readonly Column[];
   /** Whether the file names its columns. If not, they match those of a table by position. */
   readonly hasHeader: boolean;
+  readonly typing: TableReader["typing"];
   /** What the user should know about the way the file was read, one sentence each. */
   readonly notes: readonly string[];
   /** The first rows, at most 20. */
@@ -105,7 +107,26 @@ async function scanInput(input: Input): Promise<TableFile> {
       notes.push(`line ${error.editedLine} is not as an export writes it, so types were inferred`);
     }
   }
-  return await scan(input, selectReader(input, head), notes);
+  const array = await findWrappedArray(input, notes);
+  if (array === undefined) return await scan(input, selectReader(input, head), notes);
+  notes.push(`the rows are those of the array ${array.name}`);
+  const firstLine = (options.skipLines ?? 0) + array.lineCount + 1;
+  const chunks = (): AsyncIterable<string> => textOfArray(input.chunks(), array);
+  return await scan({ ...input, chunks }, jsonReader({ isArray: true, firstLine }), notes);
+}
+
+/** An object on one line is also valid JSON lines, so it is a row unless it has nothing but an array. */
+async function findWrappedArray(input: Input, notes: string[]): Promise<WrappedArray | undefined> {
+  const { name, options: { arrayName } } = input;
+  const { arrays = [], isOneLine, memberCount } = await readWrapper(input.chunks()) ?? {};
+  const isRow = isOneLine && (memberCount !== arrays.length || /\.(jsonl|ndjson)$/i.test(name));
+  if (arrayName !== undefined || (arrays.length > 0 && !isRow)) {
+    return chooseArray(arrays, arrayName);
+  }
+  if (arrays[0]) {
+    notes.push(`the object is one row; for the rows inside it, set --array to ${arrays[0].name}`);
+  }
+  return undefined;
 }
 
 async function scan(input: Input, reader: TableReader, notes: string[]): Promise<TableFile> {
@@ -141,6 +162,7 @@ async function scan(input: Input, reader: TableReader, notes: string[]): Promise
     description: describe(reader, input.encoding),
     columns: kept.map(({ column }) => column),
     hasHeader,
+    typing: reader.typing,
     notes,
     sample: firstRows.map(({ values }) =>
       kept.map(({ at, column }) => toCell(values[at] ?? null, column))
@@ -149,8 +171,9 @@ async function scan(input: Input, reader: TableReader, notes: string[]): Promise
     async *rows(): AsyncGenerator<readonly Row[]> {
       try {
         for await (const batch of readRows(input, reader)) {
-          yield batch.map(({ line, values }) => ({
+          yield batch.map(({ line, values, blanks }) => ({
             line,
+            ...blanks?.length ? { blanks: kept.map(({ at }) => blanks[at]) } : {},
             values: kept.map(({ at }) => values[at] ?? null),
           }));
         }
@@ -166,9 +189,11 @@ async function* readRows(input: Input, reader: TableReader): AsyncGenerator<read
   const orNull = (value: Cell): Cell =>
     value !== null && nulls.has(cellText(value).trim()) ? null : value;
   for await (const batch of reader.rows(input.chunks())) {
-    yield nulls.size === 0
-      ? batch
-      : batch.map(({ line, values }) => ({ line, values: values.map(orNull) }));
+    yield nulls.size === 0 ? batch : batch.map(({ line, values, blanks }) => ({
+      line,
+      values: values.map(orNull),
+      blanks: values.map((value, at) => value === null ? blanks?.[at] : "null"),
+    }));
   }
 }
 

@@ -301,7 +301,8 @@ Deno.test("quotes and apostrophes in other programs' files say nothing about typ
   }
   // Excel quotes only where it must, which can look like the header of an export.
   strictEqual(columnsOf(await scan("\ufeffa\r\n1\r\n2.5\r\n")), "a REAL");
-  strictEqual(await tuplesOf(await scan('\ufeffa,"b, c"\r\n1,"1,5"\r\n')), "(1,1.5)");
+  strictEqual(await tuplesOf(await scan('\ufeffa,"b, c"\r\n1,"1.5"\r\n')), "(1,1.5)");
+  strictEqual(await tuplesOf(await scan('\ufeffa,"b, c"\r\n1,"1,5"\r\n')), "(1,'1,5')");
   strictEqual(
     columnsOf(await scan('{ "a": 1.0, "b":1 }\n{ "a":2.0,"b":"x"}')),
     "a INTEGER, b TEXT",

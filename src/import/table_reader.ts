@@ -19,13 +19,20 @@ export interface ImportOptions {
   /** The columns whose values are never numbers. */
   readonly textColumns?: "all" | readonly string[] | undefined;
   readonly decimalMark?: "." | "," | undefined;
+  /** The member of a JSON object that has the rows, such as `data` or `data.users`. */
+  readonly arrayName?: string | undefined;
 }
+
+/** As a word for NULL, or as `""`. */
+export type Blank = "null" | "quotes";
 
 export interface Row {
   /** The line of the file on which the row starts, from 1. */
   readonly line: number;
   /** By position in `TableReader.names`. Missing values at the end are NULL. */
   readonly values: readonly Cell[];
+  /** By position: how a NULL in `values` was written, unless it was simply left out. */
+  readonly blanks?: readonly (Blank | undefined)[] | undefined;
 }
 
 export interface TableReader {

@@ -2,7 +2,7 @@
  * Tests a full copy-on-write file system, such as btrfs or ZFS, where even overwriting preallocated
  * zeros needs free space.
  */
-import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
+import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { SimFileSystem } from "../../tests/sim/sim_file_system.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import type { HardState, LogEntry } from "../node/ports.ts";
@@ -28,7 +28,7 @@ function optionsOf(fileSystem: SimFileSystem): LogOptions {
 /** Creates a log that contains entry 1. */
 async function newLog(fileSystem: SimFileSystem): Promise<SegmentedLog> {
   const log = await SegmentedLog.create({ ...optionsOf(fileSystem), identity: IDENTITY });
-  log.append({ entries: [entry(1, 100)], hardState: HARD_STATE });
+  await log.append({ entries: [entry(1, 100)], hardState: HARD_STATE });
   await log.sync();
   return log;
 }
@@ -42,10 +42,10 @@ Deno.test("the remains of a write that ran out of space are cleared before a sho
   const fileSystem = new SimFileSystem();
   const log = await newLog(fileSystem);
   fileSystem.overwriteBytes = 3000;
-  throws(() => log.append({ entries: [entry(2, 5000)], hardState: HARD_STATE }), DISK_FULL);
-  throws(() => log.append({ entries: [entry(2, 100)], hardState: HARD_STATE }), DISK_FULL);
+  await rejects(() => log.append({ entries: [entry(2, 5000)], hardState: HARD_STATE }), DISK_FULL);
+  await rejects(() => log.append({ entries: [entry(2, 100)], hardState: HARD_STATE }), DISK_FULL);
   fileSystem.overwriteBytes = Infinity;
-  log.append({ entries: [entry(2, 100)], hardState: HARD_STATE });
+  await log.append({ entries: [entry(2, 100)], hardState: HARD_STATE });
   await log.sync();
   const again = await reopen(fileSystem);
   strictEqual(again.lastIndex, 2);
@@ -59,9 +59,9 @@ Deno.test("the remains of a write that ran out of space are cleared before the n
   const large = [entry(2, 200_000), entry(3, 200_000)];
   // Enough space for the first entry's frame and part of the second.
   fileSystem.overwriteBytes = 300_000;
-  throws(() => log.append({ entries: large, hardState: HARD_STATE }), DISK_FULL);
+  await rejects(() => log.append({ entries: large, hardState: HARD_STATE }), DISK_FULL);
   fileSystem.overwriteBytes = 500_000;
-  log.append({ entries: [...large, entry(4, 800_000)], hardState: HARD_STATE });
+  await log.append({ entries: [...large, entry(4, 800_000)], hardState: HARD_STATE });
   // No space for the previous segment's seal.
   fileSystem.overwriteBytes = 0;
   await log.sync();
@@ -74,7 +74,7 @@ Deno.test("open() needs no free space: a torn tail is cleared before the first w
   for (const isTorn of [false, true]) {
     const fileSystem = new SimFileSystem();
     const log = await newLog(fileSystem);
-    log.append({ entries: [entry(2, 5000)], hardState: HARD_STATE });
+    await log.append({ entries: [entry(2, 5000)], hardState: HARD_STATE });
     // Every other sector.
     let call = 0;
     const disk = isTorn
@@ -86,9 +86,9 @@ Deno.test("open() needs no free space: a torn tail is cleared before the first w
     const last = isTorn ? 1 : 2;
     strictEqual(full.lastIndex, last);
     const next = { entries: [entry(last + 1, 100)], hardState: HARD_STATE };
-    throws(() => full.append(next), DISK_FULL);
+    await rejects(() => full.append(next), DISK_FULL);
     disk.overwriteBytes = Infinity;
-    full.append(next);
+    await full.append(next);
     await full.sync();
     const again = await reopen(disk);
     strictEqual(again.lastIndex, last + 1);

@@ -2,7 +2,8 @@
  * Tests entries that are written in chunks: the bytes on disk equal those of a single write, and a
  * full disk or a crash midway leaves no trace.
  */
-import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { entryChainText, nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
 import { LARGE_PIECE_BYTES } from "../base/limits.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import type { HardState, LogEntry } from "../node/ports.ts";
@@ -75,32 +76,29 @@ async function assertHolds(log: SegmentedLog, entries: readonly LogEntry[]): Pro
   }
 }
 
-Deno.test("appendLarge() writes the same bytes as append(), and yields to the event loop", async () => {
+Deno.test("append() writes a large entry in pieces, and yields to the event loop", async () => {
   for (const large of [NOISE, ZEROS, HOLED]) {
     const entries = [entry(2), entry(3, large), entry(4), entry(5, large.subarray(1)), entry(6)];
-    const [inPieces, atOnce] = [await newLog(), await newLog()];
-    for (const { log } of [inPieces, atOnce]) {
-      log.append({ entries: [entry(1)], hardState: state() });
-      await log.sync();
-    }
-    const appended = inPieces.log.appendLarge({ entries, hardState: state({ commit: 1 }) });
+    const inPieces = await newLog();
+    const { log } = inPieces;
+    await log.append({ entries: [entry(1)], hardState: state() });
+    await log.sync();
+    const appended = inPieces.log.append({ entries, hardState: state({ commit: 1 }) });
     strictEqual(inPieces.log.lastIndex, 1, "nothing is there before all is");
-    throws(
+    await rejects(
       () => inPieces.log.append({ entries: [entry(2)], hardState: state() }),
       /in flight \(D6\)/,
     );
     await appended;
     ok(inPieces.pauses() >= 6, `${inPieces.pauses()} pauses`);
-    atOnce.log.append({ entries, hardState: state({ commit: 1 }) });
-    for (const { log } of [inPieces, atOnce]) {
-      await log.sync();
-      await assertHolds(log, [entry(1), ...entries]);
-      log.append({ entries: [entry(7)], hardState: state({ commit: 6 }) });
-      await log.sync();
-    }
-    for (const index of [1, 3, 6, 7].map(logIndex)) {
-      const chain = await atOnce.log.entryChain(index);
-      strictEqual(await inPieces.log.entryChain(index), chain);
+    await log.sync();
+    await assertHolds(log, [entry(1), ...entries]);
+    await log.append({ entries: [entry(7)], hardState: state({ commit: 6 }) });
+    await log.sync();
+    let chain = startEntryChain(IDENTITY.clusterId);
+    for (const each of [entry(1), ...entries, entry(7)]) {
+      chain = nextEntryChain(chain, each);
+      strictEqual(await log.entryChain(each.index), entryChainText(chain));
     }
     const reopened = await inPieces.reopened();
     deepStrictEqual(reopened.findings, []);
@@ -109,12 +107,12 @@ Deno.test("appendLarge() writes the same bytes as append(), and yields to the ev
   }
 });
 
-Deno.test("appendLarge() replaces entries of another leader (Raft figure 7)", async () => {
+Deno.test("append() replaces entries of another leader (Raft figure 7)", async () => {
   const { log, reopened } = await newLog();
-  log.append({ entries: [entry(1), entry(2), entry(3)], hardState: state() });
+  await log.append({ entries: [entry(1), entry(2), entry(3)], hardState: state() });
   await log.sync();
   const entries = [entry(2, NOISE, 2)];
-  await log.appendLarge({ entries, hardState: state({ term: 2, commit: 1 }) });
+  await log.append({ entries, hardState: state({ term: 2, commit: 1 }) });
   await log.sync();
   const again = await reopened();
   await assertHolds(again, [entry(1), ...entries]);
@@ -122,33 +120,33 @@ Deno.test("appendLarge() replaces entries of another leader (Raft figure 7)", as
   await again.close();
 });
 
-Deno.test("appendLarge() on a full disk leaves no trace, and the log stays usable", async () => {
+Deno.test("append() on a full disk leaves no trace, and the log stays usable", async () => {
   const { log, fileSystem, reopened } = await newLog();
-  log.append({ entries: [entry(1)], hardState: state() });
+  await log.append({ entries: [entry(1)], hardState: state() });
   await log.sync();
   fileSystem.capacityBytes = 2 * LARGE_PIECE_BYTES;
   const options = { entries: [entry(2, NOISE)], hardState: state() };
-  await rejects(log.appendLarge(options), { code: "disk_full" });
+  await rejects(log.append(options), { code: "disk_full" });
   strictEqual(log.lastIndex, 1);
-  log.append({ entries: [entry(2)], hardState: state() });
+  await log.append({ entries: [entry(2)], hardState: state() });
   await log.sync();
   fileSystem.capacityBytes = Infinity;
-  await log.appendLarge({ entries: [entry(3, NOISE)], hardState: state({ commit: 2 }) });
+  await log.append({ entries: [entry(3, NOISE)], hardState: state({ commit: 2 }) });
   await log.sync();
   const again = await reopened();
   await assertHolds(again, [entry(1), entry(2), entry(3, NOISE)]);
   await again.close();
 });
 
-Deno.test("appendLarge() interrupted by a crash leaves no trace", async () => {
+Deno.test("append() interrupted by a crash leaves no trace", async () => {
   const { log, reopened } = await newLog();
-  log.append({ entries: [entry(1)], hardState: state() });
+  await log.append({ entries: [entry(1)], hardState: state() });
   await log.sync();
-  await log.appendLarge({ entries: [entry(2, NOISE)], hardState: state() });
+  await log.append({ entries: [entry(2, NOISE)], hardState: state() });
   // Never synced: closing loses it, as a crash does.
   const again = await reopened();
   await assertHolds(again, [entry(1)]);
-  again.append({ entries: [entry(2)], hardState: state() });
+  await again.append({ entries: [entry(2)], hardState: state() });
   await again.sync();
   await again.close();
 });

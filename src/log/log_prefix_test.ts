@@ -27,7 +27,7 @@ async function fill(fileSystem: SimFileSystem): Promise<readonly string[]> {
   };
   const log = await SegmentedLog.create({ ...options, identity });
   for (let index = 1; index <= COUNT; index++) {
-    log.append({ entries: [entry(index)], hardState: HARD_STATE });
+    await log.append({ entries: [entry(index)], hardState: HARD_STATE });
     await log.sync();
   }
   await log.close();
@@ -58,7 +58,7 @@ async function copyAndAppend(fileSystem: SimFileSystem, directory: string): Prom
   const range = { from: logIndex(1), to: logIndex(lastIndex + 1), sizeBytesMax: 1e9 };
   const expected = Array.from({ length: lastIndex }, (_, at) => entry(at + 1));
   deepStrictEqual(lastIndex === 0 ? [] : await log.read(range), expected);
-  log.append({ entries: [entry(lastIndex + 1)], hardState: HARD_STATE });
+  await log.append({ entries: [entry(lastIndex + 1)], hardState: HARD_STATE });
   await log.sync();
   await log.close();
   return lastIndex;

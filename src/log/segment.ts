@@ -117,18 +117,22 @@ export class Segment {
    * Writes frames at the end, into the page cache.
    * @throws {OperatingError} `disk_full`: nothing has changed. @throws {FatalError}
    */
-  write(frames: { readonly bytes: Uint8Array; readonly chain: number }): void {
+  async write(
+    frames: { readonly bytes: Uint8Array; readonly chain: number },
+    options?: SyncOptions,
+  ): Promise<void> {
     const { bytes } = frames;
     const writer = assertDefined(this.#writer, "Segment.write: sealed");
     assert(this.#endOffset + bytes.length <= this.sizeBytes, "Segment.write: past the end");
-    this.clear();
+    if (this.#residueBytes > 0) await this.clear();
     try {
-      writer.writeSync(bytes, this.#endOffset);
+      if (options?.mayBlock === true) writer.writeSync(bytes, this.#endOffset);
+      else await writer.write(bytes, this.#endOffset, { isSyncNext: true });
     } catch (error) {
       // The file is preallocated, so only a copy-on-write file system can run out of space here.
       if (error instanceof OperatingError) {
         this.#residueBytes = bytes.length;
-        this.clear();
+        await this.clear();
       }
       throw error;
     }
@@ -141,10 +145,10 @@ export class Segment {
    * frames, or be read as entries that precede the next segment. Zeroing needs disk space too.
    * @throws {OperatingError} `disk_full`: call it again later. @throws {FatalError}
    */
-  clear(): void {
+  async clear(): Promise<void> {
     if (this.#residueBytes === 0) return;
     const writer = assertDefined(this.#writer, "Segment.clear: sealed");
-    writer.writeSync(new Uint8Array(this.#residueBytes), this.#endOffset);
+    await writer.write(new Uint8Array(this.#residueBytes), this.#endOffset);
     this.#residueBytes = 0;
   }
 

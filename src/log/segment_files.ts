@@ -122,44 +122,44 @@ export class SegmentFiles {
   }
 
   /**
-   * Writes a batch to the page cache.
+   * Writes a batch to the page cache. No other write may run concurrently.
    * @throws {OperatingError} `disk_full`: nothing has changed. @throws {FatalError}
    */
-  write(batch: RecordBatch): WrittenBatch {
+  async write(batch: RecordBatch, options?: SyncOptions): Promise<WrittenBatch> {
     const current = this.#current;
-    if (current === undefined) return this.#writeToNext(batch, { sequence: 1, chain: 0 });
+    if (current === undefined) return await this.#writeToNext(batch, { sequence: 1, chain: 0 });
     const { sequence, chain, durableOffset } = current;
     const plan = planFrames([batch.records], current.endOffset);
     const kept = batch.mayUseReserve ? SEAL_BYTES : this.#reservedTailBytes;
     const isFull = plan.endOffset + kept > current.sizeBytes;
     if (this.#isCut || isFull) {
       try {
-        return this.#writeToNext(batch, { sequence: sequence + 1, chain });
+        return await this.#writeToNext(batch, { sequence: sequence + 1, chain });
       } catch (error) {
         if (isFull || !(error instanceof OperatingError)) throw error;
         // No space for a new segment, but the current one has some. A later cut can try again.
         this.#isCut = false;
       }
     }
-    current.write(this.#writer.encode(plan, { sequence, chain, durableOffset }));
+    await current.write(this.#writer.encode(plan, { sequence, chain, durableOffset }), options);
     return { sequence, plan };
   }
 
   /**
    * Like `write`, but writes in chunks, yielding between them, and into a new segment. If the
-   * process dies midway, only a temporary file is left. No other write may run concurrently.
+   * process dies midway, only a temporary file is left.
    */
   async writeLarge(batch: RecordBatch): Promise<WrittenBatch> {
     const current = this.#current;
     assert(current !== undefined, "SegmentFiles.writeLarge: an empty log");
-    current.clear();
+    await current.clear();
     const sequence = current.sequence + 1;
     const needed = planFrames([batch.headRecords(0), batch.records], 0).endOffset +
       this.#reservedTailBytes;
     const sizeBytes = this.#urgentSize(needed);
     const plan = planFrames([batch.headRecords(sizeBytes), batch.records], 0);
     const name = `${sequence}${TEMPORARY_SUFFIX}`;
-    const file = this.#fileSystem.createSync(joinPath(this.#directory, name));
+    const file = await this.#fileSystem.create(joinPath(this.#directory, name));
     let { chain } = current;
     try {
       for (const frame of plan.frames) {
@@ -170,7 +170,7 @@ export class SegmentFiles {
       }
       await file.write(new Uint8Array(sizeBytes - plan.endOffset), plan.endOffset);
     } catch (error) {
-      this.#abandon(file, error);
+      await this.#abandon(file, error);
       throw error;
     }
     this.#addPending({ batch, sequence, sizeBytes, name, chain, plan, file });
@@ -253,12 +253,12 @@ export class SegmentFiles {
   }
 
   /** Starts a pending segment that contains the batch. */
-  #writeToNext(
+  async #writeToNext(
     batch: RecordBatch,
     before: { readonly sequence: number; readonly chain: number },
-  ): WrittenBatch {
+  ): Promise<WrittenBatch> {
     const { sequence, chain } = before;
-    this.#current?.clear();
+    await this.#current?.clear();
     const needed = planFrames([batch.headRecords(0), batch.records], 0).endOffset +
       this.#reservedTailBytes;
     const prepared = this.#preparer.take(needed);
@@ -268,12 +268,17 @@ export class SegmentFiles {
     const frames = this.#writer.encode(plan, { sequence, chain, durableOffset: 0 });
     const name = prepared?.name ?? `${sequence}${TEMPORARY_SUFFIX}`;
     const path = joinPath(this.#directory, name);
-    const writer = prepared?.file ?? this.#fileSystem.createSync(path);
-    this.#writeOrRemove(writer, () => {
-      writer.writeSync(frames.bytes, 0);
-      if (prepared !== undefined) return;
-      writer.writeSync(new Uint8Array(sizeBytes - frames.bytes.length), frames.bytes.length);
-    });
+    const writer = prepared?.file ?? await this.#fileSystem.create(path);
+    try {
+      const { bytes } = frames;
+      await writer.write(bytes, 0);
+      if (prepared === undefined) {
+        await writer.write(new Uint8Array(sizeBytes - bytes.length), bytes.length);
+      }
+    } catch (error) {
+      await this.#abandon(writer, error);
+      throw error;
+    }
     this.#addPending({ batch, sequence, sizeBytes, name, chain: frames.chain, plan, file: writer });
     return { sequence, plan };
   }
@@ -305,18 +310,9 @@ export class SegmentFiles {
     );
   }
 
-  #writeOrRemove(file: File, write: () => void): void {
-    try {
-      write();
-    } catch (error) {
-      this.#abandon(file, error);
-      throw error;
-    }
-  }
-
-  #abandon(file: File, error: unknown): void {
+  async #abandon(file: File, error: unknown): Promise<void> {
     file.close();
-    if (error instanceof OperatingError) this.#fileSystem.removeSync(file.path);
+    if (error instanceof OperatingError) await this.#fileSystem.remove(file.path);
   }
 
   /** Keeps an on-demand segment small, since it must be zero-filled before the batch is durable. */
@@ -332,7 +328,7 @@ export class SegmentFiles {
     const { sequence, chain, durableOffset } = segment;
     const plan = planFrames([[{ kind: "sealed" }]], segment.endOffset);
     try {
-      segment.write(this.#writer.encode(plan, { sequence, chain, durableOffset }));
+      await segment.write(this.#writer.encode(plan, { sequence, chain, durableOffset }));
     } catch (error) {
       // Disk full, only possible with copy-on-write. The segment is valid without a seal.
       if (error instanceof OperatingError) return;

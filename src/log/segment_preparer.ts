@@ -109,7 +109,7 @@ export class SegmentPreparer {
     const freeBytes = await this.#fileSystem.freeBytes(this.#directory);
     if (freeBytes < FREE_FACTOR * this.#sizeBytes) return undefined;
     const path = joinPath(this.#directory, PREPARED_NAME);
-    const file = this.#fileSystem.createSync(path);
+    const file = await this.#fileSystem.create(path);
     try {
       const piece = new Uint8Array(Math.min(PREPARE_CHUNK_BYTES, this.#sizeBytes));
       for (let at = 0; at < this.#sizeBytes && !this.#isClosed; at += piece.length) {
@@ -119,7 +119,7 @@ export class SegmentPreparer {
       await file.sync();
     } catch (error) {
       file.close();
-      if (error instanceof OperatingError) this.#fileSystem.removeSync(path);
+      if (error instanceof OperatingError) await this.#fileSystem.remove(path);
       throw error;
     }
     return { name: PREPARED_NAME, file, sizeBytes: this.#sizeBytes };

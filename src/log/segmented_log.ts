@@ -71,7 +71,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   readonly #pause: () => Promise<void>;
   /** The commit index at the last sync. Only entries up to it may be purged. */
   #durableCommit: LogIndex;
-  /** A sync or a large write is in flight; no write during a sync (D6). */
+  /** A sync or a write is in flight; no write during a sync (D6). */
   #isBusy = false;
   #isClosed = false;
   /** The first failure that needs a restart. Every later write or sync throws it again. */
@@ -115,7 +115,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     const contents = initialContents(options);
     const files = new SegmentFiles({ ...withDefaults(options), segments: [] });
     const log = new SegmentedLog({ ...options, identity, findings: [], contents, files });
-    log.#write([{ kind: "hard_state", hardState: contents.hardState }], { mayUseReserve: true });
+    await log.#writeToReserve([{ kind: "hard_state", hardState: contents.hardState }]);
     await log.sync();
     return log;
   }
@@ -182,37 +182,28 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     return this.#contents.term(index);
   }
 
-  append(options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState }): void {
-    this.#assertUsable();
-    const { entries, hardState } = options;
-    const records = this.#entryRecords(entries);
-    const last = entries.at(-1)?.index ?? this.#contents.last.index;
-    this.#assertHardState(hardState, last);
-    records.push({ kind: "hard_state", hardState });
-    this.#write(records, { mayUseReserve: entries.length === 0 });
-    assert(this.#contents.last.index === last, "SegmentedLog.append: last index");
+  get isBusy(): boolean {
+    return this.#isBusy;
   }
 
-  async appendLarge(
-    options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState },
+  append(
+    { entries, hardState }: {
+      readonly entries: readonly LogEntry[];
+      readonly hardState: HardState;
+    },
+    options?: SyncOptions,
   ): Promise<void> {
-    this.#assertUsable();
-    const { entries, hardState } = options;
-    const last = entries.at(-1)?.index ?? this.#contents.last.index;
-    this.#assertHardState(hardState, last);
-    this.#isBusy = true;
-    try {
-      const records = this.#entryRecords(entries, await this.#chainsInPieces(entries));
+    const isLarge = entries.some(({ payload }) => payload.length >= LARGE_ENTRY_BYTES);
+    return this.#write(async () => {
+      const records = this.#entryRecords(
+        entries,
+        isLarge ? await this.#chainsInPieces(entries) : [],
+      );
+      this.#assertHardState(hardState, entries.at(-1)?.index ?? this.#contents.last.index);
       records.push({ kind: "hard_state", hardState });
-      const batch = { ...this.#batch(records), mayUseReserve: false };
-      this.#apply(await this.#files.writeLarge(batch));
-    } catch (error) {
-      if (error instanceof OperatingError) throw error;
-      throw this.#fail(error);
-    } finally {
-      this.#isBusy = false;
-    }
-    assert(this.#contents.last.index === last, "SegmentedLog.appendLarge: last index");
+      const batch = this.#batch(records, { mayUseReserve: entries.length === 0 });
+      return await (isLarge ? this.#files.writeLarge(batch) : this.#files.write(batch, options));
+    });
   }
 
   async sync(options?: SyncOptions): Promise<void> {
@@ -271,7 +262,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     } else await this.#assertChain(record.point);
     const last = record.isReset ? snapshotPoint.index : this.#contents.last.index;
     this.#assertHardState(hardState, last);
-    this.#write([record, { kind: "hard_state", hardState }], { mayUseReserve: true });
+    await this.#writeToReserve([record, { kind: "hard_state", hardState }]);
     await this.sync();
   }
 
@@ -306,7 +297,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
    * Closes all files. Unsynced data may be lost, as in a crash. Must not be called during a sync.
    */
   async close(): Promise<void> {
-    assert(!this.#isBusy, "SegmentedLog.close: a sync or a large write is in flight");
+    assert(!this.#isBusy, "SegmentedLog.close: a sync or a write is in flight");
     if (this.#isClosed) return;
     this.#isClosed = true;
     await this.#reader.exclusively(() => this.#files.close());
@@ -315,7 +306,7 @@ export class SegmentedLog implements LogPort, VerifiableLog {
   #assertUsable(): void {
     if (this.#failure !== undefined) throw this.#failure;
     assert(!this.#isClosed, "SegmentedLog: closed");
-    assert(!this.#isBusy, "SegmentedLog: a sync or a large write is in flight (D6)");
+    assert(!this.#isBusy, "SegmentedLog: a sync or a write is in flight (D6)");
     this.#files.assertHealthy();
   }
 
@@ -383,20 +374,31 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     );
   }
 
-  #write(records: readonly LogRecord[], options: { readonly mayUseReserve: boolean }): void {
+  #writeToReserve(records: readonly LogRecord[]): Promise<void> {
+    return this.#write(() => this.#files.write(this.#batch(records, { mayUseReserve: true })));
+  }
+
+  async #write(write: () => Promise<WrittenBatch>): Promise<void> {
+    this.#assertUsable();
+    this.#isBusy = true;
     try {
-      this.#apply(this.#files.write({ ...this.#batch(records), ...options }));
+      this.#apply(await write());
     } catch (error) {
-      if (error instanceof OperatingError) throw error;
-      throw this.#fail(error);
+      throw error instanceof FatalError ? this.#fail(error) : error;
+    } finally {
+      this.#isBusy = false;
     }
   }
 
-  #batch(records: readonly LogRecord[]): Omit<RecordBatch, "mayUseReserve"> {
+  #batch(
+    records: readonly LogRecord[],
+    { mayUseReserve }: { readonly mayUseReserve: boolean },
+  ): RecordBatch {
     const { last, hardState, snapshotPoint } = this.#contents;
     const { identity } = this;
     return {
       records,
+      mayUseReserve,
       previous: last,
       headRecords: (sizeBytes) => [
         { kind: "head", identity, sizeBytes, previous: last },

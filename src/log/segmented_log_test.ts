@@ -1,4 +1,4 @@
-import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { entryChainText, nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
 import { OperatingError } from "../base/errors.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
@@ -75,8 +75,8 @@ async function readAll(log: SegmentedLog): Promise<readonly LogEntry[]> {
   return await log.read({ from: log.firstIndex, to, sizeBytesMax: 1e9 });
 }
 
-function assertBug(work: () => void): void {
-  throws(work, { name: "AssertionError" });
+async function assertBug(work: () => Promise<void>): Promise<void> {
+  await rejects(work, { name: "AssertionError" });
 }
 
 Deno.test("create() makes an empty log, once; open() needs one", async () => {
@@ -108,7 +108,10 @@ Deno.test("create() can start the log at a snapshot", async () => {
   const snapshotPoint = markerAt(70, { term: 4, entryChain: "00000000000000ab" });
   const other = { ...options, directory: "/other" };
   let log = await SegmentedLog.create({ ...other, identity: IDENTITY, snapshotPoint });
-  log.append({ entries: [entry(71, { term: 4 })], hardState: state({ term: 4, commit: 70 }) });
+  await log.append({
+    entries: [entry(71, { term: 4 })],
+    hardState: state({ term: 4, commit: 70 }),
+  });
   await log.sync();
   await log.close();
   log = await SegmentedLog.open(other);
@@ -121,7 +124,7 @@ Deno.test("create() can start the log at a snapshot", async () => {
 
 Deno.test("append() is visible immediately, and durable after sync()", async () => {
   const fixture = await newLog();
-  fixture.log.append({ entries: entries(1, 5), hardState: state({ vote: 2 }) });
+  await fixture.log.append({ entries: entries(1, 5), hardState: state({ vote: 2 }) });
   strictEqual(fixture.log.lastIndex, 4);
   deepStrictEqual(await readAll(fixture.log), entries(1, 5));
   await fixture.log.sync();
@@ -132,41 +135,55 @@ Deno.test("append() is visible immediately, and durable after sync()", async () 
 });
 
 Deno.test("append() while a sync is in flight is a bug (D6)", async () => {
-  const { log } = await newLog();
-  log.append({ entries: entries(1, 3), hardState: state() });
+  const { log, fileSystem } = await newLog();
+  await log.append({ entries: entries(1, 3), hardState: state() });
+  const disk = Promise.withResolvers<void>();
+  fileSystem.delay = () => disk.promise;
   const syncing = log.sync();
-  assertBug(() => log.append({ entries: [entry(3)], hardState: state() }));
+  await assertBug(() => log.append({ entries: [entry(3)], hardState: state() }));
   await rejects(log.sync(), { name: "AssertionError" });
   const snapshotPoint = markerAt(0, { entryChain: log.snapshotPoint.entryChain });
   await rejects(log.saveSnapshotRecord({ snapshotPoint, hardState: state() }), {
     name: "AssertionError",
   });
   await rejects(log.close(), { name: "AssertionError" });
+  disk.resolve();
   await syncing;
   strictEqual(log.lastIndex, 2);
-  log.append({ entries: [entry(3)], hardState: state() });
+  await log.append({ entries: [entry(3)], hardState: state() });
   await log.close();
 });
 
 Deno.test("append() rejects input that Raft never produces, and changes nothing", async () => {
   const { log } = await newLog();
-  log.append({
+  await log.append({
     entries: entries(1, 5, { term: 2 }),
     hardState: state({ term: 2, vote: 1, commit: 3 }),
   });
   const good = state({ term: 2, vote: 1, commit: 3 });
-  assertBug(() => log.append({ entries: [entry(6, { term: 2 })], hardState: good }));
-  assertBug(() => log.append({ entries: [entry(3, { term: 2 })], hardState: good }));
-  assertBug(() => log.append({ entries: [entry(5, { term: 1 })], hardState: good }));
-  assertBug(() =>
+  await assertBug(() => log.append({ entries: [entry(6, { term: 2 })], hardState: good }));
+  await assertBug(() => log.append({ entries: [entry(3, { term: 2 })], hardState: good }));
+  await assertBug(() => log.append({ entries: [entry(5, { term: 1 })], hardState: good }));
+  await assertBug(() =>
     log.append({ entries: [entry(5, { term: 2 }), entry(7, { term: 2 })], hardState: good })
   );
-  assertBug(() => log.append({ entries: [], hardState: state({ term: 2, vote: 1, commit: 5 }) }));
-  assertBug(() => log.append({ entries: [], hardState: state({ term: 2, vote: 1, commit: 2 }) }));
-  assertBug(() => log.append({ entries: [], hardState: state({ term: 2, vote: 2, commit: 3 }) }));
-  assertBug(() => log.append({ entries: [], hardState: state({ term: 1, vote: 1, commit: 3 }) }));
+  await assertBug(() =>
+    log.append({ entries: [], hardState: state({ term: 2, vote: 1, commit: 5 }) })
+  );
+  await assertBug(() =>
+    log.append({ entries: [], hardState: state({ term: 2, vote: 1, commit: 2 }) })
+  );
+  await assertBug(() =>
+    log.append({ entries: [], hardState: state({ term: 2, vote: 2, commit: 3 }) })
+  );
+  await assertBug(() =>
+    log.append({ entries: [], hardState: state({ term: 1, vote: 1, commit: 3 }) })
+  );
   deepStrictEqual([log.lastIndex, log.hardState], [4, good]);
-  log.append({ entries: entries(4, 6, { term: 3 }), hardState: state({ term: 3, commit: 5 }) });
+  await log.append({
+    entries: entries(4, 6, { term: 3 }),
+    hardState: state({ term: 3, commit: 5 }),
+  });
   deepStrictEqual([log.lastIndex, log.term(logIndex(3)), log.term(logIndex(4))], [5, 2, 3]);
   await log.close();
 });
@@ -175,11 +192,11 @@ Deno.test("append() at an existing index discards later entries (Raft figure 7),
   const fixture = await newLog();
   for (let index = 1; index <= 200; index += 10) {
     const commit = Math.min(15, index - 1);
-    fixture.log.append({ entries: entries(index, index + 10), hardState: state({ commit }) });
+    await fixture.log.append({ entries: entries(index, index + 10), hardState: state({ commit }) });
     await fixture.log.sync();
   }
   ok((await fixture.names()).length > 3);
-  fixture.log.append({
+  await fixture.log.append({
     entries: entries(20, 25, { term: 2 }),
     hardState: state({ term: 2, commit: 15 }),
   });
@@ -201,13 +218,13 @@ Deno.test("append() at an existing index discards later entries (Raft figure 7),
 Deno.test("a new segment repeats the hard state, snapshot record and last point, so older ones can be purged", async () => {
   const fixture = await newLog();
   const { log } = fixture;
-  log.append({ entries: entries(1, 11), hardState: state({ vote: 3, commit: 10 }) });
+  await log.append({ entries: entries(1, 11), hardState: state({ vote: 3, commit: 10 }) });
   const entryChain = await log.entryChain(logIndex(10)) ?? "";
   const snapshotPoint = markerAt(10, { entryChain });
   await log.saveSnapshotRecord({ snapshotPoint, hardState: state({ vote: 3, commit: 10 }) });
   let index = 11;
   while ((await fixture.names()).length < 4) {
-    log.append({ entries: [entry(index)], hardState: state({ vote: 3, commit: index }) });
+    await log.append({ entries: [entry(index)], hardState: state({ vote: 3, commit: index }) });
     await log.sync();
     index += 1;
   }
@@ -237,11 +254,11 @@ Deno.test("purge() deletes a segment only once the index covers all its entries"
   const { log } = fixture;
   let index = 1;
   while ((await fixture.names()).length < 3) {
-    log.append({ entries: [entry(index)], hardState: state({ commit: index - 1 }) });
+    await log.append({ entries: [entry(index)], hardState: state({ commit: index - 1 }) });
     await log.sync();
     index += 1;
   }
-  log.append({ entries: [], hardState: state({ commit: index - 1 }) });
+  await log.append({ entries: [], hardState: state({ commit: index - 1 }) });
   await log.sync();
   const names = await fixture.names();
   const secondFirst = parseInt(names[1]?.slice(17, 33) ?? "", 16);
@@ -261,10 +278,13 @@ Deno.test("purge() waits for a durable commit index, so that a crash cannot leav
   const fixture = await newLog();
   const { log } = fixture;
   for (let index = 1; index <= 200; index += 1) {
-    log.append({ entries: [entry(index)], hardState: state({ commit: 20 < index ? 20 : 0 }) });
+    await log.append({
+      entries: [entry(index)],
+      hardState: state({ commit: 20 < index ? 20 : 0 }),
+    });
     await log.sync();
   }
-  log.append({ entries: [], hardState: state({ commit: 200 }) });
+  await log.append({ entries: [], hardState: state({ commit: 200 }) });
   await log.purge(logIndex(200));
   strictEqual(log.firstIndex, 1);
   await log.sync();
@@ -275,7 +295,7 @@ Deno.test("purge() waits for a durable commit index, so that a crash cannot leav
 
 Deno.test("saveSnapshotRecord() within the log keeps the entries after it", async () => {
   const fixture = await newLog();
-  fixture.log.append({ entries: entries(1, 9), hardState: state({ commit: 6 }) });
+  await fixture.log.append({ entries: entries(1, 9), hardState: state({ commit: 6 }) });
   const entryChain = await fixture.log.entryChain(logIndex(5)) ?? "";
   const snapshotPoint = markerAt(5, { entryChain });
   await fixture.log.saveSnapshotRecord({ snapshotPoint, hardState: state({ commit: 7 }) });
@@ -289,7 +309,7 @@ Deno.test("saveSnapshotRecord() within the log keeps the entries after it", asyn
 Deno.test("saveSnapshotRecord() past the log, or with another term, resets the log to the snapshot (S2)", async () => {
   for (const index of [8, 5]) {
     const fixture = await newLog();
-    fixture.log.append({ entries: entries(1, 7), hardState: state({ commit: 4 }) });
+    await fixture.log.append({ entries: entries(1, 7), hardState: state({ commit: 4 }) });
     const snapshotPoint = markerAt(index, { term: 3, entryChain: "0123456789abcdef" });
     const hardState = state({ term: 3, commit: index });
     await fixture.log.saveSnapshotRecord({ snapshotPoint, hardState });
@@ -301,7 +321,7 @@ Deno.test("saveSnapshotRecord() past the log, or with another term, resets the l
       deepStrictEqual(fixture.log.hardState, hardState);
       await fixture.reopen();
     }
-    fixture.log.append({ entries: [entry(index + 1, { term: 3 })], hardState });
+    await fixture.log.append({ entries: [entry(index + 1, { term: 3 })], hardState });
     deepStrictEqual(await readAll(fixture.log), [entry(index + 1, { term: 3 })]);
     await fixture.log.close();
   }
@@ -309,7 +329,7 @@ Deno.test("saveSnapshotRecord() past the log, or with another term, resets the l
 
 Deno.test("saveSnapshotRecord() rejects a snapshot of another history, or one that discards committed entries", async () => {
   const { log } = await newLog();
-  log.append({ entries: entries(1, 7), hardState: state({ commit: 4 }) });
+  await log.append({ entries: entries(1, 7), hardState: state({ commit: 4 }) });
   const wrong = markerAt(5, { entryChain: "0123456789abcdef" });
   await rejects(log.saveSnapshotRecord({ snapshotPoint: wrong, hardState: state({ commit: 5 }) }), {
     name: "FatalError",
@@ -329,12 +349,12 @@ Deno.test("saveSnapshotRecord() rejects a snapshot of another history, or one th
 Deno.test("an entry larger than a segment gets one of its own", async () => {
   const fixture = await newLog();
   const large = entry(2, { bytes: 5 * SEGMENT_SIZE_BYTES });
-  fixture.log.append({ entries: [entry(1), large, entry(3)], hardState: state() });
-  fixture.log.append({
+  await fixture.log.append({ entries: [entry(1), large, entry(3)], hardState: state() });
+  await fixture.log.append({
     entries: [entry(4, { bytes: 3 * SEGMENT_SIZE_BYTES })],
     hardState: state(),
   });
-  fixture.log.append({ entries: [entry(5)], hardState: state() });
+  await fixture.log.append({ entries: [entry(5)], hardState: state() });
   const expected = [
     entry(1),
     large,
@@ -351,10 +371,13 @@ Deno.test("an entry larger than a segment gets one of its own", async () => {
 
 Deno.test("a torn batch of several frames keeps its complete frames, but not the hard state after them", async () => {
   const fixture = await newLog(8 * FRAME_BODY_BYTES_MAX);
-  fixture.log.append({ entries: [entry(1)], hardState: state() });
+  await fixture.log.append({ entries: [entry(1)], hardState: state() });
   await fixture.log.sync();
   const size = FRAME_BODY_BYTES_MAX / 2;
-  fixture.log.append({ entries: entries(2, 6, { bytes: size }), hardState: state({ commit: 5 }) });
+  await fixture.log.append({
+    entries: entries(2, 6, { bytes: size }),
+    hardState: state({ commit: 5 }),
+  });
   const disk = fixture.fileSystem.clone().afterPowerCut((count) => count - 1);
   const path = `${DIRECTORY}/${(await fixture.names())[0]}`;
   const content = disk.contentOf(path);
@@ -369,7 +392,7 @@ Deno.test("a torn batch of several frames keeps its complete frames, but not the
 
 Deno.test("read() gives at least one entry, then stops before the limit", async () => {
   const { log } = await newLog();
-  log.append({ entries: entries(1, 21), hardState: state() });
+  await log.append({ entries: entries(1, 21), hardState: state() });
   const count = async (from: number, to: number, sizeBytesMax: number): Promise<number> =>
     (await log.read({ from: logIndex(from), to: logIndex(to), sizeBytesMax })).length;
   deepStrictEqual(
@@ -392,12 +415,15 @@ Deno.test("read() never mixes entries with those that replace them meanwhile", a
   for (let turns = 0; turns < 40; turns++) {
     const { log } = await newLog(64 * 1024);
     for (let index = 1; index <= 900; index += 100) {
-      log.append({ entries: entries(index, index + 100, { bytes: 400 }), hardState: state() });
+      await log.append({
+        entries: entries(index, index + 100, { bytes: 400 }),
+        hardState: state(),
+      });
     }
     const reading = readAll(log);
     for (let turn = 0; turn < turns; turn++) await Promise.resolve();
     const replacement = entries(100, 901, { term: 2, bytes: 400 });
-    log.append({ entries: replacement, hardState: state({ term: 2 }) });
+    await log.append({ entries: replacement, hardState: state({ term: 2 }) });
     const terms = (await reading).map((each) => each.term);
     const replacedCount = terms.filter((each) => each === 2).length;
     ok(replacedCount === 0 || replacedCount === 801, `${replacedCount} of 801 after ${turns}`);
@@ -409,7 +435,7 @@ Deno.test("purge() waits for a read that is running, and a later read finds noth
   for (let turns = 0; turns < 30; turns++) {
     const { log } = await newLog();
     for (let index = 1; index <= 200; index += 1) {
-      log.append({ entries: [entry(index)], hardState: state({ commit: index - 1 }) });
+      await log.append({ entries: [entry(index)], hardState: state({ commit: index - 1 }) });
       await log.sync();
     }
     const reading = readAll(log);
@@ -427,14 +453,14 @@ Deno.test("purge() does not let the log begin at an entry that was replaced sinc
   const { log } = fixture;
   let index = 1;
   while ((await fixture.names()).length < 3) {
-    log.append({ entries: [entry(index)], hardState: state() });
+    await log.append({ entries: [entry(index)], hardState: state() });
     await log.sync();
     index += 1;
   }
   const third = parseInt((await fixture.names())[2]?.slice(17, 33) ?? "", 16);
   // The third segment's head names entry third - 1 in term 1, which is replaced here.
   const replacement = entries(third - 3, third + 3, { term: 2 });
-  log.append({ entries: replacement, hardState: state({ term: 2, commit: third + 2 }) });
+  await log.append({ entries: replacement, hardState: state({ term: 2, commit: third + 2 }) });
   await log.sync();
   const chains = new Map<number, string | undefined>();
   for (let at = 1; at <= log.lastIndex; at++) chains.set(at, await log.entryChain(logIndex(at)));
@@ -454,8 +480,8 @@ Deno.test("purge() does not let the log begin at an entry that was replaced sinc
 
 Deno.test("read() works while a sync is slow, during rotation too", async () => {
   const { log, fileSystem } = await newLog();
-  log.append({ entries: entries(1, 30), hardState: state() });
-  log.append({ entries: entries(30, 90), hardState: state() });
+  await log.append({ entries: entries(1, 30), hardState: state() });
+  await log.append({ entries: entries(30, 90), hardState: state() });
   const release = Promise.withResolvers<void>();
   fileSystem.delay = () => release.promise;
   const syncing = log.sync();
@@ -471,7 +497,7 @@ Deno.test("appends do not wait for the next segment to be prepared", async () =>
   const never = new Promise<void>(() => {});
   fileSystem.delay = ({ path }) => path.endsWith("prepared.tmp") ? never : Promise.resolve();
   for (let index = 1; index <= 300; index++) {
-    log.append({ entries: [entry(index)], hardState: state() });
+    await log.append({ entries: [entry(index)], hardState: state() });
     await log.sync();
   }
   deepStrictEqual(await readAll(log), entries(1, 301));
@@ -484,7 +510,7 @@ Deno.test("a full disk is reported before anything is written; votes still succe
   let index = 1;
   const fill = async (): Promise<void> => {
     for (;; index++) {
-      log.append({ entries: [entry(index)], hardState: state({ commit: index - 1 }) });
+      await log.append({ entries: [entry(index)], hardState: state({ commit: index - 1 }) });
       await log.sync();
     }
   };
@@ -496,17 +522,17 @@ Deno.test("a full disk is reported before anything is written; votes still succe
   strictEqual(log.lastIndex, index - 1);
   const votes = { term: 2, commit: index - 1 };
   for (let vote = 1; vote <= 3; vote++) {
-    log.append({ entries: [], hardState: state({ ...votes, term: 1 + vote, vote }) });
+    await log.append({ entries: [], hardState: state({ ...votes, term: 1 + vote, vote }) });
     await log.sync();
   }
   deepStrictEqual(await readAll(log), entries(1, index));
   const entryChain = await log.entryChain(logIndex(index - 1)) ?? "";
   const hardState = state({ term: 4, vote: 3, commit: index - 1 });
   await log.saveSnapshotRecord({ snapshotPoint: markerAt(index - 1, { entryChain }), hardState });
-  throws(() => log.append({ entries: [entry(index, { term: 4 })], hardState }), isDiskFull);
+  await rejects(() => log.append({ entries: [entry(index, { term: 4 })], hardState }), isDiskFull);
   await log.purge(logIndex(index - 1));
   for (let round = 0; round < 30; round++) {
-    log.append({ entries: [entry(index, { term: 4 })], hardState });
+    await log.append({ entries: [entry(index, { term: 4 })], hardState });
     await log.sync();
     index += 1;
   }
@@ -516,11 +542,11 @@ Deno.test("a full disk is reported before anything is written; votes still succe
 
 Deno.test("sync() that fails is final: the log refuses everything from then on", async () => {
   const { log, fileSystem } = await newLog();
-  log.append({ entries: [entry(1)], hardState: state() });
+  await log.append({ entries: [entry(1)], hardState: state() });
   fileSystem.onOperation = ({ kind }) => kind === "syncData" ? "EIO" : undefined;
   await rejects(log.sync(), { name: "FatalError", exitStatus: 74 });
   fileSystem.onOperation = () => undefined;
-  throws(() => log.append({ entries: [], hardState: state() }), { name: "FatalError" });
+  await rejects(() => log.append({ entries: [], hardState: state() }), { name: "FatalError" });
   await rejects(log.sync(), { name: "FatalError" });
   await log.close();
 });
@@ -530,14 +556,14 @@ Deno.test("close() leaves no temporary files, and a second call does nothing", a
   await fixture.log.close();
   await fixture.log.close();
   deepStrictEqual(await fixture.fileSystem.listFiles(DIRECTORY), await fixture.names());
-  assertBug(() => fixture.log.append({ entries: [], hardState: state() }));
+  await assertBug(() => fixture.log.append({ entries: [], hardState: state() }));
 });
 
 Deno.test("verify() finds a damaged entry, and the log stays usable until it is purged", async () => {
   const { log, fileSystem, names, reopen } = await newLog();
   for (let from = 1; from < 200; from += 20) {
     const to = Math.min(200, from + 20);
-    log.append({ entries: entries(from, to), hardState: state({ commit: to - 1 }) });
+    await log.append({ entries: entries(from, to), hardState: state({ commit: to - 1 }) });
     await log.sync();
   }
   const whole = { from: logIndex(1), to: logIndex(200), sizeBytesMax: 1_000_000 };
@@ -551,7 +577,7 @@ Deno.test("verify() finds a damaged entry, and the log stays usable until it is 
   ok(damage !== undefined && damage.includes(first), String(damage));
   const behind = { ...whole, from: logIndex(150) };
   strictEqual((await log.verify(behind)).damage, undefined);
-  log.append({ entries: entries(200, 202), hardState: state({ commit: 201 }) });
+  await log.append({ entries: entries(200, 202), hardState: state({ commit: 201 }) });
   await log.sync();
   const snapshotPoint = markerAt(190, { entryChain: await log.entryChain(logIndex(190)) ?? "" });
   await log.saveSnapshotRecord({ snapshotPoint, hardState: state({ commit: 201 }) });
@@ -562,7 +588,7 @@ Deno.test("verify() finds a damaged entry, and the log stays usable until it is 
 
 Deno.test("cut() lets the active segment be purged, and a crash at any point leaves a valid log", async () => {
   const { log, fileSystem, names, reopen } = await newLog();
-  log.append({ entries: entries(1, 20), hardState: state({ commit: 19 }) });
+  await log.append({ entries: entries(1, 20), hardState: state({ commit: 19 }) });
   await log.sync();
   const [only = ""] = await names();
   const file = fileSystem.openSync(`${DIRECTORY}/${only}`, "write");
@@ -585,9 +611,9 @@ Deno.test("cut() on a full disk blocks neither votes nor entries that still fit"
   // No segment is preallocated.
   while ((await fileSystem.listFiles(DIRECTORY)).length > 1);
   log.cut();
-  log.append({ entries: entries(1, 5), hardState: state() });
+  await log.append({ entries: entries(1, 5), hardState: state() });
   await log.sync();
-  log.append({ entries: [], hardState: state({ term: 2, vote: 3, commit: 4 }) });
+  await log.append({ entries: [], hardState: state({ term: 2, vote: 3, commit: 4 }) });
   await log.sync();
   fileSystem.capacityBytes = Infinity;
   await reopen();

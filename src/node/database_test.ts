@@ -4,26 +4,37 @@ import { OperatingError } from "../base/errors.ts";
 import { InFlightMap } from "../base/in_flight_map.ts";
 import { encodeCommand } from "../command/command_encoder.ts";
 import { decodeCommand } from "../command/command_decoder.ts";
-import type { QueryRequest } from "../command/request.ts";
+import type { QueryRequest, TextBody } from "../command/request.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
 import { NO_NODE } from "../raft/types.ts";
-import { Database } from "./database.ts";
+import { Database, type OpenedNode } from "./database.ts";
 import { Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_RETRY_MS } from "./forwarding/leader_call.ts";
+import { ReplicaHealth } from "./integrity/replica_health.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "./limits.ts";
-import type { Node } from "./node.ts";
-import type { PeersPort, QueryOutcome, QueryPort } from "./ports.ts";
+import { Node } from "./node.ts";
+import type { QueryOutcome, QueryPort } from "./ports.ts";
+import { asNodeParts } from "./testing/exposed_node.ts";
 import type { WriteOutcome } from "./write/proposals.ts";
 import {
   makeTestNode,
   MemoryLog,
   MemoryStateMachine,
+  QUIET_PEERS,
   settle,
   writePayload,
 } from "./testing/fakes.ts";
 import { StalledReads } from "./read/stalled_reads.ts";
 import { AppliedWaiters } from "./read/applied_waiters.ts";
+
+/** A database on a real node, or on a fake one that is not quarantined. */
+function databaseOn(node: object, others: object): Database {
+  const parts = node instanceof Node
+    ? node
+    : asNodeParts(Object.assign(node, { assertReadable: () => {} }));
+  return new Database(() => ({ ...parts, ...others }) as unknown as OpenedNode);
+}
 
 /**
  * Records the calls to a leader and its state machine. `follows` gives the result of each quorum
@@ -31,7 +42,7 @@ import { AppliedWaiters } from "./read/applied_waiters.ts";
  */
 class Leader {
   readonly asked: string[] = [];
-  readonly database = new Database();
+  readonly database: Database;
   #reads = 0;
 
   constructor(follows: boolean[]) {
@@ -46,11 +57,11 @@ class Leader {
       get hasRecentQuorum() {
         return hasRecentQuorum();
       },
-      confirmRead: () => {
+      confirm: () => {
         this.asked.push("confirm");
         return Promise.resolve();
       },
-    } as unknown as Node;
+    };
     const stateMachine = {
       query: (): Promise<QueryOutcome> => {
         this.asked.push("read");
@@ -62,15 +73,14 @@ class Leader {
         });
       },
     } as unknown as QueryPort;
-    this.database.attach({ node, stateMachine });
+    this.database = databaseOn(node, { stateMachine });
   }
 }
 
 /** The parts of a follower that every read uses. Its apply is not stalled. */
-function follower(): Partial<Node> {
-  const loop = { applyQueue: { isStalled: false } } as Node["loop"];
+function follower(): object {
   const known = { clock: new FakeClock(), leaderId: NO_NODE };
-  return { isLeader: false, loop, stalledReads: new StalledReads(), ...known };
+  return { isLeader: false, isBehind: false, stalled: new StalledReads(), ...known };
 }
 
 const WEAK: QueryRequest = {
@@ -108,22 +118,21 @@ Deno.test("Database.query() runs a linearizable read at once on a single node, b
     const configuration = encodeConfiguration({ ...votersOnly([nodeId(1)]), learners });
     machine.applied = { ...machine.applied, configuration };
     const stateMachine = machine.port;
-    const peers = { send: () => {}, snapshotToSend: () => undefined } as unknown as PeersPort;
+    const peers = QUIET_PEERS;
     const node = makeTestNode({ log, stateMachine, clock: new FakeClock(), peers });
     node.start();
     node.loop.campaign();
     await settle();
     machine.hold();
-    const written = node.write(writePayload(), 0);
+    const written = node.writes.write(writePayload(), 0);
     await settle();
     strictEqual(node.loop.raft.state.log.commit, 3);
     const read: number[] = [];
     stateMachine.query = () => {
-      read.push(node.appliedIndex);
-      return Promise.resolve({ kind: "answer", results: "[]", index: node.appliedIndex });
+      read.push(node.status.appliedIndex);
+      return Promise.resolve({ kind: "answer", results: "[]", index: node.status.appliedIndex });
     };
-    const database = new Database();
-    database.attach({ node, stateMachine });
+    const database = databaseOn(node, { stateMachine });
     const answered = database.query({ ...WEAK, level: "linearizable" });
     await settle();
     machine.release();
@@ -134,10 +143,9 @@ Deno.test("Database.query() runs a linearizable read at once on a single node, b
 
 Deno.test("Database.cancel() ends a read that waits for an index that may never be reached", async () => {
   const waits = new AppliedWaiters(() => {});
-  const node = { isLeader: true, untilApplied: waits.until.bind(waits) } as unknown as Node;
+  const node = { isLeader: true, untilApplied: waits.until.bind(waits) };
   const stateMachine = { cancelQuery: () => {} } as unknown as QueryPort;
-  const database = new Database();
-  database.attach({ node, stateMachine });
+  const database = databaseOn(node, { stateMachine });
   const read = database.query({ ...WEAK, minIndex: { index: 99, timeoutMs: 1e9 } });
   database.cancel(WEAK.id);
   await rejects(read, { code: "canceled" });
@@ -148,18 +156,17 @@ Deno.test("Database.query() on a follower waits for a leader only once, at every
   const waitsMs: number[] = [];
   const node = {
     ...follower(),
-    confirmRead: () => Promise.reject(refusal),
+    confirm: () => Promise.reject(refusal),
     leaderWaiters: {
       untilKnown: (timeoutMs: number) => {
         waitsMs.push(timeoutMs);
         return Promise.resolve(NO_NODE);
       },
     },
-  } as unknown as Node;
+  };
   // Forwarding has already waited.
   const forwarding = { barrier: () => Promise.reject(refusal) } as unknown as Forwarding;
-  const database = new Database();
-  database.attach({ node, stateMachine: {} as QueryPort, forwarding });
+  const database = databaseOn(node, { stateMachine: {} as QueryPort, forwarding });
   for (const level of ["weak", "strong"] as const) {
     await rejects(database.query({ ...WEAK, level }), { code: "not_leader" });
   }
@@ -171,19 +178,18 @@ Deno.test("Database.query() retries a large request after a leader change, unles
   const refusals: string[] = [];
   const node = {
     ...follower(),
-    confirmRead: () => refusals.pop() === "before" ? Promise.reject(refusal) : Promise.resolve(),
+    confirm: () => refusals.pop() === "before" ? Promise.reject(refusal) : Promise.resolve(),
     leaderWaiters: { untilKnown: () => Promise.resolve(2) },
-  } as unknown as Node;
+  };
   const stateMachine = {
-    query: ({ body: { text } }: QueryRequest): Promise<QueryOutcome> => {
+    query: ({ body: { text } }: { body: TextBody }): Promise<QueryOutcome> => {
       ok(typeof text !== "string");
       const { length } = structuredClone(text, { transfer: [text.buffer] });
       if (refusals.pop() === "behind") return Promise.reject(refusal);
       return Promise.resolve({ kind: "answer", results: `[${length}]`, index: logIndex(7) });
     },
   } as unknown as QueryPort;
-  const database = new Database();
-  database.attach({ node, stateMachine, forwarding: {} as Forwarding });
+  const database = databaseOn(node, { stateMachine, forwarding: {} as Forwarding });
   const read = async (): Promise<unknown> => {
     const body = { kind: "sql", text: new Uint8Array(100_000) } as const;
     return (await database.query({ ...WEAK, body })).results;
@@ -212,7 +218,8 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
   };
   const node = {
     ...{ id: 1, clock, isLeader: true, assertWritable: () => {}, write },
-    loop: { configuration: votersOnly([1, 2, 3].map(nodeId)), hardState: { commit: 1 } },
+    configuration: votersOnly([1, 2, 3].map(nodeId)),
+    commitIndex: 1,
     leaderWaiters: {
       get present() {
         return present;
@@ -220,17 +227,16 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
       untilKnown,
       untilOther: (_: number, timeoutMs: number) => clock.sleep(timeoutMs),
     },
-  } as unknown as Node;
+  };
   const forwarding = new Forwarding({
-    ...{ node, clock, bootNonce: new Uint8Array(8) },
+    ...{ ...asNodeParts(node), clock, bootNonce: new Uint8Array(8) },
     calls: {
       forward: () => Promise.reject(new Error("no other leader")),
       silentMs: () => 0,
       write: () => undefined,
     },
   });
-  const database = new Database();
-  database.attach({ node, stateMachine: {} as QueryPort, forwarding });
+  const database = databaseOn(node, { stateMachine: {} as QueryPort, forwarding });
   const { body } = WEAK;
   const options = { transaction: false, format: 0, timeoutMs: 0, isAcknowledged: true };
   const answer = database.execute({ body, ...options });
@@ -250,9 +256,8 @@ Deno.test("Database.executeForwarded() rejects a command that this build cannot 
       proposed.push(payload);
       return Promise.resolve({ results: "[1]", raftIndex: logIndex(9) });
     },
-  } as unknown as Node;
-  const database = new Database();
-  database.attach({ node, stateMachine: {} as unknown as QueryPort });
+  };
+  const database = databaseOn(node, { stateMachine: {} as unknown as QueryPort });
   const { signal } = new AbortController();
   const known = new Uint8Array(writePayload());
   const newer = new Uint8Array(known);
@@ -278,9 +283,8 @@ Deno.test("Database.executeForwarded() rejects commands that only the leader its
   const node = {
     assertWritable: () => undefined,
     write: () => Promise.reject(new Error("proposed")),
-  } as unknown as Node;
-  const database = new Database();
-  database.attach({ node, stateMachine: {} as unknown as QueryPort });
+  };
+  const database = databaseOn(node, { stateMachine: {} as unknown as QueryPort });
   const { signal } = new AbortController();
   const commands = [{ kind: "raise_level", level: 999 }, { kind: "set_time", nowMs: 0 }] as const;
   for (const command of commands) {
@@ -297,14 +301,12 @@ Deno.test("Database.executeForwarded() accepts a forwarded strong-read barrier w
   const full = new OperatingError("disk_full", "Cannot accept write: the disk is full");
   const node = {
     isLeader: true,
-    writeLock: { isGranted: false },
     assertWritable: () => {
       throw full;
     },
     write: () => Promise.resolve({ results: "", raftIndex: logIndex(9) }),
-  } as unknown as Node;
-  const database = new Database();
-  database.attach({ node, stateMachine: {} as unknown as QueryPort });
+  };
+  const database = databaseOn(node, { stateMachine: {} as unknown as QueryPort });
   const { signal } = new AbortController();
   const barrier = new Uint8Array(encodeCommand({ kind: "barrier" }));
   const work = { kind: "execute", format: 0 } as const;
@@ -320,16 +322,15 @@ Deno.test("Database.executeForwarded() accepts a forwarded strong-read barrier w
 
 Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a local one", async () => {
   const queries = new InFlightMap<string>();
-  const node = { isLeader: true, assertFresh: () => undefined } as unknown as Node;
+  const node = { isLeader: true, assertFresh: () => undefined };
   const stateMachine = {
     query: ({ id, body }: QueryRequest): Promise<QueryOutcome> => {
       // The reader pool does the same.
-      queries.set(id, String(body.text));
+      queries.set(id, String((body as TextBody).text));
       return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
     },
   } as unknown as QueryPort;
-  const database = new Database();
-  database.attach({ node, stateMachine });
+  const database = databaseOn(node, { stateMachine });
   const { body: _, ...request } = { ...WEAK, level: "none" } as const;
   const { signal } = new AbortController();
   const work = { kind: "query", bodyKind: "sql", request } as const;
@@ -347,15 +348,15 @@ Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a
 
 /** A quarantined node, whose database must not serve reads. */
 function quarantined(options: { readonly isLeader: boolean }): Database {
-  const node = {
-    clock: new FakeClock(),
-    ...options,
-    isQuarantined: true,
-    leaderId: 1,
-    automaticLevel: "weak",
-    assertFresh: () => undefined,
-    leaderWaiters: { untilKnown: () => Promise.resolve(0) },
-  } as unknown as Node;
+  const log = new MemoryLog();
+  const health = new ReplicaHealth({ cleanIndex: 0, quarantine: { index: 1, verdictIndex: 1 } });
+  const { port } = new MemoryStateMachine(log);
+  const node = makeTestNode({ log, stateMachine: port, clock: new FakeClock(), health });
+  Object.defineProperties(node.status, {
+    isLeader: { value: options.isLeader },
+    leaderId: { value: 1 },
+  });
+  ok(!node.reads.isUnhindered, "HTTP threads may read");
   const forwarding = {
     read: ({ kind }: { readonly kind: string }) =>
       Promise.resolve({ results: `${kind} of the leader`, raftIndex: 0 }),
@@ -367,8 +368,7 @@ function quarantined(options: { readonly isLeader: boolean }): Database {
       return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
     },
   } as unknown as QueryPort;
-  const database = new Database();
-  database.attach({ node, stateMachine, forwarding });
+  const database = databaseOn(node, { stateMachine, forwarding });
   return database;
 }
 
@@ -394,40 +394,40 @@ Deno.test("A sole voter executes a write during its fsync, answers after it, and
   const stateMachine = machine.port;
   const node = makeTestNode({ log, stateMachine, clock: new FakeClock() });
   node.start();
-  await node.untilReady();
-  for (let count = 0; count < 10; count++) await node.write(writePayload(), 0).then(settle);
+  await node.status.untilReady();
+  for (let count = 0; count < 10; count++) await node.writes.write(writePayload(), 0).then(settle);
   const events: string[] = [];
   stateMachine.query = () => {
-    events.push(`read at ${node.appliedIndex}`);
-    return Promise.resolve({ kind: "answer", results: "[]", index: node.appliedIndex });
+    events.push(`read at ${node.status.appliedIndex}`);
+    return Promise.resolve({ kind: "answer", results: "[]", index: node.status.appliedIndex });
   };
-  const database = new Database();
-  database.attach({ node, stateMachine });
-  const index = node.appliedIndex + 1;
+  const database = databaseOn(node, { stateMachine });
+  const index = node.status.appliedIndex + 1;
   log.hang();
   machine.commitsSlowly = true;
-  const written = node.write(writePayload(), 0).then(() => events.push("answered"));
+  const written = node.writes.write(writePayload(), 0).then(() => events.push("answered"));
   await settle();
   deepStrictEqual([machine.batches.at(-1), events], [`${index}-${index}`, []]);
   log.recover();
   await written;
+  ok(!node.reads.isUnhindered);
   const read = database.query({ ...WEAK, level: "none" });
   await settle();
   machine.release();
   await read;
   deepStrictEqual(events, ["answered", `read at ${index}`]);
+  ok(node.reads.isUnhindered);
   await node.stop();
 });
 
 Deno.test("Database.query() runs a read while it is confirmed, and again if it has seen too little", async () => {
   for (const [confirmedIndex, expected] of [[7, "early"], [8, "again"]] as const) {
     const confirmed = Promise.withResolvers<number>();
-    const node = { isLeader: true, isQuiet: true, loop: {}, confirmRead: () => confirmed.promise };
+    const node = { isLeader: true, isQuiet: true, confirm: () => confirmed.promise };
     const answer = (results: string, index: number) => () =>
       Promise.resolve({ kind: "answer", results, index });
     const stateMachine = { queryShort: answer("early", 7), query: answer("again", 8) };
-    const database = new Database();
-    database.attach({ node, stateMachine } as never);
+    const database = databaseOn(node, { stateMachine });
     let results: unknown;
     const read = database.query({ ...WEAK, level: "linearizable" }).then((response) => {
       results = response.results;

@@ -11,7 +11,8 @@ import { productionConfig } from "../raft/config.ts";
 import { decodeConfiguration, encodeConfiguration } from "../raft/membership/configuration.ts";
 import type { Message } from "../raft/message.ts";
 import type { ConfState, Entry } from "../raft/types.ts";
-import { EventLoop, TICK_MS } from "./event_loop.ts";
+import { EventLoop } from "./event_loop.ts";
+import { TICK_MS } from "./limits.ts";
 import type { PeersPort, SnapshotPoint } from "./ports.ts";
 import {
   decisionPayload,
@@ -19,6 +20,7 @@ import {
   MemoryLog,
   MemoryStateMachine,
   PASSIVE_DECISIONS,
+  QUIET_PEERS,
   settle,
   writePayload,
 } from "./testing/fakes.ts";
@@ -54,25 +56,17 @@ function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower
   const sent: Message[] = [];
   const missing: number[] = [];
   const peers: PeersPort = {
+    ...QUIET_PEERS,
     send: (message) => void sent.push(message),
-    snapshotToSend: () => undefined,
     stage: (snapshot) => Promise.resolve(markerAt(snapshot)),
   };
   const loop = new EventLoop({
     config: productionConfig(nodeId(1)),
     log,
-    hardState: log.hardState,
     stateMachine: stateMachine.port,
     clock,
     entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
     peers,
-    decisions: {
-      ...PASSIVE_DECISIONS,
-      onMissing: ({ index }) => {
-        missing.push(index);
-        return "wait";
-      },
-    },
     listener: {
       hasReadsWaiting: () => true,
       onApplied: () => {},
@@ -86,7 +80,13 @@ function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower
       },
     },
   });
-  loop.start();
+  loop.start({
+    ...PASSIVE_DECISIONS,
+    onMissing: ({ index }) => {
+      missing.push(index);
+      return "wait";
+    },
+  });
   return { loop, log, stateMachine, sent, missing, clock };
 }
 
@@ -229,7 +229,7 @@ Deno.test("EventLoop ignores an older leader's decision entry that is about to b
   const log = new MemoryLog();
   const { commit } = log.hardState;
   const old = [memoryEntry(2), memoryEntry(3, { payload: decisionPayload(2, "abort") })];
-  log.append({ entries: old, hardState: { term: term(1), vote: nodeId(2), commit } });
+  log.appendNow({ entries: old, hardState: { term: term(1), vote: nodeId(2), commit } });
   await log.sync();
   const { loop, stateMachine, missing } = startFollower(log);
   stateMachine.blocking.add(2);
@@ -278,7 +278,7 @@ Deno.test("EventLoop stores each change's own resulting configuration when chang
     [[1, 2, 3, 4], []],
     [[1, 2, 4], []],
   ]);
-  deepStrictEqual(loop.configuration, stored.at(-1));
+  deepStrictEqual(loop.members.configuration, stored.at(-1));
   deepStrictEqual(loop.raft.configuration, stored.at(-1));
   strictEqual(stateMachine.batches.length, 3);
 });
@@ -437,4 +437,31 @@ Deno.test("EventLoop does not accumulate responses to heartbeats while its disk 
   loop.receive(append({ term: 2, prev: [2, 2], entries: [], commit: 2 }));
   await settle();
   deepStrictEqual(accepted(sent), [2, 2]);
+});
+
+Deno.test("EventLoop answers a snapshot that it declines with its position (E6)", async () => {
+  const { loop, sent } = startFollower();
+  const snapshot = { index: logIndex(1), term: term(1), configuration: THREE };
+  const envelope = { from: nodeId(2), to: nodeId(1), term: term(1) };
+  strictEqual(loop.offerSnapshot({ kind: "snapshot", ...envelope, snapshot }), false);
+  await settle();
+  const answers = sent.filter((message) => message.kind === "append_response");
+  deepStrictEqual(answers.map(({ to, index, rejection }) => [to, index, rejection]), [[
+    2,
+    1,
+    undefined,
+  ]]);
+});
+
+Deno.test("EventLoop.requestSnapshot() asks the leader only once", async () => {
+  const { loop, sent } = startFollower();
+  const envelope = { from: nodeId(2), to: nodeId(1), term: term(1) };
+  loop.receive({ kind: "heartbeat", ...envelope, commit: logIndex(1), readRound: 0 });
+  await settle();
+  sent.length = 0;
+  loop.requestSnapshot();
+  loop.requestSnapshot();
+  loop.scheduleTurn();
+  await settle();
+  strictEqual(sent.length, 1);
 });

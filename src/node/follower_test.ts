@@ -3,21 +3,21 @@ import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
-import { TICK_MS } from "./event_loop.ts";
 import { APPLY_DELAY_MS } from "./apply/apply_delay.ts";
 import type { Message } from "../raft/message.ts";
-import type { Node } from "./node.ts";
-import type { PeersPort } from "./ports.ts";
+import { TICK_MS } from "./limits.ts";
+import type { ExposedNode } from "./testing/exposed_node.ts";
 import {
   makeTestNode,
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
+  QUIET_PEERS,
   settle,
 } from "./testing/fakes.ts";
 
 interface Parts {
-  readonly node: Node;
+  readonly node: ExposedNode;
   readonly log: MemoryLog;
   readonly stateMachine: MemoryStateMachine;
   readonly clock: FakeClock;
@@ -38,7 +38,7 @@ function startFollower(): Parts {
     log,
     stateMachine: stateMachine.port,
     clock,
-    peers: { send, snapshotToSend: () => undefined } as unknown as PeersPort,
+    peers: { ...QUIET_PEERS, send },
   });
   node.start();
   const append: Parts["append"] = (index, commit) => {
@@ -61,16 +61,16 @@ Deno.test("A follower delays apply, but not while a read waits for it", async ()
   const { node, clock, append } = startFollower();
   await append(2, 2);
   await append(3, 3);
-  strictEqual(node.appliedIndex, 2);
-  await node.untilApplied(logIndex(3), 1_000);
-  const applied = node.untilApplied(logIndex(4), 1_000);
+  strictEqual(node.status.appliedIndex, 2);
+  await node.reads.untilApplied(logIndex(3), 1_000);
+  const applied = node.reads.untilApplied(logIndex(4), 1_000);
   await append(4, 4);
   await applied;
   await append(5, 5);
   await append(6, 6);
-  strictEqual(node.appliedIndex, 5);
+  strictEqual(node.status.appliedIndex, 5);
   await pass(clock);
-  strictEqual(node.appliedIndex, 6);
+  strictEqual(node.status.appliedIndex, 6);
   await node.stop();
 });
 
@@ -80,7 +80,7 @@ Deno.test("A follower that waits for an index keeps asking the leader, which the
   await append(2, 2);
   await pass(clock);
   const before = asked();
-  const applied = node.untilApplied(logIndex(3), 1_000);
+  const applied = node.reads.untilApplied(logIndex(3), 1_000);
   await settle();
   strictEqual(asked(), before + 1);
   await pass(clock);
@@ -120,14 +120,14 @@ Deno.test("A node that returns within a term is ready only after catching up, no
   const { node, clock, append } = parts;
   await append(2, 2);
   await pass(clock);
-  deepStrictEqual([node.appliedIndex, node.isReady], [2, false]);
+  deepStrictEqual([node.status.appliedIndex, node.status.isReady], [2, false]);
   answerRead(parts, 4);
   await append(3, 3);
   await pass(clock);
-  deepStrictEqual([node.appliedIndex, node.isReady], [3, false]);
+  deepStrictEqual([node.status.appliedIndex, node.status.isReady], [3, false]);
   await append(4, 4);
   await pass(clock);
-  deepStrictEqual([node.appliedIndex, node.isReady], [4, true]);
+  deepStrictEqual([node.status.appliedIndex, node.status.isReady], [4, true]);
 });
 
 Deno.test("A node that was partitioned or suspended is ready only after catching up", async () => {
@@ -137,29 +137,29 @@ Deno.test("A node that was partitioned or suspended is ready only after catching
   await pass(clock);
   answerRead(parts, 2);
   await settle();
-  ok(node.isReady);
+  ok(node.status.isReady);
   node.loop.forgetLeader();
   await pass(clock, 1_000);
   await append(3, 3);
   await pass(clock);
-  deepStrictEqual([node.appliedIndex, node.isReady], [3, false]);
+  deepStrictEqual([node.status.appliedIndex, node.status.isReady], [3, false]);
   answerRead(parts, 4);
   await append(4, 4);
   await pass(clock);
-  ok(node.isReady);
+  ok(node.status.isReady);
   hear(parts, 4);
-  node.assertFresh(strictly);
+  node.reads.assertFresh(strictly);
   clock.advanceWithoutTimers(60_000);
   await append(5, 5);
   // This message was sent long ago.
   hear(parts, 5);
   await pass(clock, TICK_MS);
-  deepStrictEqual([node.appliedIndex, node.isReady], [5, false]);
-  throws(() => node.assertFresh(strictly), { code: "stale_read" });
+  deepStrictEqual([node.status.appliedIndex, node.status.isReady], [5, false]);
+  throws(() => node.reads.assertFresh(strictly), { code: "stale_read" });
   answerRead(parts, 6);
   await append(6, 6);
   await pass(clock);
-  deepStrictEqual([node.appliedIndex, node.isReady], [6, true]);
+  deepStrictEqual([node.status.appliedIndex, node.status.isReady], [6, true]);
 });
 
 Deno.test("Node.snapshot() on a follower records no commit index past the written log", async () => {
@@ -169,7 +169,7 @@ Deno.test("Node.snapshot() on a follower records no commit index past the writte
   await settle();
   log.hang();
   await append(3, 2);
-  const snapshot = node.snapshot(undefined);
+  const snapshot = node.compaction.snapshotOnRequest(undefined);
   await settle();
   await append(4, 4);
   deepStrictEqual(log.calls, []);
@@ -179,7 +179,7 @@ Deno.test("Node.snapshot() on a follower records no commit index past the writte
   clock.advance(APPLY_DELAY_MS);
   await settle();
   deepStrictEqual(log.calls[0], "marker 2");
-  deepStrictEqual([log.lastIndex, node.appliedIndex], [4, 4]);
+  deepStrictEqual([log.lastIndex, node.status.appliedIndex], [4, 4]);
 });
 
 Deno.test("Node.assertFresh() measures from when an entry became known, not from the previous apply", async () => {
@@ -201,12 +201,12 @@ Deno.test("Node.assertFresh() measures from when an entry became known, not from
   await settle();
   stateMachine.hold();
   await append(3, 3);
-  node.assertFresh(strictly);
+  node.reads.assertFresh(strictly);
   await pass(1_100);
-  throws(() => node.assertFresh(strictly), { code: "stale_read" });
+  throws(() => node.reads.assertFresh(strictly), { code: "stale_read" });
   stateMachine.release();
   await settle();
-  node.assertFresh(strictly);
+  node.reads.assertFresh(strictly);
   await node.stop();
 });
 
@@ -218,17 +218,17 @@ Deno.test("Node.assertFresh() rejects stale data even if the local log has none 
   hear(parts, 2);
   answerRead(parts, 2);
   await settle();
-  node.assertFresh(strictly);
+  node.reads.assertFresh(strictly);
   // The node is partitioned for a while, and then waits for a snapshot.
   clock.advance(5_000);
   hear(parts, 3);
-  node.assertFresh({ ...strictly, freshnessStrict: false });
-  throws(() => node.assertFresh(strictly), { code: "stale_read" });
+  node.reads.assertFresh({ ...strictly, freshnessStrict: false });
+  throws(() => node.reads.assertFresh(strictly), { code: "stale_read" });
   await append(3, 3);
   await pass(clock);
   hear(parts, 3);
   answerRead(parts, 3);
   await settle();
-  node.assertFresh(strictly);
+  node.reads.assertFresh(strictly);
   await node.stop();
 });

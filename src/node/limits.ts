@@ -26,3 +26,6 @@ export const FORWARD_TIMEOUT_MS_DEFAULT = 30_000;
  * as many (forwarded-write deduplication, X1).
  */
 export const FORWARDED_WRITES_MAX = 16_384;
+
+/** The interval of the Raft core's clock (Raft timers, E1). */
+export const TICK_MS = 50;

@@ -8,17 +8,18 @@ import { OperatingError } from "../base/errors.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX } from "../base/limits.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
-import { encodeConfiguration } from "../raft/membership/configuration.ts";
+import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
 import { READS_PENDING_MAX } from "../raft/limits.ts";
 import type { Message } from "../raft/message.ts";
-import type { Node } from "./node.ts";
 import type { PeersPort } from "./ports.ts";
+import type { ExposedNode } from "./testing/exposed_node.ts";
 import {
   decisionPayload,
   makeTestNode,
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
+  QUIET_PEERS,
   settle,
   writePayload,
 } from "./testing/fakes.ts";
@@ -35,7 +36,7 @@ const TICK_MS = 50;
 const ELECTION_MS = 2_000;
 
 interface Parts {
-  readonly node: Node;
+  readonly node: ExposedNode;
   readonly log: MemoryLog;
   readonly stateMachine: MemoryStateMachine;
   readonly clock: FakeClock;
@@ -44,7 +45,7 @@ interface Parts {
 function makeNode(
   log = new MemoryLog(),
   stateMachine = new MemoryStateMachine(log),
-  peers?: PeersPort,
+  peers = QUIET_PEERS,
 ): Parts {
   const clock = new FakeClock();
   const node = makeTestNode({
@@ -60,7 +61,7 @@ async function startReady(): Promise<Parts> {
   const parts = makeNode();
   parts.node.start();
   await settle();
-  ok(parts.node.isReady);
+  ok(parts.node.status.isReady);
   return parts;
 }
 
@@ -69,7 +70,7 @@ function usedLog(payloads: readonly Uint8Array[]): MemoryLog {
   const log = new MemoryLog();
   const entries = payloads.map((payload, place) => memoryEntry(2 + place, { payload }));
   const commit = logIndex(1 + payloads.length);
-  log.append({ entries, hardState: { term: term(1), vote: nodeId(1), commit } });
+  log.appendNow({ entries, hardState: { term: term(1), vote: nodeId(1), commit } });
   log.recover();
   return log;
 }
@@ -88,10 +89,10 @@ async function startLeaderOfThree(): Promise<Parts> {
   stateMachine.applied = { ...stateMachine.applied, configuration: THREE };
   const sent: Message[] = [];
   const send = (message: Message): void => void sent.push(message);
-  const peers = { send, snapshotToSend: () => undefined } as unknown as PeersPort;
+  const peers = { ...QUIET_PEERS, send };
   const parts = makeNode(log, stateMachine, peers);
   parts.node.start();
-  for (let count = 0; count < 200 && !parts.node.isLeader; count++) {
+  for (let count = 0; count < 200 && !parts.node.status.isLeader; count++) {
     await pass(parts.clock, TICK_MS);
     for (const message of sent.splice(0)) {
       if (message.kind !== "vote_request") continue;
@@ -101,11 +102,11 @@ async function startLeaderOfThree(): Promise<Parts> {
       parts.node.loop.receive({ ...answer, ...unsaid, isGranted: true });
     }
   }
-  ok(parts.node.isLeader);
+  ok(parts.node.status.isLeader);
   return parts;
 }
 
-function laterHeartbeat({ loop }: Node): Message {
+function laterHeartbeat({ loop }: ExposedNode): Message {
   const { id, term: now } = loop.raft;
   const at = { from: nodeId(2), to: id, term: term(now + 1) };
   return { kind: "heartbeat", ...at, commit: logIndex(0), readRound: 0 };
@@ -122,7 +123,7 @@ Deno.test("a sync may block the thread for sequential writes, but not during a r
   const { node, log, stateMachine } = await startReady();
   const writeOneByOne = async (count: number): Promise<number> => {
     const before = log.blockingSyncCount;
-    for (let at = 0; at < count; at++) await node.write(writePayload(), 0);
+    for (let at = 0; at < count; at++) await node.writes.write(writePayload(), 0);
     return log.blockingSyncCount - before;
   };
   ok(await writeOneByOne(20) > 0);
@@ -132,7 +133,7 @@ Deno.test("a sync may block the thread for sequential writes, but not during a r
   ok(await writeOneByOne(20) > 0);
   const before = log.blockingSyncCount;
   for (let round = 0; round < 20; round++) {
-    await Promise.all([node.write(writePayload(), 0), node.write(writePayload(), 0)]);
+    await Promise.all([node.writes.write(writePayload(), 0), node.writes.write(writePayload(), 0)]);
   }
   strictEqual(log.blockingSyncCount, before);
 });
@@ -152,18 +153,18 @@ Deno.test("a sync never blocks the thread of a node that has peers", async () =>
     ...stateMachine.applied,
     configuration: encodeConfiguration(configuration),
   };
-  const peers = { send: () => {}, snapshotToSend: () => undefined } as unknown as PeersPort;
+  const peers = QUIET_PEERS;
   const { node, clock } = makeNode(log, stateMachine, peers);
   node.start();
   await pass(clock, ELECTION_MS);
-  for (let at = 0; at < 20; at++) await node.write(writePayload(), 0);
+  for (let at = 0; at < 20; at++) await node.writes.write(writePayload(), 0);
   strictEqual(log.blockingSyncCount, 0);
 });
 
 Deno.test("Node.write() resolves only once its entry is durable and applied", async () => {
   const { node, log, stateMachine } = await startReady();
   log.hang();
-  const fate = outcomeOf(node.write(writePayload(), 0));
+  const fate = outcomeOf(node.writes.write(writePayload(), 0));
   await settle();
   deepStrictEqual([fate, stateMachine.applied.index], [[], 2]);
   stateMachine.hold();
@@ -180,59 +181,59 @@ Deno.test("Node is ready only once an entry of its own term is applied (E4)", as
   stateMachine.hold();
   node.start();
   await settle();
-  deepStrictEqual([node.isLeader, node.isReady], [true, false]);
+  deepStrictEqual([node.status.isLeader, node.status.isReady], [true, false]);
   stateMachine.release();
   await settle();
-  ok(node.isReady);
+  ok(node.status.isReady);
 });
 
 Deno.test("Node.barrier() is shared by reads that arrive while it is queued, and by no later ones (A5)", async () => {
   const { node, log } = await startReady();
   log.hang();
-  runInBackground(node.write(writePayload(), 0), () => {});
+  runInBackground(node.writes.write(writePayload(), 0), () => {});
   await settle();
-  const early = [node.barrier(), node.barrier()];
+  const early = [node.writes.barrier(), node.writes.barrier()];
   log.recover();
   log.hang();
   await settle();
   strictEqual(log.lastIndex, 4);
   // The barrier is in the log, so writes acknowledged from now on may come after it.
-  const late = node.barrier();
+  const late = node.writes.barrier();
   log.recover();
   deepStrictEqual(await Promise.all([...early, late]), [4, 4, 5].map(logIndex));
 });
 
 Deno.test("Node.barrier() that was rejected is not shared with later reads", async () => {
   const { node } = makeNode();
-  await rejects(node.barrier(), { code: "not_leader" });
+  await rejects(node.writes.barrier(), { code: "not_leader" });
   node.start();
   await settle();
-  strictEqual(await node.barrier(), 3);
+  strictEqual(await node.writes.barrier(), 3);
   const huge = new Uint8Array(PROPOSALS_IN_FLIGHT_BYTES_MAX);
   huge.set(writePayload());
-  const write = node.write(huge, 0);
-  await rejects(node.barrier(), { code: "overloaded" });
+  const write = node.writes.write(huge, 0);
+  await rejects(node.writes.barrier(), { code: "overloaded" });
   await write;
-  strictEqual(await node.barrier(), 5);
+  strictEqual(await node.writes.barrier(), 5);
 });
 
 Deno.test("Node.barrier() that is lost fails with a retryable error, never an unknown outcome", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.hold();
-  const late = outcomeOf(node.barrier());
+  const late = outcomeOf(node.writes.barrier());
   await pass(clock, 31_000);
   deepStrictEqual(late, ["overloaded"]);
-  const stopped = outcomeOf(node.barrier());
+  const stopped = outcomeOf(node.writes.barrier());
   await settle();
   await node.stop();
   await settle();
   deepStrictEqual(stopped, ["not_ready"]);
   const cluster = await startLeaderOfThree();
-  const lost = outcomeOf(cluster.node.barrier());
+  const lost = outcomeOf(cluster.node.writes.barrier());
   await settle();
   cluster.node.loop.receive(laterHeartbeat(cluster.node));
   await settle();
-  deepStrictEqual([cluster.node.isLeader, lost], [false, ["not_leader"]]);
+  deepStrictEqual([cluster.node.status.isLeader, lost], [false, ["not_leader"]]);
 });
 
 Deno.test("Node.confirmRead() reports too many reads as overload, not as a missing leader", async () => {
@@ -240,7 +241,7 @@ Deno.test("Node.confirmRead() reports too many reads as overload, not as a missi
   for (let context = 1; context <= READS_PENDING_MAX; context++) {
     strictEqual(node.loop.raft.readIndex(1_000_000 + context), "taken");
   }
-  await rejects(node.confirmRead(1_000), { code: "overloaded", message: /^Cannot confirm read/ });
+  await rejects(node.reads.confirm(1_000), { code: "overloaded", message: /^Cannot confirm read/ });
 });
 
 Deno.test("Node.confirmRead() on a follower retries a lost request, and accepts very many reads", async () => {
@@ -249,20 +250,20 @@ Deno.test("Node.confirmRead() on a follower retries a lost request, and accepts 
   stateMachine.applied = { ...stateMachine.applied, configuration: THREE };
   const sent: Message[] = [];
   const send = (message: Message): void => void sent.push(message);
-  const peers = { send, snapshotToSend: () => undefined } as unknown as PeersPort;
+  const peers = { ...QUIET_PEERS, send };
   const { node, clock } = makeNode(log, stateMachine, peers);
   node.start();
   const heartbeat = laterHeartbeat(node);
   node.loop.receive(heartbeat);
   await settle();
   for (let context = 1; context <= READS_PENDING_MAX; context++) node.loop.readIndex(-context);
-  await rejects(node.confirmRead(1_000), { code: "overloaded" });
+  await rejects(node.reads.confirm(1_000), { code: "overloaded" });
   for (let ms = 0; ms < 1_000; ms += TICK_MS) {
     node.loop.receive(heartbeat);
     await pass(clock, TICK_MS);
   }
   sent.length = 0;
-  const fate = outcomeOf(node.confirmRead(5_000));
+  const fate = outcomeOf(node.reads.confirm(5_000));
   for (let ms = 0; ms < 500; ms += TICK_MS) {
     node.loop.receive(heartbeat);
     await pass(clock, TICK_MS);
@@ -271,7 +272,7 @@ Deno.test("Node.confirmRead() on a follower retries a lost request, and accepts 
   deepStrictEqual([fate, asked.length], [[], 3]);
   const requestId = asked[1]?.requestId ?? 0;
   const { from, to, term: now } = heartbeat;
-  const index = node.appliedIndex;
+  const index = node.status.appliedIndex;
   node.loop.receive({ kind: "read_index_response", from, to, term: now, requestId, index });
   await settle();
   deepStrictEqual(fate, ["done"]);
@@ -280,9 +281,12 @@ Deno.test("Node.confirmRead() on a follower retries a lost request, and accepts 
 Deno.test("Node.confirmRead() waits for committed entries, and times out when apply stalls", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.hold();
-  runInBackground(node.write(writePayload(), 0), () => {});
+  runInBackground(node.writes.write(writePayload(), 0), () => {});
   await settle();
-  const [short, long] = [outcomeOf(node.confirmRead(1_000)), outcomeOf(node.confirmRead(60_000))];
+  const [short, long] = [
+    outcomeOf(node.reads.confirm(1_000)),
+    outcomeOf(node.reads.confirm(60_000)),
+  ];
   await pass(clock, 900);
   deepStrictEqual([short, long], [[], []]);
   await pass(clock, 200);
@@ -301,8 +305,8 @@ Deno.test("Node.confirmRead() times out when no entry of the leader's term commi
   log.recover();
   log.isFull = true;
   await settle();
-  ok(node.isLeader);
-  const fate = outcomeOf(node.confirmRead(1_000));
+  ok(node.status.isLeader);
+  const fate = outcomeOf(node.reads.confirm(1_000));
   await pass(clock, 900);
   deepStrictEqual(fate, []);
   await pass(clock, 200);
@@ -311,13 +315,13 @@ Deno.test("Node.confirmRead() times out when no entry of the leader's term commi
 
 Deno.test("Node.untilApplied() waits for the index, and reports the applied index on timeout", async () => {
   const { node, clock } = await startReady();
-  const next = logIndex(node.appliedIndex + 1);
-  await node.untilApplied(node.appliedIndex, 0);
-  const reached = node.untilApplied(next, 1_000);
-  await node.write(writePayload(), 0);
+  const next = logIndex(node.status.appliedIndex + 1);
+  await node.reads.untilApplied(node.status.appliedIndex, 0);
+  const reached = node.reads.untilApplied(next, 1_000);
+  await node.writes.write(writePayload(), 0);
   await reached;
   const far = logIndex(next + 5);
-  const late = rejects(node.untilApplied(far, 1_000), (error) => {
+  const late = rejects(node.reads.untilApplied(far, 1_000), (error) => {
     ok(error instanceof OperatingError);
     deepStrictEqual([error.code, error.message], [
       "index_not_reached",
@@ -332,7 +336,7 @@ Deno.test("Node.untilApplied() waits for the index, and reports the applied inde
 Deno.test("Node.untilApplied() fails when the node stops", async () => {
   const { node } = await startReady();
   const stopped = rejects(
-    node.untilApplied(logIndex(1000), 60_000),
+    node.reads.untilApplied(logIndex(1000), 60_000),
     (error) => error instanceof OperatingError && error.code === "not_ready",
   );
   await node.stop();
@@ -345,8 +349,8 @@ Deno.test("Node proposes a decision on a blocked entry, and continues once it is
     stateMachine.blocking.add(3);
     stateMachine.shortage = ends ? undefined : "memory";
     const outcomes = [
-      outcomeOf(node.write(writePayload(), 0)),
-      outcomeOf(node.write(writePayload(), 0)),
+      outcomeOf(node.writes.write(writePayload(), 0)),
+      outcomeOf(node.writes.write(writePayload(), 0)),
     ];
     await settle();
     deepStrictEqual(stateMachine.decisions, [ends ? "run 3" : "abort 3"]);
@@ -363,7 +367,7 @@ Deno.test("Node limits a long write to the smallest member's memory (A4)", async
   });
   node.start();
   await settle();
-  deepStrictEqual(stateMachine.limits, { othersMemoryBytes: 5, timeMs: node.maxWriteMs });
+  deepStrictEqual(stateMachine.limits, { othersMemoryBytes: 5, timeMs: node.writes.maxWriteMs });
 });
 
 Deno.test("Node finds a logged decision after a restart, and proposes no other (A4)", async () => {
@@ -375,7 +379,7 @@ Deno.test("Node finds a logged decision after a restart, and proposes no other (
   node.start();
   await settle();
   deepStrictEqual([stateMachine.decisions, log.lastIndex], [["abort 2"], 5]);
-  ok(node.isReady);
+  ok(node.status.isReady);
 });
 
 Deno.test("Node killed between a blocked entry and its decision makes the decision after a restart (A4)", async () => {
@@ -386,7 +390,7 @@ Deno.test("Node killed between a blocked entry and its decision makes the decisi
   const { node, clock } = makeNode(log, stateMachine);
   node.start();
   await pass(clock, ELECTION_MS);
-  deepStrictEqual([stateMachine.decisions, node.isReady], [["run 2"], true]);
+  deepStrictEqual([stateMachine.decisions, node.status.isReady], [["run 2"], true]);
 });
 
 Deno.test("Node makes no decision before committing in its term, as the log may hold the decision (A4)", async () => {
@@ -406,7 +410,7 @@ Deno.test("Node proposes a decision even when the write queue is full (A4)", asy
   stateMachine.blocking.add(3);
   const huge = new Uint8Array(PROPOSALS_IN_FLIGHT_BYTES_MAX);
   huge.set(writePayload());
-  const fate = outcomeOf(node.write(huge, 0));
+  const fate = outcomeOf(node.writes.write(huge, 0));
   throws(() => node.loop.proposals.add({ ...unheard(), payload: new Uint8Array(1) }), {
     code: "overloaded",
   });
@@ -418,13 +422,13 @@ Deno.test("Node never proposes a membership change after an entry that may block
   const { node, log, stateMachine } = await startReady();
   stateMachine.blocking.add(3);
   stateMachine.hold();
-  const first = outcomeOf(node.write(writePayload(), 0));
+  const first = outcomeOf(node.writes.write(writePayload(), 0));
   await settle();
   const change = { form: "joint", transition: "auto", context: new Uint8Array() } as const;
   const same = { type: "add_voter", nodeId: nodeId(1) } as const;
-  const changed = outcomeOf(node.changeMembers({ ...change, changes: [same] }));
-  await rejects(node.changeMembers({ ...change, changes: [same] }), { code: "overloaded" });
-  const second = outcomeOf(node.write(writePayload(), 0));
+  const changed = outcomeOf(node.writes.changeMembers({ ...change, changes: [same] }));
+  await rejects(node.writes.changeMembers({ ...change, changes: [same] }), { code: "overloaded" });
+  const second = outcomeOf(node.writes.write(writePayload(), 0));
   await settle();
   strictEqual(log.lastIndex, 3, "the change or the write behind it is in the log");
   stateMachine.release();
@@ -440,7 +444,7 @@ Deno.test("Node never proposes a membership change after an entry that may block
 Deno.test("Node retries a rejected decision, with or without traffic (A4)", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.blocking.add(3);
-  const fate = outcomeOf(node.write(writePayload(), 0));
+  const fate = outcomeOf(node.writes.write(writePayload(), 0));
   const { proposals } = node.loop;
   proposals.add = () => {
     throw new OperatingError("overloaded", "full");
@@ -455,24 +459,24 @@ Deno.test("Node retries a rejected decision, with or without traffic (A4)", asyn
 Deno.test("Node.assertWritable() rejects writes while the database's disk is full, and then recovers (A3)", async () => {
   const { node, stateMachine, clock } = await startReady();
   stateMachine.isFull = true;
-  const fate = outcomeOf(node.write(writePayload(), 0));
+  const fate = outcomeOf(node.writes.write(writePayload(), 0));
   await settle();
-  throws(() => node.assertWritable(), { code: "disk_full" });
+  throws(() => node.writes.assertWritable(), { code: "disk_full" });
   await pass(clock, 1_000);
   deepStrictEqual(fate, []);
   stateMachine.isFull = false;
   await pass(clock, 300);
   deepStrictEqual(fate, ["done"]);
-  node.assertWritable();
+  node.writes.assertWritable();
   deepStrictEqual(stateMachine.entries.map(({ index }) => index), [2, 3]);
 });
 
 Deno.test("Node rejects queued writes while the log's disk is full, and proposed ones get their results (A3)", async () => {
   const { node, log, clock } = await startReady();
   log.isFull = true;
-  const proposed = outcomeOf(node.write(writePayload(), 0));
+  const proposed = outcomeOf(node.writes.write(writePayload(), 0));
   await settle();
-  const queued = outcomeOf(node.write(writePayload(), 0));
+  const queued = outcomeOf(node.writes.write(writePayload(), 0));
   await pass(clock, 2 * TICK_MS);
   deepStrictEqual([proposed, queued], [[], ["disk_full"]]);
   log.isFull = false;
@@ -483,18 +487,18 @@ Deno.test("Node rejects queued writes while the log's disk is full, and proposed
 Deno.test("Node.assertWritable() rejects writes when space is low, before a write runs out of it (A3)", async () => {
   const { node, stateMachine } = await startReady();
   stateMachine.hasFreeSpace = false;
-  throws(() => node.assertWritable(), { code: "disk_full" });
+  throws(() => node.writes.assertWritable(), { code: "disk_full" });
   stateMachine.hasFreeSpace = true;
-  node.assertWritable();
+  node.writes.assertWritable();
 });
 
 Deno.test("Node.stop() completes with a full log disk, and reports unwritten entries as unknown", async () => {
   const { node, log, clock } = await startReady();
   log.isFull = true;
-  const fate = outcomeOf(node.write(writePayload(), 0));
+  const fate = outcomeOf(node.writes.write(writePayload(), 0));
   await settle();
-  throws(() => node.assertWritable(), { code: "disk_full" });
-  const snapshot = outcomeOf(node.snapshot(undefined));
+  throws(() => node.writes.assertWritable(), { code: "disk_full" });
+  const snapshot = outcomeOf(node.compaction.snapshotOnRequest(undefined));
   const stopped = outcomeOf(node.stop());
   await pass(clock, 500);
   deepStrictEqual([stopped, fate, snapshot], [["done"], ["outcome_unknown"], ["disk_full"]]);
@@ -510,13 +514,13 @@ Deno.test("A small write waits while others are applied, for a tick at most; a l
   const { node, log, stateMachine, clock } = await startReady();
   stateMachine.hold();
   for (const payload of [writePayload(), writePayload()]) {
-    outcomeOf(node.write(payload, 0));
+    outcomeOf(node.writes.write(payload, 0));
     await settle();
   }
   const first = log.lastIndex;
   await pass(clock, TICK_MS);
   strictEqual(log.lastIndex, first + 1, "a tick later");
-  outcomeOf(node.write(largePayload(), 0));
+  outcomeOf(node.writes.write(largePayload(), 0));
   await settle();
   strictEqual(log.lastIndex, first + 2, "at once");
   await node.stop();
@@ -525,12 +529,12 @@ Deno.test("A small write waits while others are applied, for a tick at most; a l
 Deno.test("Node.stop() rejects queued writes, and reports proposed ones as unknown", async () => {
   const { node, log, stateMachine } = await startReady();
   stateMachine.hold();
-  const applying = outcomeOf(node.write(writePayload(), 0));
+  const applying = outcomeOf(node.writes.write(writePayload(), 0));
   await settle();
   log.hang();
-  const syncing = outcomeOf(node.write(largePayload(), 0));
+  const syncing = outcomeOf(node.writes.write(largePayload(), 0));
   await settle();
-  const queued = outcomeOf(node.write(writePayload(), 0));
+  const queued = outcomeOf(node.writes.write(writePayload(), 0));
   const stopped = node.stop();
   log.recover();
   await stopped;
@@ -566,7 +570,47 @@ Deno.test("Node serves no unconfirmed weak read during a leadership transfer (E4
   await pass(clock, 2 * TICK_MS);
   loop.receive({ kind: "heartbeat_response", ...envelope, readRound: 0 });
   await settle();
-  ok(node.mayReadWeakly());
+  ok(node.reads.mayReadWeakly());
   strictEqual(loop.transferLeadership(nodeId(2)), "started");
-  deepStrictEqual([node.mayReadWeakly(), node.hasRecentQuorum], [false, false]);
+  deepStrictEqual([node.reads.mayReadWeakly(), node.reads.hasRecentQuorum], [false, false]);
+});
+
+/** The sole voter beside learner 2. It has not started. */
+function besideLearner(peers: PeersPort): ExposedNode {
+  const log = new MemoryLog();
+  const machine = new MemoryStateMachine(log);
+  const configuration = encodeConfiguration({ ...votersOnly([nodeId(1)]), learners: [nodeId(2)] });
+  machine.applied = { ...machine.applied, configuration };
+  return makeTestNode({ log, stateMachine: machine.port, clock: new FakeClock(), peers });
+}
+
+Deno.test("Node keeps a message that arrives before it starts, so that no observer misses an event", async () => {
+  const node = besideLearner(QUIET_PEERS);
+  node.inbox.receive(laterHeartbeat(node));
+  await settle();
+  const leaders: number[] = [];
+  node.observers.push({ onRoleChanged: () => leaders.push(node.status.leaderId) });
+  node.start();
+  await settle();
+  strictEqual(leaders.length, 1);
+});
+
+Deno.test("Node counts a snapshot as lost if its export was deleted", async () => {
+  for (const isSent of [true, false]) {
+    const configuration = { ...votersOnly([nodeId(1)]), learners: [nodeId(2)] };
+    const snapshot = { index: logIndex(1), term: term(1), configuration };
+    const node = besideLearner({
+      ...QUIET_PEERS,
+      snapshotToSend: () => snapshot,
+      maybeSendSnapshot: () => isSent,
+    });
+    node.start();
+    node.leadership.campaign();
+    await settle();
+    const envelope = { from: nodeId(2), to: nodeId(1), term: node.status.term };
+    const rejection = { hintIndex: logIndex(0), hintTerm: term(0) };
+    node.inbox.receive({ kind: "append_response", ...envelope, index: logIndex(1), rejection });
+    await settle();
+    strictEqual(node.leadership.progress()[1]?.state, isSent ? "snapshot" : "probe");
+  }
 });

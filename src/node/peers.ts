@@ -16,11 +16,17 @@ import { type LogIndex, logIndex, type NodeId, type Term } from "../base/ids.ts"
 import type { Clock } from "../os/clock.ts";
 import { decodeConfiguration } from "../raft/membership/configuration.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
-import type { SnapshotReport } from "../raft/replication/snapshot.ts";
+import type { MemberStatus } from "../raft/status.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
-import type { EventLoop } from "./event_loop.ts";
-import { ReplicaHealth } from "./integrity/replica_health.ts";
-import type { LogPort, PeersPort, SnapshotPoint, SnapshotPort, StateExport } from "./ports.ts";
+import type { ReplicaHealth } from "./integrity/replica_health.ts";
+import type {
+  LogPort,
+  PeersPort,
+  ProgressReport,
+  SnapshotPoint,
+  SnapshotPort,
+  StateExport,
+} from "./ports.ts";
 
 /** How much log is retained for a member that is receiving a snapshot (N3). */
 export const HELD_LOG_BYTES_MAX = 512 * 1024 * 1024;
@@ -40,11 +46,14 @@ const RECEIVED_SNAPSHOTS_MAX = 3;
 /** How long an unused export is kept, together with the log that follows it. */
 export const EXPORT_IDLE_MS_MAX = 15_000;
 
+/** A database that takes this long to copy, about 100 MB, goes to a new member as a snapshot. */
+const LARGE_COPY_MS = 3_000;
+
 /** The delay before retrying an export that failed for lack of space. */
 export const EXPORT_RETRY_MS = 1_000;
 
 /** Sends messages and files. An adapter implements it on top of the transport. */
-export interface PeerTransport {
+export interface PeerTransport extends Pick<PeersPort, "sendReport" | "isConnected"> {
   /** The queue is bounded, and delivery is not guaranteed. */
   send(message: Message): void;
   /** Sends the message with a file's content. The file exists until `endSnapshot` is called. */
@@ -63,10 +72,8 @@ export interface SnapshotSendRequest {
 
 export type SnapshotFiles = Pick<
   SnapshotPort,
-  "applied" | "exportState" | "dropExport" | "stageFile"
+  "applied" | "exportState" | "dropExport" | "stageFile" | "costs"
 >;
-
-type PeersLoop = Pick<EventLoop, "receive" | "reportSnapshot" | "activeMatchOf">;
 
 interface HeldExport {
   readonly file: StateExport;
@@ -81,22 +88,34 @@ interface HeldExport {
   usedMs: number;
 }
 
+export interface PeersOptions {
+  readonly carrier: PeerTransport;
+  readonly stateMachine: SnapshotFiles;
+  readonly log: LogPort;
+  readonly clock: Clock;
+  /** Says whether the database may be sent (quarantine, V2). */
+  readonly health: ReplicaHealth;
+  /**
+   * An export failed, for example for lack of space, so members that need a snapshot stay behind.
+   * Not called again until an export has succeeded.
+   */
+  readonly onExportFailed: (reason: string) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
 /** One per node. */
 export class Peers implements PeersPort {
-  readonly #carrier: PeerTransport;
+  readonly #options: PeersOptions;
   readonly #stateMachine: SnapshotFiles;
   readonly #log: LogPort;
-  readonly #clock: Clock;
-  readonly #health: ReplicaHealth;
-  readonly #onFatal: (error: unknown) => void;
-  readonly #loop: () => PeersLoop;
-  readonly #onExportFailed: ((reason: string) => void) | undefined;
   /** Whether an export failure was reported since the last successful export. */
   #isExportFailureReported = false;
   #held: HeldExport | undefined;
   /** During an export: the applied index at its start. The export's index is at least that. */
   #preparedFrom: LogIndex | undefined;
   #notBeforeMs = 0;
+  /** Members that were sent the current export, with whatever outcome. */
+  readonly #offered = new Set<NodeId>();
   /** An export was useless because the entries that follow it had been compacted. */
   #hasOutrunReceiver = false;
   /** Paths of complete, not yet staged snapshots, by index. */
@@ -104,64 +123,45 @@ export class Peers implements PeersPort {
   /** The partial file of an interrupted transfer, kept so that the next attempt can resume. */
   #partial: { readonly index: LogIndex; readonly path: string } | undefined;
 
-  constructor(options: {
-    readonly carrier: PeerTransport;
-    readonly stateMachine: SnapshotFiles;
-    readonly log: LogPort;
-    readonly clock: Clock;
-    /** Says whether the database may be sent (quarantine, V2). If undefined, it may. */
-    readonly health?: ReplicaHealth | undefined;
-    /** A function, because the loop is created with this object. */
-    readonly loop: () => PeersLoop;
-    /**
-     * An export failed, for example for lack of space, so members that need a snapshot stay behind.
-     * Not called again until an export has succeeded.
-     */
-    readonly onExportFailed?: (reason: string) => void;
-    readonly onFatal: (error: unknown) => void;
-  }) {
-    this.#carrier = options.carrier;
+  constructor(options: PeersOptions) {
+    this.#options = options;
     this.#stateMachine = options.stateMachine;
     this.#log = options.log;
-    this.#clock = options.clock;
-    this.#health = options.health ?? new ReplicaHealth();
-    this.#loop = options.loop;
-    this.#onExportFailed = options.onExportFailed;
-    this.#onFatal = options.onFatal;
   }
 
   send(message: Message): void {
-    if (message.kind !== "snapshot") {
-      this.#carrier.send(message);
-      return;
-    }
-    const held = this.#held;
-    if (held === undefined || held.metadata.index !== message.snapshot.index) {
-      // The export was deleted after the core chose it. Report later: the core is still in its
-      // turn.
-      queueMicrotask(() => this.#loop().reportSnapshot({ peer: message.to, outcome: "failed" }));
-      return;
-    }
-    held.receivers.add(message.to);
-    this.#carrier.sendSnapshot(message, held.file);
+    this.#options.carrier.send(message);
   }
 
-  /** Called when the transfer to `to` has ended, successfully or not. */
-  endSnapshot(
-    to: NodeId,
-    { outcome, wasAccepted }: { readonly outcome: SnapshotReport; readonly wasAccepted: boolean },
-  ): void {
-    this.#loop().reportSnapshot({ peer: to, outcome });
+  maybeSendSnapshot(message: SnapshotMessage): boolean {
+    const held = this.#held;
+    if (held === undefined || held.metadata.index !== message.snapshot.index) return false;
+    held.receivers.add(message.to);
+    this.#offered.add(message.to);
+    this.#options.carrier.sendSnapshot(message, held.file);
+    return true;
+  }
+
+  sendReport(to: NodeId, report: ProgressReport): void {
+    const isSending = this.#held !== undefined && this.#held.receivers.size > 0;
+    this.#options.carrier.sendReport(to, isSending ? { ...report, sentMs: 0 } : report);
+  }
+
+  isConnected(member: NodeId): boolean {
+    return this.#options.carrier.isConnected(member);
+  }
+
+  endSnapshot(to: NodeId, { wasAccepted }: { readonly wasAccepted: boolean }): void {
     if (this.#held === undefined) return;
     if (this.#held.receivers.delete(to) && wasAccepted) this.#held.installers.add(to);
-    this.#held.usedMs = this.#clock.monotonicMs();
+    this.#held.usedMs = this.#options.clock.monotonicMs();
   }
 
   snapshotToSend(indexMin: LogIndex): SnapshotMetadata | undefined {
-    if (!this.#health.maySendSnapshot) return undefined;
+    if (!this.#options.health.maySendSnapshot) return undefined;
     const held = this.#held;
     if (held !== undefined && this.#isUsable(held, indexMin)) {
-      held.usedMs = this.#clock.monotonicMs();
+      held.usedMs = this.#options.clock.monotonicMs();
       return held.metadata;
     }
     // A member that accepts no snapshot, for example on a full disk, gains nothing from more log,
@@ -171,19 +171,34 @@ export class Peers implements PeersPort {
     // An export taken now would be too old.
     const { index: appliedIndex } = this.#stateMachine.applied;
     if (appliedIndex < indexMin) return undefined;
-    if (this.#preparedFrom === undefined && this.#clock.monotonicMs() >= this.#notBeforeMs) {
+    if (
+      this.#preparedFrom === undefined && this.#options.clock.monotonicMs() >= this.#notBeforeMs
+    ) {
       this.#preparedFrom = appliedIndex;
       const prepared = this.#prepare().finally(() => {
         this.#preparedFrom = undefined;
       });
-      runInBackground(prepared, this.#onFatal);
+      runInBackground(prepared, this.#options.onFatal);
     }
     return undefined;
   }
 
+  /** The log is the fallback whenever a snapshot cannot be made, or has been tried. */
+  prefersSnapshot(member: NodeId, index: LogIndex): boolean {
+    const { health, clock, stateMachine: { costs } } = this.#options;
+    const hasFailed = this.#isExportFailureReported &&
+      clock.monotonicMs() < this.#notBeforeMs + EXPORT_IDLE_MS_MAX;
+    if (costs === undefined || !health.maySendSnapshot || hasFailed) return false;
+    if (this.#offered.has(member) || index >= (this.#exportIndex ?? Infinity)) return false;
+    // After a restart the cost of old entries is unknown, but all of them cost more than a copy.
+    return costs.replayMs(index) > costs.copyMs || (index <= 1 && costs.copyMs >= LARGE_COPY_MS);
+  }
+
   /** Entries after this index must be retained; undefined if no member needs them. */
   get heldIndex(): LogIndex | undefined {
-    if (this.#health.mustRetainLog && this.#log.sizeBytes <= HELD_LOG_BYTES_MAX) return logIndex(0);
+    if (this.#options.health.mustRetainLog && this.#log.sizeBytes <= HELD_LOG_BYTES_MAX) {
+      return logIndex(0);
+    }
     const sizeBytesMax = this.#hasOutrunReceiver
       ? HELD_LOG_BYTES_AFTER_MISS_MAX
       : HELD_LOG_BYTES_MAX;
@@ -203,8 +218,8 @@ export class Peers implements PeersPort {
   }
 
   /** Deletes an idle export, and received snapshots that the applied index has passed. */
-  onTick(nowMs: number): void {
-    if (!this.#health.maySendSnapshot) this.#cancelAll();
+  onTick(nowMs: number, leader: { progress(): readonly MemberStatus[] }): void {
+    if (!this.#options.health.maySendSnapshot) this.#cancelAll();
     for (const [index, unused] of this.#received) {
       if (index <= this.#stateMachine.applied.index) this.#forget(index, unused);
     }
@@ -214,11 +229,10 @@ export class Peers implements PeersPort {
     }
     const held = this.#held;
     if (held === undefined || held.receivers.size > 0) return;
-    for (const member of held.installers) {
-      const match = this.#loop().activeMatchOf(member);
-      if (match === undefined) continue;
+    for (const { id, isActive, match } of leader.progress()) {
+      if (!isActive || !held.installers.has(id)) continue;
       if (match < this.#log.snapshotPoint.index) held.usedMs = nowMs;
-      else held.installers.delete(member);
+      else held.installers.delete(id);
     }
     if (nowMs - held.usedMs < EXPORT_IDLE_MS_MAX) return;
     this.#drop(held);
@@ -230,24 +244,13 @@ export class Peers implements PeersPort {
    * (quarantine, V2). A member that received all of it would adopt the bad data.
    */
   #cancelAll(): void {
-    for (const to of [...this.#held?.receivers ?? []]) this.#carrier.cancelSnapshot(to);
+    for (const to of [...this.#held?.receivers ?? []]) this.#options.carrier.cancelSnapshot(to);
   }
 
-  /**
-   * Decides on an offered snapshot. An accepted transfer takes ownership of any partial file.
-   *
-   * A sender whose snapshot is not needed has a wrong idea of this node's log, and would offer it
-   * forever. The offer also proves what an empty append after its last entry would, so the Raft core
-   * gets that append, and answers with this node's position.
-   */
-  acceptOffer({ from, to, term, snapshot }: SnapshotMessage): boolean {
-    if (snapshot.index > this.#stateMachine.applied.index) {
-      this.#partial = undefined;
-      return true;
-    }
-    const position = { prevIndex: snapshot.index, prevTerm: snapshot.term, commit: snapshot.index };
-    this.#loop().receive({ kind: "append", from, to, term, ...position, entries: [] });
-    return false;
+  acceptOffer(index: LogIndex): boolean {
+    if (index <= this.#stateMachine.applied.index) return false;
+    this.#partial = undefined;
+    return true;
   }
 
   /**
@@ -281,20 +284,17 @@ export class Peers implements PeersPort {
   maybeSendState(
     { from, to, term, indexMin }: SnapshotSendRequest,
   ): boolean {
-    if (!this.#health.maySendSnapshot) {
+    if (!this.#options.health.maySendSnapshot) {
       throw new OperatingError(
         "conflict",
         "Cannot send a snapshot: this node is quarantined, or its database may have diverged",
       );
     }
     const snapshot = this.snapshotToSend(indexMin);
-    const held = this.#held;
-    if (snapshot === undefined || held === undefined) return false;
+    if (snapshot === undefined) return false;
     // A second transfer would cancel the one in progress.
-    if (held.receivers.has(to)) return true;
-    held.receivers.add(to);
-    this.#carrier.sendSnapshot({ kind: "snapshot", from, to, term, snapshot }, held.file);
-    return true;
+    if (this.#held?.receivers.has(to) === true) return true;
+    return this.maybeSendSnapshot({ kind: "snapshot", from, to, term, snapshot });
   }
 
   /** The index of the newest complete, not yet staged snapshot past `index`. */
@@ -328,7 +328,7 @@ export class Peers implements PeersPort {
    * up. It must also postdate the last re-seed, because the replaced database may have been wrong.
    */
   #isUsable({ metadata }: HeldExport, indexMin: LogIndex): boolean {
-    return metadata.index >= Math.max(indexMin, this.#health.record.cleanIndex) &&
+    return metadata.index >= Math.max(indexMin, this.#options.health.record.cleanIndex) &&
       this.#log.firstIndex <= metadata.index + 1;
   }
 
@@ -347,20 +347,21 @@ export class Peers implements PeersPort {
         metadata: { index: logIndex(index), term, configuration },
         receivers: new Set(),
         installers: new Set(),
-        usedMs: this.#clock.monotonicMs(),
+        usedMs: this.#options.clock.monotonicMs(),
       };
       this.#isExportFailureReported = false;
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      if (!this.#isExportFailureReported) this.#onExportFailed?.(error.message);
+      if (!this.#isExportFailureReported) this.#options.onExportFailed(error.message);
       this.#isExportFailureReported = true;
       // There is no space for an export now.
-      this.#notBeforeMs = this.#clock.monotonicMs() + EXPORT_RETRY_MS;
+      this.#notBeforeMs = this.#options.clock.monotonicMs() + EXPORT_RETRY_MS;
     }
   }
 
   #drop(held: HeldExport): void {
     this.#held = undefined;
+    this.#offered.clear();
     this.#remove(held.file.path);
   }
 
@@ -370,6 +371,6 @@ export class Peers implements PeersPort {
   }
 
   #remove(path: string): void {
-    runInBackground(this.#stateMachine.dropExport(path), this.#onFatal);
+    runInBackground(this.#stateMachine.dropExport(path), this.#options.onFatal);
   }
 }

@@ -8,6 +8,7 @@ import { type LogIndex, logIndex, nodeId, term } from "../base/ids.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { votersOnly } from "../raft/membership/configuration.ts";
 import type { SnapshotMessage } from "../raft/message.ts";
+import type { MemberStatus } from "../raft/status.ts";
 import { EXPORT_IDLE_MS_MAX, EXPORT_RETRY_MS, HELD_LOG_BYTES_MAX, Peers } from "./peers.ts";
 import { ReplicaHealth } from "./integrity/replica_health.ts";
 import type { SnapshotPort, StateExport } from "./ports.ts";
@@ -16,7 +17,7 @@ import { ALONE, MemoryLog, settle } from "./testing/fakes.ts";
 const [SECOND, THIRD] = [nodeId(2), nodeId(3)];
 const FIRST = logIndex(1);
 
-const TAKEN = { outcome: "installed", wasAccepted: true } as const;
+const TAKEN = { wasAccepted: true } as const;
 
 interface Made {
   readonly peers: Peers;
@@ -24,7 +25,7 @@ interface Made {
   readonly clock: FakeClock;
   /** A trace of the exports that were made, sent and deleted. */
   readonly calls: string[];
-  readonly lost: number[];
+  readonly tick: () => void;
   /** The members' match indexes. A member without one is absent. */
   readonly matches: Map<number, LogIndex>;
   readonly disk: { isFull: boolean; index: number; applied: number };
@@ -35,7 +36,6 @@ function make(): Made {
   const log = new MemoryLog();
   const clock = new FakeClock();
   const calls: string[] = [];
-  const lost: number[] = [];
   const matches = new Map<number, LogIndex>();
   const disk = { isFull: false, index: 10, applied: 0 };
   const health = new ReplicaHealth();
@@ -44,6 +44,7 @@ function make(): Made {
       const chain = { entryChain: "", configuration: ALONE };
       return { index: logIndex(Math.max(disk.index, disk.applied)), term: term(1), ...chain };
     },
+    costs: { copyMs: 2_500, replayMs: (index) => (disk.index - index) * 1000 },
     stageFile: (path) => {
       calls.push(`stage ${path}`);
       const state = { index: logIndex(Number(path)), term: term(1), entryChain: "" };
@@ -64,6 +65,8 @@ function make(): Made {
   };
   const peers = new Peers({
     carrier: {
+      sendReport: () => {},
+      isConnected: () => true,
       send: () => undefined,
       sendSnapshot: ({ to }, { path }) => void calls.push(`send ${path} to ${to}`),
       cancelSnapshot: (to) => void calls.push(`cancel to ${to}`),
@@ -72,17 +75,15 @@ function make(): Made {
     log,
     clock,
     health,
-    loop: () => ({
-      activeMatchOf: (member) => matches.get(member),
-      reportSnapshot: ({ peer, outcome }) => void (outcome === "failed" && lost.push(peer)),
-      receive: (message) => void calls.push(JSON.stringify(message)),
-    }),
     onExportFailed: (reason) => void calls.push(`no copy: ${reason}`),
     onFatal: (error) => {
       throw error;
     },
   });
-  return { peers, log, clock, calls, lost, matches, disk, health };
+  const progress = (): MemberStatus[] =>
+    [...matches].map(([id, match]) => ({ id, match, isActive: true }) as MemberStatus);
+  const tick = (): void => peers.onTick(clock.monotonicMs(), { progress });
+  return { peers, log, clock, calls, tick, matches, disk, health };
 }
 
 function snapshot(to: typeof SECOND, index: number): SnapshotMessage {
@@ -92,24 +93,24 @@ function snapshot(to: typeof SECOND, index: number): SnapshotMessage {
 }
 
 Deno.test("Peers makes one export for all receivers, and deletes it after an idle period (N3)", async () => {
-  const { peers, clock, calls } = make();
+  const { peers, clock, calls, tick } = make();
   strictEqual(peers.snapshotToSend(FIRST), undefined);
   strictEqual(peers.snapshotToSend(FIRST), undefined, "while it is made");
   await settle();
   strictEqual(peers.snapshotToSend(FIRST)?.index, 10);
-  peers.send(snapshot(SECOND, 10));
-  peers.send(snapshot(THIRD, 10));
+  peers.maybeSendSnapshot(snapshot(SECOND, 10));
+  peers.maybeSendSnapshot(snapshot(THIRD, 10));
   strictEqual(peers.heldIndex, 10);
   clock.advance(10 * EXPORT_IDLE_MS_MAX);
-  peers.onTick(clock.monotonicMs());
+  tick();
   strictEqual(peers.heldIndex, 10, "while it is sent");
   peers.endSnapshot(SECOND, TAKEN);
   peers.endSnapshot(THIRD, TAKEN);
   clock.advance(EXPORT_IDLE_MS_MAX - 1);
-  peers.onTick(clock.monotonicMs());
+  tick();
   strictEqual(peers.heldIndex, 10);
   clock.advance(1);
-  peers.onTick(clock.monotonicMs());
+  tick();
   strictEqual(peers.heldIndex, undefined);
   deepStrictEqual(calls, [
     "make copy-10",
@@ -131,15 +132,15 @@ Deno.test("Peers retains the log from the start of an export, so that the export
 });
 
 Deno.test("Peers retains export and log until the receiver has caught up, however slow its install (N3)", async () => {
-  const { peers, log, clock, matches } = make();
+  const { peers, log, clock, matches, tick } = make();
   peers.snapshotToSend(FIRST);
   await settle();
-  peers.send(snapshot(SECOND, 10));
+  peers.maybeSendSnapshot(snapshot(SECOND, 10));
   peers.endSnapshot(SECOND, TAKEN);
   log.snapshotPoint = { ...log.snapshotPoint, index: logIndex(30) };
   const wait = (): void => {
     clock.advance(EXPORT_IDLE_MS_MAX);
-    peers.onTick(clock.monotonicMs());
+    tick();
   };
   for (const match of [0, 10, 29]) {
     matches.set(SECOND, logIndex(match));
@@ -152,13 +153,13 @@ Deno.test("Peers retains export and log until the receiver has caught up, howeve
 });
 
 Deno.test("Peers retains no export for a receiver that has disconnected (N3)", async () => {
-  const { peers, clock } = make();
+  const { peers, clock, tick } = make();
   peers.snapshotToSend(FIRST);
   await settle();
-  peers.send(snapshot(SECOND, 10));
+  peers.maybeSendSnapshot(snapshot(SECOND, 10));
   peers.endSnapshot(SECOND, TAKEN);
   clock.advance(EXPORT_IDLE_MS_MAX);
-  peers.onTick(clock.monotonicMs());
+  tick();
   strictEqual(peers.heldIndex, undefined);
 });
 
@@ -178,12 +179,12 @@ Deno.test("Peers offers no export that is too old, or that the log does not cont
 });
 
 Deno.test("Peers limits the retained log; after outrunning a receiver it retains more, then throttles writes (N3)", async () => {
-  const { peers, log, clock, disk } = make();
+  const { peers, log, clock, disk, tick } = make();
   peers.snapshotToSend(FIRST);
   await settle();
   log.sizeBytes = HELD_LOG_BYTES_MAX;
   strictEqual(peers.heldIndex, 10);
-  peers.send(snapshot(SECOND, 10));
+  peers.maybeSendSnapshot(snapshot(SECOND, 10));
   peers.endSnapshot(SECOND, TAKEN);
   log.sizeBytes += 1;
   deepStrictEqual([peers.heldIndex, peers.slowsWrites], [undefined, false]);
@@ -200,7 +201,7 @@ Deno.test("Peers limits the retained log; after outrunning a receiver it retains
   deepStrictEqual([peers.heldIndex, peers.slowsWrites], [undefined, false], "disks are finite");
   log.sizeBytes = 0;
   clock.advance(EXPORT_IDLE_MS_MAX);
-  peers.onTick(clock.monotonicMs());
+  tick();
   peers.snapshotToSend(FIRST);
   await settle();
   log.sizeBytes = HELD_LOG_BYTES_MAX + 1;
@@ -211,8 +212,8 @@ Deno.test("Peers does not throttle writes for a member that accepts no snapshot,
   const { peers, log, disk } = make();
   peers.snapshotToSend(FIRST);
   await settle();
-  peers.send(snapshot(SECOND, 10));
-  peers.endSnapshot(SECOND, { outcome: "failed", wasAccepted: false });
+  peers.maybeSendSnapshot(snapshot(SECOND, 10));
+  peers.endSnapshot(SECOND, { wasAccepted: false });
   log.firstIndex = logIndex(25);
   disk.index = 40;
   peers.snapshotToSend(FIRST);
@@ -239,17 +240,16 @@ Deno.test("Peers retries an export after a full disk, and reports the failure on
   deepStrictEqual(calls, ["no copy: full", "make copy-10"]);
 });
 
-Deno.test("Peers.send() reports a snapshot as lost if its export was deleted", async () => {
-  const { peers, lost, calls } = make();
+Deno.test("Peers.maybeSendSnapshot() reports a snapshot as lost if its export was deleted", async () => {
+  const { peers, calls } = make();
   peers.snapshotToSend(FIRST);
   await settle();
-  peers.send(snapshot(SECOND, 9));
-  await settle();
-  deepStrictEqual([lost, calls], [[2], ["make copy-10"]]);
+  strictEqual(peers.maybeSendSnapshot(snapshot(SECOND, 9)), false);
+  deepStrictEqual(calls, ["make copy-10"]);
 });
 
 Deno.test("Peers keeps a snapshot that waits to be staged when a newer one arrives (S2)", async () => {
-  const { peers, calls, disk, clock } = make();
+  const { peers, calls, disk, tick } = make();
   for (const index of [20, 30]) peers.onReceived(logIndex(index), String(index));
   strictEqual((await peers.stage(snapshot(SECOND, 20).snapshot)).index, 20);
   strictEqual((await peers.stage(snapshot(SECOND, 30).snapshot)).index, 30);
@@ -257,26 +257,21 @@ Deno.test("Peers keeps a snapshot that waits to be staged when a newer one arriv
   for (const index of [40, 50, 60, 70]) peers.onReceived(logIndex(index), String(index));
   deepStrictEqual(calls.slice(2), ["drop 40"], "but not all that ever came");
   disk.applied = 60;
-  peers.onTick(clock.monotonicMs());
+  tick();
   deepStrictEqual(calls.slice(3), ["drop 50", "drop 60"], "nor what came too late");
 });
 
-Deno.test("Peers declines a snapshot that is not needed, and has the Raft core answer with its position", () => {
-  const { peers, calls, disk } = make();
+Deno.test("Peers declines a snapshot that is not needed", () => {
+  const { peers, disk } = make();
   disk.applied = 20;
-  strictEqual(peers.acceptOffer(snapshot(SECOND, 20)), false);
-  const position = { prevIndex: 20, prevTerm: 1, commit: 20, entries: [] };
-  deepStrictEqual(calls.map((call) => JSON.parse(call)), [
-    { kind: "append", from: 1, to: 2, term: 1, ...position },
-  ]);
+  strictEqual(peers.acceptOffer(logIndex(20)), false);
 });
 
 Deno.test("Peers keeps a partial snapshot for the next transfer, until the log has caught up (N3)", () => {
-  const { peers, calls, disk, clock } = make();
-  const tick = (): void => peers.onTick(clock.monotonicMs());
+  const { peers, calls, disk, tick } = make();
   peers.onInterrupted(logIndex(20), "part-20");
   tick();
-  ok(peers.acceptOffer(snapshot(SECOND, 20)));
+  ok(peers.acceptOffer(logIndex(20)));
   disk.applied = 20;
   tick();
   deepStrictEqual(calls, [], "a transfer writes to it");
@@ -321,14 +316,14 @@ Deno.test("Peers sends no snapshot of a suspect database, not even an earlier ex
 });
 
 Deno.test("Peers cancels transfers when the database is found to have diverged (V2)", async () => {
-  const { peers, calls, health, clock } = make();
+  const { peers, calls, health, tick } = make();
   peers.snapshotToSend(FIRST);
   await settle();
-  for (const to of [SECOND, THIRD]) peers.send(snapshot(to, 10));
+  for (const to of [SECOND, THIRD]) peers.maybeSendSnapshot(snapshot(to, 10));
   peers.endSnapshot(THIRD, TAKEN);
-  peers.onTick(clock.monotonicMs());
+  tick();
   health.setRecord({ cleanIndex: 0, quarantine: { index: 1, verdictIndex: 2 } });
-  peers.onTick(clock.monotonicMs());
+  tick();
   deepStrictEqual(calls.slice(1), ["send copy-10 to 2", "send copy-10 to 3", "cancel to 2"]);
 });
 
@@ -351,4 +346,22 @@ Deno.test("Peers returns the newest received snapshot past an index, until it is
   strictEqual((await peers.stageReceived(logIndex(30)))?.index, 30);
   strictEqual(await peers.stageReceived(logIndex(30)), undefined);
   strictEqual(peers.receivedState(logIndex(10)), 20);
+});
+
+Deno.test("Peers prefers a snapshot to costly entries, unless it cannot be made or has been tried", async () => {
+  const { peers, clock, disk } = make();
+  const prefers = (index: number) => peers.prefersSnapshot(SECOND, logIndex(index));
+  deepStrictEqual([7, 8].map(prefers), [true, false]);
+  disk.isFull = true;
+  peers.snapshotToSend(FIRST);
+  await settle();
+  ok(!prefers(7));
+  disk.isFull = false;
+  clock.advance(2 * EXPORT_IDLE_MS_MAX);
+  ok(prefers(7));
+  peers.snapshotToSend(FIRST);
+  await settle();
+  peers.maybeSendSnapshot(snapshot(SECOND, 10));
+  ok(!prefers(7));
+  ok(peers.prefersSnapshot(THIRD, logIndex(7)));
 });

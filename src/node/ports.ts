@@ -5,7 +5,9 @@
  */
 import type { ErrorCode, OperatingError } from "../base/errors.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
-import type { Message } from "../raft/message.ts";
+import type { RowCursor } from "../command/check_plan.ts";
+import type { Message, SnapshotMessage } from "../raft/message.ts";
+import type { MemberStatus } from "../raft/status.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
 import type { SyncOptions } from "../os/files/file_system.ts";
 import type {
@@ -13,11 +15,13 @@ import type {
   BackupRequest,
   ChangesRequest,
   DatabaseResponse,
+  LargeBody,
   QueryRequest,
   RequestBody,
   ResultFormat,
 } from "../command/request.ts";
 import type { Message as StreamMessage } from "../command/subscription.ts";
+import type { StepOutcome, TransactionStep } from "./transaction/step.ts";
 
 /** A log entry with its payload. */
 export interface LogEntry {
@@ -73,18 +77,16 @@ export interface LogPort {
   /**
    * Writes to the page cache; the data is durable only after `sync`. First discards existing
    * entries from `entries[0].index` on (Raft figure 2, AppendEntries step 3). Never called while a
-   * `sync` is in flight (no writes during fsync, D6).
+   * `sync` is in flight (no writes during fsync, D6). No entry is visible before the promise
+   * resolves, and nothing else may be written meanwhile.
    * @throws {OperatingError} `disk_full`; nothing was written.
    */
-  append(options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState }): void;
-  /**
-   * Like `append`, for a batch with an entry of LARGE_ENTRY_BYTES or more. Writes in pieces and
-   * yields between them. No entry is visible before the promise resolves, and nothing else may be
-   * written meanwhile. If this method is absent, `append` is used.
-   */
-  appendLarge?(
-    options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState },
+  append(
+    batch: { readonly entries: readonly LogEntry[]; readonly hardState: HardState },
+    options?: SyncOptions,
   ): Promise<void>;
+  /** Whether a write or a sync is waiting for the disk. */
+  readonly isBusy: boolean;
   /**
    * Makes all appended data durable.
    * @throws {FatalError} if the fsync fails; the node must stop.
@@ -121,8 +123,7 @@ export interface LogPort {
 export interface PeersPort {
   /**
    * Queues a message for `message.to`. Delivery is not guaranteed, and order is kept only within
-   * each stream (control and bulk streams, N1). A snapshot message also sends the snapshot's
-   * content.
+   * each stream (control and bulk streams, N1).
    */
   send(message: Message): void;
   /**
@@ -130,6 +131,8 @@ export interface PeersPort {
    * creating one and returns undefined; the Raft core asks again later.
    */
   snapshotToSend(indexMin: LogIndex): SnapshotMetadata | undefined;
+  /** Whether a snapshot would be quicker for a member than the entries after `index`. */
+  prefersSnapshot?(member: NodeId, index: LogIndex): boolean;
   /**
    * Prepares a received snapshot as a new generation: complete, verified and fsynced (atomic
    * snapshot install, S2). Nothing is applied meanwhile. The live database is unchanged until
@@ -143,6 +146,38 @@ export interface PeersPort {
   readonly heldIndex?: LogIndex | undefined;
   /** Whether writes must be throttled so that a snapshot's receiver can catch up (N3). */
   readonly slowsWrites?: boolean;
+  /**
+   * Sends the message with the snapshot's content.
+   * @returns false if the export was deleted after the Raft core chose it.
+   */
+  maybeSendSnapshot(message: SnapshotMessage): boolean;
+  /** The transfer to `to` has ended, successfully or not. */
+  endSnapshot(to: NodeId, offer: { readonly wasAccepted: boolean }): void;
+  /** Decides on an offered snapshot. An accepted transfer takes ownership of any partial file. */
+  acceptOffer(index: LogIndex): boolean;
+  onTick(nowMs: number, leader: { progress(): readonly MemberStatus[] }): void;
+  /** Sends a report on the control stream. It is dropped if the member is not connected. */
+  sendReport(to: NodeId, report: ProgressReport): void;
+  isConnected(member: NodeId): boolean;
+}
+
+/** How a node advances. Members exchange this several times a second (impaired nodes, E7). */
+export interface ProgressReport {
+  /** The sender's monotonic clock; 0 while it sends a snapshot, which delays its other packets. */
+  readonly sentMs: number;
+  /** Its wall clock, for the replicated time (T1). */
+  readonly wallMs: number;
+  /** Its longer recent waits for the log's disk and for the database's. */
+  readonly logWaitMs: number;
+  readonly databaseWaitMs: number;
+  /** Its applied index, or one less while a long write runs: it has not met that commit yet. */
+  readonly passedIndex: number;
+  /** Whether it would be a good leader. */
+  readonly isFit: boolean;
+  /** What it sees of the link from the receiver; see impairment/link_meter.ts. */
+  readonly isLinkStalled: boolean;
+  readonly isLinkLossy: boolean;
+  readonly transitMsMin?: number | undefined;
 }
 
 /** The history (history/history_service.ts), which needs applied entries until it has stored them. */
@@ -179,41 +214,6 @@ export interface AppliedState {
  */
 export type WrittenTables = readonly string[] | "schema";
 
-/** Statements of an interactive transaction (F2), to run on the writer without a commit. */
-export interface TransactionStep {
-  /** Identifies the transaction; above 0. */
-  readonly id: number;
-  /** Whether the transaction begins, or begins again, with this step. */
-  readonly isFirst: boolean;
-  /** An execute command with the options of the transaction's future entry, and the statements. */
-  readonly payload: Uint8Array;
-  /** `FORMAT.description` applies to the last statement only. */
-  readonly format: ResultFormat;
-  /** Whether queries become part of the entry too. */
-  readonly keepsReads: boolean;
-}
-
-export type StepOutcome =
-  | {
-    readonly kind: "ran";
-    /** One JSON result for each statement. */
-    readonly results: readonly string[];
-    /** The connection's new state as a result (command/connection_state.ts), if it has changed. */
-    readonly connection: string | undefined;
-    /** Whether the last statement must be part of the entry. */
-    readonly isKept: boolean;
-    /** The last entry that changed the database before the transaction. */
-    readonly lastWriteIndex: number;
-    /** Set if a statement has ended the transaction. The writer has then rolled it back. */
-    readonly end: { readonly hasWritten: boolean; readonly digest: string } | undefined;
-  }
-  /** The writer has rolled the transaction back for other work, so it must begin again. */
-  | { readonly kind: "suspended" }
-  /** The command's precondition does not hold. */
-  | { readonly kind: "changed" }
-  /** The transaction was rolled back and cannot go on. */
-  | { readonly kind: "ended"; readonly reason: string; readonly isDiskFull: boolean };
-
 /** A query in a read transaction. With `isUnified`, it may turn out to be a write. */
 export interface SnapshotQuery {
   readonly body: RequestBody;
@@ -221,14 +221,10 @@ export interface SnapshotQuery {
   readonly isUnified: boolean;
 }
 
-export type SnapshotAnswer =
-  | { readonly kind: "answer"; readonly results: string; readonly index: number }
-  | { readonly kind: "write" };
-
 /** The database as it was at the first query. Runs one query at a time. */
 export interface ReadSnapshot {
   /** @throws {OperatingError} `conflict` if the snapshot had to be ended; `too_large`. */
-  query(query: SnapshotQuery): Promise<SnapshotAnswer>;
+  query(query: SnapshotQuery): Promise<QueryOutcome>;
   /** Also stops the running query. Idempotent. */
   close(): void;
 }
@@ -323,6 +319,8 @@ export interface ApplyOutcome {
    * accepting writes.
    */
   readonly mustDrain?: boolean;
+  /** The writer's time for the batch, in whole milliseconds. */
+  readonly costMs?: number;
 }
 
 /** The SQLite extensions that are available to statements. */
@@ -371,7 +369,7 @@ export interface CrashRecordsPort {
   poisonState(index: LogIndex): PoisonState | undefined;
   /** Whether the operator has ordered the abort of this poison entry. */
   isAbortForced(index: LogIndex): boolean;
-  onLeading(term: Term): void;
+  onLeading(term: Term): Promise<void>;
   /** Logs why the entry is not aborted. */
   onUndecided(index: LogIndex, reason: string): void;
   /** Drops the record of a poison entry that is no longer in the log. */
@@ -381,12 +379,19 @@ export interface CrashRecordsPort {
 /** The state machine: the replicated SQLite database, behind its writer and reader threads. */
 export type StateMachinePort = ApplyPort & QueryPort & SnapshotPort & IntegrityPort;
 
+/** `waiting`: the writer has had work, but has neither advanced nor used the processor. */
+export type WriterActivity = "idle" | "working" | "waiting";
+
 /** Applies committed entries to the database. */
 export interface ApplyPort {
   readonly applied: AppliedState;
   readonly extensions: UsedExtensions;
   /** False while the database's file system is low on free space (error classes, A3). */
   readonly hasFreeSpace: boolean;
+  /** What the writer has done since the last call. Called at every tick. */
+  pollWriter(): WriterActivity;
+  /** Whether a copy of the database, as for a snapshot or a backup, competes for the disk. */
+  readonly isCopying: boolean;
   /** Records which entries have crashed this node. */
   readonly crashes: CrashRecordsPort;
   /**
@@ -430,6 +435,10 @@ export interface QueryPort {
   ): Promise<ShortReadOutcome> | undefined;
   /** Cancels a running or queued read. An unknown id is ignored: the read may have finished. */
   cancelQuery(id: number): void;
+  /** Fails the reads that may be waiting for a stalled disk, where no interrupt reaches them. */
+  failQueries(error: OperatingError): void;
+  /** Sets the time that queries see; undefined for this node's clock. Called at every tick. */
+  setQueryTimeMs(timeMs: number | undefined): void;
   /** Continues an interactive transaction (state_machine/writer/open_transaction.ts). */
   runStep(step: TransactionStep): Promise<StepOutcome>;
   /** Rolls back an interactive transaction, and stops its running step. */
@@ -446,12 +455,7 @@ export interface QueryPort {
    * @returns undefined if it has no statements.
    * @throws {OperatingError} on a parse error.
    */
-  encodeExecute(options: {
-    readonly body: RequestBody;
-    readonly transaction: boolean;
-    readonly rows: boolean;
-    readonly timeoutMs: number;
-  }): Promise<Uint8Array | undefined>;
+  encodeExecute(options: LargeBody): Promise<Uint8Array | undefined>;
   /**
    * Makes a consistent backup of the user data, as of this call or later.
    * @throws {OperatingError} `disk_full`, `overloaded`, `bad_request`.
@@ -461,8 +465,17 @@ export interface QueryPort {
   stats(): Promise<StateMachineStats>;
 }
 
+/** Estimates of the two ways to bring a database up to date. */
+export interface CatchUpCosts {
+  /** Applying the entries after `index` again. Those before this process started count as free. */
+  replayMs(index: number): number;
+  /** Copying and checking the database. */
+  readonly copyMs: number;
+}
+
 /** Manages the database's files: creates, exports and installs snapshots. */
 export interface SnapshotPort {
+  readonly costs?: CatchUpCosts;
   readonly applied: AppliedState;
   /**
    * The database survives a power failure up to here without the log (durable applied index, D3).
@@ -502,6 +515,8 @@ export interface IntegrityPort {
    * Absent with a system SQLite, which cannot compute digests.
    */
   comparison?(index: LogIndex): Promise<StateDigest | undefined>;
+  /** The tables that may have been written since the last call. */
+  takeWritten?(): WrittenTables;
   /**
    * Slowly rereads the database file on disk (in RAM mode, the durable copy) to find corruption.
    * Resolves to undefined if the file was replaced meanwhile. Wrong but well-formed rows are found
@@ -544,6 +559,8 @@ export interface StateScan {
   readonly damage: string | undefined;
   /** False if the scan stopped early, as it may when it blocks writes. */
   readonly isComplete: boolean;
+  /** Pauses that it has skipped so as not to hold the WAL. They must precede the next scan. */
+  readonly owedMs?: number;
 }
 
 /** The digest of a replica, for the consistency check (V1). */
@@ -551,8 +568,11 @@ export interface StateDigest {
   readonly index: LogIndex;
   /** Covers the results of all entries (hash chains, S3). */
   readonly resultChain: string;
-  /** Covers the whole content of the database. */
+  /** Covers the content of the database, or the range that the entry names. */
   readonly content: string;
+  /** Of this node's own digest of a range: where the next begins, if any, and what it cost. */
+  readonly next?: RowCursor | undefined;
+  readonly cpuMs?: number;
 }
 
 /** The pages of the database, including those that are only in the WAL so far. */

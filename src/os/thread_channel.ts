@@ -69,11 +69,6 @@ export class ThreadChannel<Remote extends Methods<Remote>, Local extends Methods
     end.onmessage = ({ data }) => this.#receive(data);
   }
 
-  /** The number of calls that wait for their result. */
-  get pendingCount(): number {
-    return this.#callers.size;
-  }
-
   call<Name extends keyof Remote & string>(
     name: Name,
     argument: ArgumentOf<Remote[Name]>,

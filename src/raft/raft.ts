@@ -32,7 +32,7 @@ import { step, type StepOutcome, stepUnchecked } from "./step.ts";
 import { handleAppendAcknowledgement, handleApplied } from "./log/storage_acks.ts";
 import { tick } from "./election/tick.ts";
 import type { TraceSink } from "./trace.ts";
-import { transferLeadership, type TransferOutcome } from "./election/transfer.ts";
+import { stepDown, transferLeadership, type TransferOutcome } from "./election/transfer.ts";
 import {
   type ConfState,
   type HardState,
@@ -141,7 +141,7 @@ export class Raft {
     campaign(this.#state, "election");
   }
 
-  /** Sets whether this node delays campaigning so that others lead if they can (quarantine, V2). */
+  /** Sets whether this node delays campaigning so that others lead if they can (V2, E7). */
   setAvoidsLeadership(options: { readonly avoidsLeadership: boolean }): void {
     this.#state.avoidsLeadership = options.avoidsLeadership;
   }
@@ -182,6 +182,11 @@ export class Raft {
    */
   transferLeadership(to: NodeId): TransferOutcome {
     return transferLeadership(this.#state, to);
+  }
+
+  /** Stops leading at once, and has `successor` campaign (impaired nodes, E7). */
+  stepDown(successor: NodeId): void {
+    stepDown(this.#state, successor);
   }
 
   /**

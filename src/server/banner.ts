@@ -4,11 +4,11 @@ import { CERTIFICATE_FILES, isFromCertificateFolder } from "../config/certificat
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import { nodeIdentity, type RunningNode } from "./node_start.ts";
+import type { RunningNode } from "./node_start.ts";
 
 /** For people. */
 export function banner(config: Config, { data: { stateMachine }, cluster }: RunningNode): string {
-  const { apiUrl } = nodeIdentity(config);
+  const { apiUrl } = cluster.parts.port.identity;
   const ca = isFromCertificateFolder(config.http.tls?.certificatePath, config)
     ? ` --cacert ${shellWord(`${config.certificateFolder}/${CERTIFICATE_FILES.ca}`)}`
     : "";
@@ -35,9 +35,9 @@ export function banner(config: Config, { data: { stateMachine }, cluster }: Runn
 }
 
 /** For `--log-format json`: one log line, whatever the log level. */
-export function readyLine(config: Config, { cluster }: RunningNode, logger: Logger): string {
+export function readyLine({ cluster }: RunningNode, logger: Logger): string {
   return logger.formatLine("INFO", `Dust ${DUST_VERSION} is ready`, {
-    url: nodeIdentity(config).apiUrl,
+    url: cluster.parts.port.identity.apiUrl,
     members: cluster.view.members.length,
     leader: cluster.view.leader?.name ?? "",
   });

@@ -1,55 +1,53 @@
 /**
- * Wires an open node to the components that make it part of a cluster: peers, membership,
- * dead-leader detection, request forwarding, integrity checks and operator warnings.
+ * Builds a node on an open data directory, with the components that make it part of a cluster. Each
+ * is built from those before it. Events flow the other way, to `observers`, once the node starts.
  */
-import { formatDuration } from "../base/duration.ts";
 import { notLeader, OperatingError } from "../base/errors.ts";
 import { type LogIndex, type NodeId, nodeId } from "../base/ids.ts";
-import { CRASH_REASON } from "../command/command.ts";
-import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import { FEATURE_LEVEL_FIRST } from "../command/feature_level.ts";
-import { decodeGenesis } from "../command/genesis.ts";
-import { isSameIdentity, type MemberRow } from "../command/member_table.ts";
+import { isSameIdentity } from "../command/member_table.ts";
 import type { DatabaseResponse } from "../command/request.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
+import type { HistoryService } from "../history/history_service.ts";
 import { ChangeRetention } from "../node/apply/change_retention.ts";
+import type { Quarantine } from "../node/integrity/quarantine.ts";
+import { Compaction, type CompactionPolicy } from "../node/log/compaction.ts";
 import { ClusterView, type ClusterViewOptions } from "../node/membership/cluster_view.ts";
-import type { Database } from "../node/database.ts";
-import { TICK_MS } from "../node/event_loop.ts";
-import { CommitStall } from "../node/status/commit_stall.ts";
-import { FullDisk } from "../node/status/full_disk.ts";
+import type { OpenedNode } from "../node/database.ts";
+import { Decisions } from "../node/runaway/decisions.ts";
+import { CatchUpProgress } from "../node/status/catch_up_progress.ts";
+import type { CommitStall } from "../node/status/commit_stall.ts";
 import { LoadProgress } from "../node/load/load_progress.ts";
-import type { Loads } from "../node/load/loads.ts";
+import type { MemberHealth, Traffic } from "../node/status/member_health.ts";
+import { NodeReport } from "../node/status/node_report.ts";
+import { StreamStatus } from "../node/status/stream_status.ts";
+import { LocalDatabase } from "../subscriptions/local_database.ts";
+import type { SubscribedNode } from "../subscriptions/subscriptions.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
+import { memberHealth } from "./member_health.ts";
+import { makeAlarms, makeCommitStall, makeLongWrites } from "./operator_log.ts";
+import type { ProcessParts } from "./process_parts.ts";
 import { makeLoads } from "./services/loads.ts";
 import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding/forwarding.ts";
-import { LeaderChanges } from "../node/status/leader_changes.ts";
-import { LeaderlessAlarm } from "../node/status/leaderless_alarm.ts";
-import { LongWrites } from "../node/status/long_writes.ts";
-import { MemberAlarm, type MemberReachability } from "../node/status/member_alarm.ts";
+import type { LongWrites } from "../node/status/long_writes.ts";
 import { LeaderWatch } from "../node/membership/leader_watch.ts";
 import { LogScrubber } from "../node/integrity/log_scrubber.ts";
 import { Membership } from "../node/membership/membership.ts";
-import { FORWARD_TIMEOUT_MS_DEFAULT } from "../node/limits.ts";
-import { Node, type NodeObserver, type NodeOptions } from "../node/node.ts";
+import { FORWARD_TIMEOUT_MS_DEFAULT, TICK_MS } from "../node/limits.ts";
+import { Node, type NodeObserver } from "../node/node.ts";
 import { ExtensionCompaction } from "../node/apply/extension_compaction.ts";
 import { Peers } from "../node/peers.ts";
-import type { HistoryPort } from "../node/ports.ts";
 import { PoisonCompaction } from "../node/runaway/poison_compaction.ts";
 import { StateScrubber } from "../node/integrity/state_scrubber.ts";
-import { TimeAlarm } from "../node/status/time_alarm.ts";
 import { ReplicaHealth } from "../node/integrity/replica_health.ts";
 import { CdcActivation } from "../node/apply/cdc_activation.ts";
-import type { Clock } from "../os/clock.ts";
-import type { Entropy } from "../os/entropy.ts";
 import { productionConfig } from "../raft/config.ts";
 import { removeOldExtensions } from "../state_machine/extensions/extensions.ts";
-import type { OpenedData } from "./data_directory/data_directory.ts";
+import type { OpenedData } from "../data_directory/data_directory.ts";
 import { joinRequest } from "./bootstrap/join.ts";
 import type { PeerPort } from "./peer_port.ts";
 import { ReplicaIntegrity } from "./services/replica_integrity.ts";
-import type { Logger } from "../telemetry/logger.ts";
-import { isFingerprintRefusal } from "../transport/fingerprint.ts";
 
 const IDENTIFY = { kind: "identify" } as const;
 
@@ -59,254 +57,254 @@ const ANNOUNCE_TIMEOUT_MS = 5_000;
 /** Timeout for asking a member about the status of a log entry. */
 const STATUS_TIMEOUT_MS = 2_000;
 
-const NO_LEADER =
-  "No leader, so writes are unavailable: a majority of the voters must be up and connected; if they are " +
-  "permanently lost, run dust recover";
+/** Log entries kept after a snapshot, as a multiple of `--raft-snap` (1.25, as in rqlite). */
+const TRAILING_FACTOR = 1.25;
 
-const BUILD_REFUSED =
-  "No leader, because this node and other members refuse each other's builds; no data is lost: start this node with " +
-  "the build that the others run, or a later release";
-
-const NOT_CONTACTED =
-  "No leader has contacted this node, although it can reach all other members: check that its advertised address is " +
-  "reachable and matches its certificate, and see the other members' logs";
-
-export interface ClusterNodeOptions {
-  readonly config: Config;
+export interface ClusterNodeOptions extends ProcessParts {
   readonly data: OpenedData;
   readonly port: PeerPort;
-  readonly database: Database;
-  readonly clock: Clock;
-  readonly entropy: Entropy;
-  readonly trailingEntries: number;
-  readonly history: HistoryPort | undefined;
+  readonly traffic: () => Traffic;
+  /** The status of automatic backups, once they run. */
+  readonly backupStatus: () => StatusTree | undefined;
   /** See `ClusterViewOptions`. */
   readonly votersMin: number;
   /** Called when this node is removed from the cluster. */
   readonly onRemoved: () => void;
   /** Whether `onRemoved` was called. */
   readonly isRemoved: () => boolean;
-  /** Called when the replicated time is `aheadMs` ahead of the voters' clocks. */
-  readonly onTimeAhead: (aheadMs: number) => void;
-  readonly logger: Logger;
   readonly onFatal: (error: unknown) => void;
+}
+
+/** What the components choose from. The options of each name the parts that it uses. */
+interface Parts
+  extends
+    ClusterNodeOptions,
+    Omit<Node, "start" | "stop">,
+    Pick<OpenedData, "log" | "stateMachine"> {
+  readonly health: ReplicaHealth;
+  readonly isTrusted: () => boolean;
+  readonly peers: Peers;
+  readonly history: HistoryService | undefined;
+}
+
+/** @returns a node that has not started. */
+export async function openClusterNode(options: ClusterNodeOptions): Promise<ClusterNode> {
+  const { config: { raft }, data, port, logger } = options;
+  const { log, stateMachine } = data;
+  const health = new ReplicaHealth(data.health.record);
+  const storage = { ...options, log, stateMachine, health, isTrusted: () => !health.isQuarantined };
+  const peers = new Peers({
+    ...storage,
+    carrier: port,
+    onExportFailed: (reason) =>
+      logger.warn("Cannot create a snapshot for members that need one", { reason }),
+  });
+  const electionTicks = Math.ceil(raft.electionTimeoutMs / TICK_MS);
+  const node = new Node({
+    ...storage,
+    peers,
+    config: productionConfig(nodeId(log.identity.nodeId), electionTicks),
+    clusterId: log.identity.clusterId,
+    applyTimeoutMs: raft.applyTimeoutMs,
+    maxWriteMs: raft.maxWriteMs,
+  });
+  const history = await options.openHistory?.({ ...node, data, port });
+  const cluster = new ClusterNode(node, { ...storage, ...node, peers, history });
+  // Reports fall back on these stats while the writer is busy, which it is not yet.
+  await cluster.report.stats();
+  return cluster;
 }
 
 export class ClusterNode {
   readonly node: Node;
-  readonly peers: Peers;
+  readonly parts: Pick<
+    Parts,
+    "port" | "peers" | "log" | "stateMachine" | "database" | "history" | "isTrusted"
+  >;
+  readonly compaction: Compaction;
+  readonly longWrites: LongWrites;
+  readonly decisions: Decisions;
   readonly membership: Membership;
   readonly leaderWatch: LeaderWatch;
-  readonly forwarding: Forwarding;
   readonly view: ClusterView;
   readonly replicas: ReplicaIntegrity;
+  readonly loadProgress = new LoadProgress();
   readonly scrubber: LogScrubber;
   readonly stateScrubber: StateScrubber;
-  readonly longWrites: LongWrites;
   readonly commitStall: CommitStall;
-  readonly loads: Loads;
-  readonly loadProgress = new LoadProgress();
-  readonly database: Database;
-  readonly port: PeerPort;
-  /** The cluster's encoded initial state, which is sent to joining nodes. */
-  readonly genesis: Uint8Array;
-  /** The cluster's initial members. */
-  readonly founders: readonly MemberRow[];
+  readonly catchUp: CatchUpProgress;
+  readonly streams: StreamStatus;
+  readonly report: NodeReport;
+  /** What requests and subscribers use. */
+  readonly opened: OpenedNode;
+  readonly subscribed: SubscribedNode;
+  readonly observers: readonly NodeObserver[];
+  readonly #parts: Parts;
 
-  constructor(options: ClusterNodeOptions) {
-    const { data, port, clock, entropy, onFatal } = options;
-    this.port = port;
-    this.database = options.database;
-    this.genesis = data.stateMachine.genesis;
-    this.founders = decodeGenesis(this.genesis)?.members.members ?? [];
-    const health = new ReplicaHealth(data.health.record);
-    this.peers = new Peers({
-      health,
-      carrier: port,
-      stateMachine: data.stateMachine,
-      log: data.log,
-      clock,
-      loop: () => this.node.loop,
-      onExportFailed: (reason) =>
-        options.logger.warn("Cannot create a snapshot for members that need one", { reason }),
-      onFatal,
+  constructor(node: Node, parts: Parts) {
+    const { config, port, log, stateMachine, history } = parts;
+    this.node = node;
+    this.parts = this.#parts = parts;
+    const policy = compactionPolicy(config);
+    this.compaction = new Compaction({ ...parts, policy });
+    const dropLog = (): Promise<void> => {
+      log.cut();
+      return this.compaction.dropApplied();
+    };
+
+    const calls = leaderCalls(port);
+    const forwarding = new Forwarding({ ...parts, calls, bootNonce: port.identity.bootNonce });
+    this.longWrites = makeLongWrites(parts);
+    this.decisions = makeDecisions(parts, forwarding, this.longWrites);
+    this.membership = makeMembership(parts);
+    this.leaderWatch = new LeaderWatch(parts);
+    this.view = makeView(parts, this.membership, this.decisions);
+
+    this.replicas = new ReplicaIntegrity({
+      ...parts,
+      store: parts.data.health,
+      logger: parts.logger.forComponent("replicas"),
+      onDivergence: config.cluster.onDivergence,
     });
-    this.node = makeNode(options, {
-      peers: this.peers,
-      health,
-      leaderBarrier: () => this.forwarding.barrier(FORWARD_TIMEOUT_MS_DEFAULT),
-    });
-    this.membership = makeMembership(options, this.node, health);
-    this.leaderWatch = new LeaderWatch({ node: this.node, clock, entropy });
-    this.forwarding = new Forwarding({
-      node: this.node,
-      clock,
-      calls: leaderCalls(port),
-      bootNonce: port.identity.bootNonce,
-    });
-    this.view = new ClusterView({
-      node: this.node,
-      membership: this.membership,
-      clock,
-      version: DUST_VERSION,
-      votersMin: options.votersMin,
-      ask: async (row, { timeoutMs }) => {
-        const response = await port.call<"identify">(port.addressOf(row), IDENTIFY, { timeoutMs });
-        const { apiUrl, version, name, incarnation } = response.identity;
-        if (!isSameIdentity(incarnation, row.incarnation)) {
-          const text = `${port.addressOf(row)} is ${name} with a different data directory`;
-          throw new OperatingError("conflict", text);
-        }
-        const { health } = response;
-        return { apiUrl, version, leader: response.leader?.nodeId === row.nodeId, health };
-      },
-      order: async (leader, order, { credentials, ...options }) => {
-        await port.call(port.addressOf(leader), { ...order, credentials }, options);
-      },
-      cancelWrite: cancelCall(port),
-    });
-    this.longWrites = makeLongWrites(options, this.node);
-    this.node.observe(this.longWrites);
-    this.commitStall = makeCommitStall(options, this.node);
-    this.node.observe(this.commitStall);
-    this.replicas = makeReplicaIntegrity(options, { node: this.node, peers: this.peers, health });
-    this.loads = makeLoads(options, { ...this, calls: leaderCalls(port) });
-    this.scrubber = makeScrubber(options, this.node);
-    this.stateScrubber = makeStateScrubber(options, this);
-    const { membership, leaderWatch, peers, scrubber } = this;
-    const alarms = makeAlarms(options, this.node);
-    const compactions = makeEarlyCompactions(options, this.node);
-    for (const observer of [membership, leaderWatch, peers, scrubber, ...compactions, ...alarms]) {
-      this.node.observe(observer);
-    }
-    if (options.config.changeEndpoint !== undefined) {
-      this.node.observe(new CdcActivation({ node: this.node, onFatal: options.onFatal }));
-    }
-    const retentionMs = options.config.subscriptions.changesRetentionMs;
-    if (retentionMs > 0) {
-      const lastWriteMs = (): number => options.data.stateMachine.applied.timeMs ?? 0;
-      this.node.observe(
-        new ChangeRetention({ ...options, node: this.node, retentionMs, lastWriteMs }),
-      );
-    }
-    this.node.observe({ onMembersChanged: () => port.setMembers(this.node.loop.members) });
-    port.setMembers(this.node.loop.members);
+    const { watch, quarantine } = this.replicas;
+    const progress = this.loadProgress;
+    const { loads, loadSwitch } = makeLoads({ ...parts, quarantine, calls, progress, dropLog });
+    this.scrubber = makeScrubber(parts, this.compaction);
+    this.stateScrubber = makeStateScrubber(parts, this.compaction, quarantine);
+
+    this.commitStall = makeCommitStall(parts);
+    this.catchUp = makeCatchUpProgress(parts);
+    this.streams = new StreamStatus({ lock: node.writes.lock, genesis: stateMachine.genesis });
+    const { dataDirectory } = config;
+    this.report = new NodeReport({ ...parts, dataDirectory, policy, view: this.view });
+    const { status, writes, reads, members } = node;
+    this.opened = { status, writes, reads, members, stateMachine, forwarding, loads };
+    const catchUp = (waitMs: number): Promise<void> => parts.database.catchUp(waitMs);
+    this.subscribed = { ...parts, database: new LocalDatabase(stateMachine), catchUp };
+
+    port.setMembers(members.table);
+    this.observers = [
+      this.compaction,
+      this.decisions,
+      this.longWrites,
+      this.commitStall,
+      this.catchUp,
+      watch,
+      quarantine,
+      loads,
+      loadSwitch,
+      this.membership,
+      this.leaderWatch,
+      this.scrubber,
+      ...makeEarlyCompactions(parts, dropLog),
+      ...makeAlarms(parts),
+      ...makeChangeCapture(parts),
+      { onMembersChanged: () => port.setMembers(members.table) },
+      { onTick: () => port.setServing({ isServing: this.report.isReady }) },
+      ...(history === undefined ? [] : [history]),
+    ];
   }
 
-  /** Whether the cluster has other members. If so, the peer port must open at startup. */
   get hasPeers(): boolean {
-    return this.node.loop.members.members.some((row) => nodeId(row.nodeId) !== this.node.id);
+    return this.node.members.others.length > 0;
+  }
+
+  memberHealth(): MemberHealth {
+    const { status, gauges, health, history, database, backupStatus } = this.#parts;
+    const traffic = this.#parts.traffic();
+    return memberHealth({
+      status,
+      hasFreeSpace: gauges.hasFreeSpace,
+      quarantineCause: health.quarantineCause,
+      traffic: { ...traffic, reads: traffic.reads + database.readCount },
+      replicas: this.replicas.status(),
+      logScrub: this.scrubber.status(),
+      stateScan: this.stateScrubber.status(),
+      catchUp: this.catchUp.text,
+      backups: backupStatus(),
+      history: history?.health(),
+    });
   }
 }
 
-/** Observers that compact the log early, to drop entries that no node should replay. */
-function makeEarlyCompactions(
-  { config: { dataDirectory }, data, port, clock, onFatal }: ClusterNodeOptions,
-  node: Node,
-): readonly NodeObserver[] {
-  const dropLog = (): Promise<void> => {
-    data.log.cut();
-    return node.compaction.dropApplied();
+function compactionPolicy({ raft }: Config): CompactionPolicy {
+  return {
+    entriesMin: raft.snapshotEntries,
+    entriesSuffice: raft.areSnapshotEntriesGiven,
+    bytesMin: raft.snapshotWalBytes,
+    intervalMs: raft.snapshotIntervalMs,
+    trailingEntries: Math.floor(raft.snapshotEntries * TRAILING_FACTOR),
   };
-  const removeOld = (): void => {
-    const lists = [node.extensions, port.identity.extensions].map((list) => list ?? NO_EXTENSIONS);
-    removeOldExtensions(dataDirectory, { lists, nowMs: clock.wallMs() });
-  };
-  const { log, stateMachine: { crashes } } = data;
-  const appliedIndex = (): LogIndex => node.appliedIndex;
+}
+
+function makeDecisions(parts: Parts, forwarding: Forwarding, longWrites: LongWrites): Decisions {
+  const { port } = parts;
+  return new Decisions({
+    ...parts,
+    leaderBarrier: () => forwarding.barrier(FORWARD_TIMEOUT_MS_DEFAULT),
+    onDecision: (decision) => longWrites.onDecision(decision),
+    othersMemoryBytes: () =>
+      Math.min(...port.peers().map(({ memoryBytes }) => memoryBytes ?? Infinity)),
+    askEntryStatus: async (member, index) => {
+      const address = port.addressOfLeader(member);
+      if (address === undefined) throw new OperatingError("not_ready", "no such member");
+      const request = { kind: "entry_status", index } as const;
+      return await port.call<"entry_status">(address, request, { timeoutMs: STATUS_TIMEOUT_MS });
+    },
+  });
+}
+
+function makeView(parts: Parts, membership: Membership, decisions: Decisions): ClusterView {
+  const { port } = parts;
+  return new ClusterView({
+    ...parts,
+    membership,
+    decisions,
+    version: DUST_VERSION,
+    ask: async (row, { timeoutMs }) => {
+      const response = await port.call<"identify">(port.addressOf(row), IDENTIFY, { timeoutMs });
+      const { apiUrl, version, name, incarnation } = response.identity;
+      if (!isSameIdentity(incarnation, row.incarnation)) {
+        const text = `${port.addressOf(row)} is ${name} with a different data directory`;
+        throw new OperatingError("conflict", text);
+      }
+      const { health } = response;
+      return { apiUrl, version, leader: response.leader?.nodeId === row.nodeId, health };
+    },
+    order: async (leader, order, { credentials, ...options }) => {
+      await port.call(port.addressOf(leader), { ...order, credentials }, options);
+    },
+    cancelWrite: cancelCall(port),
+  });
+}
+
+/** Observers that have the cluster record change events, if the flags ask for them. */
+function makeChangeCapture(parts: Parts): readonly NodeObserver[] {
+  const { changeEndpoint, subscriptions: { changesRetentionMs: retentionMs } } = parts.config;
+  const lastWriteMs = (): number => parts.stateMachine.applied.timeMs ?? 0;
   return [
-    new ExtensionCompaction({ node, dropLog, removeOld, onFatal }),
+    ...(changeEndpoint === undefined ? [] : [new CdcActivation(parts)]),
+    ...(retentionMs > 0 ? [new ChangeRetention({ ...parts, retentionMs, lastWriteMs })] : []),
+  ];
+}
+
+/** Observers that compact the log early, to drop entries that no node should replay. */
+function makeEarlyCompactions(parts: Parts, dropLog: () => Promise<void>): readonly NodeObserver[] {
+  const { config, status, log, stateMachine: { crashes }, clock, onFatal } = parts;
+  const removeOld = (): void => {
+    const lists = [status.extensions.list, parts.extensions];
+    removeOldExtensions(config.dataDirectory, { lists, nowMs: clock.wallMs() });
+  };
+  const appliedIndex = (): LogIndex => status.appliedIndex;
+  return [
+    new ExtensionCompaction({ status, dropLog, removeOld, onFatal }),
     new PoisonCompaction({ crashes, log, appliedIndex, dropLog, onFatal }),
   ];
 }
 
-/** All other members, each with the reason if it is not connected. */
-export function otherMembers(port: PeerPort, node: Node): readonly MemberReachability[] {
-  const others = node.loop.members.members.filter((row) => row.nodeId !== port.identity.nodeId);
-  return others.map((row) => {
-    const { name } = row;
-    const address = port.addressOf(row);
-    if (port.isConnected(nodeId(row.nodeId))) return { name, address, reason: undefined };
-    const peer = port.peers().find((each) => each.nodeId === row.nodeId);
-    return { name, address, reason: peer?.lastError || "no response" };
-  });
-}
-
-/** Observers that log warnings and leader changes for the operator. */
-function makeAlarms(options: ClusterNodeOptions, node: Node): readonly NodeObserver[] {
-  const { port, logger, isRemoved } = options;
-  const others = (): readonly MemberReachability[] => otherMembers(port, node);
-  return [
-    new MemberAlarm({
-      members: others,
-      warn: ({ name, address, reason }) => {
-        if (reason === undefined) logger.warn("Member is reachable again", { name, address });
-        else logger.warn("Member is unreachable", { name, address, reason });
-      },
-    }),
-    new TimeAlarm({ node, warn: options.onTimeAhead }),
-    new FullDisk({ node, onChange: (change) => logDiskSpace(change, options) }),
-    new LeaderChanges({
-      node,
-      clock: options.clock,
-      onChange: ({ leaderId, leaderlessMs }) => {
-        // Undefined on a node that has just joined and does not know the members yet.
-        const leader = node.loop.members.members.find((row) => row.nodeId === leaderId)?.name;
-        logger.info("Cluster has a leader", { leader, term: node.loop.raft.term, leaderlessMs });
-      },
-    }),
-    new LeaderlessAlarm({
-      node,
-      isRemoved,
-      warn: () => {
-        const missing = others().filter(({ reason }) => reason !== undefined)
-          .map(({ name, address, reason }) => `${name} at ${address}: ${reason}`).join("; ");
-        // With an unrelated build, a wrong -raft-adv-addr or a certificate for another host no member
-        // is lost, and suggesting dust recover would do harm.
-        if (isFingerprintRefusal(missing)) logger.warn(BUILD_REFUSED, { missing });
-        else if (missing !== "") logger.warn(NO_LEADER, { missing });
-        else logger.warn(NOT_CONTACTED, { advertised: port.identity.raftAddress });
-      },
-    }),
-  ];
-}
-
-function makeCommitStall({ port, logger }: ClusterNodeOptions, node: Node): CommitStall {
-  return new CommitStall({
-    loop: node.loop,
-    onStall: (reason) => logger.warn("The leader cannot commit, so writes wait", { reason }),
-    onEnd: () => logger.warn("The leader commits again"),
-    isConnected: (member) => port.isConnected(member),
-  });
-}
-
-function makeLongWrites({ data, clock, logger }: ClusterNodeOptions, node: Node): LongWrites {
-  return new LongWrites({
-    applyQueue: node.loop.applyQueue,
-    log: data.log,
-    clock,
-    maxWriteMs: node.maxWriteMs,
-    onSlow: ({ index, limitMs }) => {
-      if (limitMs === undefined) {
-        return logger.warn("A long write holds up other writes; it cannot be canceled", { index });
-      }
-      const advice =
-        `see it with GET /running-write, cancel it with DELETE /running-write?index=${index}`;
-      logger.warn(`A long write holds up other writes; ${advice}`, {
-        index,
-        limit: formatDuration(limitMs),
-      });
-    },
-    onAborted: ({ index, reason }) => {
-      // The crash-loop breaker (A4b) logs its aborts itself.
-      if (reason !== CRASH_REASON) logger.warn("Aborted a long write", { index, reason });
-    },
-  });
-}
-
 function cancelCall(port: PeerPort): ClusterViewOptions["cancelWrite"] {
   return async (leader, index, { credentials, ...options }) => {
-    const level = port.peers().find(({ nodeId: id }) => id === leader.nodeId)?.featureLevel;
+    const level = port.peer(leader.nodeId)?.featureLevel;
     if (level === FEATURE_LEVEL_FIRST) {
       const text =
         `Cannot cancel a write: the leader, ${leader.name}, runs Dust 0.1, which cannot ` +
@@ -319,113 +317,59 @@ function cancelCall(port: PeerPort): ClusterViewOptions["cancelWrite"] {
   };
 }
 
-function logDiskSpace(change: "full" | "has_space", { config, logger }: ClusterNodeOptions): void {
-  const { mode, ramDirectory } = config.storage;
-  const fields = {
-    data: config.dataDirectory,
-    ...(mode === "ram" && ramDirectory !== undefined ? { memory: ramDirectory } : {}),
-  };
-  if (change === "full") logger.error("Out of disk space; this node cannot accept writes", fields);
-  else logger.warn("Disk space is available again; this node can accept writes", fields);
+function makeCatchUpProgress({ status, logger }: Parts): CatchUpProgress {
+  const onProgress = (progress: string): void => logger.warn("Catching up", { progress });
+  return new CatchUpProgress({ status, onProgress });
 }
 
-function makeNode(
-  options: ClusterNodeOptions,
-  parts: Pick<NodeOptions, "peers" | "health" | "leaderBarrier">,
-): Node {
-  const { config, data, port, clock, entropy, onFatal } = options;
-  return new Node({
-    config: productionConfig(
-      nodeId(data.log.identity.nodeId),
-      Math.ceil(config.raft.electionTimeoutMs / TICK_MS),
-    ),
-    log: data.log,
-    hardState: data.log.hardState,
-    stateMachine: data.stateMachine,
-    clock,
-    entropy,
-    ...parts,
-    history: options.history,
-    policy: {
-      entriesMin: config.raft.snapshotEntries,
-      entriesSuffice: config.raft.areSnapshotEntriesGiven,
-      bytesMin: config.raft.snapshotWalBytes,
-      intervalMs: config.raft.snapshotIntervalMs,
-      trailingEntries: options.trailingEntries,
-    },
-    applyTimeoutMs: config.raft.applyTimeoutMs,
-    maxWriteMs: config.raft.maxWriteMs,
-    clusterId: options.data.log.identity.clusterId,
-    othersMemoryBytes: () =>
-      Math.min(...port.peers().map(({ memoryBytes }) => memoryBytes ?? Infinity)),
-    askEntryStatus: async (member, index) => {
-      const address = port.addressOfLeader(member);
-      if (address === undefined) throw new OperatingError("not_ready", "no such member");
-      const request = { kind: "entry_status", index } as const;
-      return await port.call<"entry_status">(address, request, { timeoutMs: STATUS_TIMEOUT_MS });
-    },
-    onFatal,
-  });
-}
-
-function makeScrubber(
-  { config, data, clock, logger, onFatal }: ClusterNodeOptions,
-  node: Node,
-): LogScrubber {
+function makeScrubber(parts: Parts, compaction: Compaction): LogScrubber {
+  const { config, status, logger } = parts;
   return new LogScrubber({
-    log: data.log,
-    appliedIndex: () => node.appliedIndex,
-    repair: () => node.compaction.dropApplied(),
-    clock,
+    ...parts,
+    appliedIndex: () => status.appliedIndex,
+    repair: () => compaction.dropApplied(),
     intervalMs: config.storage.scrubIntervalMs,
     onFound: (damage) =>
       logger.error("Raft log corruption detected; compacting the applied prefix", { damage }),
     onRepaired: () => logger.warn("Corrupt part of the Raft log removed"),
-    onFatal,
   });
 }
 
 function makeStateScrubber(
-  { config, data, clock, logger, onFatal }: ClusterNodeOptions,
-  cluster: Pick<ClusterNode, "node" | "hasPeers" | "replicas">,
+  parts: Parts,
+  compaction: Compaction,
+  quarantine: Quarantine,
 ): StateScrubber {
-  const { stateMachine } = data;
-  const { node } = cluster;
+  const { config, stateMachine, writes, members, logger } = parts;
   return new StateScrubber({
+    ...parts,
+    verifiedAgeMs: () => stateMachine.verifiedAgeMs,
     scan: () => stateMachine.scan(),
     replaceCopy: async () => {
-      if (await node.snapshot(undefined)) return;
+      if (await compaction.snapshotOnRequest()) return;
       // A snapshot needs an entry newer than the last snapshot. On an idle cluster, add one.
-      await node.barrier();
-      await node.snapshot(undefined);
+      await writes.barrier();
+      await compaction.snapshotOnRequest();
     },
     discardState: (damage) => stateMachine.discardState(damage),
-    mayDiscardState: async () =>
-      cluster.hasPeers && await cluster.replicas.quarantine.mayDiscardState(),
-    clock,
+    mayDiscardState: async () => members.others.length > 0 && await quarantine.mayDiscardState(),
     intervalMs: config.storage.scrubIntervalMs,
     onFound: (damage) => logger.error("Database file corruption detected", { damage }),
     onRepaired: () => logger.warn("Database file is intact again"),
-    onFatal,
   });
 }
 
-function makeMembership(
-  options: ClusterNodeOptions,
-  node: Node,
-  health: ReplicaHealth,
-): Membership {
-  const { config, port, clock, logger, onFatal } = options;
+function makeMembership(parts: Parts): Membership {
+  const { config, identity, port, health, logger } = parts;
+  const { incarnation } = port.identity;
   return new Membership({
-    node,
-    self: desiredMemberRow(port, config),
-    clock,
+    ...parts,
+    self: { ...identity, incarnation, isReadOnly: config.cluster.isReadOnly },
     isAlive: (member) => port.isConnected(member),
     hasDiverged: (member) => health.diverged.has(member),
     labelsOf: (member) => port.labelsOf(member),
-    levelOf: (member) => port.peers().find(({ nodeId: id }) => id === member)?.featureLevel,
-    extensions: port.identity.extensions ?? NO_EXTENSIONS,
-    extensionsOf: (member) => port.peers().find(({ nodeId: id }) => id === member)?.extensions,
+    levelOf: (member) => port.peer(member)?.featureLevel,
+    extensionsOf: (member) => port.peer(member)?.extensions,
     onExtensionsRefused: (reason) =>
       logger.error("Cannot change the SQLite extensions; the database keeps its current ones", {
         reason,
@@ -437,32 +381,7 @@ function makeMembership(
     },
     onOwnRefused: (reason) =>
       logger.warn("Cannot update this node's membership record", { reason }),
-    onRemoved: options.onRemoved,
-    onFatal,
   });
-}
-
-function makeReplicaIntegrity(
-  options: ClusterNodeOptions,
-  parts: { readonly node: Node; readonly peers: Peers; readonly health: ReplicaHealth },
-): ReplicaIntegrity {
-  const { config, data, port, clock, logger, onFatal } = options;
-  return new ReplicaIntegrity({
-    ...parts,
-    port,
-    log: data.log,
-    stateMachine: data.stateMachine,
-    store: data.health,
-    clock,
-    logger: logger.forComponent("replicas"),
-    onDivergence: config.cluster.onDivergence,
-    onFatal,
-  });
-}
-
-function desiredMemberRow(port: PeerPort, config: Config): Omit<MemberRow, "nodeId"> {
-  const { name, incarnation, raftAddress, apiUrl } = port.identity;
-  return { name, incarnation, raftAddress, apiUrl, isReadOnly: config.cluster.isReadOnly };
 }
 
 /** A request that never reached the leader fails with `not_leader`, so it can be retried safely. */

@@ -1,34 +1,34 @@
+import { rejects } from "node:assert";
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import type { ClusterView } from "../node/membership/cluster_view.ts";
 import { LEADER_WAIT_MS_MAX } from "../node/limits.ts";
-import type { Node } from "../node/node.ts";
-import type { StateMachinePort } from "../node/ports.ts";
+import { asNodeParts } from "../node/testing/exposed_node.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { NO_NODE } from "../raft/types.ts";
-import { DatabaseService } from "./database_service.ts";
+import { DatabaseService, type DatabaseServiceOptions } from "./database_service.ts";
 import { fixedAddresses } from "../discovery/discovery.ts";
 
-const IDENTITY = {
-  nodeId: "a",
-  raftAddress: "a:4002",
-  apiUrl: "http://a:4001",
-  version: "0",
-  dataDirectory: "data",
-  snapshotEntries: 1,
-  snapshotIntervalMs: 1,
-  trailingEntries: 1,
-};
+const IDENTITY = { name: "a", raftAddress: "a:4002", apiUrl: "http://a:4001" };
 
-const PARTS = {
-  fingerprint: "",
-  identity: IDENTITY,
-  discovery: fixedAddresses([]),
-  stop: new AbortController().signal,
-};
+/** Without `node`, the node is still opening. */
+function serviceOf(clock: FakeClock, node?: object): DatabaseService {
+  return new DatabaseService({
+    ...{ clock, identity: IDENTITY, discovery: fixedAddresses([]) },
+    ...{ foreignNodes: new Map(), background: { started: {} } },
+    cluster: () => node && { node: asNodeParts(node) },
+  } as unknown as DatabaseServiceOptions);
+}
+
+Deno.test("DatabaseService reports a closed store while the node opens", async () => {
+  const service = serviceOf(new FakeClock());
+  deepStrictEqual((await service.status())["store"], { open: false });
+  deepStrictEqual(await service.readiness({ sync: false, timeoutMs: 0 }), { state: "no_leader" });
+  strictEqual(await service.leader({ timeoutMs: 0 }), undefined);
+  await rejects(service.nodes({ timeoutMs: 0, nonVoters: true }), { message: "store not open" });
+});
 
 Deno.test("status() formats the uptime as a Go duration, like rqlite (13.1)", async () => {
   const clock = new FakeClock();
-  const service = new DatabaseService({ ...PARTS, clock });
+  const service = serviceOf(clock);
   clock.advance(3_690_500);
   const { node } = await service.status();
   deepStrictEqual(Object.entries(node ?? {}).at(-1), ["uptime", "1h1m30.5s"]);
@@ -36,15 +36,13 @@ Deno.test("status() formats the uptime as a Go duration, like rqlite (13.1)", as
 
 Deno.test("hasLeader() waits for an election as long as other requests do", async () => {
   const clock = new FakeClock();
-  const service = new DatabaseService({ ...PARTS, clock });
   const waitsMs: number[] = [];
   const elected = [2, NO_NODE];
   const untilKnown = (timeoutMs: number): Promise<number | undefined> => {
     waitsMs.push(timeoutMs);
     return Promise.resolve(elected.shift());
   };
-  const node = { leaderId: NO_NODE, leaderWaiters: { untilKnown } } as unknown as Node;
-  service.database.attach({ node, stateMachine: {} as unknown as StateMachinePort });
+  const service = serviceOf(clock, { leaderId: NO_NODE, leaderWaiters: { untilKnown } });
   ok(await service.hasLeader({ timeoutMs: 30_000 }));
   ok(!(await service.hasLeader({ timeoutMs: 100 })));
   deepStrictEqual(waitsMs, [LEADER_WAIT_MS_MAX, 100]);
@@ -52,11 +50,9 @@ Deno.test("hasLeader() waits for an election as long as other requests do", asyn
 
 Deno.test("leaderUrlFor() does not redirect to this node's own address, as shared behind a load balancer", async () => {
   const urlOf = (apiUrl: string): Promise<string | undefined> => {
-    const service = new DatabaseService({ ...PARTS, clock: new FakeClock() });
     const leaderWaiters = { untilKnown: () => Promise.resolve(1) };
-    const node = { id: 2, isLeader: false, leaderWaiters } as unknown as Node;
-    const cluster = { members: [{ nodeId: 1, apiUrl }] } as unknown as ClusterView;
-    service.database.attach({ node, cluster, stateMachine: {} as unknown as StateMachinePort });
+    const node = { id: 2, isLeader: false, leaderWaiters, row: () => ({ apiUrl }) };
+    const service = serviceOf(new FakeClock(), node);
     return service.leaderUrlFor(undefined, { timeoutMs: 0 });
   };
   strictEqual(await urlOf("http://b:4001"), "http://b:4001");

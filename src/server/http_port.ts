@@ -11,15 +11,14 @@ import type { HttpServer, ServerCertificate } from "../http/server/http_server.t
 import { startHttpServer } from "../http/server/server.ts";
 import type { Clock } from "../os/clock.ts";
 import { connectionLimits } from "../os/deno_connection_limits.ts";
-import { DenoEntropy } from "../os/deno_entropy.ts";
 import { memoryBytesMax } from "../os/deno_memory.ts";
 import { refusalWarning } from "../telemetry/refusal_warning.ts";
 import type { TlsFiles, TlsMaterial } from "../transport/tls/tls_files.ts";
 import { crash } from "./crash.ts";
-import type { HttpThreads } from "./http_threads/http_threads.ts";
-import { httpThreadCount } from "./http_threads/thread_count.ts";
-import type { NodeParts } from "./node_start.ts";
-import { withSlowQueryLog } from "./slow_query_log.ts";
+import type { HttpThreads } from "../http_threads/http_threads.ts";
+import { httpThreadCount } from "../http_threads/thread_count.ts";
+import type { ProcessParts } from "./process_parts.ts";
+import { logLockExpiry, withSlowQueryLog } from "./slow_query_log.ts";
 
 /** Flags whose value (a URL or inline settings) may contain a secret, and its replacement. */
 const SECRET_FLAG = /^--?(?:cdc|disco)-config$/;
@@ -28,6 +27,8 @@ const HIDDEN = "...";
 
 /** How long to wait for another node that is opening the same port. */
 const PORT_LOCK_MS_MAX = 30_000;
+
+interface ClientParts extends ProcessParts, Pick<HttpApiOptions, "admin" | "subscriptions"> {}
 
 export interface HttpPort {
   readonly api: HttpApi;
@@ -51,7 +52,7 @@ export async function loadHttpTls({ http }: Config): Promise<TlsFiles | undefine
  * @returns undefined, after logging the error, if the address cannot be bound.
  */
 export async function listenForClients(
-  parts: NodeParts,
+  parts: ClientParts,
   tls: TlsFiles | undefined,
 ): Promise<HttpPort | undefined> {
   const { config: { http }, clock, logger } = parts;
@@ -76,19 +77,21 @@ export function withoutSecrets(args: readonly string[]): readonly string[] {
 }
 
 async function startServer(
-  { config: { http, ...config }, access, service, subscriptions, clock, logger }: NodeParts,
+  parts: ClientParts,
   certificate: ServerCertificate | undefined,
 ): Promise<HttpPort> {
+  const { config, access, database, admin, subscriptions, clock, logger } = parts;
+  const { http } = config;
   const apiOptions: HttpApiOptions = {
-    database: withSlowQueryLog(service.database, {
+    database: withSlowQueryLog(database, {
       ...http,
       clock,
       logger: logger.forComponent("sql"),
     }),
-    admin: service,
+    admin,
     subscriptions,
     clock,
-    entropy: new DenoEntropy(),
+    entropy: parts.entropy,
     version: DUST_VERSION,
     advertisedAddress: http.advertised.text,
     bindAddress: http.listen.text,
@@ -98,13 +101,15 @@ async function startServer(
     tls: http.tls && { ...http.tls, verifiesClients: http.clientCertificates !== undefined },
     writeQueue: config.writeQueue,
     bodyBytesMax: http.bodyBytesMax,
+    isConcurrentByDefault: http.isConcurrentByDefault,
+    hasStrictQuotes: http.hasStrictQuotes,
+    onLockExpired: (expiry, client) => logLockExpiry(logger.forComponent("sql"), expiry, client),
     streamIdleMsMax: http.streamIdleMsMax,
     requestsInFlightMax: http.requestsInFlightMax,
     commandLine: withoutSecrets(Deno.args),
   };
   const { host: hostname, port } = http.listen;
   const api = new HttpApi(apiOptions);
-  service.add({ traffic: () => api.traffic() });
   const { count, warning } = httpThreadCount(http, {
     os: Deno.build.os,
     cores: navigator.hardwareConcurrency,
@@ -120,8 +125,8 @@ async function startServer(
   const connections = new ConnectionCount({ countMax: limits.clients }, onRefused);
   const options = { api, hostname, port, certificate, connections, clock, crash };
   if (count > 1) {
-    const { HttpThreads } = await import("./http_threads/http_threads.ts");
-    const threads = await HttpThreads.start({ ...options, apiOptions, count, onRefused });
+    const { HttpThreads } = await import("../http_threads/http_threads.ts");
+    const threads = await HttpThreads.start({ ...options, apiOptions, database, count, onRefused });
     return { api, server: threads, threads };
   }
   if (http.clientCertificates === undefined && !http.acceptsUpgrades) {

@@ -1,7 +1,8 @@
 /** Builds this node's `MemberHealth` from the status of its parts. */
+import { IMPAIRMENTS } from "../node/impairment/impairment.ts";
 import type { QuarantineCause } from "../node/integrity/replica_health.ts";
-import type { Node } from "../node/node.ts";
 import type { HistoryHealth, MemberHealth, Traffic } from "../node/status/member_health.ts";
+import type { NodeStatus } from "../node/status/node_status.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 
 const QUARANTINE_ALARMS: Readonly<Record<QuarantineCause, string>> = {
@@ -12,8 +13,10 @@ const QUARANTINE_ALARMS: Readonly<Record<QuarantineCause, string>> = {
 
 /** Sections of /status; undefined for a part that this node does not have. */
 export interface HealthSources {
-  readonly node: Pick<Node, "appliedIndex" | "hasFreeSpace" | "quarantineCause" | "isLeader">;
-  readonly commitIndex: number;
+  readonly status: Pick<NodeStatus, "appliedIndex" | "commitIndex" | "isLeader" | "impairment">;
+  readonly hasFreeSpace: boolean;
+  readonly quarantineCause: QuarantineCause | undefined;
+  readonly catchUp?: string | undefined;
   readonly traffic: Traffic;
   readonly replicas: StatusTree | undefined;
   readonly logScrub: StatusTree | undefined;
@@ -23,7 +26,8 @@ export interface HealthSources {
 }
 
 export function memberHealth(sources: HealthSources): MemberHealth {
-  const { node, commitIndex, traffic, replicas, logScrub, stateScan, backups, history } = sources;
+  const { appliedIndex, commitIndex, isLeader } = sources.status;
+  const { quarantineCause, traffic, replicas, logScrub, stateScan, backups, history } = sources;
   const backup = backups === undefined ? undefined : {
     destination: textIn(backups, "upload_destination"),
     interval: textIn(backups, "upload_interval"),
@@ -32,17 +36,19 @@ export function memberHealth(sources: HealthSources): MemberHealth {
   };
   const withCause = (text: string, cause = ""): string | false =>
     cause !== "" && `${text}: ${cause}`;
+  const { impairment = sources.hasFreeSpace ? undefined : "disk_full" } = sources.status;
   const alarms = [
-    !node.hasFreeSpace && "its disk is full, or its database has reached the memory limit",
-    node.quarantineCause !== undefined && QUARANTINE_ALARMS[node.quarantineCause],
+    impairment !== undefined && IMPAIRMENTS[impairment].text,
+    quarantineCause !== undefined && QUARANTINE_ALARMS[quarantineCause],
+    withCause("it is catching up", sources.catchUp),
     textIn(replicas, "state") === "undecided" && "the replicas differ, and no majority agrees",
     withCause("its Raft log is damaged", textIn(logScrub, "damage")),
     withCause("its database file is damaged", textIn(stateScan, "damage")),
     // Only the leader tries again, so another node's last error would stay for ever.
-    node.isLeader && withCause("the last automatic backup failed", backup?.lastError),
+    isLeader && withCause("the last automatic backup failed", backup?.lastError),
     withCause("it cannot store the history", history?.lastError),
   ].filter((alarm) => alarm !== false);
-  return { ...traffic, appliedIndex: node.appliedIndex, commitIndex, alarms, backup, history };
+  return { ...traffic, appliedIndex, commitIndex, alarms, backup, history };
 }
 
 function textIn(section: StatusTree | undefined, key: string): string {

@@ -3,13 +3,14 @@ import { logIndex } from "../base/ids.ts";
 import { type HealthSources, memberHealth } from "./member_health.ts";
 
 const WELL: HealthSources = {
-  node: {
+  status: {
     appliedIndex: logIndex(1),
-    hasFreeSpace: true,
-    quarantineCause: undefined,
+    commitIndex: logIndex(1),
     isLeader: false,
+    impairment: undefined,
   },
-  commitIndex: 1,
+  hasFreeSpace: true,
+  quarantineCause: undefined,
   traffic: { reads: 0, requests: 0, requestMicroseconds: 0 },
   replicas: { state: "ok" },
   logScrub: { damage: "" },
@@ -21,7 +22,9 @@ Deno.test("memberHealth() has an alarm for each fault, and for a backup's only o
   deepStrictEqual(memberHealth(WELL).alarms, []);
   const { alarms } = memberHealth({
     ...WELL,
-    node: { ...WELL.node, hasFreeSpace: false, quarantineCause: "diverged", isLeader: true },
+    status: { ...WELL.status, isLeader: true },
+    hasFreeSpace: false,
+    quarantineCause: "diverged",
     replicas: { state: "undecided" },
     logScrub: { damage: "a" },
     stateScan: { damage: "b" },

@@ -2,21 +2,19 @@
  * Handles RPCs from other nodes and dispatches transport events to this node's components. Until
  * the node is open, only requests that do not need the database are served.
  */
-import { isCode, notLeader, OperatingError } from "../base/errors.ts";
+import { refusalReason } from "../base/error_reasons.ts";
+import { isCode, notLeader, OperatingError, unlessFailed } from "../base/errors.ts";
 import { logIndex, type NodeId, nodeId } from "../base/ids.ts";
 import { requestFailure } from "../base/internal_errors.ts";
-import { NO_EXTENSIONS } from "../command/extension_list.ts";
+import { decodeGenesis } from "../command/genesis.ts";
 import { isSameIdentity } from "../command/member_table.ts";
 import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
+import type { ProgressReport } from "../node/ports.ts";
+import type { NodeStatus } from "../node/status/node_status.ts";
 import type { WriteOutcome } from "../node/write/proposals.ts";
 import { makeIncomingFolder } from "../state_machine/storage/state_folders.ts";
-import type { Config } from "../config/config.ts";
-import type { Node } from "../node/node.ts";
-import { cancelRunningWrite } from "../node/runaway/cancellation.ts";
-import type { FileSystem } from "../os/files/file_system.ts";
 import type { Message } from "../raft/message.ts";
 import { NO_NODE } from "../raft/types.ts";
-import type { Logger } from "../telemetry/logger.ts";
 import { fingerprintRefusal } from "../transport/fingerprint.ts";
 import type {
   BootstrapPromiseRequest,
@@ -40,10 +38,10 @@ import type {
 } from "../transport/peer_services.ts";
 import type { ClusterNode } from "./cluster_node.ts";
 import type { ClusterBootstrap } from "./bootstrap/cluster_bootstrap.ts";
-import type { Access } from "./access.ts";
+import { crash } from "./crash.ts";
 import type { PeerPort } from "./peer_port.ts";
-import type { RecoveryRound } from "./recovery/quorum_recovery.ts";
-import type { MemberHealth } from "../node/status/member_health.ts";
+import type { ProcessParts } from "./process_parts.ts";
+import type { RecoveryRound } from "../recovery/quorum_recovery.ts";
 import { EXPVAR } from "../telemetry/expvar.ts";
 
 /** Timeout of a join request that is forwarded to the leader. */
@@ -57,70 +55,43 @@ const NOT_RECOVERING = "This node is not in quorum recovery: it has no raft/peer
 /** The same refusal for the same node is logged at most once per interval. */
 const REFUSAL_LOG_MS = 60_000;
 
-/** One per process. */
+export interface PeerHandlersOptions
+  extends Pick<ProcessParts, "config" | "access" | "fileSystem" | "clock" | "logger"> {
+  readonly port: PeerPort;
+  /** Set on the port through which this node compares log positions in quorum recovery (M3). */
+  readonly recovery: RecoveryRound | undefined;
+  /** Undefined unless this node has begun to bootstrap a cluster with others. */
+  readonly bootstrap: () => ClusterBootstrap | undefined;
+  /** Undefined until the node is open. */
+  readonly cluster: () => ClusterNode | undefined;
+  /** Called when a peer reports that this node was removed. */
+  readonly onRemoved: () => void;
+}
+
+/** One per port. */
 export class PeerHandlers implements PeerServices {
-  readonly #config: Config;
-  readonly #logger: Logger;
-  readonly #fileSystem: FileSystem;
-  readonly #monotonicMs: () => number;
-  /** Called with an error that is a bug; exits the process. */
-  readonly onBug: (error: unknown) => void;
-  readonly #onRemoved: () => void;
-  readonly #access: Access;
-  readonly #health: () => MemberHealth | undefined;
+  readonly onBug = crash;
+  readonly #options: PeerHandlersOptions;
   readonly #loggedMs = new Map<string, number>();
-  #port: PeerPort | undefined;
-  #cluster: ClusterNode | undefined;
-  #bootstrap: ClusterBootstrap | undefined;
-  #recovery: RecoveryRound | undefined;
 
-  constructor(options: {
-    readonly config: Config;
-    readonly logger: Logger;
-    readonly fileSystem: FileSystem;
-    readonly monotonicMs: () => number;
-    readonly access: Access;
-    readonly health: () => MemberHealth | undefined;
-    /** Called when a peer reports that this node was removed. */
-    readonly onRemoved: () => void;
-    readonly crash: (error: unknown) => void;
-  }) {
-    this.#onRemoved = options.onRemoved;
-    this.#access = options.access;
-    this.#health = options.health;
-    this.#config = options.config;
-    this.#logger = options.logger;
-    this.#fileSystem = options.fileSystem;
-    this.#monotonicMs = options.monotonicMs;
-    this.onBug = options.crash;
+  constructor(options: PeerHandlersOptions) {
+    this.#options = options;
   }
 
-  /** Sets the port for outgoing RPCs. */
-  setPort(port: PeerPort): void {
-    this.#port = port;
-  }
-
-  /** Called before this node bootstraps a cluster with others. */
-  setBootstrap(bootstrap: ClusterBootstrap): void {
-    this.#bootstrap = bootstrap;
-  }
-
-  /** Set while this node compares log positions with its peers in quorum recovery (M3). */
-  setRecovery(recovery: RecoveryRound | undefined): void {
-    this.#recovery = recovery;
-  }
-
-  /** Called once the node is open. */
-  attach(cluster: ClusterNode): void {
-    this.#cluster = cluster;
+  get #cluster(): ClusterNode | undefined {
+    return this.#options.cluster();
   }
 
   receive(message: Message): void {
-    this.#cluster?.node.loop.receive(message);
+    this.#cluster?.node.inbox.receive(message);
+  }
+
+  onReport(from: NodeId, report: ProgressReport, bulkBytes: number): void {
+    this.#cluster?.node.links.onReport(from, report, bulkBytes);
   }
 
   onUnreachable(member: NodeId): void {
-    this.#cluster?.node.loop.reportUnreachable(member);
+    this.#cluster?.node.inbox.reportUnreachable(member);
   }
 
   onSnapshotReport(
@@ -128,14 +99,13 @@ export class PeerHandlers implements PeerServices {
     outcome: SnapshotTransferOutcome,
     options: { readonly wasAccepted: boolean },
   ): void {
-    this.#cluster?.peers.endSnapshot(peer, {
-      ...options,
-      outcome: outcome === "finished" ? "installed" : "failed",
-    });
+    const report = outcome === "finished" ? "installed" : "failed";
+    this.#cluster?.node.inbox.reportSnapshot(peer, report, options);
   }
 
   onLeaderGone(member: NodeId, bootNonce: string): void {
     this.#cluster?.leaderWatch.onGone(member, bootNonce);
+    this.#cluster?.node.writes.relayLeases.onGone(member);
   }
 
   onLeaderBack(member: NodeId, bootNonce: string): void {
@@ -143,7 +113,7 @@ export class PeerHandlers implements PeerServices {
   }
 
   onDuplicate(member: NodeId): void {
-    this.#logger.error(
+    this.#options.logger.error(
       "Two processes have the same node identity: a data directory was copied; stop one of them",
       {
         member,
@@ -153,10 +123,8 @@ export class PeerHandlers implements PeerServices {
 
   onRefused(member: NodeId, reason: string): void {
     // Node ids are never reused, so a peer that reports this has applied the removal.
-    const own = this.#port?.identity.nodeId;
-    if (own !== undefined && reason.startsWith(`Node ${own} was removed from the cluster`)) {
-      this.#onRemoved();
-    }
+    const own = this.#options.port.identity.nodeId;
+    if (refusalReason(reason, own) === "removed") this.#options.onRemoved();
     this.#warnOnce("Peer connection refused", { member, reason });
   }
 
@@ -169,24 +137,26 @@ export class PeerHandlers implements PeerServices {
     { member, reason }: { readonly member: NodeId; readonly reason: string },
   ): void {
     const key = `${member} ${reason}`;
-    const nowMs = this.#monotonicMs();
+    const nowMs = this.#options.clock.monotonicMs();
     if (nowMs - (this.#loggedMs.get(key) ?? -Infinity) < REFUSAL_LOG_MS) return;
     if (this.#loggedMs.size > 100) this.#loggedMs.clear();
     this.#loggedMs.set(key, nowMs);
-    this.#logger.warn(text, { member, reason });
+    this.#options.logger.warn(text, { member, reason });
   }
 
   async receiveSnapshot(offer: SnapshotOffer): Promise<SnapshotSink | undefined> {
     const cluster = this.#cluster;
-    if (cluster?.peers.acceptOffer(offer.message) !== true) return undefined;
+    if (cluster?.node.inbox.offerSnapshot(offer.message) !== true) return undefined;
     const { index } = offer.message.snapshot;
     const { openSnapshotFile } = await import("../transport/snapshot/snapshot_file.ts");
     return await openSnapshotFile({
-      fileSystem: this.#fileSystem,
-      directory: makeIncomingFolder(this.#config.dataDirectory),
+      fileSystem: this.#options.fileSystem,
+      directory: makeIncomingFolder(this.#options.config.dataDirectory),
       offer,
-      onComplete: (path) => cluster.peers.onReceived(index, path),
-      onInterrupted: (path) => cluster.peers.onInterrupted(index, path),
+      onProgress: (receivedBytes) =>
+        cluster.catchUp.onSnapshotBytes({ index, receivedBytes, sizeBytes: offer.sizeBytes }),
+      onComplete: (path) => cluster.parts.peers.onReceived(index, path),
+      onInterrupted: (path) => cluster.parts.peers.onInterrupted(index, path),
     });
   }
 
@@ -198,7 +168,7 @@ export class PeerHandlers implements PeerServices {
     request: PeerRequest,
     context: CallContext,
   ): Promise<PeerResponses[PeerRequest["kind"]]> {
-    const access = this.#access;
+    const { access, recovery, bootstrap } = this.#options;
     const { caller } = context;
     switch (request.kind) {
       case "identify":
@@ -219,17 +189,14 @@ export class PeerHandlers implements PeerServices {
         return { kind: "done" };
       case "set_time":
         await access.authorizeAdmin(request);
-        await this.#require().node.writeCommand({ kind: "set_time", nowMs: 0 });
+        await this.#require().node.writes.writeCommand({ kind: "set_time", nowMs: 0 });
         return { kind: "done" };
       case "cancel_write":
         await access.authorizeAdmin(request);
-        return {
-          kind: request.kind,
-          ...await cancelRunningWrite(this.#require().node, request.index),
-        };
+        return { kind: request.kind, ...await this.#require().decisions.cancel(request.index) };
       case "snapshot_now":
         await access.authorizeAdmin(request);
-        await this.#require().node.snapshot(undefined);
+        await this.#require().compaction.snapshotOnRequest();
         return { kind: "done" };
       case "report_digest":
         this.#require().replicas.onReport(caller.nodeId, request);
@@ -238,7 +205,10 @@ export class PeerHandlers implements PeerServices {
         await this.#require().replicas.sendState(caller.nodeId, request.indexMin);
         return { kind: "done" };
       case "entry_status":
-        return { kind: request.kind, ...this.#require().node.entryStatus(logIndex(request.index)) };
+        return {
+          kind: request.kind,
+          ...this.#require().decisions.onStatusAsked(logIndex(request.index)),
+        };
       case "forward":
         return await this.#forward(request, context).catch((error) => {
           throw requestFailure(error);
@@ -247,11 +217,11 @@ export class PeerHandlers implements PeerServices {
         EXPVAR.cluster.num_notify_req += 1;
         return { kind: "pledge", outcome: await this.#givePromise(request) };
       case "form":
-        if (this.#recovery === undefined) throw new OperatingError("not_ready", NOT_RECOVERING);
-        this.#recovery.onReport(request.genesis);
+        if (recovery === undefined) throw new OperatingError("not_ready", NOT_RECOVERING);
+        recovery.onReport(request.genesis);
         return { kind: "done" };
       case "abort_pledge":
-        await this.#bootstrap?.abort(request.clusterId);
+        await bootstrap()?.abort(request.clusterId);
         return { kind: "done" };
     }
   }
@@ -259,20 +229,21 @@ export class PeerHandlers implements PeerServices {
   async #givePromise(
     request: BootstrapPromiseRequest,
   ): Promise<BootstrapPromiseResponse["outcome"]> {
-    const { clusterId } = this.#requirePort().identity;
+    const { clusterId } = this.#options.port.identity;
     if (clusterId !== undefined) return { kind: "member", clusterId };
-    if (this.#bootstrap === undefined) {
+    const bootstrap = this.#options.bootstrap();
+    if (bootstrap === undefined) {
       throw new OperatingError(
         "not_ready",
         "Cannot give a bootstrap promise: this node is not bootstrapping",
       );
     }
-    await this.#access.authorizePromise(request.credentials);
-    return await this.#bootstrap.promise(request);
+    await this.#options.access.authorizePromise(request.credentials);
+    return await bootstrap.promise(request);
   }
 
   #identify({ caller }: CallContext): IdentifyResponse {
-    const port = this.#requirePort();
+    const { port } = this.#options;
     const row = this.#cluster?.membership.leader;
     const leader = row === undefined
       ? undefined
@@ -283,23 +254,23 @@ export class PeerHandlers implements PeerServices {
       identity: port.identity,
       leader,
       hasData: port.identity.clusterId !== undefined,
-      isQuarantined: this.#cluster?.node.isQuarantined === true,
-      health: caller.nodeId === NO_NODE ? undefined : this.#health(),
+      isQuarantined: this.#cluster?.parts.isTrusted() === false,
+      health: caller.nodeId === NO_NODE ? undefined : this.#cluster?.memberHealth(),
     };
   }
 
   /** The leader admits the node. A follower forwards the request to the leader, once. */
   async #join(request: JoinRequest, { caller }: CallContext): Promise<JoinResponse> {
     // A member that only changed its name or address calls with its node id, and still has data.
-    if (caller.nodeId === NO_NODE) this.#recovery?.recordJoiner(request.name);
-    const { node, membership, genesis, founders } = this.#require();
-    const port = this.#requirePort();
+    if (caller.nodeId === NO_NODE) this.#options.recovery?.recordJoiner(request.name);
+    const { node: { status }, membership, parts: { stateMachine: { genesis } } } = this.#require();
+    const { clusterId } = status;
+    const founders = decodeGenesis(genesis)?.members.members ?? [];
+    const { port } = this.#options;
     const founder = founders.find((row) => isSameIdentity(row.incarnation, request.incarnation));
     if (founder !== undefined && caller.nodeId === NO_NODE) {
       // An initial member that gave its bootstrap promise but does not know yet that the cluster
       // exists. Respond without a leader: none can be elected until a quorum knows.
-      const { clusterId } = port.identity;
-      if (clusterId === undefined) throw new OperatingError("not_ready", "store not open");
       return { kind: "join", clusterId, nodeId: nodeId(founder.nodeId), genesis };
     }
     const known = membership.table.members.find((row) =>
@@ -307,9 +278,9 @@ export class PeerHandlers implements PeerServices {
     );
     // Record the address whatever the outcome: it may be new, and peers must reach the member.
     if (known !== undefined) port.learnPeerAddress({ ...known, raftAddress: request.raftAddress });
-    if (!node.isLeader) {
+    if (!status.isLeader) {
       const { leader } = membership;
-      if (leader === undefined || node.leaderId === NO_NODE) {
+      if (leader === undefined || status.leaderId === NO_NODE) {
         const isOwn = isSameIdentity(caller.incarnation, request.incarnation);
         if (known !== undefined && isOwn) await this.#announceAddress(request);
         throw notLeader();
@@ -317,18 +288,16 @@ export class PeerHandlers implements PeerServices {
       const timeoutMs = FORWARD_JOIN_TIMEOUT_MS;
       return await port.call<"join">(port.addressOf(leader), request, { timeoutMs });
     }
-    const { clusterId } = port.identity;
-    if (clusterId === undefined) throw new OperatingError("not_ready", "store not open");
     const refusal = fingerprintRefusal(request, port.identity);
     if (refusal !== undefined) throw new OperatingError("conflict", `Cannot join: ${refusal}`);
-    await this.#access.authorizeJoin(request, known);
+    await this.#options.access.authorizeJoin(request, known);
     const { name, incarnation, raftAddress, apiUrl, isReadOnly } = request;
     const joiner = { name, incarnation, raftAddress, apiUrl, isReadOnly };
     // The caller's node id is that of the joining node only if the request was not forwarded.
     if (isSameIdentity(caller.incarnation, incarnation)) {
       membership.assertNotRemoved(caller.nodeId, incarnation);
     }
-    const assertFit = (): void => assertExtensions(request, node);
+    const assertFit = (): void => assertExtensions(request, status);
     const id = await membership.join(joiner, request.featureLevel, assertFit);
     return { kind: "join", clusterId, nodeId: id, genesis };
   }
@@ -339,28 +308,22 @@ export class PeerHandlers implements PeerServices {
    * otherwise.
    */
   async #announceAddress(request: JoinRequest): Promise<void> {
-    const port = this.#requirePort();
+    const { port } = this.#options;
     const { members } = this.#require().membership.table;
     const others = members.filter((row) =>
       port.isConnected(nodeId(row.nodeId)) && !isSameIdentity(row.incarnation, request.incarnation)
     );
-    await Promise.all(others.map(async (row) => {
-      try {
-        await port.call<"join">(port.addressOf(row), request, {
-          timeoutMs: ADDRESS_NOTICE_TIMEOUT_MS,
-        });
-      } catch (error) {
-        if (!(error instanceof OperatingError)) throw error;
-      }
-    }));
+    const options = { timeoutMs: ADDRESS_NOTICE_TIMEOUT_MS };
+    const calls = others.map((row) => port.call<"join">(port.addressOf(row), request, options));
+    await Promise.all(calls.map(unlessFailed));
   }
 
   /** A leader that is stopping sends the write on to its successor. */
   async write(write: ForwardedWrite): Promise<WriteOutcome> {
     try {
-      return await this.#require().database.acceptForwardedWrite(
+      return await this.#require().parts.database.acceptForwardedWrite(
         write,
-        this.#access.authorizeWrite,
+        this.#options.access.authorizeWrite,
       );
     } catch (error) {
       throw isCode(error, "not_ready") ? notLeader({ cause: error }) : requestFailure(error);
@@ -371,10 +334,10 @@ export class PeerHandlers implements PeerServices {
     request: ForwardRequest,
     { caller, signal }: CallContext,
   ): Promise<ForwardResponse> {
-    const { database } = this.#require();
+    const { database } = this.#require().parts;
     const { work, body } = request;
-    await this.#access.authorizeRead(request);
-    const authorize = this.#access.authorizeWrite;
+    await this.#options.access.authorizeRead(request);
+    const authorize = this.#options.access.authorizeWrite;
     const answer = await database.executeForwarded(work, body as Uint8Array<ArrayBuffer>, {
       from: caller.nodeId,
       signal,
@@ -396,24 +359,18 @@ export class PeerHandlers implements PeerServices {
     if (this.#cluster === undefined) throw new OperatingError("not_ready", "store not open");
     return this.#cluster;
   }
-
-  #requirePort(): PeerPort {
-    if (this.#port === undefined) throw new OperatingError("not_ready", "store not open");
-    return this.#port;
-  }
 }
 
 /**
  * Checks that a joining node has every SQLite extension that the database uses.
  * @throws {OperatingError} `conflict` if not; `not_ready` while the log still needs older ones.
  */
-function assertExtensions({ name, extensions }: JoinRequest, node: Node): void {
-  if (node.needsOldExtensions) {
+function assertExtensions({ name, extensions }: JoinRequest, status: NodeStatus): void {
+  if (status.needsOldExtensions) {
     throw new OperatingError("not_ready", "the cluster is still replacing its SQLite extensions");
   }
-  const { extensions: used } = node;
   const known = new Set(extensions.split("\n"));
-  const missing = (used ?? NO_EXTENSIONS).split("\n").filter((line) => !known.has(line));
+  const missing = status.extensions.list.split("\n").filter((line) => !known.has(line));
   if (missing.length === 0) return;
   throw new OperatingError(
     "conflict",

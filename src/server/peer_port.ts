@@ -13,7 +13,7 @@ import type { Config, PeerTlsConfig } from "../config/config.ts";
 import { isLoopback } from "../config/address.ts";
 import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
 import type { PeerTransport } from "../node/peers.ts";
-import type { StateExport } from "../node/ports.ts";
+import type { ProgressReport, StateExport } from "../node/ports.ts";
 import type { WriteOutcome } from "../node/write/proposals.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
@@ -31,7 +31,8 @@ const CANNOT_OPEN = "Cannot open the peer port; other nodes cannot join for now"
 export interface PeerPortOptions {
   readonly config: Config;
   readonly identity: LocalIdentity;
-  readonly services: PeerServices;
+  /** Creates the handlers of incoming traffic, which call other nodes through this port. */
+  readonly makeServices: (port: PeerPort) => PeerServices;
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly logger: Logger;
@@ -42,6 +43,7 @@ export interface PeerPortOptions {
 /** One per process. */
 export class PeerPort implements PeerTransport {
   readonly #options: PeerPortOptions;
+  readonly #services: PeerServices;
   #identity: LocalIdentity;
   #network: PeerNetwork | undefined;
   /** That of `#network`. */
@@ -55,6 +57,7 @@ export class PeerPort implements PeerTransport {
   constructor(options: PeerPortOptions) {
     this.#options = options;
     this.#identity = options.identity;
+    this.#services = options.makeServices(this);
   }
 
   /** The identity that this node presents to peers. */
@@ -96,7 +99,7 @@ export class PeerPort implements PeerTransport {
       });
       return;
     }
-    const { onBug } = this.#options.services;
+    const { onBug } = this.#services;
     runInBackground(this.#waitForFirstConnection(this.#placeholder), onBug);
     if (!this.#hasValidatedTlsFiles) runInBackground(this.#validateTlsFiles(), onBug);
   }
@@ -125,10 +128,13 @@ export class PeerPort implements PeerTransport {
     this.#network?.send(message);
   }
 
+  sendReport(to: NodeId, report: ProgressReport): void {
+    this.#network?.sendReport(to, report);
+  }
+
   sendSnapshot(message: SnapshotMessage, file: StateExport): void {
-    const { services } = this.#options;
     if (this.#network === undefined) {
-      services.onSnapshotReport(message.to, "failed", { wasAccepted: false });
+      this.#services.onSnapshotReport(message.to, "failed", { wasAccepted: false });
     } else this.#network.sendSnapshot(message, file);
   }
 
@@ -211,6 +217,10 @@ export class PeerPort implements PeerTransport {
     return this.#network?.peers() ?? [];
   }
 
+  peer(member: number): PeerStatus | undefined {
+    return this.peers().find(({ nodeId }) => nodeId === member);
+  }
+
   /**
    * The TLS files in use or, before the port is open, those that it would use. Undefined without
    * TLS, or if they are invalid.
@@ -235,7 +245,7 @@ export class PeerPort implements PeerTransport {
   async #open(): Promise<PeerNetwork> {
     this.#placeholder?.close();
     this.#placeholder = undefined;
-    const { config, services, clock, entropy, logger } = this.#options;
+    const { config, clock, entropy, logger } = this.#options;
     const refusal = insecureReason(config);
     if (refusal !== undefined) throw new OperatingError("conflict", refusal);
     const { PeerNetwork: Network } = await import("../transport/peer_network.ts");
@@ -248,7 +258,7 @@ export class PeerPort implements PeerTransport {
       clock,
       entropy,
       logger: logger.forComponent("peers"),
-      services,
+      services: this.#services,
     });
     await network.listen();
     if (this.#identity.clusterId !== network.identity.clusterId) {

@@ -25,10 +25,11 @@ function openPort(argv: readonly string[], report: (event: string) => void): Pee
   return new PeerPort({
     config: outcome.config,
     identity: identityOf(1),
-    services: recordingServices({ messages: [], events: [] }, {
-      onBug: (error) => report(`bug ${error}`),
-      answer: (() => Promise.resolve({ kind: "done" })) as unknown as PeerServices["answer"],
-    }),
+    makeServices: () =>
+      recordingServices({ messages: [], events: [] }, {
+        onBug: (error) => report(`bug ${error}`),
+        answer: (() => Promise.resolve({ kind: "done" })) as unknown as PeerServices["answer"],
+      }),
     clock: new DenoClock(),
     entropy: new DenoEntropy(),
     logger: new Logger({

@@ -10,15 +10,17 @@
  * request has been acknowledged.
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
-import { requestFailure } from "../base/internal_errors.ts";
+import { readingSettings } from "../base/settings_file.ts";
 import type { ChangeFeed } from "../cdc/change_feed.ts";
-import { runInBackground } from "../base/background.ts";
 import { shellWord } from "../base/shell_word.ts";
 import type { Config } from "../config/config.ts";
 import { FatalError } from "../base/errors.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
+import { Database } from "../node/database.ts";
+import type { NodeIdentity } from "../node/status/store_status.ts";
 import { embeddedPath } from "../os/deno_embedded_files.ts";
 import { DenoClock } from "../os/deno_clock.ts";
+import { DenoEntropy } from "../os/deno_entropy.ts";
 import { keepTrimmingMemory } from "../os/deno_memory.ts";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { DenoNameService } from "../discovery/deno_name_service.ts";
@@ -26,35 +28,28 @@ import { ServiceManager } from "../os/deno_service_manager.ts";
 import { nonUtcZone } from "../os/deno_time_zone.ts";
 import type { Library } from "../sqlite/library.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
-import { Subscriptions } from "../subscriptions/subscriptions.ts";
+import { type SubscribedNode, Subscriptions } from "../subscriptions/subscriptions.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import { MaintenanceScheduler } from "../maintenance/scheduler.ts";
 import { loadAccess } from "./access.ts";
 import { banner, readyLine } from "./banner.ts";
 import type { Registration } from "./bootstrap/registration.ts";
-import { crash, exitStatusOf, printFatal, readingSettings } from "./crash.ts";
+import type { ClusterNode } from "./cluster_node.ts";
+import { crash, exitStatusOf, printFatal } from "./crash.ts";
 import { DatabaseService } from "./database_service.ts";
 import { openDiscovery } from "../discovery/discovery.ts";
 import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
 import { listenForClients, loadHttpTls } from "./http_port.ts";
-import {
-  nodeIdentity,
-  type NodeParts,
-  NodeStart,
-  type RunningNode,
-  untilStopped,
-} from "./node_start.ts";
+import { NodeStart, type NodeStartOptions, type RunningNode } from "./node_start.ts";
+import { type ProcessParts, untilStopped } from "./process_parts.ts";
+import { BackgroundServices } from "./services/background_services.ts";
 import type { OtlpOptions } from "./services/otlp_export.ts";
 import { closeNode, shutDown } from "./shutdown.ts";
 import { describeBuild } from "./sqlite_fingerprint.ts";
-import { settingsStatus } from "./settings_status.ts";
 import { handleSignals } from "./signals.ts";
 import { NodeLog } from "./node_log.ts";
 
 /** How often a joining node checks whether it has been promoted to voter. */
 const PROMOTION_POLL_MS = 50;
-
-const SERVICE_RESTART_MS = 10_000;
 
 const LOCALTIME_IS_UTC =
   "This node's time zone is ignored: 'localtime' in SQL means UTC, so that all replicas compute the same results";
@@ -85,7 +80,7 @@ export async function runNode(
 }
 
 async function runUntilStopped(
-  { config, clock, logger, stop }: Pick<NodeParts, "config" | "clock" | "logger" | "stop">,
+  { config, clock, logger, stop }: Pick<ProcessParts, "config" | "clock" | "logger" | "stop">,
   { manager, log, environment }: {
     readonly manager: ServiceManager;
     readonly log: NodeLog;
@@ -116,100 +111,95 @@ async function runUntilStopped(
     openCdc({ config, clock, logger, library: sqlite.library })
   );
   keepTrimmingMemory(crash);
-  const ownBuild = describeBuild(sqlite.library);
-  const { fingerprint } = ownBuild.build;
-  const service = new DatabaseService({
-    clock,
-    identity: nodeIdentity(config),
-    fingerprint,
-    discovery,
-    stop,
-  });
-  const subscriptions = new Subscriptions({ ...config.subscriptions, clock, stop });
-  service.add({ settings: settingsStatus(config), log, subscriptions });
-  service.add({ dataDirectory: config.dataDirectory, httpTls: tls });
-  const parts = {
-    subscriptions,
+
+  // The HTTP API serves before there is a node, and finds it here once it is open.
+  let cluster: ClusterNode | undefined;
+  const parts: ProcessParts = {
     config,
+    identity: nodeIdentity(config),
     access,
     discovery,
     registration,
-    service,
+    database: new Database(() => cluster?.opened),
+    fileSystem: new DenoFileSystem(),
+    entropy: new DenoEntropy(),
     clock,
     logger,
     stop,
     sqliteLibrary: sqlite.location.path,
-    ownBuild,
+    ownBuild: describeBuild(sqlite.library),
     extensions: await readingSettings(() => openExtensions(config, sqlite.library)),
     openHistory: await readingSettings(() =>
       prepareHistory({ config, clock, logger, library: sqlite.library })
     ),
   };
-  const port = await listenForClients(parts, tls);
+  const opened = (): SubscribedNode | undefined => cluster?.subscribed;
+  const subscriptions = new Subscriptions({ ...config.subscriptions, clock, stop, opened });
+  const background = new BackgroundServices(parts);
+  const foreignNodes = new Map<string, string>();
+  const admin = new DatabaseService({
+    ...parts,
+    cluster: () => cluster,
+    foreignNodes,
+    background,
+    subscriptions,
+    log,
+    httpTls: tls,
+    fingerprint: parts.ownBuild.build.fingerprint,
+  });
+  const port = await listenForClients({ ...parts, admin, subscriptions }, tls);
   if (port === undefined) return 1;
-  manager.starting(`Not ready yet; see ${nodeIdentity(config).apiUrl}/readyz`);
-  const { threads: httpThreads } = port;
+  manager.starting(`Not ready yet; see ${parts.identity.apiUrl}/readyz`);
   const stopExport = await readingSettings(() =>
     openOtlp(parts, { environment, variables: () => port.api.variables() })
   );
-  let running = await new NodeStart({ ...parts, httpThreads }).run();
+
+  const start: NodeStartOptions = {
+    ...parts,
+    foreignNodes,
+    httpThreads: port.threads,
+    traffic: () => port.api.traffic(),
+    backupStatus: () => background.started.backups?.status(),
+    onOpen: (node) => cluster = node,
+  };
+  let running = await new NodeStart(start).run();
   if (running?.isRemoved === true && discovery.isConfigured) {
     // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
     await closeNode(running, { logger, clock });
-    running = await new NodeStart({ ...parts, httpThreads }).run();
+    running = await new NodeStart(start).run();
   }
-  const maintenance = new MaintenanceScheduler({ ...config.maintenance, clock, logger });
-  let [backups, changes, maintaining] = [Promise.resolve(), Promise.resolve(), Promise.resolve()];
   if (running !== undefined) {
-    if (changeFeed !== undefined) {
-      changes = keepRunning(() => service.runChangeFeed(changeFeed, stop), parts);
-      runInBackground(changes, crash);
-    }
-    maintaining = keepRunning(() => service.runMaintenance(maintenance, stop), parts);
-    runInBackground(maintaining, crash);
+    if (changeFeed !== undefined) background.startChanges(changeFeed);
+    background.startMaintenance(running.openedMs);
     await untilPromoted(running, { clock, stop });
-    if (!stop.aborted) await deletePromise(new DenoFileSystem(), config.dataDirectory);
-    if (autoBackup !== undefined) {
-      const { clusterId } = running.data.log.identity;
-      backups = keepRunning(() => service.runBackups(autoBackup, { clusterId, stop }), parts);
-      runInBackground(backups, crash);
-    }
+    if (!stop.aborted) await deletePromise(parts.fileSystem, config.dataDirectory);
+    if (autoBackup !== undefined) background.startBackups(autoBackup, admin);
     if (!running.isRemoved && !stop.aborted) {
-      manager.ready(`Serving ${nodeIdentity(config).apiUrl}`);
+      manager.ready(`Serving ${parts.identity.apiUrl}`);
       const isJson = config.log.format === "json";
       // When change events go to stdout, their consumer expects nothing else there.
       const stream = changeFeed?.place === "stdout" ? "stderr" : "stdout";
       log.printBanner(
-        isJson ? readyLine(config, running, logger) : banner(config, running),
+        isJson ? readyLine(running, logger) : banner(config, running),
         stream,
       );
     }
   }
+
   await untilStopped(stop);
   manager.stopping();
   tls?.close();
-  const services = [backups, maintaining];
   const lastExport = stopExport?.();
-  await shutDown({ config, running, port, changes, services, manager, logger, clock });
+  await shutDown({ config, running, port, background, manager, logger, clock });
   await lastExport;
   await writeProfiles?.();
   manager.close();
   return 0;
 }
 
-/** Runs a service that only uses the database, as a client does, and restarts it after a bug. */
-async function keepRunning(
-  run: () => Promise<void>,
-  { clock, stop }: Pick<NodeParts, "clock" | "stop">,
-): Promise<void> {
-  while (!stop.aborted) {
-    try {
-      return await run();
-    } catch (error) {
-      requestFailure(error);
-    }
-    await Promise.race([clock.sleep(SERVICE_RESTART_MS), untilStopped(stop)]);
-  }
+function nodeIdentity({ nodeId: name, raft, http }: Config): NodeIdentity {
+  const apiUrl = `${http.tls === undefined ? "http" : "https"}://${http.advertised.text}`;
+  return { name, raftAddress: raft.advertised.text, apiUrl };
 }
 
 /** SQLite's users expect to name a database file here. @throws {FatalError} (2) */
@@ -225,7 +215,7 @@ async function assertNoFile(path: string): Promise<void> {
 }
 
 async function openBackups(
-  { config, clock, logger }: Pick<NodeParts, "config" | "clock" | "logger">,
+  { config, clock, logger }: Pick<ProcessParts, "config" | "clock" | "logger">,
 ): Promise<AutoBackup | undefined> {
   const { autoBackupPath: path, nodeId, dataDirectory } = config;
   if (path === undefined) return undefined;
@@ -235,10 +225,10 @@ async function openBackups(
 }
 
 async function prepareHistory(
-  { config, ...tools }: Pick<NodeParts, "config" | "clock" | "logger"> & {
+  { config, ...tools }: Pick<ProcessParts, "config" | "clock" | "logger"> & {
     readonly library: Library;
   },
-): Promise<NodeParts["openHistory"]> {
+): Promise<ProcessParts["openHistory"]> {
   if (config.history === undefined) return undefined;
   // Imported lazily: most nodes keep no history.
   const { historyOpener } = await import("./services/history.ts");
@@ -261,7 +251,7 @@ async function openProfiles(
 
 /** @returns the function that stops the export of metrics, if there is one. */
 async function openOtlp(
-  { config: { otlp, nodeId }, clock, logger }: NodeParts,
+  { config: { otlp, nodeId }, clock, logger }: ProcessParts,
   sources: Pick<OtlpOptions, "environment" | "variables">,
 ): Promise<(() => Promise<void>) | undefined> {
   if (otlp === undefined) return undefined;
@@ -274,7 +264,7 @@ async function openOtlp(
 }
 
 async function openCdc(
-  { config, clock, logger, library }: Pick<NodeParts, "config" | "clock" | "logger"> & {
+  { config, clock, logger, library }: Pick<ProcessParts, "config" | "clock" | "logger"> & {
     readonly library: Library;
   },
 ): Promise<ChangeFeed | undefined> {
@@ -294,7 +284,7 @@ async function openCdc(
  * @throws {FatalError} (1) if the settings are invalid.
  */
 async function openRegistration(
-  { config, ...tools }: Pick<NodeParts, "config" | "clock" | "logger" | "stop">,
+  { config, ...tools }: Pick<ProcessParts, "config" | "clock" | "logger" | "stop">,
 ): Promise<Registration | undefined> {
   const { discovery } = config.cluster;
   if (discovery?.mode !== "etcd-kv" && discovery?.mode !== "consul-kv") return undefined;
@@ -311,7 +301,7 @@ async function openExtensions(
   library: Library,
 ): Promise<string> {
   if (extensionPaths.length === 0) return NO_EXTENSIONS;
-  const { installExtensions } = await import("./data_directory/extension_files.ts");
+  const { installExtensions } = await import("../data_directory/extension_files.ts");
   const fileSystem = new DenoFileSystem();
   return await installExtensions(extensionPaths, { dataDirectory, fileSystem, library });
 }

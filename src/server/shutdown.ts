@@ -11,6 +11,7 @@ import { removeGeneration } from "../state_machine/storage/state_folders.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import type { HttpPort } from "./http_port.ts";
 import type { RunningNode } from "./node_start.ts";
+import type { BackgroundServices } from "./services/background_services.ts";
 
 /** The limit without the last snapshot: init systems and scripts allow a process 10 s. */
 const SHUTDOWN_MS_MAX = 9_500;
@@ -21,6 +22,15 @@ const SNAPSHOT_BYTES_PER_MS_MIN = 1_000;
 
 /** How much longer the service manager is asked to wait, so that the node can log its timeout. */
 const MANAGER_MARGIN_MS = 5_000;
+
+/**
+ * How long a member fails /readyz before it closes its port. A proxy must not repeat a write whose
+ * connection was closed, so it has to stop sending first.
+ */
+const NOTICE_MS = 400;
+
+/** How long open transactions get before the leadership transfer, which aborts them. */
+const TRANSACTIONS_MS = { step: 100, max: 1_000 } as const;
 
 /** How long in-flight requests and queued writes may take to finish once shutdown has begun. */
 const DRAIN_MS_MAX = 5_000;
@@ -50,13 +60,13 @@ export async function shutDown(options: {
   readonly config: Config;
   readonly running: RunningNode | undefined;
   readonly port: HttpPort;
-  readonly changes: Promise<void>;
-  readonly services: readonly Promise<void>[];
+  readonly background: BackgroundServices;
   readonly manager: ServiceManager;
   readonly logger: Logger;
   readonly clock: DenoClock;
 }): Promise<void> {
-  const { config, running, port, changes, services, manager, logger, clock } = options;
+  const { config, running, port, manager, logger, clock } = options;
+  const { changes, backups, maintenance } = options.background.ends;
   const onTimeout = (): void => {
     logger.error("Shutdown timed out; exiting. The next start may replay the log");
     Deno.exit(1);
@@ -68,14 +78,20 @@ export async function shutDown(options: {
     limit = clock.startTimer(limitMs, onTimeout);
     manager.extendStop(limitMs + MANAGER_MARGIN_MS, "Taking a snapshot before stopping");
   };
+  port.api.announceStop();
+  const noticed = running?.cluster.hasPeers === true ? clock.sleep(NOTICE_MS) : undefined;
   // Record the CDC delivery position while still leader, or the next leader resends those events.
   // The history cannot rely on the next leader either, which may be stopping too.
-  const flushed = running?.history?.flush(HISTORY_MS_MAX);
+  const flushed = running?.cluster.parts.history?.flush(HISTORY_MS_MAX);
   await Promise.race([Promise.all([changes, flushed]), clock.sleep(LEAVE_MS_MAX)]);
-  if (running !== undefined) await warnOnFailure(transferLeadership(running, config), logger);
+  if (running !== undefined) {
+    const transferred = transferLeadership(running, config, clock);
+    await warnOnFailure(port.api.pipelines.holdTransactions(transferred), logger);
+  }
+  await noticed;
   const drainedMs = clock.monotonicMs() + DRAIN_MS_MAX;
   await Promise.race([
-    Promise.all([port.server.shutdown(), ...services]),
+    Promise.all([port.server.shutdown(), backups, maintenance]),
     clock.sleep(DRAIN_MS_MAX),
   ]);
   const count = await port.api.flushQueue(Math.max(0, drainedMs - clock.monotonicMs()));
@@ -105,18 +121,18 @@ async function stopCleanly(
   running: RunningNode,
   options: Tools & { readonly config: Config; readonly allowSnapshot: (bytes: number) => void },
 ): Promise<void> {
-  const { cluster: { node }, data: { log, stateMachine, replay, lock } } = running;
+  const { cluster: { node, compaction }, data: { log, stateMachine, replay, lock } } = running;
   const { config: { dataDirectory, storage }, logger } = options;
   await leaveService(running);
   const { generation } = log.snapshotPoint;
   // The writer responds to `stats` only once it has nothing else to run.
-  const idle = node.loop.applyQueue.drain().then(() => stateMachine.stats());
+  const idle = node.apply.drain().then(() => stateMachine.stats());
   const isIdle = await waitForWriter(idle, options);
   // A database in memory is copied beside a busy writer. One on disk is synced by the writer.
-  if ((isIdle || storage.mode === "ram") && await node.compaction.hasUnsavedWrites()) {
+  if ((isIdle || storage.mode === "ram") && await compaction.hasUnsavedWrites()) {
     options.allowSnapshot(stateMachine.sizeBytes);
     logger.info("Taking a snapshot before stopping", { index: stateMachine.applied.index });
-    await warnOnFullDisk(node.compaction.finish(), logger);
+    await warnOnFullDisk(compaction.finish(), logger);
   }
   if (isIdle) await waitForWriter(stateMachine.close(), options);
   if (await replay.onStopped(log, stateMachine.applied.index)) {
@@ -132,27 +148,37 @@ async function stopCleanly(
 }
 
 /** Afterwards the node takes no part in the cluster, and sends no more entries to the writer. */
-async function leaveService({ cluster, history }: RunningNode): Promise<void> {
-  await history?.close(HISTORY_MS_MAX);
+async function leaveService({ cluster }: RunningNode): Promise<void> {
+  await cluster.parts.history?.close(HISTORY_MS_MAX);
   cluster.leaderWatch.stop();
   cluster.stateScrubber.stop();
   await cluster.scrubber.stop();
   await cluster.node.stop();
-  await cluster.port.close();
+  await cluster.parts.port.close();
 }
 
 /** Runs while the leader still serves, so the cluster is leaderless for one round trip at most. */
-async function transferLeadership({ cluster }: RunningNode, { raft }: Config): Promise<void> {
+async function transferLeadership(
+  { cluster }: RunningNode,
+  { raft }: Config,
+  clock: DenoClock,
+): Promise<void> {
   const { node, membership, hasPeers } = cluster;
   const isEnabled = raft.leavesOnShutdown || raft.stepsDownOnShutdown;
-  if (hasPeers && node.isLeader && isEnabled) await membership.transfer(undefined);
+  if (!hasPeers || !node.status.isLeader || !isEnabled) return;
+  // A transaction takes the lock only at its first write, if at all.
+  for (let waitedMs = 0; waitedMs < TRANSACTIONS_MS.max; waitedMs += TRANSACTIONS_MS.step) {
+    await clock.sleep(TRANSACTIONS_MS.step);
+    if (!node.writes.lock.isClosed) break;
+  }
+  if (node.status.isLeader) await membership.transfer(undefined);
 }
 
 /** Asks the leader to remove this node. Does nothing unless another node is the leader. */
 async function leave({ cluster }: RunningNode, { nodeId: name }: Config): Promise<void> {
-  const { node, membership, port, hasPeers } = cluster;
+  const { node, membership, parts: { port }, hasPeers } = cluster;
   if (!hasPeers) return;
-  await node.leaderWaiters.untilKnown(LEAVE_MS_MAX);
+  await node.status.leaderWaiters.untilKnown(LEAVE_MS_MAX);
   const { leader } = membership;
   if (leader === undefined || leader.name === name) return;
   const removal = { kind: "remove", name, credentials: undefined } as const;

@@ -6,15 +6,22 @@ import { parseAuthorization, parseToken } from "../auth/credentials.ts";
 import { OperatingError } from "../base/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../base/limits.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
-import { type DatabaseResponse, decodeBody, type RequestBody } from "../command/request.ts";
-import type { DatabasePort, StreamsPort } from "../http/database_port.ts";
+import {
+  bodyLength,
+  type DatabaseResponse,
+  decodeBody,
+  isTransferred,
+  type RequestBody,
+} from "../command/request.ts";
+import type { CallerOptions } from "../hrana/stream/caller.ts";
+import type { DatabasePort } from "../http/database_port.ts";
+import type { LockExpiry, StreamsPort } from "../node/client_ports.ts";
 import type { Clock } from "../os/clock.ts";
 import { CUT, SHAPE_CHARACTERS_MAX, shapeOf } from "../sql_text/shape.ts";
 import type { Logger } from "../telemetry/logger.ts";
 
 /** A JSON string without its closing quote, which may be cut off. */
 const FIRST_STRING = /^[[\s]*("(?:[^"\\]|\\[^u]|\\u\w{4})*)/;
-const FIRST_SQL = /"sql":("(?:[^"\\]|\\[^u]|\\u\w{4})*)/;
 
 interface Options {
   readonly slowQueryMs: number;
@@ -84,24 +91,43 @@ function startTiming(
 ): () => void {
   const startedMs = clock.monotonicMs();
   // A large body moves to another thread, so only the start of its first statement is kept.
-  const isCut = body.text.length > LARGE_BODY_CHARACTERS;
-  const text = decodeBody(isCut ? body.text.slice(0, SHAPE_CHARACTERS_MAX) : body.text);
+  const head = body.kind !== "parsed" && body.text.length > LARGE_BODY_CHARACTERS
+    ? decodeBody(body.text.slice(0, SHAPE_CHARACTERS_MAX))
+    : undefined;
+  const kept = head === undefined && isTransferred(body)
+    ? { ...body, text: decodeBody(body.text) }
+    : body;
   return () => {
     const durationMs = clock.monotonicMs() - startedMs;
     if (durationMs < slowQueryMs) return;
-    const user = parseAuthorization(credentials)?.name ?? (parseToken(credentials) && "(token)");
-    const sql = shapesOf({ kind: body.kind, text }, { isCut });
+    const user = userOf(credentials);
+    const sql = shapesOf(kept, head);
     logger.warn("Slow SQL", { duration_ms: Math.round(durationMs), user, sql });
   };
 }
 
+export function logLockExpiry(logger: Logger, expiry: LockExpiry, client: CallerOptions): void {
+  logger.warn("Rolled back a transaction that held the write lock", {
+    reason: expiry.cause.message,
+    held_ms: Math.round(expiry.heldMs),
+    waiting: expiry.waitingCount,
+    user: userOf(client.credentials),
+    client: client.address,
+    via_member: client.relay,
+    last_sql: shapeOf(expiry.lastSql),
+  });
+}
+
+function userOf(credentials: string | undefined): string | undefined {
+  return parseAuthorization(credentials)?.name ?? (parseToken(credentials) && "(token)");
+}
+
 /** The different shapes of a request. */
-function shapesOf(
-  body: RequestBody & { readonly text: string },
-  { isCut }: { readonly isCut: boolean },
-): string {
+function shapesOf(body: RequestBody, head: string | undefined): string {
   try {
-    if (isCut) return shapeOf(firstSql(body)) + CUT;
+    if (head !== undefined || bodyLength(body) > LARGE_BODY_CHARACTERS) {
+      return shapeOf(firstSql(body, head ?? "")) + CUT;
+    }
     const all = [...new Set(parseStatements(body).map(({ sql }) => shapeOf(sql)))].join("; ");
     return all.length > SHAPE_CHARACTERS_MAX ? all.slice(0, SHAPE_CHARACTERS_MAX) + CUT : all;
   } catch (error) {
@@ -110,7 +136,7 @@ function shapesOf(
   }
 }
 
-function firstSql({ kind, text }: RequestBody & { readonly text: string }): string {
-  if (kind === "sql") return text;
-  return JSON.parse(`${(kind === "json" ? FIRST_STRING : FIRST_SQL).exec(text)?.[1] ?? '"'}"`);
+function firstSql(body: RequestBody, head: string): string {
+  if (body.kind === "parsed") return body.statements[0]?.sql.slice(0, SHAPE_CHARACTERS_MAX) ?? "";
+  return body.kind === "sql" ? head : JSON.parse(`${FIRST_STRING.exec(head)?.[1] ?? '"'}"`);
 }

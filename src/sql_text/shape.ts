@@ -132,3 +132,6 @@ class ShapeReader {
     this.#clauseDepth = this.#depth;
   }
 }
+
+/** Begins the console's own queries, which the costs of statements leave out. */
+export const UNCOUNTED = "/* console */ ";

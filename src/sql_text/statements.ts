@@ -9,6 +9,12 @@ import { isIgnored, keyOf, nextToken, type Token, tokenEnd, tokenKind } from "./
 
 export const KEYWORD_LENGTH_MAX = 16;
 
+/** By their first character. */
+const USUAL_KEYWORDS = Array.from(
+  { length: 128 },
+  (_, code) => ["SELECT", "INSERT", "UPDATE", "DELETE"].find((word) => word.charCodeAt(0) === code),
+);
+
 /** The offset of the first token that is no whitespace, comment, semicolon or control character. */
 export function skipBlank(sql: string, from = 0): number {
   let at = from;
@@ -28,6 +34,11 @@ export function isBlank(sql: string): boolean {
 /** The letters with which the first statement at or after `from` begins, in upper case. */
 export function firstKeyword(sql: string, from = 0): string {
   const at = skipBlank(sql, from);
+  // These need no new string, and are compared by address from then on.
+  const usual = USUAL_KEYWORDS[sql.charCodeAt(at)];
+  if (usual !== undefined && sql.startsWith(usual, at) && sql[at + usual.length] === " ") {
+    return usual;
+  }
   const limit = Math.min(sql.length, at + KEYWORD_LENGTH_MAX);
   let end = at;
   while (end < limit && isLetter(sql.charCodeAt(end))) end++;

@@ -18,6 +18,8 @@ const FN = "function";
 const SYMBOLS = {
   memcpy_out: { name: "memcpy", parameters: [BUF, PTR, I32], result: "void" },
   memcpy_in: { name: "memcpy", parameters: [PTR, BUF, I32], result: "void" },
+  dust_cache_miss: { parameters: [], result: I32, optional: true },
+  dust_cached_vfs: { parameters: [], result: PTR, optional: true },
   dust_changes_begin: { parameters: [I32], result: "void", optional: true },
   dust_changes_capture: { parameters: [PTR, I32], result: "void", optional: true },
   dust_changes_read: { parameters: [BUF], result: "void", optional: true },
@@ -33,8 +35,21 @@ const SYMBOLS = {
     result: "void",
     optional: true,
   },
+  dust_rowid_hook: { parameters: [PTR], result: "void", optional: true },
   dust_show_added_sql: { parameters: [PTR, I32], result: I32, optional: true },
+  dust_cache_resize: { parameters: [PTR, I32], result: "void", optional: true },
+  dust_cache_exempt: { parameters: [PTR], result: "void", optional: true },
+  dust_journal_widen: { parameters: [PTR], result: "void", optional: true },
+  dust_page_count: { parameters: [PTR, I32], result: I32, optional: true },
+  dust_checkpoint: { parameters: [PTR, BUF], result: "void", nonblocking: true, optional: true },
+  dust_take_quoted: { parameters: [BUF], result: I32, optional: true },
   dust_step: { parameters: [PTR, BUF], result: "void", optional: true },
+  dust_write_and_sync: {
+    parameters: [I32, BUF, I32, "f64"],
+    result: I32,
+    nonblocking: true,
+    optional: true,
+  },
   dust_sqlite_recipe: { parameters: [], result: PTR, optional: true },
 
   sqlite3_auto_extension: { parameters: [PTR], result: I32 },
@@ -245,4 +260,11 @@ function readCompileOptions(symbols: Symbols): string[] {
     if (option === undefined) return options.sort();
     if (!option.startsWith("COMPILER=")) options.push(option);
   }
+}
+
+/** Deno defines a missing symbol if it is nonblocking, so another of the same build stands for it. */
+export function writeAndSyncOf(
+  { symbols }: Library,
+): NonNullable<Symbols["dust_write_and_sync"]> | undefined {
+  return symbols.dust_rowid_hook === null ? undefined : symbols.dust_write_and_sync ?? undefined;
 }

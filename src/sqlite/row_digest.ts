@@ -36,6 +36,11 @@ export class RowDigest {
     return statement.digestRows(this.#state, sizeBytes);
   }
 
+  /** The size of the values that the last `add` has hashed. */
+  get addedBytes(): number {
+    return Number(new BigUint64Array(this.#state.buffer)[3]);
+  }
+
   /** Returns the digest as 32 hex digits. No rows may be added afterward. */
   end(): string {
     this.#library.symbols.dust_digest_end?.(this.#state);

@@ -61,11 +61,9 @@ export type Counter = keyof typeof COUNTERS;
 /** A `sqlite3_db_config` operation that takes different arguments from the switches. */
 const LOOKASIDE = 1001;
 
-const KEEP = -1;
 const LITTLE_ENDIAN = true;
 const OUT = allocate(4);
 const OUT_VIEW = new DataView(OUT.buffer);
-const OUT_ADDRESS = Deno.UnsafePointer.value(Deno.UnsafePointer.of(OUT));
 const HIGHEST = allocate(4);
 
 // Kept referenced because SQLite reads the name through the address in KEPT_MODULES.
@@ -87,10 +85,6 @@ export function setLimits(
   }
 }
 
-export function readLimit(connection: Connection, name: Limit): number {
-  return connection.library.symbols.sqlite3_limit(connection.pointer, LIMITS[name], KEEP);
-}
-
 /**
  * Turns switches on or off.
  * @throws {SqliteError} when this library does not know one.
@@ -100,13 +94,8 @@ export function setSwitches(
   switches: { readonly [name in Switch]?: boolean },
 ): void {
   for (const [name, value] of Object.entries(switches)) {
-    configure(connection, SWITCHES[name as Switch], value ? 1n : 0n);
+    configure(connection, SWITCHES[name as Switch], [value ? 1n : 0n, 0n, 0n]);
   }
-}
-
-/** Whether a switch is on. @throws {SqliteError} when this library does not know it. */
-export function readSwitch(connection: Connection, name: Switch): boolean {
-  return configure(connection, SWITCHES[name], BigInt(KEEP)) !== 0;
 }
 
 /**
@@ -118,15 +107,10 @@ export function setLookaside(
   { slotBytes, slotCount }: { readonly slotBytes: number; readonly slotCount: number },
 ): void {
   const allocateIt = 0n;
-  callConfigure(connection, LOOKASIDE, [allocateIt, BigInt(slotBytes), BigInt(slotCount)]);
+  configure(connection, LOOKASIDE, [allocateIt, BigInt(slotBytes), BigInt(slotCount)]);
 }
 
-function configure(connection: Connection, operation: number, value: bigint): number {
-  callConfigure(connection, operation, [value, OUT_ADDRESS, 0n]);
-  return OUT_VIEW.getInt32(0, LITTLE_ENDIAN);
-}
-
-function callConfigure(
+function configure(
   connection: Connection,
   operation: number,
   values: readonly [bigint, bigint, bigint],

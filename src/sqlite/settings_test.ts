@@ -5,8 +5,6 @@ import {
   counterIncrease,
   hasDeferredForeignKeys,
   readCounter,
-  readLimit,
-  readSwitch,
   setLimits,
   setSwitches,
 } from "./settings.ts";
@@ -22,7 +20,6 @@ Deno.test("setLimits() bounds values, SQL, columns, parameters, depth and attach
     parameterCount: 4,
     attachedCount: 0,
   });
-  deepStrictEqual([readLimit(db, "length"), readLimit(db, "attachedCount")], [1000, 0]);
   const refused: [string, RegExp][] = [
     ["SELECT zeroblob(1001)", /string or blob too big/],
     [`SELECT '${"x".repeat(200)}'`, /too big|too long/],
@@ -43,17 +40,13 @@ Deno.test("setLimits() bounds values, SQL, columns, parameters, depth and attach
 Deno.test("setSwitches() turns foreign keys, double-quoted strings and the defensive mode on and off", () => {
   using db = openMemory();
   db.exec("CREATE TABLE p(a PRIMARY KEY); CREATE TABLE c(a REFERENCES p)");
-  deepStrictEqual(
-    [readSwitch(db, "foreignKeys"), readSwitch(db, "doubleQuotedStringsInDml")],
-    [false, true],
-  );
+  deepStrictEqual(db.query('SELECT "fiona"'), [["fiona"]]);
   db.exec("INSERT INTO c VALUES (1); DELETE FROM c");
   setSwitches(db, { foreignKeys: true, defensive: true, doubleQuotedStringsInDml: false });
   throws(() => db.exec("INSERT INTO c VALUES (1)"), /FOREIGN KEY constraint failed/);
   throws(() => db.exec('SELECT "fiona"'), /no such column/);
   db.exec("PRAGMA writable_schema = ON");
   throws(() => db.exec("UPDATE sqlite_schema SET sql = ''"), /may not be modified/);
-  ok(readSwitch(db, "defensive"));
 });
 
 Deno.test("hasDeferredForeignKeys() detects violations that would fail COMMIT (A1)", () => {

@@ -86,19 +86,22 @@ export const QUERY_MEMORY_BYTES_MIN = 256 * 1024 * 1024;
 export const QUERIES_MEMORY_SHARE = 1 / 2;
 export const LONG_WRITE_MEMORY_SHARE = 1 / 4;
 
-/** Page cache size per connection, in KiB. */
+/**
+ * Page cache size per connection, in KiB. Only the writer's grows (writer/cache_size.ts), because
+ * every commit empties those of the readers.
+ */
 export const WRITER_CACHE_KIB = 4 * 1024;
 export const READER_CACHE_KIB = 4 * 1024;
 /** The writer's lookaside memory, used for compiling. A 1,000-row INSERT needs most of it. */
 export const WRITER_SLOT_BYTES = 512;
 export const WRITER_SLOTS = 512;
-/** Small, because a scan reads each page once, or at random in an index too large for any cache. */
+/** For a small file. In a large one, a scan gets a cache for its searches in indexes. */
 export const SCAN_CACHE_KIB = 512;
 
-/** Pages written since the last checkpoint that trigger the next one, between batches. */
+/** The fewest written pages that trigger a checkpoint. A larger cache raises this. */
 export const WAL_CHECKPOINT_PAGES = 2048;
 
-/** WAL size at which new reads wait until the WAL is truncated (durable applied index, D3). */
+/** The smallest WAL size at which new reads wait until the WAL is truncated (durable applied index, D3). */
 export const WAL_GATE_BYTES = 64 * 1024 * 1024;
 
 /**
@@ -238,12 +241,14 @@ export const DIGEST_PAUSE_FACTOR = 0.5;
 /**
  * A scrub of the database file (integrity/state_scan_worker.ts) runs in slices of about
  * `SCAN_SLICE_MS`, and pauses for a multiple of each slice's duration, so it uses a tenth of a
- * core. It checks the clock every `SCAN_STEPS` VM steps; each page takes at least one. If writes
- * keep interrupting the scan of a table, the last attempt runs without pauses.
+ * core, or under a hundredth for a large file. It checks the clock every `SCAN_STEPS` VM steps; each
+ * page takes at least one.
  */
 export const SCAN_SLICE_MS = 10;
 export const SCAN_PAUSE_FACTOR = 9;
-export const SCAN_STEPS = 10;
+export const SCAN_LARGE_PAUSE_FACTOR = 120;
+export const SCAN_LARGE_BYTES = 32 * 1024 * 1024;
+export const SCAN_STEPS = 200;
 export const SCAN_ATTEMPTS_MAX = 4;
 
 /** Backups being created or sent at once. Further ones are rejected. */
@@ -268,9 +273,8 @@ export const BACKUP_SPACE_CHECK_BYTES = 16 * 1024 * 1024;
 /** Read transactions that may be open on one node. Each has its own SQLite connection. */
 export const SNAPSHOTS_MAX = 256;
 
-/** Threads for read transactions. Another one starts when each has run one query for this long. */
+/** Threads for read transactions. */
 export const SNAPSHOT_THREADS_MAX = 4;
-export const SNAPSHOT_THREAD_BUSY_MS = 20;
 
 /** Connections that each of those threads keeps for later transactions. */
 export const SNAPSHOT_CONNECTIONS_IDLE_MAX = 8;

@@ -5,9 +5,11 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { reasonText } from "../base/error_reasons.ts";
 import { OperatingError } from "../base/errors.ts";
-import { FORMAT } from "../command/request.ts";
-import type { Node } from "../node/node.ts";
+import { parseRequest } from "../command/parsing/statement_parser.ts";
+import { asNodeParts } from "../node/testing/exposed_node.ts";
+import { Contention } from "../node/transaction/contention.ts";
 import { InteractiveTransaction } from "../node/transaction/interactive_transaction.ts";
+import { TransactionCounts } from "../node/transaction/transaction_counts.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
 import { TemporaryFolder, testLibrary } from "../sqlite/testing/fixtures.ts";
@@ -56,13 +58,18 @@ class Setup implements AsyncDisposable {
   /** Begins a transaction without the lock. @returns a function that runs one statement in it. */
   begin(): (sql: string) => Promise<string> {
     const { machine } = this;
-    const transaction = new InteractiveTransaction({
-      ...{ id: ++this.#lastId, usesLock: false, beginsItself: false, sizeBytesMax: Infinity },
-      // It has no `writeLock`, so any use of the lock fails.
-      node: { loop: { raft: { term: 1 } } } as unknown as Node,
+    const transaction = new InteractiveTransaction(++this.#lastId, {
+      // It has no write lock, so any use of that fails.
+      ...asNodeParts({
+        timeMs: Date.now(),
+        term: 1,
+        featureLevel: 1,
+        transactionCounts: new TransactionCounts(),
+      }),
       stateMachine: machine,
       clock: new DenoClock(),
-      entropy: new DenoEntropy(),
+      contention: new Contention(new DenoClock()),
+      isCaughtUp: () => true,
       catchUp: () => Promise.resolve(),
       propose: async (payload, { format }) => {
         const item = { ...entry(machine.applied.index + 1, [], { format }), payload };
@@ -71,13 +78,19 @@ class Setup implements AsyncDisposable {
         ok(results !== undefined && "error" in results);
         throw new OperatingError("internal", results.error);
       },
+    }, {
+      isConcurrent: false,
+      beginsItself: false,
+      sizeBytesMax: Infinity,
+      entropy: new DenoEntropy(),
+      onLockExpired: () => {},
     });
     return (sql) =>
       transaction.run({
-        body: { kind: "hrana", text: JSON.stringify([{ sql }]) },
-        format: FORMAT.hrana | FORMAT.errorCodes,
+        body: parseRequest({ kind: "sql", text: sql }),
+        describes: false,
         access: sql.startsWith("SELECT") ? "read" : "write",
-      });
+      }).then(({ statements }) => `[${statements[0]?.rows}]`);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -131,6 +144,6 @@ Deno.test("A transaction that fills memory spills the database and goes on; a re
   strictEqual((await setup.machine.stats()).path, to);
   await writing("COMMIT");
   const stored = await setup.write("SELECT count(*), (SELECT group_concat(a) FROM u) FROM t");
-  deepStrictEqual(JSON.parse(stored)[0].values, [[60, JSON.parse(seen)[0].rows[0][0].value]]);
+  deepStrictEqual(JSON.parse(stored)[0].values, [[60, JSON.parse(seen)[0][0].value]]);
   await rejects(reading("SELECT count(*) FROM t"), { code: "conflict", message: /was replaced/ });
 });

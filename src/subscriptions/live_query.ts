@@ -141,7 +141,6 @@ function messageOf(results: string, index: number): Message {
 
 /** A later error is sent as a result, because a table may be missing only during a migration. */
 function assertNoError(results: string): void {
-  if (!results.includes('"error":')) return;
   const [{ error }] = JSON.parse(results);
   if (error === undefined) return;
   throw new OperatingError("bad_request", `Cannot run the live query: ${error.message ?? error}`);

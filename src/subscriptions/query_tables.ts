@@ -4,7 +4,7 @@
  */
 import type { Statement } from "../command/command.ts";
 import { skipBlank } from "../sql_text/statements.ts";
-import { tokensOf, unquote } from "../sql_text/tokenizer.ts";
+import { type Token, tokensOf, unquote } from "../sql_text/tokenizer.ts";
 import type { LocalDatabase } from "./local_database.ts";
 
 const SCHEMA = "SELECT lower(name), lower(tbl_name), rootpage, " +
@@ -15,6 +15,8 @@ const OPENING: ReadonlySet<unknown> = new Set(["OpenRead", "ReopenIdx"]);
 
 /** Tables that change without a statement that names them. */
 const IMPLICIT = /^(?:pragma_|dbstat$|sqlite_(?:sequence$|stat|dbpage$))/;
+
+const READS_NO_TABLE = /^(?:jsonb?_(?:each|tree)|generate_series|\()$/;
 
 interface SchemaObject {
   readonly name: string;
@@ -56,7 +58,9 @@ export async function tablesOf(
     objects.filter(({ rootPage }) => pages.has(rootPage)).map(({ table }) => table),
   );
   if (steps.some(([, opcode]) => opcode === "VOpen")) {
-    for (const name of virtualSources(sql, objects)) tables.add(name);
+    const sources = virtualSources(sql, objects);
+    if (sources === undefined) return undefined;
+    for (const name of sources) tables.add(name);
   }
   // A virtual table keeps its data in tables whose names begin with its own.
   for (const { name } of objects.filter(isVirtual)) {
@@ -65,17 +69,26 @@ export async function tablesOf(
   return tables.values().some((table) => IMPLICIT.test(table)) ? undefined : [...tables];
 }
 
-/** The virtual tables that `sql` may read, and the tables that these name, such as their content. */
-function virtualSources(sql: string, objects: readonly SchemaObject[]): readonly string[] {
+/**
+ * The virtual tables that `sql` may read, and the tables that these name, such as their content.
+ * Undefined if they are not certain.
+ */
+function virtualSources(
+  sql: string,
+  objects: readonly SchemaObject[],
+): readonly string[] | undefined {
   const byName = new Map(objects.map((object) => [object.name, object]));
   const sources = new Set<string>();
   const seen = new Set<string>();
+  let isCertain = true;
   const visit = (text: string, { isOfVirtual }: { readonly isOfVirtual: boolean }): void => {
-    for (const token of tokensOf(text)) {
+    const tokens = [...tokensOf(text)];
+    for (const [at, token] of tokens.entries()) {
       const name = unquote(token.text).toLowerCase();
       const object = byName.get(name);
       if (object === undefined) {
         if (IMPLICIT.test(name)) sources.add(name);
+        isCertain &&= !mayReadAnyTable(name, tokens, at);
         continue;
       }
       // An index is named as the argument of a table-valued function.
@@ -87,7 +100,15 @@ function virtualSources(sql: string, objects: readonly SchemaObject[]): readonly
     }
   };
   visit(sql, { isOfVirtual: false });
-  return [...sources];
+  return isCertain ? [...sources] : undefined;
+}
+
+/** Whether the token names a table-valued function that is an extension's, or whose index is computed. */
+function mayReadAnyTable(name: string, tokens: readonly Token[], at: number): boolean {
+  const [open, argument, comma] = tokens.slice(at + 1, at + 4).map(({ text }) => text);
+  if (name === "vector_top_k") return open !== "(" || !argument?.startsWith("'") || comma !== ",";
+  const isTable = ["FROM", "JOIN"].includes(tokens[at - 1]?.key ?? "");
+  return isTable && open === "(" && !READS_NO_TABLE.test(name);
 }
 
 function isVirtual({ sql }: SchemaObject): boolean {

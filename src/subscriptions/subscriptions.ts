@@ -8,15 +8,16 @@ import type { Statement } from "../command/command.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
 import { FORMAT } from "../command/request.ts";
 import type { ChangesSubscription, LiveSubscription, Message } from "../command/subscription.ts";
-import type { Node } from "../node/node.ts";
 import type { Subscription } from "../node/ports.ts";
+import type { Reads } from "../node/read/reads.ts";
+import type { NodeStatus } from "../node/status/node_status.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import { isBlank, isScript, mainKeyword } from "../sql_text/statements.ts";
 import { counter, gauge, metricText } from "../telemetry/prometheus.ts";
 import { ChangeTail, readChanges } from "./change_tail.ts";
 import { CONTACT_MS_MAX, QUERY_CHARACTERS_MAX, RESULTS_BYTES_MAX, RETRY_MS } from "./limits.ts";
 import { LiveQuery } from "./live_query.ts";
-import { LocalDatabase, type StatePort } from "./local_database.ts";
+import type { LocalDatabase } from "./local_database.ts";
 import { RunQueue } from "./run_queue.ts";
 import { type Cursor, Subscriber } from "./subscriber.ts";
 
@@ -38,19 +39,19 @@ export interface SubscriptionsOptions {
   readonly countMax: number;
   readonly clock: Clock;
   readonly stop: AbortSignal;
+  /** Returns undefined while the node starts. */
+  readonly opened: () => SubscribedNode | undefined;
 }
 
 export interface SubscribedNode {
-  readonly node: Pick<
-    Node,
-    "clusterId" | "isLeader" | "isQuarantined" | "isWatched" | "leaderContactAgeMs"
-  >;
-  readonly stateMachine: StatePort;
+  readonly status: Pick<NodeStatus, "clusterId" | "leaderContactAgeMs">;
+  readonly reads: Pick<Reads, "isWatched">;
+  /** False in quarantine (V2). */
+  readonly isTrusted: () => boolean;
+  readonly database: LocalDatabase;
   /** Waits until all acknowledged writes are applied here. @throws {OperatingError} */
   readonly catchUp: (timeoutMs: number) => Promise<void>;
 }
-
-type Attached = SubscribedNode & { readonly database: LocalDatabase };
 
 export class Subscriptions {
   readonly #options: SubscriptionsOptions;
@@ -58,7 +59,6 @@ export class Subscriptions {
   readonly #subscribers = { changes: new Set<Subscriber>(), live: new Set<Subscriber>() };
   readonly #tails = new Map<string, ChangeTail>();
   readonly #queries = new Map<string, LiveQuery>();
-  #attached: Attached | undefined;
   #resultsLength = 0;
   #timer: Timer | undefined;
   #tickCount = 0;
@@ -71,14 +71,10 @@ export class Subscriptions {
     options.stop.addEventListener("abort", () => this.#tick(), { once: true });
   }
 
-  attach(node: SubscribedNode): void {
-    this.#attached = { ...node, database: new LocalDatabase(node.stateMachine) };
-  }
-
   /** @see SubscriptionsPort */
   async changes(request: ChangesSubscription): Promise<Subscription> {
-    const { node, database } = await this.#admit();
-    const cluster = node.clusterId.toHex();
+    const { status, reads, database } = await this.#admit();
+    const cluster = status.clusterId.toHex();
     if (request.cluster !== undefined && request.cluster.toLowerCase() !== cluster) {
       throw refusal(`the index is from another cluster; this one is ${cluster}`);
     }
@@ -92,7 +88,7 @@ export class Subscriptions {
       new ChangeTail({ ...this.#options, database, tables, onUnused });
     this.#tails.set(key, tail);
     const lines = `{"index":${since},"events":[],"cluster":"${cluster}"}`;
-    node.isWatched = true;
+    reads.isWatched = true;
     return this.#add("changes", tail.open(since, { lines }));
   }
 
@@ -123,12 +119,12 @@ export class Subscriptions {
     ].join("");
   }
 
-  async #admit(): Promise<Attached> {
-    const attached = this.#attached;
-    if (attached === undefined) throw new OperatingError("not_ready", "This node is starting");
+  async #admit(): Promise<SubscribedNode> {
+    const opened = this.#options.opened();
+    if (opened === undefined) throw new OperatingError("not_ready", "This node is starting");
     this.#assertRoom();
-    await attached.catchUp(CONTACT_MS_MAX);
-    return attached;
+    await opened.catchUp(CONTACT_MS_MAX);
+    return opened;
   }
 
   #assertRoom(): void {
@@ -196,11 +192,12 @@ export class Subscriptions {
     }
     this.#timer?.cancel();
     this.#timer = this.#count > 0 ? clock.startTimer(TICK_MS, () => this.#tick()) : undefined;
-    if (this.#attached === undefined) return;
-    const { node, database: { wakeCount } } = this.#attached;
+    const opened = this.#options.opened();
+    if (opened === undefined) return;
+    const { reads, database: { wakeCount } } = opened;
     const nowMs = clock.monotonicMs();
     if (wakeCount !== this.#wakeCount) [this.#wakeCount, this.#wokenMs] = [wakeCount, nowMs];
-    node.isWatched = changes.size > 0 || (live.size > 0 && nowMs - this.#wokenMs < WATCHED_MS);
+    reads.isWatched = changes.size > 0 || (live.size > 0 && nowMs - this.#wokenMs < WATCHED_MS);
     // Writes to other tables advance the index of heartbeats.
     if (++this.#tickCount % TICKS_PER_ADVANCE === 0) {
       for (const tail of this.#tails.values()) tail.advance();
@@ -208,12 +205,12 @@ export class Subscriptions {
   }
 
   #reasonToEnd(): OperatingError | undefined {
-    const node = this.#attached?.node;
+    const node = this.#options.opened();
     const cause = this.#options.stop.aborted
       ? "is stopping"
-      : node?.isQuarantined
+      : node?.isTrusted() === false
       ? "is quarantined"
-      : (node?.leaderContactAgeMs ?? Infinity) > CONTACT_MS_MAX
+      : (node?.status.leaderContactAgeMs ?? Infinity) > CONTACT_MS_MAX
       ? "has no contact with a leader"
       : undefined;
     return cause && new OperatingError("not_ready", `This node ${cause}; subscribe on another`);

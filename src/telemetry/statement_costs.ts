@@ -18,7 +18,7 @@ const EMPTY = 0;
 const FILLING = 1;
 
 /** A slot's counters. Times are in nanoseconds. */
-const [CALLS, TOTAL, WORST, ROWS, CELL_COUNT] = [0, 1, 2, 3, 4];
+const [CALLS, TOTAL, WORST, ROWS, CONFLICTS, CELL_COUNT] = [0, 1, 2, 3, 4, 5];
 
 const CELLS_BYTES = SHAPES_MAX * CELL_COUNT * BigInt64Array.BYTES_PER_ELEMENT;
 const KEYS_BYTES = SHAPES_MAX * Int32Array.BYTES_PER_ELEMENT;
@@ -46,6 +46,8 @@ export interface StatementCost {
   readonly totalMs: number;
   readonly worstMs: number;
   readonly rows: number;
+  /** How often a transaction has failed because this statement gave another result. */
+  readonly conflicts: number;
 }
 
 export function hashShape(text: string): Shape {
@@ -80,6 +82,12 @@ export class StatementCosts {
     }
   }
 
+  /** Also counts the run that has found it. */
+  addConflict(shape: Shape): void {
+    this.add({ shape, durationMs: 0, rows: 0 });
+    Atomics.add(this.#cells, this.#slotOf(shape) * CELL_COUNT + CONFLICTS, 1n);
+  }
+
   /** The greatest total time first. */
   list(): readonly StatementCost[] {
     const costs = new Map<string, StatementCost>();
@@ -91,13 +99,14 @@ export class StatementCosts {
       const cell = (at: number): number =>
         Number(Atomics.load(this.#cells, slot * CELL_COUNT + at));
       // Two threads may have given a new shape a slot each.
-      const { calls = 0, totalMs = 0, worstMs = 0, rows = 0 } = costs.get(sql) ?? {};
+      const { calls = 0, totalMs = 0, worstMs = 0, rows = 0, conflicts = 0 } = costs.get(sql) ?? {};
       const cost = {
         sql,
         calls: calls + cell(CALLS),
         totalMs: totalMs + cell(TOTAL) / 1e6,
         worstMs: Math.max(worstMs, cell(WORST) / 1e6),
         rows: rows + cell(ROWS),
+        conflicts: conflicts + cell(CONFLICTS),
       };
       if (Atomics.load(this.#keys, slot) === key && cost.calls > 0) costs.set(sql, cost);
     }

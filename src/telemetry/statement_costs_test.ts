@@ -14,9 +14,23 @@ Deno.test("views of one table add up, and a flood of cheap shapes displaces no c
   }
   const costs = one.list();
   strictEqual(costs.length, SHAPES_MAX);
-  deepStrictEqual(costs[0], { sql: "SELECT é49", calls: 2, totalMs: 151, worstMs: 149, rows: 6 });
+  deepStrictEqual(costs[0], {
+    sql: "SELECT é49",
+    calls: 2,
+    totalMs: 151,
+    worstMs: 149,
+    rows: 6,
+    conflicts: 0,
+  });
   ok(costs.every(({ calls }, at) => calls === (at < 50 ? 2 : 1)));
   one.clear();
   other.add({ shape: hashShape("SELECT é49"), durationMs: 3, rows: 0 });
-  deepStrictEqual(one.list(), [{ sql: "SELECT é49", calls: 1, totalMs: 3, worstMs: 3, rows: 0 }]);
+  deepStrictEqual(one.list(), [{
+    sql: "SELECT é49",
+    calls: 1,
+    totalMs: 3,
+    worstMs: 3,
+    rows: 0,
+    conflicts: 0,
+  }]);
 });

@@ -6,6 +6,7 @@
  * Other differences, such as in the Dust version or in V8's mathematics, only make the builds mixed
  * (node/integrity/mixed_builds.ts).
  */
+import { REFUSALS } from "../base/error_reasons.ts";
 
 /** What a build announces about itself. */
 export interface Build {
@@ -26,7 +27,6 @@ export interface BuildClaim {
   readonly build?: Build | undefined;
 }
 
-const HAS_FINGERPRINT = " has build fingerprint ";
 const SQLITE = /^SQLite \d+ \([^)]*\)/;
 const PINNED_ID = /^SQLite \d+ \(pinned ([0-9a-f]+),/;
 
@@ -43,14 +43,9 @@ export function fingerprintRefusal(
   const isRelated = sqliteOf(theirs) === sqliteOf(ours) || succeeds(theirs, ours) ||
     succeeds(ours, theirs);
   if (isRelated || ours.allowsOtherSqlite) return undefined;
-  return `${theirs.name}${HAS_FINGERPRINT}${fingerprintOf(theirs)}, but ${ours.name} has ` +
+  return `${theirs.name}${REFUSALS.build}${fingerprintOf(theirs)}, but ${ours.name} has ` +
     `${fingerprintOf(ours)}, and neither SQLite is a declared successor of the other: ` +
     "run the same build or a later release, or start all nodes with --allow-unpinned-sqlite";
-}
-
-/** Whether a connection error is a refusal of the build, by this node or by the other. */
-export function isFingerprintRefusal(reason: string): boolean {
-  return reason.includes(HAS_FINGERPRINT);
 }
 
 function sqliteOf(claim: BuildClaim): string {

@@ -1,5 +1,6 @@
-import { deepStrictEqual, match, ok } from "node:assert/strict";
-import { type BuildClaim, fingerprintRefusal, isFingerprintRefusal } from "./fingerprint.ts";
+import { deepStrictEqual, match } from "node:assert/strict";
+import { refusalReason } from "../base/error_reasons.ts";
+import { type BuildClaim, fingerprintRefusal } from "./fingerprint.ts";
 
 function build(sqlite: string, predecessors: readonly string[] = [], math = "01"): BuildClaim {
   const fingerprint = `SQLite 3 (${sqlite}, options 00), math ${math}, Dust 1`;
@@ -45,5 +46,8 @@ Deno.test("fingerprintRefusal() refuses a system SQLite or an unrelated build, u
   const refusal = fingerprintRefusal(build("system"), { ...SECOND, allowsOtherSqlite: false }) ??
     "";
   match(refusal, /\(system,.*\(pinned bb,.*--allow-unpinned-sqlite$/);
-  ok(isFingerprintRefusal(refusal) && !isFingerprintRefusal("connection refused"));
+  deepStrictEqual([refusal, "connection refused"].map((text) => refusalReason(text, 1)), [
+    "build",
+    undefined,
+  ]);
 });

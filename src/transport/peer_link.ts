@@ -8,6 +8,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
+import type { ProgressReport } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Entropy } from "../os/entropy.ts";
 import type { Message } from "../raft/message.ts";
@@ -47,7 +48,12 @@ export interface PeerLinkOptions {
 
 /** The link to one peer. */
 export class PeerLink implements StreamReceiver {
-  readonly traffic: Traffic = { sentBytes: 0, receivedPackets: 0, receivedBytes: 0 };
+  readonly traffic: Traffic = {
+    sentBytes: 0,
+    receivedPackets: 0,
+    receivedBytes: 0,
+    inboundBulkBytes: 0,
+  };
   readonly calls: StreamCalls;
   readonly nodeId: NodeId;
   readonly incarnation: Uint8Array;
@@ -245,6 +251,15 @@ export class PeerLink implements StreamReceiver {
   onMessage(message: Message): void {
     this.#count(this.#received, message.kind);
     this.#options.services.receive(message);
+  }
+
+  sendReport(report: ProgressReport): void {
+    this.#outbound.control.packets?.sendReport(report);
+  }
+
+  onReport(report: ProgressReport): void {
+    if (report.isLinkStalled) this.#outbound.bulk.isSuspect = true;
+    this.#options.services.onReport(this.nodeId, report, this.traffic.inboundBulkBytes);
   }
 
   /** Handles a request or a response from the peer. */

@@ -1,4 +1,5 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { refusalReason } from "../base/error_reasons.ts";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import type { Message } from "../raft/message.ts";
 import { GRPC_MESSAGE_BYTES_MAX } from "./limits.ts";
@@ -214,4 +215,9 @@ Deno.test("PeerNetwork accepts no messages before setPeers()", async () => {
   strictEqual(one.network.peers()[0]?.lastError, "Not a member yet");
   two.network.setPeers({ peers: [one.peer], nextNodeId: 3 });
   await Promise.all([one, two].map(untilConnected));
+});
+
+Deno.test("refusalReason() takes a released node's refusal for a removal only on the removed node", () => {
+  const text = "Node 3 was removed from the cluster: a has no such member";
+  deepStrictEqual([3, 1].map((self) => refusalReason(text, self)), ["removed", undefined]);
 });

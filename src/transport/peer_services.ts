@@ -6,6 +6,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
+import type { ProgressReport } from "../node/ports.ts";
 import type { WriteOutcome } from "../node/write/proposals.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { PeerRequest, PeerResponses } from "./rpc/peer_calls.ts";
@@ -63,6 +64,8 @@ export interface PeerServices {
    * `commit`. Must not throw.
    */
   receive(message: Message): void;
+  /** Delivers a member's report, with the count of bytes that have arrived on its bulk streams. */
+  onReport(from: NodeId, report: ProgressReport, bulkBytes: number): void;
   /**
    * A message to this member was dropped, or its stream broke. The Raft core resends once the
    * member responds.

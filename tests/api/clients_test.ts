@@ -54,11 +54,14 @@ for (const { title, install, language, program, fileName, command, output } of e
       const directory = await Deno.makeTempDir({ prefix: "dust-client-" });
       try {
         await runScript(`${OFFLINE_PRISMA}\n${install}`, directory);
-        await using node = await startNode();
-        const { hostname, port } = new URL(node.url);
-        const source = program.replaceAll("localhost", hostname).replaceAll("4001", port);
-        await Deno.writeTextFile(`${directory}/${fileName}`, source);
-        strictEqual(await runScript(command, directory), output);
+        const retries = program.includes("SQLITE_BUSY");
+        for (const flags of retries ? [[], ["--concurrent-transactions"]] : [[]]) {
+          await using node = await startNode({ flags: ["--strict-quotes", ...flags] });
+          const { hostname, port } = new URL(node.url);
+          const source = program.replaceAll("localhost", hostname).replaceAll("4001", port);
+          await Deno.writeTextFile(`${directory}/${fileName}`, source);
+          strictEqual(await runScript(command, directory), output);
+        }
       } finally {
         await Deno.remove(directory, { recursive: true });
       }

@@ -21,14 +21,18 @@ const HRANA_BUG = "SELECT 'hrana_bug'";
 Deno.test("a bug fails its request and is counted, unless it is in the code that applies the log", async () => {
   const plant = (condition: string): string => `if (${condition}) throw new RangeError("planted");`;
   const names = "columnNames(): readonly string[] {";
-  const errorOf = "function errorOf(result: string): string | undefined {";
+  const decode = "function decodeResults(text: string): Results {";
   using build = OtherBuild.copy()
     .edit(
       "src/sqlite/statement.ts",
       names,
       names + plant('this.columnCount && this.columnName(0) === "sql_bug"'),
     )
-    .edit("src/http/hrana/outcomes.ts", errorOf, errorOf + plant('result.includes("hrana_bug")'));
+    .edit(
+      "src/command/hrana/released_forms.ts",
+      decode,
+      decode + plant('text.includes("hrana_bug")'),
+    );
   // A lock that is left behind must fail the next write, not only delay it.
   const flags = ["--transaction-idle-timeout=5m", "--max-write-time=5m"];
   await using node = await startNode({ program: build.program, flags, hasPlantedBug: true });

@@ -1,6 +1,6 @@
 /**
  * What is new with several HTTP threads. That the API stays the same is shown by `THREADED_TESTS`
- * (scripts/test_lists.ts). Each request here opens a connection, so requests reach every thread.
+ * (scripts/test_runner/lists.ts). Each request here opens a connection, so requests reach every thread.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { request } from "node:http";

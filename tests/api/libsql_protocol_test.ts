@@ -168,13 +168,13 @@ Deno.test("libSQL's protocol through a follower", async (test) => {
     deepStrictEqual((await jsonCursor(node, steps)).summary, ["step_begin 0", "step_end"]);
   });
 
-  await test.step("JSON has null for an infinity, unless the client asks for its value", async () => {
+  await test.step("an infinity keeps its value in JSON", async () => {
     const text = '{"type":"float","value":9.0e+999}';
     const requests = [{ type: "execute", stmt: { sql: `SELECT 9e999, -9e999, '${text}'` } }];
     const valuesAt = async (path: string): Promise<unknown> =>
       JSON.parse((await post(node, path, { requests }))[1]).results[0].response.result.rows[0]
         .map(({ value }: { value: unknown }) => value);
-    deepStrictEqual(await valuesAt("/v2/pipeline"), [null, null, text]);
+    deepStrictEqual(await valuesAt("/v2/pipeline"), [Infinity, -Infinity, text]);
     deepStrictEqual(await valuesAt("/v3/pipeline?infinity"), [Infinity, -Infinity, text]);
   });
 

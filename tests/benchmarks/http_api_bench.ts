@@ -38,6 +38,7 @@ const database: DatabasePort & AdminPort = {
   remove: unused,
   stepDown: unused,
   setTime: unused,
+  flushHistory: unused,
   runningWrite: unused,
   cancelWrite: unused,
   readiness: unused,

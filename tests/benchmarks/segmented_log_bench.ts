@@ -39,7 +39,7 @@ async function main(entryCount: number): Promise<void> {
     const entries = batch(index, payload);
     const hardState = { term: term(1), vote, commit: logIndex(index - 1) };
     const before = performance.now();
-    log.append({ entries, hardState });
+    await log.append({ entries, hardState });
     const written = performance.now();
     appends.push(written - before);
     // Many appends per sync, since the cost of a sync depends on the disk, not on the log.
@@ -79,7 +79,7 @@ async function main(entryCount: number): Promise<void> {
   const durable = performance.now();
   for (let round = 0; round < DURABLE_ROUNDS; round++) {
     const hardState = { term: term(1), vote, commit: last };
-    log.append({ entries: batch(last + 1, payload), hardState });
+    await log.append({ entries: batch(last + 1, payload), hardState });
     await log.sync();
     last = log.lastIndex;
   }

@@ -107,6 +107,7 @@ export class ChaosNode {
       ...["--raft-snap", "500", "--raft-snap-int", "1s"],
       // A client whose request is lost leaves the write lock held for this long.
       ...["--transaction-idle-timeout", "2s"],
+      ...["--history", `${folder}/history`],
       ...["--changes-retention", `${CHANGES_RETENTION_MS}ms`],
       ...(options.join === undefined
         ? []

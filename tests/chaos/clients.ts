@@ -5,10 +5,11 @@
  */
 import { CRASH_REASON } from "../../src/command/command.ts";
 import { sleep } from "../support/process.ts";
+import { type RandomTransaction, randomTransaction, SERIAL_SCHEMA } from "../support/serial_run.ts";
 import { type ChaosCluster, get } from "./chaos_cluster.ts";
 import type { ChaosNode } from "./chaos_node.ts";
 import { Liveness, REQUEST_MS_MAX } from "./liveness.ts";
-import { runInteractive } from "./interactive.ts";
+import { runInteractive, runRandom } from "./interactive.ts";
 import type { ListStep, ListTransaction } from "./list_checker.ts";
 import type { SeededRandom } from "../raft_chaos/random.ts";
 import type { RegisterOperation } from "./register_checker.ts";
@@ -46,6 +47,7 @@ export const SCHEMA = [
   "CREATE INDEX IF NOT EXISTS list_k ON list(k, n)",
   "CREATE TABLE IF NOT EXISTS row(id TEXT)",
   "CREATE TABLE IF NOT EXISTS probe(node TEXT PRIMARY KEY)",
+  ...SERIAL_SCHEMA,
 ];
 
 /** An attempted insert and its outcome. */
@@ -75,6 +77,7 @@ export class History {
   readonly lists: ListTransaction[] = [];
   /** Interactive transactions on the same lists. */
   readonly interactive: SerialTransaction[] = [];
+  readonly randomTransactions: RandomTransaction[] = [];
   /** How many interactive transactions ended in each way. */
   readonly endings = new Map<string, number>();
   readonly rows: InsertedRow[] = [];
@@ -93,6 +96,9 @@ export class History {
     writeCommits: 0,
     deferredCommits: 0,
     readCommits: 0,
+    concurrentCommits: 0,
+    lockedCommits: 0,
+    plainCommits: 0,
     streams: 0,
     changeEvents: 0,
     /** Comparisons of a subscriber's copy with its table, before the final one. */
@@ -139,6 +145,8 @@ export class Client {
       () => this.#transact(),
       () => this.#transactInteractively(),
       () => this.#transactInteractively(),
+      () => this.#transactRandomly(),
+      () => this.#transactRandomly(),
       () => this.#insert(),
       () => this.#waitForIndex(),
     ];
@@ -254,6 +262,19 @@ export class Client {
     endings.set(ending, (endings.get(ending) ?? 0) + 1);
     if (anomaly !== undefined) anomalies.push(anomaly);
     if (transaction.outcome === "done") counts[`${mode}Commits`] += 1;
+  }
+
+  async #transactRandomly(): Promise<void> {
+    const { randomTransactions, endings, anomalies, counts } = this.#history;
+    const transaction = randomTransaction(this.#unique(), this.#random);
+    randomTransactions.push(transaction);
+    const { ending, anomaly } = await runRandom(transaction, {
+      post: async (path, body) => (await this.#post(path, body))?.text,
+      random: this.#random,
+    });
+    endings.set(ending, (endings.get(ending) ?? 0) + 1);
+    if (anomaly !== undefined) anomalies.push(anomaly);
+    if (transaction.outcome === "done") counts[`${transaction.kind}Commits`] += 1;
   }
 
   /**

@@ -1,9 +1,10 @@
 /**
- * Runs a list transaction as an interactive transaction over Hrana: in several round trips, each to
+ * Runs a list transaction or a random transaction over Hrana: in several round trips, each to
  * an arbitrary node. It has no effect unless its COMMIT is sent. After that, SQLITE_BUSY and
  * STREAM_EXPIRED still promise that it had none, and the judge verifies that.
  */
 import type { SeededRandom } from "../raft_chaos/random.ts";
+import type { RandomTransaction } from "../support/serial_run.ts";
 import type { ListStep } from "./list_checker.ts";
 import type { SerialTransaction } from "./serial_checker.ts";
 
@@ -99,6 +100,36 @@ export async function runInteractive(
   };
 }
 
+/** Runs a random transaction, and records in it what it has seen and how it has ended. */
+export async function runRandom(
+  transaction: RandomTransaction,
+  { post, random }: { readonly post: Post; readonly random: SeededRandom },
+): Promise<Omit<InteractiveResult, "transaction">> {
+  const { kind, seen } = transaction;
+  const begin = kind === "concurrent"
+    ? "BEGIN CONCURRENT"
+    : random.pick([BEGIN.write, BEGIN.deferred]);
+  const statements = [begin, ...transaction.statements, "COMMIT"].map((sql) => ({ sql }));
+  const stream = new Stream(post);
+  let failure: Failure | undefined;
+  for (const trip of kind === "plain" ? [statements] : splitIntoTrips(statements, random)) {
+    const commits = trip.at(-1)?.sql === "COMMIT";
+    const reply = await stream.send(trip, commits ? 1 : ATTEMPTS_MAX);
+    failure = reply.failure;
+    transaction.outcome = commits ? outcomeOfCommit(failure?.code) : "refused";
+    if (failure !== undefined) break;
+    for (const result of reply.results.slice(trip[0]?.sql === begin ? 1 : 0, trip.length)) {
+      seen.push(`${result?.rows.map(([cell]) => cell?.value)}`);
+    }
+  }
+  await stream.close();
+  const { code = "COMMIT", message = "" } = failure ?? {};
+  return {
+    ending: `${kind} ${message.includes("conflict") ? "conflict" : code}`,
+    anomaly: UNEXPECTED.test(code) ? `A ${kind} transaction got ${code}: ${message}` : undefined,
+  };
+}
+
 function outcomeOfCommit(code: string | undefined): SerialTransaction["outcome"] {
   if (code === undefined) return "done";
   return NO_EFFECT.has(code) ? "refused" : "unknown";
@@ -138,7 +169,11 @@ class Stream {
       stmt: { sql },
       condition: at === 0 ? null : { type: "ok", step: at - 1 },
     }));
-    const text = await this.#pipeline({ type: "batch", batch: { steps } }, attempts);
+    // With this last step, as libSQL's clients send it, a whole transaction is one plain write.
+    const isWhole = statements[0]?.sql.startsWith("BEGIN") && statements.at(-1)?.sql === "COMMIT";
+    const condition = { type: "not", cond: { type: "ok", step: steps.length - 1 } };
+    const batch = { steps: isWhole ? [...steps, { stmt: { sql: "ROLLBACK" }, condition }] : steps };
+    const text = await this.#pipeline({ type: "batch", batch }, attempts);
     // Errors of the HTTP layer are plain text.
     const body: PipelineBody = text?.startsWith("{") ? JSON.parse(text) : {};
     const [first] = body.results ?? [];

@@ -4,7 +4,12 @@
  * histories are ones that a single database could have produced, and each subscriber has what the
  * database has.
  */
+import { Connection } from "../../src/sqlite/connection.ts";
+import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { dust } from "../support/process.ts";
+import { checkSerialRun, SERIAL_TABLES } from "../support/serial_run.ts";
 import { type ChaosCluster, get } from "./chaos_cluster.ts";
+import type { ChaosNode } from "./chaos_node.ts";
 import type { History, InsertedRow } from "./clients.ts";
 import { checkLists, type ListTransaction } from "./list_checker.ts";
 import { checkRegister } from "./register_checker.ts";
@@ -16,6 +21,7 @@ const TABLES = [
   "SELECT k, v FROM register ORDER BY k",
   "SELECT n, k, element FROM list ORDER BY n",
   "SELECT id, count(*) FROM row GROUP BY id ORDER BY id",
+  ...SERIAL_TABLES,
 ];
 
 /** All tables of one node, as text for comparing, and parsed. */
@@ -48,7 +54,7 @@ export async function judge(
     return [...history.anomalies, ...anomalies, "The nodes do not come to equal contents"];
   }
   const differences = await Promise.all(subscribers.map((each) => each.compareWithDatabase()));
-  const [, list = [], row = []] = content.tables;
+  const [, list = [], row = [], ...serial] = content.tables;
   return [
     ...history.anomalies,
     ...anomalies,
@@ -56,7 +62,31 @@ export async function judge(
     ...checkRegisters(history),
     ...checkTransactions(history, list),
     ...checkRows(history.rows, row),
+    ...checkSerialRun(history.randomTransactions, serial),
+    ...await checkRestore(cluster, content),
   ];
+}
+
+/** A restore from the history must give the rows of the replicas, with their ids. */
+async function checkRestore(
+  cluster: ChaosCluster,
+  { tables }: Content,
+): Promise<readonly string[]> {
+  const { directUrl, site: { folder } } = cluster.nodes[0] as ChaosNode;
+  const path = `${folder}/restored`;
+  const { code, stderr } = await dust(
+    "restore",
+    "-H",
+    directUrl,
+    "--from",
+    `${folder}/history`,
+    "--output",
+    path,
+  );
+  if (code !== 0) return [`The restore has failed: ${stderr}`];
+  using restored = Connection.open(testLibrary(), { path, mode: "readonly" });
+  return TABLES.filter((sql, at) => restored.query(sql).join(";") !== tables[at]?.join(";"))
+    .map((sql) => `A restore gives other rows for ${sql}: ${stderr}`);
 }
 
 /** The nodes' content, once it is the same on all of them. */

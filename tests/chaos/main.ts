@@ -152,6 +152,9 @@ function tooFew(
     writeCommits: 5 * run.minutes,
     deferredCommits: 5 * run.minutes,
     readCommits: 5 * run.minutes,
+    concurrentCommits: 5 * run.minutes,
+    lockedCommits: 2 * run.minutes,
+    plainCommits: 2 * run.minutes,
     streams: 10 * run.minutes,
     changeEvents: 50 * run.minutes,
     copyChecks: 2 * run.minutes,
@@ -168,10 +171,10 @@ function tooFew(
 }
 
 function writeHistory(folder: string, history: History): void {
-  const { registers, lists, interactive, rows } = history;
+  const { registers, lists, interactive, randomTransactions, rows } = history;
   Deno.writeTextFileSync(
     `${folder}/history.json`,
-    JSON.stringify({ registers: [...registers], lists, interactive, rows }),
+    JSON.stringify({ registers: [...registers], lists, interactive, randomTransactions, rows }),
   );
 }
 

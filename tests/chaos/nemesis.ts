@@ -3,9 +3,10 @@
  * and only faults that actually occurred are counted. Faults may overlap, and a majority need not
  * be alive at all times, but no acknowledged write may depend on a disk that is discarded.
  */
+import { delayDisk, type DISK_DELAYS } from "../crash/tracer.ts";
 import type { ChaosCluster } from "./chaos_cluster.ts";
 import type { ChaosNode } from "./chaos_node.ts";
-import { HELD_LINK } from "../support/link_proxy.ts";
+import { HELD_LINK, SICK_LINKS } from "../support/link_proxy.ts";
 import { CLIENT } from "../support/test_network.ts";
 import { sleep } from "../support/process.ts";
 import { SeededRandom } from "../raft_chaos/random.ts";
@@ -42,6 +43,8 @@ export interface FaultCounts {
   slowLinks: number;
   clientFaults: number;
   diskFaults: number;
+  /** Slow or stalled disks, writers and links of a node that keeps running (E7). */
+  impairments: number;
   transfers: number;
   replacements: number;
   snapshots: number;
@@ -63,6 +66,7 @@ export class Nemesis {
     slowLinks: 0,
     clientFaults: 0,
     diskFaults: 0,
+    impairments: 0,
     transfers: 0,
     replacements: 0,
     snapshots: 0,
@@ -73,6 +77,8 @@ export class Nemesis {
   readonly #note: (text: string) => void;
   readonly #untilCommit: (sinceMs: number) => Promise<void>;
   #isOver = false;
+  /** The kinds that have not had their turn yet. */
+  #impairments: (keyof typeof DISK_DELAYS | keyof typeof SICK_LINKS)[] = [];
 
   constructor(
     options: {
@@ -124,6 +130,8 @@ export class Nemesis {
       ...twice,
       ["kill", () => this.#kill()],
       ["snapshot", () => this.#snapshot()],
+      ["impairment", () => this.#impair()],
+      ["impairment", () => this.#impair()],
       ["blackout", () => this.#blackout()],
       ["client fault", () => this.#clientFault()],
     ];
@@ -292,6 +300,33 @@ export class Nemesis {
     // It may already have exited, as it should when its disk fails.
     await victim.kill("SIGKILL");
     this.#start(victim);
+  }
+
+  /** Lasts until the others commit again, because its end would hide a leader that is not replaced. */
+  async #impair(): Promise<void> {
+    const { nodes, network } = this.#cluster;
+    if (this.#impairments.length === 0) {
+      const ofDisks = ["log_stalled", "log_slow", "database_stalled", "database_slow"] as const;
+      this.#impairments = [
+        ...this.#shuffled(
+          ["network_stalled", "network_lossy", ...(this.#canTrace ? ofDisks : [])] as const,
+        ),
+      ];
+    }
+    // The others must be a majority without the victim.
+    for (const node of nodes) await this.#cluster.untilReady(node);
+    const { pid, site: { name } } = await this.#victim();
+    const kind = this.#impairments.pop();
+    if (pid === undefined || kind === undefined) return;
+    this.#note(`${kind} on ${name}`);
+    await using fault = new AsyncDisposableStack();
+    if (kind === "network_stalled" || kind === "network_lossy") {
+      for (const to of namesOf(nodes)) network.setLink({ from: name, to }, SICK_LINKS[kind]);
+      fault.defer(() => void network.heal());
+    } else fault.use(await delayDisk(pid, kind));
+    this.counts.impairments += 1;
+    await this.#sleep(3000, 8000);
+    await this.#untilCommit(performance.now());
   }
 
   async #transfer(): Promise<void> {

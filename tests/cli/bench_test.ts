@@ -5,6 +5,9 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { BenchConnection } from "../../src/cli/bench/bench_connection.ts";
 import { runLoad } from "../../src/cli/bench/bench_load.ts";
+import { RequestGenerator } from "../../src/cli/bench/bench_workload.ts";
+import { WRITE } from "../figures/workloads.ts";
+import { mustExecute, TestCluster, values } from "../support/cluster.ts";
 import { newDustCommand } from "../support/process.ts";
 
 const REQUEST = new TextEncoder().encode("POST / HTTP/1.1\r\n\r\n");
@@ -134,6 +137,30 @@ Deno.test("dust bench prints one line of JSON, and its limits", async () => {
   ok(figures.perSecond > 0 && Math.abs(figures.rowsPerSecond - 2 * figures.perSecond) <= 2);
   ok(figures.p50Ms <= figures.p90Ms && figures.p999Ms <= figures.maxMs);
   ok(figures.diskSyncsPerSecond > 0 && figures.bareServerPerSecond > 0);
+});
+
+Deno.test("dust bench --protocol hrana runs each mode, and counts a failed batch as an error", async () => {
+  await using cluster = await TestCluster.start(1);
+  const leader = await cluster.leader();
+  const address = new URL(leader.node.url).host;
+  const options = `--protocol hrana -c 2 -s 1 -w 0 --rows 10 --json --addr ${address}`;
+  for (const mode of ["read", "range", "bulk", "write", "write --batch 3"]) {
+    const { code, stdout } = await runBench(`${options} --mode ${mode}`.split(" "));
+    deepStrictEqual([code, JSON.parse(stdout).firstError], [0, ""], mode);
+  }
+  strictEqual(await values(leader, "SELECT count(*) > 0, count(*) % 3 FROM dust_bench"), "[[1,0]]");
+  await mustExecute(leader, ["DROP TABLE dust_bench"]);
+  const { firstError, latencies } = await runLoad({
+    ...{ addresses: [address], clients: 1, seconds: 1, warmUpSeconds: 0 },
+    requests: (client) =>
+      new RequestGenerator({
+        workload: { ...WRITE, protocol: "hrana", batch: 3 },
+        address,
+        client,
+      }),
+  });
+  ok(firstError.includes('"step_results"'), firstError);
+  strictEqual(latencies.count, 0);
 });
 
 Deno.test("dust bench explains in one sentence why it cannot measure", async () => {

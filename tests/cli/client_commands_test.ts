@@ -145,7 +145,7 @@ Deno.test("dust backup shows its progress at a terminal", async () => {
   await using node = await startNode();
   using folder = new TemporaryFolder();
   const { code, stdout } = await run("script -qec 'dust backup b' /dev/null", node.url, folder);
-  match(stdout, /verifying the backup.*Saved b \(0\.\d MB\)/s);
+  match(stdout, /verifying the backup.*Saved b \([\d.]+ kB\)/s);
   strictEqual(code, 0);
 });
 

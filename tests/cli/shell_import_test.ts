@@ -64,6 +64,7 @@ Deno.test("dust shell .import and .export", async (test) => {
       ),
       "imported 1 row into new table my t (CSV with semicolons, UTF-16; 1 title line skipped)\n" +
         "columns: zip TEXT, note TEXT, price REAL\n" +
+        "note: column price: 1,5 read as 1.5\n" +
         "imported 1 row into my t (JSON lines)\nimported 0 rows into my t (CSV)\n",
     );
     deepStrictEqual(await rows('SELECT * FROM "my t"'), [

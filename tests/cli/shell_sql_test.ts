@@ -157,6 +157,15 @@ async function waitsAtTerminal(client: Client): Promise<void> {
     match(await type("DELETE FROM k;"), /rolled back[^]*\(failed\)> /);
     match(await type("DELETE FROM k;"), /not run/);
     match(await type("COMMIT;"), /none of it was committed/);
+    // A concurrent one holds up no write, and fails once its results change.
+    match(await type("BEGIN CONCURRENT;"), /\(transaction\)> /);
+    await type("DELETE FROM k;");
+    await client.sql("INSERT INTO k VALUES(3)");
+    match(await type("SELECT 1;"), /conflict[^]*\(failed\)> /);
+    await type("ROLLBACK;");
+    for (const line of ["BEGIN CONCURRENT;", "DELETE FROM k WHERE a = 3;", "COMMIT;"]) {
+      await type(line);
+    }
     await type("BEGIN;");
     match(await type("INSERT OR ROLLBACK INTO k VALUES(1);"), /\(failed\)> /);
     await type("ROLLBACK;");

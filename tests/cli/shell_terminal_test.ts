@@ -131,8 +131,7 @@ Deno.test(".watch prints each new result, until Ctrl-C or the end of the node", 
   await using terminal = await Terminal.open(node);
   match(await terminal.run(".watch DELETE FROM t"), /ERR! .*must be one SELECT statement/);
   await terminal.type(".watch SELECT count(*) + 100 FROM t;\r", /-- index \d+\n[^]*\| 100/);
-  await execute(node, "INSERT INTO t VALUES(1)");
-  await terminal.type("", "101");
+  await Promise.all([terminal.type("", "101"), execute(node, "INSERT INTO t VALUES(1)")]);
   doesNotMatch(await terminal.type(CTRL_C, PROMPT), /ERR!/);
   await terminal.type(".watch SELECT a FROM t\r", "-- index");
   await Promise.all([terminal.type("", /ERR! This node is stopping/), node.stop("SIGTERM")]);

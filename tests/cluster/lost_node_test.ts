@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { RELAY_LEASE_ENDED_MS } from "../../src/node/transaction/relay_leases.ts";
-import { pipeline, type PipelineReply, summaryOf } from "../api/libsql_clients.ts";
+import { assertWaits, pipeline, type PipelineReply, summaryOf } from "../api/libsql_clients.ts";
 import {
   eventually,
   execute,
@@ -95,6 +95,20 @@ Deno.test("A transaction through a follower, and an admin call, when a node is l
     });
   }
 
+  await test.step("a cut-off node cannot end a transaction that came through another, so its lock stays", async () => {
+    const [leader, follower, other] = await roles(cluster);
+    const open = await begin(leader);
+    network.partition([follower.name], [leader.name, other.name]);
+    const reply = await soon(pipeline(follower.node, ["SELECT 1"], open));
+    deepStrictEqual(summaryOf(reply), ["STREAM_UNREACHABLE"]);
+    const write = assertUnlocked(other);
+    await assertWaits(write);
+    await pipeline(other.node, ["ROLLBACK"], open);
+    await write;
+    network.heal();
+    await assertUnlocked(follower);
+  });
+
   await test.step("a BEGIN that arrives late takes no lock", async () => {
     const [leader, follower, other] = await roles(cluster);
     // Opens the connections that will hold the request.
@@ -106,6 +120,12 @@ Deno.test("A transaction through a follower, and an admin call, when a node is l
     await roles(cluster);
     await assertUnlocked(follower);
   });
+});
+
+// A cluster of its own: after several partitions, links count as lossy and the leadership may move (E7).
+Deno.test("A transaction through a follower that exits", async (test) => {
+  await using cluster = await ProxiedCluster.start(3, { flags });
+  await mustExecute(await cluster.leader(), ["CREATE TABLE t(a)"]);
 
   await test.step("the lock goes when the client's node is killed or stopped", async () => {
     for (const signal of ["SIGKILL", "SIGTERM"] as const) {

@@ -1,4 +1,5 @@
 /** The web console in Chromium, against three nodes. The steps share the cluster and its data. */
+import { doesNotMatch } from "node:assert";
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import type { Locator, Page } from "playwright-core";
@@ -194,6 +195,7 @@ async function checkTables({ page, own }: Scene): Promise<void> {
 }
 
 async function checkStatements({ page, own }: Scene): Promise<void> {
+  doesNotMatch(await get(own, "/statements"), /pragma_table_xinfo|dbstat/);
   await go(page, "Statements");
   await button(page, "Reset").click();
   await page.goBack();

@@ -78,6 +78,17 @@ export class LoopDisk implements AsyncDisposable {
     }
   }
 
+  /** Commits the journal. Until then, the space of deleted files may not count as free. */
+  sync(): Promise<void> {
+    return run("sync", ["--file-system", this.path]);
+  }
+
+  /** Blocks every write, on whichever thread, until the result is disposed of. */
+  async freeze(): Promise<AsyncDisposable> {
+    await run("fsfreeze", ["--freeze", this.path]);
+    return { [Symbol.asyncDispose]: () => run("fsfreeze", ["--unfreeze", this.path]) };
+  }
+
   /** Frees the space taken by `fill`. */
   empty(): void {
     Deno.removeSync(`${this.path}/${FILL_NAME}`);

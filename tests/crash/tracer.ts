@@ -4,7 +4,7 @@
  * long as the process lives.
  */
 
-/** The system calls by which a node changes files. `lseek` comes just before each write to the log. */
+/** The system calls by which a node changes files. `lseek` comes just before a `write` to the log. */
 export const FILE_CALLS = [
   "write",
   "pwrite64",
@@ -69,7 +69,45 @@ export async function attachFault(
   { call, number, fault }: Omit<FaultPoint, "fault"> & { readonly fault: string },
 ): Promise<{ readonly ended: Promise<unknown> }> {
   const inject = `inject=${call}:${fault}:when=${number}`;
-  const args = ["-f", "-o", "/dev/null", "-p", `${pid}`, "-e", `trace=${call}`, "-e", inject];
+  return await attach(pid, ["-e", `trace=${call}`, "-e", inject]);
+}
+
+export const DISK_DELAYS = {
+  log_stalled: { call: "fdatasync", delay: "3600s" },
+  log_slow: { call: "fdatasync", delay: "700ms" },
+  database_stalled: { call: "pwrite64", delay: "3600s" },
+  database_slow: { call: "pwrite64", delay: "50ms" },
+} as const;
+
+/** Delays the disk of a running process, until the result is disposed of. */
+export async function delayDisk(
+  pid: number,
+  kind: keyof typeof DISK_DELAYS,
+): Promise<AsyncDisposable> {
+  const { call, delay } = DISK_DELAYS[kind];
+  const options = ["-e", `trace=${call}`, "-e", `inject=${call}:delay_enter=${delay}`];
+  // The log makes that call too.
+  if (call === "pwrite64") options.push(...databaseFilesOf(pid).flatMap((path) => ["-P", path]));
+  const { process, ended } = await attach(pid, options);
+  return {
+    [Symbol.asyncDispose]: async () => {
+      await process[Symbol.asyncDispose]();
+      await ended;
+    },
+  };
+}
+
+/** SQLite maps the WAL index of each open database. */
+function databaseFilesOf(pid: number): string[] {
+  const paths = Deno.readTextFileSync(`/proc/${pid}/maps`).match(/\/.*(?=-shm$)/gm);
+  return [...new Set(paths)].flatMap((path) => [path, `${path}-wal`]);
+}
+
+async function attach(
+  pid: number,
+  options: readonly string[],
+): Promise<{ readonly process: Deno.ChildProcess; readonly ended: Promise<unknown> }> {
+  const args = ["-f", "-o", "/dev/null", "-p", `${pid}`, ...options];
   const process = new Deno.Command(STRACE, { args, stdout: "null", stderr: "piped" }).spawn();
   const output = process.stderr.pipeThrough(new TextDecoderStream());
   let text = "";
@@ -78,7 +116,7 @@ export async function attachFault(
     if (text.includes("attached")) break;
   }
   if (!text.includes("attached")) throw new Error(`strace cannot attach: ${text}`);
-  return { ended: Promise.all([process.status, Array.fromAsync(output)]) };
+  return { process, ended: Promise.all([process.status, Array.fromAsync(output)]) };
 }
 
 /** A wrapper command that traces all calls that change files. */

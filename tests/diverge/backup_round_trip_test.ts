@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { logIndex, term } from "../../src/base/ids.ts";
+import { quoteName } from "../../src/base/quote_name.ts";
 import { runOnThread } from "../../src/os/deno_worker_thread.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { SqliteError } from "../../src/sqlite/errors.ts";
@@ -14,7 +15,6 @@ import {
   testLibraryLocation,
 } from "../../src/sqlite/testing/fixtures.ts";
 import type { BackupJob, makeBackup } from "../../src/state_machine/backup/backup_worker.ts";
-import { quoteName } from "../../src/state_machine/backup/sql_literal.ts";
 import {
   installDeterministicMath,
   installWriterFunctions,

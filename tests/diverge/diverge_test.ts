@@ -4,6 +4,7 @@
  * --statements N`; for all planted bugs, `deno task diverge -- --plant all`.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { ADDED_FUNCTIONS, ADDED_MODULES } from "../../src/state_machine/testing/added_sql.ts";
 import { USED_FUNCTIONS } from "./functions.ts";
 import { describeEntry, encodeEntry, generateLog } from "./generated_log.ts";
 import { trial } from "./plant.ts";
@@ -11,12 +12,7 @@ import { PLANTED_BUGS } from "./planted_bugs.ts";
 import { Replicas } from "./replicas.ts";
 import { shrink } from "./shrink.ts";
 import { applyEdit } from "../sim/planted/planted_bug.ts";
-import {
-  ADDED_FUNCTIONS,
-  ADDED_MODULES,
-  ALLOWED_MODULES,
-  FUNCTION_RULES,
-} from "../../src/state_machine/sql/sql_policy.ts";
+import { ALLOWED_MODULES, FUNCTION_RULES } from "../../src/state_machine/sql/sql_policy.ts";
 
 const SEEDS = [1, 2, 3, 4];
 const STATEMENTS = 800;

@@ -4,7 +4,10 @@
  */
 import { isCode } from "../../src/base/errors.ts";
 import { encodeCommand, stampCommand } from "../../src/command/command_encoder.ts";
+import { FEATURE_LEVEL_CONCURRENT } from "../../src/command/feature_level.ts";
+import { HeldRowids } from "../../src/node/transaction/held_rowids.ts";
 import { WriteTransaction } from "../../src/node/transaction/write_transaction.ts";
+import { runStatement, stepsOn } from "../../src/state_machine/testing/transactions.ts";
 import type { Writer } from "../../src/state_machine/writer/writer.ts";
 import type { GeneratedEntry } from "./generated_log.ts";
 
@@ -24,13 +27,13 @@ export async function runInteractive(
   entry: GeneratedEntry,
 ): Promise<InteractiveOutcome> {
   const { number: id, nowMs, seed, connection, statements } = entry;
+  const mayTakeRowids = writer.record.featureLevel >= FEATURE_LEVEL_CONCURRENT;
   const transaction = new WriteTransaction({
     id,
-    stateMachine: {
-      runStep: (step) => Promise.resolve(writer.runStep(step)),
-      rollback: (id) => writer.rollback(id),
-    },
-    hasLock: true,
+    stateMachine: stepsOn(writer),
+    // Every second one is concurrent (F6), and so runs again before each statement.
+    hasLock: !mayTakeRowids || id % 2 === 0,
+    rowids: mayTakeRowids ? new HeldRowids() : undefined,
     start: { nowMs, seed: [Number(seed & 0xffff_ffffn), Number(seed >> 32n)] },
     connection,
     sizeBytesMax: Infinity,
@@ -41,7 +44,11 @@ export async function runInteractive(
   try {
     for (const [at, { sql, values }] of steps.entries()) {
       if (at === 3 && id % SUSPENDED_TURN === 0) writer.rollback(id);
-      const { result, end } = await transaction.run({ sql, positional: values, named: [] }, 0);
+      const { result, end } = await runStatement(transaction, {
+        sql,
+        positional: values,
+        named: [],
+      });
       results.push(result);
       committed = end?.entry?.slice();
       if (end !== undefined) break;
@@ -50,7 +57,7 @@ export async function runInteractive(
     // The writer has ended it, for example after RAISE(ROLLBACK) or an endless statement.
     if (!isCode(error, "internal")) throw error;
   } finally {
-    transaction.rollback();
+    transaction.close();
   }
   const payload = committed ?? encodeCommand({ kind: "barrier" });
   stampCommand(payload, entry);

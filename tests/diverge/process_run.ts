@@ -218,6 +218,13 @@ class ProcessRun {
     const deedCount = Math.max(1, Math.ceil((DEEDS_OF_A_ROUND + 1) / planned));
     this.#counts.clusters++;
     await traffic.order(GUARDED);
+    if (!isMeddled) {
+      // A node joins by log only while that is quicker to apply than a snapshot.
+      const seed = this.#seedOf(number, LOGS_FACTOR_MAX * planned);
+      await traffic.send(seed, generateLog(seed, 60));
+      await deeds.run(1);
+      this.#counts.deeds++;
+    }
     for (let log = 0; log < LOGS_FACTOR_MAX * planned; log++) {
       if (log >= planned && traffic.answered >= statementCount) break;
       if (log > 0 && this.isLate) break;

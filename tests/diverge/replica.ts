@@ -12,6 +12,7 @@ import type { SqlSession } from "../../src/state_machine/sql/sql_session.ts";
 import { openReader } from "../../src/state_machine/reader/reader.ts";
 import { copyState, createStateFile } from "../../src/state_machine/storage/state_file.ts";
 import { applyOnce, CLUSTER_ID, CONFIGURATION } from "../../src/state_machine/testing/fixtures.ts";
+import { firstStep } from "../../src/state_machine/testing/transactions.ts";
 import { Writer } from "../../src/state_machine/writer/writer.ts";
 import type { BatchOutcome } from "../../src/state_machine/writer/batch_runner.ts";
 import { FEATURE_LEVEL } from "../../src/command/feature_level.ts";
@@ -140,7 +141,7 @@ export class Replica implements Disposable {
   #speculate(payload: Uint8Array): void {
     if (payload[OFFSET.kind] !== KIND.execute) return;
     this.decisions.onTransaction();
-    this.#writer.runStep({ id: 1, isFirst: true, payload, format: 0, keepsReads: false });
+    this.#writer.runStep(firstStep(1, payload));
     this.#writer.rollback(1);
   }
 

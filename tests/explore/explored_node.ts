@@ -11,8 +11,8 @@ import { MemoryStorage } from "../../src/raft/testing/memory_storage.ts";
 import type { Message } from "../../src/raft/message.ts";
 import { Raft } from "../../src/raft/raft.ts";
 import type { Ready, StorageAppend } from "../../src/raft/ready.ts";
+import { configurationText } from "../../src/raft/testing/trace_text.ts";
 import type { ConfState, Entry, HardState, ReadState } from "../../src/raft/types.ts";
-import { configurationText } from "../../src/raft/membership/configuration.ts";
 
 /** Callbacks for the node's output. */
 export interface NodeSurroundings {

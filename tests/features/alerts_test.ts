@@ -44,6 +44,7 @@ const CASES: readonly (readonly [alert: string | undefined, Series])[] = [
   ["DustNotReady", { dust_ready: 0 }],
   ["DustNotReady", { dust_store_open: 0, dust_ready: "_x20" }],
   [undefined, { dust_ready: "1x19 0" }],
+  ["DustNodeImpaired", { 'dust_impaired{cause="log_stalled"}': 1 }],
   ["DustMemberUnreachable", { [REACHABLE]: 0 }],
   [undefined, { [REACHABLE]: "1x19 0" }],
   ["DustMemberBehind", { dust_raft_commit_index: "10+1x20", [MATCH_INDEX]: 10 }],

@@ -107,11 +107,14 @@ Deno.test("a node stores its history in a bucket", async (t) => {
     match(await get(member, "/nodes?health"), /it cannot store the history.*AccessDenied/);
     ok(await metric(member, "dust_history_failures_total") > 0);
     await growLog();
+    // As a periodic snapshot may, this one leaves nothing new for the next.
+    await (await fetch(`${node.url}/snapshot`, { method: "POST" })).text();
     ok(await compact(member) > lost);
     storage.outage = undefined;
     await untilRestorable(member, { source, index: await insert() });
     match((await dust("history", source)).stdout, /gap: the segments with entries \d+ to \d+ are/);
-    strictEqual((await historyStatusOf(member)).last_error, "");
+    // Each kind of request that has failed is reported until its own retry has succeeded.
+    await eventually(async () => (await historyStatusOf(member)).last_error === "", "no error");
     strictEqual(await restoredValue(source, { sql: COUNT }), `${rowCount}`);
     const target = { kind: "before", index: lost + 1 } as const;
     await rejects(restoredValue(source, { sql: COUNT, target }), /in a gap of the history/);
@@ -141,6 +144,7 @@ Deno.test("a history begins on an existing data directory", async (t) => {
   await t.step("a change of extensions starts a base, whose restore needs them", async () => {
     const untilBases = (count: number): Promise<void> =>
       eventually(async () => (await historiesAt(source))[0]?.bases.length === count, "a base");
+    const stoppedIndex = (await historiesAt(source))[0]?.ranges[0]?.last ?? Infinity;
     for (const mark of ["!", "?"]) {
       const extension = ["--extensions-path", compileExtension(folder.path, mark)];
       await single.start(["--history", directory, ...extension]);
@@ -162,7 +166,9 @@ Deno.test("a history begins on an existing data directory", async (t) => {
       strictEqual(saved.code, 0, saved.stderr);
       ok((await Deno.readTextFile(output)).includes(`LOUD${mark}`));
     }
-    strictEqual((await historiesAt(source))[0]?.ranges.length, 1);
+    const [history] = await historiesAt(source);
+    strictEqual(history?.ranges.length, 1);
+    ok((history.bases[1]?.index ?? 0) > stoppedIndex, "the copy from the start was stored too");
   });
 
   await t.step("retention keeps its window restorable, and another cluster's files", async () => {

@@ -120,7 +120,7 @@ test("a download never joins two versions, and a failed upload leaves the old ob
   doesNotMatch(await (await minio.request("?uploads")).text(), /<Upload>/);
 
   await rejects(storageAt(proxy, "us-west-2").read(object), {
-    message: "the bucket is in region eu-west-1, not us-west-2; set sub.region",
+    message: "the bucket is in region eu-west-1, not us-west-2; set sub.region or AWS_REGION",
   });
 });
 

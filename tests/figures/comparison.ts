@@ -3,14 +3,16 @@
  * their performance during a check is compared with the rest of the time. A check lasts from when
  * the leader applies its entry until the leader has every member's digest.
  */
-import { type Member, type TestCluster, values } from "../support/cluster.ts";
+import { execute, type Member, type TestCluster, values } from "../support/cluster.ts";
 import { replicaFacts } from "../support/diverging.ts";
 import { sleep } from "../support/process.ts";
 import { appliedIndex } from "./failover.ts";
-import { fill } from "./large.ts";
 import { type Outcome, Writers } from "./writers.ts";
 
 const SIZE = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
+const ROW_BYTES = 4_000;
+const ROWS_PER_WRITE = 250;
+const FILLERS = 4;
 const CLIENTS = 64;
 const LOOK_MS = 50;
 /** Checks run every 20 seconds. */
@@ -86,4 +88,19 @@ async function nextComparison(leader: Member): Promise<Span> {
 
 async function comparedIndex(leader: Member): Promise<number> {
   return Number((await replicaFacts(leader))["compared_index"]);
+}
+
+/** Fills the table `load`. The client supplies the values, so their bytes pass through the log. */
+async function fill(member: Member, megabytes: number): Promise<void> {
+  let left = Math.ceil(megabytes * 1e6 / ROW_BYTES / ROWS_PER_WRITE);
+  const sql = `INSERT INTO load(b) VALUES${Array(ROWS_PER_WRITE).fill("(?)").join()}`;
+  const write = async (): Promise<void> => {
+    while (left-- > 0) {
+      const random = crypto.getRandomValues(new Uint8Array(ROW_BYTES / 2)).toHex();
+      const texts = Array.from({ length: ROWS_PER_WRITE }, (_, row) => `${row}${random}`);
+      const text = await execute(member, [[sql, ...texts]]);
+      if (!text.includes("rows_affected")) throw new Error(text);
+    }
+  };
+  await Promise.all(Array.from({ length: FILLERS }, write));
 }

@@ -8,7 +8,6 @@ import { catchUp } from "./catch_up.ts";
 import { comparison } from "./comparison.ts";
 import { divergence } from "./divergence.ts";
 import { type Blow, rounds } from "./failover.ts";
-import { large } from "./large.ts";
 import { purge } from "./purge.ts";
 
 const RAM_FOLDERS = "/dev/shm";
@@ -20,7 +19,6 @@ const USAGE = `Usage: deno run -A tests/figures/main.ts ...
   kill-leader ROUNDS     SIGKILL; also pause-leader (SIGSTOP), stop-leader
                          (SIGTERM), kill-follower; 64 clients write meanwhile
   catch-up WRITES log    a node was down for so many writes; also: snapshot
-  large MEGABYTES        disk mode: snapshot, restart, join
   divergence ROUNDS row  a row is changed outside Raft: detected, re-seeded;
                          also: ROUNDS page, ROUNDS log; divergence-5 with five
                          nodes, then also ROUNDS row down, a second one stopped;
@@ -47,7 +45,6 @@ const SCENARIOS: Readonly<
   divergence: { run: divergence, flagsOf: everyOtherOnDisk },
   "divergence-5": { run: divergence, flagsOf: everyOtherOnDisk },
   comparison: { run: comparison },
-  large: { run: large, flags: ["--on-disk"] },
   purge: { run: purge },
 };
 
@@ -69,7 +66,7 @@ async function main([name = "", ...words]: readonly string[]): Promise<number> {
   const byLog = name === "catch-up" && words.includes("log") ? ["--raft-snap", "100000000"] : [];
   const flags = [...(scenario.flags ?? []), ...byLog];
   try {
-    const size = name === "large" ? 1 : name === "divergence-5" ? 5 : 3;
+    const size = name === "divergence-5" ? 5 : 3;
     await using cluster = await TestCluster.start(size, {
       flags,
       ...(scenario.flagsOf === undefined ? {} : { flagsOf: scenario.flagsOf }),

@@ -5,14 +5,17 @@
  *   deno run -A tests/figures/transactions.ts CHECKOUT [SECONDS] [ROUNDS] [PART...]
  *
  * The parts are `transfers` (contended transactions), `statements` (the time of a transaction by its
- * length) and `writes` (plain writes, with the builds in alternating order). Linux only.
+ * length), `open` (the memory of open ones) and `writes` (plain writes, with the builds in alternating order). Linux only.
  */
+import { deepStrictEqual } from "node:assert/strict";
 import { resolve } from "node:path";
 import { ClientError, openHttp } from "@libsql/hrana-client";
+import { pipeline, summaryOf } from "../api/libsql_clients.ts";
 import { type Member, mustExecute, TestCluster, values } from "../support/cluster.ts";
 import { mainPath, sleep } from "../support/process.ts";
 import { RoundRobinProxy } from "../support/round_robin_proxy.ts";
 import { runTransfers } from "../support/transfers.ts";
+import { residentMb } from "./process_memory.ts";
 import { Writers } from "./writers.ts";
 import { median, printRow } from "./table.ts";
 
@@ -78,7 +81,7 @@ async function timeTransaction(leader: Member, inserts: number): Promise<number 
   const startMs = performance.now();
   let done = 0;
   try {
-    await stream.run("BEGIN IMMEDIATE");
+    await stream.run("BEGIN CONCURRENT");
     for (; done < inserts; done++) {
       await stream.run(["INSERT INTO load(a, b) VALUES(?, ?)", [done, `row ${done}`]]);
     }
@@ -113,6 +116,25 @@ async function statements({ builds, rounds }: Run): Promise<void> {
     });
     const ratio = Number(columns[1]) / Number(columns[0]);
     printRow(build.name, ...columns, Number.isNaN(ratio) ? "" : ratio.toFixed(1));
+  }
+}
+
+/** Only for this checkout, because an earlier one may take the lock. */
+async function open({ builds }: Run): Promise<void> {
+  printRow("1,000 open transactions, bytes each", "The leader's MB before", "After");
+  for (const bytes of [100, 60_000]) {
+    await withCluster(builds.at(-1) as Build, async (leader) => {
+      await mustExecute(leader, [LOAD_TABLE]);
+      const before = residentMb(leader.node.pid).all;
+      const insert = `INSERT INTO load(b) VALUES('${"x".repeat(bytes)}')`;
+      const begin = () => pipeline(leader.node, ["BEGIN CONCURRENT", insert]);
+      const first = await begin();
+      for (let count = 1; count < 1_000; count++) {
+        deepStrictEqual(summaryOf(await begin()), ["ok", "ok"]);
+      }
+      printRow(bytes, before.toFixed(0), residentMb(leader.node.pid).all.toFixed(0));
+      deepStrictEqual(summaryOf(await pipeline(leader.node, ["COMMIT"], first)), ["ok"]);
+    });
   }
 }
 
@@ -153,6 +175,7 @@ function print(line: string): void {
 const PARTS: Readonly<Record<string, (run: Run) => Promise<void>>> = {
   transfers,
   statements,
+  open,
   writes,
 };
 

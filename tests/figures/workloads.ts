@@ -5,6 +5,9 @@ import {
   setupBodies,
   type Workload,
 } from "../../src/cli/bench/bench_workload.ts";
+import { HranaStream } from "../support/hrana_stream.ts";
+
+const FILL_ROWS = 50_000;
 
 export const WRITE: Workload = {
   mode: "write",
@@ -46,4 +49,27 @@ export async function measure(
   });
   if (errors > 0) throw new Error(`${errors} requests failed, the first with: ${firstError}`);
   return { perSecond: latencies.count / result.seconds, p99Ms: latencies.percentileMs(0.99) };
+}
+
+/** Runs one statement over Hrana. @returns its first value, if any. */
+export function runSql(server: { readonly url: string }, sql: string): Promise<string | undefined> {
+  return new HranaStream(server).run(sql);
+}
+
+/** Inserts `count` rows with the same `values`. */
+export async function fillTable(
+  server: { readonly url: string },
+  { table, values, count }: {
+    readonly table: string;
+    readonly values: string;
+    readonly count: number;
+  },
+): Promise<void> {
+  for (let left = count; left > 0; left -= FILL_ROWS) {
+    const series = `SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${Math.min(left, FILL_ROWS)}`;
+    await runSql(
+      server,
+      `WITH RECURSIVE n(i) AS (${series}) INSERT INTO ${table} SELECT ${values} FROM n`,
+    );
+  }
 }

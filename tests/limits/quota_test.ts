@@ -9,7 +9,7 @@ import { reasonAgainstStrace } from "../crash/tracer.ts";
 
 const reason = await reasonAgainstStrace();
 
-/** Which of each thread's SQLite writes fail. The writer's first ones happen during startup. */
+/** Which of each thread's writes fail. The writer's first ones happen during startup. */
 const FAILING = "when=20..35";
 const WRITES = 40;
 

@@ -42,8 +42,8 @@ export class RawClient implements Disposable {
   }
 
   /**
-   * Reads to the end, or slightly past `sizeBytesMax`, and keeps only the last few bytes.
-   * @returns those bytes and the total number read.
+   * Reads to the end of the connection or of a chunked response, or slightly past `sizeBytesMax`.
+   * @returns the last few bytes and the total number read.
    */
   async drain(
     options: { readonly sizeBytesMax: number },
@@ -56,6 +56,7 @@ export class RawClient implements Disposable {
       if (read === 0 || sizeBytes > options.sizeBytesMax) return { sizeBytes, tail };
       sizeBytes += read;
       tail = (tail + new TextDecoder("latin1").decode(buffer.subarray(0, read))).slice(-64);
+      if (tail.endsWith("\r\n0\r\n\r\n")) return { sizeBytes, tail };
     }
   }
 

@@ -240,3 +240,17 @@ tmpfsTest("Writes are refused only while the data directory cannot hold the data
     await node.node.stop("SIGKILL");
   }
 });
+
+tmpfsTest("A large database moves to disk early, with all that is written during its copy", {
+  mebibytes: 340,
+}, async (node) => {
+  for (let count = 0; count < 21; count++) await write(node, insert(10));
+  let rows = 210;
+  while (!SPILLED.test(await status(node))) {
+    await mustExecute(node, [insert(1, MB / 10), `UPDATE t SET value = ${++rows} WHERE id = 1`]);
+  }
+  ok(rows < 900, `it waited for a full tmpfs: ${rows} rows`);
+  await assertSpilled(node, rows);
+  strictEqual(await values(node, "SELECT value FROM t WHERE id = 1"), `[[${rows}]]`);
+  strictEqual(await values(node, "PRAGMA integrity_check"), '[["ok"]]');
+});

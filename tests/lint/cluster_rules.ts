@@ -127,6 +127,14 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     what: "A connected majority commits, whichever messages arrive late",
     tests: ["two of three nodes commit after a partition whose packets arrive a term late"],
   },
+  E7: {
+    what: "An impaired leader is replaced, whichever thread its disk blocks",
+    tests: [
+      "a leader with a stalled or slow disk is replaced, says why, and recovers (E7)",
+      "a leader that loses packets, or all large ones, is replaced, says why, and recovers (E7)",
+      "a node on a frozen file system keeps answering, as a follower and as the leader (E7)",
+    ],
+  },
   V1: {
     what: "Consistency check: replicas are compared at one index, and the result goes in the log",
     tests: [
@@ -234,14 +242,14 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     what: "Apply versions: every build applies an entry by the rules of the version stamped on it",
     tests: [
       "The leader stamps an entry with the apply version of the cluster's feature level (F3)",
-      "CommandReader accepts apply versions 1 to 3, and refuses 0 and 4 (F3)",
+      "CommandReader accepts apply versions 1 to 4, and refuses 0 and 5 (F3)",
       "WaitingFollower runs an entry under an old leader once the log has no decision up to a second barrier (A4, F3)",
     ],
   },
   F4: {
     what: "Connections: a stream's pragmas and counters travel with its requests and entries",
     tests: [
-      "A connection's state is unchanged by its text, its result and its command (F4)",
+      "A connection's state is unchanged by its text and its command (F4)",
       "concurrent migrations do not turn on each other's foreign keys, which would delete rows (F4)",
       "a connection begins with foreign keys on, and turns them off for itself alone (F4)",
       "last_insert_rowid() and changes() carry over to the connection's next request (F4)",
@@ -251,5 +259,13 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     what:
       "Relay leases: a transaction ends with its client's node, and is reported as ended only then",
     tests: ["A transaction through a follower, and an admin call, when a node is lost"],
+  },
+  F6: {
+    what:
+      "Concurrent transactions are serializable without the lock, and get rowids as from a sequence",
+    tests: [
+      "concurrent transactions allow no anomaly, and fail at the commit or at their next statement (F6)",
+      "inserts of concurrent, locked and plain writers get rowids as from a sequence (F6)",
+    ],
   },
 };

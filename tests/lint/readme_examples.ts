@@ -23,9 +23,9 @@ export const PROJECT = new URL("../../", import.meta.url);
 /** Every page of the manual, relative to the project root. */
 export const PAGES: readonly string[] = [
   "README.md",
-  ...[...Deno.readDirSync(new URL("docs", PROJECT))]
-    .filter(({ name }) => name.endsWith(".md"))
-    .map(({ name }) => `docs/${name}`)
+  ...["docs", "docs/contributing"].flatMap((folder) =>
+    Array.from(Deno.readDirSync(new URL(folder, PROJECT)), ({ name }) => `${folder}/${name}`)
+  ).filter((path) => path.endsWith(".md"))
     .sort(),
 ];
 

@@ -19,7 +19,7 @@ import { loadSources } from "./tidy_source.ts";
 
 /** Pages for contributors, which also name the flags of test tools and compilers. */
 const CONTRIBUTOR_PAGES: ReadonlySet<string> = new Set(
-  ["architecture", "performance", "sqlite", "testing"].map((name) => `docs/${name}.md`),
+  PAGES.filter((page) => /architecture|performance|sqlite\.md|testing/.test(page)),
 );
 
 function withoutCodeBlocks(text: string): string {
@@ -106,7 +106,7 @@ Deno.test("README.md and docs/: every task exists", () => {
   }
 });
 
-Deno.test("docs/rules.md has every rule that the code cites, and no other", () => {
+Deno.test("docs/contributing/rules.md has every rule that the code cites, and no other", () => {
   const list = String.raw`[A-Z]\d+[a-c]?((,| and| to)[\s*/]+[A-Z]\d+[a-c]?)*`;
   const idsIn = (text: string, pattern: string): string[] =>
     (text.match(new RegExp(pattern, "g")) ?? []).flatMap((ids) =>
@@ -121,7 +121,9 @@ Deno.test("docs/rules.md has every rule that the code cites, and no other", () =
     for (const id of isProduct ? idsIn(text, String.raw`\(${list}\)`) : []) cited.add(id);
     for (const id of idsIn(text, String.raw`\b${list}\)`)) mentioned.add(id);
   }
-  const explained = [...readPage("docs/rules.md").matchAll(/^\| ([A-Z]\d+[a-c]?) \|/gm)]
+  const explained = [
+    ...readPage("docs/contributing/rules.md").matchAll(/^\| ([A-Z]\d+[a-c]?) \|/gm),
+  ]
     .map(([, id = ""]) => id);
   ok(explained.length > 40);
   deepStrictEqual([...cited].filter((id) => !explained.includes(id)), [], "not explained");

@@ -16,11 +16,35 @@ export interface Exception {
 /** Keep this list short. */
 export const EXCEPTIONS: readonly Exception[] = [
   {
+    rule: "package",
+    path: "tests/figures/minimal_server.ts",
+    count: 1,
+    reason: "A process of its own, which never loads Dust's SQLite",
+  },
+  {
+    rule: "database-file",
+    path: "src/state_machine/storage/spill.ts",
+    count: 1,
+    reason: "Copies the -wal after the last connection is closed",
+  },
+  {
     rule: "database-file",
     path: "src/state_machine/integrity/state_inspection.ts",
     count: 1,
     reason:
       "Bytes of the -wal of a node that does not run; its lock is held and no connection is open",
+  },
+  {
+    rule: "clock",
+    path: "src/import/hrana_client.ts",
+    count: 2,
+    reason: "The keep-alive timer of the shell and the console, which run outside any node",
+  },
+  {
+    rule: "clock",
+    path: "src/state_machine/reader/reader.ts",
+    count: 1,
+    reason: "The time in queries, which SQLite would otherwise read itself",
   },
   {
     rule: "console",

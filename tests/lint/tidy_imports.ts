@@ -5,7 +5,17 @@
  * be given a place in the layering.
  */
 import ts from "typescript";
-import { type Finding, findingAt, isTestPath, type Rule, type Source } from "./tidy_source.ts";
+import {
+  type Finding,
+  findingAt,
+  isTestPath,
+  type Rule,
+  type Source,
+  walk,
+} from "./tidy_source.ts";
+
+/** What a folder needs to open a node's database. */
+const DATABASE = ["base", "command", "telemetry", "os", "sqlite", "node", "state_machine"];
 
 /** The modules that server/ wires together. */
 const PARTS: readonly (readonly [string, readonly string[]])[] = [
@@ -22,13 +32,17 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["cdc", ["base", "command", "telemetry", "os"]],
   ["maintenance", ["base", "telemetry", "os"]],
   ["discovery", ["base", "telemetry", "os", "config", "auth", "transport"]],
-  ["node", ["base", "raft", "command", "telemetry", "os"]],
+  ["node", ["base", "raft", "command", "telemetry", "os", "sql_text"]],
   ["history", ["base", "command", "telemetry", "os", "backup", "node"]],
   ["subscriptions", ["base", "command", "telemetry", "os", "node", "sql_text"]],
   ["log", ["base", "telemetry", "os", "node"]],
   ["state_machine", ["base", "command", "telemetry", "os", "node", "sqlite", "sql_text"]],
   ["transport", ["base", "raft", "command", "telemetry", "os", "node"]],
-  ["http", ["base", "command", "telemetry", "os", "auth", "node", "sql_text"]],
+  ["hrana", ["base", "command", "os", "auth", "node", "sql_text"]],
+  ["http", ["base", "command", "telemetry", "os", "auth", "node", "sql_text", "hrana"]],
+  ["http_threads", [...DATABASE, "config", "auth", "hrana", "http"]],
+  ["data_directory", [...DATABASE, "raft", "log", "history"]],
+  ["recovery", [...DATABASE, "raft", "log", "history", "backup", "transport", "data_directory"]],
 ];
 
 /** Each folder of src/, and the folders that it may import. */
@@ -47,6 +61,7 @@ const ADAPTERS: ReadonlySet<string> = new Set([
   "log",
   "state_machine",
   "transport",
+  "hrana",
   "http",
 ]);
 
@@ -64,12 +79,28 @@ const PURE: ReadonlySet<string> = new Set([
 
 /** Where `npm:` packages may be imported. */
 const PACKAGES_ALLOWED =
-  /^(scripts\/|main\.ts$|src\/((console|sqlite|transport|import|server|cli)\/|(auth\/(bcrypt_worker|tokens)|backup\/(s3_client|aws_credentials|age_cipher)|command\/table_filter|http\/hrana\/protobuf|http\/server\/nodejs_websocket)\.ts$))/;
+  /^(scripts\/|main\.ts$|src\/((console|sqlite|transport|import|server|cli)\/|(auth\/(bcrypt_worker|tokens)|backup\/(s3_client|aws_credentials|age_cipher)|data_directory\/extension_files|command\/table_filter|hrana\/protocol\/protobuf|http\/server\/nodejs_websocket)\.ts$))/;
 
 /** Threads that run on every node. */
 const LASTING_THREADS = ["writer", "reader"].map((name) =>
   `src/state_machine/${name}/${name}_worker.ts`
 );
+
+/** The Raft core and the files that are handed it, each with the only files that may import it. */
+const CORE_IMPORTERS: readonly (readonly [RegExp, RegExp])[] = [
+  [
+    /^src\/raft\/(raft|state)\.ts$/,
+    /^src\/(raft\/|node\/(event_loop|membership\/membership_gate|write\/delayed_appends)\.ts$)/,
+  ],
+  [
+    /^src\/node\/(membership\/membership_gate|write\/delayed_appends)\.ts$/,
+    /^src\/node\/event_loop\.ts$/,
+  ],
+  [
+    /^src\/node\/event_loop\.ts$/,
+    /^src\/node\/(node|status\/node_status|read\/reads|write\/writes|impairment\/(handover|progress_watch))\.ts$/,
+  ],
+];
 
 interface Import {
   readonly node: ts.Node;
@@ -109,6 +140,32 @@ export const checkFolders: Rule = (sources) => {
   }
   return findings;
 };
+
+/** Only the event loop touches the Raft core, and only the node's own parts touch the event loop. */
+export const checkRaftCore: Rule = (sources) => {
+  const findings: Finding[] = [];
+  for (const source of sources.filter(({ path }) => !isTestPath(path))) {
+    const say = (node: ts.Node, message: string): void =>
+      void findings.push(findingAt(source, node, { rule: "raft-core", message }));
+    for (const { node, specifier } of importsOf(source)) {
+      const target = resolve(source.path, specifier) ?? "";
+      const [, importers] = CORE_IMPORTERS.find(([file]) => file.test(target)) ?? [];
+      if (importers?.test(source.path) === false) say(node, `${target} may not be imported here`);
+    }
+    if (folderOf(source.path) !== "node") continue;
+    walk(source, (node) => {
+      if (propertyReadBy(node) === "raft") say(node, "EventLoop.raft is for tests only");
+    });
+  }
+  return findings;
+};
+
+function propertyReadBy(node: ts.Node): string | undefined {
+  if (ts.isPropertyAccessExpression(node)) return node.name.text;
+  if (ts.isBindingElement(node)) return (node.propertyName ?? node.name).getText();
+  if (!ts.isElementAccessExpression(node)) return undefined;
+  return ts.isStringLiteral(node.argumentExpression) ? node.argumentExpression.text : undefined;
+}
 
 /** Bans import cycles of any length. In src/, imports of types count too. */
 export const checkCircles: Rule = (sources) => {

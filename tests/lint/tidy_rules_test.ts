@@ -22,6 +22,7 @@ import {
   checkExports,
   checkFolders,
   checkPackages,
+  checkRaftCore,
   checkThreads,
 } from "./tidy_imports.ts";
 import { checkPromises } from "./tidy_promises.ts";
@@ -85,6 +86,25 @@ Deno.test("checkCircles() finds a cycle of any length also through a type import
   deepStrictEqual(findings(checkCircles, { "src/a/x.ts": 'import { x } from "./x.ts";' }), [
     "src/a/x.ts:1 Import circle: src/a/x.ts -> src/a/x.ts",
   ]);
+});
+
+Deno.test("checkRaftCore() finds every way to the Raft core that bypasses the event loop", () => {
+  for (
+    const target of ["raft/raft", "raft/state", "node/event_loop", "node/write/delayed_appends"]
+  ) {
+    const text = `import type { A } from "../${target}.ts";`;
+    const message = `1 src/${target}.ts may not be imported here`;
+    deepStrictEqual(judge(checkRaftCore, "src/node/database.ts", text), [message]);
+    deepStrictEqual(judge(checkRaftCore, "src/server/a.ts", text), [message]);
+    deepStrictEqual(judge(checkRaftCore, "src/node/a_test.ts", text), []);
+  }
+  for (const text of ["loop.raft.tick();", "const { raft: core } = loop;", 'loop["raft"];']) {
+    deepStrictEqual(judge(checkRaftCore, "src/node/node.ts", text), [
+      "1 EventLoop.raft is for tests only",
+    ]);
+  }
+  const own = 'import { Raft } from "../raft/raft.ts";\nthis.#raft.tick();';
+  deepStrictEqual(judge(checkRaftCore, "src/node/event_loop.ts", own), []);
 });
 
 Deno.test("checkThreads() finds exactly what a thread loads transitively", () => {

@@ -24,6 +24,7 @@ import {
   checkExports,
   checkFolders,
   checkPackages,
+  checkRaftCore,
   checkThreads,
 } from "./tidy_imports.ts";
 import { checkPromises } from "./tidy_promises.ts";
@@ -33,6 +34,7 @@ import { describeFinding, type Finding, loadSources, type Rule } from "./tidy_so
 const RULES: readonly (readonly [string, Rule])[] = [
   ["folders import one way", checkFolders],
   ["no file imports itself in a circle", checkCircles],
+  ["only the event loop touches the Raft core", checkRaftCore],
   ["lasting threads load little", checkThreads],
   ["packages stay where the machine is", checkPackages],
   ["no default exports and no re-exports", checkExports],
@@ -94,7 +96,12 @@ Deno.test("tidy: no exception is larger than necessary", () => {
 Deno.test("tidy: the whole project is checked", () => {
   ok(sources.length > 100);
   for (
-    const path of ["main.ts", "src/base/assert.ts", "tests/lint/tidy_test.ts", "scripts/test.ts"]
+    const path of [
+      "main.ts",
+      "src/base/assert.ts",
+      "tests/lint/tidy_test.ts",
+      "scripts/test_runner/main.ts",
+    ]
   ) {
     ok(sources.some((source) => source.path === path), path);
   }

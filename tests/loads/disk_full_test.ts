@@ -6,12 +6,16 @@ import {
   eventually,
   execute,
   type Member,
+  mustExecute,
   STEADY_LEADER,
   TestCluster,
+  untilFacts,
   values,
 } from "../support/cluster.ts";
 import { handOverTo, replicaFacts } from "../support/diverging.ts";
-import { spaceOf } from "../../src/os/files/deno_disk_space.ts";
+import { SEGMENT_SIZE_BYTES } from "../../src/log/limits.ts";
+import { fileBytes, spaceOf } from "../../src/os/files/deno_disk_space.ts";
+import { availableBackupBytes } from "../../src/state_machine/backup/backup_space.ts";
 import {
   assertEqualReplicas,
   halting,
@@ -40,6 +44,21 @@ async function moveTo(disk: LoopDisk, cluster: TestCluster, member: Member): Pro
   ok(success);
   await Deno.symlink(`${disk.path}/${member.name}`, member.dataDirectory);
   await cluster.restart(member);
+}
+
+/** Leaves a leader its reserve. Without that, it would refuse all writes and then hand over (E7). */
+async function fillToReserve(disk: LoopDisk, leader: Member): Promise<void> {
+  const insert = ["INSERT INTO w DEFAULT VALUES"];
+  await untilFacts(() => execute(leader, insert), (text) => text.includes('"rows_affected":1'));
+  // After a re-seed, the log's next segment grows in the background.
+  const next = `${leader.dataDirectory}/log/prepared.tmp`;
+  await untilFacts(
+    () => Promise.resolve(fileBytes(next)),
+    (sizeBytes) => sizeBytes % SEGMENT_SIZE_BYTES === 0,
+  );
+  await disk.sync();
+  disk.fill(availableBackupBytes(disk.path) - LEFT_BYTES);
+  await mustExecute(leader, insert);
 }
 
 for (const [mode, flags] of Object.entries(MODES)) {
@@ -98,7 +117,7 @@ for (const [mode, flags] of Object.entries(MODES)) {
 
       await test.step("on the leader, for a file and for SQL", async () => {
         await handOverTo(await cluster.leader(), small);
-        nearlyFill();
+        await fillToReserve(disk, small);
         const { status, text } = await load(other, newFile().content);
         match(`${status} ${text}`, new RegExp(`^507 .*nothing was changed.*${small.name}: `));
         match((await load(other, newScript().content)).text, /disk space/);

@@ -104,7 +104,7 @@ async function recoverAndCheck(
     entries: [],
     hardState: { ...found.hardState, commit: found.hardState.commit },
   };
-  log.append(step);
+  await log.append(step);
   await log.sync();
   await log.close();
   fileSystem.onOperation = () => undefined;

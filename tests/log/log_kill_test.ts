@@ -36,7 +36,7 @@ async function write(directory: string): Promise<void> {
   for (;;) {
     const first = log.lastIndex + 1;
     const entries = Array.from({ length: 1 + first % 20 }, (_, at) => entry(first + at));
-    log.append({
+    await log.append({
       entries,
       hardState: { term: term(1), vote: nodeId(1), commit: logIndex(first - 1) },
     });

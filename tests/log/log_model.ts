@@ -224,7 +224,7 @@ export async function doStep(
 ): Promise<SegmentedLog> {
   switch (step.kind) {
     case "append":
-      log.append(step);
+      await log.append(step);
       return log;
     case "sync":
       await log.sync();

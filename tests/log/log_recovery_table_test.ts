@@ -46,13 +46,13 @@ interface Prepared {
 async function prepare(payloads: readonly Uint8Array[]): Promise<Prepared> {
   const fileSystem = new SimFileSystem();
   const log = await createWorkloadLog(options(fileSystem));
-  log.append({ entries: [entry(1, noise(2000))], hardState: STATE });
+  await log.append({ entries: [entry(1, noise(2000))], hardState: STATE });
   await log.sync();
-  log.append({ entries: [entry(2, noise(1200))], hardState: STATE });
+  await log.append({ entries: [entry(2, noise(1200))], hardState: STATE });
   await log.sync();
   const ends = [log.sizeBytes];
   for (const [at, payload] of payloads.entries()) {
-    log.append({ entries: [entry(3 + at, payload)], hardState: STATE });
+    await log.append({ entries: [entry(3 + at, payload)], hardState: STATE });
     ends.push(log.sizeBytes);
   }
   return { fileSystem, ends };
@@ -65,7 +65,7 @@ async function open(fileSystem: SimFileSystem): Promise<SegmentedLog> {
 /** Checks that an entry appended after the repair can be read after another restart. */
 async function assertGoesOn(fileSystem: SimFileSystem, log: SegmentedLog): Promise<void> {
   const last = log.lastIndex;
-  log.append({
+  await log.append({
     entries: [entry(last + 1, noise(900, 1)), entry(last + 2, noise(5))],
     hardState: STATE,
   });
@@ -257,7 +257,7 @@ Deno.test("a segment's first frames are durable once it is named, so torn ones a
   const prepared = await prepare([noise(9000)]);
   const disk = prepared.fileSystem.afterPowerCut(ALL_KEPT);
   const log = await open(disk);
-  log.append({ entries: [entry(log.lastIndex + 1, noise(6000, 2))], hardState: STATE });
+  await log.append({ entries: [entry(log.lastIndex + 1, noise(6000, 2))], hardState: STATE });
   await log.sync();
   await log.close();
   strictEqual((await disk.listFiles(LOG_DIRECTORY)).length, 2);

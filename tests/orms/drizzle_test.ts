@@ -1,6 +1,12 @@
 /** Drizzle and drizzle-kit, as published on npm, in both dialects that reach a libSQL server. */
 import { match, strictEqual } from "node:assert/strict";
-import { type Database, needingNode, NodeProject, withDatabase } from "./node_project.ts";
+import {
+  type Database,
+  migrateGenerated,
+  needingNode,
+  NodeProject,
+  withDatabase,
+} from "./node_project.ts";
 
 const PACKAGES = ["drizzle-orm@0.45.4", "drizzle-kit@0.31.11", "@libsql/client@0.18.0"];
 
@@ -106,5 +112,11 @@ Deno.test({
     for (const dialect of ["turso", "sqlite"] as const) {
       await test.step(dialect, () => withDatabase((each) => exercise(project, dialect, each)));
     }
+    await migrateGenerated(project, {
+      folder: "drizzle",
+      second: "0001_*.sql",
+      fill: "INSERT INTO users VALUES(1, 'a', 'a'); INSERT INTO posts VALUES(1, 'a', 1)",
+      count: "SELECT count(*) FROM posts JOIN users ON users.id = author",
+    });
   },
 });

@@ -4,7 +4,13 @@
  * WebAssembly build of the same engine, through the adapter.
  */
 import { match, strictEqual } from "node:assert/strict";
-import { type Database, needingNode, NodeProject, withDatabase } from "./node_project.ts";
+import {
+  type Database,
+  migrateGenerated,
+  needingNode,
+  NodeProject,
+  withDatabase,
+} from "./node_project.ts";
 
 const PACKAGES = [
   "prisma@7.10.1",
@@ -142,5 +148,14 @@ Deno.test({
     using project = new NodeProject();
     await project.install(PACKAGES);
     await withDatabase((database) => exercise(project, database));
+    await project.run(`for n in 0 1; do
+      install -D migrations/$n prisma/migrations/2026010100000$n''_step/migration.sql
+    done; touch prisma/migrations/migration_lock.toml`);
+    await migrateGenerated(project, {
+      folder: "prisma/migrations",
+      second: "*1_step/migration.sql",
+      fill: "INSERT INTO User VALUES(1, 'a', NULL); INSERT INTO Post VALUES(1, 'a', 1)",
+      count: "SELECT count(*) FROM Post JOIN User ON User.id = authorId AND name = 'x'",
+    });
   },
 });

@@ -5,7 +5,8 @@
 import { assert } from "../../src/base/assert.ts";
 import { nodeId } from "../../src/base/ids.ts";
 import type { ConfChange, ConfChangeSingle } from "../../src/raft/membership/conf_change.ts";
-import { allMembers, configurationText, isJoint } from "../../src/raft/membership/configuration.ts";
+import { allMembers, isJoint } from "../../src/raft/membership/configuration.ts";
+import { configurationText } from "../../src/raft/testing/trace_text.ts";
 import type { ChaosNode, World } from "./world.ts";
 
 type Action = (world: World, node: ChaosNode) => void;

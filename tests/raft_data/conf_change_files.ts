@@ -3,7 +3,6 @@
  * progress (the files' README, section 11). Each file has one configuration.
  */
 import { logIndex } from "../../src/base/ids.ts";
-import { configurationText } from "../../src/raft/membership/configuration.ts";
 import {
   applySimpleChange,
   type ChangeOutcome,
@@ -12,6 +11,7 @@ import {
 } from "../../src/raft/membership/configuration_changer.ts";
 import { Members } from "../../src/raft/membership/members.ts";
 import { progressText } from "../../src/raft/replication/progress.ts";
+import { configurationText } from "../../src/raft/testing/trace_text.ts";
 import { parseChanges } from "./conf_change_input.ts";
 import { OutputError } from "./ready_handling.ts";
 import { type Case, parseBoolean, ScriptError, valueOf } from "./script.ts";

@@ -16,8 +16,10 @@ const SAMPLES: Readonly<Record<string, string>> = {
   "HOST:PORT": "localhost:4001",
   "HOST:PORT,...": "localhost:4001",
   "NAME:PASSWORD": "name:password",
+  "INDEX": "1",
   "MODE": "dns",
   "N": "1",
+  "TIME": "10m",
   "URL": "stdout",
 };
 

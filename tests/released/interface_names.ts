@@ -20,7 +20,7 @@ const JSON_ENDPOINTS = ["/status", "/nodes", "/nodes?ver=2", "/debug/vars"];
 
 /**
  * Calls `visit` with a single node in memory, then with that node as the leader of two, and with
- * its --on-disk follower. CDC and automatic backups are on, since they add names.
+ * its --on-disk follower. CDC, automatic backups and the history are on, since they add names.
  */
 export async function visitRoles(
   project: string,
@@ -37,6 +37,7 @@ export async function visitRoles(
       readyMsMax: READY_MS_MAX,
       flags: [
         ...["--cdc-config", `http://${receiver.address}/`, "--auto-backup", `${root}/backup.json`],
+        ...["--history", `${root}/history`, "--changes-retention", "1h"],
         ...STEADY_LEADER,
       ],
     }),

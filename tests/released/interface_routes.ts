@@ -45,6 +45,13 @@ export const ROUTE_PROBES: readonly RouteProbe[] = [
   { request: "DELETE /running-write?index=x" },
   { request: "GET /nodes?health" },
   { request: "GET /db/query?typed&q=SELECT+1" },
+  { request: "POST /", body: '{"statements":["SELECT 1"]}' },
+  { request: "POST /v3/pipeline?infinity", body: PIPELINE },
+  { request: "GET /db/live?q=SELECT+1" },
+  { request: "GET /db/changes" },
+  { request: "GET /statements" },
+  { request: "DELETE /statements" },
+  { request: "HEAD /readyz" },
   { request: "GET /" },
   { request: "GET /console" },
   { request: "GET /console/" },
@@ -73,6 +80,7 @@ export async function probeRoute(node: TestNode, { request, body }: RouteProbe):
     redirect: "manual",
     ...(body === undefined ? {} : { body, headers: { "content-type": "application/json" } }),
   });
-  await response.arrayBuffer();
+  const isEndless = /^\/db\/(live|changes)/.test(target);
+  await (isEndless ? response.body?.cancel() : response.arrayBuffer());
   return response.status;
 }

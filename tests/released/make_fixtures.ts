@@ -1,5 +1,5 @@
 /**
- * Records a release for data_test.ts and interface_test.ts:
+ * Records a release for data_test.ts, history_test.ts and interface_test.ts:
  *
  *   deno run -A tests/released/make_fixtures.ts CHECKOUT RELEASE
  *
@@ -10,6 +10,7 @@
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
+import { dirname } from "node:path";
 import { ChangeReceiver } from "../support/fakes/change_receiver.ts";
 import { eventually, STEADY_LEADER } from "../support/cluster.ts";
 import { freePort, startNode, type TestNode } from "../support/process.ts";
@@ -26,6 +27,8 @@ import {
   temporaryRoot,
 } from "./fixture.ts";
 import { recordInterface } from "./interface.ts";
+import { listFlags } from "./interface_commands.ts";
+import { HISTORY_KINDS, makeHistory } from "./make_history.ts";
 import { releaseFolder } from "./releases.ts";
 import { Workload } from "./workload.ts";
 
@@ -90,6 +93,9 @@ async function prepare(
   const members: FixtureNode[] = scenario.onDisk.map((onDisk, at) => (
     { id: `n${at + 1}`, onDisk, raftAddress: `${RAFT_HOST}:${freePort()}` }
   ));
+  const retention = receiver !== undefined && await hasFlag(program, "--changes-retention")
+    ? ["--changes-retention", "1h"]
+    : [];
   const start = async (member: FixtureNode): Promise<TestNode> => {
     const join = member === members[0] ? [] : ["--join", members[0]?.raftAddress ?? ""];
     return stack.use(
@@ -97,7 +103,7 @@ async function prepare(
         nodeId: member.id,
         dataDirectory: nodePaths(root, member.id).dataDirectory,
         at: { httpAddress: `127.0.0.1:${freePort()}`, raftAddress: member.raftAddress },
-        flags: [...nodeFlags(root, member, receiver), ...STEADY_LEADER, ...join],
+        flags: [...nodeFlags(root, member, receiver), ...STEADY_LEADER, ...retention, ...join],
         readyMsMax: READY_MS_MAX,
         program,
       }),
@@ -203,7 +209,11 @@ async function takeSnapshot(node: TestNode, index: number): Promise<void> {
   strictEqual(reply.status, 200, reply.body);
 }
 
-function fixtureFiles(name: string, archive: Uint8Array, fixture: Fixture): Files {
+async function hasFlag(program: string, name: string): Promise<boolean> {
+  return (await listFlags(dirname(program), "serve")).some((flag) => flag.startsWith(`${name} `));
+}
+
+function fixtureFiles(name: string, archive: Uint8Array, fixture: object): Files {
   return { [`${name}.tar.gz`]: archive, [`${name}.json`]: JSON.stringify(fixture, null, 2) };
 }
 
@@ -222,9 +232,14 @@ async function main([checkout, release, ...rest]: readonly string[]): Promise<vo
     if (existsSync(`${folder}/${scenario.name}.json`)) continue;
     Object.assign(files, await makeFixture(scenario, `${project}/main.ts`));
   }
-  Deno.mkdirSync(folder, { recursive: true });
+  for (const kind of await hasFlag(`${project}/main.ts`, "--history") ? HISTORY_KINDS : []) {
+    if (existsSync(`${folder}/history/${kind}.json`)) continue;
+    const { archive, fixture } = await makeHistory(project, kind);
+    Object.assign(files, fixtureFiles(`history/${kind}`, archive, fixture));
+  }
   for (const [name, content] of Object.entries(files)) {
     const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;
+    Deno.mkdirSync(dirname(`${folder}/${name}`), { recursive: true });
     Deno.writeFileSync(`${folder}/${name}`, bytes);
   }
   const format = await new Deno.Command(Deno.execPath(), { args: ["fmt", folder] }).output();

@@ -1,19 +1,23 @@
 /**
- * `deno run -A tests/released/make_history.ts`: records a history in the format of this build, with
- * the rows that the node had before some of its writes. history_test.ts restores them.
+ * Records a history of a release, with the rows that the node had before some of its writes.
+ * history_test.ts restores them.
  */
 import { match, ok } from "node:assert/strict";
 import { gzipSync } from "node:zlib";
+import { generateIdentity, identityToRecipient } from "age-encryption";
 import { createTar } from "nanotar";
-import { HISTORY_FORMAT } from "../../src/history/history_file.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, execute, mustExecute, values } from "../support/cluster.ts";
-import { dust, startNode } from "../support/process.ts";
-import { releaseFolder } from "./releases.ts";
+import { startNode } from "../support/process.ts";
+import { run } from "./interface_commands.ts";
+
+export const HISTORY_KINDS = ["plain", "encrypted"] as const;
 
 export interface HistoryFixture {
   /** The output of `dust history --json`. */
   readonly listing: { readonly ranges: readonly object[]; readonly writes: readonly object[] };
+  /** The key of an encrypted history. It protects nothing else. */
+  readonly identity?: string;
   readonly query: string;
   /** The result of `query` on the node, and the flags of `dust restore` that select that state. */
   readonly states: readonly { readonly flags: readonly string[]; readonly rows: string }[];
@@ -23,9 +27,33 @@ const QUERY = "SELECT what, quote(value) FROM t ORDER BY rowid";
 const ENDLESS =
   "(WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c) SELECT max(n) FROM c)";
 
-async function record(folder: TemporaryFolder): Promise<HistoryFixture> {
-  const history = folder.file("history");
-  await using node = await startNode({ flags: ["--history", history] });
+export async function makeHistory(
+  project: string,
+  kind: typeof HISTORY_KINDS[number],
+): Promise<{ readonly archive: Uint8Array; readonly fixture: HistoryFixture }> {
+  using folder = new TemporaryFolder();
+  const [dir, settings] = [folder.file("history"), folder.file("settings.json")];
+  const [identity, identity_file] = [await generateIdentity(), folder.file("key")];
+  const keys = { recipients: [await identityToRecipient(identity)], identity_file };
+  Deno.writeTextFileSync(identity_file, identity);
+  Deno.writeTextFileSync(
+    settings,
+    JSON.stringify({ version: 1, type: "file", sub: { dir }, ...keys }),
+  );
+  const fixture = kind === "plain"
+    ? await record(project, dir)
+    : { ...await record(project, settings), identity };
+  const files = [...Deno.readDirSync(dir)].map(({ name }) => (
+    { name, data: Deno.readFileSync(`${dir}/${name}`), attrs: { mtime: 0 } }
+  ));
+  return { archive: gzipSync(createTar(files)), fixture };
+}
+
+async function record(project: string, history: string): Promise<HistoryFixture> {
+  await using node = await startNode({
+    flags: ["--history", history],
+    program: `${project}/main.ts`,
+  });
   const insert = (what: string, value: string): string =>
     `INSERT INTO t VALUES ('${what}', ${value})`;
   const states: HistoryFixture["states"][number][] = [];
@@ -48,18 +76,6 @@ async function record(folder: TemporaryFolder): Promise<HistoryFixture> {
   await mustExecute({ node }, [insert("after the load", "random()")]);
   await keepState(() => []);
   await node.stop("SIGTERM");
-  const listing = JSON.parse((await dust("history", history, "--json")).stdout);
+  const listing = JSON.parse((await run(project, ["history", history, "--json"])).stdout);
   return { listing, query: QUERY, states };
-}
-
-if (import.meta.main) {
-  using folder = new TemporaryFolder();
-  const fixture = await record(folder);
-  const files = [...Deno.readDirSync(folder.file("history"))].map(({ name }) => (
-    { name, data: Deno.readFileSync(folder.file(`history/${name}`)), attrs: { mtime: 0 } }
-  ));
-  const stem = releaseFolder(`history_format_${HISTORY_FORMAT}`);
-  // A recorded format is never recorded again.
-  Deno.writeFileSync(`${stem}.tar.gz`, gzipSync(createTar(files)), { createNew: true });
-  Deno.writeTextFileSync(`${stem}.json`, `${JSON.stringify(fixture, null, 2)}\n`);
 }

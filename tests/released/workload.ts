@@ -4,7 +4,11 @@
  * outcome.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { FEATURE_LEVEL_CONNECTIONS, FEATURE_LEVEL_LOADS } from "../../src/command/feature_level.ts";
+import {
+  FEATURE_LEVEL_CONNECTIONS,
+  FEATURE_LEVEL_LOADS,
+  FEATURE_LEVEL_RETENTION,
+} from "../../src/command/feature_level.ts";
 import { HranaStream } from "../support/hrana_stream.ts";
 import type { TestNode } from "../support/process.ts";
 import { type Call, type Fixture, post, readContents, type Reply } from "./fixture.ts";
@@ -104,6 +108,7 @@ export class Workload {
     await this.#writeDecided();
     await this.#writeHrana();
     await this.#writeOnConnection();
+    await this.#writeVectors();
     for (const sql of UNKNOWN_SQL) {
       await this.#send({ path: "/db/execute", body: [insert(sql.replaceAll("'", ""), sql)] });
     }
@@ -200,6 +205,18 @@ export class Workload {
     match(await stream.attempt(insert("blob", "7")), /UNIQUE constraint failed/);
     await stream.run(insert("from a temporary table", "SELECT value FROM kept"), "COMMIT");
     await stream.run("ALTER TABLE audit ALTER COLUMN reason TO reason TEXT DEFAULT 'altered'");
+  }
+
+  async #writeVectors(): Promise<void> {
+    if (!await this.#hasLevel(FEATURE_LEVEL_RETENTION)) return;
+    await this.accepted([
+      "CREATE TABLE point(at F32_BLOB(2))",
+      "CREATE INDEX near ON point(libsql_vector_idx(at))",
+      "INSERT INTO point VALUES(vector32('[1, 0]')), (vector32('[0.1, 0.9]'))",
+      insert("nearest", "SELECT id FROM vector_top_k('near', '[0, 1]', 1)"),
+      insert("distance", "SELECT sum(vector_distance_cos(at, '[1, 2]')) FROM point"),
+      insert("uuid7", "uuid7()"),
+    ]);
   }
 
   async #load(body: BodyInit): Promise<void> {

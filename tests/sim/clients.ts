@@ -9,7 +9,7 @@ import { runInBackground } from "../../src/base/background.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
 import { applyVersionAt } from "../../src/command/feature_level.ts";
 import type { QueryRequest } from "../../src/command/request.ts";
-import type { Node } from "../../src/node/node.ts";
+import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import type { LockTicket } from "../../src/node/transaction/write_lock.ts";
 import type { Chance } from "./chance.ts";
 import {
@@ -125,7 +125,7 @@ export class Clients {
   #target(): SimProcess | undefined {
     if (this.#chance.happens(0.8)) {
       const leaders = this.#world.running().filter(({ process }) =>
-        process?.node?.isLeader === true
+        process?.node?.status.isLeader === true
       );
       const leader = this.#chance.pick(leaders);
       if (leader !== undefined) return leader.process;
@@ -138,10 +138,10 @@ export class Clients {
    * and commits one write or rolls back. No write may be applied meanwhile.
    * @returns whether it got the lock.
    */
-  async transaction(process: SimProcess, node: Node): Promise<boolean> {
+  async transaction(process: SimProcess, node: ExposedNode): Promise<boolean> {
     const world = this.#world;
     let isLost = false;
-    const ticket = node.writeLock.acquire(() => isLost = true);
+    const ticket = node.writes.lock.acquire(() => isLost = true);
     // The wait for the lock outlasts long writes.
     if (world.options.heavyShare === 0) process.awaits("lock", LOCK_MS_MAX, ticket.granted);
     try {
@@ -151,7 +151,7 @@ export class Clients {
       return false;
     }
     world.count("locksGranted");
-    const { appliedIndex } = node;
+    const { appliedIndex } = node.status;
     await process.clock.sleep(this.#chance.pick([1, 10, 100, 600]) ?? 1);
     if (isLost) {
       world.count("locksLost");
@@ -159,8 +159,11 @@ export class Clients {
     }
     // A paused leader may not know yet that another one has acknowledged writes.
     const { ackedIndexMax } = world.judge.history;
-    if (ackedIndexMax > appliedIndex && ackedIndexMax <= node.appliedIndex && node.isLeader) {
-      world.judge.fail(`node ${node.id} commits a write while a transaction has the lock`);
+    if (
+      ackedIndexMax > appliedIndex && ackedIndexMax <= node.status.appliedIndex &&
+      node.status.isLeader
+    ) {
+      world.judge.fail(`node ${node.status.id} commits a write while a transaction has the lock`);
     }
     if (this.#chance.happens(0.2)) ticket.release();
     else await this.write(process, node, ticket);
@@ -168,7 +171,7 @@ export class Clients {
   }
 
   /** One write, or with `ticket` a transaction's commit. @returns whether it was acknowledged. */
-  async write(process: SimProcess, node: Node, ticket?: LockTicket): Promise<boolean> {
+  async write(process: SimProcess, node: ExposedNode, ticket?: LockTicket): Promise<boolean> {
     const { judge, trace, timeline } = this.#world;
     const { isSqlite } = this.#world.options;
     const command = this.#nextCommand();
@@ -178,14 +181,14 @@ export class Clients {
       const payload = isSqlite
         ? encodeSqlCommand(command, this.#chance)
         : encodeModelCommand(command, padding);
-      const versionMin = applyVersionAt(node.featureLevel);
+      const versionMin = applyVersionAt(node.status.featureLevel);
       const timeoutMs = command.id % 2 === 0 && ticket === undefined ? WRITE_MS_MAX : undefined;
       const written = ticket === undefined
-        ? node.write(payload, 0, timeoutMs)
-        : node.commit(payload, { format: 0, ticket });
+        ? node.writes.write(payload, 0, timeoutMs)
+        : node.writes.commit(payload, { format: 0, ticket });
       // Without a timeout, a write waits for as long as there are long writes.
       const isBounded = timeoutMs !== undefined || this.#world.options.heavyShare === 0;
-      const lockMs = node.writeLock.isClosed ? LOCK_MS_MAX : 0;
+      const lockMs = node.writes.lock.isClosed ? LOCK_MS_MAX : 0;
       if (isBounded) process.awaits("write", WRITE_MS_MAX + lockMs, written);
       const { results, raftIndex: index } = await written;
       if (!process.isAlive) return false;
@@ -195,7 +198,10 @@ export class Clients {
         judge.fail(`write ${command.id} was answered with ${results}`);
       }
       const version = applyVersionOf({ kind: "normal", payload });
-      if (version < versionMin) judge.fail(`write ${command.id} has apply version ${version}`);
+      // Beside concurrent transactions, the leader stamps a copy that has their rowids.
+      if (!isSqlite && version < versionMin) {
+        judge.fail(`write ${command.id} has apply version ${version}`);
+      }
       this.#world.count("writesAcked");
       judge.history.ack({ id: command.id, index, atMs: timeline.nowMs });
       this.#judgeWeakReads();
@@ -240,9 +246,9 @@ export class Clients {
     }
   }
 
-  #read(process: SimProcess, node: Node, over: () => void): void {
+  #read(process: SimProcess, node: ExposedNode, over: () => void): void {
     this.#readAsItIs(process, node);
-    if (!node.isLeader && this.#chance.happens(0.5)) {
+    if (!node.status.isLeader && this.#chance.happens(0.5)) {
       this.#world.readAtFollower(process);
       return over();
     }
@@ -263,9 +269,9 @@ export class Clients {
     const floor = judge.history.ackedBefore(timeline.nowMs - FOLLOWED_MS_MAX);
     for (const { id, process } of this.#world.running()) {
       const { node, stateMachine } = process ?? {};
-      if (node?.isLeader !== true || !node.mayReadWeakly()) continue;
+      if (node?.status.isLeader !== true || !node.reads.mayReadWeakly()) continue;
       this.#world.count("weakReads");
-      const index = Math.max(stateMachine?.state.index ?? 0, node.answeredIndex);
+      const index = Math.max(stateMachine?.state.index ?? 0, node.reads.answeredIndex);
       if (index < floor) judge.fail(`node ${id} answers a weak read with ${index}, not ${floor}`);
     }
   }
@@ -274,15 +280,15 @@ export class Clients {
    * Reads at level none with `freshness_strict`: unless the read is refused as stale, it must see
    * all writes older than the freshness bound.
    */
-  #readAsItIs(process: SimProcess, node: Node): void {
+  #readAsItIs(process: SimProcess, node: ExposedNode): void {
     const { judge, timeline, options } = this.#world;
     // A leader that was paused, runs without CheckQuorum or is heard late is trusted for longer than
     // the bound.
     const isJudged = options.faults.pause === 0 && options.raft.checkQuorum !== false &&
       !options.holdsMessages;
-    if (!isJudged || node.isLeader || process.stateMachine === undefined) return;
+    if (!isJudged || node.status.isLeader || process.stateMachine === undefined) return;
     try {
-      node.assertFresh({ freshnessMs: FRESHNESS_MS, freshnessStrict: true });
+      node.reads.assertFresh({ freshnessMs: FRESHNESS_MS, freshnessStrict: true });
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       return;
@@ -298,8 +304,8 @@ export class Clients {
   }
 
   /** Strong reads, each followed at once by the next, while `isOn`. */
-  async readStrongly(process: SimProcess, node: Node, isOn: () => boolean): Promise<void> {
-    while (isOn() && node.isLeader) {
+  async readStrongly(process: SimProcess, node: ExposedNode, isOn: () => boolean): Promise<void> {
+    while (isOn() && node.status.isLeader) {
       await this.#readAt(process, node, {
         isStrong: true,
         floor: this.#world.judge.history.readFloor,
@@ -310,13 +316,13 @@ export class Clients {
 
   async #readAt(
     process: SimProcess,
-    node: Node,
+    node: ExposedNode,
     read: { readonly isStrong: boolean; readonly floor: number },
   ): Promise<void> {
     let seen: number | undefined;
     try {
       if (read.isStrong) {
-        const barrier = node.barrier();
+        const barrier = node.writes.barrier();
         process.awaits("read", BARRIER_MS_MAX, barrier);
         await barrier;
       } else {

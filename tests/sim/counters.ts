@@ -39,9 +39,16 @@ export interface Counters {
   snapshotsDeclined: number;
   /** Partitions of a cluster that had no voter to spare. */
   bareMajorities: number;
+  sicknesses: number;
+  handovers: number;
   locksGranted: number;
   /** Locks that ended with a change of leader. */
   locksLost: number;
+  concurrentCommits: number;
+  lockedCommits: number;
+  plainCommits: number;
+  conflicts: number;
+  serialRuns: number;
   databasesCompared: number;
   divergences: number;
   alarms: number;
@@ -119,8 +126,15 @@ export function noCounters(): Counters {
     snapshotsRequested: 0,
     snapshotsDeclined: 0,
     bareMajorities: 0,
+    sicknesses: 0,
+    handovers: 0,
     locksGranted: 0,
     locksLost: 0,
+    concurrentCommits: 0,
+    lockedCommits: 0,
+    plainCommits: 0,
+    conflicts: 0,
+    serialRuns: 0,
     databasesCompared: 0,
     divergences: 0,
     alarms: 0,

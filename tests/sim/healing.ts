@@ -3,6 +3,7 @@
  * seconds of simulated time, whatever the other nodes do. Then all nodes are healed and all members
  * must converge. A cluster that is safe only because it makes no progress fails here.
  */
+import { checkSerialRun, SERIAL_TABLES } from "../support/serial_run.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import { allMembers, isJoint } from "../../src/raft/membership/configuration.ts";
@@ -81,6 +82,7 @@ function calm(world: World, group: readonly NodeId[] | undefined): void {
     machine.slowUntilMs = 0;
     machine.stalledUntilMs = 0;
     machine.lagsUntilMs = 0;
+    machine.sickness = undefined;
     machine.crashAtOperation = undefined;
     machine.disk.capacityBytes = DISK_BYTES;
     if (members.includes(machine.id)) machine.isRetired = false;
@@ -192,7 +194,7 @@ function isConverged(world: World): boolean {
   });
 }
 
-/** Checks row by row that replicas at the same index hold the same data. */
+/** Checks row by row that replicas at the same index hold the same data, that of a serial run. */
 function compareDatabases(world: World): void {
   const texts = new Map<string, NodeId>();
   let first: number | undefined;
@@ -203,6 +205,14 @@ function compareDatabases(world: World): void {
     if (stateMachine.state.index === first) texts.set(stateMachine.text, id);
     const twice = doneTwice(stateMachine.text);
     if (twice.length > 0) world.judge.fail(`node ${id} has done more than once: ${twice}`);
+    const hasAll = stateMachine.state.index === world.judge.history.commitMax;
+    if (!hasAll || !world.transactions.some(({ outcome }) => outcome === "done")) continue;
+    world.count("serialRuns");
+    const [anomaly] = checkSerialRun(
+      world.transactions,
+      SERIAL_TABLES.map((sql) => stateMachine.rowsOf(sql)),
+    );
+    if (anomaly !== undefined) world.judge.fail(`node ${id}: ${anomaly}`);
   }
   if (texts.size > 0) world.count("databasesCompared");
   if (texts.size < 2) return;

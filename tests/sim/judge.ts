@@ -9,9 +9,10 @@
 import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
 import type { HardState, LogEntry, LogPort } from "../../src/node/ports.ts";
 import { assertRaft } from "../../src/raft/assert_raft.ts";
-import { configurationText, isJoint } from "../../src/raft/membership/configuration.ts";
+import { isJoint } from "../../src/raft/membership/configuration.ts";
 import type { Message } from "../../src/raft/message.ts";
 import type { Raft } from "../../src/raft/raft.ts";
+import { configurationText } from "../../src/raft/testing/trace_text.ts";
 import type { ConfState } from "../../src/raft/types.ts";
 import type { DurableFacts } from "./durable_facts.ts";
 import { History, isQuorum } from "./history.ts";

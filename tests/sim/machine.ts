@@ -7,6 +7,7 @@ import { logIndex, term } from "../../src/base/ids.ts";
 import { parseEntryChain, startEntryChain } from "../../src/base/entry_chain.ts";
 import { FEATURE_LEVEL_FIRST } from "../../src/command/feature_level.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
+import type { Impairment } from "../../src/node/impairment/impairment.ts";
 import { encodeConfiguration } from "../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../src/raft/types.ts";
 import { DurableFacts } from "./durable_facts.ts";
@@ -29,6 +30,18 @@ export const DISK_BYTES = 1_000_000_000;
 
 /** The cluster id in log headers. */
 const CLUSTER_ID = new Uint8Array(16).fill(7);
+
+/** What a running machine can suffer from. All but `distant` are impairments (E7). */
+export type Sickness = Exclude<Impairment, "disk_full"> | "distant";
+
+export const SICKNESSES = [
+  "log_stalled",
+  "log_slow",
+  "database_stalled",
+  "database_slow",
+  "network_stalled",
+  "network_lossy",
+] as const;
 
 export interface Machine {
   readonly id: NodeId;
@@ -61,6 +74,7 @@ export interface Machine {
   stalledUntilMs: number;
   /** Applying is slow until this time, so committed changes take effect late on this node. */
   lagsUntilMs: number;
+  sickness: Sickness | undefined;
 }
 
 /** The initial state of a founding member or, without a configuration, of a joining node. */

@@ -11,7 +11,14 @@ import { crc32c } from "../../src/base/crc32c.ts";
 import { type EntryChain, entryChainText, nextEntryChain } from "../../src/base/entry_chain.ts";
 import { type LogIndex, logIndex, type Term, term } from "../../src/base/ids.ts";
 import { decodeCommand } from "../../src/command/command_decoder.ts";
-import { FORMAT_VERSION, HEADER_BYTES, KIND, OFFSET } from "../../src/command/command_format.ts";
+import {
+  FLAG,
+  FORMAT_VERSION,
+  HEADER_BYTES,
+  KIND,
+  OFFSET,
+} from "../../src/command/command_format.ts";
+import { ROWID_RUN_BYTES } from "../../src/command/rowid_runs.ts";
 import type { ApplyEntry, LogEntry } from "../../src/node/ports.ts";
 
 /** A register's value and the entry that wrote it. */
@@ -82,8 +89,11 @@ export function decodeModelCommand(
   if (payload[OFFSET.kind] !== KIND.execute) return undefined;
   const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
   if (view.getUint32(OFFSET.statementCount, LITTLE_ENDIAN) > 0) {
+    // Those of transactions.ts have a check of their own.
+    if ((view.getUint8(OFFSET.flags) & FLAG.connection) !== 0) return undefined;
     // A SQL command (sql_commands.ts).
-    const id = view.getUint32(payload.length - 4, LITTLE_ENDIAN);
+    const runBytes = view.getUint32(OFFSET.rowidRunCount, LITTLE_ENDIAN) * ROWID_RUN_BYTES;
+    const id = view.getUint32(payload.length - runBytes - 4, LITTLE_ENDIAN);
     return { key: 0, id, weight: "light", fails: false };
   }
   return {

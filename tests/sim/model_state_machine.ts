@@ -167,6 +167,8 @@ export class ModelStateMachine extends UnsimulatedMembers implements SimStateMac
     this.#onLongWrite = listener;
   }
 
+  readonly pollWriter: StateHost["pollWriter"] = () => this.#host.pollWriter();
+
   holdCommit(): void {
     this.#host.count("earlyEntries");
     this.#turns.hold();

@@ -5,11 +5,18 @@
 import type { NodeId } from "../../src/base/ids.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import { OperatingError } from "../../src/base/errors.ts";
-import type { Node } from "../../src/node/node.ts";
+import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import type { Chance } from "./chance.ts";
 import { ModelStateMachine } from "./model_state_machine.ts";
 import { DurableFacts } from "./durable_facts.ts";
-import { DISK_BYTES, filesIn, LOG_DIRECTORY, type Machine, STATE_DIRECTORY } from "./machine.ts";
+import {
+  DISK_BYTES,
+  filesIn,
+  LOG_DIRECTORY,
+  type Machine,
+  SICKNESSES,
+  STATE_DIRECTORY,
+} from "./machine.ts";
 import { isQuorum } from "./history.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { FaultRates } from "./swarm_options.ts";
@@ -232,9 +239,19 @@ export class Nemesis {
   #slowDisk(): void {
     const victim = this.#victim();
     if (victim === undefined) return;
+    if (this.#chance.happens(0.4)) return this.#sicken(victim);
     if (this.#chance.happens(0.3)) return this.#stallDisk(victim.id);
     this.#world.count("slowDisks");
     victim.slowUntilMs = this.#world.timeline.nowMs + this.#chance.within(500, 8000);
+  }
+
+  #sicken(victim: Machine): void {
+    if (victim.sickness !== undefined) return;
+    this.#world.count("sicknesses");
+    victim.sickness = this.#chance.pick(SICKNESSES);
+    this.#world.timeline.after(this.#chance.within(1500, 7000), () => {
+      if (!this.#world.isCalm) victim.sickness = undefined;
+    });
   }
 
   /** Syncs take about as long as an election. */
@@ -498,9 +515,9 @@ export class Nemesis {
   }
 }
 
-async function snapshotIfRoom(node: Node, trailingEntries: number): Promise<void> {
+async function snapshotIfRoom(node: ExposedNode, trailingEntries: number): Promise<void> {
   try {
-    await node.snapshot(trailingEntries);
+    await node.compaction.snapshotOnRequest(trailingEntries);
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
   }

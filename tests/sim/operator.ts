@@ -52,11 +52,12 @@ export class Operator {
       const index = leader?.stateMachine?.longWrite?.index;
       if (index !== undefined) {
         leader?.enter((node) => {
-          const canceled = node.cancelWrite(index);
+          const canceled = node.decisions.cancel(index);
           leader.awaits("cancellation", CANCEL_WAIT_MS_MAX, canceled);
-          canceled.then(({ decision }) => {
+          canceled.then((cancellation) => {
+            if (cancellation.outcome === "pending") return;
             world.count("cancellations");
-            const outcome = { index, isAborted: decision === "abort" };
+            const outcome = { index, isAborted: cancellation.outcome === "aborted" };
             leader.judge.history.outcome(outcome, leader.machine.id);
           }, (error) => {
             if (!(error instanceof OperatingError)) leader.failed(error);
@@ -219,7 +220,7 @@ export class Operator {
     leader.enter((node) => {
       const change = { form: "joint", context: new Uint8Array(0), ...wanted } as const;
       leader.changesAsked += 1;
-      const changed = node.changeMembers(change);
+      const changed = node.writes.changeMembers(change);
       leader.awaits("change of the members", CHANGE_MS_MAX, changed);
       changed.then(
         () => {

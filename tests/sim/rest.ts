@@ -7,11 +7,12 @@
  */
 import { runInBackground } from "../../src/base/background.ts";
 import type { NodeId } from "../../src/base/ids.ts";
-import type { Node } from "../../src/node/node.ts";
+import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import { allMembers } from "../../src/raft/membership/configuration.ts";
 import type { Clients } from "./clients.ts";
 import { type Advance, commits } from "./healing.ts";
 import { isQuorum } from "./history.ts";
+import { SicknessTrial } from "./sickness.ts";
 import { RETRANSMIT_MS_MAX } from "./sim_network.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { World } from "./world.ts";
@@ -63,7 +64,20 @@ export class Rest {
     this.#locksBesideStrongReads();
     if (options.holdsMessages) this.#splitBareMajority();
     this.#handOver();
+    this.#fallSick();
     this.#loseLeader();
+  }
+
+  /** On every third seed, because it takes as long as the rest of a run. */
+  #fallSick(): void {
+    const { configuration, machines, options, counters } = this.#world;
+    const voters = [...machines.values()]
+      .filter(({ id }) => configuration.voters.includes(id) && this.#isThere(id));
+    const canCompare = voters.every(({ id, process }) => this.#canDoWithout(id) && !process?.isOld);
+    // After several handovers, a node may still be backing off.
+    if (options.seed % 3 !== 0 || !canCompare || counters.handovers > 2) return;
+    new SicknessTrial(this.#world, this.#clients, this.#advance).run(voters);
+    this.#settles();
   }
 
   #settles(): void {
@@ -77,7 +91,7 @@ export class Rest {
     const { judge, timeline } = this.#world;
     const leader = this.#leader();
     if (leader === undefined) return;
-    const start = (work: (node: Node) => Promise<unknown>): void =>
+    const start = (work: (node: ExposedNode) => Promise<unknown>): void =>
       void leader.enter((node) => runInBackground(work(node), (error) => leader.failed(error)));
     let isOver = false;
     for (let reader = 0; reader < STRONG_READERS; reader++) {
@@ -168,13 +182,19 @@ export class Rest {
     this.#staysQuiet(REST_MS, "because a follower comes back");
   }
 
-  #handOver(): void {
-    const { judge } = this.#world;
+  #handOver({ mayRecall } = { mayRecall: true }): void {
+    const { judge, counters, timeline } = this.#world;
+    const { handovers } = counters;
     const heir = this.#dispensable();
     if (heir === undefined) return;
     this.#world.leader()?.enter((node) => void node.loop.transferLeadership(heir));
     const hasTakenOver = (): boolean => this.#leader()?.machine.id === heir && this.#isReady();
     if (this.#becomes(hasTakenOver, HAND_OVER_MS_MAX)) return;
+    if (mayRecall && counters.handovers > handovers) {
+      // An idle node remembers a slow disk for a minute, and passes the leadership on meanwhile.
+      this.#advance(timeline.nowMs + 70_000);
+      return this.#handOver({ mayRecall: false });
+    }
     judge.fail(`leadership is not handed over to ${heir}: ${this.#describe()}`);
   }
 
@@ -216,7 +236,8 @@ export class Rest {
     const leader = this.#leader()?.machine.id;
     return allMembers(this.#world.configuration).every((id) => {
       const node = this.#world.machines.get(id)?.process?.node;
-      return !this.#isThere(id) || (node?.isReady === true && node.leaderId === leader);
+      return !this.#isThere(id) ||
+        (node?.status.isReady === true && node.status.leaderId === leader);
     });
   }
 
@@ -232,7 +253,7 @@ export class Rest {
   #describe(): string {
     const nodes = [...this.#world.machines.values()].map(({ id, process }) => {
       const { node } = process ?? {};
-      return `${id} ${node?.loop.role.role} leader ${node?.leaderId} ready ${node?.isReady}`;
+      return `${id} ${node?.loop.role.role} leader ${node?.status.leaderId} ready ${node?.status.isReady}`;
     });
     return nodes.join(", ");
   }

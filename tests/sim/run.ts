@@ -11,6 +11,7 @@ import { Operator } from "./operator.ts";
 import { Rest } from "./rest.ts";
 import { type SwarmOptions, swarmOptions, withDivergence } from "./swarm_options.ts";
 import { onEmptyStack, withTraps } from "./traps.ts";
+import { Transactions } from "./transactions.ts";
 import { Upgrades } from "./upgrades.ts";
 import { World } from "./world.ts";
 
@@ -60,16 +61,19 @@ function run(options: SwarmOptions, settings: RunSettings): RunOutcome {
   const operator = new Operator(world);
   const clients = new Clients(world);
   const upgrades = new Upgrades(world);
+  const transactions = new Transactions(world);
   world.begin();
   nemesis.begin();
   operator.begin();
   upgrades.begin();
   clients.begin();
+  transactions.begin();
   if (advance(settings.isShort ? options.stormMs : options.durationMs)) {
     nemesis.end();
     operator.end();
     upgrades.end();
     clients.end();
+    transactions.end();
     heal(world, clients, advance);
     new Rest(world, clients, advance).watch();
   }

@@ -7,8 +7,9 @@ import type { NodeId } from "../../src/base/ids.ts";
 import type { DatabaseResponse } from "../../src/command/request.ts";
 import { Database } from "../../src/node/database.ts";
 import { type ForwardedWork, Forwarding } from "../../src/node/forwarding/forwarding.ts";
-import type { Node } from "../../src/node/node.ts";
+import type { Loads } from "../../src/node/load/loads.ts";
 import type { QueryPort } from "../../src/node/ports.ts";
+import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import type { Chance } from "./chance.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { World } from "./world.ts";
@@ -19,7 +20,7 @@ const CALL_MS_MAX = 3000;
 /** One per process, for both outgoing and incoming calls. */
 export class SimCalls {
   readonly forwarding: Forwarding;
-  readonly database = new Database();
+  readonly database: Database;
   readonly #world: World;
   readonly #process: SimProcess;
   readonly #chance: Chance;
@@ -27,7 +28,7 @@ export class SimCalls {
   constructor(options: {
     readonly world: World;
     readonly process: SimProcess;
-    readonly node: Node;
+    readonly node: ExposedNode;
     readonly stateMachine: QueryPort;
   }) {
     const { world, process, node, stateMachine } = options;
@@ -35,7 +36,7 @@ export class SimCalls {
     this.#process = process;
     this.#chance = world.stream(`calls${process.machine.id}`, process.boot);
     this.forwarding = new Forwarding({
-      node,
+      ...node,
       clock: process.clock,
       calls: {
         // Every other write takes the way of a large one, which is also that to a released node.
@@ -48,7 +49,9 @@ export class SimCalls {
       },
       bootNonce: this.#chance.bytes(8),
     });
-    this.database.attach({ node, stateMachine, forwarding: this.forwarding });
+    // The simulation has no loads.
+    const opened = { ...node, stateMachine, forwarding: this.forwarding, loads: {} as Loads };
+    this.database = new Database(() => opened);
   }
 
   #call(to: NodeId, work: ForwardedWork, body: Uint8Array<ArrayBuffer>): Promise<DatabaseResponse> {

@@ -8,6 +8,7 @@
 import type { NodeId } from "../../src/base/ids.ts";
 import type { Message, SnapshotMessage } from "../../src/raft/message.ts";
 import type { Chance } from "./chance.ts";
+import type { Sickness } from "./machine.ts";
 import type { SwarmOptions } from "./swarm_options.ts";
 import type { Timeline } from "./timeline.ts";
 import type { Trace } from "./trace.ts";
@@ -21,6 +22,7 @@ export interface Parcel {
 
 /** Callbacks through which the network reaches the nodes. */
 export interface NetworkEnds {
+  sicknessOf(id: NodeId): Sickness | undefined;
   /** @returns whether a process wants the snapshot's content. */
   offer(message: SnapshotMessage): boolean;
   /** @returns whether a process received it. */
@@ -34,6 +36,10 @@ const SNAPSHOT_TIMEOUT_MS = 2000;
 
 /** How long after a cut has healed TCP may wait before it sends again. */
 export const RETRANSMIT_MS_MAX = 4000;
+const RETRANSMIT_MS_MIN = 200;
+
+/** One way, halfway around the world. */
+const DISTANCE_MS = 150;
 
 export class SimNetwork {
   readonly #options: SwarmOptions;
@@ -48,6 +54,8 @@ export class SimNetwork {
   readonly #held = new Map<number, Parcel[]>();
   /** Per stream: when it delivers again after a cut. */
   readonly #resumesUs = new Map<number, number>();
+  /** Per link: stands for the pings that have passed on its bulk stream. */
+  readonly #bulkBytes = new Map<number, number>();
   isPerfect = false;
   deliveredLate = 0;
   delivered = 0;
@@ -122,7 +130,8 @@ export class SimNetwork {
     const held = this.#held.get(linkOf(message.from, message.to));
     if (held !== undefined && message.kind !== "snapshot") return void held.push(parcel);
     const isLost = !this.isPerfect && this.#chance.happens(this.#options.loss);
-    if (isLost || !this.isOpen(message.from, message.to)) {
+    const isTooLarge = streamOf(message) % 2 === 1 && this.#suffers(message, "network_stalled");
+    if (isLost || isTooLarge || !this.isOpen(message.from, message.to)) {
       this.lost += 1;
       this.#reportLater(parcel);
       return;
@@ -135,16 +144,39 @@ export class SimNetwork {
     this.#timeline.after(this.#chance.within(1, SNAPSHOT_TIMEOUT_MS), () => this.#carry(parcel));
   }
 
+  /** Carries a progress report on the control stream. */
+  sendReport(ends: Pick<Message, "from" | "to">, deliver: (bulkBytes: number) => void): void {
+    if (!this.isOpen(ends.from, ends.to)) return;
+    const link = linkOf(ends.from, ends.to);
+    const isStalled = this.#suffers(ends, "network_stalled");
+    const bulkBytes = (this.#bulkBytes.get(link) ?? 0) + (isStalled ? 0 : 1);
+    this.#bulkBytes.set(link, bulkBytes);
+    this.#timeline.atUs(this.#dueUs(ends, link * 2), () => deliver(bulkBytes));
+  }
+
+  #suffers({ from, to }: Pick<Message, "from" | "to">, sickness: Sickness): boolean {
+    return this.#ends.sicknessOf(from) === sickness || this.#ends.sicknessOf(to) === sickness;
+  }
+
+  #dueUs(ends: Pick<Message, "from" | "to">, stream: number): number {
+    const { nowUs } = this.#timeline;
+    const resumesUs = this.#resumesUs.get(stream) ?? 0;
+    // TCP holds the stream until it has sent a lost packet again.
+    if (this.#suffers(ends, "network_lossy") && resumesUs <= nowUs && this.#chance.happens(1 / 3)) {
+      this.#resumesUs.set(stream, nowUs + RETRANSMIT_MS_MIN * 1000);
+    }
+    const sentUs = Math.max(nowUs, this.#resumesUs.get(stream) ?? 0);
+    const distanceMs = this.#suffers(ends, "distant") ? DISTANCE_MS : 0;
+    const dueUs = sentUs + Math.round((this.#delayMs() + distanceMs) * 1000);
+    if (this.#options.reorders) return dueUs;
+    const inOrderUs = Math.max(dueUs, this.#lastUs.get(stream) ?? 0);
+    this.#lastUs.set(stream, inOrderUs);
+    return inOrderUs;
+  }
+
   #carry(parcel: Parcel): void {
     const { message } = parcel;
-    const stream = streamOf(message);
-    const sentUs = Math.max(this.#timeline.nowUs, this.#resumesUs.get(stream) ?? 0);
-    let dueUs = sentUs + Math.round(this.#delayMs() * 1000);
-    if (!this.#options.reorders) {
-      dueUs = Math.max(dueUs, this.#lastUs.get(stream) ?? 0);
-      this.#lastUs.set(stream, dueUs);
-    }
-    this.#timeline.atUs(dueUs, () => {
+    this.#timeline.atUs(this.#dueUs(message, streamOf(message)), () => {
       if (message.kind !== "snapshot") return this.#arrive(parcel);
       const isWanted = this.isOpen(message.from, message.to) && this.#ends.offer(message);
       if (!isWanted) return this.#reportLater(parcel);

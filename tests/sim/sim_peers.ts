@@ -3,20 +3,19 @@
  * are byte arrays here, and a transport, which is the simulated network.
  */
 import { assertDefined } from "../../src/base/assert.ts";
-import { Peers, type SnapshotFiles } from "../../src/node/peers.ts";
+import { Peers, type PeersOptions, type SnapshotFiles } from "../../src/node/peers.ts";
 import type { AppliedState } from "../../src/node/ports.ts";
 import type { SnapshotMetadata } from "../../src/raft/types.ts";
 import type { Parcel } from "./sim_network.ts";
 import type { SimStateMachine } from "./state_host.ts";
 
 /** What the port needs from its process. */
-export interface PeersHost
-  extends
-    Pick<ConstructorParameters<typeof Peers>[0], "log" | "clock" | "health" | "loop" | "onFatal"> {
+export interface PeersHost extends Omit<PeersOptions, "carrier" | "stateMachine"> {
   readonly stateMachine: SimStateMachine;
   /** How long taking a snapshot takes. */
   snapshotMs(): number;
   send(parcel: Parcel): void;
+  readonly links: Pick<Peers, "sendReport" | "isConnected">;
 }
 
 export class SimPeers {
@@ -29,6 +28,7 @@ export class SimPeers {
       ...host,
       stateMachine: this.#snapshotFiles(host),
       carrier: {
+        ...host.links,
         send: (message) => host.send({ message, content: undefined }),
         sendSnapshot: (message, { path }) => host.send({ message, content: this.#read(path) }),
         // The content is already on its way, as if the cancellation had come too late.

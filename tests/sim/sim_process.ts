@@ -3,16 +3,16 @@
  * exits or is killed. All of its asynchronous work is scheduled here, so nothing runs after it has
  * died, and everything waits while it is paused.
  */
-import { assert, assertDefined } from "../../src/base/assert.ts";
+import { assert } from "../../src/base/assert.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
 import { FatalError, notLeader, OperatingError } from "../../src/base/errors.ts";
 import { runInBackground } from "../../src/base/background.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
-import { Node } from "../../src/node/node.ts";
 import type { Peers } from "../../src/node/peers.ts";
 import type { EntryStatus } from "../../src/node/ports.ts";
 import { assertMatchesLog, matchesLog } from "../../src/node/log/history_check.ts";
+import { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import { productionConfig } from "../../src/raft/config.ts";
 import type { Message, SnapshotMessage } from "../../src/raft/message.ts";
 import { NO_NODE } from "../../src/raft/types.ts";
@@ -38,6 +38,8 @@ import type { World } from "./world.ts";
 
 /** The maximum time to apply a batch on a lagging machine. */
 const LAG_MS = 800;
+
+const SLOW_DISK_MS = 700;
 
 /** A node that is leaderless this long counts as cut off. Longer than a leadership transfer. */
 const CUT_OFF_MS = 1_000;
@@ -74,13 +76,15 @@ export class SimProcess {
   pausedUntilMs = 0;
   /** Unanswered membership change requests. They may be waiting and not yet in any log. */
   changesAsked = 0;
-  node: Node | undefined;
+  node: ExposedNode | undefined;
   stateMachine: SimStateMachine | undefined;
   peers: SimPeers | undefined;
   log: SegmentedLog | undefined;
   replicas: SimReplicas | undefined;
   /** In runs with real SQLite. */
   calls: SimCalls | undefined;
+  readonly #blockedWork: (() => void)[] = [];
+  #hasWriterWorked = false;
   #health: ReplicaHealth | undefined;
   #watchedLog: WatchedLog | undefined;
 
@@ -144,7 +148,7 @@ export class SimProcess {
   }
 
   /** Calls `run` now, unless the process is dead or paused. @returns whether it ran. */
-  enter(run: (node: Node) => void): boolean {
+  enter(run: (node: ExposedNode) => void): boolean {
     if (!this.isAlive || this.node === undefined || this.nowMs < this.pausedUntilMs) return false;
     run(this.node);
     this.#world.settle(this);
@@ -194,11 +198,11 @@ export class SimProcess {
       boot: this.boot,
       raft: node.loop.raft,
       facts: machine.facts,
-      isReady: node.isReady,
-      isCutOff: node.leaderId === NO_NODE &&
-        (node.leaderContactAgeMs ?? Infinity) > CUT_OFF_MS,
+      isReady: node.status.isReady,
+      isCutOff: node.status.leaderId === NO_NODE &&
+        (node.status.leaderContactAgeMs ?? Infinity) > CUT_OFF_MS,
       // Reads wait for an entry that is answered but not applied.
-      appliedIndex: logIndex(Math.max(node.appliedIndex, node.answeredIndex)),
+      appliedIndex: logIndex(Math.max(node.status.appliedIndex, node.reads.answeredIndex)),
       nowMs: this.nowMs,
       // A stopping node no longer ticks, so it may stay the leader until its last sync ends.
       pausedUntilMs: Math.max(this.pausedUntilMs, this.#stopsUntilMs),
@@ -207,7 +211,7 @@ export class SimProcess {
     };
   }
 
-  /** Mirrors server/data_directory/data_directory.ts, with the model as the state machine. */
+  /** Mirrors data_directory/data_directory.ts, with the model as the state machine. */
   async #open(): Promise<void> {
     const { machine } = this;
     const { judge } = this;
@@ -230,12 +234,12 @@ export class SimProcess {
     judge.history.loaded(stateMachine.state, machine.id);
     this.log = log;
     const store = await this.#openHealth();
-    const health = store === undefined ? undefined : new ReplicaHealth(store.record);
+    const health = new ReplicaHealth(store?.record);
     this.#health = health;
-    this.peers = new SimPeers(this.#peersHost(stateMachine, log));
+    this.peers = new SimPeers(this.#peersHost(stateMachine, log, health));
     this.node = this.#makeNode({ log, stateMachine, peers: this.peers.port, health });
-    this.node.observe(this.peers.port);
-    if (store !== undefined && health !== undefined) this.#watchState(store, health);
+    this.node.observers.push({ onHandover: () => this.#world.count("handovers") });
+    if (store !== undefined) this.#watchState(store, health);
     if (this.#world.options.isSqlite) {
       const { node } = this;
       this.calls = new SimCalls({ world: this.#world, process: this, node, stateMachine });
@@ -282,18 +286,18 @@ export class SimProcess {
     readonly log: SegmentedLog;
     readonly stateMachine: SimStateMachine;
     readonly peers: Peers;
-    readonly health: ReplicaHealth | undefined;
-  }): Node {
+    readonly health: ReplicaHealth;
+  }): ExposedNode {
     const { log, stateMachine, peers, health } = parts;
     const { judge } = this;
     const { options } = this.#world;
     const { facts, id } = this.machine;
     this.#watchedLog = new WatchedLog({ log, facts, judge });
-    return new Node({
+    return new ExposedNode({
       config: { ...productionConfig(id), ...options.raft },
       log: this.#watchedLog,
       health,
-      hardState: log.hardState,
+      clusterId: new Uint8Array(0),
       stateMachine,
       clock: this.clock,
       entropy: this.#chance,
@@ -319,17 +323,17 @@ export class SimProcess {
       if (node === undefined) throw new OperatingError("not_ready", "store not open");
       if (isOld) throw new OperatingError("not_ready", "unknown call");
       this.#world.count("statusCalls");
-      return node.entryStatus(index);
+      return node.decisions.onStatusAsked(index);
     });
   }
 
   /** Mirrors `Forwarding.barrier`, without its retries. */
   #leaderBarrier(): Promise<LogIndex> {
-    const to = this.node?.leaderId ?? NO_NODE;
+    const to = this.node?.status.leaderId ?? NO_NODE;
     return callProcess({ world: this.#world, from: this, to }, async ({ node }) => {
       // Only feature level 1 needs this call, and a real cluster has no write lock at that level.
-      if (node?.isLeader !== true || node.writeLock.isClosed) throw notLeader();
-      const { raftIndex } = await node.write(encodeCommand({ kind: "barrier" }), 0);
+      if (node?.status.isLeader !== true || node.writes.lock.isClosed) throw notLeader();
+      const { raftIndex } = await node.writes.write(encodeCommand({ kind: "barrier" }), 0);
       this.#world.count("leaderBarriers");
       return raftIndex;
     });
@@ -350,7 +354,12 @@ export class SimProcess {
         return timeline.nowMs;
       },
       later: (delayMs, work) => {
-        this.plan(delayMs, work);
+        this.plan(delayMs, () => this.#runOnWriter(work));
+      },
+      pollWriter: () => {
+        const hasWorked = this.#hasWriterWorked;
+        this.#hasWriterWorked = false;
+        return hasWorked ? "working" : this.#blockedWork.length > 0 ? "waiting" : "idle";
       },
       onInstalled: (state) => {
         this.#world.count("snapshotsInstalled");
@@ -382,16 +391,22 @@ export class SimProcess {
     };
   }
 
-  #peersHost(stateMachine: SimStateMachine, log: SegmentedLog): PeersHost {
+  #peersHost(stateMachine: SimStateMachine, log: SegmentedLog, health: ReplicaHealth): PeersHost {
     return {
       stateMachine,
       log,
       clock: this.clock,
-      health: this.#health,
-      loop: () => assertDefined(this.node, "SimProcess: no node").loop,
+      health,
+      onExportFailed: () => {},
       onFatal: (error) => this.#onFatal(error),
       snapshotMs: () => this.#chance.within(1, 100),
       send: (parcel) => this.#send(parcel),
+      links: {
+        sendReport: (to, report) => {
+          if (!this.isOld) this.#world.sendReport({ from: this.machine.id, to }, report);
+        },
+        isConnected: (to) => this.#world.isConnected({ from: this.machine.id, to }),
+      },
     };
   }
 
@@ -408,8 +423,8 @@ export class SimProcess {
   /** Offers a snapshot, as before its content is sent. @returns whether the process wants it. */
   offer(message: SnapshotMessage): boolean {
     let isAccepted = false;
-    this.enter(() => {
-      isAccepted = this.peers?.port.acceptOffer(message) === true;
+    this.enter((node) => {
+      isAccepted = node.inbox.offerSnapshot(message);
       if (!isAccepted) this.#world.count("snapshotsDeclined");
     });
     return isAccepted;
@@ -526,8 +541,24 @@ export class SimProcess {
     }
     const delayMs = this.#syncMs();
     return new Promise((resolve) => {
-      this.plan(delayMs, resolve);
+      this.plan(delayMs, () => this.#afterDisk("log", resolve));
     });
+  }
+
+  /** Keeps the writer's jobs in order while its disk is sick. */
+  #runOnWriter(work: () => void): void {
+    if (this.#blockedWork.push(work) > 1) return;
+    this.#afterDisk("database", () => {
+      this.#hasWriterWorked = true;
+      for (const job of this.#blockedWork.splice(0)) job();
+    });
+  }
+
+  #afterDisk(part: "log" | "database", run: () => void): void {
+    const { sickness } = this.machine;
+    if (sickness === `${part}_stalled`) this.plan(100, () => this.#afterDisk(part, run));
+    else if (sickness === `${part}_slow`) this.plan(SLOW_DISK_MS, run);
+    else run();
   }
 
   #applyMs(): number {

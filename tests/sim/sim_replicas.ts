@@ -7,12 +7,12 @@
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex, NodeId } from "../../src/base/ids.ts";
 import type { HealthFile } from "../../src/node/integrity/health_file.ts";
-import type { Node } from "../../src/node/node.ts";
 import type { Peers } from "../../src/node/peers.ts";
 import type { LogPort } from "../../src/node/ports.ts";
 import { Quarantine } from "../../src/node/integrity/quarantine.ts";
 import type { ReplicaHealth } from "../../src/node/integrity/replica_health.ts";
 import { ReplicaWatch } from "../../src/node/integrity/replica_watch.ts";
+import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import { allMembers } from "../../src/raft/membership/configuration.ts";
 import { callProcess } from "./process_call.ts";
 import type { SimProcess } from "./sim_process.ts";
@@ -25,7 +25,7 @@ const TIMES = { intervalMs: 2_000, waitMs: 1_000 };
 export interface SimReplicasParts {
   readonly world: World;
   readonly process: SimProcess;
-  readonly node: Node;
+  readonly node: ExposedNode;
   readonly peers: Peers;
   readonly log: LogPort;
   readonly stateMachine: SimStateMachine;
@@ -47,6 +47,7 @@ export class SimReplicas {
     const own = process.machine.id;
     this.quarantine = new Quarantine({
       ...parts,
+      ...node,
       clock,
       requestDatabaseCopy: (leader, indexMin) =>
         this.#call(leader, (there) => there.#sendState(own, indexMin)),
@@ -64,7 +65,7 @@ export class SimReplicas {
       },
     });
     this.watch = new ReplicaWatch({
-      node,
+      ...node,
       stateMachine,
       health,
       clock,
@@ -72,7 +73,9 @@ export class SimReplicas {
       isAlive: (member) => world.machines.get(member)?.process !== undefined,
       report: (leader, digest) =>
         this.#call(leader, (there) => {
-          if (!there.#parts.node.isLeader) throw new OperatingError("not_leader", "not leader");
+          if (!there.#parts.node.status.isLeader) {
+            throw new OperatingError("not_leader", "not leader");
+          }
           there.watch.onReport(own, digest);
         }),
       onAlarm: (alarm) => {
@@ -85,14 +88,14 @@ export class SimReplicas {
       onUndecided: () => world.count("undecided"),
       onFatal,
     });
-    node.observe(this.watch);
-    node.observe(this.quarantine);
+    node.observers.push(this.watch);
+    node.observers.push(this.quarantine);
   }
 
   /** Quarantine (V2) must never cover a majority of the voters that this node knows of. */
   #inspectQuarantined(): void {
     const { world, node } = this.#parts;
-    const { voters, votersOutgoing } = node.loop.configuration;
+    const { voters, votersOutgoing } = node.loop.members.configuration;
     for (const set of [voters, votersOutgoing]) {
       const out = set.filter((id) => world.machines.get(id)?.isQuarantined === true);
       if (set.length === 0 || out.length * 2 < set.length) continue;
@@ -102,16 +105,17 @@ export class SimReplicas {
 
   #sendState(to: NodeId, indexMin: LogIndex): void {
     const { node, peers, world } = this.#parts;
-    if (!node.isLeader) throw new OperatingError("not_leader", "not leader");
+    if (!node.status.isLeader) throw new OperatingError("not_leader", "not leader");
     // A node that does not know its members yet may be called by a former member.
-    if (!allMembers(node.loop.configuration).includes(to)) return;
-    if (node.appliedIndex < indexMin) {
-      void node.barrier().catch(() => undefined);
+    if (!allMembers(node.loop.members.configuration).includes(to)) return;
+    if (node.status.appliedIndex < indexMin) {
+      void node.writes.barrier().catch(() => undefined);
       throw new OperatingError("not_ready", "nothing to send yet");
     }
     const { term } = node.loop.raft;
-    if (peers.maybeSendState({ from: node.id, to, term, indexMin })) world.count("statesSent");
-    else throw new OperatingError("not_ready", "in preparation");
+    if (peers.maybeSendState({ from: node.status.id, to, term, indexMin })) {
+      world.count("statesSent");
+    } else throw new OperatingError("not_ready", "in preparation");
   }
 
   #call(to: NodeId, run: (there: SimReplicas) => void): Promise<void> {

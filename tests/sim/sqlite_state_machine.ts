@@ -15,10 +15,12 @@ import type {
   AppliedState,
   ApplyEntry,
   ApplyOutcome,
+  ReadSnapshot,
   SnapshotOutcome,
   StateDigest,
   StateMachineStats,
 } from "../../src/node/ports.ts";
+import type { StepOutcome, TransactionStep } from "../../src/node/transaction/step.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { setSwitches } from "../../src/sqlite/settings.ts";
 import { hasRowDigest } from "../../src/sqlite/row_digest.ts";
@@ -32,6 +34,7 @@ import { createState } from "../../src/state_machine/system_tables/state_record.
 import { contentOf } from "../../src/state_machine/testing/fixtures.ts";
 import { Writer } from "../../src/state_machine/writer/writer.ts";
 import { appliedOf, decodeState, encodeState, type ModelState } from "./model_state.ts";
+import { openSimSnapshot } from "./sim_snapshot.ts";
 import {
   Generations,
   type SimStateMachine,
@@ -56,6 +59,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
   #durableIndex: LogIndex;
   /** The digest for the newest entry that requested one. */
   #digest: StateDigest | undefined;
+  readonly #snapshots = new Set<ReadSnapshot>();
   #isOpen = true;
 
   constructor(options: {
@@ -124,6 +128,34 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
   get text(): string {
     return contentOf(this.#path);
   }
+
+  rowsOf(sql: string): readonly (readonly unknown[])[] {
+    using connection = Connection.open(testLibrary(), { path: this.#path, mode: "readonly" });
+    return connection.query(sql);
+  }
+
+  override runStep(step: TransactionStep): Promise<StepOutcome> {
+    const copy = { ...step, payload: step.payload.slice() };
+    return this.#turns.take(() => this.#writer.runStep(copy));
+  }
+
+  override rollback(id: number): void {
+    if (this.#isOpen) this.#writer.rollback(id);
+  }
+
+  override openSnapshot(): Promise<ReadSnapshot> {
+    const snapshot = openSimSnapshot(this.#path);
+    this.#snapshots.add(snapshot);
+    return Promise.resolve(snapshot);
+  }
+
+  #closeDatabase(): void {
+    for (const snapshot of this.#snapshots) snapshot.close();
+    this.#snapshots.clear();
+    this.#writer[Symbol.dispose]();
+  }
+
+  readonly pollWriter: StateHost["pollWriter"] = () => this.#host.pollWriter();
 
   holdCommit(): void {
     this.#turns.hold();
@@ -219,7 +251,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
 
   activateGeneration(generation: number): Promise<void> {
     const { database } = decodeCopy(this.#generations.read(generation));
-    this.#writer[Symbol.dispose]();
+    this.#closeDatabase();
     putDatabase(this.#path, database);
     this.#writer = openWriter(this.#path);
     const { state } = this;
@@ -259,7 +291,7 @@ export class SqliteStateMachine extends UnsimulatedMembers implements SimStateMa
   abandon(): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
-    this.#writer[Symbol.dispose]();
+    this.#closeDatabase();
   }
 }
 

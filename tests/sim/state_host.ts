@@ -14,10 +14,12 @@ import type {
   IntegrityPort,
   QueryOutcome,
   QueryPort,
+  ReadSnapshot,
   SnapshotOutcome,
   SnapshotPort,
 } from "../../src/node/ports.ts";
 import { NO_CRASHES, NO_EXTENSIONS } from "../../src/node/testing/fakes.ts";
+import type { StepOutcome, TransactionStep } from "../../src/node/transaction/step.ts";
 import { type FileSystem, joinPath } from "../../src/os/files/file_system.ts";
 import type { Chance } from "./chance.ts";
 import type { Counters } from "./counters.ts";
@@ -46,6 +48,7 @@ export interface StateHost {
   applyMs(): number;
   /** Runs `work` after a simulated delay, unless the process dies first. */
   later(delayMs: number, work: () => void): void;
+  readonly pollWriter: ApplyPort["pollWriter"];
   readonly nowMs: number;
   /** The node's clock. */
   monotonicMs(): number;
@@ -92,6 +95,15 @@ export abstract class UnsimulatedMembers {
   readonly extensions = NO_EXTENSIONS;
   readonly hasFreeSpace = true;
   readonly isReading = false;
+  readonly isCopying = false;
+
+  failQueries(): void {
+    // Queries take no time.
+  }
+
+  setQueryTimeMs(): void {
+    // No query asks for the time.
+  }
 
   setLongWriteLimits(): void {
     // Shortages are chosen at random, and there is no watchdog.
@@ -101,16 +113,16 @@ export abstract class UnsimulatedMembers {
     throw new Error("Poison entries are not simulated");
   }
 
-  runStep(): Promise<never> {
-    throw new Error("Interactive transactions are not simulated");
+  runStep(_step: TransactionStep): Promise<StepOutcome> {
+    throw new Error("Interactive transactions need real SQLite");
   }
 
-  rollback(): void {
-    throw new Error("Interactive transactions are not simulated");
+  rollback(_id: number): void {
+    throw new Error("Interactive transactions need real SQLite");
   }
 
-  openSnapshot(): Promise<never> {
-    throw new Error("Interactive transactions are not simulated");
+  openSnapshot(): Promise<ReadSnapshot> {
+    throw new Error("Interactive transactions need real SQLite");
   }
 
   /** The state as reads see it. */

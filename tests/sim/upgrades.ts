@@ -27,9 +27,10 @@ export class Upgrades {
     this.#chance = world.stream("upgrades");
   }
 
-  /** The apply version matters only for long writes, so other runs stay at the first level. */
+  /** The level matters only for long writes and real SQLite, so other runs stay at the first. */
   begin(): void {
-    if (this.#world.options.heavyShare > 0) this.#next();
+    const { heavyShare, isSqlite } = this.#world.options;
+    if (heavyShare > 0 || isSqlite) this.#next();
   }
 
   /** The cluster may stay mixed, and must heal like that. */
@@ -79,9 +80,9 @@ export class Upgrades {
   #raiseLevel(): void {
     const leader = this.#world.leader();
     leader?.enter((node) => {
-      if (node.featureLevel >= FEATURE_LEVEL) return;
+      if (node.status.featureLevel >= FEATURE_LEVEL) return;
       this.#isLevelAsked = true;
-      node.writeCommand({ kind: "raise_level", level: FEATURE_LEVEL }).then(
+      node.writes.writeCommand({ kind: "raise_level", level: FEATURE_LEVEL }).then(
         () => this.#world.count("levelsRaised"),
         (error) => {
           // The next leader is asked again.

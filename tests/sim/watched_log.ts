@@ -46,13 +46,19 @@ export class WatchedLog implements LogPort {
     return this.#log.term(index);
   }
 
-  append(options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState }): void {
+  get isBusy(): boolean {
+    return this.#log.isBusy;
+  }
+
+  async append(
+    options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState },
+  ): Promise<void> {
     const first = options.entries[0];
     const { durableUpTo } = this.#facts;
     // Replaced entries may be lost from here on, even if the power fails during the write.
     if (first !== undefined) this.#facts.durableUpTo = Math.min(durableUpTo, first.index - 1);
     try {
-      this.#log.append(options);
+      await this.#log.append(options);
     } catch (error) {
       if (error instanceof OperatingError) this.#facts.durableUpTo = durableUpTo;
       throw error;

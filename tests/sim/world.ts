@@ -3,8 +3,10 @@
  * Other modules decide what happens when: nemesis.ts (faults), operator.ts (membership), clients.ts
  * (load) and healing.ts (recovery afterwards).
  */
+import type { RandomTransaction } from "../support/serial_run.ts";
 import { assert } from "../../src/base/assert.ts";
 import { type NodeId, nodeId } from "../../src/base/ids.ts";
+import type { ProgressReport } from "../../src/node/ports.ts";
 import { allMembers, EMPTY_CONFIGURATION } from "../../src/raft/membership/configuration.ts";
 import type { Message } from "../../src/raft/message.ts";
 import type { ConfState } from "../../src/raft/types.ts";
@@ -36,6 +38,7 @@ export class World implements Disposable {
   readonly network: SimNetwork;
   readonly machines = new Map<NodeId, Machine>();
   readonly counters: Counters = noCounters();
+  readonly transactions: RandomTransaction[] = [];
   /** Once set, disks are fast and no faults occur. */
   isCalm = false;
   /** Whether divergence has been injected into any replica. */
@@ -66,6 +69,7 @@ export class World implements Disposable {
       chance: this.stream("network"),
       trace: this.trace,
       ends: {
+        sicknessOf: (id) => this.machines.get(id)?.sickness,
         offer: (message) => this.#recipientOf(message)?.offer(message) === true,
         deliver: (parcel) => this.#recipientOf(parcel.message)?.deliver(parcel) === true,
         report: (parcel, outcome) => this.#report(parcel, outcome),
@@ -151,6 +155,7 @@ export class World implements Disposable {
       slowUntilMs: 0,
       stalledUntilMs: 0,
       lagsUntilMs: 0,
+      sickness: undefined,
     };
     this.machines.set(id, machine);
     this.judge.facts.set(id, facts);
@@ -245,8 +250,18 @@ export class World implements Disposable {
     this.network.send(parcel);
   }
 
+  sendReport(link: Pick<Message, "from" | "to">, report: ProgressReport): void {
+    this.network.sendReport(link, (bulkBytes) => {
+      this.#recipientOf(link)?.enter((node) => node.links.onReport(link.from, report, bulkBytes));
+    });
+  }
+
+  isConnected(link: Pick<Message, "from" | "to">): boolean {
+    return this.network.isOpen(link.to, link.from) && this.#recipientOf(link) !== undefined;
+  }
+
   /** Peers reject the handshake of a rolled-back directory: lost log (D5), unique node ids (M1). */
-  #recipientOf({ from, to }: Message): SimProcess | undefined {
+  #recipientOf({ from, to }: Pick<Message, "from" | "to">): SimProcess | undefined {
     const isRefused = [from, to].some((id) => this.machines.get(id)?.isRolledBack === true);
     return isRefused ? undefined : this.machines.get(to)?.process;
   }
@@ -258,7 +273,8 @@ export class World implements Disposable {
     // again.
     process?.plan(
       0,
-      () => process.peers?.port.endSnapshot(to, { outcome, wasAccepted: outcome === "installed" }),
+      () =>
+        process.node?.inbox.reportSnapshot(to, outcome, { wasAccepted: outcome === "installed" }),
     );
   }
 
@@ -285,7 +301,7 @@ export class World implements Disposable {
   leader(): SimProcess | undefined {
     let best: SimProcess | undefined;
     for (const { process, isRolledBack } of this.machines.values()) {
-      if (process?.node?.isLeader !== true || isRolledBack) continue;
+      if (process?.node?.status.isLeader !== true || isRolledBack) continue;
       const term = best?.node?.loop.raft.term ?? 0;
       if (process.node.loop.raft.term > term) best = process;
     }

@@ -28,15 +28,23 @@ export class OtherBuild implements Disposable {
     return `${this.#path}/main.ts`;
   }
 
-  /** Unpacks a release once, into .cache/releases/. Deno then also transpiles it only once. */
-  static async ofRelease(commit: string): Promise<OtherBuild> {
-    const folder = `${PROJECT}.cache/releases/${commit}`;
+  /**
+   * Unpacks a release once, into .cache/releases/. Deno then also transpiles it only once. A
+   * benchmark needs `isOptimized`, which applies to SQLite.
+   */
+  static async ofRelease(
+    commit: string,
+    { isOptimized } = { isOptimized: false },
+  ): Promise<OtherBuild> {
+    const folder = `${PROJECT}.cache/releases/${commit}${isOptimized ? "-optimized" : ""}`;
     Deno.mkdirSync(folder, { recursive: true });
     // Test files that run in parallel can need the same release.
     using lock = await Deno.open(`${folder}.lock`, { create: true, write: true });
     const isExclusive = true;
     await lock.lock(isExclusive);
-    if (!existsSync(`${folder}/lib/libsqlite3.json`)) await unpackRelease(commit, folder);
+    if (!existsSync(`${folder}/lib/libsqlite3.json`)) {
+      await unpackRelease(commit, { cwd: folder, isOptimized });
+    }
     return new OtherBuild(folder);
   }
 
@@ -80,7 +88,10 @@ export class OtherBuild implements Disposable {
   }
 }
 
-async function unpackRelease(commit: string, cwd: string): Promise<void> {
+async function unpackRelease(
+  commit: string,
+  { cwd, isOptimized }: { readonly cwd: string; readonly isOptimized: boolean },
+): Promise<void> {
   strictEqual(git("archive", "-o", `${cwd}/release.tar`, commit)?.code, 0);
   const unpack = ["xf", "release.tar", "--exclude=tests", "--exclude=*_test.ts"];
   strictEqual(new Deno.Command("tar", { args: unpack, cwd }).outputSync().code, 0);
@@ -93,7 +104,7 @@ async function unpackRelease(commit: string, cwd: string): Promise<void> {
   const compiler = `#!/bin/sh\nexec ${Deno.env.get("CC") || "cc"} "$@" -O0\n`;
   Deno.writeTextFileSync(`${cwd}/cc`, compiler, { mode: 0o755 });
   const args = ["run", "-A", "--no-prompt", "--quiet", "scripts/sqlite.ts"];
-  const options = { args, cwd, env: { CC: `${cwd}/cc` } };
+  const options = { args, cwd, env: isOptimized ? {} : { CC: `${cwd}/cc` } };
   const { success, stderr } = await new Deno.Command(Deno.execPath(), options).output();
   ok(success, new TextDecoder().decode(stderr));
 }

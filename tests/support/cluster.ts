@@ -218,7 +218,7 @@ export function ramDirectoryOf({ flags }: Pick<Member, "flags">): string {
 export async function untilFacts<Facts>(
   look: () => Promise<Facts>,
   isSo: (facts: Facts) => boolean,
-  waitMsMax: number,
+  waitMsMax = SETTLE_MS_MAX,
 ): Promise<Facts> {
   const startedMs = performance.now();
   for (;;) {

@@ -15,10 +15,21 @@ export interface LinkState {
   readonly delayMs: number;
   /** Bandwidth limit; Infinity for none. */
   readonly bytesPerSecond: number;
+  /** A larger chunk is held, and with it all later ones, as with a wrong MTU. */
+  readonly chunkBytesMax?: number;
+  /** The share of packets that arrive only with a retransmission. */
+  readonly lossRate?: number;
 }
 
 export const GOOD_LINK: LinkState = { isHeld: false, delayMs: 0, bytesPerSecond: Infinity };
 export const HELD_LINK: LinkState = { ...GOOD_LINK, isHeld: true };
+
+export const SICK_LINKS = {
+  network_stalled: { ...GOOD_LINK, chunkBytesMax: 1_000 },
+  network_lossy: { ...GOOD_LINK, lossRate: 1 / 3 },
+} as const;
+
+const RETRANSMIT_MS = 200;
 
 export interface LinkProxyOptions {
   /** The node behind the proxy. */
@@ -26,7 +37,7 @@ export interface LinkProxyOptions {
   /** Its host:port. */
   readonly target: string;
   /** Names the source of a connection from the proxy's end of it. */
-  readonly sourceOf: (connection: Deno.TcpConn) => string;
+  readonly sourceOf: (connection: Deno.TcpConn) => string | Promise<string>;
   /** The current state of the link from `from` to `to`; polled repeatedly. */
   readonly linkOf: (from: string, to: string) => LinkState;
 }
@@ -88,7 +99,7 @@ export class LinkProxy {
 
   async #serve(client: Deno.TcpConn): Promise<void> {
     const { name, target, sourceOf, linkOf } = this.#options;
-    const source = sourceOf(client);
+    const source = await sourceOf(client);
     const [hostname = "", port = ""] = target.split(":");
     // A held link blocks the handshake too.
     while (!this.#isClosed && (linkOf(source, name).isHeld || linkOf(name, source).isHeld)) {
@@ -139,7 +150,9 @@ export class Flow {
 
   /** Whether data, or the end of the stream, waits for the link or for `releaseMs`. */
   get isWaiting(): boolean {
-    const isHeld = this.#linkOf(this.from, this.to).isHeld || performance.now() < this.releaseMs;
+    const { chunkBytesMax = Infinity, ...link } = this.#linkOf(this.from, this.to);
+    const isHeld = link.isHeld || (this.#chunks[0]?.length ?? 0) > chunkBytesMax ||
+      performance.now() < this.releaseMs;
     return isHeld && this.#chunks.length > 0 && !this.#isAborted;
   }
 
@@ -176,8 +189,9 @@ export class Flow {
       }
       // Chunks that are in transit together share one delay.
       const count = this.#chunks.length;
-      const { delayMs } = this.#linkOf(this.from, this.to);
+      const { delayMs, lossRate = 0 } = this.#linkOf(this.from, this.to);
       if (delayMs > 0) await sleep(delayMs);
+      if (Math.random() < lossRate) await sleep(RETRANSMIT_MS);
       for (const chunk of this.#chunks.slice(0, count)) {
         const sendMs = (chunk?.length ?? 0) / this.#linkOf(this.from, this.to).bytesPerSecond *
           1000;

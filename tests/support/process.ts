@@ -148,9 +148,18 @@ export interface Outcome {
 }
 
 /** Runs a `dust` command other than `serve` to completion. */
-export async function dust(...args: readonly string[]): Promise<Outcome> {
+export function dust(...args: readonly string[]): Promise<Outcome> {
+  return dustWith({}, ...args);
+}
+
+/** Like `dust`, with extra environment variables. */
+export async function dustWith(
+  env: Readonly<Record<string, string>>,
+  ...args: readonly string[]
+): Promise<Outcome> {
   const { code, stdout, stderr } = await newDustCommand({
     args: [...args],
+    env,
     stdin: "null",
   }).output();
   const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);

@@ -3,7 +3,7 @@ import { ok, strictEqual } from "node:assert/strict";
 import { openSource, TOOLS } from "../../src/cli/history/history_access.ts";
 import type { ClusterHistory } from "../../src/history/cluster_history.ts";
 import { planRestore, type Target } from "../../src/history/restore_plan.ts";
-import { replayHistory } from "../../src/server/recovery/history_replay.ts";
+import { replayHistory } from "../../src/recovery/history_replay.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, execute, get, type Member } from "./cluster.ts";

@@ -14,7 +14,7 @@ export class TestNetwork implements Disposable {
   /** The links with a fault, by `from>to`. */
   readonly #links = new Map<string, LinkState>();
   readonly #pids = new Map<string, number>();
-  #scan = { owners: new Map<string, string>(), atMs: 0 };
+  #scan = Promise.resolve({ owners: new Map<string, string>(), atMs: 0 });
 
   /** Puts a proxy in front of an address of the node `name`. @returns the proxy's host:port. */
   expose(
@@ -93,21 +93,23 @@ export class TestNetwork implements Disposable {
   }
 
   /** The node whose process owns the other end of a connection. */
-  #sourceOf({ remoteAddr, localAddr }: Deno.TcpConn): string {
+  async #sourceOf({ remoteAddr, localAddr }: Deno.TcpConn): Promise<string> {
     const ends = [remoteAddr, localAddr]
       .map(({ port }) => `0100007F:${port.toString(16).toUpperCase().padStart(4, "0")}`).join(" ");
     // A scan takes so long that nodes would time out and dial again faster than they are served. So
     // one scan serves all connections that were waiting, for as long as their ports are not reused.
-    if (!this.#scan.owners.has(ends) || performance.now() - this.#scan.atMs > SCAN_AGE_MS_MAX) {
-      this.#scan = { owners: connectionOwners(this.#pids), atMs: performance.now() };
-    }
-    return this.#scan.owners.get(ends) ?? CLIENT;
+    const scanned = this.#scan = this.#scan.then(async (last) => {
+      if (last.owners.has(ends) && performance.now() - last.atMs <= SCAN_AGE_MS_MAX) return last;
+      return { owners: await connectionOwners(this.#pids), atMs: performance.now() };
+    });
+    return (await scanned).owners.get(ends) ?? CLIENT;
   }
 }
 
 /** The owner of each TCP connection, by its local and remote address as the kernel prints them. */
-function connectionOwners(pids: ReadonlyMap<string, number>): Map<string, string> {
-  const lines = Deno.readTextFileSync("/proc/net/tcp").trim().split("\n");
+async function connectionOwners(pids: ReadonlyMap<string, number>): Promise<Map<string, string>> {
+  // A blocking read would delay every link, which the nodes would take for lost packets (E7).
+  const lines = (await Deno.readTextFile("/proc/net/tcp")).trim().split("\n");
   const byFile = new Map(
     [...pids].flatMap(([name, pid]) => openFilesOf(pid).map((file) => [file, name] as const)),
   );

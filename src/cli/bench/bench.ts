@@ -7,7 +7,7 @@ import { readPemSync } from "../../os/deno_pem_file.ts";
 import { choiceFlag, countFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
-import { BenchConnection, type BenchTls, encodeRequest } from "./bench_connection.ts";
+import { BenchConnection, type BenchTls, encodeRequest, isFailure } from "./bench_connection.ts";
 import { measureBareServer, measureSyncs } from "./bench_limits.ts";
 import { type LoadResult, runLoad } from "./bench_load.ts";
 import {
@@ -19,7 +19,8 @@ import {
 } from "./bench_workload.ts";
 import { print } from "../print.ts";
 import { withTlsAdvice } from "../client/node_client.ts";
-import { senderOf, USER_VARIABLE } from "../client/connection_options.ts";
+import { ClientError } from "../client/client_error.ts";
+import { CONNECTION_FLAGS, senderOf } from "../client/connection_options.ts";
 import { refusalIn } from "../client/responses.ts";
 
 const LOAD = "Load";
@@ -33,6 +34,12 @@ const BENCH_FLAGS = {
     description: "write: parameterized inserts; bulk: multi-row inserts of literals; read: one " +
       "row by key; range: a range of rows by key",
     aliases: ["m"],
+  }),
+  "protocol": choiceFlag({
+    group: LOAD,
+    choices: ["rqlite", "hrana"],
+    initial: "rqlite",
+    description: "API for the load; hrana is that of libSQL's clients, and ignores --level",
   }),
   "clients": countFlag({
     group: LOAD,
@@ -101,12 +108,7 @@ const BENCH_FLAGS = {
     placeholder: "FILE",
     description: "CA certificate for verifying the nodes",
   }),
-  "user": textFlag({
-    group: LOAD,
-    placeholder: "NAME:PASSWORD",
-    description: `Credentials; prefer ${USER_VARIABLE}, since other users can see the command line`,
-    aliases: ["u"],
-  }),
+  "user": { ...CONNECTION_FLAGS.user, group: LOAD },
   "query": textFlag({
     group: LOAD,
     placeholder: "TEXT",
@@ -152,17 +154,12 @@ export async function bench(
   }
   try {
     const sender = senderOf(parsed.values.user, environment);
-    if (typeof sender === "string") throw new BenchError(sender);
+    if (typeof sender === "string") throw new ClientError(sender);
     return await measure(parsed.values, sender.authorization);
   } catch (error) {
-    if (!(error instanceof BenchError)) throw error;
+    if (!(error instanceof ClientError)) throw error;
     return print(Deno.stderr, `fatal: ${error.message}\n`, 1);
   }
-}
-
-/** An error that prevents the measurement. The message is shown to the user. */
-class BenchError extends Error {
-  override readonly name = "BenchError";
 }
 
 async function measure(values: Values, authorization: string | undefined): Promise<number> {
@@ -174,9 +171,9 @@ async function measure(values: Values, authorization: string | undefined): Promi
   try {
     await setUp({ address, tls }, workload);
   } catch (error) {
-    if (error instanceof BenchError || !(error instanceof Error)) throw error;
+    if (error instanceof ClientError || !(error instanceof Error)) throw error;
     const reason = withTlsAdvice(error.message);
-    throw new BenchError(`Cannot connect to ${address} over ${values.scheme}: ${reason}`);
+    throw new ClientError(`Cannot connect to ${address} over ${values.scheme}: ${reason}`);
   }
   const result = await runLoad({
     addresses,
@@ -192,10 +189,10 @@ async function measure(values: Values, authorization: string | undefined): Promi
 }
 
 function workloadOf(values: Values): Workload {
-  const { mode, level, rows, size, query } = values;
+  const { mode, protocol, level, rows, size, query } = values;
   const batch = values.batch || (mode === "bulk" || mode === "range" ? BATCH_DEFAULT : 1);
   return {
-    ...{ mode, level, size, query, batch: mode === "read" ? 1 : batch },
+    ...{ mode, protocol, level, size, query, batch: mode === "read" ? 1 : batch },
     rows: mode === "range" ? Math.max(rows, batch) : rows,
   };
 }
@@ -204,9 +201,9 @@ function tlsOf({ "ca-cert": path }: Values): BenchTls {
   try {
     return { caCerts: path === "" ? [] : [readPemSync(path, "certificate")] };
   } catch (error) {
-    if (error instanceof InvalidPemError) throw new BenchError(error.message);
+    if (error instanceof InvalidPemError) throw new ClientError(error.message);
     if (!(error instanceof Error)) throw error;
-    throw new BenchError(`Cannot read ${path}: ${error.message}`);
+    throw new ClientError(`Cannot read ${path}: ${error.message}`);
   }
 }
 
@@ -223,16 +220,16 @@ async function setUp(
       const response = await connection.exchange(request);
       if (response.status === 401) {
         const reason = refusalIn(response.body);
-        if (reason !== undefined) throw new BenchError(`${address}: ${reason}`);
-        throw new BenchError(
+        if (reason !== undefined) throw new ClientError(`${address}: ${reason}`);
+        throw new ClientError(
           authorization === undefined
             ? `${address} requires credentials; use --user NAME:PASSWORD`
             : `${address}: wrong user or password, or missing "execute" permission`,
         );
       }
-      if (response.status !== 200 || response.body.includes('"error"')) {
+      if (isFailure(response)) {
         const shown = response.body.slice(0, RESPONSE_SHOWN_MAX);
-        throw new BenchError(`Cannot create table ${BENCH_TABLE}: ${response.status} ${shown}`);
+        throw new ClientError(`Cannot create table ${BENCH_TABLE}: ${response.status} ${shown}`);
       }
     }
   } finally {

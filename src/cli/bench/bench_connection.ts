@@ -136,6 +136,11 @@ export class BenchConnection {
   }
 }
 
+/** A failed step of a Hrana batch has a message, but not the word "error". */
+export function isFailure({ status, body }: BenchResponse): boolean {
+  return status !== 200 || /"(?:error|message)"/.test(body);
+}
+
 /** Encodes a POST request with a JSON body. `path` begins with a slash. */
 export function encodeRequest(request: {
   readonly address: string;

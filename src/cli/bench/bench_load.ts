@@ -1,9 +1,9 @@
 /**
  * Closed-loop load: each of N clients sends a request, waits for the response, checks it and sends
  * the next. A warm-up precedes the measurement, and requests that start during it are not counted.
- * A request succeeds if the status is 200 and the body does not contain "error".
  */
-import { BenchConnection, type BenchTls } from "./bench_connection.ts";
+import { setTimeout as delay } from "node:timers/promises";
+import { BenchConnection, type BenchTls, isFailure } from "./bench_connection.ts";
 import { LatencyHistogram } from "./latency_histogram.ts";
 
 /** Generates the encoded requests of one client. */
@@ -113,10 +113,10 @@ class Load {
     const request = source.next();
     const start = performance.now();
     this.#waitingSince[client] = start;
-    const { status, body } = await connection.exchange(request);
+    const response = await connection.exchange(request);
     const end = performance.now();
     this.#waitingSince[client] = 0;
-    if (status !== 200 || body.includes('"error"')) this.#countError(`${status} ${body}`);
+    if (isFailure(response)) this.#countError(`${response.status} ${response.body}`);
     else if (start >= this.#measuredFrom && end <= this.#measuredTo) {
       this.#latencies.record(end - start);
     }
@@ -135,8 +135,4 @@ class Load {
       if (since > 0 && now - since >= waitMsMax) this.#connections[client]?.close();
     }
   }
-}
-
-function delay(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -15,6 +15,8 @@ export type BenchMode = typeof BENCH_MODES[number];
 /** The parameters from which requests are generated. */
 export interface Workload {
   readonly mode: BenchMode;
+  /** The default is rqlite's API. Hrana has no `level`. */
+  readonly protocol?: "rqlite" | "hrana";
   readonly level: string;
   /** Statements (write) or rows (bulk, range) in one request, at least 1. */
   readonly batch: number;
@@ -28,8 +30,14 @@ export interface Workload {
   readonly authorization?: string | undefined;
 }
 
+/** SQL and its parameters. */
+export type BenchStatement = readonly [string, ...(string | number)[]];
+
 /** The table that is dropped and recreated at the start of each run. */
 export const BENCH_TABLE = "dust_bench";
+
+const INSERT = `INSERT INTO ${BENCH_TABLE}(name,n) VALUES`;
+const SELECT = `SELECT id,name,n FROM ${BENCH_TABLE} WHERE`;
 
 const FILL_ROWS = 500;
 const CLIENT_STRIDE = 7919;
@@ -75,42 +83,35 @@ export class RequestGenerator {
 
   /** The next request's path and body. */
   nextRequest(): { readonly path: string; readonly body: string } {
-    const { mode, batch, level, rows, query } = this.#workload;
+    const { mode, protocol, level, query } = this.#workload;
+    const statements = this.#nextStatements();
+    if (protocol === "hrana") {
+      const requests = [hranaRequest(statements), { type: "close" }];
+      return { path: path("/v2/pipeline", query), body: JSON.stringify({ requests }) };
+    }
+    const body = JSON.stringify(mode === "bulk" ? statements.flat() : statements);
+    return mode === "read" || mode === "range"
+      ? { path: path("/db/query", `level=${level}`, query), body }
+      : { path: path("/db/execute", statements.length > 1 ? "transaction" : "", query), body };
+  }
+
+  #nextStatements(): readonly BenchStatement[] {
+    const { mode, batch, rows } = this.#workload;
     const number = this.#nextNumber();
-    // Keep the range inside the table, because the figures assume `batch` rows per response.
-    const key = 1 + number % (mode === "range" ? rows - batch + 1 : rows);
     switch (mode) {
       case "write":
-        return batch === 1
-          ? { path: path("/db/execute", query), body: `[${this.#insert(number)}]` }
-          : { path: path("/db/execute", "transaction", query), body: this.#inserts(number) };
-      case "bulk": {
-        const sql = insertLiterals({ text: this.#text, first: number, count: batch });
-        return { path: path("/db/execute", query), body: JSON.stringify([sql]) };
-      }
+        return Array.from(
+          { length: batch },
+          (_, at) => [`${INSERT}(?,?)`, this.#text, number + at],
+        );
+      case "bulk":
+        return [[insertLiterals({ text: this.#text, first: number, count: batch })]];
       case "read":
-        return {
-          path: path("/db/query", `level=${level}`, query),
-          body: `[["SELECT id,name,n FROM ${BENCH_TABLE} WHERE id=?",${key}]]`,
-        };
+        return [[`${SELECT} id=?`, 1 + number % rows]];
       case "range":
-        return {
-          path: path("/db/query", `level=${level}`, query),
-          body: `[["SELECT id,name,n FROM ${BENCH_TABLE} WHERE id>=? LIMIT ${batch}",${key}]]`,
-        };
+        // Keep the range inside the table, because the figures assume `batch` rows per response.
+        return [[`${SELECT} id>=? LIMIT ${batch}`, 1 + number % (rows - batch + 1)]];
     }
-  }
-
-  #inserts(number: number): string {
-    const statements = Array.from(
-      { length: this.#workload.batch },
-      (_, at) => this.#insert(number + at),
-    );
-    return `[${statements.join(",")}]`;
-  }
-
-  #insert(number: number): string {
-    return `["INSERT INTO ${BENCH_TABLE}(name,n) VALUES(?,?)","${this.#text}",${number}]`;
   }
 
   /** A linear congruential generator: cheap and deterministic. The range is `[0, 2^31)`. */
@@ -118,6 +119,23 @@ export class RequestGenerator {
     this.#seed = (Math.imul(this.#seed, 1_664_525) + 1_013_904_223) >>> 0;
     return this.#seed >>> 1;
   }
+}
+
+/** One statement, or several as one transaction, in the form that libSQL's clients send. */
+export function hranaRequest(statements: readonly BenchStatement[]): object {
+  const stmts = statements.map(([sql, ...values]) => ({ sql, args: values.map(hranaValue) }));
+  if (stmts.length === 1) return { type: "execute", stmt: stmts[0] };
+  const after = (step: number): object => ({ type: "ok", step });
+  const steps = [
+    { stmt: { sql: "BEGIN IMMEDIATE" } },
+    ...[...stmts, { sql: "COMMIT" }].map((stmt, at) => ({ stmt, condition: after(at) })),
+    { stmt: { sql: "ROLLBACK" }, condition: { type: "not", cond: after(stmts.length + 1) } },
+  ];
+  return { type: "batch", batch: { steps } };
+}
+
+function hranaValue(value: string | number): object {
+  return { type: typeof value === "string" ? "text" : "integer", value: String(value) };
 }
 
 function insertLiterals(rows: {
@@ -129,7 +147,7 @@ function insertLiterals(rows: {
     { length: rows.count },
     (_, at) => `('${rows.text}',${rows.first + at})`,
   );
-  return `INSERT INTO ${BENCH_TABLE}(name,n) VALUES${values.join(",")}`;
+  return INSERT + values.join(",");
 }
 
 function path(base: string, ...parameters: readonly string[]): string {

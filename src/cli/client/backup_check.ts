@@ -56,6 +56,6 @@ function checkFile(path: string): void {
   // The node's extensions are not loaded here, so indexes cannot be compared with their tables.
   checkDatabase(findLibrary().library, {
     path: Deno.realPathSync(path),
-    usesOtherExtensions: true,
+    skipsIndexes: true,
   });
 }

@@ -1,18 +1,20 @@
 /**
- * What `dust backup`, `dust restore` and `dust status` share: options, help, signals and the exit
+ * What the commands that call a running node share: options, help, signals and the exit
  * status, which is 0 for success, 1 for a failure and 2 for a usage error.
  */
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagTable, type FlagValues, parseFlags } from "../../config/flag_parser.ts";
 import { print } from "../print.ts";
 import { ClientError, PermissionError } from "./client_error.ts";
-import { CONNECTION_FLAGS, connectionOptions } from "./connection_options.ts";
+import { CONNECTION_FLAGS, connectionOptions, namesNode } from "./connection_options.ts";
 import { createClient, type NodeClient } from "./node_client.ts";
 import { ProgressLine } from "./progress_line.ts";
 import { exitOnSignals } from "./scratch_file.ts";
 
 export interface ClientRun<Flags extends FlagTable> {
   readonly client: NodeClient;
+  /** False if `client` has the default address. */
+  readonly isNodeNamed: boolean;
   readonly values: FlagValues<Flags>;
   /** The FILE argument; "" if the command takes none. */
   readonly file: string;
@@ -22,6 +24,8 @@ export interface ClientRun<Flags extends FlagTable> {
 export interface ClientCommand<Flags extends FlagTable> {
   readonly name: string;
   readonly takesFile: boolean;
+  /** FILE is a folder, and options may follow it. */
+  readonly takesFolder?: boolean;
   /** A flag that takes the place of FILE, and the flags that are valid only with it. */
   readonly instead?: { readonly flag: string; readonly usage: string; readonly flags: string[] };
   readonly help: string;
@@ -41,13 +45,19 @@ export async function runClientCommand<Flags extends FlagTable>(
   argv: readonly string[],
   environment: Readonly<Record<string, string>>,
 ): Promise<number> {
-  const { name, instead } = command;
-  const usage = `Usage: dust ${name} [options]${command.takesFile ? " FILE" : ""}` +
+  const { name, instead, takesFolder = false } = command;
+  const operand = takesFolder ? " DIR" : " FILE";
+  const usage = `Usage: dust ${name} [options]${command.takesFile ? operand : ""}` +
     (instead === undefined ? "" : `\n       dust ${name} ${instead.usage}`);
   const refuse = (message: string): number =>
     print(Deno.stderr, `${message}\n${usage}; see dust ${name} --help\n`, 2);
   const flags = { ...command.flags, ...CONNECTION_FLAGS };
-  const parsed = parseFlags(flags, { argv, environment, environmentPrefix: undefined });
+  const parsed = parseFlags(flags, {
+    argv,
+    environment,
+    environmentPrefix: undefined,
+    isInterleaved: takesFolder,
+  });
   if (parsed.kind === "help") {
     const host = "If no option selects the node, DUST_HOST does, for example https://db1:4001.";
     return print(Deno.stdout, `${usage}\n\n${command.help}\n\n${host}\n\n${formatFlags(flags)}`);
@@ -63,14 +73,17 @@ export async function runClientCommand<Flags extends FlagTable>(
   const [file = ""] = operands;
   const excess = operands[takesFile ? 1 : 0];
   if (excess !== undefined) {
-    return refuse(`Unexpected argument: ${excess}${takesFile ? "; FILE must come last" : ""}`);
+    return refuse(
+      `Unexpected argument: ${excess}${takesFile && !takesFolder ? "; FILE must come last" : ""}`,
+    );
   }
-  if (takesFile && file === "") return refuse("No file given");
+  if (takesFile && file === "") return refuse(`No ${takesFolder ? "folder" : "file"} given`);
   const options = connectionOptions({ values, given, environment });
   if (typeof options === "string") return refuse(options);
   const client = createClient(options);
   if (typeof client === "string") return print(Deno.stderr, `dust ${name}: ${client}\n`, 1);
-  return await runReportingErrors(command, { client, values, file, progress: new ProgressLine() });
+  const run = { client, isNodeNamed: namesNode({ given, environment }), values, file };
+  return await runReportingErrors(command, { ...run, progress: new ProgressLine() });
 }
 
 async function runReportingErrors<Flags extends FlagTable>(

@@ -1,4 +1,5 @@
 /** The expected failures of the shell and the other clients. */
+import { schemeOf } from "../../base/url_scheme.ts";
 
 /** A request, a file operation or a line of input failed. The message is shown to the user. */
 export class ClientError extends Error {
@@ -28,7 +29,9 @@ export function withFile<Result>(file: string, use: () => Result): Result {
 /** Prefixes the error of a file operation with the file's name. */
 export function fileError(file: string, error: unknown): unknown {
   if (!(error instanceof Error)) return error;
-  return new ClientError(`${file}: ${error.message}`, { cause: error });
+  const isUrl = error instanceof Deno.errors.NotFound && schemeOf(file) !== undefined;
+  const reason = isUrl ? "it must be a local file, not a URL" : error.message;
+  return new ClientError(`${file}: ${reason}`, { cause: error });
 }
 
 /** The user has pressed Ctrl-C. */

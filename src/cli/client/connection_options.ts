@@ -160,6 +160,12 @@ interface Target {
   readonly prefix: string;
 }
 
+/** Whether the user has selected a node, instead of leaving it at the default. */
+export function namesNode({ given, environment }: Omit<Source, "values">): boolean {
+  return given.has("host") || given.has("port") ||
+    Boolean(environment["DUST_HOST"] || environment["RQLITE_HOST"]);
+}
+
 /** The host variable applies only if none of --host, --port and --scheme is given. */
 function targetOf({ values, given, environment }: Source): Target | string {
   const name = environment["DUST_HOST"] ? "DUST_HOST" : "RQLITE_HOST";

@@ -45,3 +45,17 @@ export function parseResponse(text: string): Json {
     throw new ClientError(`response is not JSON: ${quoted}`, { cause: error });
   }
 }
+
+/** Like `fetchOk`. A token may not use /db/backup, but gets the same SQL from /dump. */
+export async function fetchDownload(
+  client: NodeConnection,
+  request: NodeRequest,
+): Promise<NodeResponse> {
+  const path = request.path.replace(/^db\/backup(?=\?fmt=sql)/, "dump");
+  try {
+    return await fetchOk(client, request);
+  } catch (error) {
+    if (!(error instanceof PermissionError) || path === request.path) throw error;
+    return await fetchOk(client, { ...request, path });
+  }
+}

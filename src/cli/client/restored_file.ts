@@ -2,10 +2,10 @@
  * Uploads an SQLite file or SQL text in one streamed request. The node unpacks and checks it. Only
  * decryption happens here, so that the secret key stays on this machine.
  */
-import { existsSync } from "node:fs";
 import { decrypt, parseIdentities } from "../../backup/encryption.ts";
 import { ageFormatOf, FILE_HEAD_BYTES, isDatabaseFile } from "../../command/parsing/file_head.ts";
 import { textFlag } from "../../config/flag.ts";
+import { incompleteReason } from "../../os/files/deno_journals.ts";
 import { isCompressed } from "../../os/unpacked_stream.ts";
 import { ClientError, fileError, withFile } from "./client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "./exact_json.ts";
@@ -55,7 +55,8 @@ export function inspectFile(name: string): RestoredFile {
   const head = withFile(name, () => readHead(name, FILE_HEAD_BYTES));
   if (sizeBytes === 0) throw emptyError(name);
   const kind = kindOf(head);
-  if (kind === "database") requireNoJournal(name);
+  const reason = kind === "database" ? incompleteReason(name) : undefined;
+  if (reason !== undefined) throw new ClientError(reason);
   return { name, kind, sizeBytes, open };
 }
 
@@ -143,19 +144,6 @@ function openDecrypting(
 /** A failed backup can leave an empty file, which a node of Dust 0.1 would accept. */
 function emptyError(name: string): ClientError {
   return new ClientError(`${name} is empty`);
-}
-
-/**
- * Rejects a database with a non-empty WAL or rollback journal. If the file is in use, or was during
- * a crash, these hold its latest commits or the data to roll back a partial transaction.
- */
-function requireNoJournal(file: string): void {
-  for (const journal of [`${file}-wal`, `${file}-journal`]) {
-    if (!existsSync(journal) || Deno.statSync(journal).size === 0) continue;
-    throw new ClientError(
-      `${journal} is part of the database and would not be restored; restore a copy made with: sqlite3 ${file} ".backup COPY"`,
-    );
-  }
 }
 
 /**

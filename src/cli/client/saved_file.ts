@@ -5,6 +5,7 @@
  */
 import { fstatSync, fsyncSync } from "node:fs";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { assertNoJournal } from "../../os/files/deno_journals.ts";
 import { type FileSystem, parentPath } from "../../os/files/file_system.ts";
 import { ScratchFile, writeStream } from "./scratch_file.ts";
 
@@ -32,6 +33,7 @@ export async function saveFile(
     return await writeStream(path, verify === undefined ? content : verified(content, verify));
   }
   const target = present === undefined ? path : Deno.realPathSync(path);
+  assertNoJournal(target);
   // Others get the existing file's mode from the start, so that a private file is never exposed.
   const mode = (present?.mode ?? 0o666) & 0o777;
   using unfinished = new ScratchFile(target, mode | 0o600);
@@ -42,6 +44,8 @@ export async function saveFile(
     if (present !== undefined) Deno.chmodSync(unfinished.path, mode);
     await file.sync();
   }
+  // A program may have opened the old file during the download.
+  assertNoJournal(target);
   Deno.renameSync(unfinished.path, target);
   // Without this, a power loss could undo the rename after the backup was reported as saved.
   await fileSystem.syncDirectory(parentPath(target));
@@ -52,6 +56,7 @@ export async function saveToOutput(
   content: AsyncIterable<Uint8Array>,
   { verify }: { readonly verify: Verify },
 ): Promise<void> {
+  assertNoJournal("/dev/stdout");
   for await (const chunk of verified(content, verify)) {
     for (let at = 0; at < chunk.length;) at += await Deno.stdout.write(chunk.subarray(at));
   }

@@ -3,7 +3,7 @@ import { IdentityError } from "../../backup/encryption.ts";
 import { TransientStorageError } from "../../backup/storage.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
-import { type ClusterHistory, gapReason } from "../../history/cluster_history.ts";
+import { ClusterHistory, gapReason } from "../../history/cluster_history.ts";
 import type { HistoryStore } from "../../history/history_store.ts";
 import { momentText } from "../../history/moment.ts";
 import { findCluster } from "../../history/restore_plan.ts";
@@ -21,10 +21,10 @@ const USAGE = "Usage: dust history SOURCE [options]";
 
 const HELP =
   `Lists the ranges that dust restore --from can restore, and the writes in log order. SOURCE is the
-directory or settings file that the nodes have as --history. No node is needed. A write is listed as
-it was submitted, even if it then failed.
+directory, URL or settings file that the nodes have as --history. No node is needed. A write is
+listed as it was submitted, even if it then failed.
 
-Exit status: 0 success, 1 a part of the history is unreadable, 2 usage error.`;
+Exit status: 0 success, 1 a part is unreadable or nothing can be restored, 2 usage error.`;
 
 const INDEX_WIDTH_MIN = 7;
 
@@ -35,7 +35,7 @@ interface Listing {
   readonly wanted: string;
   readonly sinceMs: number;
   readonly untilMs: number;
-  /** Reports a segment that cannot be read. The others are still listed. */
+  /** Reports a file that cannot be read. The others are still listed. */
   readonly onDamage: (error: unknown) => void;
 }
 
@@ -65,7 +65,7 @@ export async function history(argv: readonly string[]): Promise<number> {
 async function list(
   source: string,
   { grep, since, until, json, cluster, identity }: FlagValues<typeof FLAGS>,
-  onDamage: Listing["onDamage"],
+  report: Listing["onDamage"],
 ): Promise<void> {
   const sinceMs = since === "" ? -Infinity : timeOf(since, Date.now());
   // The table shows whole seconds, so a time copied from it includes that second.
@@ -73,11 +73,49 @@ async function list(
   const untilMs = until === "" ? Infinity : timeOf(until, Date.now()) + secondMs;
   if (sinceMs > untilMs) throw new ClientError("--since is later than --until");
   const { store, histories: all } = await openSource(source, identity);
-  const histories = cluster === "" ? all : [findCluster(all, cluster)];
+  const chosen = cluster === "" ? all : [findCluster(all, cluster)];
+  // After a change of recipients a key opens only some files. Only the last of the others is named.
+  let keyError: IdentityError | undefined;
+  const onDamage = (error: unknown): void => {
+    if (error instanceof TransientStorageError) throw error;
+    if (error instanceof IdentityError) keyError = error;
+    else report(error);
+  };
+  const isWhole = grep + since + until === "";
+  const histories: ClusterHistory[] = [];
+  for (const each of chosen) {
+    histories.push(isWhole ? await readableHistory(each, { store, onDamage }) : each);
+  }
   const listing = { store, histories, wanted: grep.toLowerCase(), sinceMs, untilMs, onDamage };
-  if (json) return await printJson(listing);
-  if (grep + since + until === "") print(Deno.stdout, histories.map(rangesText).join(""));
-  await printTable(listing);
+  if (isWhole && !json) print(Deno.stdout, histories.map(rangesText).join(""));
+  await (json ? printJson(listing) : printTable(listing));
+  if (keyError !== undefined) throw keyError;
+  const newest = histories.at(-1);
+  if (newest?.ranges.length === 0) {
+    throw new Error(
+      `nothing can be restored: cluster ${newest.clusterId} has no readable base copy`,
+    );
+  }
+}
+
+/** Reads the newest base and the first of each range, and leaves out those that are unreadable. */
+async function readableHistory(
+  listed: ClusterHistory,
+  { store, onDamage }: Pick<Listing, "store" | "onDamage">,
+): Promise<ClusterHistory> {
+  const bases = new Set(listed.bases);
+  let coveredIndex = -1;
+  for (const base of listed.bases) {
+    if (base.index <= coveredIndex && base !== listed.bases.at(-1)) continue;
+    try {
+      await store.readBase(base, (database) => database.pipeTo(new WritableStream()));
+      coveredIndex = listed.segmentsAfter(base.index).at(-1)?.last ?? base.index;
+    } catch (error) {
+      onDamage(error);
+      bases.delete(base);
+    }
+  }
+  return new ClusterHistory(listed.clusterId, [...bases, ...listed.segments]);
 }
 
 function rangesText(history: ClusterHistory): string {
@@ -146,7 +184,9 @@ async function* writesOf(
 ): AsyncGenerator<readonly ListedWrite[]> {
   let listedIndex = 0;
   for (const [at, file] of segments.entries()) {
-    const isOutside = file.timeMs < sinceMs || (segments[at - 1]?.timeMs ?? 0) > untilMs;
+    const startMs = segments[at - 1]?.timeMs ?? 0;
+    // A segment in which the time was set back (T1) may have writes of any time.
+    const isOutside = startMs <= file.timeMs && (file.timeMs < sinceMs || startMs > untilMs);
     if (isOutside || file.last <= listedIndex) continue;
     try {
       const segment = await store.readSegment(file);
@@ -159,7 +199,6 @@ async function* writesOf(
       ).map((entry) => listedWrite(entry, reasons.get(entry.index)));
       listedIndex = last;
     } catch (error) {
-      if (error instanceof IdentityError || error instanceof TransientStorageError) throw error;
       onDamage(error);
     }
   }

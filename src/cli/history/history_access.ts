@@ -1,6 +1,7 @@
 /** What `dust history` and `dust restore --from` share: opening a history, moments, and errors. */
 import { IdentityError } from "../../backup/encryption.ts";
 import { assertDefined, AssertionError } from "../../base/assert.ts";
+import { FatalError } from "../../base/errors.ts";
 import { momentText, parseMoment } from "../../history/moment.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import {
@@ -27,7 +28,11 @@ export const TOOLS = {
 
 /** @param identity the value of `--identity`. @throws {Error} */
 export async function openSource(source: string, identity: string): Promise<ListedHistory> {
-  const settings = await readHistorySettings(source, { ...TOOLS, flag: OWNER });
+  const settings = await readHistorySettings(source, { ...TOOLS, flag: OWNER }).catch((cause) => {
+    if (!(cause instanceof FatalError)) throw cause;
+    // An error of the settings names their source itself.
+    throw new ClientError(escapeControls(cause.message), { cause });
+  });
   const identities = readIdentities(identity || (settings.identityPath ?? ""));
   const { signal } = new AbortController();
   return await listHistory(settings.storage, { ...TOOLS, identities, signal });
@@ -49,7 +54,5 @@ export function historyError(source: string, error: unknown): unknown {
   const hint = error instanceof IdentityError
     ? "; pass the secret key with --identity KEY_FILE"
     : "";
-  // An error of the settings file names the file itself.
-  const prefix = error.message.includes(`${source} of ${OWNER}`) ? "" : `${source}: `;
-  return new ClientError(escapeControls(`${prefix}${error.message}${hint}`), { cause: error });
+  return new ClientError(escapeControls(`${source}: ${error.message}${hint}`), { cause: error });
 }

@@ -26,7 +26,7 @@ export const RESTORE_FROM_FLAGS = {
   "from": textFlag({
     group: HISTORY,
     placeholder: "SOURCE",
-    description: "Directory or settings file of the history to restore from",
+    description: "Directory, URL or settings file of the history to restore from",
   }),
   "at": momentFlag("Restore the state at this time"),
   "before": countFlag({
@@ -47,6 +47,10 @@ export const RESTORE_FROM_FLAGS = {
     parse: (text: string): string | undefined => text === "" || text === "-" ? undefined : text,
   },
   "yes": switchFlag({ group: HISTORY, description: "Replace the database without asking" }),
+  "accept-loss": switchFlag({
+    group: HISTORY,
+    description: "Replace the database even if it has writes that the history lacks",
+  }),
   "cluster": CLUSTER_FLAG,
   "extensions-path": listFlag({
     group: HISTORY,

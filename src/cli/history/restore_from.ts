@@ -3,16 +3,22 @@ import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { shellWord } from "../../base/shell_word.ts";
 import { momentText } from "../../history/moment.ts";
-import { planRestore, type Target } from "../../history/restore_plan.ts";
-import { replayHistory, type RestoredState } from "../../server/recovery/history_replay.ts";
+import {
+  isPastEnd,
+  planRestore,
+  type RestorePlan,
+  type Target,
+} from "../../history/restore_plan.ts";
+import { assertNoJournal } from "../../os/files/deno_journals.ts";
+import { replayHistory, type RestoredState } from "../../recovery/history_replay.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
 import type { ClientRun } from "../client/client_command.ts";
-import { ClientError, fileError, PermissionError, withFile } from "../client/client_error.ts";
-import { fetchOk } from "../client/responses.ts";
+import { ClientError, fileError, withFile } from "../client/client_error.ts";
 import { type IDENTITY_FLAGS, inspectFile, loadFile } from "../client/restored_file.ts";
 import { saveFile } from "../client/saved_file.ts";
 import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
+import { type ClusterFlush, flushCluster, tryFlushCluster } from "./cluster_flush.ts";
 import { historyError, openSource, timeOf, TOOLS } from "./history_access.ts";
 import type { RESTORE_FROM_FLAGS } from "./history_flags.ts";
 import { listedWrite, LOAD_TEXT, statementTexts } from "./listed_write.ts";
@@ -21,26 +27,25 @@ type Run = ClientRun<typeof RESTORE_FROM_FLAGS & typeof IDENTITY_FLAGS>;
 
 const SHOWN_SQL_CHARACTERS_MAX = 200;
 
+/** Beyond this difference from the cluster's time (T1), this machine's clock is not used. */
+const CLOCK_SKEW_MS_MAX = 5_000;
+
 /** @returns the exit status. @throws {ClientError} */
 export async function restoreFrom(run: Run): Promise<number> {
   const { from, at, before, output } = run.values;
   if (from === "") throw new ClientError("--from is empty");
   if (at !== "" && before !== 0) throw new ClientError("--at and --before cannot be combined");
-  const nowMs = Date.now();
-  const target: Target = at !== ""
-    ? { kind: "at", timeMs: timeOf(at, nowMs), nowMs }
-    : before !== 0
-    ? { kind: "before", index: before }
-    : { kind: "latest" };
-  return await (output === "" ? load(run, target) : save(run, target));
+  return await (output === "" ? load(run) : save(run));
 }
 
-async function save(run: Run, target: Target): Promise<number> {
+async function save(run: Run): Promise<number> {
   const { output } = run.values;
   assertNew(output);
   // TMPDIR is often small, and the place of the result must hold a database anyway.
   using folder = withFile(output, () => new ScratchFolder(resolve(output)));
-  const { content } = await rebuild(run, { target, folder: folder.path });
+  const startedMs = Date.now();
+  const flush = run.isNodeNamed ? await tryFlushCluster(run.client) : undefined;
+  const { content } = await rebuild(run, { flush, startedMs, folder: folder.path });
   try {
     await saveFile(output, content, { verify: () => Promise.resolve(assertNew(output)) });
   } catch (error) {
@@ -49,30 +54,24 @@ async function save(run: Run, target: Target): Promise<number> {
   return print(Deno.stderr, `Saved ${output}\n`);
 }
 
-/** SQLite would apply a journal that is left beside the new file to it. */
 function assertNew(output: string): void {
-  const found = ["", "-wal", "-journal"].map((end) => output + end).find((path) =>
-    existsSync(path)
-  );
-  if (found !== undefined) throw new ClientError(`${found} exists; choose another --output`);
+  if (existsSync(output)) throw new ClientError(`${output} exists; choose another --output`);
+  withFile(output, () => assertNoJournal(output));
 }
 
-async function load(run: Run, target: Target): Promise<number> {
+async function load(run: Run): Promise<number> {
   const { client, values: { from, yes, identity }, progress } = run;
   if (!yes && !Deno.stdin.isTerminal()) {
     throw new ClientError(
       "this would replace the database of the cluster; confirm with --yes, or save a file with --output",
     );
   }
-  // An unreachable node is reported before a long replay.
-  await fetchOk(client, { method: "GET", path: "readyz?noleader" }).catch((error) => {
-    // The user may be allowed to load, but not to ask for readiness.
-    if (!(error instanceof PermissionError)) throw error;
-  });
+  const startedMs = Date.now();
+  const flush = await flushBeforeLoad(run);
   using file = withFile("TMPDIR", () => new ScratchFile());
   {
     using folder = withFile("TMPDIR", () => new ScratchFolder());
-    const { content } = await rebuild(run, { target, folder: folder.path });
+    const { content } = await rebuild(run, { flush, startedMs, folder: folder.path });
     await writeStream(file.path, content).catch((error) => {
       throw fileError(file.path, error);
     });
@@ -80,20 +79,76 @@ async function load(run: Run, target: Target): Promise<number> {
   if (!yes && !await confirms(`Replace the database of ${client.address} with this state?`)) {
     throw new ClientError("canceled; nothing was changed");
   }
+  // Clients may have written during the replay and the question.
+  if (flush.failure === undefined) await flushBeforeLoad(run);
   await loadFile(client, { ...inspectFile(file.path), name: "the restored state" }, progress);
+  const { hasHistory, failure } = flush.failure === undefined
+    ? await tryFlushCluster(client)
+    : flush;
+  if (!hasHistory) return print(Deno.stderr, "Restored. The node keeps no history to undo it.\n");
+  if (failure !== undefined) {
+    return print(
+      Deno.stderr,
+      `Restored. Warning: the history may lack this restore and the last writes before it: ${failure}\n`,
+    );
+  }
   const key = identity === "" ? [] : ["--identity", identity];
   const undo = ["dust", "history", from, ...key, "--grep", LOAD_TEXT].map(shellWord).join(" ");
   return print(Deno.stderr, `Restored. To undo it, restore --before the last index in: ${undo}\n`);
 }
 
+async function flushBeforeLoad({ client, values, progress }: Run): Promise<ClusterFlush> {
+  progress.start((seconds) => `the cluster is storing its last writes, ${seconds.toFixed(0)} s`);
+  const flush = await flushCluster(client);
+  progress.stop();
+  if (flush.failure === undefined || values["accept-loss"]) return flush;
+  throw lossError(`the cluster cannot store its last writes in the history (${flush.failure})`);
+}
+
+function lossError(cause: string): ClientError {
+  return new ClientError(
+    `${cause}; nothing was changed. To restore and lose those writes, add --accept-loss`,
+  );
+}
+
+function targetOf({ at, before }: Run["values"], nowMs: number): Target {
+  if (at !== "") return { kind: "at", timeMs: timeOf(at, nowMs), nowMs };
+  return before !== 0 ? { kind: "before", index: before } : { kind: "latest" };
+}
+
+/**
+ * Only the cluster that wrote a history knows whether later writes exist.
+ * @returns a warning unless the result is known to have all writes up to the target.
+ * @throws {ClientError} if it lacks writes of the database that it would replace.
+ */
+function checkEnd(plan: RestorePlan, last: ClusterFlush["last"], values: Run["values"]): string {
+  const { history, range } = plan;
+  const isOwn = last?.clusterId === history.clusterId;
+  if (!isPastEnd(plan) || (isOwn && last.index <= range.last)) return "";
+  const end = `the history ends at ${momentText(range.endMs)} (index ${range.last})`;
+  if (!isOwn) return `Warning: ${end}. Any later write is missing from the result.\n`;
+  const cause = `${end}, but the cluster has writes up to index ${last.index}`;
+  if (values.output === "" && !values["accept-loss"]) throw lossError(`${values.from}: ${cause}`);
+  return `Warning: ${cause}.\n`;
+}
+
 /** Replays the history in `folder`, and says which state it has reached. */
 async function rebuild(
   { values, progress }: Run,
-  { target, folder }: { readonly target: Target; readonly folder: string },
+  { flush, startedMs, folder }: {
+    readonly flush: ClusterFlush | undefined;
+    /** This machine's time just before `flush`. */
+    readonly startedMs: number;
+    readonly folder: string;
+  },
 ): Promise<RestoredState> {
+  const clusterMs = flush?.nowMs ?? startedMs;
+  const isClockRight = Math.abs(clusterMs - startedMs) <= CLOCK_SKEW_MS_MAX;
+  const target = targetOf(values, isClockRight ? startedMs : clusterMs);
   try {
     const { store, histories } = await openSource(values.from, values.identity);
     const plan = planRestore(histories, { target, cluster: values.cluster });
+    const warning = checkEnd(plan, flush?.last, values);
     await prepareLibrary({ path: undefined, signal: new AbortController().signal });
     const end = plan.segments.find((file) => target.kind === "at" && file.timeMs > target.timeMs) ??
       plan.segments.at(-1);
@@ -110,7 +165,7 @@ async function rebuild(
       onProgress: (index) => done = index - plan.base.index,
     });
     progress.stop();
-    print(Deno.stderr, stateText(state));
+    print(Deno.stderr, stateText(state) + warning);
     return state;
   } catch (error) {
     throw historyError(values.from, error);

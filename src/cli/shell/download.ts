@@ -1,7 +1,7 @@
 /** Saves a response of any size for `.backup`, `.dump` and `.export`. */
 import { ClientError, fileError } from "../client/client_error.ts";
 import type { NodeRequest } from "../client/node_client.ts";
-import { fetchOk } from "../client/responses.ts";
+import { fetchDownload } from "../client/responses.ts";
 import { saveFile } from "../client/saved_file.ts";
 import { exitOnSignals } from "../client/scratch_file.ts";
 import type { ShellSession } from "./shell_session.ts";
@@ -24,5 +24,5 @@ export async function download(
       throw isCanceled || error instanceof ClientError ? error : fileError(file, error);
     }
   };
-  await fetchOk(session.client, { ...request, unlimited: true, into });
+  await fetchDownload(session.client, { ...request, unlimited: true, into });
 }

@@ -3,10 +3,12 @@
  * sent, and the script is one request, so an import takes effect completely or not at all.
  */
 import process from "node:process";
+import { PATTERNS } from "../../base/error_reasons.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { importNotes, type ImportStatement, importStatements } from "../../import/import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "../../import/table_file.ts";
 import { plural } from "../../import/table_reader.ts";
+import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
 import { escapeControls } from "../../telemetry/log_text.ts";
 import { ClientError, fileError, PermissionError } from "../client/client_error.ts";
 import { elementsOf, memberOf, plainText } from "../client/exact_json.ts";
@@ -37,7 +39,8 @@ export async function importFile(session: ShellSession, argument: string): Promi
   const { path, table, options } = parsed;
   const found = await session.columnsOf(table);
   const existingColumns = found.length === 0 ? undefined : found;
-  const target = { table, existingColumns };
+  const refersToItself = existingColumns && await hasKeyToItself(session, table);
+  const target = { table, existingColumns, refersToItself };
   using interrupt = watchInterrupt(session);
   try {
     using input = await ImportInput.open(expandHome(path), interrupt.signal);
@@ -67,6 +70,13 @@ export async function importFile(session: ShellSession, argument: string): Promi
   } finally {
     session.progress?.stop();
   }
+}
+
+async function hasKeyToItself(session: ShellSession, table: string): Promise<boolean> {
+  const name = textLiteral(table);
+  const keys =
+    `SELECT 1 FROM pragma_foreign_key_list(${name}) WHERE [table] = ${name} COLLATE NOCASE`;
+  return (await session.query(keys)).rows.length > 0;
 }
 
 /** At a terminal, Ctrl-C is a key that cancels only a request. This extends it to the file passes. */
@@ -103,7 +113,7 @@ async function runScript(session: ShellSession, script: Script): Promise<void> {
   } catch (error) {
     if (error instanceof PermissionError) return await executeScript(session, script);
     if (!(error instanceof ClientError)) throw error;
-    const [, cause, line] = /^(.*) \(line (\d+)\)$/s.exec(error.message) ?? [];
+    const [, cause, line] = PATTERNS.withLine.exec(error.message) ?? [];
     if (cause === undefined) throw fileError(name, error);
     throw sqlError(name, cause, origins.findLast((each) => each.scriptLine <= Number(line)));
   }

@@ -45,6 +45,11 @@ export const IMPORT_FLAGS = {
     description: "Read TEXT as NULL; may be repeated",
   }),
   "text": TEXT_FLAG,
+  "array": textFlag({
+    group,
+    placeholder: "NAME",
+    description: "The member of a JSON object that has the rows",
+  }),
   "decimal": choiceFlag({
     group,
     choices: [".", ","],
@@ -87,6 +92,7 @@ export function parseImportArguments(argument: string): ImportArguments | string
     hasNoHeader: values["no-header"],
     skipLines: given.has("skip") ? values.skip : undefined,
     nullTexts,
+    ...given.has("array") && { arrayName: values.array },
     textColumns: values.text,
     decimalMark: given.has("decimal") ? values.decimal : undefined,
   };

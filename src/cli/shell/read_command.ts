@@ -1,9 +1,10 @@
 /** `.read`: runs a file of SQL and dot commands. A dump goes to /db/load, which takes any size. */
 import { Buffer } from "node:buffer";
 import { tokensOf } from "../../sql_text/tokenizer.ts";
-import { ClientError, PermissionError, withFile } from "../client/client_error.ts";
+import { PermissionError, withFile } from "../client/client_error.ts";
 import { inspectFile, loadFile } from "../client/restored_file.ts";
-import { decodeSql, type ShellSession } from "./shell_session.ts";
+import { decodeScript } from "../client/script_text.ts";
+import { type ShellSession } from "./shell_session.ts";
 
 /** How the dumps of Dust, rqlite and the sqlite3 shell begin. */
 const DUMP_START = /^(?:\/\*.*\*\/\s*)?PRAGMA foreign_keys=OFF;\s*BEGIN TRANSACTION;/;
@@ -42,19 +43,4 @@ function hasScriptLine(text: string): boolean {
     NOT_IN_DUMP.lastIndex = from;
     return NOT_IN_DUMP.test(text);
   });
-}
-
-/** Windows PowerShell saves text as UTF-16 with a byte order mark. */
-function decodeScript(bytes: Uint8Array, file: string): string {
-  const mark = Buffer.from(bytes.subarray(0, 2)).toString("hex");
-  if (mark === "1f8b") throw new ClientError(`${file} is compressed; load it with .restore`);
-  if (mark !== "fffe" && mark !== "feff") return decodeSql(bytes, file);
-  try {
-    return new TextDecoder(mark === "fffe" ? "utf-16le" : "utf-16be", { fatal: true }).decode(
-      bytes,
-    );
-  } catch (error) {
-    if (!(error instanceof TypeError)) throw error;
-    throw new ClientError(`${file} is not valid UTF-16 text`, { cause: error });
-  }
 }

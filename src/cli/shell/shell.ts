@@ -82,7 +82,7 @@ async function runShell(
     } catch (error) {
       if (!(error instanceof ClientError)) throw error;
       session.dropStatement();
-      await session.close();
+      await session.close({ isAborted: true });
       return print(Deno.stderr, `ERR! ${error.message}\n`, 1);
     }
   }

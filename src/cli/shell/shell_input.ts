@@ -5,11 +5,11 @@
 import { Buffer } from "node:buffer";
 import process from "node:process";
 import type { NodeClient } from "../client/node_client.ts";
+import { decodeSql } from "../client/script_text.ts";
 import { LineEditor } from "./line_editor.ts";
 import { SchemaCache } from "./schema_cache.ts";
 import { complete } from "./shell_completion.ts";
 import type { ShellHistory } from "./shell_history.ts";
-import { decodeSql } from "./shell_session.ts";
 
 /** A source of input lines for a single consumer. */
 export interface LineSource {

@@ -44,20 +44,6 @@ export interface ShellOutput {
   readonly appendFile: (path: string, text: string) => void;
 }
 
-/**
- * Decodes SQL strictly. A lenient decoder would turn invalid bytes into U+FFFD, which would then be
- * stored in the database.
- * @throws {ClientError} if the bytes are not UTF-8.
- */
-export function decodeSql(bytes: Uint8Array, source: string): string {
-  try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
-  } catch (error) {
-    if (!(error instanceof TypeError)) throw error;
-    throw new ClientError(`${source} is not UTF-8 text; convert it with iconv`, { cause: error });
-  }
-}
-
 /** Peeks at the start of the next line; undefined if there is none. */
 export type PeekLine = () => Promise<string | undefined> | string | undefined;
 
@@ -108,6 +94,7 @@ export class ShellSession {
   readonly #hasErrorsOnStderr: boolean;
   readonly #showsErrorLines: boolean;
   readonly #sql: SqlRunner;
+  readonly #restoreKeys: () => Promise<void>;
   #input: Input;
   #hasExited = false;
   #hasUsedOnceFile = false;
@@ -131,7 +118,9 @@ export class ShellSession {
     this.#input = { file: undefined, isInteractive, depth: 0, lineNumber: 0 };
     this.#hasErrorsOnStderr = options.hasErrorsOnStderr ?? false;
     this.#showsErrorLines = options.showsErrorLines ?? false;
-    this.#sql = new SqlRunner(options.client, this.settings);
+    const onNote = (text: string): void => options.output.printError(`note: ${text}\n`);
+    this.#sql = new SqlRunner(options.client, this.settings, onNote);
+    this.#restoreKeys = this.#sql.markForeignKeys();
     this.#bails = options.bails;
     this.client = options.client;
     this.progress = options.progress;
@@ -176,6 +165,8 @@ export class ShellSession {
     const ownsTransaction = this.transactionState === "none";
     this.#input = { file, isInteractive: false, depth: outer.depth + 1, lineNumber: 0 };
     const lines = text.split("\n");
+    const restoreKeys = this.#sql.markForeignKeys();
+    let hasFailed = false;
     try {
       for (const [at, line] of lines.entries()) {
         await this.#runLine(line, () => lines[at + 1]);
@@ -183,18 +174,23 @@ export class ShellSession {
       }
       if (this.#unfinished?.isEmpty === false) await this.#abortScriptTransaction(undefined);
       this.endStatement();
+    } catch (error) {
+      hasFailed = true;
+      throw error;
     } finally {
       this.dropStatement();
       this.#input = outer;
       if (ownsTransaction) await this.#endTransaction(file);
+      if (ownsTransaction && hasFailed) await this.#reportingFailure(restoreKeys);
     }
   }
 
   /** Called at end of input and at exit. Rolls back an open transaction. */
-  async close(): Promise<void> {
+  async close({ isAborted = false } = {}): Promise<void> {
     await this.#runWaitingQuery(undefined);
     this.endStatement();
     await this.#endTransaction("the input");
+    if (isAborted || this.hasBailed) await this.#reportingFailure(this.#restoreKeys);
     await this.#reportingFailure(() => this.#sql.sendHeldPragma());
   }
 
@@ -220,11 +216,15 @@ export class ShellSession {
   /** The columns of a table or view; none if there is no such table. */
   async columnsOf(table: string): Promise<ExistingColumn[]> {
     const { rows } = await this.query(
-      `SELECT name, type, hidden FROM pragma_table_xinfo('${table.replaceAll("'", "''")}') ` +
+      `SELECT name, type, hidden, "notnull", dflt_value FROM pragma_table_xinfo('${
+        table.replaceAll("'", "''")
+      }') ` +
         // These are the hidden columns of a virtual table.
         "WHERE hidden <> 1",
     );
-    return rows.map(([name, type, hidden]) => ({
+    return rows.map(([name, type, hidden, notNull, initial]) => ({
+      isRequired: plainText(notNull) === "1",
+      defaultValue: typeof initial === "string" ? initial : undefined,
       name: plainText(name),
       type: plainText(type),
       isGenerated: plainText(hidden) !== "0",

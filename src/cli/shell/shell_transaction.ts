@@ -5,11 +5,12 @@
  * statement that would have ended it. Its remaining statements are not sent, so none of them
  * commits on its own.
  */
+import { HranaClient, withoutErrorPrefix } from "../../import/hrana_client.ts";
 import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
 import { ClientError } from "../client/client_error.ts";
-import type { Json } from "../client/exact_json.ts";
-import type { NodeConnection } from "../client/responses.ts";
-import { HranaStream } from "./hrana_stream.ts";
+import { type Json, memberOf } from "../client/exact_json.ts";
+import { openStream } from "../client/hrana_stream.ts";
+import { type NodeConnection } from "../client/responses.ts";
 import { fromHranaResult } from "./hrana_values.ts";
 
 export type TransactionState = "none" | "open" | "failed";
@@ -17,7 +18,9 @@ export type TransactionState = "none" | "open" | "failed";
 export class ShellTransaction {
   readonly #client: NodeConnection;
   /** Defined while the transaction is open. */
-  #stream: HranaStream | undefined;
+  #stream: HranaClient<Json> | undefined;
+  /** The stream's latest rowid, which Hrana reports only for an INSERT. */
+  #lastInsertId: Json = "0";
   #scope: Scope;
 
   constructor(client: NodeConnection) {
@@ -37,14 +40,16 @@ export class ShellTransaction {
   async begin(sql: string, hasForeignKeys: () => Promise<boolean>): Promise<Json> {
     this.skip(sql);
     const pragma = `PRAGMA foreign_keys=${await hasForeignKeys() ? "ON" : "OFF"}`;
-    const stream = this.#stream = new HranaStream(this.#client);
+    const stream = this.#stream = openStream(this.#client);
+    this.#lastInsertId = "0";
     try {
       const { error } = await stream.execute(pragma);
-      if (error !== undefined) throw new ClientError(error);
+      if (error !== undefined) throw new ClientError(withoutErrorPrefix(error.message));
       const begun = await stream.execute(sql);
-      if (begun.error === undefined && begun.isInTransaction) return {};
+      if (begun.error === undefined && stream.isInTransaction) return {};
       await this.abort();
-      return { error: begun.error ?? "the node did not begin a transaction" };
+      const message = begun.error?.message ?? "the node did not begin a transaction";
+      return { error: withoutErrorPrefix(message) };
     } catch (error) {
       await this.abort();
       throw error;
@@ -57,19 +62,19 @@ export class ShellTransaction {
    * @throws {ClientError} if the transaction is lost.
    */
   async run(sql: string): Promise<Json> {
-    if (this.#stream === undefined) throw new ClientError("no transaction is open");
+    const stream = this.#stream;
+    if (stream === undefined) throw new ClientError("no transaction is open");
     const startMs = performance.now();
     const scope = scopeAfter(this.#scope, controlOf(sql));
-    let isInTransaction = false;
     try {
-      const { result, error, lastInsertId, ...state } = await this.#stream.execute(sql);
-      isInTransaction = state.isInTransaction;
-      if (error !== undefined) return { error };
-      this.#scope = isInTransaction ? scope : undefined;
+      const { error, response: { result } = {} } = await stream.execute(sql);
+      if (error !== undefined) return { error: withoutErrorPrefix(error.message) };
+      this.#scope = stream.isInTransaction ? scope : undefined;
+      this.#lastInsertId = memberOf(result, "last_insert_rowid") ?? this.#lastInsertId;
       const time = String((performance.now() - startMs) / 1000);
-      return { ...fromHranaResult(result), last_insert_id: lastInsertId, time };
+      return { ...fromHranaResult(result), last_insert_id: this.#lastInsertId, time };
     } finally {
-      if (!isInTransaction) {
+      if (!stream.isInTransaction) {
         if (scope === undefined) this.#scope = undefined;
         await this.abort();
       }

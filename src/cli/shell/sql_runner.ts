@@ -23,6 +23,7 @@ export interface RequestSettings {
 
 /** These patterns match the result of `keysOf`. */
 const FOREIGN_KEYS_OFF = /^PRAGMA FOREIGN_KEYS = (?:OFF|0|FALSE|NO)(?: ;)?$/;
+const SETS_FOREIGN_KEYS = /\bPRAGMA (?:\w+ \. )?FOREIGN_KEYS [=(]/;
 /** SQL that sets or reads state which lasts for one request. */
 const REQUEST_STATE = / (?:LAST_INSERT_ROWID|CHANGES|TOTAL_CHANGES) \(|^CREATE TEMP|^PRAGMA /;
 
@@ -35,8 +36,12 @@ export class SqlRunner {
    * holds for that transaction only. Otherwise it changes the setting that all clients share.
    */
   #heldPragma: string | undefined;
+  readonly #onNote: (text: string) => void;
+  /** The shared setting before each change that this shell has made. */
+  readonly #earlierKeys: boolean[] = [];
 
-  constructor(client: NodeConnection, settings: RequestSettings) {
+  constructor(client: NodeConnection, settings: RequestSettings, onNote: (text: string) => void) {
+    this.#onNote = onNote;
     this.#client = client;
     this.#settings = settings;
     this.transaction = new ShellTransaction(client);
@@ -78,6 +83,29 @@ export class SqlRunner {
   /** Runs a string outside a transaction. @returns its last result or first SQL error. */
   async request(sql: string): Promise<Json> {
     await this.sendHeldPragma();
+    if (!/foreign_keys/i.test(sql) || !SETS_FOREIGN_KEYS.test(keysOf(sql))) {
+      return await this.#request(sql);
+    }
+    const wasOn = await this.#hasForeignKeys();
+    const result = await this.#request(sql);
+    if (await this.#hasForeignKeys() !== wasOn) {
+      this.#earlierKeys.push(wasOn);
+      this.#onNote(`foreign keys are now ${wasOn ? "off" : "on"} for all clients`);
+    }
+    return result;
+  }
+
+  /** @returns a function that puts the shared `foreign_keys` back as it is now. */
+  markForeignKeys(): () => Promise<void> {
+    const { length } = this.#earlierKeys;
+    return async () => {
+      this.#heldPragma = undefined;
+      const wasOn = this.#earlierKeys[length];
+      if (wasOn !== undefined) requireSuccess(await this.request(`PRAGMA foreign_keys=${wasOn}`));
+    };
+  }
+
+  async #request(sql: string): Promise<Json> {
     const { forceWrites, timer, level } = this.#settings;
     const parameters = [...(forceWrites ? [] : [`level=${level}`]), ...(timer ? ["timings"] : [])];
     const query = parameters.length === 0 ? "" : `?${parameters.join("&")}`;

@@ -4,7 +4,7 @@
  * leader sets them when it proposes (`stampCommand`).
  */
 import { CommandEncoder } from "../command_encoder.ts";
-import type { RequestBody } from "../request.ts";
+import type { LargeBody } from "../request.ts";
 import { parseRequest } from "./statement_parser.ts";
 
 /** One encoder per thread, so that small commands share buffers. */
@@ -16,12 +16,7 @@ const ENCODER = new CommandEncoder();
  * transfer them, because they may be a view of a shared buffer.
  * @throws {OperatingError} as `parseStatements` and `CommandEncoder.encode` do.
  */
-export function encodeExecuteBody(options: {
-  readonly body: RequestBody;
-  readonly transaction: boolean;
-  readonly rows: boolean;
-  readonly timeoutMs: number;
-}): Uint8Array<ArrayBuffer> | undefined {
+export function encodeExecuteBody(options: LargeBody): Uint8Array<ArrayBuffer> | undefined {
   const { transaction, rows, timeoutMs } = options;
   let { statements, connection } = parseRequest(options.body);
   if (statements.some((statement) => statement.sql === "")) {

@@ -14,7 +14,6 @@ import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../command.ts";
 import { blobFromText } from "./hex_literal.ts";
-import { parseHranaRequest } from "./hrana_statements.ts";
 import {
   BLOB_PARAMETERS,
   PARAMETERS_MAX,
@@ -23,8 +22,7 @@ import {
   STATEMENTS_MAX,
 } from "../limits.ts";
 import { startsWithDisallowedPragma } from "./pragma_filter.ts";
-import { decodeBody, type RequestBody } from "../request.ts";
-import type { ParsedRequest } from "./parsed_request.ts";
+import { decodeBody, type ParsedRequest, type RequestBody } from "../request.ts";
 import { type NamedValue, Real, type Value } from "../value.ts";
 
 /** Strings up to this length are scanned character by character; longer ones use indexOf. */
@@ -65,16 +63,15 @@ const NO_NAMED: readonly NamedValue[] = [];
  *   `internal` with `disallowed pragma`, which rqlite reports as an error of the whole request.
  */
 export function parseRequest(body: RequestBody): ParsedRequest {
-  const text = decodeBody(body.text);
-  if (body.kind === "hrana") return parseHranaRequest(text);
-  const statements = readBody(body.kind, text);
+  if (body.kind === "parsed") return body;
+  const statements = readBody(body.kind, decodeBody(body.text));
   for (let at = 0; at < statements.length; at++) {
     const statement = statements[at];
     if (statement !== undefined && startsWithDisallowedPragma(statement.sql)) {
       throw new OperatingError("internal", "disallowed pragma");
     }
   }
-  return { statements, connection: undefined };
+  return { kind: "parsed", statements, connection: undefined };
 }
 
 /** The statements of `parseRequest`. */

@@ -4,7 +4,15 @@
  * If a transaction ends without the user's COMMIT or ROLLBACK, nothing runs until they have ended it
  * too. Its remaining statements would otherwise commit one by one.
  */
-import { messageOf } from "../../base/errors.ts";
+import { hasReason, receivedError } from "../../base/error_reasons.ts";
+import {
+  HranaClient,
+  type Outcome,
+  PIPELINE_PATH,
+  type PipelineResponse,
+  withoutErrorPrefix,
+} from "../../import/hrana_client.ts";
+import { UNCOUNTED } from "../../sql_text/shape.ts";
 import type { Statement } from "../sql/statements.ts";
 import type { Rows, Value } from "../sql/values.ts";
 import { NoResponse, request, streamLines } from "./http.ts";
@@ -27,28 +35,13 @@ interface TypedResponse {
   readonly error?: string;
 }
 
-type Outcome =
-  | { readonly type: "error"; readonly error: { readonly message: string } }
-  | {
-    readonly type: "ok";
-    readonly response: {
-      readonly is_autocommit?: boolean;
-      readonly result?: WireResult;
-    };
-  };
-
-/** Well within the node's default of 10 s for an idle transaction. */
-const KEEP_ALIVE_MS = 2_000;
-
 const COMMIT = /^(COMMIT|END)\b/;
 const ROLLBACK = /^ROLLBACK( TRANSACTION)?$/;
-const ERROR_PREFIX = /^SQL(?:ite error| input error| string could not be parsed): /;
-const TOO_LARGE = /^The response exceeds/;
-const ROLLED_BACK = "The transaction was rolled back";
-const LOST = `${ROLLED_BACK}, so this did not run. Run ROLLBACK to continue`;
+const LOST = "The transaction was rolled back, so this did not run. Run ROLLBACK to continue";
+const NOT_COMMITTED = "The transaction was rolled back, so nothing was committed";
 const UNKNOWN = "If this was a write, check whether it took effect";
 
-/** Runs one statement outside any transaction. @throws {Error} */
+/** Runs one of the console's own statements outside any transaction. @throws {Error} */
 export async function query(
   sql: string,
   { args = [], signal = null }: {
@@ -56,9 +49,9 @@ export async function query(
     readonly signal?: AbortSignal | null;
   } = {},
 ): Promise<Result> {
-  const requests = [{ type: "execute", stmt: { sql, args } }, { type: "close" }];
-  const { results } = await pipeline(null, requests, { signal });
-  return args.length > 0 ? resultOf(results[0]) : await wholeResultOf(results[0], sql, signal);
+  const requests = [{ type: "execute", stmt: { sql: UNCOUNTED + sql, args } }, { type: "close" }];
+  const { results: [outcome = {}] } = await post({ baton: null, requests }, { signal });
+  return args.length > 0 ? resultOf(outcome) : await wholeResultOf(outcome, sql, signal);
 }
 
 /** Runs SQL, followed by its parameters, through a route that refuses to write. @throws {Error} */
@@ -70,8 +63,8 @@ export async function readOnlyQuery(
   const body: TypedResponse = JSON.parse(text);
   const [result] = body.results;
   const error = body.error ?? result.error;
-  if (error !== undefined) throw new Error(error);
-  return resultOf({ type: "ok", response: { result } });
+  if (error !== undefined) throw receivedError("internal", error);
+  return resultOf({ response: { result } });
 }
 
 /**
@@ -86,7 +79,7 @@ export async function* liveResults(
     const { results, error }: TypedResponse = JSON.parse(line);
     if (error !== undefined) throw new Error(error);
     const [result] = results;
-    yield result.error ?? resultOf({ type: "ok", response: { result } });
+    yield result.error ?? resultOf({ response: { result } });
   }
 }
 
@@ -94,10 +87,9 @@ export async function* liveResults(
 export class Connection {
   readonly #onChange: (state: TransactionState) => void;
   #state: TransactionState = "none";
-  #baton: string | null = null;
-  /** A baton is valid once, so requests take turns. */
+  #stream = this.#openStream();
+  /** Statements take turns, so that each sees the state that the previous one has left. */
   #last: Promise<unknown> = Promise.resolve();
-  #keepAlive: ReturnType<typeof setTimeout> | undefined;
 
   constructor(onChange: (state: TransactionState) => void) {
     this.#onChange = onChange;
@@ -105,14 +97,15 @@ export class Connection {
 
   /** @throws {Error} with a message for the user. */
   run(statement: Statement, signal?: AbortSignal): Promise<Result> {
-    return this.#inTurn(() => this.#run(statement, signal));
+    const run = (): Promise<Result> => this.#run(statement, signal);
+    return this.#last = this.#last.then(run, run);
   }
 
   /** For a page that closes: releases the write lock now, instead of after the idle timeout. */
-  close(): void {
+  async close(): Promise<void> {
     if (this.#state !== "open") return;
-    const lose = (): void => this.#lose();
-    pipeline(this.#baton, [{ type: "close" }], { keepalive: true }).then(lose, lose);
+    await this.#stream.close();
+    this.#lose();
   }
 
   async #run({ sql, head }: Statement, signal: AbortSignal | undefined): Promise<Result> {
@@ -120,85 +113,62 @@ export class Connection {
     if (this.#state === "lost") {
       if (isEnd) this.#setState("none");
       if (ROLLBACK.test(head)) return { columns: [], rows: [], changedRows: 0 };
-      throw new Error(isEnd ? `${ROLLED_BACK}, so nothing was committed` : LOST);
+      throw new Error(isEnd ? NOT_COMMITTED : LOST);
     }
     const wasOpen = this.#state === "open";
-    let outcome: Outcome | undefined;
+    let outcome: Outcome<WireResult>;
     try {
-      [outcome] = await this.#send([{ type: "execute", stmt: { sql } }], signal);
+      outcome = await this.#stream.execute(sql, signal);
     } catch (error) {
       if (isEnd) this.#setState("none");
       const mayHaveRun = error instanceof NoResponse && (!wasOpen || COMMIT.test(head));
       throw mayHaveRun ? new Error(`${error.message}. ${UNKNOWN}`) : error;
     }
-    if (outcome?.type === "error" && wasOpen && !isEnd) {
-      if (this.#state === "none" || outcome.error.message.startsWith(ROLLED_BACK)) this.#lose();
-    }
+    if (this.#stream.isInTransaction) this.#setState("open");
+    else if (outcome.error !== undefined && wasOpen && !isEnd) this.#lose();
+    else this.#setState("none");
     return wasOpen ? resultOf(outcome) : await wholeResultOf(outcome, sql, signal);
   }
 
-  async #send(requests: readonly object[], signal?: AbortSignal): Promise<readonly Outcome[]> {
-    clearTimeout(this.#keepAlive);
-    try {
-      const all = [...requests, { type: "get_autocommit" }];
-      const { baton, results } = await pipeline(this.#baton, all, { signal: signal ?? null });
-      const last = results.at(-1);
-      if (last?.type !== "ok") throw new Error(last?.error.message);
-      this.#baton = baton;
-      this.#setState(last.response.is_autocommit === true ? "none" : "open");
-      return results;
-    } catch (error) {
-      if (this.#state === "open") this.#lose();
-      this.#baton = null;
-      throw error;
-    }
+  #openStream(): HranaClient<WireResult> {
+    return new HranaClient({
+      post: (json, { isBackground: keepalive, signal = null }) => post(json, { keepalive, signal }),
+      errorClass: Error,
+      onLost: () => this.#lose(),
+    });
   }
 
   #lose(): void {
-    this.#baton = null;
-    this.#setState("lost");
+    this.#stream = this.#openStream();
+    if (this.#state === "open") this.#setState("lost");
   }
 
   #setState(state: TransactionState): void {
     this.#state = state;
     this.#onChange(state);
-    clearTimeout(this.#keepAlive);
-    if (state !== "open") return;
-    this.#keepAlive = setTimeout(() => {
-      const kept = this.#inTurn(async () => this.#state === "open" && await this.#send([]));
-      // The state shows the failure.
-      kept.catch(messageOf);
-    }, KEEP_ALIVE_MS);
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    return this.#last = this.#last.then(work, work);
   }
 }
 
-async function pipeline(
-  baton: string | null,
-  requests: readonly object[],
-  init: RequestInit = {},
-): Promise<{ readonly baton: string | null; readonly results: readonly Outcome[] }> {
-  const json = { baton, requests };
-  return JSON.parse(await request("/v3/pipeline?infinity", { ...init, method: "POST", json }));
+async function post(json: object, init: RequestInit): Promise<PipelineResponse<WireResult>> {
+  return JSON.parse(await request(`/${PIPELINE_PATH}`, { ...init, method: "POST", json }));
 }
 
 /** A pipeline's response is limited to 16 MiB. /db/query has no limit, and refuses to write. */
 async function wholeResultOf(
-  outcome: Outcome | undefined,
+  outcome: Outcome<WireResult>,
   sql: string,
   signal: AbortSignal | null = null,
 ): Promise<Result> {
-  if (outcome?.type !== "error" || !TOO_LARGE.test(outcome.error.message)) return resultOf(outcome);
-  return await readOnlyQuery([sql], signal);
+  try {
+    if (outcome.error?.code === "TOO_LARGE") return await readOnlyQuery([sql], signal);
+  } catch (error) {
+    if (!hasReason(error, "write_refused")) throw error;
+  }
+  return resultOf(outcome);
 }
 
-function resultOf(outcome: Outcome | undefined): Result {
-  if (outcome?.type !== "ok") {
-    throw new Error(outcome?.error.message.replace(ERROR_PREFIX, ""));
-  }
-  const { cols = [], rows = [], affected_row_count = 0 } = outcome.response.result ?? {};
+function resultOf({ error, response }: Outcome<WireResult>): Result {
+  if (error !== undefined) throw new Error(withoutErrorPrefix(error.message));
+  const { cols = [], rows = [], affected_row_count = 0 } = response?.result ?? {};
   return { columns: cols.map(({ name }) => name ?? ""), rows, changedRows: affected_row_count };
 }

@@ -192,7 +192,7 @@ function History({ health: { history } }: Report): VNode {
   }
   const { destination, oldest_time, newest_time, lag_seconds, last_error } = history;
   // A bucket is named by its settings file, of which the node does not report the path.
-  const source = destination.startsWith("/") ? shellWord(destination) : "SETTINGS_FILE";
+  const source = /^(\/|s3:|gs:)/.test(destination) ? shellWord(destination) : "SETTINGS_FILE";
   const local = (time: string): string => new Date(time).toLocaleString();
   return (
     <>
@@ -202,7 +202,7 @@ function History({ health: { history } }: Report): VNode {
           : `The restorable window is ${local(oldest_time)} to ${local(newest_time)}.`}{" "}
         {lag_seconds === 0 ? "All writes are stored." : `The lag is ${lag_seconds.toFixed(1)} s.`}
       </p>
-      <ErrorText text={last_error ? `The last attempt failed: ${last_error}` : undefined} />
+      <ErrorText text={last_error ? `The history has a problem: ${last_error}` : undefined} />
       {oldest_time !== "" && (
         <pre>
           {`dust history ${source}  # lists the writes, and any gaps\n`}

@@ -129,7 +129,8 @@ function useScan(file: File | undefined, options: ImportOptions): TableFile | st
 
 function targetOf(table: string, schema: readonly SchemaEntry[]): ImportTarget {
   const found = schema.find(({ name }) => foldName(name) === foldName(table));
-  return { table, existingColumns: found?.columns };
+  const refersToItself = found?.foreignKeys.some(({ parent }) => parent === found.name);
+  return { table, existingColumns: found?.columns, refersToItself };
 }
 
 /** A table that does not fit the file is only a note, because the user may still be typing. */

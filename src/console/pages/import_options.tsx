@@ -12,6 +12,7 @@ const LABELS = {
   "--decimal": "Decimal mark",
   "--no-header": "No header",
   "--text": "Text columns",
+  "--array": "JSON array",
 } as const;
 
 const ENCODINGS = [
@@ -63,6 +64,7 @@ export function ImportOptionFields({ isDisabled, onChange }: {
           <option value=",">comma</option>
         </select>,
       )}
+      {field("--array", <input {...common} name="array" size={8} />)}
       {field("--no-header", <input type="checkbox" name="no-header" disabled={isDisabled} />)}
     </form>
   );
@@ -78,6 +80,7 @@ function optionsOf(form: FormData): ImportOptions {
     delimiter: text("delimiter"),
     hasNoHeader: form.has("no-header"),
     skipLines: skip ? Number(skip) : undefined,
+    arrayName: text("array"),
     nullTexts: list("null"),
     textColumns: text("text")?.trim() === "*" ? "all" : list("text"),
     decimalMark: decimal === "." || decimal === "," ? decimal : undefined,

@@ -2,7 +2,7 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
-import { CUT } from "../../sql_text/shape.ts";
+import { CUT, UNCOUNTED } from "../../sql_text/shape.ts";
 import { tokensOf } from "../../sql_text/tokenizer.ts";
 import { getJson } from "../api/cluster.ts";
 import { readOnlyQuery } from "../api/connection.ts";
@@ -20,6 +20,7 @@ interface Shape {
   readonly total_seconds: number;
   readonly worst_seconds: number;
   readonly rows: number;
+  readonly conflicts: number;
 }
 
 const FIGURES = [
@@ -28,6 +29,7 @@ const FIGURES = [
   { title: "Mean", of: (shape: Shape) => shape.total_seconds / shape.calls, text: durationText },
   { title: "Worst", of: (shape: Shape) => shape.worst_seconds, text: durationText },
   { title: "Rows", of: (shape: Shape) => shape.rows, text: countText },
+  { title: "Conflicts", of: (shape: Shape) => shape.conflicts, text: countText },
 ] as const;
 
 /** Others have no plan, and a pragma would take effect even under EXPLAIN. */
@@ -133,7 +135,7 @@ export function StatementsPage({ may, isShown, session }: PageProps): VNode {
 function PlanRow({ sql }: { readonly sql: string }): VNode {
   const { value, error } = useLoaded(() => {
     const nulls = [...tokensOf(sql)].filter(({ key }) => key === "?").map(() => null);
-    return readOnlyQuery([`EXPLAIN QUERY PLAN ${sql}`, ...nulls]);
+    return readOnlyQuery([`${UNCOUNTED}EXPLAIN QUERY PLAN ${sql}`, ...nulls]);
   }, [sql]);
   return (
     <tr class="details">

@@ -1,6 +1,6 @@
 /**
  * Status and administration endpoints: /status, /nodes, /leader, /readyz, /snapshot, /reap,
- * /debug/vars, /metrics, /statements, /licenses.
+ * /debug/vars, /metrics, /statements, /history/flush, /licenses.
  */
 import { formatDuration } from "../../base/duration.ts";
 import { unreachable } from "../../base/assert.ts";
@@ -15,7 +15,7 @@ import type { Exchange } from "../exchange.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
 import { historyStatus } from "../response/history_status.ts";
 import { prettyJson } from "../response/pretty_json.ts";
-import type { Responses } from "../response/responses.ts";
+import { JSON_TYPE, type Responses } from "../response/responses.ts";
 import type { WriteQueue } from "../write_queue.ts";
 import type { MemberHealth } from "../../node/status/member_health.ts";
 
@@ -111,8 +111,17 @@ export class AdminEndpoints {
       return this.#responses.empty({ status: 200 });
     }
     const seconds = (ms: number): number => Number((ms / 1000).toFixed(9));
-    const statements = statementCosts().list().map(({ sql, calls, totalMs, worstMs, rows }) => (
-      { sql, calls, total_seconds: seconds(totalMs), worst_seconds: seconds(worstMs), rows }
+    const statements = statementCosts().list().map((
+      { sql, calls, totalMs, worstMs, rows, conflicts },
+    ) => (
+      {
+        sql,
+        calls,
+        total_seconds: seconds(totalMs),
+        worst_seconds: seconds(worstMs),
+        rows,
+        conflicts,
+      }
     ));
     const text = JSON.stringify({ statements });
     return this.#responses.json(pretty ? prettyJson(text) : text);
@@ -134,6 +143,15 @@ export class AdminEndpoints {
     const { trailingLogs } = exchange.options;
     const outcome = await this.#admin.snapshot({ trailingLogs });
     return this.#responses.empty({ status: outcome === "taken" ? 200 : 204 });
+  }
+
+  /** POST /history/flush. */
+  async flushHistory(): Promise<Response> {
+    const { clusterId, writeIndex, timeMs, isEnabled, error } = await this.#admin.flushHistory();
+    const time = timeMs === undefined ? undefined : new Date(timeMs).toISOString();
+    const text = JSON.stringify({ cluster: clusterId, write_index: writeIndex, time, error });
+    const status = error === undefined ? 200 : isEnabled ? 503 : 409;
+    return this.#responses.text(text, { status, contentType: JSON_TYPE });
   }
 
   /** POST /reap. In rqlite it deletes old snapshots; Dust keeps none. */

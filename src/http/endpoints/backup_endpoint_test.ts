@@ -7,7 +7,12 @@ import { Buffer } from "node:buffer";
 import { gzipSync } from "node:zlib";
 import { OperatingError } from "../../base/errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
-import { decodeBody, type ExecuteRequest, type LoadRequest } from "../../command/request.ts";
+import {
+  decodeBody,
+  type ExecuteRequest,
+  type LoadRequest,
+  type TextBody,
+} from "../../command/request.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
@@ -141,7 +146,11 @@ Deno.test("POST /db/load runs its whole body as one string, whatever the content
   const calls = setup.database.calls.map(({ argument }) => argument as ExecuteRequest);
   deepStrictEqual(calls.map(({ idempotencyKey }) => idempotencyKey), [undefined, undefined, "k"]);
   for (const { body, transaction } of calls) {
-    deepStrictEqual([body.kind, decodeBody(body.text), transaction], ["sql", sql, false]);
+    deepStrictEqual([body.kind, decodeBody((body as TextBody).text), transaction], [
+      "sql",
+      sql,
+      false,
+    ]);
   }
 });
 
@@ -169,7 +178,9 @@ function fileOf(pages: number, sizeBytes: number): Uint8Array<ArrayBuffer> {
 /** The last call to the database: how it was loaded, and what. */
 function lastLoad({ database }: Setup): readonly [string, Uint8Array] {
   const { name, argument } = database.calls.at(-1) ?? {};
-  if (name === "execute") return [name, utf8(decodeBody((argument as ExecuteRequest).body.text))];
+  if (name === "execute") {
+    return [name, utf8(decodeBody((argument as { body: TextBody }).body.text))];
+  }
   const { kind, content } = argument as { readonly kind: string; readonly content: Uint8Array };
   return [kind, content];
 }

@@ -10,13 +10,13 @@ import {
   FORMAT,
   type MixedRequest,
   type QueryRequest,
-  type RequestBody,
+  type TextBody,
 } from "../../command/request.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
+import type { DataPort } from "../../node/client_ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Counters } from "../counters.ts";
 import type { DataResponses } from "../response/data_responses.ts";
-import type { DataPort } from "../database_port.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
 import type { ClientRequest, Endpoint, Exchange, Routes } from "../exchange.ts";
@@ -124,7 +124,7 @@ export class DataEndpoints {
     }
   }
 
-  #echoStatements(exchange: Exchange, body: RequestBody): Response {
+  #echoStatements(exchange: Exchange, body: TextBody): Response {
     try {
       if (body.text.length > LARGE_BODY_CHARACTERS) {
         throw new OperatingError(
@@ -141,7 +141,7 @@ export class DataEndpoints {
     }
   }
 
-  #queryRequest(exchange: Exchange, id: number, body: RequestBody): QueryRequest {
+  #queryRequest(exchange: Exchange, id: number, body: TextBody): QueryRequest {
     const { options } = exchange;
     if (options.level === undefined) {
       throw new OperatingError(
@@ -234,12 +234,12 @@ function isPlainText(request: ClientRequest): boolean {
 }
 
 /** The statements of /db/execute or /db/query. A GET has plain SQL in its query string. */
-export function statementsBody(request: ClientRequest, text: BodyText): RequestBody {
+export function statementsBody(request: ClientRequest, text: BodyText): TextBody {
   const isSql = request.method === "GET" || isPlainText(request);
   return isSql ? { kind: "sql", text } : jsonBody(text);
 }
 
-function jsonBody(text: BodyText): RequestBody {
+function jsonBody(text: BodyText): TextBody {
   return { kind: "json", text };
 }
 

@@ -1,9 +1,11 @@
 /** /db/changes and /db/live: a subscription as lines of JSON, or as server-sent events. */
+import { EXPIRED } from "../../auth/tokens.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { decodeBody, FORMAT } from "../../command/request.ts";
 import { ExpiredIndexError, type Message } from "../../command/subscription.ts";
 import type { Subscription } from "../../node/ports.ts";
+import type { Clock, Timer } from "../../os/clock.ts";
 import type { SubscriptionsPort } from "../database_port.ts";
 import type { Exchange } from "../exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
@@ -16,6 +18,9 @@ const UTF8 = new TextEncoder();
 
 /** A smaller message is not counted as unread: thousands of subscribers may get it at once. */
 const COUNTED_BYTES_MIN = 64 * 1024;
+
+/** Until a token's last seconds, the heartbeats suffice to check it. */
+const EXPIRY_TIMER_MS = 15_000;
 
 /** How messages are written. JSON has no raw line breaks, so data cannot forge a line or an event. */
 class Framing {
@@ -58,6 +63,7 @@ export interface SubscriptionEndpointsOptions {
   readonly responses: Responses;
   readonly unread: UnreadResponses;
   readonly bodies: BodyReader;
+  readonly clock: Clock;
 }
 
 export class SubscriptionEndpoints {
@@ -102,12 +108,13 @@ export class SubscriptionEndpoints {
     );
   }
 
-  async #respond({ request }: Exchange, opening: Promise<Subscription>): Promise<Response> {
+  async #respond({ request, grant }: Exchange, opening: Promise<Subscription>): Promise<Response> {
     const { responses } = this.#options;
     const framing = request.headers.get("accept")?.includes(EVENTS.contentType) ? EVENTS : LINES;
     let response: Response;
     try {
-      response = responses.bytes(this.#stream(await opening, framing), framing.contentType);
+      const stream = this.#stream(await opening, framing, grant?.untilMs ?? Infinity);
+      response = responses.bytes(stream, framing.contentType);
     } catch (error) {
       if (error instanceof ExpiredIndexError) {
         return responses.text(`${reasonJson(error)}\n`, { status: 410, contentType: JSON_TYPE });
@@ -128,13 +135,20 @@ export class SubscriptionEndpoints {
     return response;
   }
 
-  /** Asks for a message only when the client has taken the last one. */
-  #stream(subscription: Subscription, framing: Framing): ReadableStream<Uint8Array> {
-    const { unread } = this.#options;
+  /** Asks for a message only when the client has taken the last one. Ends when its token expires. */
+  #stream(
+    subscription: Subscription,
+    framing: Framing,
+    untilMs: number,
+  ): ReadableStream<Uint8Array> {
+    const { unread, clock } = this.#options;
+    let expiry: Timer | undefined;
+    const expire = (): void => abort(new OperatingError("unauthorized", EXPIRED.message));
     let isOver = false;
     let abort = (_: OperatingError): void => {};
     const finish = (): void => {
       isOver = true;
+      expiry?.cancel();
       unread.hold(abort, 0);
       subscription.close();
     };
@@ -153,6 +167,9 @@ export class SubscriptionEndpoints {
         try {
           const bytes = framing.bytes(await subscription.next());
           if (isOver) return;
+          const leftMs = untilMs - clock.wallMs();
+          if (leftMs <= 0) return expire();
+          if (leftMs < EXPIRY_TIMER_MS) expiry ??= clock.startTimer(leftMs, expire);
           controller.enqueue(bytes);
           unread.hold(abort, bytes.length < COUNTED_BYTES_MIN ? 1 : bytes.length);
         } catch (error) {

@@ -5,6 +5,7 @@
  * disk space for hours by sending a byte at a time.
  */
 import { OperatingError } from "../../base/errors.ts";
+import type { Clock } from "../../os/clock.ts";
 import type { ClientRequest } from "../exchange.ts";
 import { BODY_PACE_BYTES } from "../limits.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
@@ -12,7 +13,15 @@ import type { DelayedCalls } from "../server/delayed_calls.ts";
 const WITHOUT_LENGTH =
   "SQL or a file sent over HTTP/2 needs a Content-Length header, so that truncation can be detected";
 
+/**
+ * Deno seldom polls other sockets while one always has data. Without pauses, a fast upload would keep
+ * clients and Raft's messages waiting for a second at a time. A chunked body gets none: once its client
+ * is ahead, Deno 2.9.6 buffers it without limit.
+ */
+const PAUSE_BYTES = 4 * 1024 * 1024;
+
 export interface BodyStreamOptions {
+  readonly clock: Clock;
   /** Must have a delay of BODY_IDLE_MS_MAX. */
   readonly stalls: DelayedCalls;
   /** Rejects a body whose truncation could not be detected. */
@@ -66,6 +75,8 @@ export class BodyStream implements AsyncIterator<Uint8Array> {
       if (this.#isRejected && chunk.length > 0) {
         throw new OperatingError("bad_request", WITHOUT_LENGTH);
       }
+      const isPauseDue = this.#sizeBytes % PAUSE_BYTES < chunk.length;
+      if (isPauseDue && this.announcedBytes > 0) await this.#options.clock.sleep(1);
       return { done: false, value: chunk };
     } catch (error) {
       this.#isOver = true;

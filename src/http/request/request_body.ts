@@ -11,11 +11,13 @@ import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { invalidUtf8Offset } from "../../base/text_encoding.ts";
 import type { BodyText } from "../../command/request.ts";
-import type { DelayedCalls } from "../server/delayed_calls.ts";
+import { DelayedCalls } from "../server/delayed_calls.ts";
+import type { Clock } from "../../os/clock.ts";
 import type { ClientRequest } from "../exchange.ts";
 import {
   BODIES_IN_FLIGHT_BYTES_MAX,
   BODY_BYTES_MAX,
+  BODY_IDLE_MS_MAX,
   BODY_PACE_BYTES,
   LARGE_BODIES_IN_FLIGHT_BYTES_MAX,
   SMALL_BODY_BYTES_MAX,
@@ -41,14 +43,14 @@ const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /** Reads the bodies of all requests, under shared limits. */
 export class BodyReader {
+  readonly #clock: Clock;
   readonly #stalls: DelayedCalls;
   readonly #bodyBytesMax: number;
   #heldBytes = 0;
   #isStopping = false;
 
   constructor(options: {
-    /** Must have a delay of BODY_IDLE_MS_MAX. */
-    readonly stalls: DelayedCalls;
+    readonly clock: Clock;
     /** 1 to BODY_BYTES_MAX. */
     readonly bodyBytesMax: number;
   }) {
@@ -56,7 +58,8 @@ export class BodyReader {
       options.bodyBytesMax >= 1 && options.bodyBytesMax <= BODY_BYTES_MAX,
       "BodyReader: bodyBytesMax is out of bounds",
     );
-    this.#stalls = options.stalls;
+    this.#clock = options.clock;
+    this.#stalls = new DelayedCalls({ clock: options.clock, delayMs: BODY_IDLE_MS_MAX });
     this.#bodyBytesMax = options.bodyBytesMax;
   }
 
@@ -119,7 +122,12 @@ export class BodyReader {
 
   #open(request: BodySource, options: { readonly needsEnd: boolean }): BodyStream {
     const isStopping = (): boolean => this.#isStopping;
-    return new BodyStream(request, { ...options, stalls: this.#stalls, isStopping });
+    return new BodyStream(request, {
+      ...options,
+      clock: this.#clock,
+      stalls: this.#stalls,
+      isStopping,
+    });
   }
 
   /**

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DenoClock } from "../../os/deno_clock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import {
   BODIES_IN_FLIGHT_BYTES_MAX,
@@ -13,10 +13,7 @@ import {
 import { BodyReader } from "./request_body.ts";
 
 function reader(): BodyReader {
-  return new BodyReader({
-    stalls: new DelayedCalls({ clock: new FakeClock(), delayMs: BODY_IDLE_MS_MAX }),
-    bodyBytesMax: BODY_BYTES_MAX,
-  });
+  return new BodyReader({ clock: new DenoClock(), bodyBytesMax: BODY_BYTES_MAX });
 }
 
 function request(body: BodyInit, headers: HeadersInit = {}): Request {
@@ -136,8 +133,7 @@ Deno.test("BodyReader.read() counts only received bytes, so announced large bodi
 
 Deno.test("BodyReader.read() times out on a large body that arrives too slowly", async () => {
   const clock = new FakeClock();
-  const stalls = new DelayedCalls({ clock, delayMs: BODY_IDLE_MS_MAX });
-  const bodies = new BodyReader({ stalls, bodyBytesMax: BODY_BYTES_MAX });
+  const bodies = new BodyReader({ clock, bodyBytesMax: BODY_BYTES_MAX });
   for (const [sizeBytes, isRefused] of [[BODY_PACE_BYTES, false], [1000, true]] as const) {
     let left = 8;
     const body = new ReadableStream<Uint8Array>({
@@ -157,8 +153,7 @@ Deno.test("BodyReader.read() times out on a large body that arrives too slowly",
 Deno.test("BodyReader.read() releases a small body's bytes when it stalls, however it ends later", async () => {
   for (const end of ["close", "error"] as const) {
     const clock = new FakeClock();
-    const stalls = new DelayedCalls({ clock, delayMs: BODY_IDLE_MS_MAX });
-    const bodies = new BodyReader({ stalls, bodyBytesMax: BODY_BYTES_MAX });
+    const bodies = new BodyReader({ clock, bodyBytesMax: BODY_BYTES_MAX });
     const other = await bodies.read(request("[]", { "content-length": "2" }));
     const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
     const reading = bodies.read(request(readable, { "content-length": "2" }));
@@ -194,4 +189,15 @@ Deno.test("BodyReader.read() creates no stream for a small body, which would cos
   }
   const options = { method: "POST", body: "[]", headers: { "content-length": "2" } };
   strictEqual((await reader().read(new Watched("http://h/", options))).text, "[]");
+});
+
+Deno.test("BodyReader lets other sockets be read although a body's next chunk is always ready", async () => {
+  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  using client = await Deno.connect({ port: listener.addr.port });
+  using server = await listener.accept();
+  const body = reader().stream(request(chunks(4000, 65_000), { "content-length": "260000000" }));
+  const wasOver = server.read(new Uint8Array(1)).then(() => body.isOver);
+  await Promise.all([client.write(new Uint8Array(1)), body.drain()]);
+  await body.close();
+  strictEqual(await wasOver, false);
 });

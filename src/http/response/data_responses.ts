@@ -1,9 +1,15 @@
 /** The responses of the endpoints that run a client's SQL. */
-import { hasReason } from "../../base/error_reasons.ts";
+import { hasReason, PATTERNS } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { describeJsonError } from "../../base/json_syntax.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
-import type { BodyText, DatabaseResponse, ReadLevel, RequestBody } from "../../command/request.ts";
+import {
+  bodyLength,
+  type BodyText,
+  type DatabaseResponse,
+  type ReadLevel,
+  type RequestBody,
+} from "../../command/request.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../os/clock.ts";
 import { goSeconds, goString } from "./go_json.ts";
@@ -33,6 +39,7 @@ export class DataResponses {
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #servedBy: string;
+  readonly #clusterId: () => Uint8Array | undefined;
   readonly #stalls: DelayedCalls;
   readonly unread: UnreadResponses;
 
@@ -43,12 +50,14 @@ export class DataResponses {
     readonly counters: Counters;
     /** The value of `X-RQLITE-SERVED-BY`: this node's advertised HTTP address. */
     readonly servedBy: string;
+    readonly clusterId: () => Uint8Array | undefined;
   }) {
     const { clock } = options;
     this.#admin = options.admin;
     this.#clock = clock;
     this.#responses = options.responses;
     this.#counters = options.counters;
+    this.#clusterId = options.clusterId;
     this.#servedBy = options.servedBy;
     this.#stalls = new DelayedCalls({ clock, delayMs: RESPONSE_STALL_MS_MAX });
     this.unread = new UnreadResponses(this.#stalls);
@@ -66,7 +75,7 @@ export class DataResponses {
     readonly body: RequestBody | undefined;
     readonly level: ReadLevel | undefined;
   }): Promise<Response | undefined> {
-    if (body !== undefined && body.text.length <= LARGE_BODY_CHARACTERS) parseStatements(body);
+    if (body !== undefined && bodyLength(body) <= LARGE_BODY_CHARACTERS) parseStatements(body);
     const { timeoutMs } = exchange.options;
     const leaderUrl = await this.#admin.leaderUrlFor(level, { timeoutMs });
     return leaderUrl === undefined ? undefined : this.#responses.toLeader(leaderUrl, exchange);
@@ -116,7 +125,9 @@ export class DataResponses {
     let tail = error === undefined ? "" : `,"error":${goString(error)}`;
     if (timings) tail += `,"time":${goSeconds(this.#clock.monotonicMs() - exchange.startedMs)}`;
     if (sequenceNumber !== undefined) tail += `,"sequence_number":${sequenceNumber}`;
-    if (members.stateIndex) tail += `,"state_index":${members.stateIndex}`;
+    if (members.stateIndex) {
+      tail += `,"cluster":"${this.#clusterId()?.toHex()}","state_index":${members.stateIndex}`;
+    }
     tail += raftIndex ? `,"raft_index":${raftIndex}}` : "}";
     const textLengthMax = pretty ? INDENTED_BYTES_MAX : RESPONSE_TEXT_CHARACTERS_MAX;
     if (typeof results === "string" && results.length <= textLengthMax) {
@@ -132,16 +143,20 @@ export class DataResponses {
 }
 
 /**
- * Explains rqlite's two errors for a malformed request body. Clients match their texts, so the
+ * Explains rqlite's errors for a malformed request body. Clients match their texts, so the
  * explanation goes into a header.
  */
 const ERROR_DETAIL_HEADER = "Dust-Error-Detail";
 
 const EXPECTED_FORM = 'expected an array of statements, such as ["SQL", ["SQL", parameter, ...]]';
 
+const ARRAY_IS_BLOB = "an array is a blob, with integers from 0 to 255; " +
+  'pass an embedding as text, such as "[0.5, 1]", to vector32(?)';
+
 /** Returns ASCII text that quotes none of `body`; undefined for any other error. */
 function bodyErrorDetail(error: OperatingError, body: BodyText): string | undefined {
   if (hasReason(error, "invalid_request")) return EXPECTED_FORM;
+  if (PATTERNS.notAByte.test(error.message)) return ARRAY_IS_BLOB;
   if (!hasReason(error, "invalid_json")) return undefined;
   // The bytes of a large body have been transferred to the thread that parsed them.
   const fault = typeof body === "string" ? describeJsonError(body) : undefined;

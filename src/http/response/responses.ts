@@ -16,6 +16,13 @@ export const TEXT_TYPE = "text/plain; charset=utf-8";
 /** Marks a streamed response. server/nodejs_server.ts sends any other response as one string. */
 export class StreamedResponse extends Response {}
 
+/** The headers that Dust reads and sends, as far as a web page needs permission for them. */
+const REQUEST_HEADERS =
+  "Content-Type, Authorization, Accept, Idempotency-Key, Last-Event-ID, Range, " +
+  "X-Forwarded-Prefix, X-Namespace";
+const RESPONSE_HEADERS = "Dust-Error-Detail, Dust-Raft-Index, Location, WWW-Authenticate, " +
+  "X-RQLITE-SERVED-BY, X-RQLITE-VERSION";
+
 /** A factory for responses. */
 export class Responses {
   readonly #version: string;
@@ -33,6 +40,13 @@ export class Responses {
     this.#version = options.version;
     this.#allowOrigin = options.allowOrigin;
     this.#hasUsers = options.hasUsers;
+  }
+
+  /** The answer to a CORS preflight. Other responses keep rqlite's shorter list of headers. */
+  preflight(): Response {
+    const response = this.empty({ status: 200 });
+    response.headers.set("Access-Control-Allow-Headers", REQUEST_HEADERS);
+    return response;
   }
 
   /** Status 200 with JSON. */
@@ -137,6 +151,7 @@ export class Responses {
     } else headers.append("Access-Control-Allow-Headers", "Content-Type");
     if (this.#allowOrigin !== undefined) {
       headers.append("Access-Control-Allow-Origin", this.#allowOrigin);
+      headers.append("Access-Control-Expose-Headers", RESPONSE_HEADERS);
     }
     return response;
   }

@@ -4,6 +4,7 @@
  * up for that.
  */
 import { OperatingError } from "../../base/errors.ts";
+import { flushWebSocket } from "../../os/deno_workarounds/deno_websocket_flush.ts";
 import type { SocketUpgrade } from "./websocket.ts";
 
 /** Deno pings a silent client, and closes the socket if no pong arrives within this time. */
@@ -28,6 +29,7 @@ export function upgradeRequest(request: Request, upgrade: SocketUpgrade): Respon
       send: (message) => {
         if (socket.readyState === WebSocket.OPEN) socket.send(message);
       },
+      flush: () => flushWebSocket(socket),
       close: (code, reason) => socket.close(code, reason),
     });
     socket.onmessage = ({ data }) =>

@@ -6,7 +6,7 @@ import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/st
 import { once } from "node:events";
 import { type ClientHttp2Stream, connect, constants, type OutgoingHttpHeaders } from "node:http2";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
-import { decodeBody, type ExecuteRequest } from "../../command/request.ts";
+import { decodeBody, type TextBody } from "../../command/request.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
@@ -150,7 +150,9 @@ for (const kind of ["deno", "node"] as const) {
         head(...post, "Transfer-Encoding: chunked") + "2\r\né\r\n0\r\n\r\n",
       ]
     ) match(await exchange(setup, request), / 200 OK/, request);
-    const sent = setup.database.calls.map(({ argument }) => (argument as ExecuteRequest).body.text);
+    const sent = setup.database.calls.map(({ argument }) =>
+      (argument as { body: TextBody }).body.text
+    );
     deepStrictEqual(sent, ["", "é", "é"]);
   });
 
@@ -193,7 +195,9 @@ for (const kind of ["deno", "node"] as const) {
       });
       strictEqual(await response.text(), '{"results":[]}');
     }
-    const bodies = setup.database.calls.map(({ argument }) => (argument as ExecuteRequest).body);
+    const bodies = setup.database.calls.map(({ argument }) =>
+      (argument as { body: TextBody }).body
+    );
     deepStrictEqual(bodies.map(({ kind }) => kind), ["json", "json"]);
     // Not strictEqual: printing the diff of two such strings would take minutes.
     for (const body of bodies) ok(decodeBody(body.text) === text);
@@ -359,7 +363,7 @@ Deno.test("deno: SQL that the client aborts midway is not run, although over HTT
     strictEqual(answer[":status"], 200);
   }
   client.destroy();
-  const sent = setup.database.calls.map(({ argument }) => (argument as ExecuteRequest).body);
+  const sent = setup.database.calls.map(({ argument }) => (argument as { body: TextBody }).body);
   deepStrictEqual(sent.map(({ text }) => decodeBody(text)), [half + rest, half + rest]);
 });
 

@@ -2,7 +2,7 @@
  * Limits the memory that the WebSockets of one thread hold, as for HTTP: messages that are still
  * arriving, and responses that clients have not read. Deno collects the fragments of a message
  * without any limit, and neither it nor `ws` reports progress within a message, so this polls the
- * kernel's byte counts.
+ * kernel's byte counts. They also show when a socket needs a flush.
  */
 import { Buffer } from "node:buffer";
 import type { Clock, Timer } from "../../os/clock.ts";
@@ -27,6 +27,9 @@ const ACTIVE_MS = 250;
 /** How long a client whose message was refused has to read why. */
 const CLOSING_MS_MAX = 200;
 
+/** A full send buffer holds more than this. */
+const FLUSH_BYTES_MIN = 4096;
+
 const TOO_BIG = 1009;
 
 interface Guarded {
@@ -41,6 +44,8 @@ interface Guarded {
   completedBytes: number;
   /** A lower bound of what has arrived of the next message. */
   partialBytes: number;
+  /** `deliveredBytes` when the socket was last flushed. */
+  flushedBytes: number;
   /** When the client last read something or had nothing to read. */
   progressMs: number;
   /** When the connection is cut, if it was closed for a message that goes on arriving. */
@@ -62,7 +67,7 @@ export class SocketGuard {
     const guarded: Guarded = {
       ...{ socket, tcp, messageBytesMax: upgrade.messageBytesMax, hasMessage: false },
       ...{ readBytes: 0, deliveredBytes: 0, ...tcp.traffic, completedBytes: 0, partialBytes: 0 },
-      ...{ progressMs: this.#clock.monotonicMs(), cutMs: Infinity },
+      ...{ flushedBytes: 0, progressMs: this.#clock.monotonicMs(), cutMs: Infinity },
     };
     this.#sockets.add(guarded);
     this.#schedule();
@@ -101,9 +106,13 @@ export class SocketGuard {
     const partialBytes = Math.max(0, guarded.partialBytes + newBytes - completedBytes);
     guarded.partialBytes = completedBytes > 0 ? Math.min(partialBytes, newBytes) : partialBytes;
     guarded.completedBytes = 0;
-    const isReading = socket.bufferedAmount === 0 ||
-      traffic.deliveredBytes > guarded.deliveredBytes;
-    if (isReading) guarded.progressMs = nowMs;
+    const isSent = socket.bufferedAmount === 0;
+    const isReading = traffic.deliveredBytes > guarded.deliveredBytes;
+    if (isSent || isReading) guarded.progressMs = nowMs;
+    if (isSent && !isReading && traffic.deliveredBytes - guarded.flushedBytes >= FLUSH_BYTES_MIN) {
+      guarded.flushedBytes = traffic.deliveredBytes;
+      socket.flush?.();
+    }
     Object.assign(guarded, traffic);
     if (nowMs >= guarded.cutMs || nowMs - guarded.progressMs > RESPONSE_STALL_MS_MAX) {
       return this.#cut(guarded);

@@ -7,6 +7,8 @@ export interface ServerSocket {
   readonly bufferedAmount: number;
   /** Does nothing once the socket is closing. */
   send(message: SocketMessage): void;
+  /** Present if the end of a message may stay unsent after the kernel's buffer was full. */
+  flush?(): void;
   /** `reason` is at most 123 bytes long. */
   close(code: number, reason: string): void;
 }

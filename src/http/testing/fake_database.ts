@@ -13,14 +13,9 @@ import type {
   ReadLevel,
   RunningWrite,
 } from "../../command/request.ts";
+import type { StreamsPort } from "../../node/client_ports.ts";
 import type { Readiness } from "../../node/status/node_report.ts";
-import type {
-  AdminPort,
-  DatabasePort,
-  NodesEntry,
-  StreamsPort,
-  SubscriptionsPort,
-} from "../database_port.ts";
+import type { AdminPort, DatabasePort, NodesEntry, SubscriptionsPort } from "../database_port.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
@@ -35,11 +30,11 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
   readonly streams: StreamsPort = {
     nodeId: 1,
     clusterId: new Uint8Array(16),
-    hasConnections: false,
+    featureLevel: 1,
     hostsTransactions: true,
     begin: () => {
       const fail = (): Promise<never> => Promise.reject(new OperatingError("conflict", "fake"));
-      return { isOpen: true, isWriting: false, lock: fail, run: fail, rollback: () => {} };
+      return { isOpen: true, isWriting: false, beginWriting: fail, run: fail, rollback: () => {} };
     },
     callNode: () => Promise.reject(notLeader()),
     callLeader: () => Promise.resolve(undefined),
@@ -147,6 +142,16 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
 
   setTime(options: unknown): Promise<void> {
     return this.#reply("setTime", { argument: { options }, reply: this.change });
+  }
+
+  flushHistory(): ReturnType<AdminPort["flushHistory"]> {
+    return Promise.resolve({
+      clusterId: "c1",
+      writeIndex: 1,
+      timeMs: 0,
+      isEnabled: true,
+      error: undefined,
+    });
   }
 
   runningWrite(): Promise<RunningWrite | undefined> {

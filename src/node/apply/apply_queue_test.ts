@@ -45,13 +45,6 @@ function setUp(): Parts {
     stateMachine: stateMachine.port,
     log,
     clock,
-    decisions: {
-      ...PASSIVE_DECISIONS,
-      onMissing: ({ index }) => {
-        events.push(`missing ${index}`);
-        return "wait";
-      },
-    },
     listener: {
       isAwaited: () => awaited.is,
       prepareEntry: (entry) => ({
@@ -67,13 +60,20 @@ function setUp(): Parts {
       onFatal: (error) => events.push(`fatal ${error}`),
     },
   });
+  queue.start({
+    ...PASSIVE_DECISIONS,
+    onMissing: ({ index }) => {
+      events.push(`missing ${index}`);
+      return "wait";
+    },
+  });
   const give: Parts["give"] = async (to, kinds = {}) => {
     const item = itemOf(log.lastIndex + 1, to, kinds);
     const hardState = { term: term(1), vote: nodeId(1), commit: logIndex(1) };
     const entries = item.entries.map(({ index, payload }) =>
       memoryEntry(index, payload === undefined ? {} : { payload })
     );
-    log.append({ entries, hardState });
+    log.appendNow({ entries, hardState });
     await log.sync();
     queue.add(item);
     queue.advanceCommitted(logIndex(to));

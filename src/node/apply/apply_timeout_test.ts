@@ -7,8 +7,8 @@ import { type LogIndex, logIndex, nodeId, term } from "../../base/ids.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { encodeConfiguration } from "../../raft/membership/configuration.ts";
-import type { Node } from "../node.ts";
-import type { ApplyEntry, HardState, LogEntry, LogPort, StateMachinePort } from "../ports.ts";
+import type { ApplyEntry, LogEntry, LogPort, StateMachinePort } from "../ports.ts";
+import type { ExposedNode } from "../testing/exposed_node.ts";
 import { makeTestNode, NO_CRASHES } from "../testing/fakes.ts";
 
 const APPLY_TIMEOUT_MS = 5_000;
@@ -69,6 +69,8 @@ function stateMachine(): StateMachinePort {
     applied,
     hasFreeSpace: true,
     crashes: NO_CRASHES,
+    pollWriter: () => "idle",
+    setQueryTimeMs: () => {},
     onLongWrite: () => {},
     interruptLongWrite: () => {},
     setLongWriteLimits: () => {},
@@ -83,11 +85,10 @@ function stateMachine(): StateMachinePort {
   return port as unknown as StateMachinePort;
 }
 
-function startNode(disk: HangingDisk, clock: FakeClock): Node {
-  const hardState: HardState = { term: term(1), vote: nodeId(1), commit: logIndex(1) };
+function startNode(disk: HangingDisk, clock: FakeClock): ExposedNode {
+  const hardState = { term: term(1), vote: nodeId(1), commit: logIndex(1) };
   const node = makeTestNode({
-    log: disk.log(),
-    hardState,
+    log: Object.assign(disk.log(), { hardState }),
     stateMachine: stateMachine(),
     clock,
     applyTimeoutMs: APPLY_TIMEOUT_MS,
@@ -112,12 +113,12 @@ Deno.test("Node.write() times out only while it is queued for the log", async ()
   const disk = new HangingDisk();
   const clock = new FakeClock();
   const node = startNode(disk, clock);
-  await node.untilReady();
+  await node.status.untilReady();
   const outcomes: string[] = [];
   const write = (name: string): void => {
     const body = { kind: "json", text: '["INSERT INTO t VALUES(1)"]' } as const;
     const payload = encodeExecuteBody({ body, transaction: false, rows: false, timeoutMs: 0 });
-    node.write(payload ?? new Uint8Array(), 0).then(
+    node.writes.write(payload ?? new Uint8Array(), 0).then(
       ({ results }) => outcomes.push(`${name}: ${results}`),
       ({ code, message }) => outcomes.push(`${name}: ${code}, ${message}`),
     );

@@ -4,32 +4,32 @@
  */
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
-import type { Node, NodeObserver } from "../node.ts";
+import type { NodeObserver } from "../node.ts";
+import type { NodeStatus } from "../status/node_status.ts";
+import type { Writes } from "../write/writes.ts";
+
+export interface CdcActivationOptions {
+  readonly status: Pick<NodeStatus, "isLeader">;
+  readonly writes: Pick<Writes, "writeCommand">;
+  readonly onFatal: (error: unknown) => void;
+}
 
 /** One per node. */
 export class CdcActivation implements NodeObserver {
-  readonly #node: Pick<Node, "isLeader" | "writeCommand">;
-  readonly #onFatal: (error: unknown) => void;
+  readonly #options: CdcActivationOptions;
   #wasLeader = false;
 
-  constructor(options: {
-    readonly node: Pick<Node, "isLeader" | "writeCommand">;
-    readonly onFatal: (error: unknown) => void;
-  }) {
-    this.#node = options.node;
-    this.#onFatal = options.onFatal;
+  constructor(options: CdcActivationOptions) {
+    this.#options = options;
   }
 
   onRoleChanged(): void {
-    const { isLeader } = this.#node;
+    const { status: { isLeader }, writes, onFatal } = this.#options;
     const isNew = isLeader && !this.#wasLeader;
     this.#wasLeader = isLeader;
     if (!isNew) return;
-    runInBackground(
-      this.#node.writeCommand({ kind: "keep_changes", deliveredIndex: 0 }),
-      (error) => {
-        if (!(error instanceof OperatingError)) this.#onFatal(error);
-      },
-    );
+    runInBackground(writes.writeCommand({ kind: "keep_changes", deliveredIndex: 0 }), (error) => {
+      if (!(error instanceof OperatingError)) onFatal(error);
+    });
   }
 }

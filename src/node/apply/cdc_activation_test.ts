@@ -14,7 +14,11 @@ Deno.test("CdcActivation turns on change events as soon as this node becomes the
       return Promise.reject(notLeader());
     },
   };
-  const changes = new CdcActivation({ node, onFatal: (error) => void failures.push(error) });
+  const changes = new CdcActivation({
+    status: node,
+    writes: node,
+    onFatal: (error) => void failures.push(error),
+  });
   const counts = [false, true, true, false, true].map((isLeader) => {
     node.isLeader = isLeader;
     changes.onRoleChanged();

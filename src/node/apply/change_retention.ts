@@ -5,7 +5,9 @@
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { FEATURE_LEVEL_RETENTION } from "../../command/feature_level.ts";
-import type { Node, NodeObserver } from "../node.ts";
+import type { NodeObserver } from "../node.ts";
+import type { NodeStatus } from "../status/node_status.ts";
+import type { Writes } from "../write/writes.ts";
 
 /** Events outlive the retention by this share of it, within these bounds. */
 const PERIOD = { share: 0.1, msMin: 1_000, msMax: 5 * 60_000 } as const;
@@ -16,10 +18,8 @@ const ENTRIES_MAX = 20_000;
 const RETRY_MS = 1_000;
 
 export interface ChangeRetentionOptions {
-  readonly node: Pick<
-    Node,
-    "isLeader" | "featureLevel" | "appliedIndex" | "clock" | "writeCommand"
-  >;
+  readonly status: Pick<NodeStatus, "isLeader" | "featureLevel" | "appliedIndex" | "clock">;
+  readonly writes: Pick<Writes, "timeMs" | "writeCommand">;
   readonly retentionMs: number;
   /** The replicated time (T1) of the last applied write. */
   readonly lastWriteMs: () => number;
@@ -39,17 +39,17 @@ export class ChangeRetention implements NodeObserver {
 
   onRoleChanged(): void {
     this.#last = undefined;
-    this.onTick(this.#options.node.clock.monotonicMs());
+    this.onTick(this.#options.status.clock.monotonicMs());
   }
 
   onTick(nowMs: number): void {
-    const { node, retentionMs, onFatal } = this.#options;
-    const mayWrite = node.isLeader && node.featureLevel >= FEATURE_LEVEL_RETENTION;
+    const { status, writes, retentionMs, onFatal } = this.#options;
+    const mayWrite = status.isLeader && status.featureLevel >= FEATURE_LEVEL_RETENTION;
     if (!mayWrite || nowMs < this.#retryMs || !this.#isDue(nowMs)) return;
-    const sinceMs = Math.max(0, Math.floor(node.clock.wallMs() - retentionMs));
+    const sinceMs = Math.max(0, Math.floor(writes.timeMs - retentionMs));
     this.#retryMs = Infinity;
-    const written = node.writeCommand({ kind: "retain_changes", sinceMs }).then(() => {
-      this.#last = { atMs: nowMs, index: node.appliedIndex, sinceMs };
+    const written = writes.writeCommand({ kind: "retain_changes", sinceMs }).then(() => {
+      this.#last = { atMs: nowMs, index: status.appliedIndex, sinceMs };
       this.#retryMs = 0;
     });
     runInBackground(written, (error) => {
@@ -59,12 +59,12 @@ export class ChangeRetention implements NodeObserver {
   }
 
   #isDue(nowMs: number): boolean {
-    const { node, retentionMs, lastWriteMs } = this.#options;
+    const { status, retentionMs, lastWriteMs } = this.#options;
     if (this.#last === undefined) return true;
     const { atMs, index, sinceMs } = this.#last;
     const periodMs = Math.min(Math.max(retentionMs * PERIOD.share, PERIOD.msMin), PERIOD.msMax);
     // An idle cluster without events writes nothing.
-    const hasWork = node.appliedIndex > index || lastWriteMs() >= sinceMs;
-    return node.appliedIndex - index >= ENTRIES_MAX || (hasWork && nowMs - atMs >= periodMs);
+    const hasWork = status.appliedIndex > index || lastWriteMs() >= sinceMs;
+    return status.appliedIndex - index >= ENTRIES_MAX || (hasWork && nowMs - atMs >= periodMs);
   }
 }

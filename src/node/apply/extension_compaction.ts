@@ -4,7 +4,8 @@
  * get a snapshot instead. Afterwards old copies of those files can be deleted.
  */
 import { runInBackground } from "../../base/background.ts";
-import type { Node, NodeObserver } from "../node.ts";
+import type { NodeObserver } from "../node.ts";
+import type { NodeStatus } from "../status/node_status.ts";
 
 /** The delay between attempts; the disk may have been full. */
 const PAUSE_MS = 1_000;
@@ -17,7 +18,7 @@ export class ExtensionCompaction implements NodeObserver {
   #hasRemovedOld = false;
 
   constructor(options: {
-    readonly node: Pick<Node, "needsOldExtensions" | "isReady">;
+    readonly status: Pick<NodeStatus, "needsOldExtensions" | "isReady">;
     /** Takes a snapshot and deletes the log before it. */
     readonly dropLog: () => Promise<void>;
     /** Deletes copies that neither the flags nor the database have referenced for a long time. */
@@ -28,11 +29,11 @@ export class ExtensionCompaction implements NodeObserver {
   }
 
   onTick(nowMs: number): void {
-    const { node, dropLog, removeOld, onFatal } = this.#options;
+    const { status, dropLog, removeOld, onFatal } = this.#options;
     if (nowMs < this.#nextMs) return;
-    if (!node.needsOldExtensions) {
+    if (!status.needsOldExtensions) {
       // Until the node is ready, it may still replay entries that an earlier process had applied.
-      if (this.#hasRemovedOld || !node.isReady) return;
+      if (this.#hasRemovedOld || !status.isReady) return;
       this.#hasRemovedOld = true;
       return removeOld();
     }

@@ -6,7 +6,12 @@ Deno.test("ExtensionCompaction compacts the log while it needs old extensions, o
   let [dropped, removed] = [0, 0];
   const dropLog = (): Promise<void> => Promise.resolve(void dropped++);
   const removeOld = (): void => void removed++;
-  const past = new ExtensionCompaction({ node, dropLog, removeOld, onFatal: () => undefined });
+  const past = new ExtensionCompaction({
+    status: node,
+    dropLog,
+    removeOld,
+    onFatal: () => undefined,
+  });
   const counts: number[] = [];
   for (const nowMs of [0, 100, 110, 1_000, 1_100, 2_100]) {
     node.needsOldExtensions = nowMs >= 100 && nowMs < 2_000;

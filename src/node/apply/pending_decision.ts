@@ -3,6 +3,7 @@
  * searches the committed log for the decision, and delivers it. The entry is always the next one to
  * be applied.
  */
+import { assertDefined } from "../../base/assert.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import type { ApplyPort, Blocked, Decision, LogPort, LongWrite, PendingEntry } from "../ports.ts";
 import { runOf } from "../runaway/decision_rule.ts";
@@ -26,7 +27,6 @@ export interface DecisionSource {
 export interface PendingDecisionOptions {
   readonly stateMachine: Pick<ApplyPort, "decision" | "retry">;
   readonly log: LogPort;
-  readonly decisions: DecisionSource;
   /** The blocked entry may be sent again. */
   readonly onUnblocked: () => void;
   /** `unappliedIndex` has been set. */
@@ -37,6 +37,7 @@ export interface PendingDecisionOptions {
 /** One per apply queue. */
 export class PendingDecision {
   readonly #options: PendingDecisionOptions;
+  #source: DecisionSource | undefined;
   #committed = 0;
   #entry: PendingEntry | undefined;
   /** Undefined once the entry has its decision. */
@@ -45,6 +46,14 @@ export class PendingDecision {
 
   constructor(options: PendingDecisionOptions) {
     this.#options = options;
+  }
+
+  start(decisions: DecisionSource): void {
+    this.#source = decisions;
+  }
+
+  get #decisions(): DecisionSource {
+    return assertDefined(this.#source, "PendingDecision: not started");
   }
 
   /** The entry that has no decision yet. */
@@ -97,14 +106,14 @@ export class PendingDecision {
   }
 
   #begin(entry: PendingEntry): void {
-    const { log, decisions, onFatal } = this.#options;
+    const { log, onFatal } = this.#options;
     const { index } = entry;
     this.end();
     this.#entry = entry;
     this.#search = new DecisionSearch({
       index,
       log,
-      mayObey: ({ decision }) => decision === "abort" || decisions.mayRun(index),
+      mayObey: ({ decision }) => decision === "abort" || this.#decisions.mayRun(index),
       onFound: ({ decision, reason }) => this.#obey({ index, decision, reason }),
       onMissing: (searchedIndex) => this.#onMissing(searchedIndex),
       onFatal,
@@ -113,14 +122,14 @@ export class PendingDecision {
   }
 
   #onMissing(searchedIndex: LogIndex): void {
-    const { stateMachine, decisions, onReadable } = this.#options;
+    const { stateMachine, onReadable } = this.#options;
     const { entry } = this;
     if (entry === undefined) return;
     if (entry.state !== "blocked" && entry.isAbortable) {
       this.#unappliedIndex = searchedIndex;
       onReadable(searchedIndex);
     }
-    const action = decisions.onMissing(entry, searchedIndex);
+    const action = this.#decisions.onMissing(entry, searchedIndex);
     if (action === "run") return this.#obey(runOf(entry.index));
     if (action !== "retry") return;
     stateMachine.retry(entry.index);
@@ -129,7 +138,7 @@ export class PendingDecision {
 
   #obey(decision: Decision): void {
     this.#options.stateMachine.decision(decision);
-    this.#options.decisions.onFound(decision);
+    this.#decisions.onFound(decision);
     this.#settle();
   }
 

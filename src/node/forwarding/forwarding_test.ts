@@ -7,9 +7,10 @@ import type { DatabaseResponse } from "../../command/request.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { NO_NODE } from "../../raft/types.ts";
+import { asNodeParts } from "../testing/exposed_node.ts";
+import type { Writes } from "../write/writes.ts";
 import { Forwarding, type LeaderCalls } from "./forwarding.ts";
 import { LeaderWaiters } from "../membership/leader_waiters.ts";
-import type { Node } from "../node.ts";
 import { settle, writePayload } from "../testing/fakes.ts";
 import { FORWARD_RETRY_MS } from "./leader_call.ts";
 
@@ -21,15 +22,15 @@ const LEADER = nodeId(2);
  * Forwarding on a fake follower of node 2, whose apply lags behind the commit index. A test may
  * change the node.
  */
-function follower(clock: Clock, forward: LeaderCalls["forward"], more: Partial<Node> = {}) {
+function follower(clock: Clock, forward: LeaderCalls["forward"], more: object = {}) {
   const leadership = () => {
     return { leaderId: node.leaderId, isKnown: node.leaderId !== NO_NODE, isStopping: false };
   };
   const node: { leaderId: NodeId; wasStalled: boolean; leaderWaiters: LeaderWaiters } = {
     ...{ id: 1, clock, isLeader: false, leaderId: LEADER, wasStalled: false, appliedIndex: 3 },
-    ...{ loop: { hardState: { commit: 9 }, members: { nextNodeId: 2, members: [] } } },
+    ...{ commitIndex: 9 },
     leaderWaiters: new LeaderWaiters(clock, leadership),
-    ...more as object,
+    ...more,
   };
   const tick = (): Timer =>
     clock.startTimer(TICK_MS, () => {
@@ -38,7 +39,7 @@ function follower(clock: Clock, forward: LeaderCalls["forward"], more: Partial<N
     });
   tick();
   const forwarding = new Forwarding({
-    node: node as unknown as Node,
+    ...asNodeParts(node),
     clock,
     calls: { forward, silentMs: () => 0, write: () => undefined },
     bootNonce: new Uint8Array(8),
@@ -235,7 +236,7 @@ Deno.test("Forwarding.write() renews the default deadline during a long write, b
 Deno.test("Forwarding.write() keeps the client's timeout when this node has become the leader (A4)", async () => {
   const clock = new FakeClock();
   const timeouts: (number | undefined)[] = [];
-  const write: Node["write"] = (_payload, _format, timeoutMs) => {
+  const write: Writes["write"] = (_payload, _format, timeoutMs) => {
     timeouts.push(timeoutMs);
     return Promise.resolve({ results: "[]", raftIndex: logIndex(10) });
   };

@@ -5,8 +5,9 @@
 import { type ErrorCode, isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { NO_NODE } from "../../raft/types.ts";
+import { stallError } from "../impairment/impairment.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../limits.ts";
-import type { Node } from "../node.ts";
+import type { NodeStatus } from "../status/node_status.ts";
 
 /** The delay before retrying with the same leader. It ends early when another leader is known. */
 export const FORWARD_RETRY_MS = 20;
@@ -31,8 +32,8 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 export type CallingNode = Pick<
-  Node,
-  "id" | "clock" | "leaderId" | "isLeader" | "leaderWaiters" | "wasStalled"
+  NodeStatus,
+  "id" | "clock" | "leaderId" | "isLeader" | "leaderWaiters" | "wasStalled" | "stall"
 >;
 
 export interface LeaderCall<Result> {
@@ -97,6 +98,7 @@ export async function callLeader<Result>(
   for (;;) {
     const leftMs = deadlineMs - clock.monotonicMs();
     if (leftMs <= 0) throw unknown ?? (remote === undefined ? notLeader() : deadlineError(node));
+    if (node.stall === "network_stalled") throw unknown ?? stallError(node.stall);
     // If elected during a long write (A4), this node is not ready until it ends, but can propose.
     const leader = node.isLeader && node.wasStalled
       ? node.id
@@ -135,7 +137,7 @@ export async function callLeader<Result>(
  * long it may still take.
  */
 export function callWatched<Result>(
-  node: Pick<Node, "clock" | "leaderWaiters">,
+  node: Pick<CallingNode, "clock" | "leaderWaiters" | "stall">,
   watch: {
     readonly deadlineMs: number;
     readonly signal: AbortSignal | undefined;
@@ -150,7 +152,7 @@ export function callWatched<Result>(
     let lostMs: number | undefined;
     const endWatch = leaderWaiters.watch(({ isStopping }) => {
       const nowMs = clock.monotonicMs();
-      const graceMs = watch.lostInMs();
+      const graceMs = node.stall === "network_stalled" ? 0 : watch.lostInMs();
       lostMs = graceMs === undefined ? undefined : lostMs ?? nowMs;
       // After a stop, no tick polls again.
       const isLost = isStopping || nowMs >= (lostMs ?? Infinity) + (graceMs ?? 0);
@@ -171,7 +173,7 @@ export function callWatched<Result>(
 }
 
 /** The error for a request that has had no effect by its deadline. */
-export function deadlineError({ leaderId }: Pick<Node, "leaderId">): OperatingError {
+export function deadlineError({ leaderId }: Pick<NodeStatus, "leaderId">): OperatingError {
   return leaderId === NO_NODE ? notLeader() : new OperatingError("timeout", LATE);
 }
 

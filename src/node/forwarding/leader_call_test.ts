@@ -18,6 +18,7 @@ function callSilentLeader({ isRepeatable = false, isUnreachable = false } = {}) 
   const node = {
     ...{ id: nodeId(1), clock, leaderId: nodeId(2), isLeader: false, wasStalled: false },
     leaderWaiters,
+    stall: undefined,
   };
   const attempts: Attempt[] = [];
   let outcome: unknown = "waiting";

@@ -12,6 +12,9 @@ import type { StateDigest } from "../ports.ts";
 /** The pause after computing a digest, as a multiple of the time the computation took. */
 export const COMPARE_DURATION_FACTOR = 10;
 
+/** After a range, the pause is also this multiple of its CPU time: under 2% of a core. */
+export const RANGE_CPU_FACTOR = 60;
+
 /** Target time for detecting divergence. The pause after a slow digest is shortened to meet it. */
 const COMPARE_DETECTION_TARGET_MS = 60_000;
 
@@ -58,6 +61,8 @@ export class Comparison {
   readonly #newest = new Map<NodeId, StateDigest>();
   #running: Running | undefined;
   #nextMs = -Infinity;
+  /** When the pause after the last digest ends. */
+  #restedMs = -Infinity;
 
   constructor(times: ComparisonTimes) {
     this.#times = times;
@@ -84,11 +89,17 @@ export class Comparison {
   /**
    * Records that the leader's own digest finished or failed. A slow digest delays the next check.
    */
-  ownEnded(index: LogIndex, nowMs: number): void {
+  ownEnded(index: LogIndex, nowMs: number, cpuMs = 0): void {
     if (this.#running?.index !== index || this.#running.ownEndedMs !== undefined) return;
     const tookMs = nowMs - this.#running.startedMs;
     this.#running.ownEndedMs = nowMs;
-    this.#nextMs = Math.max(this.#nextMs, nowMs + pauseMs(tookMs));
+    this.#restedMs = nowMs + Math.max(pauseMs(tookMs), RANGE_CPU_FACTOR * cpuMs);
+    this.#nextMs = Math.max(this.#nextMs, this.#restedMs);
+  }
+
+  /** Makes the next check due after the pause, without waiting for the interval. */
+  skipInterval(): void {
+    this.#nextMs = this.#restedMs;
   }
 
   /** Records a member's report, unless the member has already sent a newer one. */

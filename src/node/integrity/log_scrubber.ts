@@ -13,8 +13,8 @@
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
+import { counter, gauge } from "../../telemetry/prometheus.ts";
 import type { NodeObserver } from "../node.ts";
-import { scrubMetricsText } from "../status/node_metrics.ts";
 
 /** Bytes read per step, which blocks the main thread for about a millisecond. */
 const SCRUB_SLICE_BYTES = 64 * 1024;
@@ -86,24 +86,16 @@ export class LogScrubber implements NodeObserver {
     this.#options = options;
   }
 
-  /** Number of full passes that found the log intact. */
-  get passCount(): number {
-    return this.#passCount;
-  }
-
-  /** The known corruption in the log, if any. */
-  get damage(): string | undefined {
-    return this.#damage;
-  }
-
-  /** For /status. */
+  /** For /status. `passes` counts those that found the log intact. */
   status(): { readonly damage: string; readonly passes: number } {
     return { damage: this.#damage ?? "", passes: this.#passCount };
   }
 
   /** For /metrics. */
   metricsText(): string {
-    return scrubMetricsText({ isDamaged: this.#damage !== undefined, passCount: this.#passCount });
+    const help = "Whether the Raft log is corrupt";
+    return gauge("dust_log_damaged", this.#damage === undefined ? 0 : 1, help) +
+      counter("dust_log_scrubs_total", this.#passCount, "Completed scrubs of the Raft log");
   }
 
   /** Schedules the first pass after one interval. */

@@ -67,10 +67,10 @@ Deno.test("LogScrubber reads the applied entries slice by slice, then pauses and
   const parts = new Scrubbed();
   parts.applied = 8;
   await parts.pass();
-  deepStrictEqual([parts.reads, parts.scrubber.passCount], [[1, 4, 7], 1]);
+  deepStrictEqual([parts.reads, parts.scrubber.status().passes], [[1, 4, 7], 1]);
   parts.applied = 10;
   await parts.pass();
-  deepStrictEqual([parts.reads.slice(3), parts.scrubber.passCount], [[1, 4, 7, 10], 2]);
+  deepStrictEqual([parts.reads.slice(3), parts.scrubber.status().passes], [[1, 4, 7, 10], 2]);
   await parts.scrubber.stop();
   await parts.pass();
   deepStrictEqual([parts.reads.length, parts.events, parts.fatal], [7, [], []]);
@@ -80,9 +80,9 @@ Deno.test("LogScrubber ends a pass at the log's end as of the start of the pass,
   const parts = new Scrubbed();
   parts.growth = 1;
   await parts.pass();
-  deepStrictEqual([parts.reads, parts.scrubber.passCount], [[1, 4, 7, 10], 1]);
+  deepStrictEqual([parts.reads, parts.scrubber.status().passes], [[1, 4, 7, 10], 1]);
   await parts.pass();
-  deepStrictEqual([parts.reads.slice(4), parts.scrubber.passCount], [[1, 4, 7, 10, 13], 2]);
+  deepStrictEqual([parts.reads.slice(4), parts.scrubber.status().passes], [[1, 4, 7, 10, 13], 2]);
   await parts.scrubber.stop();
 });
 
@@ -92,15 +92,15 @@ Deno.test("LogScrubber reports corruption once, retries the repair until it is g
   parts.damaged = 5;
   parts.mayHeal = false;
   await parts.pass();
-  strictEqual(parts.scrubber.damage, "entry 5");
+  strictEqual(parts.scrubber.status().damage, "entry 5");
   await parts.pass();
   deepStrictEqual(parts.events, ["entry 5", ...healing, ...healing]);
   parts.mayHeal = true;
   await parts.pass();
-  strictEqual(parts.scrubber.damage, "entry 5");
+  strictEqual(parts.scrubber.status().damage, "entry 5");
   await parts.pass();
   deepStrictEqual(parts.events, ["entry 5", ...healing, ...healing, ...healing, "healed"]);
-  strictEqual(parts.scrubber.damage, undefined);
+  strictEqual(parts.scrubber.status().damage, "");
   await parts.scrubber.stop();
 });
 
@@ -114,7 +114,10 @@ Deno.test("LogScrubber immediately repairs corruption hit by a slow follower, on
     parts.clock.advance(SCRUB_SLICE_MS);
     await settle();
   }
-  deepStrictEqual([parts.scrubber.damage, parts.events], ["entry 5", ["entry 5", ...healing]]);
+  deepStrictEqual([parts.scrubber.status().damage, parts.events], ["entry 5", [
+    "entry 5",
+    ...healing,
+  ]]);
   // From here on it is handled like corruption that the scrubber found itself.
   parts.mayHeal = true;
   await parts.pass();
@@ -133,7 +136,7 @@ Deno.test("LogScrubber repairs corruption reported during a read once the read f
   parts.clock.advance(SCRUB_REST_MS);
   // The first slice is being read.
   parts.scrubber.onLogDamaged("entry 5");
-  strictEqual(parts.scrubber.damage, undefined);
+  strictEqual(parts.scrubber.status().damage, "");
   await settle();
   parts.clock.advance(0);
   await settle();

@@ -49,8 +49,9 @@ const LEADER_DISCARD_DELAY_MS = 5_000;
  */
 const QUARANTINE_LEADERLESS_MS = 2_400;
 
-export interface QuarantineOptions {
-  readonly node: Node;
+export interface QuarantineOptions
+  extends
+    Pick<Node, "status" | "members" | "leadership" | "apply" | "runExclusive" | "onHealthChanged"> {
   readonly health: ReplicaHealth;
   readonly store: HealthStore;
   readonly log: LogPort;
@@ -105,15 +106,14 @@ export class Quarantine implements NodeObserver {
    */
   constructor(options: QuarantineOptions) {
     this.#options = options;
-    const { health, node } = options;
+    const { health, status, members, apply } = options;
     this.#census = new QuarantineCensus({
-      self: node.id,
-      configuration: () => node.loop.configuration,
+      self: status.id,
+      configuration: () => members.configuration,
       ask: options.isMemberQuarantined,
     });
     if (!health.isQuarantined) return;
-    node.loop.applyQueue.hold();
-    node.loop.setAvoidsLeadership({ avoidsLeadership: true });
+    apply.hold();
     this.#leaderSeenMs = options.clock.monotonicMs();
     this.#step = "waiting_for_leader";
   }
@@ -145,9 +145,9 @@ export class Quarantine implements NodeObserver {
    * exiting would abort that transfer after every restart.
    */
   async mayDiscardState(): Promise<boolean> {
-    const { node, health, clock } = this.#options;
+    const { status, health, clock } = this.#options;
     if (health.isQuarantined) return false;
-    if (node.isLeader) await clock.sleep(LEADER_DISCARD_DELAY_MS);
+    if (status.isLeader) await clock.sleep(LEADER_DISCARD_DELAY_MS);
     await this.#census.poll();
     return this.#census.hasFreeReseedSource && !health.isQuarantined;
   }
@@ -157,15 +157,14 @@ export class Quarantine implements NodeObserver {
     found: { readonly index: LogIndex; readonly verdictIndex: LogIndex },
     kind: "entered" | "missed_load" = "entered",
   ): void {
-    const { health, node, onChanged, clock } = this.#options;
+    const { health, onHealthChanged, onChanged, clock } = this.#options;
     assert(!health.isQuarantined, "Quarantine.begin: already in quarantine");
     this.#leaderSeenMs = clock.monotonicMs();
     this.#step = "waiting_for_leader";
     this.#lastError = undefined;
     const quarantine = kind === "missed_load" ? { ...found, hasMissedLoad: true } as const : found;
     this.#setRecord({ ...health.record, quarantine });
-    node.loop.setAvoidsLeadership({ avoidsLeadership: true });
-    node.healthChanged();
+    onHealthChanged();
     onChanged({ kind, index: found.index });
   }
 
@@ -174,9 +173,9 @@ export class Quarantine implements NodeObserver {
    * replica left, this database is the best available.
    */
   #leaveWithoutReseed(): void {
-    const { health, node } = this.#options;
+    const { health, status } = this.#options;
     this.#end({ ...health.record, quarantine: undefined });
-    this.#options.onChanged({ kind: "given_up", index: node.appliedIndex });
+    this.#options.onChanged({ kind: "given_up", index: status.appliedIndex });
   }
 
   /** The database was replaced by another node's copy, by any mechanism. That ends a quarantine. */
@@ -194,34 +193,33 @@ export class Quarantine implements NodeObserver {
   }
 
   #end(record: HealthRecord): void {
-    const { node } = this.#options;
+    const { apply, onHealthChanged } = this.#options;
     this.#setRecord(record);
     this.#step = "none";
     this.#lastError = undefined;
-    node.loop.setAvoidsLeadership({ avoidsLeadership: false });
-    node.loop.applyQueue.release();
-    node.healthChanged();
+    apply.release();
+    onHealthChanged();
   }
 
   onTick(nowMs: number): void {
-    const { health, node } = this.#options;
+    const { health, status, members } = this.#options;
     // Retry a save that failed on a full disk.
     if (!this.#isSaved && nowMs >= this.#nextMs) this.#save();
     if (!health.isQuarantined) return;
     // After a missed load only a copy helps, because apply cannot pass the load's entry.
     const needsCopy = health.quarantineCause === "missed_load";
-    if (!needsCopy && !health.mayStayQuarantined(node.id, node.loop.configuration)) {
+    if (!needsCopy && !health.mayStayQuarantined(status.id, members.configuration)) {
       return this.#leaveWithoutReseed();
     }
     if (nowMs >= this.#nextCensusMs) this.#pollVoters(nowMs);
     this.#pauseOrResumeApply(nowMs);
     if (nowMs < this.#nextMs || this.#isWorking) return;
     this.#nextMs = nowMs + QUARANTINE_STEP_MS;
-    if (node.isLeader) this.#transferLeadership();
-    else if (node.leaderId === NO_NODE) this.#step = "waiting_for_leader";
+    if (status.isLeader) this.#transferLeadership();
+    else if (status.leaderId === NO_NODE) this.#step = "waiting_for_leader";
     else {
       this.#isWorking = true;
-      const reseeded = this.#reseed(node.leaderId).finally(() => {
+      const reseeded = this.#reseed(status.leaderId).finally(() => {
         this.#isWorking = false;
       });
       runInBackground(reseeded, this.#options.onFatal);
@@ -229,14 +227,14 @@ export class Quarantine implements NodeObserver {
   }
 
   #pollVoters(nowMs: number): void {
-    const { health, node, onChanged, onFatal } = this.#options;
+    const { health, status, onChanged, onFatal } = this.#options;
     this.#nextCensusMs = nowMs + CENSUS_INTERVAL_MS;
     const polled = this.#census.poll().then(() => {
       const { hasNoHealthyReplica } = this.#census;
       const hadNoHealthyReplica = health.hasNoHealthyReplica;
       health.setNoHealthyReplica({ hasNoHealthyReplica });
       if (health.hasNoHealthyReplica && !hadNoHealthyReplica) {
-        onChanged({ kind: "stranded", index: node.appliedIndex });
+        onChanged({ kind: "stranded", index: status.appliedIndex });
       }
     });
     runInBackground(polled, onFatal);
@@ -248,27 +246,23 @@ export class Quarantine implements NodeObserver {
    * dead one, so the decision uses the time of the last contact.
    */
   #pauseOrResumeApply(nowMs: number): void {
-    const { node } = this.#options;
-    const { applyQueue, leaderContactMs } = node.loop;
-    if (node.isLeader) return applyQueue.release();
-    this.#leaderSeenMs = Math.max(this.#leaderSeenMs, leaderContactMs ?? -Infinity);
+    const { status, leadership, apply } = this.#options;
+    if (status.isLeader) return apply.release();
+    this.#leaderSeenMs = Math.max(this.#leaderSeenMs, leadership.leaderContactMs ?? -Infinity);
     const isLeaderless = nowMs - this.#leaderSeenMs > QUARANTINE_LEADERLESS_MS;
-    if (isLeaderless && !this.#isWorking) applyQueue.release();
-    else if (!isLeaderless && node.leaderId !== NO_NODE) applyQueue.hold();
+    if (isLeaderless && !this.#isWorking) apply.release();
+    else if (!isLeaderless && status.leaderId !== NO_NODE) apply.hold();
   }
 
   /** Transfers leadership to the healthy, recently active voter with the highest match index. */
   #transferLeadership(): void {
-    const { node, health } = this.#options;
-    const { loop } = node;
+    const { leadership, health } = this.#options;
     this.#step = "handing_over";
-    if (loop.raft.state.transferee !== NO_NODE) return;
-    const candidates = loop.raft.status().members.filter(({ id, isActive, isLearner }) =>
-      id !== node.id && isActive && !isLearner && !health.diverged.has(id) &&
-      !this.#census.isOutOfService(id)
+    if (leadership.isTransferring) return;
+    const best = leadership.successors().find((id) =>
+      !health.diverged.has(id) && !this.#census.isOutOfService(id)
     );
-    const [best] = candidates.sort((left, right) => right.match - left.match);
-    if (best !== undefined) loop.transferLeadership(best.id);
+    if (best !== undefined) leadership.transferLeadership(best);
   }
 
   async #reseed(leader: NodeId): Promise<void> {
@@ -296,8 +290,8 @@ export class Quarantine implements NodeObserver {
 
   /** Whether `index` is committed and in the local log, so that replay can continue from it. */
   #canReplayFrom(index: LogIndex): boolean {
-    const { log, node } = this.#options;
-    return index <= log.lastIndex && index >= log.firstIndex && index <= node.loop.hardState.commit;
+    const { log, status } = this.#options;
+    return index <= log.lastIndex && index >= log.firstIndex && index <= status.commitIndex;
   }
 
   async #switchTo(index: LogIndex): Promise<void> {
@@ -310,27 +304,25 @@ export class Quarantine implements NodeObserver {
       const state = `the copy at index ${index} has a different history than this node's log`;
       throw new OperatingError("conflict", `Cannot re-seed the database: ${state}`);
     }
-    const { appendQueue } = this.#options.node.loop;
     // A quarantined node does not compact its log, so on a full disk only this switch can free
     // space.
-    await appendQueue.runExclusive(() => this.#switch(snapshotPoint), { mayFreeSpace: true });
+    await this.#options.runExclusive(() => this.#switch(snapshotPoint));
   }
 
   async #switch(snapshotPoint: SnapshotPoint): Promise<void> {
-    const { log, node, stateMachine } = this.#options;
-    const { applyQueue } = node.loop;
-    await applyQueue.drain();
+    const { log, apply, stateMachine } = this.#options;
+    await apply.drain();
     // During staging the Raft core may have installed a newer snapshot, or apply may have advanced
     // while there was no leader.
     if (
       snapshotPoint.index <= stateMachine.applied.index ||
       snapshotPoint.index <= log.snapshotPoint.index
     ) {
-      return applyQueue.resumeAt(applyQueue.appliedIndex);
+      return apply.resumeAt(apply.appliedIndex);
     }
     await switchDatabase(this.#options, snapshotPoint);
     this.onStateReplaced(snapshotPoint.index);
-    applyQueue.skipTo(snapshotPoint.index);
+    apply.skipTo(snapshotPoint.index);
   }
 
   #setRecord(record: HealthRecord): void {

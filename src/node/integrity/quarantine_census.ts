@@ -4,7 +4,7 @@
  * several disks are corrupt, nodes must ask each other which replicas are still healthy.
  * quarantine.ts acts on the result.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { unlessFailed } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { ConfState } from "../../raft/types.ts";
 
@@ -35,7 +35,9 @@ export class QuarantineCensus {
     const { self, configuration } = this.#options;
     const { voters, votersOutgoing } = configuration();
     const others = [...new Set([...voters, ...votersOutgoing])].filter((id) => id !== self);
-    const asked = others.map(async (id) => [id, await this.#ask(id)] as const);
+    const asked = others.map(async (id) =>
+      [id, await unlessFailed(this.#options.ask(id))] as const
+    );
     const responses = new Map(await Promise.all(asked));
     this.#quarantined = new Set(others.filter((id) => responses.get(id) === true));
     this.#healthy = new Set(others.filter((id) => responses.get(id) === false));
@@ -67,15 +69,5 @@ export class QuarantineCensus {
   /** Whether a healthy voter can re-seed this node, and no other voter needs re-seeding. */
   get hasFreeReseedSource(): boolean {
     return this.#quarantined.size === 0 && this.#healthy.size > 0;
-  }
-
-  /** Returns undefined if the member does not respond. */
-  async #ask(member: NodeId): Promise<boolean | undefined> {
-    try {
-      return await this.#options.ask(member);
-    } catch (error) {
-      if (!(error instanceof OperatingError)) throw error;
-      return undefined;
-    }
   }
 }

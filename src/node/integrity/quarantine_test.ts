@@ -12,8 +12,8 @@ import { productionConfig } from "../../raft/config.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import type { Message } from "../../raft/message.ts";
 import { APPLY_DELAY_MS } from "../apply/apply_delay.ts";
-import type { Node } from "../node.ts";
 import type { LogEntry, PeersPort, SnapshotPoint, StateDigest } from "../ports.ts";
+import type { ExposedNode } from "../testing/exposed_node.ts";
 import { CENSUS_INTERVAL_MS, Quarantine } from "./quarantine.ts";
 import { readReplicaCommand } from "./replica_entries.ts";
 import { CLEAN_RECORD, type HealthRecord, ReplicaHealth } from "./replica_health.ts";
@@ -23,6 +23,7 @@ import {
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
+  QUIET_PEERS,
   settle,
 } from "../testing/fakes.ts";
 
@@ -38,7 +39,7 @@ interface Setup {
 
 /** Node 3 of three. The test plays node 1, the leader of term 2. */
 class Follower {
-  readonly node: Node;
+  readonly node: ExposedNode;
   readonly log: MemoryLog;
   readonly stateMachine: MemoryStateMachine;
   readonly health: ReplicaHealth;
@@ -69,8 +70,8 @@ class Follower {
     this.health = health;
     const { clock } = this;
     const peers: Partial<PeersPort> = {
+      ...QUIET_PEERS,
       send: (message) => this.#send(message),
-      snapshotToSend: () => undefined,
     };
     const onFatal = (error: unknown): never => {
       throw error;
@@ -86,8 +87,7 @@ class Follower {
       onFatal,
     });
     this.quarantine = new Quarantine({
-      node: this.node,
-      health,
+      ...this.node,
       store: { record, save: (saved) => this.#save(saved) },
       log,
       stateMachine,
@@ -102,7 +102,7 @@ class Follower {
       onFatal,
     });
     this.watch = new ReplicaWatch({
-      node: this.node,
+      ...this.node,
       stateMachine: {
         comparison: (index) => Promise.resolve(this.hasDigests ? digestAt(index) : undefined),
       },
@@ -117,8 +117,8 @@ class Follower {
       onUndecided: () => this.said.push("undecided"),
       onFatal,
     });
-    this.node.observe(this.watch);
-    this.node.observe(this.quarantine);
+    this.node.observers.push(this.watch);
+    this.node.observers.push(this.quarantine);
     this.node.start();
   }
 
@@ -252,12 +252,19 @@ Deno.test("A node that differs from the majority is quarantined durably and keep
   await follower.give(COMPARE, checkResult(2, "aab"));
   deepStrictEqual(follower.said, ["alarm diverged", "entered 2"]);
   deepStrictEqual(follower.saved, [{ cleanIndex: 0, quarantine: { index: 2, verdictIndex: 3 } }]);
-  ok(!follower.node.isReady);
+  ok(!follower.node.status.isReady);
   await follower.pass(100);
   await follower.give(undefined, undefined);
-  deepStrictEqual([follower.acknowledged, follower.node.appliedIndex], [5, 3], "apply rests");
-  ok(!await follower.node.snapshot(undefined), "it keeps its log and takes no snapshot");
-  await rejects(follower.node.write(COMPARE, 0), { code: "not_leader" });
+  deepStrictEqual(
+    [follower.acknowledged, follower.node.status.appliedIndex],
+    [5, 3],
+    "apply rests",
+  );
+  ok(
+    !await follower.node.compaction.snapshotOnRequest(undefined),
+    "it keeps its log and takes no snapshot",
+  );
+  await rejects(follower.node.writes.write(COMPARE, 0), { code: "not_leader" });
 });
 
 Deno.test("A check result quarantines no node with the correct digest, and none when undecided (V1)", async () => {
@@ -272,7 +279,7 @@ Deno.test("A check result quarantines no node with the correct digest, and none 
   ]);
   deepStrictEqual([follower.health.isQuarantined, follower.health.maySendSnapshot], [false, false]);
   deepStrictEqual(follower.reported, [2]);
-  ok(follower.node.isReady);
+  ok(follower.node.status.isReady);
 });
 
 Deno.test("A node whose digests fail for minutes warns, and warns again after the same time (V1)", async () => {
@@ -306,7 +313,7 @@ Deno.test("A new leader starts its own check, since it may have no digest for an
     follower.stateMachine.hold();
     await follower.give(COMPARE);
     await follower.passAndAgree(5_000);
-    ok(follower.node.isLeader);
+    ok(follower.node.status.isLeader);
     follower.stateMachine.release();
     await follower.passAndAgree(200);
     const { entries } = follower.log;
@@ -318,8 +325,8 @@ Deno.test("A node that starts in quarantine applies nothing, and reports nothing
   const record = { cleanIndex: 0, quarantine: { index: 2, verdictIndex: 3 } };
   const follower = new Follower({ record });
   await follower.give(COMPARE, undefined);
-  deepStrictEqual([follower.acknowledged, follower.node.appliedIndex], [3, 1]);
-  ok(!follower.node.isReady);
+  deepStrictEqual([follower.acknowledged, follower.node.status.appliedIndex], [3, 1]);
+  ok(!follower.node.status.isReady);
   await follower.pass(1_000);
   deepStrictEqual(follower.reported, []);
   strictEqual(follower.asked[0], 4, "the copy must be newer than the check result");
@@ -338,10 +345,10 @@ Deno.test("A node in quarantine re-seeds from the leader's database and replays 
   deepStrictEqual(follower.log.calls, ["marker 5", "release but 2"]);
   deepStrictEqual(follower.said.slice(2), ["switched 5", "left 5"]);
   deepStrictEqual(follower.saved.at(-1), { cleanIndex: 5, quarantine: undefined });
-  strictEqual(follower.node.appliedIndex, 6);
+  strictEqual(follower.node.status.appliedIndex, 6);
   const applied = follower.stateMachine.entries.map(({ index }) => index);
   deepStrictEqual(applied, [2, 3, 6], "entries in the copy are not applied again");
-  ok(follower.node.isReady);
+  ok(follower.node.status.isReady);
   await follower.give(checkResult(2, "aab"), checkResult(5, "aab"));
   ok(!follower.health.isQuarantined, "the result was about the replaced database");
 });
@@ -350,17 +357,17 @@ Deno.test("A re-seeded node is ready once it has applied what was committed in t
   const follower = new Follower();
   await follower.give(undefined);
   await follower.pass(100);
-  ok(follower.node.isReady);
+  ok(follower.node.status.isReady);
   await follower.give(COMPARE, checkResult(3, "aab"));
   await follower.pass(100);
   await follower.give(undefined, undefined);
   follower.stateMachine.hold();
   follower.received = markerAt(5);
   await follower.pass(600);
-  deepStrictEqual([follower.said.at(-1), follower.node.isReady], ["left 5", false]);
+  deepStrictEqual([follower.said.at(-1), follower.node.status.isReady], ["left 5", false]);
   follower.stateMachine.release();
   await follower.pass(100);
-  deepStrictEqual([follower.node.appliedIndex, follower.node.isReady], [6, true]);
+  deepStrictEqual([follower.node.status.appliedIndex, follower.node.status.isReady], [6, true]);
 });
 
 Deno.test("A node in quarantine installs a copy ahead of entries that are waiting for disk space (V2, A3)", async () => {
@@ -375,7 +382,7 @@ Deno.test("A node in quarantine installs a copy ahead of entries that are waitin
   deepStrictEqual(follower.said.slice(2), ["switched 5", "left 5"]);
   follower.log.isFull = false;
   await follower.pass(600);
-  strictEqual(follower.node.appliedIndex, 6);
+  strictEqual(follower.node.status.appliedIndex, 6);
 });
 
 Deno.test("A node in quarantine rejects a copy that has a different history or is not ahead (V2)", async () => {
@@ -408,7 +415,7 @@ Deno.test("A node in quarantine does not campaign for three election timeouts, t
   await follower.pass(3_000);
   ok(asksForVotes());
   await follower.pass(3_000);
-  strictEqual(follower.node.appliedIndex, 4);
+  strictEqual(follower.node.status.appliedIndex, 4);
   ok(follower.health.isQuarantined);
 });
 
@@ -417,10 +424,10 @@ Deno.test("A node in quarantine that cannot campaign applies committed entries w
   const follower = new Follower({ record, voters: [1, 2] });
   await follower.give(undefined, undefined);
   await follower.pass(1_000);
-  const rested = follower.node.appliedIndex;
+  const rested = follower.node.status.appliedIndex;
   await follower.pass(3_000);
-  deepStrictEqual([rested, follower.node.appliedIndex], [1, 3]);
-  strictEqual(follower.node.leaderId, LEADER, "it has no evidence that the leader is dead");
+  deepStrictEqual([rested, follower.node.status.appliedIndex], [1, 3]);
+  strictEqual(follower.node.status.leaderId, LEADER, "it has no evidence that the leader is dead");
   ok(follower.health.isQuarantined);
 });
 
@@ -430,7 +437,7 @@ Deno.test("A node leaves quarantine when all other members were removed and none
   await follower.pass(200);
   deepStrictEqual(follower.said.slice(0, 1).map((each) => each.split(" ")[0]), ["given_up"]);
   deepStrictEqual(follower.saved.at(-1), { cleanIndex: 4, quarantine: undefined });
-  ok(follower.node.isReady);
+  ok(follower.node.status.isReady);
 });
 
 Deno.test("A node in quarantine reports that no healthy replica is left, until one returns (V2)", async () => {
@@ -440,11 +447,14 @@ Deno.test("A node in quarantine reports that no healthy replica is left, until o
   follower.out.add(nodeId(1));
   follower.silent.add(nodeId(2));
   await follower.pass(CENSUS_INTERVAL_MS);
-  deepStrictEqual([follower.said, follower.node.hasNoHealthyReplica], [["stranded 1"], true]);
+  deepStrictEqual([follower.said, follower.node.health.hasNoHealthyReplica], [
+    ["stranded 1"],
+    true,
+  ]);
   ok(!await follower.quarantine.mayBegin());
   follower.silent.clear();
   await follower.pass(CENSUS_INTERVAL_MS);
-  deepStrictEqual([follower.said.length, follower.node.hasNoHealthyReplica], [1, false]);
+  deepStrictEqual([follower.said.length, follower.node.health.hasNoHealthyReplica], [1, false]);
   ok(await follower.quarantine.mayBegin());
 });
 

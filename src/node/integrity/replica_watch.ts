@@ -4,21 +4,23 @@
  * of its database to the leader. The leader compares the digests, raises an alarm immediately if
  * they differ, and commits them to the log as the check result. Each node evaluates that result
  * itself. quarantine.ts handles a node whose own database is wrong, and mixed_builds.ts what is
- * different during a rolling upgrade.
+ * different during a rolling upgrade. check_planner.ts divides a large database into ranges.
  */
 import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { failureOf, unlessFailed } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
 import type { CheckResultCommand, MemberDigest } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
+import { FEATURE_LEVEL_LARGE } from "../../command/feature_level.ts";
 import type { Clock } from "../../os/clock.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../raft/types.ts";
+import { CheckPlanner } from "./check_planner.ts";
 import { Comparison, type ComparisonReports, type ComparisonTimes } from "./comparison.ts";
 import { type ConsistencyResult, endsUpgrade, evaluateDigests } from "./consistency_result.ts";
 import type { MixedBuilds } from "./mixed_builds.ts";
 import type { Node, NodeObserver } from "../node.ts";
-import type { StateDigest, StateMachinePort } from "../ports.ts";
+import type { StateDigest, StateMachinePort, WrittenTables } from "../ports.ts";
 import type { ReplicaCommand } from "./replica_entries.ts";
 import type { ReplicaHealth } from "./replica_health.ts";
 
@@ -59,9 +61,8 @@ export type ReplicaAlarm =
   }
   | { readonly kind: "undecided"; readonly index: LogIndex };
 
-export interface ReplicaWatchOptions {
-  readonly node: Node;
-  readonly stateMachine: Pick<StateMachinePort, "comparison">;
+export interface ReplicaWatchOptions extends Pick<Node, "status" | "writes" | "members"> {
+  readonly stateMachine: Pick<StateMachinePort, "comparison" | "takeWritten">;
   readonly health: ReplicaHealth;
   readonly clock: Clock;
   readonly times: ComparisonTimes;
@@ -102,12 +103,14 @@ export interface LastComparison {
 export class ReplicaWatch implements NodeObserver {
   readonly #options: ReplicaWatchOptions;
   readonly #comparison: Comparison;
+  readonly #planner: CheckPlanner;
   /**
    * Entries up to this index were committed before this process started, and were already handled.
    */
   readonly #replayedIndex: LogIndex;
   #leaderSeen: NodeId = NO_NODE;
   #ownIndex = 0;
+  #plannedIndex = 0;
   #nextBuildsPollMs = -Infinity;
   /** When the latest check result was applied locally. */
   #lastResultMs = -Infinity;
@@ -120,12 +123,21 @@ export class ReplicaWatch implements NodeObserver {
   constructor(options: ReplicaWatchOptions) {
     this.#options = options;
     this.#comparison = new Comparison(options.times);
-    this.#replayedIndex = options.node.loop.hardState.commit;
+    const takeWritten = (): WrittenTables => options.stateMachine.takeWritten?.() ?? [];
+    this.#planner = new CheckPlanner(options.times.intervalMs, takeWritten);
+    this.#replayedIndex = options.status.commitIndex;
   }
 
   /** The latest check in which this node took part. */
   get last(): LastComparison | undefined {
     return this.#last;
+  }
+
+  /** How long ago all of this node's rows were last found equal; undefined if that is not known. */
+  get verifiedAgeMs(): number | undefined {
+    const { status, writes, health } = this.#options;
+    const verifiedMs = health.isQuarantined ? undefined : this.#planner.verifiedMs(status.id);
+    return verifiedMs && Math.max(0, writes.timeMs - verifiedMs);
   }
 
   /** Number of alarms since startup. */
@@ -140,33 +152,33 @@ export class ReplicaWatch implements NodeObserver {
 
   /** Receives a member's digest on the leader. */
   onReport(from: NodeId, digest: StateDigest): void {
-    if (allMembers(this.#options.node.loop.configuration).includes(from)) {
+    if (allMembers(this.#options.members.configuration).includes(from)) {
       this.#comparison.recordReport(from, digest);
     }
   }
 
   onRoleChanged(): void {
-    const { leaderId } = this.#options.node;
+    const { leaderId } = this.#options.status;
     if (leaderId === this.#leaderSeen) return;
     this.#leaderSeen = leaderId;
     this.#comparison.abandon();
   }
 
   onTick(nowMs: number): void {
-    const { node, health, times, isAlive, builds } = this.#options;
+    const { status, members, health, times, isAlive, builds } = this.#options;
     if (nowMs >= this.#nextBuildsPollMs) this.#pollBuilds(nowMs);
     const isBlockOver = nowMs - this.#lastResultMs > SNAPSHOT_BLOCK_INTERVALS * times.intervalMs;
     // A leader of Dust 0.1.0 commits undecided results even during an upgrade.
     if (isBlockOver || builds?.breaksTies === true) health.unblockSnapshots();
-    if (!node.isLeader || !node.isReady) return;
-    const { configuration } = node.loop;
-    const members = allMembers(configuration);
-    const awaited = members.filter((id) => id === node.id || isAlive(id));
+    if (!status.isLeader || !status.isReady) return;
+    const { configuration } = members;
+    const ids = allMembers(configuration);
+    const awaited = ids.filter((id) => id === status.id || isAlive(id));
     const expected = awaited.filter((id) => !health.diverged.has(id));
     const evaluate = (reports: ComparisonReports["reports"]): ConsistencyResult =>
       evaluateDigests(contentsOf(reports), configuration);
     const ended = this.#comparison.maybeEnd(nowMs, {
-      members,
+      members: ids,
       awaited,
       expected,
       isUrgent: (reports) => {
@@ -179,13 +191,23 @@ export class ReplicaWatch implements NodeObserver {
     if (this.#comparison.isDue(nowMs) && this.#canCompare()) {
       const factor = builds?.isUpgrading === true ? UPGRADE_FREQUENCY_FACTOR : 1;
       this.#comparison.proposed(nowMs, times.intervalMs / factor);
-      this.#propose(encodeCommand({ kind: "compare" }));
+      const plan = status.featureLevel >= FEATURE_LEVEL_LARGE
+        ? this.#planner.next(nowMs, { isWhole: this.#needsWhole })
+        : undefined;
+      this.#propose(encodeCommand({ kind: "compare", plan }));
     }
   }
 
   onReplicaCommand(index: LogIndex, command: ReplicaCommand): void {
-    if (command.kind === "check_result") this.#applyResult(index, command);
-    else if (index > this.#replayedIndex) this.#compare(index);
+    if (command.kind === "check_result") return this.#applyResult(index, command);
+    this.#planner.onApplied(command.plan, this.#options.writes.timeMs);
+    this.#plannedIndex = index;
+    if (index > this.#replayedIndex) this.#compare(index);
+  }
+
+  /** Agreement on a range cannot end an upgrade or a dispute. */
+  get #needsWhole(): boolean {
+    return this.#options.builds?.isUpgrading === true || this.#options.health.isUndecided;
   }
 
   /** A changed build starts a new check: the running one may predate the old build's last writes. */
@@ -195,8 +217,8 @@ export class ReplicaWatch implements NodeObserver {
   }
 
   #canCompare(): boolean {
-    const { node, stateMachine } = this.#options;
-    return allMembers(node.loop.configuration).length > 1 && stateMachine.comparison !== undefined;
+    const { members, stateMachine } = this.#options;
+    return allMembers(members.configuration).length > 1 && stateMachine.comparison !== undefined;
   }
 
   /**
@@ -205,9 +227,9 @@ export class ReplicaWatch implements NodeObserver {
    * collect reports for an earlier leader's entry, because members sent them to that leader.
    */
   #compare(index: LogIndex): void {
-    const { node, health, clock } = this.#options;
+    const { status, health, clock } = this.#options;
     if (health.isQuarantined || index <= health.record.cleanIndex) return;
-    if (node.isLeader && node.loop.isOfOwnTerm(index)) {
+    if (status.isLeader && status.isOfOwnTerm(index)) {
       this.#comparison.begin(index, clock.monotonicMs());
     }
     this.#ownIndex = index;
@@ -215,17 +237,17 @@ export class ReplicaWatch implements NodeObserver {
   }
 
   async #takeDigest(index: LogIndex): Promise<void> {
-    const { node, stateMachine, clock } = this.#options;
+    const { status, stateMachine, clock, report } = this.#options;
     const digest = await stateMachine.comparison?.(index);
-    this.#comparison.ownEnded(index, clock.monotonicMs());
+    this.#comparison.ownEnded(index, clock.monotonicMs(), digest?.cpuMs);
     if (digest === undefined) return this.#missed();
     this.#missedCount = 0;
     this.#missedMs = undefined;
     for (let attempt = 1; attempt <= REPORT_ATTEMPTS_MAX; attempt++) {
       // Stop if the database has been replaced or a newer check has started.
       if (index <= this.#options.health.record.cleanIndex || index !== this.#ownIndex) return;
-      if (node.isLeader) return this.onReport(node.id, digest);
-      if (node.leaderId !== NO_NODE && await this.#tryReport(digest)) {
+      if (status.isLeader) return this.onReport(status.id, digest);
+      if (status.leaderId !== NO_NODE && !await failureOf(report(status.leaderId, digest))) {
         this.#last = { index, reportCount: 0, wallMs: clock.wallMs() };
         return;
       }
@@ -248,27 +270,22 @@ export class ReplicaWatch implements NodeObserver {
     this.#options.onMissed(this.#missedCount);
   }
 
-  async #tryReport(digest: StateDigest): Promise<boolean> {
-    const { node, report } = this.#options;
-    try {
-      await report(node.leaderId, digest);
-      return true;
-    } catch (error) {
-      if (!(error instanceof OperatingError)) throw error;
-      return false;
-    }
-  }
-
   #evaluateReports({ index, reports }: ComparisonReports): void {
-    const { node, health, clock, builds } = this.#options;
+    const { status, members, health, clock, builds } = this.#options;
     this.#last = { index, reportCount: reports.size, wallMs: clock.wallMs() };
     const digests = contentsOf(reports);
-    const result = evaluateDigests(digests, node.loop.configuration);
+    const result = evaluateDigests(digests, members.configuration);
     const isDiffering = new Set(digests.map(({ digest }) => digest)).size > 1;
     const chains = listed(reports, ({ resultChain }) => resultChain);
     if (isDiffering) this.#alarm({ kind: "differs", index, digests });
     else if (new Set(chains.map(({ digest }) => digest)).size > 1) {
       this.#alarm({ kind: "results", index, chains });
+    }
+    const own = index === this.#plannedIndex ? reports.get(status.id) : undefined;
+    if (this.#planner.isRanged && this.#needsWhole) return this.#comparison.skipInterval();
+    if (own !== undefined && result.kind === "decided" && !isDiffering) {
+      const outcome = { next: own.next, all: allMembers(members.configuration) };
+      if (this.#planner.onAgreed(result.healthy, outcome)) this.#comparison.skipInterval();
     }
     const ordinary = health.isWorthCommitting(result) ? digests : undefined;
     const conclusion = builds?.isUpgrading === true
@@ -284,16 +301,13 @@ export class ReplicaWatch implements NodeObserver {
    * finds the same thing.
    */
   #propose(payload: Uint8Array): void {
-    const { node, onFatal } = this.#options;
-    const written = node.write(payload, 0).then(() => undefined, (error: unknown) => {
-      if (!(error instanceof OperatingError)) throw error;
-    });
-    runInBackground(written, onFatal);
+    const { writes, onFatal } = this.#options;
+    runInBackground(unlessFailed(writes.write(payload, 0)), onFatal);
   }
 
   #applyResult(verdictIndex: LogIndex, command: CheckResultCommand): void {
-    const { node, health, clock, builds } = this.#options;
-    const { configuration } = node.loop;
+    const { status, members, health, clock, builds } = this.#options;
+    const { configuration } = members;
     const result = evaluateDigests(command.digests, configuration);
     health.recordResult(result, configuration);
     this.#lastResultMs = clock.monotonicMs();
@@ -303,16 +317,18 @@ export class ReplicaWatch implements NodeObserver {
     if (result.kind === "tie_break") {
       this.#alarm({ kind: "tie_break", index, leader: result.leader, member: result.member });
       // Of two voters, one may be in quarantine: the other is known to be the one to copy.
-      const isAllowed = health.mayStayQuarantined(node.id, configuration);
-      if (result.member === node.id) this.#maybeQuarantine({ index, verdictIndex }, { isAllowed });
+      const isAllowed = health.mayStayQuarantined(status.id, configuration);
+      if (result.member === status.id) {
+        this.#maybeQuarantine({ index, verdictIndex }, { isAllowed });
+      }
     } else if (result.kind === "undecided") {
       this.#alarm({ kind: "undecided", index });
       if (!isReplayed) this.#options.onUndecided();
     } else if (result.kind === "decided" && result.diverged.length > 0) {
       this.#alarm({ kind: "diverged", index, members: result.diverged });
       builds?.onDiverged(result.diverged, clock.monotonicMs());
-      if (!result.diverged.includes(node.id)) return;
-      const isAllowed = health.mayQuarantine(node.id, configuration);
+      if (!result.diverged.includes(status.id)) return;
+      const isAllowed = health.mayQuarantine(status.id, configuration);
       this.#maybeQuarantine({ index, verdictIndex }, { isAllowed });
     }
   }

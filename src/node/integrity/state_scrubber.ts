@@ -10,9 +10,9 @@
  * a backup.
  */
 import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { unlessFailed } from "../../base/errors.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
-import { scanMetricsText } from "../status/node_metrics.ts";
+import { counter, gauge } from "../../telemetry/prometheus.ts";
 import type { StateScan } from "../ports.ts";
 
 /** Pause after a scan, in scrub intervals: a scan costs far more than a pass over the log. */
@@ -24,6 +24,8 @@ export const RESCAN_DELAY_MS = 5_000;
 export interface StateScrubberOptions {
   /** See `StateMachinePort.scan`. */
   readonly scan: () => Promise<StateScan | undefined>;
+  /** How long ago the whole file was last found intact, if this process has. */
+  readonly verifiedAgeMs: () => number | undefined;
   /** Makes a new durable copy. May do nothing for now. */
   readonly replaceCopy: () => Promise<void>;
   /** Exits the process, because the live file is corrupt and other nodes have its content. */
@@ -55,13 +57,25 @@ export class StateScrubber {
   }
 
   /** For /status. */
-  status(): { readonly damage: string; readonly passes: number } {
-    return { damage: this.#damage ?? "", passes: this.#passCount };
+  status(): {
+    readonly damage: string;
+    readonly passes: number;
+    readonly verified_age_seconds: number;
+  } {
+    const age = ageSeconds(this.#options.verifiedAgeMs());
+    return { damage: this.#damage ?? "", passes: this.#passCount, verified_age_seconds: age };
   }
 
   /** For /metrics. */
   metricsText(): string {
-    return scanMetricsText({ isDamaged: this.#damage !== undefined, passCount: this.#passCount });
+    const help = "Whether the database file is corrupt";
+    return gauge("dust_state_damaged", this.#damage === undefined ? 0 : 1, help) +
+      gauge(
+        "dust_state_verified_age_seconds",
+        this.status().verified_age_seconds,
+        "Time since the whole database file was last found intact; -1 if unknown",
+      ) +
+      counter("dust_state_scans_total", this.#passCount, "Completed scrubs of the database file");
   }
 
   /** Schedules the first scan after one interval. */
@@ -87,7 +101,7 @@ export class StateScrubber {
     if (this.#isStopped) return;
     if (scan?.damage !== undefined) return await this.#onDamage({ ...scan, damage: scan.damage });
     if (scan?.isComplete === true) this.#onIntact();
-    this.#schedule(this.#pauseMs);
+    this.#schedule(Math.max(this.#pauseMs, scan?.owedMs ?? 0));
   }
 
   #onIntact(): void {
@@ -105,12 +119,13 @@ export class StateScrubber {
     if (!scan.isCopy) {
       return await mayDiscardState() ? discardState(damage) : this.#schedule(this.#pauseMs);
     }
-    try {
-      await replaceCopy();
-    } catch (error) {
-      // No leader or no free space: retry after the next scan.
-      if (!(error instanceof OperatingError)) throw error;
-    }
+    // Without a leader or free space, it is retried after the next scan.
+    await unlessFailed(replaceCopy());
     this.#schedule(RESCAN_DELAY_MS);
   }
+}
+
+/** An age for /status and /metrics. */
+export function ageSeconds(ageMs: number | undefined): number {
+  return ageMs === undefined ? -1 : Math.round(ageMs / 1000);
 }

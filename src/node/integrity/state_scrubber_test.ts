@@ -22,6 +22,7 @@ class Scrubbed {
 
   constructor() {
     this.scrubber = new StateScrubber({
+      verifiedAgeMs: () => undefined,
       scan: () => {
         this.events.push("scan");
         return Promise.resolve(this.found);
@@ -61,7 +62,7 @@ Deno.test("StateScrubber scans soon after startup, pauses, and counts complete s
   deepStrictEqual(await parts.after(1), ["scan"]);
   parts.found = undefined;
   deepStrictEqual(await parts.after(SCAN_REST_MS), ["scan"]);
-  deepStrictEqual(parts.scrubber.status(), { damage: "", passes: 1 });
+  deepStrictEqual(parts.scrubber.status(), { damage: "", passes: 1, verified_age_seconds: -1 });
   parts.scrubber.stop();
   deepStrictEqual(await parts.after(SCAN_REST_MS), []);
 });
@@ -75,7 +76,7 @@ Deno.test("StateScrubber replaces a corrupt copy, retries on failure, and scans 
   parts.mayRenew = true;
   deepStrictEqual(await parts.after(RESCAN_DELAY_MS), ["scan", "renew"]);
   deepStrictEqual(await parts.after(RESCAN_DELAY_MS), ["scan", "healed"]);
-  deepStrictEqual(parts.scrubber.status(), { damage: "", passes: 1 });
+  deepStrictEqual(parts.scrubber.status(), { damage: "", passes: 1, verified_age_seconds: -1 });
   parts.scrubber.stop();
 });
 

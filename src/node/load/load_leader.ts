@@ -33,8 +33,7 @@ interface Source {
   readonly sizeBytes: number;
 }
 
-export interface LoadLeaderOptions {
-  readonly node: Node;
+export interface LoadLeaderOptions extends Pick<Node, "status" | "writes" | "members" | "gauges"> {
   readonly files: LoadPort;
   readonly entropy: Entropy;
   readonly call: CallMember;
@@ -56,16 +55,15 @@ export class LoadLeader implements NodeObserver {
   }
 
   onRoleChanged(): void {
-    if (this.#options.node.isLeader) return;
+    if (this.#options.status.isLeader) return;
     for (const abort of this.#running.values()) abort.abort(deposed());
   }
 
   /** @see LoadCall `status` @throws {OperatingError} `not_leader` */
   endIndexOf(name: string): number {
-    const { node } = this.#options;
-    const { raft } = node.loop;
-    if (!node.isLeader || parseStagedName(name)?.term !== raft.term) throw notLeader();
-    return this.#running.has(name) ? 0 : raft.state.log.lastIndex;
+    const { status, gauges } = this.#options;
+    if (!status.isLeader || parseStagedName(name)?.term !== status.term) throw notLeader();
+    return this.#running.has(name) ? 0 : gauges.lastIndex;
   }
 
   /**
@@ -73,9 +71,9 @@ export class LoadLeader implements NodeObserver {
    * @throws {OperatingError} only `outcome_unknown` if the load may have taken effect.
    */
   async run(load: RunLoad, client: AbortSignal): Promise<DatabaseResponse> {
-    const { node } = this.#options;
-    node.assertWritable();
-    const name = stagedName(node.loop.raft.term, load.uploadId);
+    const { status, writes } = this.#options;
+    writes.assertWritable();
+    const name = stagedName(status.term, load.uploadId);
     const abort = new AbortController();
     const onGone = (): void =>
       abort.abort(new OperatingError("canceled", "The client has disconnected"));
@@ -86,7 +84,7 @@ export class LoadLeader implements NodeObserver {
     try {
       if (load.content === "sql") return await this.#loadSql(load, file, abort);
       await this.#replicate(file, abort.signal);
-      return await node.write(entryOf(load, { name }), load.format);
+      return await writes.write(entryOf(load, { name }), load.format);
     } finally {
       client.removeEventListener("abort", onGone);
       this.#running.delete(name);
@@ -94,15 +92,15 @@ export class LoadLeader implements NodeObserver {
   }
 
   async #loadSql(load: RunLoad, sql: Source, abort: AbortController): Promise<DatabaseResponse> {
-    const { node, files, fetch, entropy } = this.#options;
+    const { status, writes, files, fetch, entropy } = this.#options;
     const { signal } = abort;
-    const upload = load.source === node.id
+    const upload = load.source === status.id
       ? { id: load.uploadId, sizeBytes: load.sizeBytes }
       : await fetch(sql, signal);
     // The result has an id of its own, so that the source keeps its SQL for another attempt.
     const resultId = entropy.bytes(16).toHex();
-    const name = stagedName(node.loop.raft.term, resultId);
-    const ticket = node.writeLock.acquire(() => abort.abort(deposed()));
+    const name = stagedName(status.term, resultId);
+    const ticket = writes.lock.acquire(() => abort.abort(deposed()));
     signal.addEventListener("abort", ticket.release);
     this.#running.set(name, abort);
     try {
@@ -110,9 +108,9 @@ export class LoadLeader implements NodeObserver {
       await ticket.granted;
       const outcome = await this.#runScript(load, { upload, resultId, abort });
       if (outcome.kind === "failed") return { results: outcome.results, raftIndex: 0 };
-      await this.#replicate({ name, source: node.id, sizeBytes: outcome.sizeBytes }, signal);
+      await this.#replicate({ name, source: status.id, sizeBytes: outcome.sizeBytes }, signal);
       const entry = entryOf(load, { name, lastWriteIndexMax: outcome.lastWriteIndex });
-      const { raftIndex } = await node.commit(entry, { format: load.format, ticket });
+      const { raftIndex } = await writes.commit(entry, { format: load.format, ticket });
       return { results: outcome.results, raftIndex };
     } catch (error) {
       throw isCode(error, "canceled") && signal.aborted ? signal.reason : error;
@@ -120,7 +118,7 @@ export class LoadLeader implements NodeObserver {
       ticket.release();
       this.#running.delete(name);
       await files.discard(resultId);
-      if (load.source !== node.id) await files.discard(upload.id);
+      if (load.source !== status.id) await files.discard(upload.id);
     }
   }
 
@@ -132,10 +130,10 @@ export class LoadLeader implements NodeObserver {
       readonly abort: AbortController;
     },
   ): Promise<ScriptOutcome> {
-    const { node, files, progress } = this.#options;
+    const { status, writes, files, progress } = this.#options;
     const limitMs = timeoutMs ||
-      Math.max(node.maxWriteMs, Math.ceil(upload.sizeBytes / 1e6) * SCRIPT_MS_PER_MB);
-    const timer = node.clock.startTimer(limitMs, () => {
+      Math.max(writes.maxWriteMs, Math.ceil(upload.sizeBytes / 1e6) * SCRIPT_MS_PER_MB);
+    const timer = status.clock.startTimer(limitMs, () => {
       const advice = "set db_timeout to allow it more time";
       const text = `Cannot load: the SQL ran longer than ${formatDuration(limitMs)}; ${advice}`;
       abort.abort(new OperatingError("timeout", text));
@@ -157,22 +155,22 @@ export class LoadLeader implements NodeObserver {
    * have either done so, failed or taken too long.
    */
   async #replicate(file: Source, load: AbortSignal): Promise<void> {
-    const { node, call, stage, progress } = this.#options;
-    const { clock } = node;
+    const { status, members, call, stage, progress } = this.#options;
+    const { clock } = status;
     const startedMs = clock.monotonicMs();
     const stragglers = new AbortController();
     const signal = AbortSignal.any([load, stragglers.signal]);
     const staged = new Set<NodeId>();
     const failures = new Map<NodeId, OperatingError>();
     const vote = (): ReturnType<typeof jointVote> =>
-      failures.has(node.id) ? "lost" : jointVote(
-        node.loop.configuration,
+      failures.has(status.id) ? "lost" : jointVote(
+        members.configuration,
         (voter) => staged.has(voter) || (failures.has(voter) ? false : undefined),
       );
     let timer: Timer | undefined;
     const stageOn = async (member: NodeId): Promise<void> => {
       try {
-        if (member === node.id) await stage(file, signal);
+        if (member === status.id) await stage(file, signal);
         else await call(member, { step: "stage", ...file }, { timeoutMs: LONG_CALL_MS, signal });
         staged.add(member);
       } catch (error) {
@@ -182,23 +180,22 @@ export class LoadLeader implements NodeObserver {
       const giveUp = (): void =>
         stragglers.abort(new OperatingError("canceled", "The load goes on"));
       if (vote() === "lost") giveUp();
-      if (vote() !== "won" || !staged.has(node.id)) return;
+      if (vote() !== "won" || !staged.has(status.id)) return;
       timer ??= clock.startTimer(
         Math.max(clock.monotonicMs() - startedMs, STRAGGLER_MS_MIN),
         giveUp,
       );
     };
-    const members = node.loop.members.members.map((row) => nodeId(row.nodeId));
-    await progress.during("replicating", file.sizeBytes, () => Promise.all(members.map(stageOn)));
+    const ids = members.table.members.map((row) => nodeId(row.nodeId));
+    await progress.during("replicating", file.sizeBytes, () => Promise.all(ids.map(stageOn)));
     timer?.cancel();
     load.throwIfAborted();
-    if (vote() !== "won" || !staged.has(node.id)) throw this.#refusal(failures);
+    if (vote() !== "won" || !staged.has(status.id)) throw this.#refusal(failures);
   }
 
   #refusal(failures: ReadonlyMap<NodeId, OperatingError>): OperatingError {
-    const { members } = this.#options.node.loop.members;
     const causes = [...failures].map(([member, { code, message }]) => {
-      const name = members.find((row) => row.nodeId === member)?.name ?? member;
+      const name = this.#options.members.row(member)?.name ?? member;
       return `${name}: ${code === "not_leader" ? "a node is unreachable" : message}`;
     });
     const isFull = [...failures.values()].some(({ code }) => code === "disk_full");

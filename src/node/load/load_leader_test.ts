@@ -2,7 +2,7 @@ import { deepStrictEqual, rejects, strictEqual, throws } from "node:assert/stric
 import { OperatingError } from "../../base/errors.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import type { Node } from "../node.ts";
+import { asNodeParts } from "../testing/exposed_node.ts";
 import { settle } from "../testing/fakes.ts";
 import { LoadLeader, type LoadLeaderOptions } from "./load_leader.ts";
 import { LoadProgress } from "./load_progress.ts";
@@ -23,11 +23,11 @@ class Scene {
     id: 1,
     isLeader: true,
     clock: this.clock,
-    loop: {
-      raft: { term: 3, state: { log: { lastIndex: LAST_INDEX } } },
-      configuration: { voters: [1, 2, 3], votersOutgoing: [] as number[] },
-      members: { members: [1, 2, 3, 4].map((nodeId) => ({ nodeId, name: `n${nodeId}` })) },
-    },
+    term: 3,
+    lastIndex: LAST_INDEX,
+    configuration: { voters: [1, 2, 3], votersOutgoing: [] as number[] },
+    table: { members: [1, 2, 3, 4].map((nodeId) => ({ nodeId })) },
+    row: (id: number): object => ({ name: `n${id}` }),
     assertWritable: (): void => {},
     write: (payload: Uint8Array): Promise<typeof DONE> => {
       const command = decodeCommand(payload);
@@ -37,7 +37,7 @@ class Scene {
   };
   readonly #copies = new Map<number, PromiseWithResolvers<void>>();
   readonly leader = new LoadLeader({
-    node: this.node as unknown as Node,
+    ...asNodeParts(this.node) as object,
     progress: new LoadProgress(),
     stage: (_file, signal) => this.#copy(1, signal),
     call: (member, _call, { signal }) => this.#copy(member, signal).then(() => DONE),
@@ -84,7 +84,7 @@ Deno.test("LoadLeader proposes a load only once it and a majority of the voters 
 
 Deno.test("LoadLeader needs both majorities during a change of the voters (S6)", async () => {
   const scene = new Scene();
-  scene.node.loop.configuration.votersOutgoing = [1, 3, 4];
+  scene.node.configuration.votersOutgoing = [1, 3, 4];
   await scene.staged(1, 2);
   await scene.wait(60_000);
   deepStrictEqual(scene.proposed, []);

@@ -6,7 +6,7 @@
  * It also deletes the staged files that no entry can need any more.
  */
 import { runInBackground } from "../../base/background.ts";
-import { isCode, OperatingError } from "../../base/errors.ts";
+import { isCode, unlessFailed } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { NO_NODE } from "../../raft/types.ts";
@@ -29,8 +29,10 @@ const ENTRY_KEPT_MS = 5_000;
  */
 const SWITCH_WAIT_MS_MAX = 60 * 60 * 1000;
 
-export interface LoadSwitchOptions {
-  readonly node: Node;
+export interface LoadSwitchOptions
+  extends Pick<Node, "status" | "writes" | "leadership" | "apply" | "runExclusive"> {
+  /** False in quarantine (V2). */
+  readonly isTrusted: () => boolean;
   readonly files: LoadPort;
   readonly log: LogPort;
   readonly stateMachine: SwitchPort & Pick<SnapshotPort, "applied">;
@@ -67,20 +69,20 @@ export class LoadSwitch implements NodeObserver {
   }
 
   onTick(nowMs: number): void {
-    const { node, files, onMissing, onFatal } = this.#options;
-    const load = node.loop.applyQueue.awaitedLoad;
+    const { status, writes, apply, files, onMissing, onFatal } = this.#options;
+    const load = apply.awaitedLoad;
     if (this.#isSwitching) {
-      if (nowMs < this.#patientUntilMs) node.loop.proposals.suspendDeadlines(nowMs);
+      if (nowMs < this.#patientUntilMs) writes.suspendDeadlines(nowMs);
       return;
     }
     if (load === undefined) {
       if (nowMs < this.#cleanUpMs) return;
       this.#cleanUpMs = Infinity;
-      const done = (): number => this.#cleanUpMs = node.clock.monotonicMs() + PAUSE_MS;
+      const done = (): number => this.#cleanUpMs = status.clock.monotonicMs() + PAUSE_MS;
       return runInBackground(this.#cleanUp(nowMs).then(done), onFatal);
     }
     // A quarantined node's own tables may be wrong, and it is getting a newer database anyway.
-    if (node.isQuarantined || nowMs < this.#retryMs) return;
+    if (!this.#options.isTrusted() || nowMs < this.#retryMs) return;
     if (!files.stagedNames.includes(load.name)) return onMissing(load.entry.index);
     this.#isSwitching = true;
     // Retries on a full disk could go on for ever.
@@ -90,39 +92,33 @@ export class LoadSwitch implements NodeObserver {
   }
 
   async #switchTo(load: AwaitedLoad): Promise<void> {
-    const { node, progress, onFull } = this.#options;
-    const { appendQueue } = node.loop;
+    const { status, runExclusive, progress, onFull } = this.#options;
     try {
       // Exclusive, or a local snapshot could delete the new generation before the log names it.
-      await progress.during(
-        "switching",
-        0,
-        () => appendQueue.runExclusive(() => this.#switch(load), { mayFreeSpace: true }),
-      );
+      await progress.during("switching", 0, () => runExclusive(() => this.#switch(load)));
     } catch (error) {
       if (isCode(error, "disk_full")) onFull(error.message);
       else if (!isCode(error, "not_ready")) throw error;
-      this.#retryMs = node.clock.monotonicMs() + PAUSE_MS;
+      this.#retryMs = status.clock.monotonicMs() + PAUSE_MS;
     }
   }
 
   async #switch(load: AwaitedLoad): Promise<void> {
-    const { node, files, onSwitched } = this.#options;
-    const { applyQueue } = node.loop;
+    const { status, apply, files, onSwitched } = this.#options;
     // A snapshot from the leader may have come first.
-    if (applyQueue.awaitedLoad !== load) return;
+    if (apply.awaitedLoad !== load) return;
     const { snapshot, result } = await files.install(load.entry, load.name);
     await switchDatabase(this.#options, snapshot, { onRecorded: () => files.remove(load.name) });
     const { index } = snapshot;
-    this.#last = { index, atMs: node.clock.monotonicMs() };
+    this.#last = { index, atMs: status.clock.monotonicMs() };
     // A node may join right after the load, so the log is dropped at the next tick.
     if (this.#cleanUpMs !== Infinity) this.#cleanUpMs = 0;
     await onSwitched(index);
-    applyQueue.finishLoad(result);
+    apply.finishLoad(result);
   }
 
   async #cleanUp(nowMs: number): Promise<void> {
-    const { node, files, log, dropLog } = this.#options;
+    const { status, leadership, files, log, dropLog } = this.#options;
     for (const name of files.stagedNames) {
       if (!await this.#isUnneeded(name)) continue;
       this.#endIndexes.delete(name);
@@ -131,23 +127,19 @@ export class LoadSwitch implements NodeObserver {
     // A new member must get a snapshot, because it could not apply the load's entry.
     const last = this.#last;
     if (last === undefined || log.firstIndex > last.index) return;
-    const isAwaited = node.isLeader && nowMs - last.atMs < ENTRY_KEPT_MS &&
-      node.loop.raft.status().members.some(({ isActive, match }) => isActive && match < last.index);
+    const isAwaited = status.isLeader && nowMs - last.atMs < ENTRY_KEPT_MS &&
+      leadership.progress().some(({ isActive, match }) => isActive && match < last.index);
     if (!isAwaited) await dropLog();
   }
 
   async #isUnneeded(name: string): Promise<boolean> {
-    const { node, stateMachine, endIndexOf } = this.#options;
+    const { status, stateMachine, endIndexOf } = this.#options;
     const term = parseStagedName(name)?.term ?? 0;
     if (stateMachine.applied.term > term) return true;
-    if (!this.#endIndexes.has(name) && node.leaderId !== NO_NODE) {
-      try {
-        const index = await endIndexOf(name);
-        if (index > 0) this.#endIndexes.set(name, index);
-      } catch (error) {
-        // The next check asks again.
-        if (!(error instanceof OperatingError)) throw error;
-      }
+    if (!this.#endIndexes.has(name) && status.leaderId !== NO_NODE) {
+      // After a failure, the next check asks again.
+      const index = await unlessFailed(endIndexOf(name)) ?? 0;
+      if (index > 0) this.#endIndexes.set(name, index);
     }
     return stateMachine.applied.index >= (this.#endIndexes.get(name) ?? Infinity);
   }

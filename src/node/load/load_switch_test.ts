@@ -38,10 +38,6 @@ class Scene {
     leaderId: 2,
     isLeader: false,
     isQuarantined: false,
-    loop: {
-      applyQueue: this.applyQueue,
-      appendQueue: { runExclusive: (work: () => Promise<void>): Promise<void> => work() },
-    },
   };
   readonly #log = {
     firstIndex: 1,
@@ -49,7 +45,10 @@ class Scene {
     saveSnapshotRecord: (): Promise<void> => this.#call("record"),
   };
   readonly #switch = new LoadSwitch({
-    node: this.node,
+    status: this.node,
+    apply: this.applyQueue,
+    runExclusive: (work: () => Promise<void>) => work(),
+    isTrusted: () => !this.node.isQuarantined,
     files: this.files,
     log: this.#log,
     stateMachine: {

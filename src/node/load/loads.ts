@@ -13,35 +13,21 @@ import { nodeId } from "../../base/ids.ts";
 import { FEATURE_LEVEL_LOADS } from "../../command/feature_level.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
-import type { Entropy } from "../../os/entropy.ts";
 import { callLeader } from "../forwarding/leader_call.ts";
-import type { Node } from "../node.ts";
-import {
-  type CallMember,
-  type LoadCall,
-  LONG_CALL_MS,
-  type RunLoad,
-  SILENCE_MS_MAX,
-} from "./load_calls.ts";
-import { LoadLeader } from "./load_leader.ts";
-import type { LoadPort, Upload } from "./load_port.ts";
-import type { LoadProgress } from "./load_progress.ts";
+import type { NodeObserver } from "../node.ts";
+import { type LoadCall, LONG_CALL_MS, type RunLoad, SILENCE_MS_MAX } from "./load_calls.ts";
+import { LoadLeader, type LoadLeaderOptions } from "./load_leader.ts";
+import type { Upload } from "./load_port.ts";
 
 /** Loads that one node accepts from clients at a time. */
 export const LOADS_MAX = 4;
 
 const DONE: DatabaseResponse = { results: "[]", raftIndex: 0 };
 
-export interface LoadsOptions {
-  readonly node: Node;
-  readonly files: LoadPort;
-  readonly entropy: Entropy;
-  readonly call: CallMember;
-  readonly progress: LoadProgress;
-}
+export type LoadsOptions = Omit<LoadLeaderOptions, "fetch" | "stage">;
 
 /** One per node. */
-export class Loads {
+export class Loads implements NodeObserver {
   readonly #options: LoadsOptions;
   readonly #leader: LoadLeader;
   #count = 0;
@@ -53,12 +39,15 @@ export class Loads {
       fetch: (file, signal) => this.#fetch(file, signal),
       stage: (file, signal) => this.#stage(file, signal),
     });
-    options.node.observe(this.#leader);
+  }
+
+  onRoleChanged(): void {
+    this.#leader.onRoleChanged();
   }
 
   /** @see DatabasePort.load */
   async load(request: LoadRequest): Promise<DatabaseResponse> {
-    const { node, files, entropy, progress } = this.#options;
+    const { status, files, entropy, progress } = this.#options;
     const { kind, signal, expectedBytes, idempotencyKey: key, idempotencyUser: user = "" } =
       request;
     this.#assertPossible();
@@ -81,7 +70,7 @@ export class Loads {
         ? undefined
         : { user, key, checksum: `${received.sizeBytes} ${checksum.value}` };
       const { format, timeoutMs } = request;
-      const run = { source: node.id, uploadId: id, sizeBytes, format, timeoutMs, idempotency };
+      const run = { source: status.id, uploadId: id, sizeBytes, format, timeoutMs, idempotency };
       return await this.#runOnLeader({ step: "run", content: kind, ...run }, request);
     } finally {
       this.#count--;
@@ -90,7 +79,7 @@ export class Loads {
   }
 
   #assertPossible(): void {
-    if (this.#options.node.featureLevel < FEATURE_LEVEL_LOADS) {
+    if (this.#options.status.featureLevel < FEATURE_LEVEL_LOADS) {
       throw new OperatingError(
         "conflict",
         "Cannot load a database file or large SQL while the cluster has nodes of Dust 0.1: finish the upgrade first",
@@ -104,10 +93,10 @@ export class Loads {
     run: RunLoad,
     { signal, credentials }: LoadRequest,
   ): Promise<DatabaseResponse> {
-    const { node, call, progress } = this.#options;
+    const { status, call, progress } = this.#options;
     try {
-      return await callLeader(node, {
-        deadlineMs: node.clock.monotonicMs() + LONG_CALL_MS,
+      return await callLeader(status, {
+        deadlineMs: status.clock.monotonicMs() + LONG_CALL_MS,
         isRepeatable: false,
         signal,
         local: () => this.#leader.run(run, signal),
@@ -142,8 +131,8 @@ export class Loads {
     file: Omit<LoadCall & { step: "stage" }, "step">,
     signal: AbortSignal,
   ): Promise<void> {
-    const { node, files } = this.#options;
-    if (file.source === node.id) return await files.stage(file.name);
+    const { status, files } = this.#options;
+    if (file.source === status.id) return await files.stage(file.name);
     const { id } = await this.#fetch(file, signal);
     try {
       await files.stage(file.name);

@@ -5,7 +5,6 @@
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { isCode, OperatingError } from "../../base/errors.ts";
-import { LARGE_ENTRY_BYTES } from "../../base/limits.ts";
 import type { Clock } from "../../os/clock.ts";
 import { Histogram } from "../../telemetry/histogram.ts";
 import type { EntryTail } from "./entry_tail.ts";
@@ -19,6 +18,12 @@ const DISK_FULL_RETRY_MS = 250;
  * One is not enough evidence: the first write of a burst is also alone.
  */
 const IDLE_SYNCS_MIN = 8;
+
+/** Far more work than gathers during a slow fsync. */
+const WAITING_RESPONSES_MAX = 4096;
+
+/** The rate at which a healthy disk is assumed to take a large batch. */
+const DISK_BYTES_PER_MS_MIN = 5_000;
 
 /** One batch from the Raft core, and what to do once it is durable. */
 export interface AppendWork {
@@ -45,6 +50,7 @@ export class AppendQueue {
   readonly #log: LogPort;
   readonly #tail: EntryTail;
   readonly #clock: Clock;
+  readonly #isAlone: () => boolean;
   readonly #isIdle: () => boolean;
   readonly #onIdleSync: (entry: LogEntry) => void;
   readonly #onFatal: (error: unknown) => void;
@@ -56,14 +62,19 @@ export class AppendQueue {
   /** Entries were dropped, so no later entries may be written. */
   #hasDroppedEntries = false;
   #idle: (() => void)[] = [];
-  /** The latency of each fsync. */
+  /** The latency of each write with its fsync. */
   readonly syncTimes = new Histogram();
   #idleSyncs = 0;
+  /** When the running write or task began, plus the time that its size explains. */
+  #dueMs = 0;
+  #hasRunSincePoll = false;
 
   constructor(options: {
     readonly log: LogPort;
     readonly tail: EntryTail;
     readonly clock: Clock;
+    /** With other members, no write may block this thread: it must outlast a stalled disk (E7). */
+    readonly isAlone: () => boolean;
     /** Called before each fsync: whether nothing else needs this thread while it runs. */
     readonly isIdle: () => boolean;
     /** Called before the fsync of a single entry, if this thread has been idle for some time. */
@@ -73,6 +84,7 @@ export class AppendQueue {
     this.#log = options.log;
     this.#tail = options.tail;
     this.#clock = options.clock;
+    this.#isAlone = options.isAlone;
     this.#isIdle = options.isIdle;
     this.#onIdleSync = options.onIdleSync;
     this.#onFatal = options.onFatal;
@@ -88,6 +100,14 @@ export class AppendQueue {
     return this.#diskFull;
   }
 
+  /** How long the log has been waiting for its disk; undefined if it was idle since the last call. */
+  pollWaitMs(nowMs: number): number | undefined {
+    const hasRun = this.#hasRunSincePoll;
+    this.#hasRunSincePoll = false;
+    if (this.#log.isBusy) return Math.max(0, nowMs - this.#dueMs);
+    return hasRun ? 0 : undefined;
+  }
+
   /** Queues work, and starts it if the queue is idle. */
   add(work: AppendWork): void {
     if (this.#hasDroppedEntries || this.#shouldDrop(work)) return;
@@ -96,13 +116,14 @@ export class AppendQueue {
   }
 
   /**
-   * Whether to drop work that only carries responses to peers while the disk is full. Peers ask
-   * again with each heartbeat, so hours of queued responses would exhaust memory. Raft tolerates
-   * lost messages.
+   * Whether to drop work that only carries responses to peers while the disk is full or stalled.
+   * Peers ask again with each heartbeat, so hours of queued responses would exhaust memory. Raft
+   * tolerates lost messages.
    */
   #shouldDrop({ entries, hardState }: AppendWork): boolean {
     const last = this.#waiting.at(-1);
-    if (!this.#diskFull || entries.length > 0 || last === undefined || "run" in last) return false;
+    const isBlocked = this.#diskFull || this.#waiting.length >= WAITING_RESPONSES_MAX;
+    if (!isBlocked || entries.length > 0 || last === undefined || "run" in last) return false;
     return last.hardState === hardState;
   }
 
@@ -138,10 +159,11 @@ export class AppendQueue {
     const first = this.#waiting[0];
     if (first !== undefined && "run" in first) {
       this.#waiting.shift();
+      this.#dueMs = this.#clock.monotonicMs();
       return this.#run(first.run());
     }
     const works = this.#worksBeforeTask();
-    if (works.some((work) => work.mustSync)) return this.#write(works);
+    if (works.some((work) => work.mustSync)) return this.#run(this.#write(works));
     this.#waiting.splice(0, works.length);
     for (const work of works) work.onDurable();
     if (this.#busy) return;
@@ -169,54 +191,31 @@ export class AppendQueue {
     runInBackground(done, this.#onFatal);
   }
 
-  #write(works: readonly AppendWork[]): void {
+  /** @returns the works that are now durable. */
+  async #write(works: readonly AppendWork[]): Promise<readonly AppendWork[]> {
     const last = works.at(-1);
     assert(last !== undefined, "AppendQueue: nothing to write");
     const entries = joinEntries(works);
-    const written = { entries, hardState: last.hardState };
-    if (entries.some(({ payload }) => payload.length >= LARGE_ENTRY_BYTES)) {
-      const appended = this.#log.appendLarge?.(written);
-      if (appended !== undefined) return this.#run(this.#syncLarge(appended, works, entries));
-    }
+    const sizeBytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
+    const startedMs = this.#clock.monotonicMs();
+    this.#dueMs = startedMs + sizeBytes / DISK_BYTES_PER_MS_MIN;
+    this.#hasRunSincePoll = true;
     try {
-      this.#log.append(written);
+      await this.#log.append({ entries, hardState: last.hardState }, { mayBlock: this.#isAlone() });
     } catch (error) {
       if (!isCode(error, "disk_full")) throw error;
-      return this.#run(this.#retryLater());
+      await this.#retryLater();
+      return [];
     }
-    this.#run(this.#sync(works, entries));
-  }
-
-  #sync(
-    works: readonly AppendWork[],
-    entries: readonly LogEntry[],
-  ): Promise<readonly AppendWork[]> {
     this.#diskFull = false;
     this.#waiting.splice(0, works.length);
     this.#tail.add(entries);
     this.#idleSyncs = this.#isIdle() ? this.#idleSyncs + 1 : 0;
     const mayBlock = this.#idleSyncs > IDLE_SYNCS_MIN;
     if (mayBlock && entries.length === 1) this.#onIdleSync(entries[0] as LogEntry);
-    const startedMs = this.#clock.monotonicMs();
-    return this.#log.sync({ mayBlock }).then(() => {
-      this.syncTimes.observe(this.#clock.monotonicMs() - startedMs);
-      return works;
-    });
-  }
-
-  async #syncLarge(
-    appended: Promise<void>,
-    works: readonly AppendWork[],
-    entries: readonly LogEntry[],
-  ): Promise<readonly AppendWork[]> {
-    try {
-      await appended;
-    } catch (error) {
-      if (!isCode(error, "disk_full")) throw error;
-      await this.#retryLater();
-      return [];
-    }
-    return await this.#sync(works, entries);
+    await this.#log.sync({ mayBlock });
+    this.syncTimes.observe(this.#clock.monotonicMs() - startedMs);
+    return works;
   }
 
   /**

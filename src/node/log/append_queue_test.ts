@@ -1,7 +1,6 @@
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { logIndex, nodeId, term } from "../../base/ids.ts";
-import { LARGE_ENTRY_BYTES } from "../../base/limits.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import type { SyncOptions } from "../../os/files/file_system.ts";
 import { AppendQueue, type AppendWork } from "./append_queue.ts";
@@ -33,11 +32,6 @@ class RecordingLog {
     this.calls.push(`append ${options.entries.map((each) => `${each.index}/${each.term}`)}`);
   }
 
-  appendLarge(options: { readonly entries: readonly LogEntry[] }): Promise<void> {
-    this.calls.push("large");
-    return Promise.resolve().then(() => this.append(options));
-  }
-
   sync({ mayBlock }: SyncOptions): Promise<void> {
     this.calls.push(mayBlock ? "blocking sync" : "sync");
     return new Promise((resolve, reject) => this.syncs.push({ resolve, reject }));
@@ -64,6 +58,7 @@ function setUp(): {
     log: log as unknown as LogPort,
     tail: new EntryTail({ from: logIndex(1), sizeBytesMax: 1000 }),
     clock,
+    isAlone: () => true,
     isIdle: () => idle.is,
     onFatal: (error) => outcomes.push(`fatal ${error instanceof Error ? error.message : error}`),
   });
@@ -79,7 +74,7 @@ function setUp(): {
 
 /** Lets promise reactions run. */
 async function settle(): Promise<void> {
-  for (let round = 0; round < 5; round++) await Promise.resolve();
+  for (let round = 0; round < 20; round++) await Promise.resolve();
 }
 
 Deno.test("AppendQueue writes nothing while a sync is in flight, then all queued work at once (D6)", async () => {
@@ -87,6 +82,7 @@ Deno.test("AppendQueue writes nothing while a sync is in flight, then all queued
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
   queue.add(work([entry(3), entry(4)]));
+  await settle();
   deepStrictEqual(log.calls, ["append 1/1", "sync"]);
   log.syncs[0]?.resolve();
   await settle();
@@ -103,6 +99,7 @@ Deno.test("AppendQueue lets a sync block the thread after eight consecutive idle
   for (let round = 0; round < 20; round++) {
     idle.is = round !== 10;
     queue.add(work([entry(1)]));
+    await settle();
     syncs.push(log.calls.at(-1) ?? "");
     log.syncs.at(-1)?.resolve();
     await settle();
@@ -116,6 +113,7 @@ Deno.test("AppendQueue joins batches so that a later one replaces the entries it
   queue.add(work([entry(1)]));
   queue.add(work([entry(2), entry(3), entry(4)]));
   queue.add(work([entry(3, 2)]));
+  await settle();
   log.syncs[0]?.resolve();
   await settle();
   strictEqual(log.calls[2], "append 2/1,3/2");
@@ -124,9 +122,11 @@ Deno.test("AppendQueue joins batches so that a later one replaces the entries it
 Deno.test("AppendQueue defers a change of only the commit index to the next write", async () => {
   const { log, queue, outcomes, work, lazyWork } = setUp();
   queue.add(lazyWork());
+  await settle();
   deepStrictEqual([log.calls, outcomes], [[], ["durable "]]);
   queue.add(work([entry(1)]));
   queue.add(lazyWork());
+  await settle();
   strictEqual(outcomes.length, 1);
   log.syncs[0]?.resolve();
   await settle();
@@ -138,6 +138,7 @@ Deno.test("AppendQueue retries the same entries after a full disk, and reports i
   log.fullTimes = 1;
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
+  await settle();
   deepStrictEqual([queue.isDiskFull, log.calls], [true, []]);
   clock.advance(250);
   await settle();
@@ -151,6 +152,7 @@ Deno.test("AppendQueue acknowledges nothing when a sync fails", async () => {
   const { log, queue, outcomes, work } = setUp();
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
+  await settle();
   log.syncs[0]?.reject(new FatalError(74, "sync refused"));
   await settle();
   deepStrictEqual(outcomes, ["fatal sync refused"]);
@@ -160,12 +162,14 @@ Deno.test("AppendQueue acknowledges nothing when a sync fails", async () => {
 Deno.test("AppendQueue.runExclusive() runs between two writes and passes its error to the caller", async () => {
   const { log, queue, work } = setUp();
   queue.add(work([entry(1)]));
+  await settle();
   const order: string[] = [];
   const snapshotPoint = queue.runExclusive(() => {
     order.push(...log.calls);
     return Promise.reject(new Error("no marker"));
   });
   queue.add(work([entry(2)]));
+  await settle();
   strictEqual(order.length, 0);
   log.syncs[0]?.resolve();
   await rejects(snapshotPoint, /no marker/);
@@ -185,6 +189,7 @@ Deno.test("AppendQueue.stop() drops entries that hit a full disk, and all later 
   await rejects(snapshotPoint, { code: "disk_full" });
   await idle;
   queue.add(work([entry(2)]));
+  await settle();
   await rejects(queue.runExclusive(() => Promise.resolve()), { code: "disk_full" });
   deepStrictEqual([log.calls, outcomes], [[], []]);
 });
@@ -193,31 +198,11 @@ Deno.test("AppendQueue.stop() still writes entries that fit", async () => {
   const { log, queue, outcomes, work } = setUp();
   queue.add(work([entry(1)]));
   queue.add(work([entry(2)]));
+  await settle();
   queue.stop();
   log.syncs[0]?.resolve();
   await settle();
   log.syncs[1]?.resolve();
   await queue.untilIdle();
   deepStrictEqual(outcomes, ["durable 1", "durable 2"]);
-});
-
-Deno.test("AppendQueue writes large entries in pieces and in order, and retries after a full disk", async () => {
-  const { log, queue, clock, outcomes, work } = setUp();
-  const large = { ...entry(2), payload: new Uint8Array(LARGE_ENTRY_BYTES) };
-  log.fullTimes = 1;
-  queue.add(work([entry(1), large]));
-  queue.add(work([entry(3)]));
-  await settle();
-  deepStrictEqual([log.calls, queue.isDiskFull, queue.isBusy], [["large"], true, true]);
-  clock.advance(250);
-  await settle();
-  await settle();
-  // Entries that arrived meanwhile are written with it.
-  deepStrictEqual(log.calls, ["large", "large", "append 1/1,2/1,3/1", "sync"]);
-  deepStrictEqual([queue.isDiskFull, queue.isBusy], [false, true]);
-  log.syncs[0]?.resolve();
-  await settle();
-  deepStrictEqual(outcomes, ["durable 1,2", "durable 3"]);
-  queue.add(work([{ ...large, index: logIndex(4), payload: large.payload.subarray(1) }]));
-  deepStrictEqual(log.calls.slice(4), ["append 4/1", "sync"]);
 });

@@ -3,7 +3,13 @@ import { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { Compaction, type CompactionPolicy, TRAILING_LOG_BYTES } from "./compaction.ts";
-import { memoryEntry, MemoryLog, MemoryStateMachine, settle } from "../testing/fakes.ts";
+import {
+  memoryEntry,
+  MemoryLog,
+  MemoryStateMachine,
+  QUIET_PEERS,
+  settle,
+} from "../testing/fakes.ts";
 
 const INTERVAL_MS = 1_000;
 const POLICY = { entriesMin: 10, bytesMin: 0, intervalMs: INTERVAL_MS, trailingEntries: 3 };
@@ -17,6 +23,8 @@ interface Parts {
 }
 
 /** The state machine has applied up to `applied`; its database has 1,000 bytes. */
+const UNHINDERED = { peers: QUIET_PEERS, history: undefined, isTrusted: () => true };
+
 function setUp(applied: number, policy: Partial<CompactionPolicy> = {}): Parts {
   const log = new MemoryLog();
   log.entries = Array.from({ length: applied - 1 }, (_, place) => memoryEntry(2 + place));
@@ -26,14 +34,12 @@ function setUp(applied: number, policy: Partial<CompactionPolicy> = {}): Parts {
   const clock = new FakeClock();
   const fatal: unknown[] = [];
   const compaction = new Compaction({
+    ...UNHINDERED,
     log,
     stateMachine: stateMachine.port,
     clock,
     policy: { ...POLICY, ...policy },
-    saveSnapshotRecord: async (snapshotPoint) => {
-      await log.saveSnapshotRecord({ snapshotPoint, hardState: log.hardState });
-      return true;
-    },
+    runExclusive: (work) => work(),
     onFatal: (error) => fatal.push(error),
   });
   return { compaction, log, stateMachine, clock, fatal };
@@ -66,23 +72,24 @@ Deno.test("Compaction.snapshot() joins the one in progress", async () => {
 Deno.test("Compaction deletes nothing if the snapshot record cannot be written", async () => {
   const { log, stateMachine, clock, fatal } = setUp(20);
   const compaction = new Compaction({
+    ...UNHINDERED,
     log,
     stateMachine: stateMachine.port,
     clock,
     policy: POLICY,
-    saveSnapshotRecord: () => Promise.reject(new Error("no marker")),
+    runExclusive: () => Promise.reject(new Error("no marker")),
     onFatal: (error) => fatal.push(error),
   });
   await rejects(compaction.snapshot({ trailingEntries: 3 }), /no marker/);
   deepStrictEqual(log.calls, []);
-  compaction.start();
+  compaction.onStart();
   await pass(clock);
   strictEqual(fatal.length, 1);
 });
 
 Deno.test("Compaction waits for enough entries, and for a log as large as the database", async () => {
   const { compaction, log, stateMachine, clock } = setUp(10);
-  compaction.start();
+  compaction.onStart();
   await pass(clock);
   strictEqual(stateMachine.snapshotCount, 0);
   log.entries.push(memoryEntry(11));
@@ -98,18 +105,18 @@ Deno.test("Compaction waits for enough entries, and for a log as large as the da
 Deno.test("Compaction waits only for the entry count if the operator has set it (N4)", async () => {
   const { compaction, stateMachine, log, clock } = setUp(20, { entriesSuffice: true });
   log.sizeBytes = 999;
-  compaction.start();
+  compaction.onStart();
   await pass(clock);
   strictEqual(stateMachine.snapshotCount, 1);
   const early = setUp(10, { entriesSuffice: true });
-  early.compaction.start();
+  early.compaction.onStart();
   await pass(early.clock);
   strictEqual(early.stateMachine.snapshotCount, 0);
 });
 
 Deno.test("Compaction counts the log's growth since the last snapshot, and the whole log after a restart", async () => {
   const { compaction, log, stateMachine, clock } = setUp(20);
-  compaction.start();
+  compaction.onStart();
   await pass(clock);
   strictEqual(stateMachine.snapshotCount, 1);
   for (let index = 21; index <= 40; index++) log.entries.push(memoryEntry(index));
@@ -124,7 +131,7 @@ Deno.test("Compaction counts the log's growth since the last snapshot, and the w
 
 Deno.test("Compaction is triggered by size alone if the policy has a size limit", async () => {
   const { compaction, stateMachine, clock } = setUp(3, { bytesMin: 1_500 });
-  compaction.start();
+  compaction.onStart();
   await pass(clock);
   strictEqual(stateMachine.snapshotCount, 1);
 });
@@ -133,7 +140,7 @@ Deno.test("Compaction keeps fewer trailing entries if they are large, unless a c
   const { compaction, log, clock } = setUp(21, { trailingEntries: 15 });
   // 20 entries, of which two and a half fit.
   log.sizeBytes = 8 * TRAILING_LOG_BYTES;
-  compaction.start();
+  compaction.onStart();
   await pass(clock);
   deepStrictEqual(log.calls.slice(0, 2), ["marker 21", "purge 19"]);
   const byHand = setUp(21);
@@ -146,7 +153,7 @@ Deno.test("Compaction retries at the next interval after a full disk", async () 
   const { compaction, stateMachine, clock, fatal } = setUp(20);
   const { snapshot } = stateMachine;
   stateMachine.snapshot = () => Promise.reject(new OperatingError("disk_full", "full"));
-  compaction.start();
+  compaction.onStart();
   await pass(clock);
   strictEqual(compaction.snapshotCount, 0);
   stateMachine.snapshot = snapshot;
@@ -154,7 +161,7 @@ Deno.test("Compaction retries at the next interval after a full disk", async () 
   deepStrictEqual([compaction.snapshotCount, fatal], [1, []]);
 });
 
-Deno.test("Compaction.stop() waits for a snapshot that is being recorded, and starts no other", async () => {
+Deno.test("Compaction.onStop() waits for a snapshot that is being recorded, and starts no other", async () => {
   const { compaction, log, clock } = setUp(20);
   const purged = Promise.withResolvers<void>();
   const { purge } = log;
@@ -165,7 +172,7 @@ Deno.test("Compaction.stop() waits for a snapshot that is being recorded, and st
   const running = compaction.snapshot({ trailingEntries: 3 });
   await settle();
   let isStopped = false;
-  const stopped = compaction.stop().then(() => {
+  const stopped = compaction.onStop().then(() => {
     isStopped = true;
   });
   await settle();
@@ -176,7 +183,7 @@ Deno.test("Compaction.stop() waits for a snapshot that is being recorded, and st
   deepStrictEqual([await running, log.calls, clock.timerCount], [true, ALL_STEPS, 0]);
 });
 
-Deno.test("Compaction.stop() abandons a database copy, which then has no effect", async () => {
+Deno.test("Compaction.onStop() abandons a database copy, which then has no effect", async () => {
   const { compaction, log, stateMachine } = setUp(20);
   const copied = Promise.withResolvers<void>();
   const { snapshot } = stateMachine;
@@ -186,7 +193,7 @@ Deno.test("Compaction.stop() abandons a database copy, which then has no effect"
   };
   const refused = rejects(compaction.snapshot({ trailingEntries: 3 }), { code: "not_ready" });
   await settle();
-  await compaction.stop();
+  await compaction.onStop();
   await refused;
   copied.resolve();
   await settle();
@@ -198,7 +205,7 @@ Deno.test("Compaction.finish() copies the database only if a write was applied s
   const write = log.entries;
   log.entries = write.map(({ index }) => memoryEntry(index, { payload: new Uint8Array(0) }));
   log.entries.push(memoryEntry(21));
-  await compaction.stop();
+  await compaction.onStop();
   await compaction.finish();
   deepStrictEqual([stateMachine.snapshotCount, log.calls], [0, []]);
   log.entries = write;
@@ -216,7 +223,7 @@ Deno.test("Compaction.finish() records the copy that stop() abandoned, and makes
   };
   const refused = rejects(compaction.snapshot({ trailingEntries: 3 }), { code: "not_ready" });
   await settle();
-  await compaction.stop();
+  await compaction.onStop();
   await refused;
   const finished = compaction.finish();
   await settle();
@@ -225,13 +232,13 @@ Deno.test("Compaction.finish() records the copy that stop() abandoned, and makes
   deepStrictEqual([stateMachine.snapshotCount, log.calls], [1, ["marker 20", "purge 17"]]);
 });
 
-Deno.test("Compaction.stop() also ends a check that waits for a busy writer", async () => {
+Deno.test("Compaction.onStop() also ends a check that waits for a busy writer", async () => {
   const { compaction, stateMachine, clock, fatal } = setUp(20);
   const busy = Promise.withResolvers<void>();
   stateMachine.statsGate = busy.promise;
-  compaction.start();
+  compaction.onStart();
   await pass(clock);
-  await compaction.stop();
+  await compaction.onStop();
   busy.resolve();
   await settle();
   deepStrictEqual([stateMachine.snapshotCount, clock.timerCount, fatal], [0, 0, []]);
@@ -266,13 +273,27 @@ Deno.test("Compaction.dropApplied() waits only a limited time for stalled apply"
 Deno.test("Compaction.dropApplied() continues when a full disk has no space for a new segment", async () => {
   const { log, stateMachine, clock, fatal } = setUp(20);
   const compaction = new Compaction({
+    ...UNHINDERED,
     log,
     stateMachine: stateMachine.port,
     clock,
     policy: POLICY,
-    saveSnapshotRecord: () => Promise.reject(new OperatingError("disk_full", "full")),
+    runExclusive: () => Promise.reject(new OperatingError("disk_full", "full")),
     onFatal: (error) => fatal.push(error),
   });
   await compaction.dropApplied();
   deepStrictEqual([log.calls, fatal], [["purge 1"], []]);
+});
+
+Deno.test("Compaction takes a snapshot after few entries that cost several copies to apply", async () => {
+  const { compaction, log, stateMachine, clock } = setUp(3);
+  log.sizeBytes = 10;
+  let replayMs = 39_000;
+  Object.assign(stateMachine.port, { costs: { copyMs: 10_000, replayMs: () => replayMs } });
+  compaction.onStart();
+  await pass(clock);
+  strictEqual(stateMachine.snapshotCount, 0);
+  replayMs = 40_000;
+  await pass(clock);
+  strictEqual(stateMachine.snapshotCount, 1);
 });

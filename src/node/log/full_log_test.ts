@@ -22,14 +22,14 @@ Deno.test("Node.snapshot() does not queue behind entries that wait for the space
   node.start();
   await settle();
   log.isFull = true;
-  const written = node.write(writePayload(), 0);
+  const written = node.writes.write(writePayload(), 0);
   await settle();
   const { purge } = log;
   log.purge = (index) => {
     log.isFull = false;
     return purge.call(log, index);
   };
-  const snapshot = node.snapshot(undefined);
+  const snapshot = node.compaction.snapshotOnRequest(undefined);
   for (let ms = 0; ms < 2_000; ms += 50) {
     clock.advance(50);
     await settle();

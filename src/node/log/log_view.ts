@@ -10,7 +10,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { FatalError } from "../../base/errors.ts";
-import type { LogIndex, Term } from "../../base/ids.ts";
+import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
 import { logIndex } from "../../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX, APPLY_BATCH_ENTRIES_MAX } from "../../base/limits.ts";
 import type { EntriesRange, EntriesResult, LogStorage } from "../../raft/log/log_storage.ts";
@@ -82,6 +82,10 @@ export class LogView implements LogStorage {
 
   snapshot({ indexMin }: { readonly indexMin: LogIndex }): SnapshotMetadata | undefined {
     return this.#peers?.snapshotToSend(indexMin);
+  }
+
+  prefersSnapshot(member: NodeId, index: LogIndex): boolean {
+    return this.#peers?.prefersSnapshot?.(member, index) === true;
   }
 
   /**

@@ -37,7 +37,7 @@ function write(
     entries.push(memoryEntry(index, { term: options.entryTerm }));
   }
   const hardState = { term: term(options.entryTerm), vote: nodeId(0), commit: logIndex(1) };
-  log.append({ entries, hardState });
+  log.appendNow({ entries, hardState });
 }
 
 function range(from: number, to: number): Parameters<LogView["entries"]>[0] {

@@ -26,10 +26,10 @@ Deno.test("Node does not replace a snapshot record with an older one of the same
   node.start();
   await settle();
   log.hang();
-  const held = node.write(writePayload(), 0);
+  const held = node.writes.write(writePayload(), 0);
   await settle();
   // Both wait for the log. The second was started with the record that precedes the first.
-  const snapshot = node.snapshot(undefined);
+  const snapshot = node.compaction.snapshotOnRequest(undefined);
   await settle();
   const dropped = node.compaction.dropApplied();
   await settle();

@@ -8,6 +8,7 @@ import {
   changeMembers,
   decodeMemberTable,
   encodeMemberTable,
+  type MemberRow,
   type MemberTable,
   NO_MEMBERS,
 } from "../../command/member_table.ts";
@@ -17,19 +18,24 @@ import {
   allMembers,
   decodeConfiguration,
   encodeConfiguration,
+  isVoter,
 } from "../../raft/membership/configuration.ts";
 import type { ConfState } from "../../raft/types.ts";
 import type { AppliedState } from "../ports.ts";
 
-/** One per node. */
+export type Members = Omit<AppliedMembers, "after" | "change" | "replace">;
+
+/** One per node. Only the event loop changes it. */
 export class AppliedMembers {
+  readonly self: NodeId;
   #configuration: ConfState;
   /** Undefined if the database stores no member table. */
   #table: MemberTable | undefined;
 
-  constructor(state: Pick<AppliedState, "configuration" | "members">) {
+  constructor(self: NodeId, state: Pick<AppliedState, "configuration" | "members">) {
     const configuration = decodeConfiguration(state.configuration);
     assert(configuration !== undefined, "AppliedMembers: the database has no configuration");
+    this.self = self;
     this.#configuration = configuration;
     this.#table = tableOf(state);
   }
@@ -42,11 +48,23 @@ export class AppliedMembers {
     return this.#table ?? NO_MEMBERS;
   }
 
-  /** Whether `node` is the only voter and there are no learners. */
-  isAlone(node: NodeId): boolean {
+  row(id: number): MemberRow | undefined {
+    return this.table.members.find(({ nodeId }) => nodeId === id);
+  }
+
+  get others(): readonly MemberRow[] {
+    return this.table.members.filter(({ nodeId }) => nodeId !== this.self);
+  }
+
+  get isVoter(): boolean {
+    return isVoter(this.#configuration, this.self);
+  }
+
+  /** Whether this node is the only voter and there are no learners. */
+  get isAlone(): boolean {
     const { voters, votersOutgoing, learners } = this.#configuration;
     return voters.length === 1 && votersOutgoing.length === 0 && learners.length === 0 &&
-      voters[0] === node;
+      voters[0] === this.self;
   }
 
   /**

@@ -10,9 +10,9 @@ import type { AdminRequestOptions, Cancellation } from "../../command/request.ts
 import type { Clock } from "../../os/clock.ts";
 import { allVoters } from "../../raft/membership/configuration.ts";
 import { callLeader } from "../forwarding/leader_call.ts";
+import type { Decisions } from "../runaway/decisions.ts";
 import type { Membership } from "./membership.ts";
 import type { Node } from "../node.ts";
-import { cancelRunningWrite } from "../runaway/cancellation.ts";
 import type { MemberHealth } from "../status/member_health.ts";
 
 /** What another node reports about itself. */
@@ -34,9 +34,9 @@ export interface MemberReport {
     | { readonly reachable: false; readonly error: string };
 }
 
-export interface ClusterViewOptions {
-  readonly node: Node;
+export interface ClusterViewOptions extends Pick<Node, "status" | "writes" | "members"> {
   readonly membership: Membership;
+  readonly decisions: Pick<Decisions, "cancel">;
   readonly clock: Clock;
   readonly version: string;
   /**
@@ -99,11 +99,11 @@ export class ClusterView {
 
   /** The leader's row; undefined while no leader is known or this node is not ready. */
   get leader(): MemberRow | undefined {
-    return this.#options.node.isReady ? this.#options.membership.leader : undefined;
+    return this.#options.status.isReady ? this.#options.membership.leader : undefined;
   }
 
   isVoter({ nodeId: id }: MemberRow): boolean {
-    return allVoters(this.#options.node.loop.configuration).includes(nodeId(id));
+    return allVoters(this.#options.members.configuration).includes(nodeId(id));
   }
 
   /**
@@ -112,9 +112,9 @@ export class ClusterView {
    * with new SQLite extensions, it also waits a limited time for those.
    */
   get isComplete(): boolean {
-    const { node, membership: { own }, votersMin } = this.#options;
+    const { members, membership: { own }, votersMin } = this.#options;
     // Stays true even if there are fewer voters later.
-    this.#hadVoters ||= allVoters(node.loop.configuration).length >= votersMin;
+    this.#hadVoters ||= allVoters(members.configuration).length >= votersMin;
     const isWhole = this.#hadVoters && own !== undefined && (own.isReadOnly || this.isVoter(own));
     if (isWhole) this.#hadExtensions ||= this.#areExtensionsSettled();
     return isWhole && this.#hadExtensions;
@@ -134,8 +134,8 @@ export class ClusterView {
 
   /** Queries the known leader, even if this follower is not ready yet. */
   async leaderReport(options: { readonly timeoutMs: number }): Promise<MemberReport | undefined> {
-    const { node, membership } = this.#options;
-    const leader = node.isLeader ? this.leader : membership.leader;
+    const { status, membership } = this.#options;
+    const leader = status.isLeader ? this.leader : membership.leader;
     return leader === undefined ? undefined : await this.#report(leader, options);
   }
 
@@ -143,12 +143,12 @@ export class ClusterView {
     row: MemberRow,
     options: { readonly timeoutMs: number },
   ): Promise<MemberReport> {
-    const { clock, node, version, ask } = this.#options;
+    const { clock, status, version, ask } = this.#options;
     const startedMs = clock.monotonicMs();
     const member = { id: row.name, address: row.raftAddress, voter: this.isVoter(row) };
     try {
-      const answer = row.nodeId === node.id
-        ? { apiUrl: row.apiUrl, version, leader: node.isLeader }
+      const answer = row.nodeId === status.id
+        ? { apiUrl: row.apiUrl, version, leader: status.isLeader }
         : await ask(row, options);
       const durationMs = Math.max(clock.monotonicMs() - startedMs, 0.001);
       return { ...member, contact: { reachable: true, ...answer, durationMs } };
@@ -194,9 +194,9 @@ export class ClusterView {
    * @throws {OperatingError}
    */
   cancelWrite(index: number | undefined, options: AdminRequestOptions): Promise<Cancellation> {
-    const { node, cancelWrite } = this.#options;
+    const { decisions, cancelWrite } = this.#options;
     return this.#onLeader(options, {
-      local: () => cancelRunningWrite(node, index),
+      local: () => decisions.cancel(index),
       remote: (leader, call) => cancelWrite(leader, index, call),
     });
   }
@@ -212,8 +212,8 @@ export class ClusterView {
     readonly local: () => Promise<Result>;
     readonly remote: (leader: MemberRow, options: LeaderCallOptions) => Promise<Result>;
   }): Promise<Result> {
-    const { clock, node, membership } = this.#options;
-    return callLeader(node, {
+    const { clock, status, membership } = this.#options;
+    return callLeader(status, {
       deadlineMs: clock.monotonicMs() + timeoutMs,
       isRepeatable: false,
       local,
@@ -231,14 +231,14 @@ export class ClusterView {
   }
 
   async #executeLocally(order: LeaderOperation): Promise<void> {
-    const { node, membership } = this.#options;
+    const { writes, membership } = this.#options;
     switch (order.kind) {
       case "remove":
         return await membership.remove(order.name);
       case "transfer_leader":
         return await membership.transfer(order.to);
       case "set_time":
-        return await node.writeCommand({ kind: "set_time", nowMs: 0 });
+        return await writes.writeCommand({ kind: "set_time", nowMs: 0 });
       default:
         unreachable(order);
     }

@@ -3,19 +3,20 @@ import { OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { votersOnly } from "../../raft/membership/configuration.ts";
+import { asNodeParts } from "../testing/exposed_node.ts";
 import { ClusterView, EXTENSIONS_MS_MAX } from "./cluster_view.ts";
 import { LeaderWaiters } from "./leader_waiters.ts";
 import type { Membership } from "./membership.ts";
-import type { Node } from "../node.ts";
 import { settle } from "../testing/fakes.ts";
 
 Deno.test("ClusterView.isComplete waits a limited time for extensions", () => {
   const clock = new FakeClock();
   const membership = { own: { nodeId: 1, isReadOnly: false }, areExtensionsWanted: true };
-  const node = { loop: { configuration: votersOnly([nodeId(1)]) } };
+  const node = { configuration: votersOnly([nodeId(1)]) };
   const make = (): ClusterView =>
     new ClusterView({
-      node: node as unknown as Node,
+      ...asNodeParts(node),
+      decisions: { cancel: () => Promise.reject(new Error("unused")) },
       membership: membership as unknown as Membership,
       clock,
       version: "",
@@ -39,12 +40,13 @@ Deno.test("ClusterView retries with the next leader an operation that did not re
   const membership = { leader: { nodeId: 2 } };
   const asked: number[] = [];
   const view = new ClusterView({
-    node: {
+    ...asNodeParts({
       ...{ id: 1, clock, isLeader: false, leaderId: 2 },
       leaderWaiters: new LeaderWaiters(clock, () => {
         return { leaderId: nodeId(membership.leader.nodeId), isKnown: true, isStopping: false };
       }),
-    } as unknown as Node,
+    }),
+    decisions: { cancel: () => Promise.reject(new Error("unused")) },
     membership: membership as unknown as Membership,
     clock,
     version: "",
@@ -69,12 +71,13 @@ Deno.test("ClusterView.leaderReport() reports the leader on a node that has not 
   const leader = { nodeId: 2, name: "b", raftAddress: "b:4002" };
   const configuration = votersOnly([1, 2].map(nodeId));
   const view = new ClusterView({
-    node: {
+    ...asNodeParts({
       id: 1,
       isLeader: false,
       isReady: false,
-      loop: { configuration },
-    } as unknown as Node,
+      configuration,
+    }),
+    decisions: { cancel: () => Promise.reject(new Error("unused")) },
     membership: { leader } as unknown as Membership,
     clock: new FakeClock(),
     version: "",

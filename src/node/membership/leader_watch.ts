@@ -11,7 +11,7 @@ import type { NodeId } from "../../base/ids.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { allVoters } from "../../raft/membership/configuration.ts";
-import { NO_NODE } from "../../raft/types.ts";
+import { NO_NODE, type Role } from "../../raft/types.ts";
 import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import type { Node, NodeObserver } from "../node.ts";
 
@@ -29,10 +29,14 @@ const EVIDENCE_SPREAD_MS = 50;
 const EVIDENCE_RETRY_MS = 100;
 const EVIDENCE_RETRY_SPREAD_MS = 200;
 
+export interface LeaderWatchOptions extends Pick<Node, "status" | "members" | "leadership"> {
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+}
+
 /** One per node. */
 export class LeaderWatch implements NodeObserver {
-  readonly #node: Node;
-  readonly #clock: Clock;
+  readonly #options: LeaderWatchOptions;
   readonly #entropy: Entropy;
   /** The boot nonces of exited processes, by member. */
   readonly #gone = new Map<NodeId, string>();
@@ -49,19 +53,18 @@ export class LeaderWatch implements NodeObserver {
   #followed: NodeId = NO_NODE;
   #followedSinceMs = 0;
 
-  constructor(options: { readonly node: Node; readonly clock: Clock; readonly entropy: Entropy }) {
-    this.#node = options.node;
-    this.#clock = options.clock;
+  constructor(options: LeaderWatchOptions) {
+    this.#options = options;
     this.#entropy = options.entropy;
   }
 
   /** The transport has evidence that a member's process has exited. */
   onGone(member: NodeId, bootNonce: string): void {
     const ignoredUntilMs = this.#ignoredUntilMs.get(`${member} ${bootNonce}`) ?? 0;
-    if (this.#clock.monotonicMs() < ignoredUntilMs) return;
+    if (this.#options.clock.monotonicMs() < ignoredUntilMs) return;
     this.#gone.set(member, bootNonce);
     // Act only on new evidence: an earlier report says nothing about a member's current process.
-    if (member === this.#node.leaderId) this.#maybeForget();
+    if (member === this.#options.status.leaderId) this.#maybeForget();
   }
 
   /** A member's process, identified by `bootNonce`, has connected. */
@@ -70,7 +73,7 @@ export class LeaderWatch implements NodeObserver {
     this.#gone.delete(member);
     if (this.#suspect === member) this.#endSuspicion();
     if (gone !== bootNonce) return;
-    const nowMs = this.#clock.monotonicMs();
+    const nowMs = this.#options.clock.monotonicMs();
     for (const [key, untilMs] of this.#ignoredUntilMs) {
       if (untilMs <= nowMs) this.#ignoredUntilMs.delete(key);
     }
@@ -78,7 +81,7 @@ export class LeaderWatch implements NodeObserver {
   }
 
   onRoleChanged(): void {
-    if (this.#node.leaderId !== NO_NODE) this.#endSuspicion();
+    if (this.#options.status.leaderId !== NO_NODE) this.#endSuspicion();
   }
 
   /**
@@ -86,14 +89,14 @@ export class LeaderWatch implements NodeObserver {
    * waiting.
    */
   onTick(nowMs: number): void {
-    const { leaderId, loop, isVoter } = this.#node;
+    const { status: { leaderId }, members, leadership } = this.#options;
     if (leaderId !== this.#followed) {
       this.#followed = leaderId;
       this.#followedSinceMs = nowMs;
     }
-    if (leaderId === NO_NODE || isVoter) return;
-    const heardMs = Math.max(loop.leaderContactMs ?? 0, this.#followedSinceMs);
-    if (nowMs - heardMs > LEADER_SILENCE_MS_MAX) loop.forgetLeader();
+    if (leaderId === NO_NODE || members.isVoter) return;
+    const heardMs = Math.max(leadership.leaderContactMs ?? 0, this.#followedSinceMs);
+    if (nowMs - heardMs > LEADER_SILENCE_MS_MAX) leadership.forgetLeader();
   }
 
   /** Stops starting elections. */
@@ -103,23 +106,23 @@ export class LeaderWatch implements NodeObserver {
   }
 
   #maybeForget(): void {
-    const { leaderId, loop } = this.#node;
-    if (!loop.forgetLeader()) return;
+    const { status: { leaderId, term }, members, leadership } = this.#options;
+    if (!leadership.forgetLeader()) return;
     this.#suspect = leaderId;
-    this.#termSeen = loop.raft.term;
+    this.#termSeen = term;
     this.#polls = 0;
     this.#pollsMax = 0;
-    const others = allVoters(loop.configuration).filter((id) => id !== leaderId);
-    const rank = Math.max(0, others.indexOf(this.#node.id));
+    const others = allVoters(members.configuration).filter((id) => id !== leaderId);
+    const rank = Math.max(0, others.indexOf(this.#options.status.id));
     this.#campaignIn(rank * EVIDENCE_RANK_MS + this.#entropy.below(EVIDENCE_SPREAD_MS));
   }
 
   #campaignIn(delayMs: number): void {
     this.#timer?.cancel();
-    this.#timer = this.#clock.startTimer(delayMs, () => {
-      const { loop, leaderId } = this.#node;
+    this.#timer = this.#options.clock.startTimer(delayMs, () => {
+      const { status: { leaderId, term }, leadership } = this.#options;
       if (leaderId !== NO_NODE || !this.#gone.has(this.#suspect)) return this.#endSuspicion();
-      if (!this.#isUndecided(loop.raft)) loop.campaign();
+      if (!this.#isUndecided(term, leadership.role.role)) leadership.campaign();
       this.#campaignIn(EVIDENCE_RETRY_MS + this.#entropy.below(EVIDENCE_RETRY_SPREAD_MS));
     });
   }
@@ -129,7 +132,7 @@ export class LeaderWatch implements NodeObserver {
    * other two campaign simultaneously, each has its own vote and neither has lost, so only a
    * timeout ends the election.
    */
-  #isUndecided({ term, role }: { readonly term: number; readonly role: string }): boolean {
+  #isUndecided(term: number, role: Role): boolean {
     if (term !== this.#termSeen) {
       this.#termSeen = term;
       this.#polls = 0;

@@ -9,10 +9,16 @@ import { productionConfig } from "../../raft/config.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import type { Message, VoteRequest } from "../../raft/message.ts";
 import { NO_NODE } from "../../raft/types.ts";
+import type { ExposedNode } from "../testing/exposed_node.ts";
 import { FALSE_EVIDENCE_MS, LeaderWatch } from "./leader_watch.ts";
 import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
-import type { Node } from "../node.ts";
-import { makeTestNode, MemoryLog, MemoryStateMachine, settle } from "../testing/fakes.ts";
+import {
+  makeTestNode,
+  MemoryLog,
+  MemoryStateMachine,
+  QUIET_PEERS,
+  settle,
+} from "../testing/fakes.ts";
 
 const SELF = nodeId(1);
 const LEADER = nodeId(2);
@@ -21,7 +27,7 @@ const LEARNER = nodeId(4);
 const TICK_MS = 50;
 
 interface Watched {
-  readonly node: Node;
+  readonly node: ExposedNode;
   readonly watch: LeaderWatch;
   readonly clock: FakeClock;
   readonly sent: Message[];
@@ -40,21 +46,21 @@ async function follow(self = SELF): Promise<Watched> {
   const sent: Message[] = [];
   const clock = new FakeClock();
   const entropy = { bytes: (count: number) => new Uint8Array(count), below: () => 0 };
+  log.hardState = { ...log.hardState, vote: LEADER };
   const node = makeTestNode({
     config: productionConfig(self),
     log,
-    hardState: { ...log.hardState, vote: LEADER },
     stateMachine: stateMachine.port,
     clock,
     entropy,
     peers: {
+      ...QUIET_PEERS,
       send: (message) => void sent.push(message),
-      snapshotToSend: () => undefined,
       stage: () => Promise.reject(new Error("no snapshots here")),
     },
   });
-  const watch = new LeaderWatch({ node, clock, entropy });
-  node.observe(watch);
+  const watch = new LeaderWatch({ ...node, clock, entropy });
+  node.observers.push(watch);
   node.start();
   const to = self === SELF ? OTHER : SELF;
   const watched = {
@@ -70,7 +76,7 @@ async function follow(self = SELF): Promise<Watched> {
     },
   };
   await heartbeat(watched, 1);
-  strictEqual(node.leaderId, LEADER);
+  strictEqual(node.status.leaderId, LEADER);
   return watched;
 }
 
@@ -84,7 +90,7 @@ async function tell(
 }
 
 async function heartbeat({ node }: Watched, inTerm: number): Promise<void> {
-  const envelope = { from: LEADER, to: node.id, term: term(inTerm) };
+  const envelope = { from: LEADER, to: node.status.id, term: term(inTerm) };
   node.loop.receive({ kind: "heartbeat", ...envelope, commit: logIndex(1), readRound: 0 });
   await settle();
 }
@@ -102,7 +108,7 @@ async function answer(
   outcome: "granted" | "refused",
 ): Promise<void> {
   const nothing = { commit: logIndex(0), commitTerm: term(0) };
-  const envelope = { from: OTHER, to: node.id, term: inTerm };
+  const envelope = { from: OTHER, to: node.status.id, term: inTerm };
   node.loop.receive({
     kind: "vote_response",
     ...envelope,
@@ -116,9 +122,9 @@ async function answer(
 Deno.test("LeaderWatch campaigns at once when the leader's process exits, and keeps retrying (E2)", async () => {
   const watched = await follow();
   await tell(watched, "onGone", OTHER, "b3");
-  strictEqual(watched.node.leaderId, LEADER, "it is not the one that leads");
+  strictEqual(watched.node.status.leaderId, LEADER, "it is not the one that leads");
   await tell(watched, "onGone", LEADER, "b2");
-  strictEqual(watched.node.leaderId, NO_NODE);
+  strictEqual(watched.node.status.leaderId, NO_NODE);
   strictEqual(watched.node.loop.raft.term, 1, "its term stays");
   await pass(watched, TICK_MS);
   deepStrictEqual(watched.asked().map(({ ballot }) => ballot), ["pre_vote"]);
@@ -143,13 +149,13 @@ Deno.test("LeaderWatch stops campaigning on a message from the leader, and ignor
   await tell(watched, "onGone", LEADER, "b2");
   await tell(watched, "onBack", LEADER, "b2");
   await heartbeat(watched, 1);
-  strictEqual(node.leaderId, LEADER);
+  strictEqual(node.status.leaderId, LEADER);
   await pass(watched, 300);
   strictEqual(watched.asked().length, 0);
   await tell(watched, "onGone", LEADER, "b2");
-  strictEqual(node.leaderId, LEADER, "not believed again so soon");
+  strictEqual(node.status.leaderId, LEADER, "not believed again so soon");
   await tell(watched, "onGone", LEADER, "another process");
-  strictEqual(node.leaderId, NO_NODE, "of another process it is");
+  strictEqual(node.status.leaderId, NO_NODE, "of another process it is");
   await tell(watched, "onBack", LEADER, "a third");
   for (let waitedMs = 0; waitedMs <= FALSE_EVIDENCE_MS; waitedMs += 500) {
     await heartbeat(watched, 1);
@@ -157,9 +163,9 @@ Deno.test("LeaderWatch stops campaigning on a message from the leader, and ignor
     await settle();
   }
   await heartbeat(watched, 1);
-  strictEqual(node.leaderId, LEADER);
+  strictEqual(node.status.leaderId, LEADER);
   await tell(watched, "onGone", LEADER, "b2");
-  strictEqual(node.leaderId, NO_NODE, "believed again after a while");
+  strictEqual(node.status.leaderId, NO_NODE, "believed again after a while");
   watch.stop();
 });
 
@@ -169,7 +175,7 @@ Deno.test("LeaderWatch does not forget a leader because of evidence against its 
   await tell(watched, "onGone", LEADER, "b2");
   await heartbeat(watched, 1);
   await tell(watched, "onGone", OTHER, "b3");
-  strictEqual(watched.node.leaderId, LEADER);
+  strictEqual(watched.node.status.leaderId, LEADER);
   watched.watch.stop();
 });
 
@@ -223,11 +229,11 @@ Deno.test("LeaderWatch makes a learner forget a silent leader until its next mes
   await pass(watched, LEADER_SILENCE_MS_MAX - 100);
   await heartbeat(watched, 1);
   await pass(watched, LEADER_SILENCE_MS_MAX - 100);
-  strictEqual(node.leaderId, LEADER);
+  strictEqual(node.status.leaderId, LEADER);
   await pass(watched, 200);
-  strictEqual(node.leaderId, NO_NODE);
+  strictEqual(node.status.leaderId, NO_NODE);
   await heartbeat(watched, 1);
-  strictEqual(node.leaderId, LEADER);
+  strictEqual(node.status.leaderId, LEADER);
   strictEqual(watched.asked().length, 0, "it asks for no votes");
   watched.watch.stop();
 });

@@ -12,7 +12,7 @@
  */
 import { runInBackground } from "../../base/background.ts";
 import { ReasonError } from "../../base/error_reasons.ts";
-import { type ErrorCode, notLeader, OperatingError } from "../../base/errors.ts";
+import { type ErrorCode, notLeader, OperatingError, unlessFailed } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
 import { FEATURE_LEVEL, unsupportedLevelMessage } from "../../command/feature_level.ts";
 import {
@@ -77,15 +77,15 @@ const OWN_REFUSALS: ReadonlySet<ErrorCode> = new Set(["conflict", "internal", "u
 /** The row that a node asks to have in the member table. */
 export type JoinRequest = Omit<MemberRow, "nodeId">;
 
-export interface MembershipOptions {
-  readonly node: Node;
+export interface MembershipOptions
+  extends Pick<Node, "status" | "writes" | "reads" | "members" | "leadership" | "links"> {
   /** This member as it is currently configured. */
   readonly self: JoinRequest;
   readonly clock: Clock;
   /** Whether this node is connected to a member's process. */
   readonly isAlive: (member: NodeId) => boolean;
   /** Whether a member's database differed at its last consistency check (V1). */
-  readonly hasDiverged?: (member: NodeId) => boolean;
+  readonly hasDiverged: (member: NodeId) => boolean;
   /** The name and address that a connected member announces; otherwise those of its row. */
   readonly labelsOf: (member: MemberRow) => Pick<MemberRow, "name" | "raftAddress">;
   /** The feature level (F1) that a member announced when it last connected. */
@@ -136,20 +136,17 @@ export class Membership implements NodeObserver {
 
   /** All members, as of the applied index. */
   get table(): MemberTable {
-    return this.#options.node.loop.members;
+    return this.#options.members.table;
   }
 
   /** This node's row; undefined while it is not a member. */
   get own(): MemberRow | undefined {
-    return this.#options.node.loop.members.members.find(({ nodeId }) =>
-      nodeId === this.#options.node.id
-    );
+    return this.#options.members.row(this.#options.status.id);
   }
 
   /** The row of the known leader. */
   get leader(): MemberRow | undefined {
-    const { leaderId } = this.#options.node;
-    return this.table.members.find(({ nodeId }) => nodeId === leaderId);
+    return this.#options.members.row(this.#options.status.leaderId);
   }
 
   /**
@@ -205,7 +202,7 @@ export class Membership implements NodeObserver {
     return this.#serialize(async () => {
       const row = this.#find((each) => each.name === name);
       if (row === undefined) {
-        if (!this.#options.node.isLeader) throw notLeader();
+        if (!this.#options.status.isLeader) throw notLeader();
         return;
       }
       await this.#removeMember(row);
@@ -218,20 +215,20 @@ export class Membership implements NodeObserver {
    * @throws {OperatingError} with rqlite's error texts.
    */
   async transfer(to: NodeId | undefined): Promise<void> {
-    const { node, clock } = this.#options;
-    if (!node.isLeader) throw notLeader();
+    const { status, leadership, clock } = this.#options;
+    if (!status.isLeader) throw notLeader();
     const target = to ?? await this.#untilSuccessor();
     if (target === undefined) throw new ReasonError("no_peer");
-    if (target === node.id) {
+    if (target === status.id) {
       throw new OperatingError("internal", "cannot step down to the current Leader");
     }
-    const outcome = node.loop.transferLeadership(target);
+    const outcome = leadership.transferLeadership(target);
     if (outcome === "not_a_voter") {
       throw new OperatingError("internal", "node not found in cluster");
     }
     const untilMs = clock.monotonicMs() + TRANSFER_MS_MAX;
-    while (node.isLeader && clock.monotonicMs() < untilMs) await clock.sleep(2);
-    if (node.isLeader) throw new OperatingError("timeout", "leadership transfer timeout");
+    while (status.isLeader && clock.monotonicMs() < untilMs) await clock.sleep(2);
+    if (status.isLeader) throw new OperatingError("timeout", "leadership transfer timeout");
   }
 
   onTick(nowMs: number): void {
@@ -264,24 +261,24 @@ export class Membership implements NodeObserver {
 
   /**
    * Runs each task even if an earlier one failed: a leader that cannot update its own row still
-   * promotes learners.
+   * promotes learners. After lost leadership, a concurrent change or a rejection, the next poll retries.
    */
   async #poll(nowMs: number): Promise<void> {
-    const { node } = this.#options;
+    const { status } = this.#options;
     const { own } = this;
     this.#reportRefusal();
     if (
       own !== undefined && !rowMatches(own, this.#options.self) && nowMs >= this.#nextOwnUpdateMs
     ) {
-      await ignoreRejection(this.#updateOwnRow(nowMs));
+      await unlessFailed(this.#updateOwnRow(nowMs));
     }
-    if (node.isReady && node.isLeader) await ignoreRejection(this.#promote());
-    if (node.isReady && node.isLeader) await ignoreRejection(this.#reap(nowMs));
-    if (node.isReady && node.isLeader && node.featureLevel < FEATURE_LEVEL) {
-      await ignoreRejection(this.#serialize(() => this.#raiseLevel()));
+    if (status.isReady && status.isLeader) await unlessFailed(this.#promote());
+    if (status.isReady && status.isLeader) await unlessFailed(this.#reap(nowMs));
+    if (status.isReady && status.isLeader && status.featureLevel < FEATURE_LEVEL) {
+      await unlessFailed(this.#serialize(() => this.#raiseLevel()));
     }
-    if (node.isReady && node.isLeader && this.areExtensionsWanted) {
-      await ignoreRejection(this.#serialize(() => this.#useExtensions()));
+    if (status.isReady && status.isLeader && this.areExtensionsWanted) {
+      await unlessFailed(this.#serialize(() => this.#useExtensions()));
     }
   }
 
@@ -308,9 +305,9 @@ export class Membership implements NodeObserver {
    * Any other connected member can forward the update.
    */
   async #sendOwnRow(): Promise<void> {
-    const { node, self, isAlive, announce } = this.#options;
-    if (node.isLeader) {
-      if (node.isReady) await this.join(self, FEATURE_LEVEL);
+    const { status, self, isAlive, announce } = this.#options;
+    if (status.isLeader) {
+      if (status.isReady) await this.join(self, FEATURE_LEVEL);
       return;
     }
     const member = this.leader ?? this.table.members.find((row) => isAlive(nodeId(row.nodeId)));
@@ -319,10 +316,10 @@ export class Membership implements NodeObserver {
 
   /** Promotes learners that have caught up, one at a time. */
   async #promote(): Promise<void> {
-    const { node } = this.#options;
-    for (const member of node.loop.raft.status().members) {
+    const { status, leadership } = this.#options;
+    for (const member of leadership.progress()) {
       if (!member.isLearner || !this.#mayVote(member.id)) continue;
-      const lag = node.loop.raft.hardState.commit - member.match;
+      const lag = status.commitIndex - member.match;
       const isCaughtUp = member.isActive && member.state === "replicate" &&
         lag <= PROMOTION_LAG_ENTRIES_MAX;
       if (!isCaughtUp) continue;
@@ -341,10 +338,10 @@ export class Membership implements NodeObserver {
 
   /** Removes members that have been unreachable for longer than `--raft-reap-*` allows. */
   async #reap(nowMs: number): Promise<void> {
-    const { node, isAlive, reapAfterMs } = this.#options;
+    const { members, isAlive, reapAfterMs } = this.#options;
     for (const row of this.table.members) {
       const id = nodeId(row.nodeId);
-      const limitMs = isVoter(node.loop.configuration, id)
+      const limitMs = isVoter(members.configuration, id)
         ? reapAfterMs.voters
         : reapAfterMs.readOnly;
       const goneMs = this.#goneMs(id, nowMs);
@@ -366,9 +363,9 @@ export class Membership implements NodeObserver {
 
   /** How long this leader has not seen a member; 0 at the first check. */
   #goneMs(id: NodeId, nowMs: number): number {
-    const { node, isAlive } = this.#options;
+    const { status, isAlive } = this.#options;
     const seenMs = this.#seenMs.get(id);
-    if (seenMs !== undefined && id !== node.id && !isAlive(id)) return nowMs - seenMs;
+    if (seenMs !== undefined && id !== status.id && !isAlive(id)) return nowMs - seenMs;
     this.#seenMs.set(id, nowMs);
     return 0;
   }
@@ -379,33 +376,33 @@ export class Membership implements NodeObserver {
    * and does no harm.
    */
   async #raiseLevel(): Promise<void> {
-    const { node, levelOf } = this.#options;
+    const { status, writes, levelOf } = this.#options;
     const levels = this.table.members.map((row) =>
-      row.nodeId === node.id ? FEATURE_LEVEL : levelOf(nodeId(row.nodeId)) ?? 0
+      row.nodeId === status.id ? FEATURE_LEVEL : levelOf(nodeId(row.nodeId)) ?? 0
     );
     const common = Math.min(...levels);
-    if (levels.length === 0 || common <= node.featureLevel) return;
+    if (levels.length === 0 || common <= status.featureLevel) return;
     this.#levelAsked = common;
-    await node.writeCommand({ kind: "raise_level", level: common });
+    await writes.writeCommand({ kind: "raise_level", level: common });
   }
 
   /** Whether all members' flags name the same extensions, and the database uses different ones. */
   get areExtensionsWanted(): boolean {
-    const { node, extensions, extensionsOf } = this.#options;
-    if (node.extensions === extensions) return false;
+    const { status, extensions, extensionsOf } = this.#options;
+    if (status.extensions.list === extensions) return false;
     // A retry would be rejected again, and is slow on a large database.
-    if (node.extensionsRefusal !== undefined) return false;
+    if (status.extensions.refusal !== undefined) return false;
     return this.table.members.every(({ nodeId: id }) =>
-      id === node.id || extensionsOf(nodeId(id)) === extensions
+      id === status.id || extensionsOf(nodeId(id)) === extensions
     );
   }
 
   /** Serialized with joins, so that all members have the extension files. */
   async #useExtensions(): Promise<void> {
-    const { node, extensions } = this.#options;
+    const { writes, extensions } = this.#options;
     await this.#untilSettled();
     if (!this.areExtensionsWanted) return;
-    await node.writeCommand({ kind: "use_extensions", extensions });
+    await writes.writeCommand({ kind: "use_extensions", extensions });
     this.#reportRefusal();
   }
 
@@ -415,18 +412,18 @@ export class Membership implements NodeObserver {
    * @throws {OperatingError} while such a change is in progress.
    */
   #untilSettled(): Promise<unknown> {
-    return this.#options.node.confirmRead(EXTENSIONS_WAIT_MS);
+    return this.#options.reads.confirm(EXTENSIONS_WAIT_MS);
   }
 
   /** Reports a rejected change of extensions once, even if no caller waited for the change. */
   #reportRefusal(): void {
-    const { node: { extensionsRefusal: refusal }, onExtensionsRefused } = this.#options;
+    const { status: { extensions: { refusal } }, onExtensionsRefused } = this.#options;
     if (refusal !== undefined && refusal !== this.#reportedRefusal) onExtensionsRefused(refusal);
     this.#reportedRefusal = refusal;
   }
 
   #assertLevel(level: number): void {
-    const needed = Math.max(this.#options.node.featureLevel, this.#levelAsked);
+    const needed = Math.max(this.#options.status.featureLevel, this.#levelAsked);
     if (level >= needed) return;
     throw new OperatingError("conflict", `Cannot join: ${unsupportedLevelMessage(needed, level)}`);
   }
@@ -436,14 +433,14 @@ export class Membership implements NodeObserver {
    * process still counts as alive. Waits for that to expire.
    */
   async #untilPredecessorIsGone(request: JoinRequest): Promise<void> {
-    const { node, clock } = this.#options;
+    const { status, clock } = this.#options;
     const isKnown = (): boolean => this.#rowOf(request) !== undefined;
     const isPresent = (): boolean =>
       this.#conflictsOf(request).some(({ nodeId: id }) =>
-        id !== node.id && this.#isPresent(nodeId(id))
+        id !== status.id && this.#isPresent(nodeId(id))
       );
     const untilMs = clock.monotonicMs() + PREDECESSOR_WAIT_MS;
-    while (node.isLeader && !isKnown() && isPresent() && clock.monotonicMs() < untilMs) {
+    while (status.isLeader && !isKnown() && isPresent() && clock.monotonicMs() < untilMs) {
       await clock.sleep(POLL_MS);
     }
   }
@@ -465,12 +462,12 @@ export class Membership implements NodeObserver {
   }
 
   async #admit(request: JoinRequest): Promise<NodeId> {
-    const { node } = this.#options;
-    if (!node.isLeader) throw notLeader();
-    const { nextNodeId, members } = this.table;
+    const { status } = this.#options;
+    if (!status.isLeader) throw notLeader();
+    const { nextNodeId, members: rows } = this.table;
     const conflicts = this.#conflictsOf(request);
     for (const row of conflicts) {
-      if (row.nodeId !== node.id && !this.#isPresent(nodeId(row.nodeId))) continue;
+      if (row.nodeId !== status.id && !this.#isPresent(nodeId(row.nodeId))) continue;
       const label = row.name === request.name ? `name ${row.name}` : `address ${row.raftAddress}`;
       throw new OperatingError(
         "conflict",
@@ -478,7 +475,7 @@ export class Membership implements NodeObserver {
           "remove that member first, or choose a different one",
       );
     }
-    if (members.length - conflicts.length >= MEMBERS_MAX) {
+    if (rows.length - conflicts.length >= MEMBERS_MAX) {
       throw new OperatingError(
         "conflict",
         `Cannot join: the cluster already has the maximum of ${MEMBERS_MAX} members`,
@@ -492,8 +489,8 @@ export class Membership implements NodeObserver {
   }
 
   async #update(known: MemberRow, request: JoinRequest): Promise<NodeId> {
-    const { node } = this.#options;
-    if (!node.isLeader) throw notLeader();
+    const { status, members } = this.#options;
+    if (!status.isLeader) throw notLeader();
     const id = nodeId(known.nodeId);
     const other = this.#find((row) => row.nodeId !== id && this.#hasLabelOf(row, request));
     if (other !== undefined) {
@@ -506,7 +503,7 @@ export class Membership implements NodeObserver {
       EXPVAR.store.num_ignored_joins += 1;
       return id;
     }
-    const isDemoted = request.isReadOnly && isVoter(node.loop.configuration, id);
+    const isDemoted = request.isReadOnly && isVoter(members.configuration, id);
     if (isDemoted) await this.#untilQuorumWithout(id);
     const type = isDemoted ? "add_learner" : "update";
     await this.#change([{ type, nodeId: id }], [{ ...request, nodeId: id }]);
@@ -521,19 +518,19 @@ export class Membership implements NodeObserver {
    * new one yet.
    */
   #hasLabelOf(row: MemberRow, request: JoinRequest): boolean {
-    const { node, self, isAlive, labelsOf } = this.#options;
-    const isSelf = row.nodeId === node.id;
+    const { status, self, isAlive, labelsOf } = this.#options;
+    const isSelf = row.nodeId === status.id;
     if (!isSelf && !isAlive(nodeId(row.nodeId))) return row.name === request.name;
     const { name, raftAddress } = isSelf ? self : labelsOf(row);
     return name === request.name || raftAddress === request.raftAddress;
   }
 
   async #removeMember(row: MemberRow): Promise<void> {
-    const { node } = this.#options;
-    if (!node.isLeader) throw notLeader();
+    const { status } = this.#options;
+    if (!status.isLeader) throw notLeader();
     const id = nodeId(row.nodeId);
     await this.#untilQuorumWithout(id);
-    if (id === node.id) {
+    if (id === status.id) {
       await this.transfer(undefined);
       throw notLeader();
     }
@@ -546,14 +543,14 @@ export class Membership implements NodeObserver {
    * @throws {OperatingError} `internal`.
    */
   async #untilQuorumWithout(id: NodeId): Promise<void> {
-    const { node, clock, isAlive } = this.#options;
-    const { voters } = node.loop.configuration;
+    const { status, members, clock, isAlive } = this.#options;
+    const { voters } = members.configuration;
     const others = voters.filter((each) => each !== id);
     if (others.length === 0) {
       throw new OperatingError("internal", "Cannot remove the last voter of the cluster");
     }
     const findGone = (): readonly NodeId[] =>
-      others.filter((each) => each !== node.id && !isAlive(each));
+      others.filter((each) => each !== status.id && !isAlive(each));
     let gone = findGone();
     const untilMs = clock.monotonicMs() + VOTER_WAIT_MS;
     while (voters.includes(id) && gone.length * 2 >= others.length) {
@@ -577,7 +574,7 @@ export class Membership implements NodeObserver {
       ? new Uint8Array(0)
       : encodeMemberTable({ nextNodeId: 0, members: put });
     const change: ConfChange = { form: "joint", transition: "auto", changes, context };
-    await this.#options.node.changeMembers(change);
+    await this.#options.writes.changeMembers(change);
   }
 
   /**
@@ -585,10 +582,10 @@ export class Membership implements NodeObserver {
    * their next heartbeat response.
    */
   async #untilSuccessor(): Promise<NodeId | undefined> {
-    const { node, clock, isAlive } = this.#options;
+    const { status, members, clock, isAlive } = this.#options;
     const untilMs = clock.monotonicMs() + SUCCESSOR_MS_MAX;
     const isAnyAlive = (): boolean =>
-      node.loop.configuration.voters.some((each) => each !== node.id && isAlive(each));
+      members.configuration.voters.some((each) => each !== status.id && isAlive(each));
     let found = this.#bestSuccessor();
     while (found === undefined && isAnyAlive() && clock.monotonicMs() < untilMs) {
       await clock.sleep(2);
@@ -597,13 +594,12 @@ export class Membership implements NodeObserver {
     return found;
   }
 
-  /** The active voter with the highest match index, preferably one that has not diverged. */
+  /** The active voter with the highest match index, preferably one that is well. */
   #bestSuccessor(): NodeId | undefined {
-    const { node, hasDiverged } = this.#options;
-    const { members } = node.loop.raft.status();
-    const able = members.filter((each) => each.id !== node.id && each.isActive && !each.isLearner);
-    able.sort((left, right) => right.match - left.match);
-    return (able.find(({ id }) => hasDiverged?.(id) !== true) ?? able[0])?.id;
+    const { leadership, links, hasDiverged } = this.#options;
+    const able = leadership.successors();
+    const isWell = (id: NodeId): boolean => !hasDiverged(id) && links.reportOf(id)?.isFit !== false;
+    return able.find(isWell) ?? able[0];
   }
 
   #find(matches: (row: MemberRow) => boolean): MemberRow | undefined {
@@ -626,15 +622,6 @@ export class Membership implements NodeObserver {
       this.#waiting -= 1;
       resolve();
     }
-  }
-}
-
-/** Ignores lost leadership, a concurrent change or a rejection. The next poll retries. */
-async function ignoreRejection(work: Promise<void>): Promise<void> {
-  try {
-    await work;
-  } catch (error) {
-    if (!(error instanceof OperatingError)) throw error;
   }
 }
 

@@ -12,7 +12,13 @@ import type { Message } from "../../raft/message.ts";
 import { EventLoop } from "../event_loop.ts";
 import type { PeersPort } from "../ports.ts";
 import type { Proposal } from "../write/proposals.ts";
-import { MemoryLog, MemoryStateMachine, PASSIVE_DECISIONS, settle } from "../testing/fakes.ts";
+import {
+  MemoryLog,
+  MemoryStateMachine,
+  PASSIVE_DECISIONS,
+  QUIET_PEERS,
+  settle,
+} from "../testing/fakes.ts";
 
 const SELF = nodeId(1);
 const OTHER = nodeId(2);
@@ -31,19 +37,17 @@ class Leader {
     const members = encodeMemberTable({ nextNodeId: 3, members: [] });
     Object.assign(stateMachine, { applied: { ...stateMachine.applied, configuration, members } });
     const peers: PeersPort = {
+      ...QUIET_PEERS,
       send: (message) => void this.sent.push(message),
-      snapshotToSend: () => undefined,
       stage: () => Promise.reject(new Error("no snapshots here")),
     };
     this.loop = new EventLoop({
       config: productionConfig(SELF),
       log,
-      hardState: log.hardState,
       stateMachine: stateMachine.port,
       clock: new FakeClock(),
       entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
       peers,
-      decisions: PASSIVE_DECISIONS,
       listener: {
         hasReadsWaiting: () => true,
         onApplied: () => {},
@@ -60,7 +64,7 @@ class Leader {
   }
 
   async elect(): Promise<void> {
-    this.loop.start();
+    this.loop.start(PASSIVE_DECISIONS);
     this.loop.campaign();
     for (const ballot of ["pre_vote", "vote"] as const) {
       await settle();
@@ -107,7 +111,7 @@ class Leader {
 
 /** A join that uses the current table's next node id. */
 function admission(leader: Leader, name: string): ConfChange {
-  const id = nodeId(leader.loop.members.nextNodeId);
+  const id = nodeId(leader.loop.members.table.nextNodeId);
   const row = {
     nodeId: id,
     incarnation: new Uint8Array(16).fill(name.length),
@@ -122,7 +126,7 @@ function admission(leader: Leader, name: string): ConfChange {
 }
 
 function names(leader: Leader): string[] {
-  return leader.loop.members.members.map(({ nodeId, name }) => `${nodeId} ${name}`);
+  return leader.loop.members.table.members.map(({ nodeId, name }) => `${nodeId} ${name}`);
 }
 
 Deno.test("MembershipGate rejects a join whose node id was taken while it waited (M1)", async () => {
@@ -153,7 +157,7 @@ Deno.test("MembershipGate rejects the promotion of a member that was removed whi
   await leader.change("vote", { ...form, changes: [{ type: "add_voter", nodeId: a }] });
   for (const index of [4, 5, 6]) await leader.acknowledge(index);
   deepStrictEqual(leader.outcomes, ["a is entry 3", "vote: overloaded", "removal is entry 4"]);
-  deepStrictEqual(leader.loop.configuration, votersOnly([SELF, OTHER]));
+  deepStrictEqual(leader.loop.members.configuration, votersOnly([SELF, OTHER]));
 });
 
 Deno.test("MembershipGate holds a change until all earlier entries are applied (D2)", async () => {

@@ -17,8 +17,8 @@ import type { ConfChange } from "../../raft/membership/conf_change.ts";
 import { allMembers, votersOnly } from "../../raft/membership/configuration.ts";
 import { applySimpleChange } from "../../raft/membership/configuration_changer.ts";
 import type { ConfState } from "../../raft/types.ts";
+import { asNodeParts } from "../testing/exposed_node.ts";
 import { Membership, POLL_MS, PREDECESSOR_WAIT_MS } from "./membership.ts";
-import type { Node } from "../node.ts";
 import { settle } from "../testing/fakes.ts";
 
 const REAP_MS = 1_000;
@@ -52,6 +52,7 @@ class Leader {
   constructor(self = row(1, "n1")) {
     const leader = (): Leader => this;
     const node = {
+      reportOf: () => undefined,
       id: nodeId(1),
       leaderId: nodeId(1),
       get isLeader(): boolean {
@@ -59,37 +60,39 @@ class Leader {
       },
       isReady: true,
       featureLevel: FEATURE_LEVEL,
-      get extensions(): string {
-        return leader().extensions;
+      get extensions(): object {
+        return { list: leader().extensions };
       },
       writeCommand: () => {
         this.extensionsAsked += 1;
         this.isSettled = false;
         return Promise.reject(new OperatingError("outcome_unknown", "timed out"));
       },
-      confirmRead: () => {
+      confirm: () => {
         this.onSettling();
         return this.isSettled
           ? Promise.resolve()
           : Promise.reject(new OperatingError("timeout", ""));
       },
       changeMembers: (change: ConfChange) => this.#propose(change),
-      loop: {
-        get members(): MemberTable {
-          return leader().table;
-        },
-        get configuration(): ConfState {
-          return leader().configuration;
-        },
-        transferLeadership: () => {
-          this.isLeader = false;
-          return "begun";
-        },
-        raft: { hardState: { commit: 9 }, status: () => ({ members: this.#progress() }) },
+      get table(): MemberTable {
+        return leader().table;
       },
+      get configuration(): ConfState {
+        return leader().configuration;
+      },
+      transferLeadership: () => {
+        this.isLeader = false;
+        return "begun";
+      },
+      commitIndex: 9,
+      row: (id: number) => this.table.members.find((each) => each.nodeId === id),
+      progress: () => this.#progress(),
+      successors: () => this.areHeard ? this.configuration.voters.filter((id) => id !== 1) : [],
     };
     this.membership = new Membership({
-      node: node as unknown as Node,
+      ...asNodeParts(node),
+      hasDiverged: () => false,
       self,
       clock: this.clock,
       isAlive: (id) => this.alive.has(id),

@@ -12,11 +12,8 @@ import { NO_NODE } from "../../raft/types.ts";
 import { ELECTION_TIMEOUT_MS, LEADER_SILENCE_MS_MAX } from "../limits.ts";
 
 export interface MissedEntriesOptions {
-  readonly node: {
-    readonly leaderId: NodeId;
-    readonly leaderContactAgeMs: number | undefined;
-    confirmRead(timeoutMs: number): Promise<unknown>;
-  };
+  readonly status: { readonly leaderId: NodeId; readonly leaderContactAgeMs: number | undefined };
+  readonly catchUp: () => Promise<unknown>;
   /** `isCaughtUp` may have changed. */
   readonly onChanged: () => void;
   readonly onFatal: (error: unknown) => void;
@@ -79,7 +76,7 @@ export class MissedEntries {
    * Called on each tick and leader change.
    */
   poll(nowMs: number): void {
-    const { leaderId, leaderContactAgeMs: ageMs = Infinity } = this.#options.node;
+    const { leaderId, leaderContactAgeMs: ageMs = Infinity } = this.#options.status;
     if (leaderId === NO_NODE && ageMs >= ELECTION_TIMEOUT_MS) this.onGap(nowMs - ageMs);
   }
 
@@ -95,11 +92,11 @@ export class MissedEntries {
   }
 
   async #ask(): Promise<void> {
-    const { node, onChanged } = this.#options;
+    const { catchUp, onChanged } = this.#options;
     const gaps = this.#gaps;
     this.#isAsking = true;
     try {
-      await node.confirmRead(Infinity);
+      await catchUp();
       this.#filled = Math.max(this.#filled, gaps);
       onChanged();
     } catch (error) {

@@ -12,12 +12,11 @@
  * state_machine/runaway/crash_records.ts finds the entry; decisions.ts proposes the decision.
  */
 import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { unlessFailed } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import { allVoters } from "../../raft/membership/configuration.ts";
-import { NO_NODE } from "../../raft/types.ts";
-import type { EventLoop } from "../event_loop.ts";
+import type { Node } from "../node.ts";
 import type { AskEntryStatus, CrashRecordsPort, EntryStatus, LogPort } from "../ports.ts";
 
 const POLL_INTERVAL_MS = 250;
@@ -34,8 +33,7 @@ export const ABSENT_WAIT_MS = 10_000;
  */
 export type BreakerDecision = "wait" | "abort" | "retry";
 
-export interface CrashLoopBreakerOptions {
-  readonly loop: () => EventLoop;
+export interface CrashLoopBreakerOptions extends Pick<Node, "status" | "members" | "leadership"> {
   readonly log: Pick<LogPort, "term" | "lastIndex">;
   readonly crashes: CrashRecordsPort;
   readonly clock: Clock;
@@ -79,18 +77,18 @@ export class CrashLoopBreaker {
    * the poison entry.
    */
   decide(index: LogIndex): BreakerDecision {
-    const { loop, clock, onFatal } = this.#options;
+    const { leadership, clock, onFatal } = this.#options;
     const inquiry = this.#inquiryFor(index);
     const { statuses } = inquiry;
     inquiry.statuses = undefined;
-    if (loop().raft.state.transferee !== NO_NODE) return "wait";
+    if (leadership.isTransferring) return "wait";
     if (statuses !== undefined) return this.#evaluate(inquiry, statuses);
     if (clock.monotonicMs() >= inquiry.nextPollMs) runInBackground(this.#poll(inquiry), onFatal);
     return "wait";
   }
 
   #inquiryFor(index: LogIndex): Inquiry {
-    const { term } = this.#options.loop().raft;
+    const { term } = this.#options.status;
     if (this.#inquiry?.index === index && this.#inquiry.term === term) return this.#inquiry;
     if (this.#silent.index !== index) this.#silent = { index, offered: new Set() };
     const sinceMs = this.#options.clock.monotonicMs();
@@ -99,16 +97,13 @@ export class CrashLoopBreaker {
   }
 
   async #poll(inquiry: Inquiry): Promise<void> {
-    const { loop, clock, askEntryStatus } = this.#options;
+    const { members, clock, askEntryStatus } = this.#options;
     inquiry.nextPollMs = Infinity;
     const statuses = new Map<NodeId, EntryStatus>();
     await Promise.all(
-      allVoters(loop().configuration).map(async (voter) => {
-        try {
-          statuses.set(voter, await askEntryStatus(voter, inquiry.index));
-        } catch (error) {
-          if (!(error instanceof OperatingError)) throw error;
-        }
+      allVoters(members.configuration).map(async (voter) => {
+        const answer = await unlessFailed(askEntryStatus(voter, inquiry.index));
+        if (answer !== undefined) statuses.set(voter, answer);
       }),
     );
     inquiry.statuses = statuses;
@@ -116,14 +111,14 @@ export class CrashLoopBreaker {
   }
 
   #evaluate(inquiry: Inquiry, statuses: ReadonlyMap<NodeId, EntryStatus>): BreakerDecision {
-    const { loop, crashes, clock } = this.#options;
+    const { members, leadership, crashes, clock } = this.#options;
     const { index } = inquiry;
-    const voters = allVoters(loop().configuration);
+    const voters = allVoters(members.configuration);
     const having = (state: EntryStatus["state"]): NodeId[] =>
       voters.filter((voter) => statuses.get(voter)?.state === state);
     const [applied] = having("applied");
     if (applied !== undefined) {
-      loop().transferLeadership(applied);
+      leadership.transferLeadership(applied);
       return "wait";
     }
     if (having("running").length > 0) return "wait";
@@ -156,13 +151,13 @@ export class CrashLoopBreaker {
     const successor = candidates.find((voter) => !offered.has(voter));
     if (successor === undefined) return false;
     offered.add(successor);
-    this.#options.loop().transferLeadership(successor);
+    this.#options.leadership.transferLeadership(successor);
     return true;
   }
 
   /** Voters that take part in Raft, but do not respond to the status call. */
   #silentVoters(statuses: ReadonlyMap<NodeId, EntryStatus>): NodeId[] {
-    const { members } = this.#options.loop().raft.status();
+    const members = this.#options.leadership.progress();
     return members.filter(({ id, isActive, isLearner }) =>
       isActive && !isLearner && !statuses.has(id)
     ).map(({ id }) => id);
@@ -173,10 +168,10 @@ export class CrashLoopBreaker {
    * log.
    */
   #isUnacknowledged(index: LogIndex, statuses: ReadonlyMap<NodeId, EntryStatus>): boolean {
-    const { loop, log } = this.#options;
+    const { members, log } = this.#options;
     const unapplied = [...statuses.values()].filter(({ state }) => state === "unapplied");
-    if (2 * unapplied.length <= allVoters(loop().configuration).length) return false;
-    const ledTerms = new Set(unapplied.flatMap((status) => status.ledTerms));
+    if (2 * unapplied.length <= allVoters(members.configuration).length) return false;
+    const ledTerms = new Set(unapplied.flatMap((each) => each.ledTerms));
     for (let at: number = index; at <= log.lastIndex; at++) {
       if (!ledTerms.has(log.term(logIndex(at)) ?? 0)) return false;
     }

@@ -3,9 +3,8 @@ import { OperatingError } from "../../base/errors.ts";
 import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { votersOnly } from "../../raft/membership/configuration.ts";
-import { NO_NODE } from "../../raft/types.ts";
+import { asNodeParts } from "../testing/exposed_node.ts";
 import { ABSENT_WAIT_MS, CrashLoopBreaker } from "./crash_loop_breaker.ts";
-import type { EventLoop } from "../event_loop.ts";
 import type { CrashRecordsPort, EntryStatus } from "../ports.ts";
 import { settle } from "../testing/fakes.ts";
 
@@ -36,9 +35,11 @@ async function run(
   };
   const ids = [1, 2, 3].map(nodeId);
   const members = ids.map((id) => ({ id, isActive: states[id - 1] !== "down", isLearner: false }));
-  const loop = {
+  const node = {
     configuration: votersOnly(ids),
-    raft: { term: 3, state: { transferee: NO_NODE }, status: () => ({ members }) },
+    term: 3,
+    isTransferring: false,
+    progress: () => members,
     transferLeadership: (to: NodeId) => note(`transfer to ${to}`),
   };
   const crashes = {
@@ -47,7 +48,7 @@ async function run(
     onUndecided: () => note("report"),
   };
   const breaker = new CrashLoopBreaker({
-    loop: () => loop as unknown as EventLoop,
+    ...asNodeParts(node),
     log: { lastIndex: logIndex(POISON + 1), term: (index) => term(index === POISON ? 2 : 3) },
     crashes: crashes as unknown as CrashRecordsPort,
     clock,

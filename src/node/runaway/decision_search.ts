@@ -1,20 +1,13 @@
 /**
- * Searches the committed log for the decision on an entry (long writes, A4). The first
- * decision in the log holds, also during replay, no matter which leader proposed it. There are two
- * special cases:
- * - A membership change counts as `run`. It is proposed only when the leader has applied all
- *   earlier entries (membership/membership_gate.ts), and no replica could be elected to propose a
- *   decision while that change waits behind the entry.
- * - A node that may not obey `run`, because the entry crashes it, keeps searching for an abort from
- *   the crash-loop breaker (A4b).
+ * Searches the committed log for the decision on an entry (long writes, A4). A node that may not obey
+ * `run`, because the entry crashes it, keeps searching for an abort that overrides it.
  */
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
-import { CRASH_REASON, type DecisionCommand } from "../../command/command.ts";
-import { decodeCommand } from "../../command/command_decoder.ts";
-import { KIND, kindByteOf } from "../../command/command_format.ts";
-import type { LogEntry, LogPort } from "../ports.ts";
+import type { DecisionCommand } from "../../command/command.ts";
+import type { LogPort } from "../ports.ts";
+import { DecisionScan } from "./decision_scan.ts";
 
 export interface DecisionSearchOptions {
   readonly index: LogIndex;
@@ -30,6 +23,7 @@ export interface DecisionSearchOptions {
 /** The search for one entry. It may call `onMissing` many times before `onFound`. */
 export class DecisionSearch {
   readonly #options: DecisionSearchOptions;
+  readonly #scan = new DecisionScan();
   /** The first decision, while this node may not obey it. */
   #first: DecisionCommand | undefined;
   /** Entries up to this index have been searched. */
@@ -70,10 +64,11 @@ export class DecisionSearch {
       if (entries.length === 0) break;
       for (const entry of entries) {
         this.#searched = entry.index;
-        const decision = decisionOn(this.#options.index, entry);
+        this.#scan.add([entry]);
+        const decision = this.#scan.decisionOn(this.#options.index);
         if (decision === undefined) continue;
         if (this.#first !== undefined) {
-          if (decision.reason === CRASH_REASON) return onFound(decision);
+          if (decision.decision !== this.#first.decision) return onFound(decision);
         } else if (mayObey(decision)) return onFound(decision);
         else this.#first = decision;
       }
@@ -82,12 +77,4 @@ export class DecisionSearch {
     this.#running = false;
     this.#options.onMissing(logIndex(this.#searched));
   }
-}
-
-/** Returns the decision that `entry` makes on the entry at `index`, if any. Cheap if none. */
-function decisionOn(index: LogIndex, { kind, payload }: LogEntry): DecisionCommand | undefined {
-  if (kind === "conf_change") return { kind: "decision", index, decision: "run", reason: "" };
-  if (kindByteOf(payload) !== KIND.decision) return undefined;
-  const command = decodeCommand(payload);
-  return command.kind === "decision" && command.index === index ? command : undefined;
 }

@@ -7,21 +7,13 @@
  * poison entry may be aborted, and waiting_follower.ts handles a follower that gets no decision.
  */
 import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { failureOf, notLeader, OperatingError, unlessFailed } from "../../base/errors.ts";
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { CRASH_REASON } from "../../command/command.ts";
-import { encodeCommand } from "../../command/command_encoder.ts";
-import type { Clock } from "../../os/clock.ts";
+import type { Cancellation } from "../../command/request.ts";
 import type { DecisionSource, LocalAction } from "../apply/pending_decision.ts";
-import type { EventLoop } from "../event_loop.ts";
-import type {
-  ApplyPort,
-  AskEntryStatus,
-  Decision,
-  EntryStatus,
-  LogPort,
-  PendingEntry,
-} from "../ports.ts";
+import type { Node, NodeObserver } from "../node.ts";
+import type { ApplyPort, Decision, EntryStatus, LogPort, PendingEntry } from "../ports.ts";
 import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import { abortOf, decide, runOf } from "./decision_rule.ts";
 import { WaitingFollower, type WaitingFollowerOptions } from "./waiting_follower.ts";
@@ -29,28 +21,17 @@ import { WaitingFollower, type WaitingFollowerOptions } from "./waiting_follower
 /** How long a cancellation waits for the decision. */
 export const CANCEL_WAIT_MS_MAX = 10_000;
 
-export interface DecisionsOptions extends Pick<WaitingFollowerOptions, "leaderBarrier"> {
-  /** A function, because the loop is constructed after this object. */
-  readonly loop: () => EventLoop;
+export interface DecisionsOptions extends WaitingFollowerOptions, Pick<Node, "writes" | "members"> {
   readonly log: LogPort;
-  readonly stateMachine: Pick<ApplyPort, "applied" | "crashes">;
-  readonly clock: Clock;
-  /** How long a write without a `db_timeout` may run. */
-  readonly maxWriteMs: number;
-  /** Absent where there are no other members. */
-  readonly askEntryStatus?: AskEntryStatus | undefined;
-  /**
-   * Proposes a decision ahead of all queued writes.
-   * @throws {OperatingError} if it may not have entered the log.
-   */
-  readonly propose: (payload: Uint8Array) => Promise<unknown>;
+  readonly stateMachine: Pick<ApplyPort, "crashes" | "setLongWriteLimits">;
+  /** The smallest known memory limit among the other members; Infinity if there are none. */
+  readonly othersMemoryBytes: () => number;
   /** Called with each decision that this node obeys. */
-  readonly onDecision?: (decision: Decision) => void;
-  readonly onFatal: (error: unknown) => void;
+  readonly onDecision: (decision: Decision) => void;
 }
 
 /** One per node. */
-export class Decisions implements DecisionSource {
+export class Decisions implements DecisionSource, NodeObserver {
   readonly #options: DecisionsOptions;
   readonly #follower: WaitingFollower;
   readonly #breaker: CrashLoopBreaker;
@@ -62,28 +43,37 @@ export class Decisions implements DecisionSource {
   #confirmed: LogIndex | undefined;
   /** The last entry that the operator has canceled, and its decision. */
   #canceled:
-    | { readonly index: LogIndex; readonly found: PromiseWithResolvers<Decision> }
+    | { readonly index: number; readonly found: PromiseWithResolvers<Decision> }
     | undefined;
 
   constructor(options: DecisionsOptions) {
     this.#options = options;
     const { crashes } = options.stateMachine;
     const askEntryStatus = (member: NodeId, index: LogIndex): Promise<EntryStatus> => {
-      if (member === options.loop().raft.id) return Promise.resolve(this.#statusOf(index));
-      return options.askEntryStatus?.(member, index) ??
-        Promise.reject(new OperatingError("not_ready", "no connection to other members"));
+      if (member === options.status.id) return Promise.resolve(this.#statusOf(index));
+      return options.askEntryStatus(member, index);
     };
     this.#follower = new WaitingFollower({ ...options, askEntryStatus });
     this.#breaker = new CrashLoopBreaker({ ...options, crashes, askEntryStatus });
   }
 
+  onStart(): void {
+    this.onTick();
+  }
+
+  /** Tells the writer the limits of a long write, which depend on the other members. */
+  onTick(): void {
+    const { stateMachine, othersMemoryBytes, writes: { maxWriteMs: timeMs } } = this.#options;
+    stateMachine.setLongWriteLimits({ othersMemoryBytes: othersMemoryBytes(), timeMs });
+  }
+
   onMissing(entry: PendingEntry, searchedIndex: LogIndex): LocalAction {
-    const { loop, stateMachine, clock, maxWriteMs } = this.#options;
+    const { status, stateMachine, clock, writes: { maxWriteMs } } = this.#options;
     const { index } = entry;
     const poison = entry.state === "blocked" && entry.shortage === undefined
       ? stateMachine.crashes.poisonState(index)
       : undefined;
-    if (loop().role.role !== "leader") {
+    if (!status.isLeader) {
       if (entry.state === "running") return "wait";
       const isPoison = !this.mayRun(index);
       this.#follower.onWaiting(index, { isPoison });
@@ -92,7 +82,7 @@ export class Decisions implements DecisionSource {
       return !isPoison && this.#follower.hasLeaderRun(index, searchedIndex) ? "run" : "wait";
     }
     // Only a leader that has committed in its term knows that the log holds no decision yet.
-    if (!loop().isOfOwnTerm(searchedIndex) || this.#deciding === index) return "wait";
+    if (!status.isOfOwnTerm(searchedIndex) || this.#deciding === index) return "wait";
     if (poison !== undefined) return this.#decideOnPoison(index);
     const isCanceled = this.#canceled?.index === index;
     const decision = decide(entry, { nowMs: clock.monotonicMs(), maxWriteMs, isCanceled });
@@ -115,37 +105,36 @@ export class Decisions implements DecisionSource {
 
   onFound(decision: Decision): void {
     if (this.#canceled?.index === decision.index) this.#canceled.found.resolve(decision);
-    this.#options.onDecision?.(decision);
+    this.#options.onDecision(decision);
   }
 
   /**
-   * On the leader, aborts the long write at `index` as soon as it is abortable.
-   * @returns the decision that holds, which is `run` if the write finished first.
-   * @throws {OperatingError} `conflict` if that write is not running or is already decided;
-   * `timeout` if no decision is made in time. The cancellation then still stands on this node.
+   * On the leader, aborts the long write at `wantedIndex`, or whichever is running, as soon as it is
+   * abortable. If no decision is made in time, the cancellation still stands on this node.
+   * @throws {OperatingError} `not_leader`; `conflict` if that write is not running or is decided.
    */
-  async cancel(index: LogIndex): Promise<Decision> {
-    const { loop, clock } = this.#options;
-    const { applyQueue } = loop();
-    if (applyQueue.pending?.index !== index) {
-      const why = applyQueue.longWrite?.index === index
+  async cancel(wantedIndex: number | undefined): Promise<Cancellation> {
+    const { status, apply, clock } = this.#options;
+    if (!status.isLeader) throw notLeader();
+    const index = wantedIndex ?? (apply.pending ?? apply.longWrite)?.index;
+    if (index === undefined) {
+      throw new OperatingError("conflict", "Cannot cancel a write: no long write is running");
+    }
+    if (apply.pending?.index !== index) {
+      const why = apply.longWrite?.index === index
         ? "the cluster has already decided on it"
         : "it is not running";
       throw new OperatingError("conflict", `Cannot cancel the write at index ${index}: ${why}`);
     }
     if (this.#canceled?.index !== index) this.#canceled = { index, found: Promise.withResolvers() };
     const { found } = this.#canceled;
-    applyQueue.pollDecision();
-    const late = Promise.withResolvers<never>();
-    const text = `The write at index ${index} cannot be interrupted yet; it is aborted once it can`;
-    const timer = clock.startTimer(CANCEL_WAIT_MS_MAX, () => {
-      late.reject(new OperatingError("timeout", text));
-    });
-    try {
-      return await Promise.race([found.promise, late.promise]);
-    } finally {
-      timer.cancel();
-    }
+    apply.pollDecision();
+    const late = Promise.withResolvers<undefined>();
+    const timer = clock.startTimer(CANCEL_WAIT_MS_MAX, () => late.resolve(undefined));
+    const decided = await Promise.race([found.promise, late.promise]);
+    timer.cancel();
+    if (decided === undefined) return { index, outcome: "pending" };
+    return { index, outcome: decided.decision === "abort" ? "aborted" : "finished" };
   }
 
   /**
@@ -154,47 +143,36 @@ export class Decisions implements DecisionSource {
    * has a decision, that one comes first and holds.
    */
   onStatusAsked(index: LogIndex): EntryStatus {
-    const { loop, onFatal } = this.#options;
-    const status = this.#statusOf(index);
-    if (status.state === "applied" && loop().role.role === "leader" && this.#confirmed !== index) {
+    const { status, writes, onFatal } = this.#options;
+    const answer = this.#statusOf(index);
+    if (answer.state === "applied" && status.isLeader && this.#confirmed !== index) {
       this.#confirmed = index;
-      const confirmed = this.#tryPropose(runOf(index)).then((isProposed) => {
+      const confirmed = failureOf(writes.writeDecision(runOf(index))).then((failure) => {
         // The follower asks again.
-        if (!isProposed) this.#confirmed = undefined;
+        if (failure !== undefined) this.#confirmed = undefined;
       });
       runInBackground(confirmed, onFatal);
     }
-    return status;
+    return answer;
   }
 
   #statusOf(index: LogIndex): EntryStatus {
-    const { applyQueue } = this.#options.loop();
+    const { apply } = this.#options;
     const { crashes } = this.#options.stateMachine;
     const { ledTerms } = crashes;
-    if (applyQueue.appliedIndex >= index) return { state: "applied", ledTerms };
-    const isBlocked = applyQueue.pending?.index === index;
-    const other = isBlocked ? "blocked" : applyQueue.isBusy ? "running" : "behind";
+    if (apply.appliedIndex >= index) return { state: "applied", ledTerms };
+    const isBlocked = apply.pending?.index === index;
+    const other = isBlocked ? "blocked" : apply.isBusy ? "running" : "behind";
     return { state: crashes.poisonState(index) ?? other, ledTerms };
   }
 
   #propose(index: LogIndex, decision: Decision): void {
     this.#deciding = index;
     // If it fails, another leader decides, or the next `onMissing` tries again.
-    const proposed = this.#tryPropose(decision).then(() => {
+    const proposed = unlessFailed(this.#options.writes.writeDecision(decision)).then(() => {
       // The next entry may have become pending while this decision was in flight.
       if (this.#deciding === index) this.#deciding = undefined;
     });
     runInBackground(proposed, this.#options.onFatal);
-  }
-
-  /** @returns false if the decision may not have entered the log. */
-  async #tryPropose(decision: Decision): Promise<boolean> {
-    try {
-      await this.#options.propose(encodeCommand({ kind: "decision", ...decision }));
-      return true;
-    } catch (error) {
-      if (error instanceof OperatingError) return false;
-      throw error;
-    }
   }
 }

@@ -12,14 +12,15 @@ import { productionConfig } from "../../raft/config.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import type { Message } from "../../raft/message.ts";
 import { Database } from "../database.ts";
-import { TICK_MS } from "../event_loop.ts";
 import { Forwarding } from "../forwarding/forwarding.ts";
-import type { Node } from "../node.ts";
-import type { PeersPort } from "../ports.ts";
+import { TICK_MS } from "../limits.ts";
+import type { Loads } from "../load/loads.ts";
+import type { ExposedNode } from "../testing/exposed_node.ts";
 import {
   makeTestNode,
   MemoryLog,
   MemoryStateMachine,
+  QUIET_PEERS,
   settle,
   writePayload,
 } from "../testing/fakes.ts";
@@ -31,7 +32,7 @@ const LONG = logIndex(3);
 const IDS = [1, 2, 3].map(nodeId);
 
 interface Member {
-  readonly node: Node;
+  readonly node: ExposedNode;
   readonly log: MemoryLog;
   readonly machine: MemoryStateMachine;
   readonly database: Database;
@@ -49,7 +50,10 @@ class Cluster {
     for (const { node } of cluster.members) node.start();
     cluster.at(1).node.loop.campaign();
     await cluster.pass(500);
-    ok(cluster.at(1).node.isLeader && cluster.members.every(({ node }) => node.isReady));
+    ok(
+      cluster.at(1).node.status.isLeader &&
+        cluster.members.every(({ node }) => node.status.isReady),
+    );
     return cluster;
   }
 
@@ -65,7 +69,7 @@ class Cluster {
   /** Starts a write that is long on the nodes `on`. @returns its result, once there is one. */
   async write(options: { on?: readonly number[]; timeoutMs?: number } = {}): Promise<string[]> {
     for (const id of options.on ?? IDS) this.at(id).machine.long.add(LONG);
-    const outcome = outcomeOf(this.at(1).node.write(writePayload(), 0, options.timeoutMs));
+    const outcome = outcomeOf(this.at(1).node.writes.write(writePayload(), 0, options.timeoutMs));
     await this.pass(200);
     return outcome;
   }
@@ -108,23 +112,31 @@ class Cluster {
       ...{ log, stateMachine, clock, config: productionConfig(id), maxWriteMs: MAX_WRITE_MS },
       // Election timeouts grow with the id.
       entropy: { bytes: (count) => new Uint8Array(count), below: (end) => end / 4 * id },
-      peers: { send, snapshotToSend: () => undefined } as unknown as PeersPort,
-      askEntryStatus: (member, index) => Promise.resolve(this.at(member).node.entryStatus(index)),
+      peers: { ...QUIET_PEERS, send },
+      askEntryStatus: (member, index) =>
+        Promise.resolve(this.at(member).node.decisions.onStatusAsked(index)),
     });
     const { signal } = new AbortController();
     const forwarding = new Forwarding({
-      node,
+      ...node,
       clock,
       calls: {
         forward: (leader, { work, body }) =>
-          this.at(leader).database.executeForwarded(work, body.slice(), { from: node.id, signal }),
+          this.at(leader).database.executeForwarded(work, body.slice(), {
+            from: node.status.id,
+            signal,
+          }),
         silentMs: () => 0,
         write: () => undefined,
       },
       bootNonce: new Uint8Array(8),
     });
-    const database = new Database();
-    database.attach({ node, stateMachine, forwarding });
+    const database = new Database(() => ({
+      ...node,
+      stateMachine,
+      forwarding,
+      loads: {} as Loads,
+    }));
     return { node, log, machine, database };
   }
 }
@@ -137,7 +149,7 @@ function outcomeOf(promise: Promise<{ readonly results: unknown }>): string[] {
 }
 
 function appliedOf({ members }: Cluster): LogIndex[] {
-  return members.map(({ node }) => node.appliedIndex);
+  return members.map(({ node }) => node.status.appliedIndex);
 }
 
 Deno.test("A long write runs once on every node, and commits only after the leader's run has finished (A4)", async () => {
@@ -204,7 +216,7 @@ Deno.test("A new leader decides on a long write from its own run, and the old le
   // The old leader's decision to run it reaches no other log.
   await cluster.report({ state: "finished" }, [1]);
   await cluster.pass(5_000);
-  ok(cluster.at(2).node.isLeader);
+  ok(cluster.at(2).node.status.isLeader);
   deepStrictEqual(cluster.decisions, ["", "", ""]);
   await cluster.pass(3_000);
   cluster.isolated = 0;
@@ -213,37 +225,40 @@ Deno.test("A new leader decides on a long write from its own run, and the old le
   deepStrictEqual(outcome, ['[{"error":"execute timeout"}]']);
 });
 
-Deno.test("Node.cancelWrite() aborts a long write on every node (A4)", async () => {
+Deno.test("Decisions.cancel() aborts a long write on every node (A4)", async () => {
   const cluster = await Cluster.start();
   const outcome = await cluster.write();
   await cluster.report({ isAbortable: true }, [1]);
-  await rejects(cluster.at(2).node.cancelWrite(LONG), { code: "not_leader" });
+  await rejects(cluster.at(2).node.decisions.cancel(LONG), { code: "not_leader" });
   const { node } = cluster.at(1);
-  await rejects(node.cancelWrite(logIndex(LONG + 1)), { code: "conflict", message: /not running/ });
-  const canceled = node.cancelWrite(LONG);
+  await rejects(node.decisions.cancel(logIndex(LONG + 1)), {
+    code: "conflict",
+    message: /not running/,
+  });
+  const canceled = node.decisions.cancel(LONG);
   await cluster.pass(200);
-  strictEqual((await canceled).decision, "abort");
+  strictEqual((await canceled).outcome, "aborted");
   match(outcome.join(), /an operator canceled it/);
   deepStrictEqual(cluster.decisions, ["abort 3", "abort 3", "abort 3"]);
 });
 
-Deno.test("Node.cancelWrite() takes effect only once the write is abortable, even after its timeout (A4)", async () => {
+Deno.test("Decisions.cancel() takes effect only once the write is abortable, even after its timeout (A4)", async () => {
   const cluster = await Cluster.start();
   await cluster.write();
-  const canceled = rejects(cluster.at(1).node.cancelWrite(LONG), { code: "timeout" });
+  const canceled = cluster.at(1).node.decisions.cancel(LONG);
   await cluster.pass(CANCEL_WAIT_MS_MAX);
-  await canceled;
+  strictEqual((await canceled).outcome, "pending");
   deepStrictEqual(cluster.decisions, ["", "", ""]);
   await cluster.report({ isAbortable: true }, [1]);
   deepStrictEqual(cluster.decisions, ["abort 3", "abort 3", "abort 3"]);
 });
 
-Deno.test("Node.cancelWrite() reports that a write ran if it finishes first (A4)", async () => {
+Deno.test("Decisions.cancel() reports that a write ran if it finishes first (A4)", async () => {
   const cluster = await Cluster.start();
   const outcome = await cluster.write();
-  const canceled = cluster.at(1).node.cancelWrite(LONG);
+  const canceled = cluster.at(1).node.decisions.cancel(LONG);
   await cluster.report({ state: "finished" });
-  deepStrictEqual([(await canceled).decision, outcome], ["run", ["[]"]]);
+  deepStrictEqual([(await canceled).outcome, outcome], ["finished", ["[]"]]);
 });
 
 Deno.test("Reads at every level go on during an abortable write, through any node (A4)", async () => {
@@ -264,7 +279,7 @@ Deno.test("A linearizable read waits for a long write that another node may have
   await cluster.write({ on: [1] });
   const read = cluster.read(1, "linearizable");
   await cluster.pass(1_000);
-  deepStrictEqual([read, cluster.at(2).node.appliedIndex], [[], LONG]);
+  deepStrictEqual([read, cluster.at(2).node.status.appliedIndex], [[], LONG]);
   await cluster.report({ state: "finished" }, [1]);
   match(read.join(), /^node 1 at [34]$/);
 });
@@ -273,7 +288,7 @@ Deno.test("A read that already waits on a follower is forwarded when apply stall
   for (const level of ["linearizable", "strong"] as const) {
     const cluster = await Cluster.start();
     cluster.at(2).machine.hold();
-    const written = outcomeOf(cluster.at(1).node.write(writePayload(), 0));
+    const written = outcomeOf(cluster.at(1).node.writes.write(writePayload(), 0));
     await cluster.pass(TICK_MS);
     const read = cluster.read(2, level);
     await cluster.pass(TICK_MS);
@@ -287,7 +302,7 @@ Deno.test("Node.stop() rolls back a long write, even one that a snapshot waits f
   const cluster = await Cluster.start();
   const outcome = await cluster.write();
   const { node, machine } = cluster.at(1);
-  const snapshot = Promise.allSettled([node.snapshot(undefined)]);
+  const snapshot = Promise.allSettled([node.compaction.snapshotOnRequest(undefined)]);
   await settle();
   let isStopped = false;
   const stopped = node.stop().then(() => void (isStopped = true));
@@ -302,7 +317,7 @@ Deno.test("The leader stamps an entry with the apply version of the cluster's fe
   const { node, machine } = cluster.at(1);
   for (const featureLevel of [undefined, 1, 2]) {
     machine.applied = { ...machine.applied, featureLevel };
-    const outcome = outcomeOf(node.write(writePayload(), 0));
+    const outcome = outcomeOf(node.writes.write(writePayload(), 0));
     await cluster.pass(200);
     deepStrictEqual(outcome, ["[]"]);
   }

@@ -10,13 +10,13 @@
  * there, any decision that the leader needed is committed, and so lies before the second.
  */
 import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { unlessFailed } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
 import { FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
 import type { Clock } from "../../os/clock.ts";
 import { NO_NODE } from "../../raft/types.ts";
-import type { EventLoop } from "../event_loop.ts";
-import type { ApplyPort, AskEntryStatus } from "../ports.ts";
+import type { Node } from "../node.ts";
+import type { AskEntryStatus } from "../ports.ts";
 
 /** The delay before the first status call, which a decision in flight beats. It then doubles. */
 const ASK_DELAY_MS_MIN = 25;
@@ -28,17 +28,14 @@ export const ASK_INTERVAL_MS = 500;
  */
 export const SILENT_LEADER_MS = 10_000;
 
-export interface WaitingFollowerOptions {
-  readonly loop: () => EventLoop;
-  readonly stateMachine: Pick<ApplyPort, "applied">;
+export interface WaitingFollowerOptions extends Pick<Node, "status" | "leadership" | "apply"> {
   readonly clock: Clock;
   readonly askEntryStatus: AskEntryStatus;
   /**
-   * Resolves to the index of a new barrier entry once the leader has applied it. Absent where there
-   * are no other members.
+   * Resolves to the index of a new barrier entry once the leader has applied it.
    * @throws {OperatingError}
    */
-  readonly leaderBarrier?: (() => Promise<LogIndex>) | undefined;
+  readonly leaderBarrier: () => Promise<LogIndex>;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -63,7 +60,7 @@ export class WaitingFollower {
 
   /** Whether no leader has responded for `SILENT_LEADER_MS`, and none is known. */
   get isLeaderless(): boolean {
-    return this.#isLeaderSilent && this.#options.loop().role.leader === NO_NODE;
+    return this.#isLeaderSilent && this.#options.status.leaderId === NO_NODE;
   }
 
   get #isLeaderSilent(): boolean {
@@ -77,32 +74,32 @@ export class WaitingFollower {
 
   /** Called on each tick while this node is not the leader and waits for the entry's decision. */
   onWaiting(index: LogIndex, { isPoison }: { readonly isPoison: boolean }): void {
-    const { loop, clock, onFatal } = this.#options;
+    const { status, leadership, clock, onFatal } = this.#options;
     const nowMs = clock.monotonicMs();
     if (this.#wait.index !== index) this.#wait = newWait(index, nowMs);
-    if (loop().role.leader === NO_NODE || nowMs < this.#wait.nextAskMs) return;
+    if (status.leaderId === NO_NODE || nowMs < this.#wait.nextAskMs) return;
     if (!isPoison || !(this.#wait.isAppliedByLeader || this.#isLeaderSilent)) {
       return runInBackground(this.#ask(index, { isPoison }), onFatal);
     }
-    if (!loop().raft.state.wantsSnapshot) loop().raft.requestSnapshot();
+    leadership.requestSnapshot();
     // The next leader may not have applied it.
     this.#wait.isAppliedByLeader = false;
     this.#wait.answeredMs = nowMs;
   }
 
   async #ask(index: LogIndex, { isPoison }: { readonly isPoison: boolean }): Promise<void> {
-    const { loop, clock, stateMachine, askEntryStatus, leaderBarrier } = this.#options;
+    const { status, apply, clock, askEntryStatus, leaderBarrier } = this.#options;
     const wait = this.#wait;
     wait.nextAskMs = Infinity;
-    const status = await unlessFailed(askEntryStatus(loop().role.leader, index));
-    const { featureLevel = FEATURE_LEVEL_FIRST } = stateMachine.applied;
-    if (status !== undefined) {
+    // If the leader does not respond, the follower asks again.
+    const answer = await unlessFailed(askEntryStatus(status.leaderId, index));
+    if (answer !== undefined) {
       wait.answeredMs = clock.monotonicMs();
-      wait.isAppliedByLeader = status.state === "applied";
-    } else if (!isPoison && featureLevel === FEATURE_LEVEL_FIRST && leaderBarrier !== undefined) {
+      wait.isAppliedByLeader = answer.state === "applied";
+    } else if (!isPoison && status.featureLevel === FEATURE_LEVEL_FIRST) {
       const second = await unlessFailed(leaderBarrier().then(leaderBarrier));
       wait.decidedBy = Math.min(wait.decidedBy, second ?? Infinity);
-      loop().applyQueue.pollDecision();
+      apply.pollDecision();
     }
     wait.delayMs = Math.min(2 * wait.delayMs, ASK_INTERVAL_MS);
     wait.nextAskMs = clock.monotonicMs() + wait.delayMs;
@@ -113,14 +110,4 @@ function newWait(index: number, nowMs: number): Wait {
   const delayMs = ASK_DELAY_MS_MIN;
   const unknown = { isAppliedByLeader: false, decidedBy: Infinity };
   return { index, answeredMs: nowMs, nextAskMs: nowMs + delayMs, delayMs, ...unknown };
-}
-
-/** Undefined if the leader does not respond. The follower then asks again. */
-async function unlessFailed<Result>(call: Promise<Result>): Promise<Result | undefined> {
-  try {
-    return await call;
-  } catch (error) {
-    if (error instanceof OperatingError) return undefined;
-    throw error;
-  }
 }

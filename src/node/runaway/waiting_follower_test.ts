@@ -2,8 +2,8 @@ import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, nodeId } from "../../base/ids.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import type { EventLoop } from "../event_loop.ts";
-import type { AppliedState, EntryStatus } from "../ports.ts";
+import type { EntryStatus } from "../ports.ts";
+import { asNodeParts } from "../testing/exposed_node.ts";
 import { settle } from "../testing/fakes.ts";
 import { ASK_INTERVAL_MS, SILENT_LEADER_MS, WaitingFollower } from "./waiting_follower.ts";
 
@@ -21,17 +21,12 @@ class Follower {
   constructor(leader: EntryStatus["state"] | "silent", featureLevel = 1) {
     const state = { wantsSnapshot: false };
     const requestSnapshot = (): void => {
-      this.counts.snapshots += 1;
+      if (!state.wantsSnapshot) this.counts.snapshots += 1;
       state.wantsSnapshot = true;
     };
-    const loop = {
-      role: { leader: nodeId(2) },
-      raft: { state, requestSnapshot },
-      applyQueue: { pollDecision: () => {} },
-    };
+    const node = { leaderId: nodeId(2), featureLevel, requestSnapshot, pollDecision: () => {} };
     this.waiting = new WaitingFollower({
-      loop: () => loop as unknown as EventLoop,
-      stateMachine: { applied: { featureLevel } as AppliedState },
+      ...asNodeParts(node),
       clock: this.#clock,
       askEntryStatus: () => {
         this.counts.questions += 1;

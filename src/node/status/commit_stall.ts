@@ -1,7 +1,5 @@
 /** Explains, in the log and in /status, why a leader's entries are not being committed. */
-import type { NodeId } from "../../base/ids.ts";
-import type { EventLoop } from "../event_loop.ts";
-import type { NodeObserver } from "../node.ts";
+import type { Node, NodeObserver } from "../node.ts";
 import type { MemberStatus } from "../../raft/status.ts";
 
 /** How long the oldest uncommitted entry may wait. A leader without a quorum steps down sooner. */
@@ -9,11 +7,8 @@ export const COMMIT_STALL_MS = 3_000;
 
 const REPEAT_MS = 60_000;
 
-export interface CommitStallOptions {
-  readonly loop: Pick<EventLoop, "members" | "raft"> & {
-    readonly appendQueue: { readonly isDiskFull: boolean };
-  };
-  readonly isConnected: (member: NodeId) => boolean;
+export interface CommitStallOptions
+  extends Pick<Node, "status" | "members" | "leadership" | "links" | "gauges"> {
   /** Called when a stall is found, and every minute while it lasts. */
   readonly onStall: (reason: string) => void;
   /** Called when a reported stall ends with a commit. */
@@ -35,21 +30,22 @@ export class CommitStall implements NodeObserver {
   /** What each voter that lacks the next entry is doing; empty unless commits are stalled. */
   get reason(): string {
     if (this.#reportedMs === undefined) return "";
-    const { raft, members: table } = this.#options.loop;
-    const { members, commit, lastIndex } = raft.status();
-    const voters = members.filter(({ isLearner, match }) => !isLearner && match < lastIndex);
+    const { status, members, leadership, gauges: { lastIndex } } = this.#options;
+    const commit = status.commitIndex;
+    const voters = leadership.progress().filter(({ isLearner, match }) =>
+      !isLearner && match < lastIndex
+    );
     const states = voters.map((voter) => {
-      const name = table.members.find(({ nodeId }) => nodeId === voter.id)?.name ?? voter.id;
+      const name = members.row(voter.id)?.name ?? voter.id;
       return `${name} ${this.#stateOf(voter)}`;
     });
     return `entry ${commit + 1} is not on a majority of the voters: ${states.join("; ")}`;
   }
 
   onTick(nowMs: number): void {
-    const { loop: { raft }, onStall, onEnd } = this.#options;
-    const { commit, lastIndex } = raft.state.log;
-    if (raft.role !== "leader" || commit === lastIndex || commit !== this.#commit) {
-      if (this.#reportedMs !== undefined && raft.role === "leader") onEnd();
+    const { status: { isLeader, commitIndex: commit }, gauges, onStall, onEnd } = this.#options;
+    if (!isLeader || commit === gauges.lastIndex || commit !== this.#commit) {
+      if (this.#reportedMs !== undefined && isLeader) onEnd();
       this.#commit = commit;
       this.#progressMs = nowMs;
       this.#reportedMs = undefined;
@@ -63,13 +59,19 @@ export class CommitStall implements NodeObserver {
   }
 
   #stateOf({ id, state, match }: MemberStatus): string {
-    const { loop, isConnected } = this.#options;
-    if (id === loop.raft.id) {
-      return loop.appendQueue.isDiskFull ? "has a full disk" : "is waiting for its disk";
+    const { status, links, gauges } = this.#options;
+    if (id === status.id) {
+      return gauges.appendQueue.isDiskFull ? "has a full disk" : "is waiting for its disk";
     }
-    if (!isConnected(id)) return "is unreachable";
+    const link = links.linkTo(id);
+    if (link === "down") return "is unreachable";
+    if (link === "stalled") return "gets heartbeats but no entries: check the network's MTU";
+    if (link === "lossy") return "is behind a link that loses packets";
     if (state === "snapshot") return "needs a snapshot first";
     if (state === "probe") return "has not reported where its log ends";
-    return `has stored entries only up to ${match}: its disk may be full or slow`;
+    const report = links.reportOf(id);
+    const isDiskWell = report?.isFit === true && report.logWaitMs < COMMIT_STALL_MS / 2;
+    const cause = isDiskWell ? "the rest is still on its way" : "its disk may be full or slow";
+    return `has stored entries only up to ${match}: ${cause}`;
   }
 }

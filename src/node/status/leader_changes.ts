@@ -5,8 +5,9 @@
 import type { NodeId } from "../../base/ids.ts";
 import type { Clock } from "../../os/clock.ts";
 import { NO_NODE } from "../../raft/types.ts";
-import type { Node, NodeObserver } from "../node.ts";
+import type { NodeObserver } from "../node.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
+import type { NodeStatus } from "./node_status.ts";
 
 export interface LeaderChange {
   readonly leaderId: NodeId;
@@ -14,35 +15,33 @@ export interface LeaderChange {
   readonly leaderlessMs: number;
 }
 
+export interface LeaderChangesOptions {
+  readonly status: Pick<NodeStatus, "leaderId">;
+  readonly clock: Clock;
+  readonly onChange: (change: LeaderChange) => void;
+}
+
 /** One per node. */
 export class LeaderChanges implements NodeObserver {
-  readonly #node: Pick<Node, "leaderId">;
-  readonly #clock: Clock;
-  readonly #onChange: (change: LeaderChange) => void;
+  readonly #options: LeaderChangesOptions;
   #leaderId: NodeId = NO_NODE;
   /** When `#leaderId` last changed. */
   #sinceMs: number;
 
-  constructor(options: {
-    readonly node: Pick<Node, "leaderId">;
-    readonly clock: Clock;
-    readonly onChange: (change: LeaderChange) => void;
-  }) {
-    this.#node = options.node;
-    this.#clock = options.clock;
-    this.#onChange = options.onChange;
+  constructor(options: LeaderChangesOptions) {
+    this.#options = options;
     this.#sinceMs = options.clock.monotonicMs();
   }
 
   onRoleChanged(): void {
-    const { leaderId } = this.#node;
+    const { leaderId } = this.#options.status;
     if (leaderId === this.#leaderId) return;
-    const nowMs = this.#clock.monotonicMs();
+    const nowMs = this.#options.clock.monotonicMs();
     const leaderlessMs = this.#leaderId === NO_NODE ? Math.round(nowMs - this.#sinceMs) : 0;
     this.#leaderId = leaderId;
     this.#sinceMs = nowMs;
     if (leaderId === NO_NODE) return;
     EXPVAR.store.leader_changes_observed += 1;
-    this.#onChange({ leaderId, leaderlessMs });
+    this.#options.onChange({ leaderId, leaderlessMs });
   }
 }

@@ -8,7 +8,11 @@ Deno.test("LeaderChanges reports each leader once, with the preceding leaderless
   const clock = new FakeClock();
   const node = { leaderId: NO_NODE };
   const told: LeaderChange[] = [];
-  const changes = new LeaderChanges({ node, clock, onChange: (change) => told.push(change) });
+  const changes = new LeaderChanges({
+    status: node,
+    clock,
+    onChange: (change) => told.push(change),
+  });
   for (const leader of [2, 2, 0, 0, 2, 3]) {
     clock.advance(10);
     node.leaderId = nodeId(leader);

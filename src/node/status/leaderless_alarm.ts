@@ -3,40 +3,37 @@
  * explains why.
  */
 import { NO_NODE } from "../../raft/types.ts";
-import type { Node, NodeObserver } from "../node.ts";
+import type { NodeObserver } from "../node.ts";
+import type { NodeStatus } from "./node_status.ts";
 
 /** The time without a leader before the first warning, and the interval between later ones. */
 export const LEADERLESS_ALARM_MS = 10_000;
 export const LEADERLESS_ALARM_REPEAT_MS = 60_000;
 
+export interface LeaderlessAlarmOptions {
+  readonly status: Pick<NodeStatus, "leaderId">;
+  /** Suppresses the warning: a removed node expects no leader. */
+  readonly isRemoved: () => boolean;
+  readonly warn: () => void;
+}
+
 /** One per node. */
 export class LeaderlessAlarm implements NodeObserver {
-  readonly #node: Pick<Node, "leaderId">;
-  readonly #isRemoved: () => boolean;
-  readonly #warn: () => void;
+  readonly #options: LeaderlessAlarmOptions;
   #nextMs: number | undefined;
 
-  /** @param options `isRemoved` suppresses the warning: a removed node expects no leader. */
-  constructor(
-    options: {
-      readonly node: Pick<Node, "leaderId">;
-      readonly isRemoved: () => boolean;
-      readonly warn: () => void;
-    },
-  ) {
-    this.#node = options.node;
-    this.#isRemoved = options.isRemoved;
-    this.#warn = options.warn;
+  constructor(options: LeaderlessAlarmOptions) {
+    this.#options = options;
   }
 
   onTick(nowMs: number): void {
-    if (this.#node.leaderId !== NO_NODE || this.#isRemoved()) {
+    if (this.#options.status.leaderId !== NO_NODE || this.#options.isRemoved()) {
       this.#nextMs = undefined;
       return;
     }
     this.#nextMs ??= nowMs + LEADERLESS_ALARM_MS;
     if (nowMs < this.#nextMs) return;
     this.#nextMs = nowMs + LEADERLESS_ALARM_REPEAT_MS;
-    this.#warn();
+    this.#options.warn();
   }
 }

@@ -11,7 +11,11 @@ Deno.test("LeaderlessAlarm warns after a delay, repeats at a longer interval, an
   const node = { leaderId: NO_NODE };
   let count = 0;
   let isRemoved = false;
-  const alarm = new LeaderlessAlarm({ node, isRemoved: () => isRemoved, warn: () => count++ });
+  const alarm = new LeaderlessAlarm({
+    status: node,
+    isRemoved: () => isRemoved,
+    warn: () => count++,
+  });
   alarm.onTick(0);
   alarm.onTick(LEADERLESS_ALARM_MS - 1);
   strictEqual(count, 0, "an election takes a moment");

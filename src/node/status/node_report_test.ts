@@ -1,7 +1,6 @@
 import { strictEqual } from "node:assert/strict";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import type { OpenedNode } from "../database.ts";
-import { NodeReport } from "./node_report.ts";
+import { NodeReport, type NodeReportOptions } from "./node_report.ts";
 import type { StateMachineStats } from "../ports.ts";
 
 const STATS: StateMachineStats = {
@@ -23,41 +22,25 @@ const STATS: StateMachineStats = {
 function setUp(): {
   report: NodeReport;
   clock: FakeClock;
-  stateMachine: OpenedNode["stateMachine"];
   answers: ((stats: StateMachineStats) => void)[];
 } {
   const clock = new FakeClock();
   const answers: ((stats: StateMachineStats) => void)[] = [];
   const stateMachine = {
     stats: () => new Promise((resolve) => answers.push(resolve)),
-  } as unknown as OpenedNode["stateMachine"];
-  const report = new NodeReport({
-    identity: {
-      nodeId: "1",
-      raftAddress: "localhost:4002",
-      apiUrl: "http://localhost:4001",
-      version: "0",
-      dataDirectory: "/data",
-      snapshotEntries: 1,
-      snapshotIntervalMs: 1,
-      trailingEntries: 1,
-    },
-    opened: () => undefined,
-    hasQueried: () => true,
-    clock,
-    stop: new AbortController().signal,
-  });
-  return { report, clock, stateMachine, answers };
+  };
+  const report = new NodeReport({ stateMachine, clock } as unknown as NodeReportOptions);
+  return { report, clock, answers };
 }
 
 Deno.test("NodeReport.stats() returns the previous stats while the writer is busy, and asks only once", async () => {
-  const { report, clock, stateMachine, answers } = setUp();
-  const first = report.stats({ stateMachine });
+  const { report, clock, answers } = setUp();
+  const first = report.stats();
   answers[0]?.(STATS);
   strictEqual((await first).databaseBytes, 1);
 
-  const busy = report.stats({ stateMachine });
-  const alsoBusy = report.stats({ stateMachine });
+  const busy = report.stats();
+  const alsoBusy = report.stats();
   clock.advance(200);
   strictEqual((await busy).databaseBytes, 1);
   strictEqual((await alsoBusy).databaseBytes, 1);
@@ -66,13 +49,8 @@ Deno.test("NodeReport.stats() returns the previous stats while the writer is bus
   answers[1]?.({ ...STATS, databaseBytes: 2 });
   await Promise.resolve();
   await Promise.resolve();
-  const fresh = report.stats({ stateMachine });
+  const fresh = report.stats();
   answers[2]?.({ ...STATS, databaseBytes: 3 });
   strictEqual((await fresh).databaseBytes, 3);
   strictEqual(clock.timerCount, 0);
-});
-
-Deno.test("NodeReport.store() reports a closed store while the node opens", async () => {
-  const { report } = setUp();
-  strictEqual(JSON.stringify(await report.store()), '{"open":false}');
 });

@@ -3,124 +3,116 @@
  * Clients, the web console and test suites depend on these names and shapes.
  */
 import { formatDuration } from "../../base/duration.ts";
-import type { StateMachineStats } from "../ports.ts";
+import { sizeText } from "../../base/size_text.ts";
+import { extensionNames } from "../../command/extension_list.ts";
+import type { StatusTree } from "../../telemetry/status_tree.ts";
+import { IMPAIRMENTS } from "../impairment/impairment.ts";
+import type { CompactionPolicy } from "../log/compaction.ts";
+import type { ClusterView } from "../membership/cluster_view.ts";
+import type { Node } from "../node.ts";
+import type { LogPort, StateMachineStats } from "../ports.ts";
 
-/** A member as clients see it. */
-export interface MemberStatus {
-  readonly id: string;
-  /** The peer address, `host:port`. */
-  readonly addr: string;
-  readonly voter: boolean;
-}
-
-/** The status known to the event loop. Times are Unix milliseconds; undefined means never. */
-export interface NodeStatus {
-  readonly nodeId: string;
+/** This node's identity, from its configuration. */
+export interface NodeIdentity {
+  readonly name: string;
+  /** `host:port` for peers. */
   readonly raftAddress: string;
-  readonly dataDirectory: string;
-  readonly state: "Leader" | "Follower" | "Candidate" | "Shutdown";
-  readonly isVoter: boolean;
-  readonly ready: boolean;
-  /** The names of the SQLite extensions in use. */
-  readonly extensions: readonly string[];
-  readonly leader: { readonly addr: string; readonly nodeId: string };
-  /** 0 on the leader; undefined if there has been no contact. */
-  readonly leaderContactAgeMs: number | undefined;
-  readonly members: readonly MemberStatus[];
-  readonly term: number;
-  readonly commitIndex: number;
-  readonly appliedIndex: number;
-  readonly appliedTerm: number;
-  readonly firstLogIndex: number;
-  readonly lastLogIndex: number;
-  readonly lastLogTerm: number;
-  readonly logBytes: number;
-  readonly snapshotIndex: number;
-  readonly snapshotTerm: number;
-  readonly snapshotGeneration: number;
-  /** Snapshots taken since startup. */
-  readonly snapshotCount: number;
-  readonly strongReadTerm: number;
-  readonly updateTimeMs: number | undefined;
-  readonly policy: {
-    readonly snapshotThreshold: number;
-    readonly snapshotIntervalMs: number;
-    readonly trailingLogs: number;
-  };
+  /** `http://host:port` for clients. */
+  readonly apiUrl: string;
 }
+
+export interface StoreSources extends Pick<Node, "status" | "writes" | "members" | "leadership"> {
+  readonly identity: NodeIdentity;
+  readonly dataDirectory: string;
+  readonly policy: CompactionPolicy;
+  readonly log: LogPort;
+  readonly view: ClusterView;
+}
+
+/** Raft roles as /status names them. */
+const STATES = {
+  leader: "Leader",
+  follower: "Follower",
+  candidate: "Candidate",
+  pre_candidate: "Candidate",
+} as const;
+
+type Section = Readonly<Record<string, StatusTree>>;
+export type StoreStatus = Section & { readonly raft: Section };
 
 const NEVER = "0001-01-01T00:00:00Z";
 
-/** A human-readable size such as `1.2 MB`, for the `_friendly` fields. */
-function friendlySize(bytes: number): string {
-  const units = ["B", "kB", "MB", "GB", "TB"];
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1000 && unit < units.length - 1) {
-    value /= 1000;
-    unit += 1;
-  }
-  return `${unit === 0 ? value : value.toFixed(1)} ${units[unit]}`;
-}
-
-export function storeStatus(status: NodeStatus, stats: StateMachineStats): Record<string, unknown> {
-  const { policy } = status;
+export function storeStatus(
+  sources: StoreSources,
+  { stats, isReady }: { readonly stats: StateMachineStats; readonly isReady: boolean },
+): StoreStatus {
+  const { status, identity, dataDirectory, policy, log, view } = sources;
+  const { impairment } = status;
+  const { term, index, generation } = log.snapshotPoint;
+  // Scripts wait for a leader to appear here and then assume that the node is ready.
+  const leader = view.isComplete ? view.leader : undefined;
   return {
-    addr: status.raftAddress,
+    addr: identity.raftAddress,
     db_applied_index: stats.lastWriteIndex,
     db_conf: { fk_constraints: stats.foreignKeys },
-    dir: status.dataDirectory,
-    dir_size: status.logBytes + stats.databaseBytes,
-    dir_size_friendly: friendlySize(status.logBytes + stats.databaseBytes),
+    dir: dataDirectory,
+    dir_size: log.sizeBytes + stats.databaseBytes,
+    dir_size_friendly: sizeText(log.sizeBytes + stats.databaseBytes),
     fsm_index: status.appliedIndex,
-    fsm_term: status.appliedTerm,
+    fsm_term: status.term,
     fsm_update_time: status.updateTimeMs === undefined
       ? NEVER
       : new Date(status.updateTimeMs).toISOString(),
-    leader: { addr: status.leader.addr, node_id: status.leader.nodeId },
-    node_id: status.nodeId,
-    nodes: status.members.map(({ id, addr, voter }) => ({
-      id,
-      addr,
-      suffrage: voter ? "voter" : "nonvoter",
+    impairment: {
+      cause: impairment ?? "",
+      description: impairment === undefined ? "" : IMPAIRMENTS[impairment].text,
+    },
+    leader: { addr: leader?.raftAddress ?? "", node_id: leader?.name ?? "" },
+    node_id: identity.name,
+    nodes: view.members.map((row) => ({
+      id: row.name,
+      addr: row.raftAddress,
+      suffrage: view.isVoter(row) ? "voter" : "nonvoter",
     })),
     open: true,
-    raft: raftStatus(status),
-    ready: status.ready,
-    snapshot_interval: formatDuration(policy.snapshotIntervalMs),
+    raft: raftStatus(sources),
+    ready: isReady,
+    snapshot_interval: formatDuration(policy.intervalMs),
     snapshot_store: {
-      dir: `${status.dataDirectory}/state`,
+      dir: `${dataDirectory}/state`,
       dir_size: stats.databaseBytes,
-      snapshots: [`${status.snapshotTerm}-${status.snapshotIndex}-${status.snapshotGeneration}`],
+      snapshots: [`${term}-${index}-${generation}`],
     },
-    snapshot_threshold: policy.snapshotThreshold,
-    sqlite3: sqliteStatus(stats, status),
-    strong_read_term: status.strongReadTerm,
-    trailing_logs: policy.trailingLogs,
+    snapshot_threshold: policy.entriesMin,
+    sqlite3: sqliteStatus(stats, extensionNames(status.extensions.list)),
+    strong_read_term: sources.writes.strongReadTerm,
+    trailing_logs: policy.trailingEntries,
   };
 }
 
-function raftStatus(status: NodeStatus): Record<string, unknown> {
-  const configuration = status.members.map(({ id, addr, voter }) =>
-    `{Suffrage:${voter ? "Voter" : "Nonvoter"} ID:${id} Address:${addr}}`
+function raftStatus({ status, members, leadership, log, view }: StoreSources): Section {
+  const configuration = view.members.map((row) =>
+    `{Suffrage:${
+      view.isVoter(row) ? "Voter" : "Nonvoter"
+    } ID:${row.name} Address:${row.raftAddress}}`
   );
   return {
     applied_index: status.appliedIndex,
     commit_index: status.commitIndex,
-    first_log_index: status.firstLogIndex,
+    first_log_index: log.firstIndex,
     fsm_pending: status.commitIndex - status.appliedIndex,
-    last_contact: status.state === "Leader" ? 0 : contactText(status.leaderContactAgeMs),
-    last_log_index: status.lastLogIndex,
-    last_log_term: status.lastLogTerm,
-    last_snapshot_index: status.snapshotIndex,
-    last_snapshot_term: status.snapshotTerm,
+    last_contact: status.isLeader ? 0 : contactText(status.leaderContactAgeMs),
+    last_log_index: log.lastIndex,
+    last_log_term: log.term(log.lastIndex) ?? 0,
+    last_snapshot_index: log.snapshotPoint.index,
+    last_snapshot_term: log.snapshotPoint.term,
     latest_configuration: `[${configuration.join(" ")}]`,
-    log_size: status.logBytes,
-    log_size_friendly: friendlySize(status.logBytes),
-    num_peers: status.members.length - 1,
-    state: status.state,
+    log_size: log.sizeBytes,
+    log_size_friendly: sizeText(log.sizeBytes),
+    num_peers: view.members.length - 1,
+    state: STATES[leadership.role.role],
     term: status.term,
-    voter: status.isVoter,
+    voter: members.isVoter,
   };
 }
 
@@ -131,8 +123,8 @@ function contactText(ageMs: number | undefined): string {
 /** The pragma values are constants: test suites compare them, and Dust behaves as they describe. */
 function sqliteStatus(
   stats: StateMachineStats,
-  { extensions }: Pick<NodeStatus, "extensions">,
-): Record<string, unknown> {
+  extensions: readonly string[],
+): Section {
   const pragmas = {
     busy_timeout: "5000",
     foreign_keys: stats.foreignKeys ? "1" : "0",
@@ -150,7 +142,7 @@ function sqliteStatus(
       rw: { in_use: 0, max_open_connections: 1, open_connections: 1 },
     },
     db_size: stats.databaseBytes,
-    db_size_friendly: friendlySize(stats.databaseBytes),
+    db_size_friendly: sizeText(stats.databaseBytes),
     extensions,
     mem_stats: {
       freelist_count: stats.pages.free,

@@ -3,18 +3,18 @@ import { FEATURE_LEVEL_CONNECTIONS, FEATURE_LEVEL_FIRST } from "../../command/fe
 import { decodeGenesis } from "../../command/genesis.ts";
 import { gauge } from "../../telemetry/prometheus.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
-import type { Node } from "../node.ts";
 import type { StateMachineStats } from "../ports.ts";
+import type { WriteLock } from "../transaction/write_lock.ts";
 
 type SharedSettings = Pick<StateMachineStats, "foreignKeys">;
 
 /** One per node. */
 export class StreamStatus {
-  readonly #lock: Node["writeLock"];
+  readonly #lock: WriteLock;
   readonly #wasFoundedWithConnections: boolean;
 
-  constructor(options: { readonly node: Pick<Node, "writeLock">; readonly genesis: Uint8Array }) {
-    this.#lock = options.node.writeLock;
+  constructor(options: { readonly lock: WriteLock; readonly genesis: Uint8Array }) {
+    this.#lock = options.lock;
     const level = decodeGenesis(options.genesis)?.featureLevel ?? FEATURE_LEVEL_FIRST;
     this.#wasFoundedWithConnections = level >= FEATURE_LEVEL_CONNECTIONS;
   }

@@ -11,23 +11,26 @@ const CHECK_MS = 1_000;
 /** The interval between warnings. */
 const REPEAT_MS = 60_000;
 
+export interface TimeAlarmOptions extends Pick<Node, "status" | "gauges"> {
+  readonly warn: (aheadMs: number) => void;
+}
+
 /** One per node. */
 export class TimeAlarm implements NodeObserver {
-  readonly #node: Node;
-  readonly #warn: (aheadMs: number) => void;
+  readonly #options: TimeAlarmOptions;
   #nextMs = 0;
 
-  constructor(options: { readonly node: Node; readonly warn: (aheadMs: number) => void }) {
-    this.#node = options.node;
-    this.#warn = options.warn;
+  constructor(options: TimeAlarmOptions) {
+    this.#options = options;
   }
 
   onTick(nowMs: number): void {
+    const { status, gauges, warn } = this.#options;
     // Until the node is ready, its database may have the time of an old entry.
-    if (nowMs < this.#nextMs || !this.#node.isLeader || !this.#node.isReady) return;
-    const { timeAheadMs } = this.#node.loop;
+    if (nowMs < this.#nextMs || !status.isLeader || !status.isReady) return;
+    const { timeAheadMs } = gauges;
     const isAhead = timeAheadMs > TIME_AHEAD_MS_MAX;
     this.#nextMs = nowMs + (isAhead ? REPEAT_MS : CHECK_MS);
-    if (isAhead) this.#warn(timeAheadMs);
+    if (isAhead) warn(timeAheadMs);
   }
 }

@@ -13,7 +13,7 @@ import type { SyncOptions } from "../../os/files/file_system.ts";
 import { productionConfig } from "../../raft/config.ts";
 import { encodeConfiguration } from "../../raft/membership/configuration.ts";
 import type { DecisionSource } from "../apply/pending_decision.ts";
-import { Node, type NodeOptions } from "../node.ts";
+import { ReplicaHealth } from "../integrity/replica_health.ts";
 import type {
   AppliedState,
   ApplyEntry,
@@ -25,12 +25,15 @@ import type {
   LogPort,
   LongWrite,
   LongWriteLimits,
+  PeersPort,
   Shortage,
   SnapshotOutcome,
   SnapshotPoint,
   StateMachinePort,
   UsedExtensions,
+  WriterActivity,
 } from "../ports.ts";
+import { ExposedNode, type ExposedNodeOptions } from "./exposed_node.ts";
 
 /** The configuration of a cluster with only node 1. */
 export const ALONE: Uint8Array = encodeConfiguration({
@@ -48,13 +51,26 @@ export const NO_CRASHES: CrashRecordsPort = {
   isSuspect: () => false,
   poisonState: () => undefined,
   isAbortForced: () => false,
-  onLeading: () => {},
+  onLeading: () => Promise.resolve(),
   onUndecided: () => {},
   forget: () => Promise.resolve(),
 };
 
 /** The extensions of a database that has never used any. */
 export const NO_EXTENSIONS: UsedExtensions = { list: "", refusal: undefined, replacedAt: 0 };
+
+/** Members that are connected, need no snapshot, and ignore what they are sent. */
+export const QUIET_PEERS: PeersPort = {
+  send: () => {},
+  sendReport: () => {},
+  isConnected: () => true,
+  snapshotToSend: () => undefined,
+  maybeSendSnapshot: () => true,
+  endSnapshot: () => {},
+  acceptOffer: () => false,
+  onTick: () => {},
+  stage: () => Promise.reject(new Error("No snapshot was received")),
+};
 
 /** Obeys the log's decisions and makes none. */
 export const PASSIVE_DECISIONS: DecisionSource = {
@@ -63,15 +79,16 @@ export const PASSIVE_DECISIONS: DecisionSource = {
   onFound: () => {},
 };
 
-/** A node with the real Raft core, without peers by default. A fatal error fails the test. */
+/** A node with the real Raft core, alone by default. A fatal error fails the test. */
 export function makeTestNode(
-  options: Pick<NodeOptions, "log" | "stateMachine" | "clock"> & Partial<NodeOptions>,
-): Node {
-  return new Node({
+  options: Pick<ExposedNodeOptions, "log" | "stateMachine" | "clock"> & Partial<ExposedNodeOptions>,
+): ExposedNode {
+  return new ExposedNode({
     config: productionConfig(nodeId(1)),
-    hardState: options.log.hardState,
+    clusterId: new Uint8Array(0),
+    health: new ReplicaHealth(),
     entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
-    peers: undefined,
+    peers: QUIET_PEERS,
     policy: { entriesMin: 1e9, bytesMin: 0, intervalMs: 1e9, trailingEntries: 0 },
     applyTimeoutMs: 10_000,
     maxWriteMs: 300_000,
@@ -132,7 +149,19 @@ export class MemoryLog implements LogPort {
     return index === this.snapshotPoint.index ? this.snapshotPoint.term : this.#at(index)?.term;
   }
 
-  append(options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState }): void {
+  get isBusy(): boolean {
+    return this.#isSyncing;
+  }
+
+  append(
+    options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState },
+  ): Promise<void> {
+    return Promise.try(() => this.appendNow(options));
+  }
+
+  appendNow(
+    options: { readonly entries: readonly LogEntry[]; readonly hardState: HardState },
+  ): void {
     assert(!this.#isSyncing, "MemoryLog: written during a sync (D6)");
     const { entries, hardState } = options;
     if (entries.length > 0 && this.isFull) throw new OperatingError("disk_full", "full");
@@ -236,6 +265,8 @@ export class MemoryStateMachine {
   crashes = NO_CRASHES;
   extensions = NO_EXTENSIONS;
   isReading = false;
+  isCopying = false;
+  activity: WriterActivity = "idle";
   hasFreeSpace = true;
   /** While set, every batch reports a full disk. */
   isFull = false;
@@ -275,6 +306,18 @@ export class MemoryStateMachine {
   release(): void {
     this.#gate?.resolve();
     this.#gate = undefined;
+  }
+
+  pollWriter(): WriterActivity {
+    return this.activity;
+  }
+
+  setQueryTimeMs(): void {
+    // No query asks for the time.
+  }
+
+  failQueries(): void {
+    // No query waits.
   }
 
   queryShort(): undefined {

@@ -1,80 +1,95 @@
 /**
- * An interactive transaction (F2), with SQLite's locking. Its first query takes a snapshot, which
- * holds up no writer. Its first write takes the write lock. If it has read before, those queries
+ * An interactive transaction (F2). With SQLite's locking, its first query takes a snapshot, which
+ * holds up no writer, and its first write takes the write lock. If it has read before, those queries
  * must still give the same results; SQLite would fail after any write by another connection.
+ *
+ * A concurrent one (F6) takes the lock only when it passes its budget, or while transactions like it
+ * keep conflicting.
  */
 import { assert, assertDefined } from "../../base/assert.ts";
-import { formatDuration } from "../../base/duration.ts";
 import { hasReason, ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../../command/command.ts";
-import type { ParsedRequest } from "../../command/parsing/parsed_request.ts";
-import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import {
-  type DatabaseResponse,
-  FORMAT,
-  type ResultFormat,
-  type TransactionRequest,
+  FEATURE_LEVEL_CONCURRENT,
+  FEATURE_LEVEL_CONNECTIONS,
+} from "../../command/feature_level.ts";
+import { decodeResults } from "../../command/hrana/released_forms.ts";
+import { newResult, RECORDS_FORMAT, type Results } from "../../command/hrana/result_records.ts";
+import { TRANSACTION_BUDGET } from "../../command/limits.ts";
+import type {
+  DatabaseResponse,
+  ExecuteRequest,
+  ParsedRequest,
+  ResultFormat,
+  TransactionRequest,
 } from "../../command/request.ts";
-import type { Clock, Timer } from "../../os/clock.ts";
-import type { Entropy } from "../../os/entropy.ts";
+import type { Clock } from "../../os/clock.ts";
+import { shapeOf } from "../../sql_text/shape.ts";
+import { firstKeyword } from "../../sql_text/statements.ts";
+import { hashShape } from "../../telemetry/statement_costs.ts";
+import { statementCosts } from "../../telemetry/statement_counters.ts";
+import type { Transaction, TransactionOptions } from "../client_ports.ts";
 import type { Node } from "../node.ts";
-import type { QueryPort, ReadSnapshot } from "../ports.ts";
-import { SeenResults } from "./seen_results.ts";
-import type { Transaction } from "./transaction.ts";
-import type { LockTicket } from "./write_lock.ts";
+import type { QueryPort } from "../ports.ts";
+import type { Contention } from "./contention.ts";
+import { formatOf, resultHash, SnapshotReads } from "./snapshot_reads.ts";
+import { leaderChanged, TransactionLock } from "./transaction_lock.ts";
 import { sizeOf, type StepResult, WriteTransaction } from "./write_transaction.ts";
 
-/** The size of the queries that are remembered before the first write, to be run again then. */
-const READS_BYTES_MAX = 1024 * 1024;
-
-/** Without the lock, many transactions can be open at once, and any write makes them start over. */
+/** At feature level 1, many transactions can be open at once, and none has a budget. */
 const UNLOCKED_BYTES_MAX = 1024 * 1024;
 
-const BEGIN: Statement = { sql: "BEGIN", positional: [], named: [] };
+/** With `TRANSACTION_BUDGET.bytes`, this limits their statements to 128 MiB. */
+const CONCURRENT_MAX = 2_048;
 
-export interface InteractiveTransactionOptions {
-  readonly id: number;
-  readonly node: Node;
-  readonly stateMachine: QueryPort;
+const COMMITTED: Results = { statements: [newResult()], connection: undefined };
+
+export interface TransactionHost extends Pick<Node, "status" | "writes"> {
+  readonly stateMachine: Pick<QueryPort, "applied" | "openSnapshot" | "runStep" | "rollback">;
   readonly clock: Clock;
-  readonly entropy: Entropy;
-  /** False at feature level 1. */
-  readonly usesLock: boolean;
-  /** Whether its first statement opens it, so that no BEGIN must be added. */
-  readonly beginsItself: boolean;
-  readonly sizeBytesMax: number;
-  /** Waits until all acknowledged writes are applied here. */
+  readonly contention: Contention;
+  /** Whether all acknowledged writes are applied here, as far as a weak read (E4) can tell. */
+  readonly isCaughtUp: () => boolean;
+  /** Waits until that is confirmed. */
   readonly catchUp: () => Promise<void>;
-  /** Proposes an entry without the lock, through the leader if necessary. */
+  /** Proposes an entry at feature level 1, through the leader if necessary. */
   readonly propose: (
     payload: Uint8Array,
-    request: Pick<TransactionRequest, "format" | "credentials">,
+    request: Pick<ExecuteRequest, "format" | "credentials">,
   ) => Promise<DatabaseResponse>;
 }
 
 export class InteractiveTransaction implements Transaction {
-  readonly #options: InteractiveTransactionOptions;
+  readonly #id: number;
+  readonly #host: TransactionHost;
+  readonly #options: TransactionOptions;
   /** It can write only in the term in which it began. Other nodes rely on that (stream_host.ts). */
   readonly #term: number;
-  #snapshot: ReadSnapshot | undefined;
-  /** The entry as of which the snapshot was taken; undefined before the first query. */
-  #snapshotIndex: number | undefined;
-  /** Undefined if there were too many to remember. */
-  #reads: Statement[] | undefined = [];
-  #readsBytes = 0;
-  readonly #seen = new SeenResults();
-  #ticket: LockTicket | undefined;
-  #deadline: Timer | undefined;
-  #isLocked = false;
+  readonly #level: number;
+  readonly #lock: TransactionLock;
+  #reads: SnapshotReads | undefined;
   #writes: WriteTransaction | undefined;
+  #isConcurrent: boolean;
+  /** @see Contention.onBegin */
+  #patienceMs = 0;
+  #first: Statement | undefined;
+  commitIndex = 0;
+  #lastSql = "BEGIN";
+  #isWriting = false;
   #isOpen = true;
+  #isEnded = false;
   /** Why it was aborted, unless by its own statements. */
   #failure: OperatingError | undefined;
 
-  constructor(options: InteractiveTransactionOptions) {
+  constructor(id: number, host: TransactionHost, options: TransactionOptions) {
+    this.#id = id;
+    this.#host = host;
     this.#options = options;
-    this.#term = options.node.loop.raft.term;
+    this.#term = host.status.term;
+    this.#level = host.status.featureLevel;
+    this.#isConcurrent = options.isConcurrent && this.#level >= FEATURE_LEVEL_CONCURRENT;
+    this.#lock = new TransactionLock(host, (cause) => this.rollback(cause));
   }
 
   get isOpen(): boolean {
@@ -82,160 +97,281 @@ export class InteractiveTransaction implements Transaction {
   }
 
   get isWriting(): boolean {
-    return this.#isLocked;
+    return this.#isWriting;
   }
 
-  lock(): Promise<void> {
-    return this.#guarded(() => this.#lock());
+  async beginWriting(): Promise<void> {
+    try {
+      await this.#beginWriting();
+    } catch (error) {
+      throw this.#fail(error);
+    }
   }
 
-  run(request: TransactionRequest): Promise<string> {
-    return this.#guarded(async () => {
-      const parsed = parseRequest(request.body);
-      const mayRead = !this.#isLocked && request.access !== "write";
-      const read = mayRead ? await this.#read(request, parsed) : undefined;
-      return read ?? await this.#write(request, parsed);
-    });
-  }
-
-  rollback(cause = new OperatingError("canceled", "the transaction has ended")): void {
-    this.#end(cause);
-  }
-
-  async #guarded<Result>(work: () => Promise<Result>): Promise<Result> {
+  async run(request: TransactionRequest): Promise<Results> {
+    const statement = assertDefined(
+      request.body.statements[0],
+      "InteractiveTransaction: no statement",
+    );
     try {
       this.#assertAlive();
-      return await work();
+      this.#lock.onRequest();
+      this.#lastSql = statement.sql;
+      if (this.#isConcurrent && this.#first === undefined) await this.#onFirst(statement);
+      const mayRead = !this.#isWriting && request.access !== "write";
+      return (mayRead ? await this.#read(request) : undefined) ??
+        await this.#write(request, statement);
     } catch (error) {
-      const failure = this.#failure ?? error;
-      this.rollback();
-      throw failure;
+      throw this.#fail(error);
     }
+  }
+
+  rollback(cause?: OperatingError): void {
+    const { heldMs } = this.#lock;
+    if (cause?.code === "timeout" && heldMs !== undefined) {
+      const { waitingCount } = this.#host.writes.lock;
+      this.#options.onLockExpired({ cause, heldMs, waitingCount, lastSql: this.#lastSql });
+    }
+    // Once it commits, the log decides, so neither a rollback nor a new leader is a reason to fail.
+    if (!this.#isOpen || this.#isEnded) return;
+    this.#failure = cause;
+    this.#end({ isApplied: false });
+  }
+
+  /** @returns the error to throw. */
+  #fail(error: unknown): unknown {
+    this.#end({ isApplied: false });
+    if (this.#failure !== undefined || !hasReason(error, "transaction_conflict")) {
+      return this.#failure ?? error;
+    }
+    const { writes, contention } = this.#host;
+    const culprit = this.#writes?.culprit;
+    writes.transactionCounts.conflicts += 1;
+    if (culprit !== undefined) statementCosts().addConflict(hashShape(shapeOf(culprit.sql)));
+    if (this.#first !== undefined) {
+      contention.onConflict(this.#first, {
+        culprit: culprit ?? this.#first,
+        patienceMs: this.#patienceMs,
+      });
+    }
+    return error;
+  }
+
+  #end(end: { readonly isApplied: boolean }): void {
+    this.#isEnded = true;
+    this.#reads?.close();
+    this.#writes?.close(end);
+    this.#lock.take()?.release();
+    this.#host.writes.transactionCounts.concurrent.delete(this.#id);
   }
 
   #assertAlive(): void {
-    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#isEnded) throw new OperatingError("canceled", "the transaction has ended");
   }
 
-  #end(failure: OperatingError): void {
-    this.#failure ??= failure;
-    this.#snapshot?.close();
-    this.#writes?.rollback();
-    this.#deadline?.cancel();
-    this.#ticket?.release();
-  }
-
-  /** @returns undefined if the request turns out to write. */
-  async #read(
-    { body, format, access }: TransactionRequest,
-    { statements }: ParsedRequest,
-  ): Promise<string | undefined> {
-    const { stateMachine, catchUp } = this.#options;
-    if (this.#snapshot === undefined) {
-      await catchUp();
-      this.#snapshot = await stateMachine.openSnapshot();
-      this.#assertAlive();
-    }
-    const answer = await this.#snapshot.query({ body, format, isUnified: access === "either" });
-    if (answer.kind === "write") return undefined;
-    const [statement] = statements;
-    if (statement !== undefined && (format & FORMAT.description) === 0) {
-      this.#snapshotIndex ??= answer.index;
-      this.#remember(statement, answer.results);
-    }
-    return answer.results;
-  }
-
-  #remember(statement: Statement, results: string): void {
-    // A pragma that has changed the connection has read nothing.
-    if (results.includes(',{"connection":"')) return;
-    this.#readsBytes += sizeOf(statement);
-    if (this.#readsBytes > READS_BYTES_MAX) this.#reads = undefined;
-    this.#reads?.push(statement);
-    this.#seen.add(results.slice(1, -1));
-  }
-
-  async #lock(): Promise<void> {
-    const { node, clock, usesLock, catchUp } = this.#options;
-    this.#snapshot?.close();
-    if (usesLock) {
-      node.assertWritable();
-      const lost = new OperatingError("conflict", "the leader has changed: begin it again");
-      if (node.loop.raft.term !== this.#term) throw lost;
-      this.#ticket = node.writeLock.acquire(() => this.#end(lost));
-      await this.#ticket.granted;
-      this.#assertAlive();
-      this.#deadline = clock.startTimer(node.maxWriteMs, () => {
-        const limit = `${formatDuration(node.maxWriteMs)} (--max-write-time)`;
-        this.#end(new OperatingError("timeout", `it held the write lock for over ${limit}`));
-      });
-    } else await catchUp();
+  #assertLeading(): void {
+    const { status, writes } = this.#host;
     this.#assertAlive();
-    this.#isLocked = true;
+    writes.assertWritable();
+    if (status.term !== this.#term || !writes.lock.isLeading) throw leaderChanged();
   }
 
-  async #write(request: TransactionRequest, parsed: ParsedRequest): Promise<string> {
-    const { format } = request;
-    if (!this.#isLocked) await this.#lock();
-    const writes = this.#writes ?? await this.#beginWrites(parsed, format & ~FORMAT.description);
-    const statement = assertDefined(parsed.statements[0], "InteractiveTransaction: no statement");
-    const { result, connection, end } = await writes.run(statement, format);
-    const failure = end && await this.#commit(end, request);
-    return failure ?? (connection === undefined ? `[${result}]` : `[${result},${connection}]`);
+  async #acquire(): Promise<void> {
+    this.#assertLeading();
+    await this.#lock.acquire();
+    this.#assertAlive();
   }
 
-  async #beginWrites(
-    { connection }: ParsedRequest,
-    format: ResultFormat,
-  ): Promise<WriteTransaction> {
-    const { id, stateMachine, clock, entropy, usesLock, beginsItself } = this.#options;
-    const nowMs = Math.max(Math.floor(clock.wallMs()), stateMachine.applied.timeMs ?? 0);
-    const seed = [entropy.below(2 ** 32), entropy.below(2 ** 32)] as const;
-    const sizeBytesMax = usesLock ? this.#options.sizeBytesMax : UNLOCKED_BYTES_MAX;
-    const writes = this.#writes = new WriteTransaction({
-      ...{ id, stateMachine, connection, sizeBytesMax },
-      hasLock: usesLock,
-      start: { nowMs, seed },
-    });
-    if (!beginsItself) await writes.run(BEGIN, format);
-    const isCurrent = usesLock && this.#snapshotIndex === stateMachine.applied.index;
-    if (isCurrent) return writes;
-    const results: string[] = [];
-    for (const read of this.#reads ?? []) results.push((await writes.run(read, format)).result);
-    if (this.#seen.matches(results)) return writes;
-    throw new ReasonError("transaction_conflict");
+  async #onFirst(statement: Statement): Promise<void> {
+    // It takes the lock anyway if it goes on to write.
+    if (sizeOf(statement) > TRANSACTION_BUDGET.bytes) return;
+    this.#first = statement;
+    this.#patienceMs = this.#host.contention.onBegin(statement);
+    if (this.#patienceMs === 0) return;
+    if (!this.#isWriting) await this.#beginWriting();
+    await this.#acquire();
   }
 
-  /** @returns the entry's results if it failed outside any statement, as on a full-text flush. */
-  async #commit(
-    { entry }: NonNullable<StepResult["end"]>,
-    request: TransactionRequest,
-  ): Promise<string | undefined> {
-    const { node, propose, catchUp } = this.#options;
-    const ticket = this.#ticket;
-    this.#isOpen = false;
-    this.#deadline?.cancel();
-    if (entry === undefined) {
-      ticket?.release();
-      // What it has read is current only if this node is still the leader.
-      const { term } = node.loop.raft;
-      await catchUp();
-      if (ticket === undefined || term === node.loop.raft.term) return undefined;
-      throw new OperatingError("conflict", "the leader has changed: begin it again");
+  async #read(request: TransactionRequest): Promise<Results | undefined> {
+    if (this.#reads === undefined) {
+      await this.#host.catchUp();
+      this.#reads = new SnapshotReads(await this.#host.stateMachine.openSnapshot());
+      this.#assertAlive();
     }
-    // From here on the log decides, so neither a rollback nor a new leader is a reason to fail.
-    this.#ticket = undefined;
+    return await this.#reads.run(request);
+  }
+
+  async #beginWriting(): Promise<void> {
+    const { writes: { transactionCounts: { concurrent } }, isCaughtUp, catchUp } = this.#host;
+    this.#reads?.close();
+    if (this.#level < FEATURE_LEVEL_CONNECTIONS) await catchUp();
+    else if (!this.#isConcurrent) await this.#acquire();
+    else {
+      if (concurrent.size >= CONCURRENT_MAX) {
+        throw new OperatingError(
+          "overloaded",
+          `Too many concurrent transactions: ${CONCURRENT_MAX} are open`,
+        );
+      }
+      concurrent.add(this.#id);
+      if (!isCaughtUp()) await catchUp();
+    }
+    this.#assertAlive();
+    this.#isWriting = true;
+  }
+
+  async #write(request: TransactionRequest, first: Statement): Promise<Results> {
+    if (!this.#isWriting) await this.#beginWriting();
+    const writes = this.#writes ?? await this.#takeOverReads(request.body);
+    const entry = request.describes ? undefined : writes.entryWith(first);
+    if (entry !== undefined) return await this.#commit(entry, request) ?? COMMITTED;
+    const { results, connection, end } = await this.#step(
+      writes,
+      request.body.statements,
+      formatOf(request),
+    );
+    if (this.#isConcurrent) this.#lock.releaseIfIdle(this.#patienceMs);
+    else if (!writes.isCheap) this.#lock.makeExclusive();
+    const failure = end && await this.#commit(end.entry, request);
+    return failure ??
+      { statements: decodeResults(`${results.join("\n")}\n`).statements, connection };
+  }
+
+  async #step(
+    writes: WriteTransaction,
+    statements: readonly Statement[],
+    format: ResultFormat,
+  ): Promise<StepResult> {
+    const { lock } = this.#host.writes;
+    let mayTakeRowids = this.#isConcurrent &&
+      statements.some(({ sql }) => firstKeyword(sql) === "INSERT");
+    const run = (): ReturnType<WriteTransaction["run"]> =>
+      writes.run(statements, { format, mayTakeRowids });
+    for (;;) {
+      if (this.#isConcurrent && lock.isExclusive) {
+        await new Promise<void>((resolve, reject) => lock.defer(resolve, reject));
+      }
+      if (this.#isConcurrent) this.#assertLeading();
+      const outcome = await (mayTakeRowids ? lock.share(run) : run());
+      if (typeof outcome !== "string") return outcome;
+      mayTakeRowids = outcome === "needs_rowids";
+      if (outcome === "needs_lock") await this.#becomeOrdinary();
+    }
+  }
+
+  async #becomeOrdinary(): Promise<void> {
+    await this.#acquire();
+    this.#isConcurrent = false;
+    this.#writes?.onLocked();
+  }
+
+  /** Begins on the writer, where the queries on the snapshot must give the same results. */
+  async #takeOverReads(request: ParsedRequest): Promise<WriteTransaction> {
+    const { stateMachine, writes: { timeMs: nowMs, heldRowids } } = this.#host;
+    const { entropy, beginsItself, sizeBytesMax } = this.#options;
+    const mayLock = this.#level >= FEATURE_LEVEL_CONNECTIONS;
+    const hasLock = mayLock && !this.#isConcurrent;
+    const writes = this.#writes = new WriteTransaction({
+      id: this.#id,
+      stateMachine,
+      hasLock,
+      rowids: this.#level >= FEATURE_LEVEL_CONCURRENT ? heldRowids : undefined,
+      needsBegin: !beginsItself,
+      start: { nowMs, seed: [entropy.below(2 ** 32), entropy.below(2 ** 32)] },
+      connection: request.connection,
+      sizeBytesMax: mayLock ? sizeBytesMax : UNLOCKED_BYTES_MAX,
+    });
+    const isCurrent = (): boolean => this.#reads?.index === stateMachine.applied.index;
+    if (this.#reads === undefined || hasLock && isCurrent() || await this.#readsHold(writes)) {
+      return writes;
+    }
+    if (!mayLock || !isCurrent()) throw new ReasonError("transaction_conflict");
+    // Nothing has changed, so a query has used the time or random(). With the lock, none runs again.
+    writes.close();
+    await this.#becomeOrdinary();
+    return await this.#takeOverReads(request);
+  }
+
+  async #readsHold(writes: WriteTransaction): Promise<boolean> {
+    const queries = this.#reads?.queries;
+    if (queries === undefined) return false;
+    for (let at = 0; at < queries.length;) {
+      const next = queries.slice(at, at + TRANSACTION_BUDGET.statements).map(({ statement }) =>
+        statement
+      );
+      for (const result of (await this.#step(writes, next, RECORDS_FORMAT)).results) {
+        const { statement, hash } = queries[at++] ?? {};
+        if (resultHash(result) === hash) continue;
+        writes.culprit = statement;
+        return false;
+      }
+    }
+    return true;
+  }
+
+  /**
+   * @param entry undefined if the transaction has changed nothing.
+   * @returns the entry's results if it failed outside any statement, as on a full-text flush.
+   */
+  async #commit(
+    entry: Uint8Array | undefined,
+    request: TransactionRequest,
+  ): Promise<Results | undefined> {
+    const { writes: { transactionCounts: counts }, contention } = this.#host;
+    this.#assertAlive();
+    this.#isOpen = false;
+    const hasLock = this.#lock.heldMs !== undefined;
+    const results = entry === undefined
+      ? void await this.#confirmReads()
+      : await this.#propose(entry, request);
+    this.#end({ isApplied: true });
+    if (results !== undefined && results.statements.length > 0) return results;
+    counts.commits[hasLock ? "locked" : "concurrent"] += 1;
+    if (!hasLock && this.#first !== undefined) contention.onCommit(this.#first);
+    return undefined;
+  }
+
+  /** What it has read is current only if this node is still the leader, and has applied all commits. */
+  async #confirmReads(): Promise<void> {
+    const { status, catchUp } = this.#host;
+    const ticket = this.#lock.take();
+    ticket?.release();
+    await catchUp();
+    if (this.#level >= FEATURE_LEVEL_CONNECTIONS && status.term !== this.#term) {
+      throw leaderChanged();
+    }
+    if (this.#isConcurrent && ticket === undefined) await this.#check();
+  }
+
+  async #propose(entry: Uint8Array, { credentials }: TransactionRequest): Promise<Results> {
+    const { writes, propose } = this.#host;
+    const format = RECORDS_FORMAT;
+    if (this.#isConcurrent) this.#assertLeading();
     try {
-      const { results } = await (ticket === undefined
-        ? propose(entry, request)
-        : node.commit(entry, { format: request.format, ticket }));
+      const { results, raftIndex } = await (this.#level < FEATURE_LEVEL_CONNECTIONS
+        ? propose(entry, { format, credentials })
+        : writes.commit(entry, { format, ticket: this.#lock.take() }));
       assert(typeof results === "string", "InteractiveTransaction: a commit returned rows");
-      return results === "[]" ? undefined : results;
+      this.commitIndex = raftIndex;
+      return decodeResults(results);
     } catch (error) {
-      const isStale = hasReason(error, "precondition_failed");
-      const cause = isStale ? new ReasonError("transaction_conflict") : error;
-      if (cause instanceof OperatingError) this.#failure = cause;
-      throw cause;
+      // Its foreign keys held at its last statement, so another write has broken them.
+      const isConflict = hasReason(error, "precondition_failed") ||
+        hasReason(error, "transaction_conflict") ||
+        this.#isConcurrent && hasReason(error, "foreign_key");
+      if (!isConflict) throw error;
+      // The entry's result does not name the statement.
+      if (this.#isConcurrent && !writes.lock.isExclusive) await this.#check();
+      throw new ReasonError("transaction_conflict");
+    }
+  }
+
+  /** Runs a concurrent transaction again. @throws {OperatingError} unless its results still hold. */
+  async #check(): Promise<void> {
+    const outcome = await this.#writes?.run([], { format: RECORDS_FORMAT });
+    // Or else it now writes, where a trigger had done nothing.
+    if (typeof outcome === "string" || outcome?.end?.entry !== undefined) {
+      throw new ReasonError("transaction_conflict");
     }
   }
 }

@@ -4,9 +4,13 @@
  * has lost the leader can tell its client that the transaction is over.
  */
 import type { Clock } from "../../os/clock.ts";
+import type { WriteLock } from "./write_lock.ts";
 
 /** The longest gap between two heartbeat responses that a transaction survives. */
 export const RELAY_LEASE_MS = 1_500;
+
+/** The gap once the relay's process has exited, if others wait for the write lock. */
+const GONE_LEASE_MS = 600;
 
 /**
  * How long a relay must not have heard the leader to know that its leases have ended. Its last
@@ -19,16 +23,20 @@ export class RelayLeases {
   readonly #clock: Clock;
   readonly #heardMs = new Map<number, number>();
   readonly #leases = new Map<number, Set<() => void>>();
+  readonly #gone = new Set<number>();
+  readonly #lock: Pick<WriteLock, "waitingCount">;
   #leadingSinceMs = Infinity;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, lock: Pick<WriteLock, "waitingCount">) {
     this.#clock = clock;
+    this.#lock = lock;
   }
 
   /** Whether a lease of this member would end now. */
   isSilent(relay: number): boolean {
     const heardMs = Math.max(this.#heardMs.get(relay) ?? -Infinity, this.#leadingSinceMs);
-    return this.#clock.monotonicMs() - heardMs > RELAY_LEASE_MS;
+    const isUrgent = this.#gone.has(relay) && this.#lock.waitingCount > 0;
+    return this.#clock.monotonicMs() - heardMs > (isUrgent ? GONE_LEASE_MS : RELAY_LEASE_MS);
   }
 
   /**
@@ -44,7 +52,13 @@ export class RelayLeases {
   /** Ends leases first: after a pause of this node, responses are handled before the next tick. */
   onHeard(member: number): void {
     this.#expire(member);
+    this.#gone.delete(member);
     this.#heardMs.set(member, this.#clock.monotonicMs());
+  }
+
+  /** The transport has evidence that a member's process has exited (E2). */
+  onGone(member: number): void {
+    this.#gone.add(member);
   }
 
   /** Call on each tick, and before a transaction continues. */

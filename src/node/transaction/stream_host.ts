@@ -1,24 +1,21 @@
 /**
  * What the streams of libSQL clients need from a node: interactive transactions (F2), and a way to
- * the node that holds a stream. src/http/hrana keeps the streams themselves.
+ * the node that holds a stream. src/hrana keeps the streams themselves.
  */
 import { assertDefined } from "../../base/assert.ts";
-import { notLeader, OperatingError } from "../../base/errors.ts";
+import { failureOf, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { FEATURE_LEVEL_CONNECTIONS } from "../../command/feature_level.ts";
 import type { DatabaseResponse, StreamCall } from "../../command/request.ts";
-import type { Entropy } from "../../os/entropy.ts";
 import { NO_NODE } from "../../raft/types.ts";
+import type { Transaction, TransactionOptions } from "../client_ports.ts";
 import type { Forwarding } from "../forwarding/forwarding.ts";
 import { ELECTION_TIMEOUT_MS } from "../limits.ts";
 import type { Node } from "../node.ts";
 import type { QueryPort } from "../ports.ts";
-import {
-  InteractiveTransaction,
-  type InteractiveTransactionOptions,
-} from "./interactive_transaction.ts";
+import { Contention } from "./contention.ts";
+import { InteractiveTransaction, type TransactionHost } from "./interactive_transaction.ts";
 import { RELAY_LEASE_ENDED_MS, type RelayLeases } from "./relay_leases.ts";
-import type { Transaction } from "./transaction.ts";
 import { LOCK_WAIT_MS_MAX } from "./write_lock.ts";
 
 /** How long a client waits while this node finds out whether its lost transaction is over. */
@@ -31,13 +28,11 @@ const REVOKE_RETRY_MS = 200;
 
 type Serve = (call: StreamCall, from: number) => Promise<string>;
 
-export interface StreamHostOptions
-  extends Pick<InteractiveTransactionOptions, "catchUp" | "propose"> {
+export interface StreamHostOptions extends Pick<TransactionHost, "catchUp" | "propose"> {
   /** @throws {OperatingError} `not_ready` during startup. */
-  readonly opened: () => {
-    readonly node: Node;
+  readonly opened: () => Pick<Node, "status" | "writes" | "reads"> & {
     readonly stateMachine: QueryPort;
-    readonly forwarding?: Forwarding | undefined;
+    readonly forwarding: Forwarding;
   };
 }
 
@@ -45,6 +40,7 @@ export interface StreamHostOptions
 export class StreamHost {
   readonly #options: StreamHostOptions;
   #serve: Serve | undefined;
+  #host: TransactionHost | undefined;
   #lastId = 0;
 
   constructor(options: StreamHostOptions) {
@@ -52,38 +48,35 @@ export class StreamHost {
   }
 
   get nodeId(): number {
-    return this.#options.opened().node.id;
+    return this.#options.opened().status.id;
   }
 
   get clusterId(): Uint8Array {
-    return this.#options.opened().node.clusterId;
+    return this.#options.opened().status.clusterId;
   }
 
-  get hasConnections(): boolean {
-    return this.#options.opened().node.featureLevel >= FEATURE_LEVEL_CONNECTIONS;
+  get featureLevel(): number {
+    return this.#options.opened().status.featureLevel;
   }
 
   get hostsTransactions(): boolean {
-    return this.#options.opened().node.isLeader || !this.hasConnections;
+    return this.#options.opened().status.isLeader || this.featureLevel < FEATURE_LEVEL_CONNECTIONS;
   }
 
   get relayLeases(): RelayLeases {
-    return this.#options.opened().node.relayLeases;
+    return this.#options.opened().writes.relayLeases;
   }
 
-  begin(options: {
-    readonly beginsItself: boolean;
-    readonly sizeBytesMax: number;
-    readonly entropy: Entropy;
-  }): Transaction {
+  begin(options: TransactionOptions): Transaction {
     const { opened, catchUp, propose } = this.#options;
-    const { node, stateMachine } = opened();
-    return new InteractiveTransaction({
-      ...{ ...options, node, stateMachine, catchUp, propose },
-      clock: node.clock,
-      id: ++this.#lastId,
-      usesLock: this.hasConnections,
-    });
+    const { status, writes, reads, stateMachine } = opened();
+    const { clock } = status;
+    this.#host ??= {
+      ...{ status, writes, stateMachine, clock, catchUp, propose },
+      contention: new Contention(clock),
+      isCaughtUp: () => reads.mayReadWeakly(),
+    };
+    return new InteractiveTransaction(++this.#lastId, this.#host, options);
   }
 
   onCall(serve: Serve): void {
@@ -109,9 +102,9 @@ export class StreamHost {
   }
 
   async revoke(id: number, call: StreamCall): Promise<boolean> {
-    const { clock } = this.#options.opened().node;
+    const { clock } = this.#options.opened().status;
     for (const untilMs = clock.monotonicMs() + REVOKE_MS_MAX; clock.monotonicMs() < untilMs;) {
-      if (await succeeds(this.callNode(id, call))) return true;
+      if (!await failureOf(this.callNode(id, call))) return true;
       await clock.sleep(REVOKE_RETRY_MS);
     }
     return false;
@@ -121,29 +114,27 @@ export class StreamHost {
     readonly revoked: Promise<boolean>;
     readonly isRelay: boolean;
   }): Promise<boolean> {
-    const { node } = this.#options.opened();
-    const { clock } = node;
+    const { status, reads } = this.#options.opened();
+    const { clock } = status;
     for (const untilMs = clock.monotonicMs() + PROOF_MS_MAX; clock.monotonicMs() < untilMs;) {
-      if (isRelay && (node.leaderContactAgeMs ?? 0) >= RELAY_LEASE_ENDED_MS) return true;
+      if (isRelay && (status.leaderContactAgeMs ?? 0) >= RELAY_LEASE_ENDED_MS) return true;
       // A transaction does not outlive its node's leadership. This node's idea of the leader may be
       // outdated, so a majority must confirm it.
-      const { leaderId } = node;
+      const { leaderId } = status;
       const isReplaced = leaderId !== id && leaderId !== NO_NODE &&
-        await succeeds(node.confirmRead(ELECTION_TIMEOUT_MS)) && node.leaderId === leaderId;
+        !await failureOf(reads.confirm(ELECTION_TIMEOUT_MS)) && status.leaderId === leaderId;
       if (isReplaced || await Promise.race([revoked, clock.sleep(PROOF_POLL_MS)])) return true;
     }
     return false;
   }
 
   get #forwarding(): Forwarding {
-    const { forwarding } = this.#options.opened();
-    if (forwarding === undefined) throw notLeader();
-    return forwarding;
+    return this.#options.opened().forwarding;
   }
 
   /** A call may wait for the lock, run for the time limit of a write, and commit within another. */
   get #callMsMax(): number {
-    return LOCK_WAIT_MS_MAX + 2 * this.#options.opened().node.maxWriteMs;
+    return LOCK_WAIT_MS_MAX + 2 * this.#options.opened().writes.maxWriteMs;
   }
 }
 
@@ -154,15 +145,5 @@ async function textOf({ results }: DatabaseResponse): Promise<string> {
   } catch (error) {
     if (!(error instanceof OperatingError)) throw error;
     throw new OperatingError("outcome_unknown", error.message, { cause: error });
-  }
-}
-
-async function succeeds(call: Promise<unknown>): Promise<boolean> {
-  try {
-    await call;
-    return true;
-  } catch (error) {
-    if (!(error instanceof OperatingError)) throw error;
-    return false;
   }
 }

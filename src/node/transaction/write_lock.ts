@@ -6,6 +6,9 @@
  * Transactions get it in order of arrival. All waiting writes go between any two of them, so
  * neither kind starves the other. No safety property depends on the lock: a commit is verified when
  * it is applied.
+ *
+ * Concurrent transactions (F6) share a weaker form while a statement takes rowids. It holds back only
+ * plain writes, whose rowids are not known before they are applied. The two take turns as well.
  */
 import { ReasonError } from "../../base/error_reasons.ts";
 import { notLeader, OperatingError } from "../../base/errors.ts";
@@ -22,6 +25,8 @@ export interface LockTicket {
   readonly granted: Promise<void>;
   /** Gives up the lock or the place in line. Idempotent. */
   release(): void;
+  /** The holder costs too much to be run again, so concurrent transactions wait for it too. */
+  makeExclusive(): void;
 }
 
 export interface WriteLockOptions {
@@ -46,11 +51,18 @@ interface Contender extends Waiter {
 
 /** One per node. */
 export class WriteLock {
+  /** The latest plain write that was proposed, unless the log has been drained since. */
+  lastWrite: Promise<unknown> | undefined;
   readonly #options: WriteLockOptions;
   /** The first one has the lock, or gets it next. */
   #line: Contender[] = [];
   #writes: Waiter[] = [];
   #isGranted = false;
+  #exclusive: Contender | undefined;
+  /** Whether the waiting writes go before the first in line. */
+  #isWritesTurn = false;
+  #sharerCount = 0;
+  readonly #nextSharers: (() => void)[] = [];
   /** The waiters' clock, which stands still during a long write. */
   #clockMs = 0;
   #tickMs = 0;
@@ -59,9 +71,22 @@ export class WriteLock {
     this.#options = options;
   }
 
-  /** Whether new writes must wait. */
+  /** Whether a transaction has or awaits the lock. */
   get isClosed(): boolean {
     return this.#line.length > 0;
+  }
+
+  /** Whether a plain write must wait. */
+  get holdsWrites(): boolean {
+    return this.#line.length + this.#sharerCount > 0;
+  }
+
+  get isExclusive(): boolean {
+    return this.#isGranted && this.#exclusive === this.#line[0];
+  }
+
+  get isLeading(): boolean {
+    return this.#options.isLeading();
   }
 
   get isGranted(): boolean {
@@ -79,21 +104,46 @@ export class WriteLock {
     const contender = { untilMs: this.#untilMs, proceed: resolve, reject, onLost };
     this.#line.push(contender);
     this.poll();
-    return { granted: promise, release: () => this.#release(contender) };
+    return {
+      granted: promise,
+      release: () => this.#release(contender),
+      makeExclusive: () => this.#exclusive = contender,
+    };
   }
 
-  /** Holds back a write while `isClosed`. `propose` must not throw. */
+  /** Runs `work` while no plain write is on its way into the database. */
+  async share<Result>(work: () => Promise<Result>): Promise<Result> {
+    if (this.#sharerCount > 0 && this.#areWritesNext) {
+      await new Promise<void>((resolve) => this.#nextSharers.push(resolve));
+    } else this.#sharerCount += 1;
+    try {
+      if (this.lastWrite !== undefined) await Promise.allSettled([this.lastWrite]);
+      return await work();
+    } finally {
+      this.#sharerCount -= 1;
+      this.poll();
+    }
+  }
+
+  /** Holds back a write while `holdsWrites`. `propose` must not throw. */
   defer(propose: () => void, reject: (error: OperatingError) => void): void {
     this.#writes.push({ untilMs: this.#untilMs, proceed: propose, reject });
   }
 
   /** Call when the role has changed or entries were applied. */
   poll(): void {
-    const [first] = this.#line;
-    if (first === undefined) return;
-    if (!this.#options.isLeading()) return this.#abandon();
-    if (this.#isGranted || !this.#options.isDrained()) return;
+    if (this.isClosed && !this.isLeading) this.#abandon();
+    if (this.#sharerCount === 0) {
+      if (this.#areWritesNext) this.#letWritesThrough();
+      this.#isWritesTurn = false;
+      this.#sharerCount = this.#nextSharers.length;
+      if (this.#sharerCount > 0) { for (const proceed of this.#nextSharers.splice(0)) proceed(); }
+    }
+    const first = this.#line[0];
+    if (first === undefined || this.#isGranted || this.#areWritesNext) return;
+    if (!this.#options.isDrained()) return;
     this.#isGranted = true;
+    this.#isWritesTurn = false;
     first.proceed();
   }
 
@@ -103,7 +153,12 @@ export class WriteLock {
     this.poll();
     this.#expire(this.#writes, 0);
     this.#expire(this.#line, this.#isGranted ? 1 : 0);
-    if (!this.isClosed) this.#letWritesThrough();
+    this.poll();
+    if (this.#options.isDrained()) this.lastWrite = undefined;
+  }
+
+  get #areWritesNext(): boolean {
+    return this.#writes.length > 0 && (this.#isWritesTurn || !this.isClosed);
   }
 
   get #untilMs(): number {
@@ -122,10 +177,13 @@ export class WriteLock {
     const place = this.#line.indexOf(contender);
     if (place < 0) return;
     this.#line.splice(place, 1);
-    contender.reject(new OperatingError("canceled", "the transaction has ended"));
+    if (place > 0 || !this.#isGranted) {
+      contender.reject(new OperatingError("canceled", "the transaction has ended"));
+    }
     if (place > 0) return;
     this.#isGranted = false;
-    this.#letWritesThrough();
+    this.#exclusive = undefined;
+    this.#isWritesTurn = true;
     this.poll();
   }
 
@@ -136,11 +194,9 @@ export class WriteLock {
     this.#isGranted = false;
     holder?.onLost();
     for (const { reject } of line) reject(notLeader());
-    this.#letWritesThrough();
   }
 
   #letWritesThrough(): void {
-    if (this.#writes.length === 0) return;
     const writes = this.#writes;
     this.#writes = [];
     for (const { proceed } of writes) proceed();

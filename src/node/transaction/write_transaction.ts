@@ -1,32 +1,42 @@
 /**
- * The writing part of an interactive transaction (F2). Each statement runs once on this node's
- * writer, which keeps the transaction open. At the commit, the statements become one log entry with
- * a digest of their results, and every replica applies it only if it gets the same.
+ * The writing part of an interactive transaction (F2). Its statements run on this node's writer,
+ * without a commit. Then they become one log entry with a digest of their results, and every replica
+ * applies it only if it gets the same.
  *
  * With the write lock nothing can come between, so queries stay out of the entry, which instead
- * requires that the database has not changed. A cluster at feature level 1 has no lock. There the
- * queries are verified like the writes, and a concurrent write that changes a result is a conflict.
+ * requires that the database has not changed. Without it, queries are verified like writes, and
+ * another write that changes a result is a conflict. A transaction can take the lock midway.
  */
-import { parseEntryChain } from "../../base/entry_chain.ts";
+import type { EntryChain } from "../../base/entry_chain.ts";
 import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { utf8Length } from "../../base/text_encoding.ts";
 import type { ExecuteOptions, Replay, Statement } from "../../command/command.ts";
 import { CommandEncoder } from "../../command/command_encoder.ts";
 import { STATEMENT_BYTES_MIN } from "../../command/command_format.ts";
-import type { ConnectionState } from "../../command/connection_state.ts";
-import { STATEMENTS_MAX } from "../../command/limits.ts";
+import { type ConnectionState, parseConnection } from "../../command/connection_state.ts";
+import { STATEMENTS_MAX, TRANSACTION_BUDGET } from "../../command/limits.ts";
 import type { ResultFormat } from "../../command/request.ts";
-import type { QueryPort, StepOutcome } from "../ports.ts";
-import { SeenResults } from "./seen_results.ts";
+import { NO_RUNS, withRowidRuns } from "../../command/rowid_runs.ts";
+import type { Value } from "../../command/value.ts";
+import type { QueryPort } from "../ports.ts";
+import type { HeldRowids } from "./held_rowids.ts";
+import type { RanStep } from "./step.ts";
 
 const ENCODER = new CommandEncoder();
 const NO_DIGEST = { high: 0, low: 0 };
+
+const BEGIN: Statement = { sql: "BEGIN", positional: [], named: [] };
+const PLAIN_COMMIT = /^COMMIT;?$/i;
 
 export interface WriteTransactionOptions {
   readonly id: number;
   readonly stateMachine: Pick<QueryPort, "runStep" | "rollback">;
   readonly hasLock: boolean;
+  /** Without the lock, this makes it concurrent (F6). Absent if entries cannot carry rowids. */
+  readonly rowids?: HeldRowids | undefined;
+  /** Whether a BEGIN must run before its first statement. */
+  readonly needsBegin?: boolean;
   /** The time and the random seed of all its statements. */
   readonly start: Pick<Replay, "nowMs" | "seed">;
   readonly connection: ConnectionState | undefined;
@@ -35,71 +45,135 @@ export interface WriteTransactionOptions {
 }
 
 export interface StepResult {
-  /** The statement's result, in JSON. */
-  readonly result: string;
-  /** The connection's new state as a further result, if it has changed. */
-  readonly connection: string | undefined;
-  /** Set if the statement has ended the transaction. Without `entry`, it has changed nothing. */
+  /** The encoded results of one or more of the statements. Only the last can be an error. */
+  readonly results: readonly string[];
+  /** The connection's new state, if it has changed. */
+  readonly connection: ConnectionState | undefined;
+  /** Set if the last has ended the transaction. Without `entry`, it has changed nothing. */
   readonly end: { readonly entry: Uint8Array | undefined } | undefined;
 }
 
 export class WriteTransaction {
+  /** After a conflict, the first statement whose result has changed, if that is known. */
+  culprit: Statement | undefined;
   readonly #options: WriteTransactionOptions;
   readonly #kept: Statement[] = [];
-  readonly #seen = new SeenResults();
+  readonly #marks: number[] = [];
   #sizeBytes = 0;
-  #lastWriteIndex: number | undefined;
-  #isRolledBack = false;
+  #hasLock: boolean;
+  /** Set by the first step with the lock. */
+  #lastWriteIndexMax: number | undefined;
+  #last: Pick<RanStep, "rowids" | "digest" | "isCheap"> | undefined;
+  #isOnWriter = false;
+  #isClosed = false;
 
   constructor(options: WriteTransactionOptions) {
     this.#options = options;
+    this.#hasLock = options.hasLock;
+    options.rowids?.hold(options.id, NO_RUNS);
   }
 
-  /** @throws {OperatingError} `conflict`, `too_large`, `canceled`, or `internal` with the reason. */
-  async run(statement: Statement, format: ResultFormat): Promise<StepResult> {
-    const outcome = await this.#runOnWriter(statement, format);
-    const result = outcome.results.at(-1) ?? "{}";
-    this.#lastWriteIndex ??= outcome.lastWriteIndex;
-    if (outcome.isKept) this.#keep(statement, result);
-    const { end, connection } = outcome;
-    if (end === undefined) return { result, connection, end };
-    const entry = end.hasWritten
-      ? this.#encode(this.#kept, parseEntryChain(end.digest))
-      : undefined;
-    return { result, connection, end: { entry } };
+  get isConcurrent(): boolean {
+    return !this.#hasLock && this.#options.rowids !== undefined;
   }
 
-  rollback(): void {
-    this.#isRolledBack = true;
-    this.#options.stateMachine.rollback(this.#options.id);
+  /** Whether running it again stays within the budget. */
+  get isCheap(): boolean {
+    return this.#last?.isCheap !== false && this.#fits([]);
   }
 
-  async #runOnWriter(
-    statement: Statement,
-    format: ResultFormat,
-  ): Promise<StepOutcome & { readonly kind: "ran" }> {
-    const { id, stateMachine, hasLock } = this.#options;
-    for (let isFirst = this.#lastWriteIndex === undefined;; isFirst = true) {
-      const statements = isFirst ? [...this.#kept, statement] : [statement];
-      // The encoder shares its buffer, which posting would copy in full.
-      const payload = this.#encode(statements, NO_DIGEST).slice();
-      const step = { id, isFirst, payload, format, keepsReads: !hasLock };
-      const outcome = await stateMachine.runStep(step);
-      if (this.#isRolledBack) {
+  onLocked(): void {
+    this.#hasLock = true;
+  }
+
+  /**
+   * Without statements, checks that the earlier results still hold.
+   * @returns for a concurrent transaction also what it lacks, in which case nothing has run.
+   * @throws {OperatingError} `conflict`, `too_large`, `canceled`, or `internal` with the reason.
+   */
+  async run(
+    statements: readonly Statement[],
+    { format, mayTakeRowids = false }: {
+      readonly format: ResultFormat;
+      readonly mayTakeRowids?: boolean;
+    },
+  ): Promise<StepResult | "needs_lock" | "needs_rowids"> {
+    const { id, stateMachine, rowids, needsBegin } = this.#options;
+    const { isConcurrent } = this;
+    const all = needsBegin === true && this.#last === undefined
+      ? [BEGIN, ...statements]
+      : statements;
+    if (isConcurrent && statements.length > 0 && !this.#fits(all)) return "needs_lock";
+    for (let isWhole = !this.#isOnWriter || this.isCheap;; isWhole = true) {
+      const command = this.#encode(isWhole ? this.#kept.concat(all) : all, NO_DIGEST);
+      this.#isOnWriter = !isConcurrent;
+      const outcome = await stateMachine.runStep({
+        id,
+        payload: isWhole ? withRowidRuns(command, this.#last?.rowids ?? NO_RUNS) : command,
+        isWhole,
+        earlierCount: isWhole ? this.#kept.length : 0,
+        earlierMark: this.#marks.at(-1) ?? 0,
+        format,
+        keepsReads: !this.#hasLock,
+        isConcurrent,
+        rowidEpoch: rowids?.epoch ?? 0,
+        mayTakeRowids,
+      });
+      if (this.#isClosed) {
         // The step may have reached the writer after the rollback did.
-        this.rollback();
+        if (!isConcurrent) stateMachine.rollback(id);
         throw new OperatingError("canceled", "the transaction has ended");
       }
-      if (outcome.kind === "suspended") continue;
+      if (outcome.kind === "ran") return this.#onRan(outcome, all);
       if (outcome.kind === "ended") throw new OperatingError("internal", outcome.reason);
-      const isSame = outcome.kind === "ran" &&
-        (!isFirst || this.#seen.matches(outcome.results.slice(0, -1)));
-      if (isSame) return outcome;
-      throw new ReasonError("transaction_conflict");
+      if (outcome.kind === "changed") {
+        this.culprit = this.#kept[outcome.marks.findIndex((mark, at) => mark !== this.#marks[at])];
+        throw new ReasonError("transaction_conflict");
+      }
+      if (outcome.kind !== "suspended") return outcome.kind;
     }
   }
 
-  #keep(statement: Statement, result: string): void {
+  /** The transaction's entry, if `statement` is a COMMIT that need not run to know its result. */
+  entryWith(statement: Statement): Uint8Array | undefined {
+    const digest = this.#last?.digest;
+    if (digest === undefined || !PLAIN_COMMIT.test(statement.sql)) return undefined;
+    return this.#entryOf([...this.#kept, { ...BEGIN, sql: statement.sql }], digest);
+  }
+
+  /** Idempotent. @param end.isApplied whether its entry is, which has rolled it back on the writer. */
+  close({ isApplied } = { isApplied: false }): void {
+    const { id, stateMachine, rowids } = this.#options;
+    if (this.#isOnWriter && !isApplied) stateMachine.rollback(id);
+    this.#isOnWriter = false;
+    this.#isClosed = true;
+    rowids?.release(id);
+  }
+
+  #fits(statements: readonly Statement[]): boolean {
+    const sizeBytes = statements.reduce((sum, each) => sum + sizeOf(each), this.#sizeBytes);
+    const { statements: countMax, bytes } = TRANSACTION_BUDGET;
+    // BEGIN does not count.
+    return this.#kept.length + statements.length <= countMax + 1 && sizeBytes <= bytes;
+  }
+
+  #onRan(outcome: RanStep, statements: readonly Statement[]): StepResult {
+    const { marks, rowids, digest, isCheap, isOver } = outcome;
+    this.#last = { rowids, digest, isCheap };
+    this.#options.rowids?.hold(this.#options.id, rowids);
+    this.#isOnWriter &&= !isOver;
+    if (this.#hasLock) this.#lastWriteIndexMax ??= outcome.lastWriteIndex;
+    marks.forEach((mark, at) => mark !== 0 && this.#keep(statements[at] as Statement, mark));
+    return {
+      results: statements[0] === BEGIN ? outcome.results.slice(1) : outcome.results,
+      connection: outcome.connection === undefined
+        ? undefined
+        : parseConnection(outcome.connection),
+      end: isOver ? { entry: digest && this.#entryOf(this.#kept, digest) } : undefined,
+    };
+  }
+
+  #keep(statement: Statement, mark: number): void {
     const { sizeBytesMax } = this.#options;
     this.#sizeBytes += sizeOf(statement);
     if (this.#sizeBytes > sizeBytesMax || this.#kept.length >= STATEMENTS_MAX) {
@@ -107,16 +181,24 @@ export class WriteTransaction {
       throw new OperatingError("too_large", `A transaction is limited to ${limit}`);
     }
     this.#kept.push(statement);
-    this.#seen.add(result);
+    this.#marks.push(mark);
   }
 
-  #encode(statements: readonly Statement[], digest: Replay["digest"]): Uint8Array {
-    const { start, connection, hasLock } = this.#options;
-    const lastWriteIndexMax = hasLock ? this.#lastWriteIndex : undefined;
+  #entryOf(statements: readonly Statement[], digest: EntryChain): Uint8Array {
+    const runs = this.#last?.rowids ?? NO_RUNS;
+    const areNatural = runs.every(({ first }) => first === 0);
+    return withRowidRuns(this.#encode(statements, digest), areNatural ? NO_RUNS : runs);
+  }
+
+  #encode(statements: readonly Statement[], digest: EntryChain): Uint8Array {
+    const { start: { nowMs, seed }, connection } = this.#options;
     const options: ExecuteOptions = {
-      ...{ transaction: false, rows: true, timeoutMs: 0, replay: { ...start, digest } },
-      ...(connection === undefined ? {} : { connection }),
-      ...(lastWriteIndexMax === undefined ? {} : { lastWriteIndexMax }),
+      transaction: false,
+      rows: true,
+      timeoutMs: 0,
+      replay: { nowMs, seed, digest },
+      connection,
+      lastWriteIndexMax: this.#lastWriteIndexMax,
     };
     return ENCODER.encode({
       kind: "execute",
@@ -132,10 +214,12 @@ export class WriteTransaction {
 /** About the bytes that a statement takes in a request or an entry. */
 export function sizeOf({ sql, positional, named }: Statement): number {
   let size = STATEMENT_BYTES_MIN + utf8Length(sql);
-  for (const { name } of named) size += utf8Length(name);
-  for (const value of [...positional, ...named.map((each) => each.value)]) {
-    if (typeof value === "string") size += 5 + utf8Length(value);
-    else size += value instanceof Uint8Array ? 5 + value.length : 9;
-  }
+  for (const value of positional) size += sizeOfValue(value);
+  for (const { name, value } of named) size += utf8Length(name) + sizeOfValue(value);
   return size;
+}
+
+function sizeOfValue(value: Value): number {
+  if (typeof value === "string") return 5 + utf8Length(value);
+  return value instanceof Uint8Array ? 5 + value.length : 9;
 }

@@ -63,6 +63,16 @@ export class EntryStamps {
     return this.#time.aheadMs(this.#now(), inputs);
   }
 
+  /** @see ProposedTime.correctedMs */
+  correctedMs({ others }: TimeInputs): number | undefined {
+    return this.#time.correctedMs(this.#now(), others);
+  }
+
+  /** The time that the next batch would get. */
+  peekMs(inputs: TimeInputs): number {
+    return Math.min(Math.floor(this.#time.peek(this.#now(), this.#known(inputs))), NOW_MS_END - 1);
+  }
+
   /** Stamps the payloads of one batch in place. Their seeds differ by an odd constant. */
   stamp(batch: readonly Proposal[], inputs: TimeInputs, applyVersion: number): void {
     const now = this.#now();

@@ -25,11 +25,11 @@ Deno.test("Node.write() rejects a large write that does not fit on the disk, and
   node.start();
   await settle();
   const { lastIndex } = log;
-  await rejects(node.write(payload, 0), { code: "disk_full" });
+  await rejects(node.writes.write(payload, 0), { code: "disk_full" });
   strictEqual(log.lastIndex, lastIndex);
-  await node.write(writePayload(), 0);
+  await node.writes.write(writePayload(), 0);
   freeBytes += 1;
-  await node.write(payload, 0);
+  await node.writes.write(payload, 0);
   strictEqual(log.lastIndex, lastIndex + 2);
   await node.stop();
 });

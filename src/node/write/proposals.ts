@@ -134,12 +134,15 @@ export class Proposals {
     return this.#waiting.get(index);
   }
 
-  /** Delivers the result to the write at `index`, if one waits for it. */
-  settle(index: LogIndex, result: EntryResult): void {
+  /** Delivers the result to the write at `index`, if one waits for it, once `hold` has resolved. */
+  settle(index: LogIndex, result: EntryResult, hold?: Promise<void>): void {
     const proposal = this.#remove(index);
     if (proposal === undefined) return;
-    if (typeof result === "string") proposal.resolve({ results: result, raftIndex: index });
-    else if ("error" in result) {
+    if (typeof result === "string") {
+      const outcome = { results: result, raftIndex: index };
+      if (hold === undefined) proposal.resolve(outcome);
+      else hold.then(() => proposal.resolve(outcome), proposal.reject);
+    } else if ("error" in result) {
       proposal.reject(receivedError(result.code ?? "internal", result.error));
     } else proposal.resolve({ results: result.results, raftIndex: logIndex(result.index) });
   }

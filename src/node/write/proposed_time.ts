@@ -13,6 +13,9 @@ import type { NodeId } from "../../base/ids.ts";
 /** An alarm is raised if the replicated time is further ahead of the voters' clocks than this. */
 export const TIME_AHEAD_MS_MAX = 60_000;
 
+/** A clock that is closer to the median may only seem wrong, because reports take time. */
+const CLOCK_ERROR_MS_MAX = 5_000;
+
 /** This node's two clocks at one moment, in milliseconds. */
 export interface Moment {
   readonly wallMs: number;
@@ -70,6 +73,13 @@ export class ProposedTime {
     cluster: { readonly others: readonly NodeId[]; readonly stateMs: number },
   ): number {
     return Math.max(0, Math.floor(cluster.stateMs - this.#medianMs(now, cluster.others)));
+  }
+
+  /** The median, if at least two other clocks are known and show this node's to be wrong. */
+  correctedMs(now: Moment, others: readonly NodeId[]): number | undefined {
+    if (others.filter((voter) => this.#offsets.has(voter)).length < 2) return undefined;
+    const medianMs = Math.floor(this.#medianMs(now, others));
+    return Math.abs(medianMs - now.wallMs) > CLOCK_ERROR_MS_MAX ? medianMs : undefined;
   }
 
   #medianMs({ wallMs, monotonicMs }: Moment, others: readonly NodeId[]): number {

@@ -16,14 +16,21 @@ interface Internals {
     onError: (error: unknown) => Response,
     onListen: () => void,
   ): Pick<Deno.HttpServer, "finished" | "shutdown">;
-  readonly core: { createCancelHandle(): number; tryClose(resource: number): void };
+  readonly core: {
+    readonly hostObjectBrand: symbol;
+    createCancelHandle(): number;
+    tryClose(resource: number): void;
+    getTransferableResource(type: string): unknown;
+    registerTransferableResource(type: string, send: (value: { resource: number }) => number): void;
+  };
 }
+
+const FORGOTTEN = "dust.forgotten";
 
 export interface ServedConnection extends Pick<Deno.HttpServer, "finished" | "shutdown"> {
   /**
-   * Call when the connection's WebSocket opens. HTTP is finished then, and Deno would close the
-   * WebSocket with it, unless the server's resource is already gone. The WebSocket opens first only
-   * if the event loop has turned between the upgrade and the response.
+   * Call between the upgrade to a WebSocket and the response. That response finishes HTTP, and Deno
+   * would close the WebSocket with it, unless it no longer finds the server's resource.
    */
   keepWebSocket(): void;
 }
@@ -44,7 +51,29 @@ export function serveConnection(
   // Resources are numbered consecutively, so the server's is the one before this.
   const next = core.createCancelHandle();
   core.tryClose(next);
-  return { finished, shutdown, keepWebSocket: () => core.tryClose(next - 1) };
+  return { finished, shutdown, keepWebSocket: () => forget(next - 1) };
+}
+
+/**
+ * Removes a resource from Deno's table without closing it; it lives until its operations end. Only a
+ * transfer does that: it removes the resource before it finds that it cannot be transferred.
+ */
+function forget(resource: number): void {
+  const { core } = internals();
+  if (core.getTransferableResource(FORGOTTEN) === undefined) {
+    core.registerTransferableResource(FORGOTTEN, (value) => value.resource);
+  }
+  const { port1, port2 } = new MessageChannel();
+  const transferable: object = { [core.hostObjectBrand]: FORGOTTEN, resource };
+  try {
+    port1.postMessage(undefined, [transferable as Transferable]);
+  } catch (error) {
+    // A TypeError says that a shutdown has removed it already.
+    if (!(error instanceof Deno.errors.NotSupported || error instanceof TypeError)) throw error;
+  } finally {
+    port1.close();
+    port2.close();
+  }
 }
 
 /**
@@ -67,4 +96,16 @@ export function releaseConnection(connection: Deno.Conn): Promise<void> {
 
 function internals(): Internals {
   return Reflect.get(Deno, Reflect.get(Deno, "internal"));
+}
+
+/** Why this Deno cannot run a node, if it has removed an internal function. */
+export function missingInternals(found: unknown = internals()): string | undefined {
+  const functions = { ...Object(found).core, ...Object(found) };
+  const name = [
+    ...["serveHttpOnConnection", "createCancelHandle", "tryClose"],
+    ...["getTransferableResource", "registerTransferableResource"],
+  ].find((each) => typeof functions[each] !== "function");
+  return name &&
+    `Deno ${Deno.version.deno} lacks the internal function ${name}, which Dust needs; ` +
+      "use Deno 2.9.6, as in npx -y deno@2.9.6 task start, or Dust's executable";
 }

@@ -44,6 +44,18 @@ export class NumberFile implements Disposable {
     removeFile(this.#path);
   }
 
+  /** Like `write`, but never blocks this thread. Only for numbers that may stay stale on a full disk. */
+  async writeInBackground(slot: number, numbers: Float64Array): Promise<void> {
+    try {
+      // It needs a position of its own.
+      using file = Deno.openSync(this.#path, { write: true });
+      file.seekSync(slot * numbers.BYTES_PER_ELEMENT, Deno.SeekMode.Start);
+      await file.write(new Uint8Array(numbers.buffer, numbers.byteOffset, numbers.byteLength));
+    } catch (error) {
+      if (!(error instanceof Deno.errors.NotFound) && !isOutOfSpace(error)) throw error;
+    }
+  }
+
   [Symbol.dispose](): void {
     this.#file?.close();
     this.#file = undefined;

@@ -44,7 +44,10 @@ export interface File {
    */
   writeSync(bytes: Uint8Array, position: number): void;
   /** Asynchronous `writeSync`. `bytes` must not be touched until the promise resolves. */
-  write(bytes: Uint8Array, position: number): Promise<void>;
+  write(bytes: Uint8Array, position: number, hint?: {
+    /** `syncData` will follow, so both may be done now. */
+    readonly isSyncNext: boolean;
+  }): Promise<void>;
   /**
    * Makes the content durable, and the size if needed to read it (fdatasync).
    * @throws {FatalError}

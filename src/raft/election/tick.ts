@@ -10,7 +10,7 @@ import { releaseWithheldEntries } from "../replication/snapshot.ts";
 import type { RaftState } from "../state.ts";
 import { NO_NODE } from "../types.ts";
 
-/** A node in quarantine (V2) waits this many election timeouts, so that others campaign first. */
+/** A quarantined (V2) or impaired (E7) node waits this many timeouts, so that others go first. */
 const AVOID_LEADERSHIP_TIMEOUTS = 3;
 
 /** Advances the logical clock by one tick. */

@@ -5,6 +5,7 @@
  * demoted (membership/membership.ts). Leader leases do not block this election.
  */
 import type { NodeId } from "../../base/ids.ts";
+import { becomeFollower } from "../roles.ts";
 import { campaign } from "./election.ts";
 import type { TimeoutNowMessage, TransferLeaderMessage } from "../message.ts";
 import { maybeSendAppend } from "../replication/replication.ts";
@@ -21,6 +22,16 @@ export function transferLeadership(state: RaftState, to: NodeId): TransferOutcom
   const { id, leader, term } = state;
   state.send({ kind: "transfer_leader", from: id, to: leader, term, transferee: to });
   return "asked";
+}
+
+/**
+ * Ends the leadership when a transfer cannot complete. `successor` campaigns with whatever log it
+ * has; if that is too short, it loses, and an ordinary election follows.
+ */
+export function stepDown(state: RaftState, successor: NodeId): void {
+  if (state.role !== "leader") return;
+  sendTimeoutNow(state, { to: successor, isImmediate: true });
+  becomeFollower(state, { term: state.term, leader: NO_NODE });
 }
 
 /** Handles a transfer request from another member. */
@@ -58,7 +69,7 @@ function startTransfer(state: RaftState, to: NodeId): TransferOutcome {
   return "started";
 }
 
-/** Tells the transferee, whose log is up to date, to campaign. */
+/** Tells the transferee to campaign. */
 export function sendTimeoutNow(
   state: RaftState,
   options: { readonly to: NodeId; readonly isImmediate: boolean },

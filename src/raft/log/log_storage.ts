@@ -4,7 +4,7 @@
  * in the unstable log. Calls are served from memory: the driver keeps (index, term, kind, size)
  * there and leaves payloads on disk.
  */
-import type { LogIndex, Term } from "../../base/ids.ts";
+import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
 import type { Entry, SnapshotMetadata } from "../types.ts";
 
 /** `[from, to)`, not empty, within the log; entries are added while they fit `sizeBytesMax`. */
@@ -35,6 +35,8 @@ export interface LogStorage {
    * The driver then creates one, and the Raft core asks again when the peer next responds.
    */
   snapshot(options: { readonly indexMin: LogIndex }): SnapshotMetadata | undefined;
+  /** Whether a snapshot would be quicker for a peer than applying the entries after `index`. */
+  prefersSnapshot?(peer: NodeId, index: LogIndex): boolean;
 }
 
 /** Bytes counted per entry besides its payload, so that limits also bound empty entries. */

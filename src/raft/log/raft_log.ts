@@ -13,7 +13,7 @@
  */
 import { assert, assertDefined } from "../../base/assert.ts";
 import { FatalError } from "../../base/errors.ts";
-import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
+import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/ids.ts";
 import {
   type EntriesRange,
   type EntriesResult,
@@ -155,6 +155,10 @@ export class RaftLog {
   /** A snapshot for a peer, if storage has one now. */
   snapshot(options: { readonly indexMin: LogIndex }): SnapshotMetadata | undefined {
     return this.unstable.snapshot ?? this.#storage.snapshot(options);
+  }
+
+  prefersSnapshot(peer: NodeId, index: LogIndex): boolean {
+    return this.#storage.prefersSnapshot?.(peer, index) === true;
   }
 
   /** Appends entries, replacing any uncommitted entries at or after the first one's index. */

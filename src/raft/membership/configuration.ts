@@ -75,20 +75,6 @@ export function assertConfiguration(configuration: ConfState): void {
   );
 }
 
-/** Formats like `voters=(1 2 4)&&(1 2 3) learners=(5) learners_next=(3) autoleave`, ids in hex. */
-export function configurationText(configuration: ConfState): string {
-  const { voters, votersOutgoing, learners, learnersNext, autoLeave } = configuration;
-  let text = `voters=${listText(voters)}`;
-  if (isJoint(configuration)) text += `&&${listText(votersOutgoing)}`;
-  if (learners.length > 0) text += ` learners=${listText(learners)}`;
-  if (learnersNext.length > 0) text += ` learners_next=${listText(learnersNext)}`;
-  return autoLeave ? `${text} autoleave` : text;
-}
-
-function listText(ids: readonly NodeId[]): string {
-  return `(${ids.map((id) => id.toString(16)).join(" ")})`;
-}
-
 const VERSION = 1;
 const LITTLE_ENDIAN = true;
 

@@ -2,10 +2,10 @@ import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
 import { nodeId } from "../../base/ids.ts";
 import { assertProperty } from "../../base/testing/property.ts";
+import { configurationText } from "../testing/trace_text.ts";
 import {
   ascending,
   assertConfiguration,
-  configurationText,
   decodeConfiguration,
   EMPTY_CONFIGURATION,
   encodeConfiguration,

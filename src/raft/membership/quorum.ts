@@ -82,3 +82,8 @@ export function jointVote(
   if (incoming === outgoing) return incoming;
   return incoming === "lost" || outgoing === "lost" ? "lost" : "pending";
 }
+
+/** Whether the voters for which `counts` holds could elect a leader. */
+export function isQuorum(joint: JointVoters, counts: (voter: NodeId) => boolean): boolean {
+  return jointVote(joint, counts) === "won";
+}

@@ -292,3 +292,21 @@ Deno.test("a node that lost acknowledged entries stops instead of responding", (
   };
   throws(() => node.raft.step(beat), FatalError);
 });
+
+Deno.test("a peer gets a snapshot instead of costly entries, unless the quorum needs it", () => {
+  for (const isNeeded of [false, true]) {
+    const cluster = new TestCluster({ voters: [1, 2, 3] });
+    cluster.elect(1);
+    cluster.isolate(3);
+    for (let i = 0; i < 5; i++) cluster.raft(1).propose([normal(1)]);
+    cluster.settle();
+    cluster.heal();
+    if (isNeeded) cluster.isolate(2);
+    for (const id of isNeeded ? [2, 3] : [3]) cluster.raft(1).reportUnreachable(nodeId(id));
+    const prefersSnapshot = (_: number, index: number) => index < 6;
+    Object.assign(cluster.node(1).storage, { prefersSnapshot });
+    cluster.heartbeat(1);
+    strictEqual(cluster.node(1).traced("snapshot_sent").length, isNeeded ? 0 : 1);
+    deepStrictEqual(member(cluster, 3), { state: "replicate", match: 6, next: 7 });
+  }
+});

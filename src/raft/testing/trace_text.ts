@@ -10,7 +10,7 @@ import type {
   ConfChangeTransition,
   ConfChangeType,
 } from "../membership/conf_change.ts";
-import { allVoters, configurationText } from "../membership/configuration.ts";
+import { allVoters, isJoint } from "../membership/configuration.ts";
 import type { Ballot, Message } from "../message.ts";
 import type {
   ElectionEvent,
@@ -21,7 +21,7 @@ import type {
   TraceEvent,
   TransferEvent,
 } from "../trace.ts";
-import type { Role } from "../types.ts";
+import type { ConfState, Role } from "../types.ts";
 
 export type TraceLevel = "DEBUG" | "INFO" | "WARN" | "ERROR";
 
@@ -403,4 +403,18 @@ function snapshotText(id: string, event: SnapshotEvent): string {
     default:
       return unreachable(event);
   }
+}
+
+/** Formats like `voters=(1 2 4)&&(1 2 3) learners=(5) learners_next=(3) autoleave`, ids in hex. */
+export function configurationText(configuration: ConfState): string {
+  const { voters, votersOutgoing, learners, learnersNext, autoLeave } = configuration;
+  let text = `voters=${idsText(voters)}`;
+  if (isJoint(configuration)) text += `&&${idsText(votersOutgoing)}`;
+  if (learners.length > 0) text += ` learners=${idsText(learners)}`;
+  if (learnersNext.length > 0) text += ` learners_next=${idsText(learnersNext)}`;
+  return autoLeave ? `${text} autoleave` : text;
+}
+
+function idsText(ids: readonly NodeId[]): string {
+  return `(${ids.map((id) => id.toString(16)).join(" ")})`;
 }

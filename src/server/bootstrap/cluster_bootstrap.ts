@@ -32,7 +32,7 @@ import type {
   IdentifyResponse,
   InitialMember,
 } from "../../transport/rpc/peer_calls.ts";
-import type { Initialization } from "../data_directory/data_directory.ts";
+import type { Initialization } from "../../data_directory/data_directory.ts";
 import type { Discovery } from "../../discovery/discovery.ts";
 import { assertNoHttp, initializationFrom, joinRequest } from "./join.ts";
 import type { PeerPort } from "../peer_port.ts";

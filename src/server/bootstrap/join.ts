@@ -11,7 +11,7 @@ import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import type { JoinRequest, JoinResponse } from "../../transport/rpc/peer_calls.ts";
-import type { Initialization } from "../data_directory/data_directory.ts";
+import type { Initialization } from "../../data_directory/data_directory.ts";
 import type { Discovery } from "../../discovery/discovery.ts";
 import type { PeerPort } from "../peer_port.ts";
 

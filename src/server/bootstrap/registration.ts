@@ -8,11 +8,11 @@
  * node that crashes in between recognizes its own registration and still creates the cluster. The
  * leader keeps the key up to date. No node overwrites the key of another cluster.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError, unlessFailed } from "../../base/errors.ts";
+import type { NodeStatus } from "../../node/status/node_status.ts";
+import type { NodeIdentity } from "../../node/status/store_status.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 import type { Membership } from "../../node/membership/membership.ts";
-import type { Node } from "../../node/node.ts";
-import type { NodeIdentity } from "../../node/status/node_report.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { SharedKey, SharedValue } from "../../discovery/shared_key.ts";
 import type { Logger } from "../../telemetry/logger.ts";
@@ -53,7 +53,7 @@ interface Registered {
 export interface RegistrationOptions {
   readonly key: SharedKey;
   readonly mode: string;
-  readonly self: Pick<NodeIdentity, "nodeId" | "apiUrl" | "raftAddress">;
+  readonly self: NodeIdentity;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly stop: AbortSignal;
@@ -61,7 +61,7 @@ export interface RegistrationOptions {
 
 /** This node, once it is a member. */
 export interface RegisteredMember {
-  readonly node: Pick<Node, "id" | "isLeader">;
+  readonly status: Pick<NodeStatus, "id" | "isLeader">;
   readonly membership: Pick<Membership, "leader" | "table">;
   readonly port: Pick<PeerPort, "identity" | "isClosed" | "identify">;
 }
@@ -139,12 +139,8 @@ export class Registration implements Discovery {
     for (;;) {
       await clock.sleep(POLL_MS);
       if (stop.aborted || member.port.isClosed) return;
-      try {
-        if (member.node.isLeader || this.#isLost(member)) await this.#refresh(member);
-      } catch (error) {
-        // Already logged; the next poll retries.
-        if (!(error instanceof OperatingError)) throw error;
-      }
+      // A failure is already logged, and the next poll retries.
+      if (member.status.isLeader || this.#isLost(member)) await unlessFailed(this.#refresh(member));
     }
   }
 
@@ -157,13 +153,13 @@ export class Registration implements Discovery {
   /**
    * Whether there is no leader and this node's address has changed, as those of all nodes may have.
    */
-  #isLost({ node, membership }: RegisteredMember): boolean {
-    const own = membership.table.members.find(({ nodeId }) => nodeId === node.id);
+  #isLost({ status, membership }: RegisteredMember): boolean {
+    const own = membership.table.members.find(({ nodeId }) => nodeId === status.id);
     return membership.leader === undefined && own !== undefined &&
       own.raftAddress !== this.#options.self.raftAddress;
   }
 
-  async #refresh({ node, port }: RegisteredMember): Promise<void> {
+  async #refresh({ status, port }: RegisteredMember): Promise<void> {
     const { logger, key } = this.#options;
     const cluster = port.identity.clusterId?.toHex() ?? "";
     const found = await this.#read();
@@ -177,7 +173,7 @@ export class Registration implements Discovery {
     }
     if (found?.value.text === this.#textFor(cluster)) return;
     // Leaderless nodes meet at whichever of them is registered, as long as it is reachable.
-    const isMeeting = found !== undefined && !node.isLeader;
+    const isMeeting = found !== undefined && !status.isLeader;
     if (isMeeting && await absenceOf(found, port) === undefined) return;
     await this.#write(found, cluster);
   }
@@ -198,7 +194,7 @@ export class Registration implements Discovery {
   }
 
   #textFor(cluster: string): string {
-    const { nodeId: id, apiUrl, raftAddress } = this.#options.self;
+    const { name: id, apiUrl, raftAddress } = this.#options.self;
     return JSON.stringify({ id, api_addr: apiUrl, addr: raftAddress, cluster });
   }
 

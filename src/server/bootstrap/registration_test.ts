@@ -51,7 +51,7 @@ class Place {
     return new Registration({
       key: this.key,
       mode: "etcd-kv",
-      self: { nodeId: name, apiUrl: `http://${name}:2`, raftAddress: address },
+      self: { name, apiUrl: `http://${name}:2`, raftAddress: address },
       clock: this.clock,
       logger: new Logger({
         level: "WARN",
@@ -76,7 +76,7 @@ class Place {
   ): RegisteredMember {
     const row = { nodeId: 1, raftAddress: address } as MemberRow;
     return {
-      node: { id: nodeId(1), isLeader: leads },
+      status: { id: nodeId(1), isLeader: leads },
       membership: { leader: leads ? row : undefined, table: { nextNodeId: 2, members: [row] } },
       port: { identity: { clusterId } as LocalIdentity, isClosed: false, identify: this.identify },
     };

@@ -8,6 +8,7 @@ import { IdentityError, parseIdentities } from "../../backup/encryption.ts";
 import {
   defaultRestore,
   parseRestoreSettings,
+  parseStorageUrl,
   type RestoreSettings,
 } from "../../backup/settings.ts";
 import {
@@ -19,6 +20,7 @@ import {
 import { AssertionError } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { FatalError, isCode } from "../../base/errors.ts";
+import { readingSettings } from "../../base/settings_file.ts";
 import type { SnapshotPoint } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { type FillOptions, fillState } from "../../state_machine/backup/restore_state.ts";
@@ -28,12 +30,16 @@ import {
   removeUnused,
 } from "../../state_machine/storage/state_folders.ts";
 import type { Logger } from "../../telemetry/logger.ts";
-import { readingSettings } from "../crash.ts";
 import { storageFor } from "./backups.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
 import { readSettingsSource } from "../../os/deno_settings_file.ts";
 import { isDirectory } from "./history_location.ts";
-import { openRestoreSource, type RestoreSource, type SourceOptions } from "./restore_source.ts";
+import {
+  IncompleteBackupError,
+  openRestoreSource,
+  type RestoreSource,
+  type SourceOptions,
+} from "./restore_source.ts";
 
 /** The file name of the downloaded backup until it is fully loaded. */
 const FETCHED_NAME = "backup.sqlite";
@@ -63,7 +69,7 @@ export interface Restored {
 
 /**
  * Fills the initial database of a new cluster.
- * @param path a settings file, or the directory of a history.
+ * @param path a settings file, a URL, or the directory of a history.
  * @returns undefined if the cluster is to start empty.
  * @throws {FatalError} (1) if the restore fails, unless the settings have `continue_on_failure`.
  */
@@ -71,11 +77,7 @@ export async function restoreBackup(
   path: string,
   { nodeId, clock, logger, ...target }: RestoreOptions,
 ): Promise<Restored | undefined> {
-  const settings = await isDirectory(path)
-    ? defaultRestore(resolve(path))
-    : await readingSettings(async () =>
-      parseRestoreSettings(await readSettingsSource(path, "-auto-restore", logger))
-    );
+  const settings = await readingSettings(() => readRestoreSettings(path, logger));
   const identities = await readIdentities(settings.identityPath, logger);
   // Nothing else needs the disk yet, so no space is reserved.
   const tools = { nodeId, clock, logger, assertFreeSpace: () => undefined };
@@ -85,11 +87,11 @@ export async function restoreBackup(
   removeTransfers(target.dataDirectory);
   const folder = makeIncomingFolder(target.dataDirectory);
   logger.warn("Restoring a backup; no requests are served until it is complete", { place });
-  let hasHistory = false;
-  const onHistory = (): void => void (hasHistory = true);
+  let isFound = false;
+  const onFound = (): void => void (isFound = true);
   try {
     const here = await storageFor({ type: "file", folder, name: FETCHED_NAME }, tools);
-    const source = { ...target, settings, identities, storage, folder, onHistory, clock, logger };
+    const source = { ...target, settings, identities, storage, folder, onFound, clock, logger };
     const { name, bytes, clusterId } = await fetchBackup(source, here);
     const snapshotPoint = await fillState({ ...target, from: here.place });
     EXPVAR.store.num_auto_restores += 1;
@@ -101,7 +103,7 @@ export async function restoreBackup(
     const reason = needsKey ? `${error.message}; check identity_file in ${path}` : error.message;
     EXPVAR.store.num_auto_restores_failed += 1;
     // These failures are always fatal: the data exists, and can still be restored.
-    if (!settings.continuesOnFailure || needsKey || hasHistory || isCode(error, "disk_full")) {
+    if (!settings.continuesOnFailure || needsKey || isFound || isCode(error, "disk_full")) {
       throw new FatalError(1, `Cannot restore ${place}: ${reason}`, { cause: error });
     }
     logger.error("Cannot restore the backup; starting the cluster without data", { place, reason });
@@ -109,6 +111,16 @@ export async function restoreBackup(
   } finally {
     await removeUnused(folder);
   }
+}
+
+async function readRestoreSettings(path: string, logger: Logger): Promise<RestoreSettings> {
+  const flag = "-auto-restore";
+  const bucket = parseStorageUrl(path, { flag, environment: Deno.env.toObject() });
+  if (bucket !== undefined) return defaultRestore(bucket);
+  if (await isDirectory(path)) {
+    return defaultRestore({ type: "file", folder: resolve(path), name: "" });
+  }
+  return parseRestoreSettings(await readSettingsSource(path, flag, logger));
 }
 
 /** @throws {FatalError} (1) if the key file is unreadable or invalid. */
@@ -150,7 +162,7 @@ async function fetchBackup(
       if (signal.aborted) throw timeoutError(settings, reason);
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       if (error instanceof NotFoundError || isCode(error, "disk_full")) throw error;
-      if (error instanceof IdentityError) throw error;
+      if (error instanceof IdentityError || error instanceof IncompleteBackupError) throw error;
       // A source of credentials that starts after the node must not result in an empty cluster.
       const isTransient = error instanceof TransientStorageError ||
         (error instanceof NoCredentialsError && settings.continuesOnFailure);

@@ -7,6 +7,7 @@ import { FolderStorage, type FolderStorageOptions } from "../../backup/folder_st
 import { parseBackupSettings, type StorageSettings } from "../../backup/settings.ts";
 import type { BackupStorage } from "../../backup/storage.ts";
 import { FatalError } from "../../base/errors.ts";
+import { schemeOf } from "../../base/url_scheme.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
@@ -23,6 +24,12 @@ export async function openAutoBackup(
     readonly logger: Logger;
   },
 ): Promise<AutoBackup> {
+  if (schemeOf(path) !== undefined) {
+    throw new FatalError(
+      1,
+      "Cannot use the URL of -auto-backup: it takes a settings file, with the bucket and an interval",
+    );
+  }
   const source = await readSettingsSource(path, "-auto-backup", tools.logger);
   const settings = parseBackupSettings(source);
   await checkRecipients(settings.recipients, source.subject);
@@ -67,12 +74,12 @@ export async function storageFor(
     // Imported lazily: only GCS backups need them.
     const { parseServiceAccount } = await import("../../backup/gcs_credentials.ts");
     const { GcsStorage } = await import("../../backup/gcs_storage.ts");
-    const key = await readSettingsSource(
-      settings.credentialsPath,
-      "sub.credentials_path",
-      tools.logger,
-    );
-    const account = parseServiceAccount(key);
+    const { credentialsPath: path } = settings;
+    const variable = "GOOGLE_APPLICATION_CREDENTIALS";
+    const owner = path === Deno.env.get(variable) ? variable : "sub.credentials_path";
+    const account = path === undefined
+      ? undefined
+      : parseServiceAccount(await readSettingsSource(path, owner, tools.logger));
     return new GcsStorage(settings, { ...tools, account, entropy: new DenoEntropy() });
   }
   // Imported lazily: only S3 backups need it.

@@ -10,17 +10,19 @@ import { assertDefined } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
-import type { Node, NodeObserver } from "../../node/node.ts";
+import type { NodeObserver } from "../../node/node.ts";
 import type { StateMachineStats } from "../../node/ports.ts";
+import type { NodeStatus } from "../../node/status/node_status.ts";
+import type { Writes } from "../../node/write/writes.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 
 /** The pause before a leader repeats a write that failed, for example on a full disk. */
 export const RETRY_MS = 5_000;
 
 export interface ForeignKeyActivationOptions {
-  readonly node: Pick<Node, "isLeader" | "appliedIndex" | "clock" | "write"> & {
-    logStats(): { readonly lastLogIndex: number };
-  };
+  readonly status: Pick<NodeStatus, "isLeader" | "appliedIndex" | "clock">;
+  readonly writes: Pick<Writes, "write">;
+  readonly log: { readonly lastIndex: number };
   readonly stateMachine: { stats(): Promise<Pick<StateMachineStats, "foreignKeys">> };
   readonly logger: Pick<Logger, "warn">;
   readonly onFatal: (error: unknown) => void;
@@ -42,13 +44,13 @@ export class ForeignKeyActivation implements NodeObserver {
 
   constructor(options: ForeignKeyActivationOptions) {
     this.#options = options;
-    this.#startIndex = options.node.logStats().lastLogIndex;
+    this.#startIndex = options.log.lastIndex;
   }
 
   /** Reads the setting, if entries were applied since the last time. */
   async check(): Promise<void> {
-    const { node, stateMachine, logger } = this.#options;
-    const index = node.appliedIndex;
+    const { status, stateMachine, logger } = this.#options;
+    const index = status.appliedIndex;
     if (this.#isChecking || index < this.#startIndex || index === this.#checkedIndex) return;
     this.#isChecking = true;
     const { foreignKeys } = await stateMachine.stats().finally(() => this.#isChecking = false);
@@ -79,20 +81,20 @@ export class ForeignKeyActivation implements NodeObserver {
   }
 
   #maybeWrite(): void {
-    if (this.#isDone || this.#isWriting || !this.#options.node.isLeader) return;
+    if (this.#isDone || this.#isWriting || !this.#options.status.isLeader) return;
     runInBackground(this.#write(), this.#options.onFatal);
   }
 
   /** Queues the write before its first `await`, and thus before that of any client. */
   async #write(): Promise<void> {
-    const { node, logger } = this.#options;
+    const { status, writes, logger } = this.#options;
     this.#isWriting = true;
     try {
-      await node.write(activationCommand(), 0);
+      await writes.write(activationCommand(), 0);
       this.#finish();
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
-      this.#retryMs = node.clock.monotonicMs() + RETRY_MS;
+      this.#retryMs = status.clock.monotonicMs() + RETRY_MS;
       logger.warn("Cannot turn foreign keys on for -fk yet", { reason: error.message });
     } finally {
       this.#isWriting = false;

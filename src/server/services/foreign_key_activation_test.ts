@@ -14,15 +14,13 @@ class Scene {
   foreignKeys = false;
   isDiskFull = false;
   readonly activation = new ForeignKeyActivation({
-    node: this,
+    status: this,
+    writes: this,
+    log: { lastIndex: 5 },
     stateMachine: { stats: () => Promise.resolve({ foreignKeys: this.foreignKeys }) },
     logger: { warn: (text) => void this.warnings.push(text) },
     onFatal: (error) => fail(String(error)),
   });
-
-  logStats(): { lastLogIndex: number } {
-    return { lastLogIndex: 5 };
-  }
 
   write(payload: Uint8Array): Promise<{ results: string; raftIndex: LogIndex }> {
     if (this.isDiskFull) return Promise.reject(new OperatingError("disk_full", "the disk is full"));

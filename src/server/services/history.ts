@@ -3,13 +3,17 @@ import { notLeader } from "../../base/errors.ts";
 import type { Config } from "../../config/config.ts";
 import { HistoryService } from "../../history/history_service.ts";
 import type { HistorySource } from "../../history/history_source.ts";
+import type { Node } from "../../node/node.ts";
+import { DecisionScan } from "../../node/runaway/decision_scan.ts";
 import type { Clock } from "../../os/clock.ts";
+import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
 import type { Logger } from "../../telemetry/logger.ts";
-import type { ClusterNode } from "../cluster_node.ts";
-import { buildOf } from "../data_directory/build_record.ts";
-import type { OpenedData } from "../data_directory/data_directory.ts";
+import { readAncestors } from "../../data_directory/ancestry.ts";
+import { buildOf } from "../../data_directory/build_record.ts";
+import type { OpenedData } from "../../data_directory/data_directory.ts";
+import type { PeerPort } from "../peer_port.ts";
 import { checkRecipients } from "./backups.ts";
 import { openHistoryStore, readHistorySettings } from "./history_location.ts";
 
@@ -25,11 +29,9 @@ const BASE_REQUEST = {
   isReplica: true,
 } as const;
 
-interface OpenedNode {
+interface OpenedNode extends Pick<Node, "status" | "writes" | "gauges"> {
   readonly data: OpenedData;
-  readonly predecessor: string | undefined;
-  /** A function, because the node is constructed after the service. */
-  readonly cluster: () => ClusterNode;
+  readonly port: PeerPort;
 }
 
 /** Creates the service for a node that is open and has not started. */
@@ -48,7 +50,12 @@ export async function historyOpener(
   const settings = await readHistorySettings(path, { flag: "-history", logger });
   await checkRecipients(settings.recipients, `${path} of -history`);
   return async (node) => {
-    const source = sourceOf(node, library);
+    const clusterId = node.data.log.identity.clusterId.toHex();
+    const ancestors = await readAncestors(new DenoFileSystem(), {
+      path: config.dataDirectory,
+      clusterId,
+    });
+    const source = sourceOf(node, { clusterId, ancestors, build: buildOf(library) });
     const stop = new AbortController();
     const store = await openHistoryStore(settings, {
       ...{ clock, logger, signal: stop.signal, identities: [] },
@@ -57,25 +64,30 @@ export async function historyOpener(
       assertFreeSpace: (sizeBytes) => assertBackupSpace(config.dataDirectory, sizeBytes),
     });
     const { intervalMs } = settings;
+    const isBucket = settings.storage.type !== "file";
     const tools = { source, store, stop, clock, logger };
-    const service = new HistoryService({ ...options, ...tools, intervalMs });
+    const service = new HistoryService({ ...options, ...tools, intervalMs, isBucket });
     if (node.data.health.record.quarantine === undefined) await service.open();
     return service;
   };
 }
 
-function sourceOf({ data, predecessor, cluster }: OpenedNode, library: Library): HistorySource {
+function sourceOf(
+  { data, port, status, writes, gauges }: OpenedNode,
+  identity: Pick<HistorySource, "clusterId" | "ancestors" | "build">,
+): HistorySource {
   const { log, stateMachine } = data;
   return {
-    ...{ clusterId: log.identity.clusterId.toHex(), predecessor, build: buildOf(library), log },
+    ...identity,
+    log,
     applied: () => stateMachine.applied,
     databaseBytes: () => stateMachine.sizeBytes,
-    hasFreeSpace: () => cluster().node.hasFreeSpace,
-    leadership: () => {
-      const { isLeader, isReady, loop } = cluster().node;
-      const commitIndex = Math.min(loop.hardState.commit, log.lastIndex);
-      return isLeader && isReady ? { term: loop.raft.term, commitIndex } : undefined;
-    },
+    costs: stateMachine.costs,
+    hasFreeSpace: () => gauges.hasFreeSpace,
+    commitIndex: () => Math.min(status.commitIndex, log.lastIndex),
+    newDecisionScan: () => new DecisionScan(),
+    leaderTerm: () => status.isLeader && status.isReady ? status.term : undefined,
+    nowMs: () => writes.timeMs,
     copyState: async (onCopied) => {
       let timeMs = 0;
       const { content, stateIndex } = await stateMachine.backup(BASE_REQUEST, (state) => {
@@ -85,8 +97,7 @@ function sourceOf({ data, predecessor, cluster }: OpenedNode, library: Library):
       return { content, index: stateIndex, timeMs };
     },
     askLeader: async () => {
-      const { node, port } = cluster();
-      const address = node.isLeader ? undefined : port.addressOfLeader(node.leaderId);
+      const address = status.isLeader ? undefined : port.addressOfLeader(status.leaderId);
       if (address === undefined) throw notLeader();
       const options = { timeoutMs: ASK_TIMEOUT_MS };
       return (await port.call<"identify">(address, { kind: "identify" }, options)).health;

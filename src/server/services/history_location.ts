@@ -1,9 +1,10 @@
-/** Opens a history that a user names by its directory or its settings file. */
+/** Opens a history that a user names by its directory, its URL or its settings file. */
 import { resolve } from "node:path";
 import {
   defaultHistory,
   type HistorySettings,
   parseHistorySettings,
+  parseStorageUrl,
   storageInside,
   type StorageSettings,
 } from "../../backup/settings.ts";
@@ -43,11 +44,13 @@ export async function isDirectory(path: string): Promise<boolean> {
   return found.status === "fulfilled" && found.value.isDirectory;
 }
 
-/** @throws {FatalError} (1) if the settings file is unreadable or invalid. */
+/** @throws {FatalError} (1) if the URL or the settings file is unreadable or invalid. */
 export async function readHistorySettings(
   path: string,
   { flag, logger }: { readonly flag: string; readonly logger: Logger },
 ): Promise<HistorySettings> {
+  const bucket = parseStorageUrl(path, { flag, environment: Deno.env.toObject() });
+  if (bucket !== undefined) return defaultHistory(bucket);
   if (await isSettingsFile(path)) {
     return parseHistorySettings(await readSettingsSource(path, flag, logger));
   }

@@ -42,8 +42,8 @@ export class MaintainedDatabase implements MaintenanceSource {
   }
 
   isLeading(): boolean {
-    const { node } = this.#database.require();
-    return node.isLeader && node.isReady;
+    const { status } = this.#database.require();
+    return status.isLeader && status.isReady;
   }
 
   async read(
@@ -58,7 +58,7 @@ export class MaintainedDatabase implements MaintenanceSource {
 
   async write(statements: readonly string[]): Promise<void> {
     // Do not forward the write: a new leader runs its own maintenance.
-    this.#database.require().node.assertWritable();
+    this.#database.require().writes.assertWritable();
     const results = await resultsOf(
       this.#database.execute({ ...WRITE, body: bodyOf(statements) }),
     );

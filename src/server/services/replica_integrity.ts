@@ -4,23 +4,21 @@
  */
 import { FatalError, notLeader, OperatingError } from "../../base/errors.ts";
 import { logIndex, type NodeId } from "../../base/ids.ts";
-import type { MemberRow } from "../../command/member_table.ts";
+import { ageSeconds } from "../../node/integrity/state_scrubber.ts";
+import type { Writes } from "../../node/write/writes.ts";
+import { counter, gauge } from "../../telemetry/prometheus.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
-import type { HealthFile } from "../../node/integrity/health_file.ts";
 import { MixedBuilds } from "../../node/integrity/mixed_builds.ts";
-import type { Node } from "../../node/node.ts";
-import { replicaMetricsText } from "../../node/status/node_metrics.ts";
 import type { Peers } from "../../node/peers.ts";
-import type { LogPort, StateDigest, StateMachinePort } from "../../node/ports.ts";
-import { Quarantine, type QuarantineChange } from "../../node/integrity/quarantine.ts";
+import type { StateDigest, StateMachinePort } from "../../node/ports.ts";
 import {
-  QUARANTINE_REASONS,
-  type QuarantineCause,
-  type ReplicaHealth,
-} from "../../node/integrity/replica_health.ts";
+  Quarantine,
+  type QuarantineChange,
+  type QuarantineOptions,
+} from "../../node/integrity/quarantine.ts";
+import { QUARANTINE_REASONS, type QuarantineCause } from "../../node/integrity/replica_health.ts";
 import { NO_HEALTHY_REPLICA_ADVICE } from "../../node/integrity/quarantine_census.ts";
 import { type ReplicaAlarm, ReplicaWatch } from "../../node/integrity/replica_watch.ts";
-import type { Clock } from "../../os/clock.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { fingerprintOf } from "../../transport/fingerprint.ts";
 import type { ReportDigestRequest } from "../../transport/rpc/peer_calls.ts";
@@ -74,19 +72,15 @@ const TIE_BREAK =
 
 const UPGRADE_CAUSE = "probably different builds, which computed different results for a write";
 
-export interface ReplicaIntegrityOptions {
-  readonly node: Node;
+export interface ReplicaIntegrityOptions
+  extends Omit<QuarantineOptions, "requestDatabaseCopy" | "isMemberQuarantined" | "onChanged"> {
+  readonly writes: Writes;
   readonly peers: Peers;
   readonly port: PeerPort;
-  readonly log: LogPort;
   readonly stateMachine: StateMachinePort;
-  readonly health: ReplicaHealth;
-  readonly store: HealthFile;
-  readonly clock: Clock;
   readonly logger: Logger;
   /** What a node does when replicas diverge and no majority agrees. */
   readonly onDivergence: "serve" | "stop";
-  readonly onFatal: (error: unknown) => void;
 }
 
 /** One per node. Must be created before the node starts. */
@@ -98,7 +92,7 @@ export class ReplicaIntegrity {
 
   constructor(options: ReplicaIntegrityOptions) {
     this.#options = options;
-    const { node, stateMachine, health, clock, onFatal } = options;
+    const { health, onFatal } = options;
     this.quarantine = new Quarantine({
       ...options,
       isMemberQuarantined: (member) => this.#isOut(member),
@@ -108,16 +102,19 @@ export class ReplicaIntegrity {
     });
     this.#builds = this.#makeBuilds();
     this.watch = new ReplicaWatch({
-      node,
-      stateMachine,
-      health,
-      clock,
+      ...options,
       times: TIMES,
       builds: this.#builds,
       isAlive: (member) => options.port.isConnected(member),
-      report: (leader, digest) => {
+      report: (leader, { index, resultChain, content }) => {
         const { isUpgrading } = this.#builds;
-        return this.#call(leader, { kind: "report_digest", ...digest, isUpgrading });
+        return this.#call(leader, {
+          kind: "report_digest",
+          index,
+          resultChain,
+          content,
+          isUpgrading,
+        });
       },
       onAlarm: (alarm) => this.#logAlarm(alarm),
       onMissed: (count) => options.logger.error(MISSED, { comparisons: String(count) }),
@@ -125,25 +122,21 @@ export class ReplicaIntegrity {
       onUndecided: () => {
         if (options.onDivergence === "stop") onFatal(new FatalError(65, UNDECIDED_STOP));
       },
-      onFatal,
     });
-    node.observe(this.watch);
-    node.observe(this.quarantine);
-    if (health.isQuarantined) {
-      this.#logQuarantineChange({ kind: "entered", index: logIndex(this.#markIndex) });
+    const { quarantine } = health.record;
+    if (quarantine !== undefined) {
+      this.#logQuarantineChange({ kind: "entered", index: logIndex(quarantine.index) });
     }
   }
 
   #makeBuilds(): MixedBuilds {
-    const { node, health, port, logger, onDivergence } = this.#options;
+    const { status, members, health, port, logger, onDivergence } = this.#options;
     return new MixedBuilds({
-      self: node.id,
-      configuration: () => node.loop.configuration,
+      self: status.id,
+      configuration: () => members.configuration,
       health,
       buildOf: (member) =>
-        member === node.id
-          ? fingerprintOf(port.identity)
-          : port.peers().find(({ nodeId }) => nodeId === member)?.fingerprint,
+        member === status.id ? fingerprintOf(port.identity) : port.peer(member)?.fingerprint,
       isAlive: (member) => port.isConnected(member),
       mayBreakTies: onDivergence === "serve",
       setUpgrading: (state) => {
@@ -157,7 +150,7 @@ export class ReplicaIntegrity {
 
   /** Handles a member's digest report. @throws {OperatingError} `not_leader`. */
   onReport(from: NodeId, { index, resultChain, content, isUpgrading }: ReportDigestRequest): void {
-    if (!this.#options.node.isLeader) throw notLeader();
+    if (!this.#options.status.isLeader) throw notLeader();
     if (isUpgrading === true) this.#builds.begin();
     this.watch.onReport(
       from,
@@ -170,12 +163,17 @@ export class ReplicaIntegrity {
    * @throws {OperatingError} `not_leader`, `not_ready`, `conflict`.
    */
   async sendState(to: NodeId, indexMin: number): Promise<void> {
-    const { node, peers } = this.#options;
-    if (!node.isLeader) throw notLeader();
+    const { status, writes, peers } = this.#options;
+    if (!status.isLeader) throw notLeader();
     // On an idle cluster, add an entry: the snapshot would not be ahead of the member otherwise.
-    if (node.appliedIndex < indexMin) await node.barrier();
-    const { term } = node.loop.raft;
-    const isSent = peers.maybeSendState({ from: node.id, to, term, indexMin: logIndex(indexMin) });
+    if (status.appliedIndex < indexMin) await writes.barrier();
+    const { term } = status;
+    const isSent = peers.maybeSendState({
+      from: status.id,
+      to,
+      term,
+      indexMin: logIndex(indexMin),
+    });
     if (!isSent) throw new OperatingError("not_ready", "The snapshot is still being created");
   }
 
@@ -193,6 +191,7 @@ export class ReplicaIntegrity {
       missed_comparisons: this.watch.missedCount,
       state: isQuarantined ? "quarantined" : health.isUndecided ? "undecided" : "ok",
       upgrade: this.#builds.isMixed ? "mixed" : this.#builds.isUpgrading ? "comparing" : "none",
+      verified_age_seconds: ageSeconds(this.watch.verifiedAgeMs),
       ...(cause !== undefined
         ? {
           reason: QUARANTINE_REASONS[cause],
@@ -206,32 +205,46 @@ export class ReplicaIntegrity {
 
   /** For /metrics. */
   metricsText(): string {
-    const { health } = this.#options;
-    return replicaMetricsText({
-      alarmCount: this.watch.alarmCount,
-      comparedIndex: this.watch.last?.index ?? 0,
-      missedCount: this.watch.missedCount,
-      divergedCount: health.diverged.size,
-      isQuarantined: health.isQuarantined,
-      isUndecided: health.isUndecided,
-    });
-  }
-
-  get #markIndex(): number {
-    return this.#options.health.record.quarantine?.index ?? 0;
+    const { isQuarantined, isUndecided, diverged } = this.#options.health;
+    const { alarmCount, missedCount, last } = this.watch;
+    return [
+      counter("dust_replica_alarms_total", alarmCount, "Replica divergence alarms"),
+      gauge(
+        "dust_replica_compared_index",
+        last?.index ?? 0,
+        "Log index of the last consistency check",
+      ),
+      gauge(
+        "dust_replica_comparisons_missed",
+        missedCount,
+        "Consecutive consistency checks that this node missed",
+      ),
+      gauge("dust_replica_diverged", diverged.size, "Members whose database has diverged"),
+      gauge("dust_replica_quarantined", isQuarantined ? 1 : 0, "Whether this node is quarantined"),
+      gauge(
+        "dust_replica_undecided",
+        isUndecided ? 1 : 0,
+        "Whether replicas differ and no majority agrees",
+      ),
+      gauge(
+        "dust_replica_verified_age_seconds",
+        ageSeconds(this.watch.verifiedAgeMs),
+        "Time since all rows were last found equal to the majority's; -1 if unknown",
+      ),
+    ].join("");
   }
 
   async #call(
     leader: NodeId,
     request: Parameters<PeerPort["call"]>[1],
   ): Promise<void> {
-    const row = this.#row(leader);
+    const row = this.#options.members.row(leader);
     if (row === undefined) throw notLeader();
     await this.#options.port.call(this.#options.port.addressOf(row), request, REPORT_TIMEOUT);
   }
 
   async #isOut(member: NodeId): Promise<boolean> {
-    const address = this.#row(member)?.raftAddress;
+    const address = this.#options.members.row(member)?.raftAddress;
     if (address === undefined) throw new OperatingError("not_ready", "no such member");
     const { port } = this.#options;
     const response = await port.call<"identify">(
@@ -242,12 +255,8 @@ export class ReplicaIntegrity {
     return response.isQuarantined === true;
   }
 
-  #row(id: NodeId): MemberRow | undefined {
-    return this.#options.node.loop.members.members.find(({ nodeId }) => nodeId === id);
-  }
-
   #namesOf(ids: readonly NodeId[]): readonly string[] {
-    return ids.map((id) => this.#row(id)?.name ?? String(id)).sort();
+    return ids.map((id) => this.#options.members.row(id)?.name ?? String(id)).sort();
   }
 
   /** Such as `a b: FINGERPRINT | c: FINGERPRINT`. */

@@ -7,9 +7,14 @@ import { timeOfName } from "../../backup/timestamped_name.ts";
 import { extractDatabase } from "../../backup/unpacking.ts";
 import { momentText } from "../../history/moment.ts";
 import { planRestore } from "../../history/restore_plan.ts";
+import { incompleteReason } from "../../os/files/deno_journals.ts";
+import { joinPath } from "../../os/files/file_system.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
-import { type HistoryReplayOptions, replayHistory } from "../recovery/history_replay.ts";
+import { type HistoryReplayOptions, replayHistory } from "../../recovery/history_replay.ts";
 import { isDirectory, type ListedHistory, listHistory } from "./history_location.ts";
+
+/** The backup has a journal beside it. No retry can help. */
+export class IncompleteBackupError extends Error {}
 
 export interface SourceOptions
   extends Pick<HistoryReplayOptions, "sqliteLibrary" | "extensionPaths" | "clock" | "logger"> {
@@ -19,8 +24,8 @@ export interface SourceOptions
   /** A directory for a replay, which the caller deletes. */
   readonly folder: string;
   readonly signal: AbortSignal;
-  /** Called once a history is known to exist. */
-  readonly onHistory: () => void;
+  /** Called once data is known to exist, so that a failure must not start an empty cluster. */
+  readonly onFound: () => void;
 }
 
 export interface RestoreSource {
@@ -54,6 +59,13 @@ export async function openRestoreSource(options: SourceOptions): Promise<Restore
 async function readBackup(options: SourceOptions): Promise<RestoreSource> {
   const { settings, storage, identities, signal, logger } = options;
   const { name, content } = await openBackup(storage, settings, signal);
+  const reason = settings.storage.type === "file" &&
+    incompleteReason(joinPath(settings.storage.folder, name));
+  if (reason) {
+    options.onFound();
+    await content.cancel();
+    throw new IncompleteBackupError(reason);
+  }
   // Logged before the download, so that the log of a failed restore also names the backup.
   if (name !== backupName(settings.storage)) {
     logger.warn("Restoring the newest timestamped backup", { name });
@@ -82,18 +94,11 @@ async function replayLatest(
   options: SourceOptions,
 ): Promise<RestoreSource> {
   const { settings: { cluster }, logger } = options;
-  options.onHistory();
+  options.onFound();
   const plan = planRestore(histories, { target: { kind: "latest" }, cluster });
   const { clusterId, name } = plan.base;
   logger.warn("Replaying a history", { base: name, segments: plan.segments.length });
-  // Each attempt needs an empty directory.
-  const folder = await Deno.makeTempDir({ dir: options.folder });
-  const { content, index, timeMs, isChecked } = await replayHistory({
-    ...options,
-    store,
-    plan,
-    folder,
-  });
+  const { content, index, timeMs, isChecked } = await replayHistory({ ...options, store, plan });
   logger.warn("Replayed the history", { index, time: momentText(timeMs), checked: isChecked });
   return { name, database: content, clusterId };
 }

@@ -1,6 +1,6 @@
 /**
  * Which builds of SQLite the pinned one succeeds (build fingerprint, Q16). A successor may share a
- * cluster with its predecessors and replay their log. docs/sqlite.md says what to check before a
+ * cluster with its predecessors and replay their log. docs/contributing/sqlite.md says what to check before a
  * build is added here.
  */
 
@@ -10,4 +10,6 @@ export const PREDECESSORS: readonly string[] = [
   "a2738fa3c376ae4e",
   // SQLite 3.54.1 without the added SQL, in Dust 0.2.0.
   "e808715992c5db18",
+  // With the added SQL, in Dust 0.3.0.
+  "68f63cfc9be425b6",
 ];

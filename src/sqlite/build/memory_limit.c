@@ -32,6 +32,8 @@ static __thread struct DustMemory {
   sqlite3_int64 sharedMax;   /* The common budget; 0 if this thread does not share it */
   sqlite3_int64 borrowed;
   sqlite3_int64 borrowedEnd; /* What "used" may reach without another loan */
+  Pager *pExempt;            /* Its cache may grow beyond "max"; see page_cache.c */
+  sqlite3_int64 exemptBefore;
 } dustMemory;
 static sqlite3_int64 dustBorrowed;
 static sqlite3_mem_methods dustSystem;
@@ -54,12 +56,17 @@ static int dustBorrow(struct DustMemory *p, sqlite3_int64 nUsed){
   return 1;
 }
 
+static sqlite3_int64 dustCacheBytes(Pager *pPager){
+  PCache1 *pCache = pPager ? (PCache1*)pPager->pPCache->pCache : 0;
+  return pCache ? (sqlite3_int64)pCache->nPage*pCache->szAlloc : 0;
+}
+
 /* Whether this thread may allocate n more bytes. */
 static int dustMayTake(struct DustMemory *p, sqlite3_int64 n){
   sqlite3_int64 nUsed = p->used + n;
   if( n<=0 ) return 1;
   if( dustIsStackFull()
-   || (p->max!=0 && nUsed>p->max)
+   || (p->max!=0 && nUsed>p->max && nUsed>p->max + dustCacheBytes(p->pExempt) - p->exemptBefore)
    || (p->sharedMax!=0 && nUsed>p->borrowedEnd && !dustBorrow(p, nUsed))
   ){
     p->isRefused = 1;
@@ -106,6 +113,8 @@ void dust_memory_fence(int nMib, int nStackKib){
   p->max = nMib==0 ? 0 : p->used + ((sqlite3_int64)nMib<<20);
   if( nMib!=0 && p->max==0 ) p->max = 1;
   p->isRefused = 0;
+  p->pExempt = 0;
+  p->exemptBefore = 0;
   if( p->borrowed!=0 ){
 #ifdef __GLIBC__
     /* Otherwise each thread keeps the memory of its largest query. */

@@ -19,7 +19,18 @@ const ADDED_SQL = `errors table_function series hashes uuid
   registration`.split(/\s+/).map((name) => `added_sql/${name}.c`);
 
 /** Appended to the amalgamation in this order, because they use SQLite's internals. */
-const C_FILES = ["digest.c", "void_calls.c", "memory_limit.c", "change_capture.c", ...ADDED_SQL];
+const C_FILES = [
+  "digest.c",
+  "void_calls.c",
+  "memory_limit.c",
+  "change_capture.c",
+  "cached_vfs.c",
+  "page_cache.c",
+  "quoted_strings.c",
+  "rowid_hook.c",
+  "write_and_sync.c",
+  ...ADDED_SQL,
+];
 
 /** The comment at the top of a C file. It is left out, so rewording it needs no new build id. */
 const HEADER_COMMENT = /^\/\*.*?\*\/\n/s;

@@ -1,6 +1,6 @@
 /**
  * Declares the pinned libsqlite3: its source, its compile options and its build id.
- * patched_source.ts applies the patches and scripts/sqlite.ts compiles the result; docs/sqlite.md
+ * patched_source.ts applies the patches and scripts/sqlite.ts compiles the result; docs/contributing/sqlite.md
  * explains how to change them. Every node loads this module at startup, so it reads no files.
  */
 
@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "68f63cfc9be425b6",
+  id: "b34c876cabef8e92",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "68f63cfc9be425b66a3213acae507407dbcec39f8fccfe4fb94e2b290a91031b",
+  sha256: "b34c876cabef8e9236b2d07ca6f750b5246930b79fe25677ca7d67ec6823b631",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

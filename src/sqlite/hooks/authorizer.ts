@@ -113,9 +113,3 @@ export function setAuthorizer(connection: Connection, authorizer: Authorizer): v
   const { symbols } = connection.library;
   connection.check(symbols.sqlite3_set_authorizer(connection.pointer, callback.pointer, null));
 }
-
-/** Allows everything again. */
-export function removeAuthorizer(connection: Connection): void {
-  const { symbols } = connection.library;
-  connection.check(symbols.sqlite3_set_authorizer(connection.pointer, null, null));
-}

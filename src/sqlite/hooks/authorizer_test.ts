@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, throws } from "node:assert/strict";
-import { Action, type Authorization, removeAuthorizer, setAuthorizer } from "./authorizer.ts";
+import { Action, type Authorization, setAuthorizer } from "./authorizer.ts";
 import { CallbackError, SqliteError } from "../errors.ts";
 import { openMemory } from "../testing/fixtures.ts";
 
@@ -35,7 +35,7 @@ Deno.test("deny fails with AUTH, which is a result, and ignore reads NULL", () =
   });
   answer = "ignore";
   deepStrictEqual(db.query("SELECT a, b FROM t"), [[1, null]]);
-  removeAuthorizer(db);
+  setAuthorizer(db, () => "allow");
   deepStrictEqual(db.query("SELECT a, b FROM t"), [[1, 2]]);
 });
 

@@ -41,6 +41,7 @@ export class ClockVfs implements Disposable {
   readonly #double = allocate(TIME_SIZE_BYTES);
   readonly #int64View = new DataView(this.#int64.buffer);
   readonly #doubleView = new DataView(this.#double.buffer);
+  readonly #nowMs: (() => number) | undefined;
   #isSet = false;
   #connection: Connection | undefined;
 
@@ -48,7 +49,13 @@ export class ClockVfs implements Disposable {
    * Registers the VFS under `name`, which must be unique within the process.
    * @throws {AssertionError} if the name is taken or the default VFS has an unknown layout.
    */
-  constructor(library: Library, name: string) {
+  constructor(library: Library, name: string, { nowMs, base }: {
+    /** Is asked for the time whenever SQLite needs it, instead of `setTimeMs`. */
+    readonly nowMs?: () => number;
+    /** Replaces the default VFS. */
+    readonly base?: Deno.PointerValue | undefined;
+  } = {}) {
+    this.#nowMs = nowMs;
     this.name = name;
     this.#library = library;
     const { symbols } = library;
@@ -69,7 +76,7 @@ export class ClockVfs implements Disposable {
     this.#pointer = symbols.sqlite3_malloc64(BigInt(VFS_SIZE_BYTES + nameBytes.length));
     assert(this.#pointer !== null, "ClockVfs: no memory");
     const bytes = allocate(VFS_SIZE_BYTES + nameBytes.length);
-    symbols.memcpy_out(bytes, symbols.sqlite3_vfs_find(null), VFS_SIZE_BYTES);
+    symbols.memcpy_out(bytes, base ?? symbols.sqlite3_vfs_find(null), VFS_SIZE_BYTES);
     bytes.set(nameBytes, VFS_SIZE_BYTES);
     const view = new DataView(bytes.buffer);
     assert(
@@ -123,6 +130,7 @@ export class ClockVfs implements Disposable {
 
   #write(target: Deno.PointerValue, time: Uint8Array<ArrayBuffer>): number {
     try {
+      if (this.#nowMs !== undefined) this.setTimeMs(this.#nowMs());
       assert(this.#isSet, "ClockVfs: the time was asked for before it was set");
       this.#library.symbols.memcpy_in(target, time, TIME_SIZE_BYTES);
       return ResultCode.OK;

@@ -15,6 +15,7 @@ import { joinPath } from "../../os/files/file_system.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
 import { assertBackupSpace } from "./backup_space.ts";
 import type { makeBackup } from "./backup_worker.ts";
+import { liveFileBytes } from "../storage/spill.ts";
 import type { CopiedState } from "../storage/copied_state.ts";
 import { fileStream } from "./file_stream.ts";
 import { BACKUPS_AT_ONCE_MAX } from "../limits.ts";
@@ -54,7 +55,7 @@ export class Backups {
     if (this.#inFlight >= BACKUPS_AT_ONCE_MAX) await this.#downloads.cancelStalled();
     const { folder, end } = this.#begin(live);
     try {
-      const copyBytes = fileBytes(live.path) + fileBytes(`${live.path}-wal`);
+      const copyBytes = liveFileBytes(live.path);
       const isPlain = request.format !== "sql" && !request.vacuum && !request.compress;
       assertBackupSpace(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
       const path = joinPath(folder, FILE_NAME);

@@ -3,10 +3,10 @@
  * inside the load's transaction, so it has the same effect on every replica and also drops objects
  * that were created after the load was sent.
  */
+import { quoteName } from "../../base/quote_name.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
-import { quoteName } from "./sql_literal.ts";
 
 const VIRTUAL = "type='table' AND rootpage=0";
 

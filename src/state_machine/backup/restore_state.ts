@@ -6,7 +6,7 @@
  * The file is prepared and installed like any load (S6), by a made-up entry after the genesis. That
  * entry never appears in a log, so a joining node receives a snapshot instead.
  */
-import { logIndex, term } from "../../base/ids.ts";
+import { logIndex } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { stagedName } from "../../command/load_name.ts";
 import type { ApplyEntry, SnapshotPoint } from "../../node/ports.ts";
@@ -59,12 +59,7 @@ export async function fillState(
     // In RAM mode this file stays the durable copy until the next snapshot.
     isCopy: true,
   });
-  return {
-    ...snapshotPoint,
-    index: logIndex(state.index),
-    term: term(state.term),
-    entryChain: state.entryChain,
-  };
+  return { ...snapshotPoint, index: state.index, term: state.term, entryChain: state.entryChain };
 }
 
 /** Records the extensions, and sets the process's folder for sorts, as the writer will later. */

@@ -5,9 +5,9 @@
  * schema, because it compiles every view. Views can be nested deeply enough to overflow the stack,
  * or refer to each other so often that compiling them takes hours.
  */
+import { quoteName } from "../../base/quote_name.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
-import { quoteName } from "./sql_literal.ts";
 
 const ROWID_NAMES = ["rowid", "_rowid_", "oid"] as const;
 

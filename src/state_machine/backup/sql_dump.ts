@@ -8,6 +8,7 @@
  * their row of the schema table. Dust's system tables are removed beforehand (user_copy.ts).
  */
 import { OperatingError } from "../../base/errors.ts";
+import { quoteName } from "../../base/quote_name.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
@@ -16,7 +17,7 @@ import { allTokensOf, nextToken, type Token, tokensOf, unquote } from "../../sql
 import { PROGRESS_STEPS } from "../limits.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT, SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { rowidName } from "./rowid_name.ts";
-import { literalOf, quoteName, textLiteral } from "./sql_literal.ts";
+import { literalOf, textLiteral } from "./sql_literal.ts";
 
 /** Values of the `hidden` column of `PRAGMA table_xinfo`. */
 const HIDDEN = { no: 0, virtual: 1 } as const;

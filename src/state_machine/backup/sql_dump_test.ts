@@ -1,5 +1,6 @@
 import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
 import fc from "fast-check";
+import { quoteName } from "../../base/quote_name.ts";
 import { assertProperty } from "../../base/testing/property.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import {
@@ -9,7 +10,7 @@ import {
   testLibrary,
 } from "../../sqlite/testing/fixtures.ts";
 import { dumpDatabase } from "./sql_dump.ts";
-import { quoteName, textLiteral } from "./sql_literal.ts";
+import { textLiteral } from "./sql_literal.ts";
 
 function dump(connection: Connection, tables: readonly string[] = []): string {
   return [...dumpDatabase(connection, { tables })].join("");

@@ -54,11 +54,6 @@ export function textLiteral(text: string): string {
   return `'${doubled(text, "'")}'`;
 }
 
-/** Quotes a table or column name, which may contain any character. */
-export function quoteName(name: string): string {
-  return `"${doubled(name, '"')}"`;
-}
-
 /**
  * Doubles every quote. Long text is processed in chunks that are flattened immediately: for 32
  * million quotes, replaceAll() takes ten seconds and a gigabyte, because it builds a rope with one

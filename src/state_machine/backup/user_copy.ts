@@ -3,10 +3,10 @@
  * them with any other tool. The copy must not be open elsewhere, and must be discarded on failure:
  * there is no rollback.
  */
+import { quoteName } from "../../base/quote_name.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
-import { quoteName } from "./sql_literal.ts";
 
 /**
  * The prefix of Dust's system tables, and a prefix with which SQLite allows a table to be dropped.

@@ -33,6 +33,10 @@ export interface ApplyRules {
   readonly defersScriptKeys?: true;
   /** Whether stored change events tell of schema changes and loads (system_tables/cdc_store.ts). */
   readonly marksChangeKinds?: true;
+  /** Whether a transaction's digest has the counters of a write with RETURNING, besides its rows. */
+  readonly verifiesCounters?: true;
+  /** Whether stored change events tell of a VACUUM, which may renumber rows. */
+  readonly marksVacuum?: true;
   /**
    * `timeoutMs` is the client's `db_timeout`, 0 for none. `softLimitSteps` is the replicated
    * setting of that name, which only tests set below `DECISION_STEPS`.
@@ -89,7 +93,14 @@ const VERSION_3: ApplyRules = {
   marksChangeKinds: true,
 };
 
-const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2, VERSION_3];
+const VERSION_4: ApplyRules = {
+  ...VERSION_3,
+  version: 4,
+  verifiesCounters: true,
+  marksVacuum: true,
+};
+
+const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2, VERSION_3, VERSION_4];
 
 /** `version` must be known to this build, which the command reader checks. */
 export function applyRulesOf(version: number): ApplyRules {

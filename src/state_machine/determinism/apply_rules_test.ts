@@ -5,8 +5,6 @@ import { APPLY_VERSION, ELAPSED_MS_MAX } from "../../command/command_format.ts";
 import { applyVersionAt, FEATURE_LEVEL } from "../../command/feature_level.ts";
 import {
   ACTION_RULES,
-  ADDED_FUNCTIONS,
-  ADDED_MODULES,
   ALLOWED_MODULES,
   allowsTemporaryObjects,
   FUNCTION_RULES,
@@ -16,6 +14,7 @@ import {
   pragmaRules,
   sqliteVersionAt,
 } from "../sql/sql_policy.ts";
+import { ADDED_FUNCTIONS, ADDED_MODULES } from "../testing/added_sql.ts";
 import { applyRulesOf } from "./apply_rules.ts";
 import { OVERRIDDEN_FUNCTIONS } from "./deterministic_functions.ts";
 import * as limits from "./replicated_limits.ts";
@@ -44,7 +43,7 @@ function policyOf(version: number): object {
 }
 
 /** The digest of each apply version, from version 1 on. */
-const DIGESTS = ["1e454e9695e6", "61902dcfe4fb", "281493684a6e"];
+const DIGESTS = ["1e454e9695e6", "61902dcfe4fb", "281493684a6e", "838e73d8f0f2"];
 
 /** The digest that Dust 0.1.0 puts into its build fingerprint, and its limits that are gone. */
 const RELEASED_DIGEST = "01ffc6b24c3d";

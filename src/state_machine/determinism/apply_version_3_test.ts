@@ -1,7 +1,7 @@
 /** What apply version 3 adds, and that entries of earlier versions keep their results (F3). */
 import { deepStrictEqual, match, notStrictEqual, strictEqual } from "node:assert/strict";
 import { NEW_CONNECTION } from "../../command/connection_state.ts";
-import { ADDED_FUNCTIONS, ADDED_MODULES } from "../sql/sql_policy.ts";
+import { ADDED_FUNCTIONS, ADDED_MODULES } from "../testing/added_sql.ts";
 import type { EntrySettings } from "../testing/fixtures.ts";
 import { TestDatabase } from "../testing/test_database.ts";
 

@@ -12,7 +12,8 @@ export const SOFT_LIMIT_STEPS_DEFAULT = 100_000_000;
 /**
  * Memory that SQLite may use for one entry without a decision, mostly for sorts and temporary
  * tables. Every node applies the entry, so this is sized for a node with 512 MiB. Usage differs by
- * a few megabytes between replicas, so an entry is aborted only above this limit times the factor.
+ * some 32 MiB of statement journal between replicas, so an entry is aborted only above this limit times
+ * the factor. The page cache does not count.
  */
 export const ENTRY_MEMORY_BYTES = 128 * 1024 * 1024;
 export const ENTRY_MEMORY_FACTOR = 2;
@@ -26,7 +27,7 @@ export const ENTRY_STACK_BYTES = 384 * 1024;
 export const ENTRY_STACK_FACTOR = 2;
 
 /**
- * Bytes that an entry may write without a decision, not counting pages still in the cache. This
+ * Bytes that an entry may change without a decision, whether written or still in the cache. This
  * much is free on any node that accepts writes. An entry that runs out of space is aborted only
  * above this limit times the factor; without the abort it would wait forever.
  */

@@ -5,6 +5,7 @@
  * Indexes on plain columns with BINARY collation are skipped, since the node can neither read nor
  * write during the rebuild.
  */
+import { quoteName } from "../../base/quote_name.ts";
 import { serveJob } from "../../os/deno_worker_thread.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
@@ -13,7 +14,7 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
 import { configureForChecks, dependentIndexes } from "../integrity/database_check.ts";
 import { isDiskFull } from "../disk_full.ts";
-import { quoteName, textLiteral } from "../backup/sql_literal.ts";
+import { textLiteral } from "../backup/sql_literal.ts";
 import { asRefusal } from "../thread_errors.ts";
 
 /** A database with a pending change of extensions. It must not be open elsewhere. */

@@ -5,7 +5,8 @@
  * until `close`.
  */
 import { runInBackground } from "../../base/background.ts";
-import { logIndex } from "../../base/ids.ts";
+import type { CompareCommand } from "../../command/command.ts";
+import { decodeCommand } from "../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry, StateDigest } from "../../node/ports.ts";
 import { WorkerThread } from "../../os/deno_worker_thread.ts";
@@ -32,24 +33,18 @@ export class Comparisons {
   readonly #options: ComparisonsOptions;
   readonly #wanted = new WantedDigest();
   #thread: WorkerThread<DigestService, DigestListener> | undefined;
-  /** Unfinished digests by index: the newest, and older ones that are being canceled. */
-  readonly #running = new Map<number, Running>();
   #newest: Running | undefined;
-  /**
-   * True while the thread checkpoints the WAL. No digest starts then, or apply would have to wait.
-   */
-  #isCheckpointing = false;
 
   constructor(options: ComparisonsOptions) {
     this.#options = options;
   }
 
   /**
-   * Starts a digest of the current state, whose last applied entry is `index`.
+   * Starts a digest of the current state, whose last applied entry is this one.
    * @returns a promise that resolves when entries may be applied again.
    */
-  begin(index: number): Promise<void> {
-    if (this.#wanted.isStopped || this.#isCheckpointing) return Promise.resolve();
+  begin({ index, payload }: Pick<LogEntry, "index" | "payload">): Promise<void> {
+    if (this.#wanted.isStopped) return Promise.resolve();
     this.#thread ??= this.#start();
     this.#wanted.set(index);
     const running: Running = {
@@ -58,8 +53,11 @@ export class Comparisons {
       digest: Promise.withResolvers(),
     };
     this.#newest = running;
-    this.#running.set(index, running);
-    const compared = this.#thread.call("compare", index).then(() => this.#isCheckpointing = false);
+    const range = (decodeCommand(payload) as CompareCommand).plan?.range;
+    const compared = this.#thread.call("compare", { index, range }).then((digest) => {
+      running.pinned.resolve();
+      running.digest.resolve(digest && { index, ...digest });
+    });
     runInBackground(compared, this.#options.onFatal);
     return running.pinned.promise;
   }
@@ -80,11 +78,8 @@ export class Comparisons {
   #start(): WorkerThread<DigestService, DigestListener> {
     const { onFatal, location: library, path, gate } = this.#options;
     const service: DigestListener = {
-      onPinned: (index) => this.#running.get(index)?.pinned.resolve(),
-      onDigest: ({ index, digest, isCheckpointing }) => {
-        this.#isCheckpointing = isCheckpointing;
-        this.#running.get(index)?.digest.resolve(digest && { index: logIndex(index), ...digest });
-        this.#running.delete(index);
+      onPinned: (index) => {
+        if (index === this.#newest?.index) this.#newest.pinned.resolve();
       },
     };
     const source = new URL("./digest_worker.ts", import.meta.url);

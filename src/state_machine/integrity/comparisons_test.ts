@@ -222,10 +222,10 @@ Deno.test({
     using test = new ComparisonsTest();
     const { comparisons, gate } = test;
     gate.close();
-    await comparisons.begin(5);
+    await comparisons.begin(ownEntry(5, { kind: "compare" }));
     strictEqual(await comparisons.digest(5), undefined);
     gate.open();
-    await comparisons.begin(5);
+    await comparisons.begin(ownEntry(5, { kind: "compare" }));
     deepStrictEqual(await comparisons.digest(5), { index: 5, ...expectedAt(5) });
     await comparisons.close();
   },
@@ -236,19 +236,19 @@ Deno.test({
   async fn(): Promise<void> {
     using test = new ComparisonsTest();
     const { comparisons } = test;
-    const older = comparisons.begin(4);
+    const older = comparisons.begin(ownEntry(4, { kind: "compare" }));
     const olderDigest = comparisons.digest(4);
-    const newer = comparisons.begin(5);
+    const newer = comparisons.begin(ownEntry(5, { kind: "compare" }));
     const newerDigest = comparisons.digest(5);
     await Promise.all([older, newer]);
     strictEqual(await olderDigest, undefined);
     match((await newerDigest)?.content ?? "", /^[0-9a-f]{32}$/);
-    const last = comparisons.begin(5);
+    const last = comparisons.begin(ownEntry(5, { kind: "compare" }));
     const lastDigest = comparisons.digest(5);
     await comparisons.close();
     await last;
     assertCanceledOrCorrect(await lastDigest);
-    await comparisons.begin(6);
+    await comparisons.begin(ownEntry(6, { kind: "compare" }));
     strictEqual(await comparisons.digest(6), undefined, "closed");
   },
 });

@@ -20,12 +20,13 @@ import {
   installDeterministicMath,
   installWriterFunctions,
 } from "../determinism/deterministic_functions.ts";
-import { PROGRESS_STEPS } from "../limits.ts";
+import { PROGRESS_STEPS, SCAN_CACHE_KIB, SCAN_LARGE_BYTES } from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 import { quoteName } from "../../base/quote_name.ts";
+import { cacheBytesFor } from "../writer/cache_size.ts";
 
 /** SQLite's checking pragmas. `quick_check` does not compare indexes with their tables. */
 type Check = "integrity_check" | "quick_check";
@@ -73,21 +74,31 @@ export function checkDatabase(
   library: Library,
   options: {
     readonly path: string;
-    /**
-     * True if its indexes were built with other extensions than those loaded. They cannot be
-     * verified then.
-     */
-    readonly usesOtherExtensions?: boolean;
+    /** Checks all pages, but compares no index with its table. */
+    readonly skipsIndexes?: boolean;
+    /** `--cache-size`; 0 or absent for the default. */
+    readonly cacheBytes?: number | undefined;
   },
 ): void {
-  const { path, usesOtherExtensions = false } = options;
+  const { path, skipsIndexes = false, cacheBytes = 0 } = options;
   using connection = Connection.open(library, { path, mode: "readonly", noFollow: true });
   configureForChecks(connection);
   limitCheck(connection, fileBytes(path));
-  const check = usesOtherExtensions ? "quick_check" : "integrity_check";
-  const finding = findDamage(connection, check);
+  const check = skipsIndexes ? "quick_check" : "integrity_check";
+  const finding = findDamage(connection, check, skipsIndexes ? undefined : { path, cacheBytes });
   if (finding !== "ok") throw refusal(`it is corrupt or not a database: ${finding}`);
   assertUtf8(connection);
+}
+
+/** A check searches each index once per row, so in a large file they should fit its cache. */
+export function setCheckCache(
+  connection: Connection,
+  { path, cacheBytes }: { readonly path: string; readonly cacheBytes: number },
+): void {
+  const sizes = { limitBytes: cacheBytes, databaseBytes: fileBytes(path), freeBytes: Infinity };
+  const isLarge = sizes.databaseBytes > SCAN_LARGE_BYTES;
+  const sizeKib = isLarge ? Math.round(cacheBytesFor(sizes) / 2 / 1024) : SCAN_CACHE_KIB;
+  connection.exec(`PRAGMA cache_size=-${sizeKib}`);
 }
 
 /** @throws {OperatingError} `bad_request` for a reserved name or a forbidden module. */
@@ -237,8 +248,11 @@ export function scanTable(
 function findDamage(
   connection: Connection,
   check: Check = "integrity_check",
+  cache?: Parameters<typeof setCheckCache>[1],
 ): string {
   try {
+    // This reads the schema, which may be what is damaged.
+    if (cache !== undefined) setCheckCache(connection, cache);
     const finding = firstDamage(connection, `PRAGMA ${check}(${FINDINGS_MAX})`);
     if (finding !== undefined) return finding;
     for (const table of tablesToScan(connection)) {

@@ -27,6 +27,8 @@ export class ResultDigest {
   #at = 0;
   #chain: EntryChain = { high: 0, low: 0 };
   #index = 0;
+  #mark = NOTHING;
+  #markedAt = 0;
   /** The chain and index of the enclosing entry, saved by `beginNested`. */
   #outer: { readonly chain: EntryChain; readonly index: number } = { chain: NOTHING, index: 0 };
 
@@ -34,7 +36,8 @@ export class ResultDigest {
   open(chain: EntryChain, index: number): void {
     this.#chain = chain;
     this.#index = index;
-    this.#at = 0;
+    this.#at = this.#markedAt = 0;
+    this.#mark = NOTHING;
   }
 
   /** @returns the chain at this entry. */
@@ -59,6 +62,24 @@ export class ResultDigest {
   /** The digest of what was added since `beginNested`. */
   get own(): EntryChain {
     return this.close();
+  }
+
+  /** What `own` would be after `end`, which is all that a COMMIT adds. */
+  get ownAfterEnd(): EntryChain {
+    this.end();
+    const { own } = this;
+    this.#at -= 1;
+    return own;
+  }
+
+  /** A hash of all that was added, which unlike `own` reads only what is new since the last call. */
+  mark(): number {
+    const payload = this.#bytes.subarray(this.#markedAt, this.#at);
+    // What was folded meanwhile is in the chain.
+    const { high: index, low: term } = this.#chain;
+    this.#mark = nextEntryChain(this.#mark, { index: index >>> 0, term: term >>> 0, payload });
+    this.#markedAt = this.#at;
+    return (this.#mark.high >>> 11) * 2 ** 32 + (this.#mark.low >>> 0);
   }
 
   /**
@@ -168,7 +189,7 @@ export class ResultDigest {
   #reserve(size: number): void {
     if (this.#at >= FOLD_SIZE_BYTES) {
       this.#chain = this.close();
-      this.#at = 0;
+      this.#at = this.#markedAt = 0;
     }
     if (this.#at + size <= this.#bytes.length) return;
     const written = this.#bytes.subarray(0, this.#at);

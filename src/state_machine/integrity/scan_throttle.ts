@@ -2,15 +2,19 @@
  * Throttles the integrity scan of a state file (state_scan_worker.ts) by pausing between slices of
  * work.
  *
- * Each table is read in one transaction, which stays open during pauses. A pause therefore ends as
- * soon as the writer waits for readers because of the WAL size limit (D3). Otherwise a slice that
- * took one second of disk time would block the writer for nine.
+ * Each table is read in one transaction, which stays open during pauses. Once that holds back much of
+ * the WAL (D3), the pauses are postponed until the table is done.
  */
-import { SCAN_PAUSE_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
+import { SCAN_SLICE_MS } from "../limits.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
 
+export const SCAN_POLL_MS = 100;
+
 export interface ScanThrottleOptions {
-  readonly gate: ReadGate;
+  /** Undefined for a file that is not written. */
+  readonly gate: ReadGate | undefined;
+  /** A pause is this many times as long as the work before it. */
+  readonly pauseFactor: number;
   readonly isStopped: () => boolean;
   readonly nowMs: () => number;
   /** Blocks the thread for `durationMs` or until the scan is stopped. */
@@ -19,8 +23,8 @@ export interface ScanThrottleOptions {
 
 /** One instance per scan. */
 export class ScanThrottle {
-  /** Disables pauses, for a table that is otherwise too large to read between two checkpoints. */
-  isUnthrottled = false;
+  /** Pauses that were postponed. */
+  owedMs = 0;
   readonly #options: ScanThrottleOptions;
   #sinceMs: number;
 
@@ -38,21 +42,26 @@ export class ScanThrottle {
    * @returns false if the scan was stopped.
    */
   pauseIfDue(): boolean {
-    const { gate, nowMs, waitMs } = this.#options;
-    const tookMs = nowMs() - this.#sinceMs;
-    if (!this.isUnthrottled && tookMs >= SCAN_SLICE_MS) {
-      const endMs = nowMs() + tookMs * SCAN_PAUSE_FACTOR;
-      for (let leftMs = endMs - nowMs(); leftMs > 0; leftMs = endMs - nowMs()) {
-        if (gate.isClosed || this.isStopped) break;
-        waitMs(Math.min(leftMs, WAL_GATE_RETRY_MS));
-      }
-      this.#sinceMs = nowMs();
+    const { gate, nowMs } = this.#options;
+    if (nowMs() - this.#sinceMs >= SCAN_SLICE_MS) {
+      this.pause(() => gate !== undefined && (gate.isClosed || gate.isWalHeld));
     }
     return !this.isStopped;
   }
 
+  /** Pauses for all work so far. Outside a transaction, nothing is urgent. */
+  pause(isUrgent = (): boolean => false): void {
+    const { pauseFactor, nowMs, waitMs } = this.#options;
+    const endMs = nowMs() + (nowMs() - this.#sinceMs) * pauseFactor + this.owedMs;
+    while (nowMs() < endMs && !isUrgent() && !this.isStopped) {
+      waitMs(Math.min(endMs - nowMs(), SCAN_POLL_MS));
+    }
+    this.#sinceMs = nowMs();
+    this.owedMs = Math.max(0, endMs - this.#sinceMs);
+  }
+
   /** Like `pauseIfDue`, but also returns false if the read gate is closed and the read must end. */
   shouldContinue(): boolean {
-    return this.pauseIfDue() && !this.#options.gate.isClosed;
+    return this.pauseIfDue() && this.#options.gate?.isClosed !== true;
   }
 }

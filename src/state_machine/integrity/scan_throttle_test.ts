@@ -2,9 +2,9 @@
  * Tests that a scan runs for a tenth of the time and yields to the writer.
  */
 import { ok, strictEqual } from "node:assert/strict";
-import { SCAN_PAUSE_FACTOR, SCAN_SLICE_MS, WAL_GATE_RETRY_MS } from "../limits.ts";
+import { SCAN_PAUSE_FACTOR, SCAN_SLICE_MS } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
-import { ScanThrottle } from "./scan_throttle.ts";
+import { SCAN_POLL_MS, ScanThrottle } from "./scan_throttle.ts";
 
 /** A throttle whose clock advances only when it waits. `onWait` is called before each wait. */
 function makeThrottle(onWait: (nowMs: number) => void): {
@@ -20,6 +20,7 @@ function makeThrottle(onWait: (nowMs: number) => void): {
   };
   const throttle = new ScanThrottle({
     gate,
+    pauseFactor: SCAN_PAUSE_FACTOR,
     isStopped: () => false,
     nowMs: () => time.nowMs,
     waitMs,
@@ -35,10 +36,18 @@ Deno.test("ScanThrottle pauses after a slice for a multiple of the slice's durat
   time.nowMs = 1000;
   ok(throttle.shouldContinue());
   strictEqual(time.nowMs, 1000 + 1000 * SCAN_PAUSE_FACTOR);
-  throttle.isUnthrottled = true;
-  time.nowMs += 1000;
-  ok(throttle.shouldContinue());
-  strictEqual(time.nowMs, 2000 + 1000 * SCAN_PAUSE_FACTOR);
+});
+
+Deno.test("ScanThrottle postpones its pauses while it holds the WAL, and then makes up for them", () => {
+  const { throttle, gate, time } = makeThrottle(() => undefined);
+  gate.isWalHeld = true;
+  for (const nowMs of [1000, 2000]) {
+    time.nowMs = nowMs;
+    ok(throttle.shouldContinue());
+    strictEqual(time.nowMs, nowMs);
+  }
+  throttle.pause();
+  strictEqual(time.nowMs, 2000 + 2000 * SCAN_PAUSE_FACTOR);
 });
 
 Deno.test("ScanThrottle ends a pause early when reads are waiting for a WAL checkpoint (D3)", () => {
@@ -47,5 +56,5 @@ Deno.test("ScanThrottle ends a pause early when reads are waiting for a WAL chec
   });
   time.nowMs = 1000;
   ok(!throttle.shouldContinue());
-  ok(time.nowMs <= 1100 + 2 * WAL_GATE_RETRY_MS, `it rested until ${time.nowMs}`);
+  ok(time.nowMs <= 1100 + SCAN_POLL_MS, `it rested until ${time.nowMs}`);
 });

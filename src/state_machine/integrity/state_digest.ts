@@ -10,18 +10,20 @@
  * as a failed check. The digest is computed in slices, so that the caller (digest_worker.ts) can
  * pause or cancel it.
  */
+import { quoteName } from "../../base/quote_name.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { stubMissingCollations } from "../../sqlite/hooks/collations.ts";
 import { RowDigest } from "../../sqlite/row_digest.ts";
 import { rowidName } from "../backup/rowid_name.ts";
-import { quoteName } from "../backup/sql_literal.ts";
 
 /**
  * Ordered by name, because the schema's row order reflects creation order and VACUUM changes it.
  */
-const SCHEMA = `SELECT type, name, tbl_name, sql FROM sqlite_schema ORDER BY name, type, tbl_name`;
+export const SCHEMA =
+  `SELECT type, name, tbl_name, sql FROM sqlite_schema ORDER BY name, type, tbl_name`;
 
-const TABLES = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 ORDER BY name";
+export const TABLES =
+  "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 ORDER BY name";
 
 /** The `hidden` values of ordinary columns and of stored generated columns. */
 const STORED: ReadonlySet<unknown> = new Set([0, 3]);
@@ -44,11 +46,7 @@ export function* digestState(
   yield* addRows(digest, connection, { sql: SCHEMA, ...options });
   for (const [value] of connection.query(TABLES)) {
     const name = String(value);
-    {
-      using head = connection.prepare("VALUES('table', ?)");
-      head.bindText(1, name);
-      while (digest.add(head, options.sliceBytes));
-    }
+    addTableName(digest, connection, name);
     for (const sql of selectsOf(connection, name)) {
       yield* addRows(digest, connection, { sql, ...options });
     }
@@ -56,7 +54,13 @@ export function* digestState(
   return digest.end();
 }
 
-function* addRows(
+export function addTableName(digest: RowDigest, connection: Connection, name: string): void {
+  using head = connection.prepare("VALUES('table', ?)");
+  head.bindText(1, name);
+  while (digest.add(head, 1));
+}
+
+export function* addRows(
   digest: RowDigest,
   connection: Connection,
   options: { readonly sql: string; readonly sliceBytes: number },
@@ -69,16 +73,25 @@ function* addRows(
  * The queries that read a table; more than one only if it exceeds the column limit. NOT INDEXED
  * forces key order regardless of indexes and statistics.
  */
-function selectsOf(connection: Connection, table: string): readonly string[] {
+export function selectsOf(connection: Connection, table: string): readonly string[] {
+  const { names } = storedColumns(connection, table);
+  const lists: string[] = [];
+  for (let from = 0; from < names.length; from += COLUMNS_AT_ONCE_MAX) {
+    lists.push(names.slice(from, from + COLUMNS_AT_ONCE_MAX).join(", "));
+  }
+  return lists.map((list) => `SELECT ${list} FROM main.${quoteName(table)} NOT INDEXED`);
+}
+
+/** The quoted names of the columns that are compared. The rowid comes first, if it can be read. */
+export function storedColumns(
+  connection: Connection,
+  table: string,
+): { readonly names: readonly string[]; readonly hasRowid: boolean } {
   const columns = connection.query(`PRAGMA main.table_xinfo(${quoteName(table)})`)
     .filter(([, , , , , , hidden]) => STORED.has(hidden))
     .map(([, name]) => String(name));
   if (table === "sqlite_dust_state") columns.splice(columns.indexOf("result_chain"), 1);
   const rowid = rowidName(connection, table, columns);
   const names = (rowid === undefined ? columns : [rowid, ...columns]).map(quoteName);
-  const lists: string[] = [];
-  for (let from = 0; from < names.length; from += COLUMNS_AT_ONCE_MAX) {
-    lists.push(names.slice(from, from + COLUMNS_AT_ONCE_MAX).join(", "));
-  }
-  return lists.map((list) => `SELECT ${list} FROM main.${quoteName(table)} NOT INDEXED`);
+  return { names, hasRowid: rowid !== undefined };
 }

@@ -7,7 +7,7 @@
  * data directory, so no connection has the database open and direct file access is safe (SQLite
  * owns its files, S1).
  *
- * server/recovery/inspection.ts checks whether the log and the state belong together.
+ * recovery/inspection.ts checks whether the log and the state belong together.
  */
 import {
   closeSync,

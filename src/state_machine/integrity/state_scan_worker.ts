@@ -5,17 +5,20 @@
  * it later. For a durable copy, the file checksum is verified first.
  */
 import { serveJob } from "../../os/deno_worker_thread.ts";
+import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { asFatal } from "../thread_errors.ts";
-import { configureForChecks, scanTable, tablesToScan } from "./database_check.ts";
+import { configureForChecks, scanTable, setCheckCache, tablesToScan } from "./database_check.ts";
 import {
   BUSY_TIMEOUT_MS,
   READ_GATE_MS_MAX,
   SCAN_ATTEMPTS_MAX,
-  SCAN_CACHE_KIB,
+  SCAN_LARGE_BYTES,
+  SCAN_LARGE_PAUSE_FACTOR,
+  SCAN_PAUSE_FACTOR,
   SCAN_STEPS,
 } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
@@ -33,6 +36,8 @@ export interface ScanRequest {
   readonly stop: SharedArrayBuffer;
   /** The loaded SQLite extensions. A copy made with other extensions cannot be verified. */
   readonly extensions: string;
+  /** `--cache-size`; 0 for the default. */
+  readonly cacheBytes: number;
 }
 
 export interface ScannedFile {
@@ -40,15 +45,19 @@ export interface ScannedFile {
   readonly damage: string | undefined;
   /** Whether the whole file was read. */
   readonly isComplete: boolean;
+  /** @see StateScan.owedMs */
+  readonly owedMs?: number;
 }
 
 const RUNNING = 0;
 
 export async function scan(request: ScanRequest): Promise<ScannedFile> {
-  const gate = new ReadGate(request.gate);
+  const gate = request.copy === undefined ? new ReadGate(request.gate) : undefined;
   const stop = new Int32Array(request.stop);
+  const isLarge = fileBytes(request.path) > SCAN_LARGE_BYTES;
   const throttle = new ScanThrottle({
     gate,
+    pauseFactor: isLarge ? SCAN_LARGE_PAUSE_FACTOR : SCAN_PAUSE_FACTOR,
     isStopped: () => Atomics.load(stop, 0) !== RUNNING,
     nowMs: () => performance.now(),
     waitMs: (durationMs) => void Atomics.wait(stop, 0, RUNNING, durationMs),
@@ -62,7 +71,7 @@ export async function scan(request: ScanRequest): Promise<ScannedFile> {
       noFollow: true,
     });
     connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
-    connection.exec(`PRAGMA cache_size=-${SCAN_CACHE_KIB}`);
+    setCheckCache(connection, request);
     configureForChecks(connection);
     const [[extensions] = []] = connection.query("SELECT extensions FROM sqlite_dust_state");
     if (extensions !== request.extensions) {
@@ -77,7 +86,7 @@ export async function scan(request: ScanRequest): Promise<ScannedFile> {
       }
       if (scanned === undefined) isComplete = false;
     }
-    return { damage: undefined, isComplete };
+    return { damage: undefined, isComplete, ...throttle.owedMs > 0 && { owedMs: throttle.owedMs } };
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
     const damage = error.isUnreadable ? error.message : undefined;
@@ -114,18 +123,17 @@ function scanWithRetries(
   { table, throttle, gate }: {
     readonly table: string;
     readonly throttle: ScanThrottle;
-    readonly gate: ReadGate;
+    readonly gate: ReadGate | undefined;
   },
 ): { readonly damage: string | undefined } | undefined {
   for (let attempt = 1; attempt <= SCAN_ATTEMPTS_MAX && !throttle.isStopped; attempt++) {
-    gate.pass(READ_GATE_MS_MAX);
-    throttle.isUnthrottled = attempt === SCAN_ATTEMPTS_MAX;
+    throttle.pause();
+    gate?.pass(READ_GATE_MS_MAX);
+    using _check = gate?.beginCheck();
     try {
       return { damage: scanTable(connection, table) };
     } catch (error) {
       if (!(error instanceof SqliteError) || error.class !== "interrupted") throw error;
-    } finally {
-      throttle.shouldContinue();
     }
   }
   return undefined;

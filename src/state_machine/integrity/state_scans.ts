@@ -3,31 +3,21 @@
  * (state_scan_worker.ts).
  */
 import { runOnThread } from "../../os/deno_worker_thread.ts";
-import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
-import type { scan, ScannedFile } from "./state_scan_worker.ts";
+import type { scan, ScannedFile, ScanRequest } from "./state_scan_worker.ts";
 
 const STOPPED = 1;
 
+export type StateScansOptions = Omit<ScanRequest, "path" | "copy" | "stop">;
+
 /** One instance per live file, on the main thread. */
 export class StateScans {
-  readonly #options: {
-    readonly location: LibraryLocation;
-    readonly gate: SharedArrayBuffer;
-    readonly extensions: string;
-  };
+  readonly #options: StateScansOptions;
   readonly #stop = new Int32Array(new SharedArrayBuffer(4));
   #running: Promise<unknown> = Promise.resolve();
+  #isClosed = false;
 
-  constructor(
-    options: {
-      readonly location: LibraryLocation;
-      /** Shared memory of the read gate (reader/read_gate.ts). */
-      readonly gate: SharedArrayBuffer;
-      /** The loaded SQLite extensions (command/extension_list.ts). */
-      readonly extensions: string;
-    },
-  ) {
+  constructor(options: StateScansOptions) {
     this.#options = options;
   }
 
@@ -38,19 +28,25 @@ export class StateScans {
    */
   async scan(path: string, copy: GenerationPlace | undefined): Promise<ScannedFile | undefined> {
     await this.#running;
-    if (Atomics.load(this.#stop, 0) === STOPPED) return undefined;
-    const { location: library, gate, extensions } = this.#options;
-    const request = { library, path, copy, gate, stop: this.#stop.buffer, extensions };
+    if (this.#isClosed) return undefined;
+    Atomics.store(this.#stop, 0, 0);
+    const request = { ...this.#options, path, copy, stop: this.#stop.buffer };
     const source = new URL("./state_scan_worker.ts", import.meta.url);
     const scanned = runOnThread<typeof scan>(source, request);
     this.#running = Promise.allSettled([scanned]);
     return await scanned;
   }
 
-  /** Stops the running scan and prevents new ones. Idempotent. */
-  async close(): Promise<void> {
+  /** Stops the running scan, which would keep the space of a deleted file in use. */
+  cancel(): void {
     Atomics.store(this.#stop, 0, STOPPED);
     Atomics.notify(this.#stop, 0);
+  }
+
+  /** Also prevents new scans. Idempotent. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.cancel();
     await this.#running;
   }
 }

@@ -8,13 +8,13 @@
 import { copyFileSync, linkSync, realpathSync } from "node:fs";
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
+import { quoteName } from "../../base/quote_name.ts";
 import type { ApplyEntry, EntryResult } from "../../node/ports.ts";
 import { serveJob } from "../../os/deno_worker_thread.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
-import { quoteName } from "../backup/sql_literal.ts";
 import { BUSY_TIMEOUT_MS } from "../limits.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
 import { type CopiedState, copiedState } from "../storage/copied_state.ts";

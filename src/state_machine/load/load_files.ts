@@ -16,7 +16,6 @@ import type { Clock } from "../../os/clock.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { joinPath } from "../../os/files/file_system.ts";
-import { appliedState } from "../applied_state.ts";
 import { fileStream } from "../backup/file_stream.ts";
 import type { LiveState } from "../live_state.ts";
 import {
@@ -197,7 +196,7 @@ export class LoadFiles implements LoadPort {
         isCopy: live.reseed !== undefined,
       };
       const { state, result } = await installOnThread(job);
-      return { snapshot: { ...appliedState(state, state), generation }, result };
+      return { snapshot: { ...state, generation }, result };
     });
   }
 

@@ -7,11 +7,11 @@
  * need those fail with an ordinary error.
  */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
+import { quoteName } from "../../base/quote_name.ts";
 import { isDatabaseFile } from "../../command/parsing/file_head.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { dropAllModules } from "../../sqlite/settings.ts";
-import { quoteName } from "../backup/sql_literal.ts";
 import { removeSystemTables } from "../backup/user_copy.ts";
 import { emptyVectorIndexes } from "../backup/vector_indexes.ts";
 import {

@@ -7,6 +7,7 @@
  * result is therefore checked like any untrusted file (prepare_file.ts).
  */
 import { closeSync, openSync, readSync } from "node:fs";
+import { withLine } from "../../base/error_reasons.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
@@ -36,7 +37,6 @@ import { errorResult, executeResult } from "../results/result_encoder.ts";
 import { ConnectionSettings, isSetting, isTrue } from "../sql/connection_settings.ts";
 import { installLocalFunctions } from "../sql/local_functions.ts";
 import { ScriptKeys } from "../sql/script_keys.ts";
-import { withLine } from "../sql/script_line.ts";
 import type { Pragma } from "../sql/sql_authorizer.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import { SqlSession, type StatementInfo } from "../sql/sql_session.ts";

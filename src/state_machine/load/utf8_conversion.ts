@@ -4,13 +4,13 @@
  * tables are copied like any others: full-text indexes store their terms as UTF-8 in every file.
  */
 import { renameSync } from "node:fs";
+import { quoteName } from "../../base/quote_name.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
 import { rowidName } from "../backup/rowid_name.ts";
-import { quoteName } from "../backup/sql_literal.ts";
 import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
 import { refusal } from "../integrity/database_check.ts";
 import type { WorkFile } from "./work_file.ts";

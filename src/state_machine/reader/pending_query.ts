@@ -5,7 +5,7 @@
  */
 import type { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
-import type { BodyText } from "../../command/request.ts";
+import { isTransferred, type RequestBody } from "../../command/request.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
 import { STREAM_PART_BYTES } from "../limits.ts";
 import { creditsOf } from "./reader_messages.ts";
@@ -27,12 +27,11 @@ export class PendingQuery {
   readonly id: number | undefined;
   readonly flags: number;
   readonly timeoutMs: number;
+  /** The read transaction that it belongs to; 0 for none. */
+  readonly snapshot: number;
   /** Arrival time on the monotonic clock. */
   readonly addedMs: number;
-  /**
-   * A body in bytes is transferred when it is posted, so that query cannot move to another reader.
-   */
-  readonly text: BodyText;
+  readonly body: RequestBody;
   readonly outcome: Promise<QueryOutcome>;
   #settle: {
     readonly resolve: (outcome: QueryOutcome) => void;
@@ -47,15 +46,17 @@ export class PendingQuery {
     readonly id: number | undefined;
     readonly flags: number;
     readonly timeoutMs: number;
+    readonly snapshot?: number;
     readonly addedMs: number;
-    readonly text: BodyText;
+    readonly body: RequestBody;
   }) {
     this.ticket = options.ticket;
     this.id = options.id;
     this.flags = options.flags;
     this.timeoutMs = options.timeoutMs;
+    this.snapshot = options.snapshot ?? 0;
     this.addedMs = options.addedMs;
-    this.text = options.text;
+    this.body = options.body;
     const { promise, resolve, reject } = Promise.withResolvers<QueryOutcome>();
     this.outcome = promise;
     this.#settle = { resolve, reject };
@@ -63,7 +64,7 @@ export class PendingQuery {
 
   /** Whether the query needs an idle reader, because it cannot be reassigned once it is posted. */
   get needsIdleReader(): boolean {
-    return typeof this.text !== "string";
+    return isTransferred(this.body);
   }
 
   /** True once the first chunk of a streamed result has arrived. */

@@ -5,7 +5,14 @@ import { creditsOf } from "./reader_messages.ts";
 Deno.test("PendingQuery.piece() returns exactly the credits that a chunk cost, however it is split", async () => {
   for (const length of [0, 1, 65_535, 300_000, 1_000_000]) {
     const query = new PendingQuery({
-      ...{ ticket: 1, id: undefined, flags: 0, timeoutMs: 0, addedMs: 0, text: "" },
+      ...{
+        ticket: 1,
+        id: undefined,
+        flags: 0,
+        timeoutMs: 0,
+        addedMs: 0,
+        body: { kind: "sql", text: "" },
+      },
     });
     let credits = 0;
     const queued: number[] = [];

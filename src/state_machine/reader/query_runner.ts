@@ -10,14 +10,13 @@
 import { reasonText } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement as RequestStatement } from "../../command/command.ts";
-import { connectionResult } from "../../command/connection_state.ts";
 import {
   type ChangesRequest,
   FORMAT,
+  type ParsedRequest,
   type RequestBody,
   type ResultFormat,
 } from "../../command/request.ts";
-import type { ParsedRequest } from "../../command/parsing/parsed_request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
@@ -33,9 +32,11 @@ import { sqliteFailed } from "../thread_errors.ts";
 import { deadlineExceeded } from "./reader_messages.ts";
 import { ENTRY_STACK_BYTES, ENTRY_STACK_FACTOR } from "../determinism/replicated_limits.ts";
 import {
+  connectionResult,
   emptyResult,
   endWithError,
   errorResult,
+  framingOf,
   type RowSink,
   writeRows,
 } from "../results/result_encoder.ts";
@@ -51,9 +52,6 @@ import { codeOf, StatementError } from "../sql/statement_error.ts";
 import { addToCounter, statementCosts } from "../../telemetry/statement_counters.ts";
 import { firstKeyword } from "../../sql_text/statements.ts";
 
-const COMMA = 0x2c;
-const OPEN_BRACKET = 0x5b;
-const CLOSE_BRACKET = 0x5d;
 const READ_KEYWORDS = new Set(["SELECT", "VALUES", "WITH", "EXPLAIN", "PRAGMA", ""]);
 const NO_VALUES: ValueList = { positional: [], named: [], taken: 0 };
 
@@ -176,7 +174,8 @@ export class QueryRunner {
     this.#errorCount = 0;
     this.#uncounted = [];
     uninterrupted(() => this.#settings.begin(connection));
-    json.byte(OPEN_BRACKET);
+    const { open, separator, close } = framingOf(options.format);
+    json.raw(open);
     try {
       // An error may have ended the shared read transaction.
       if (this.#session.connection.isAutocommit) this.#beginSnapshot();
@@ -185,8 +184,8 @@ export class QueryRunner {
       if (!this.#isSharing) this.#endSnapshot();
     }
     const state = this.#settings.changedState;
-    if (state !== undefined) json.raw(`,${connectionResult(state)}`);
-    json.byte(CLOSE_BRACKET);
+    if (state !== undefined) json.raw(separator + connectionResult(state, options.format));
+    json.raw(close);
   }
 
   /** Adds the last `run` to /debug/vars. Separate, because a run may be repeated on another thread. */
@@ -195,7 +194,7 @@ export class QueryRunner {
     addToCounter("queries", this.#runCount);
     if (this.#errorCount > 0) addToCounter("query_errors", this.#errorCount);
     if (this.#isTransaction) addToCounter("query_transactions");
-    if (kind === "hrana") return;
+    if (kind === "parsed") return;
     addToCounter(isUnified ? "request_stmts_rx" : "query_stmts_rx", this.#runCount);
   }
 
@@ -266,7 +265,7 @@ export class QueryRunner {
       // An empty string has no result, but whitespace and comments have one.
       if (statement.sql === "") continue;
       if (!isFirst) {
-        this.#json.byte(COMMA);
+        this.#json.raw(framingOf(format).separator);
         this.#host.onNext?.();
       }
       isFirst = false;
@@ -338,7 +337,9 @@ export class QueryRunner {
     const { statement, tail, isCached } = this.#session.compile(sql);
     if (statement === undefined) return this.#json.raw(emptyResult(format));
     try {
-      if ((format & FORMAT.description) !== 0) return this.#json.raw(hranaDescription(statement));
+      if ((format & FORMAT.description) !== 0) {
+        return this.#json.raw(hranaDescription(statement, format));
+      }
       const info = this.#session.info(statement);
       const values = positional.length === 0 && named.length === 0
         ? NO_VALUES
@@ -422,8 +423,10 @@ export class QueryRunner {
         durationMs: nowMs() - startedMs,
         rows,
       };
-      if (mayPassOn === true) this.#uncounted.push(run);
-      else statementCosts().add(run);
+      if (info.isOfConsole !== true) {
+        if (mayPassOn === true) this.#uncounted.push(run);
+        else statementCosts().add(run);
+      }
     }
   }
 

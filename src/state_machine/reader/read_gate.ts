@@ -3,11 +3,9 @@
  * (D3). The writer closes the gate when the WAL has grown too large, because a checkpoint can
  * truncate the WAL only while no read is running. Running reads are unaffected, and new ones wait.
  *
- * The same memory holds three more values. One tells whether a digest of the whole database is
- * running: that read must be able to finish, so the WAL may grow further meanwhile. It may also
- * while read transactions are open, which the second counts. The third
- * counts running copies of the database: they cannot be interrupted, so reads are not made to wait
- * for them.
+ * The same memory counts the reads that get special treatment. Digests, scans and read transactions
+ * must be able to finish, so the WAL may grow further meanwhile. Copies of the database cannot be
+ * interrupted, so reads are not made to wait for them. It also holds the time for queries.
  */
 
 const OPEN = 0;
@@ -15,16 +13,22 @@ const CLOSED = 1;
 
 /** A view of the gate. Each thread creates its own over the same shared memory. */
 export class ReadGate {
-  /** Gate closed, digest running, number of running copies, number of read transactions. */
+  /** Gate closed; the numbers of checks, copies and read transactions; WAL held. */
   readonly #state: Int32Array<SharedArrayBuffer>;
+  readonly #timeMs: Float64Array<SharedArrayBuffer>;
 
   constructor(memory: SharedArrayBuffer) {
-    this.#state = new Int32Array(memory);
+    this.#state = new Int32Array(memory, 0, 5);
+    this.#timeMs = new Float64Array(memory, 24, 1);
+  }
+
+  get memory(): SharedArrayBuffer {
+    return this.#state.buffer;
   }
 
   /** Allocates the shared memory for an open gate. */
   static allocate(): SharedArrayBuffer {
-    return new SharedArrayBuffer(16);
+    return new SharedArrayBuffer(32);
   }
 
   /** Makes new reads wait. */
@@ -42,13 +46,23 @@ export class ReadGate {
     return Atomics.load(this.#state, 0) === CLOSED;
   }
 
-  /** Records whether a digest of the whole database is running. */
-  setDigesting({ isDigesting }: { readonly isDigesting: boolean }): void {
-    Atomics.store(this.#state, 1, isDigesting ? 1 : 0);
+  /** Counts a digest's or a scan's read transaction until the result is disposed of. */
+  beginCheck(): Disposable {
+    Atomics.add(this.#state, 1, 1);
+    return { [Symbol.dispose]: () => void Atomics.sub(this.#state, 1, 1) };
   }
 
-  get isDigesting(): boolean {
-    return Atomics.load(this.#state, 1) === 1;
+  get isChecking(): boolean {
+    return Atomics.load(this.#state, 1) > 0;
+  }
+
+  /** Whether a reader keeps much of the WAL from being checkpointed. */
+  get isWalHeld(): boolean {
+    return Atomics.load(this.#state, 4) === 1;
+  }
+
+  set isWalHeld(isHeld: boolean) {
+    Atomics.store(this.#state, 4, isHeld ? 1 : 0);
   }
 
   /** Records that a copy of the whole database has started. */
@@ -71,6 +85,15 @@ export class ReadGate {
 
   get hasSnapshots(): boolean {
     return Atomics.load(this.#state, 3) > 0;
+  }
+
+  /** The voters' time (T1); undefined while this node's clock agrees with it. */
+  get timeMs(): number | undefined {
+    return this.#timeMs[0] || undefined;
+  }
+
+  set timeMs(timeMs: number | undefined) {
+    this.#timeMs[0] = timeMs ?? 0;
   }
 
   /** Blocks the thread while the gate is closed, for at most `waitMsMax`. */

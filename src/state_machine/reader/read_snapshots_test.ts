@@ -2,7 +2,7 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import type { ReadSnapshot } from "../../node/ports.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
-import { SNAPSHOT_THREAD_BUSY_MS, SNAPSHOTS_MAX } from "../limits.ts";
+import { READER_BLOCKED_MS, SNAPSHOTS_MAX } from "../limits.ts";
 import type { StateMachine } from "../state_machine.ts";
 import { applyOnThread, entry, openNode } from "../testing/fixtures.ts";
 
@@ -31,7 +31,7 @@ async function write(machine: StateMachine, sql: string): Promise<void> {
 async function read(snapshot: ReadSnapshot, text = CONTENT): Promise<string> {
   const answer = await snapshot.query({ body: { kind: "sql", text }, format: 0, isUnified: false });
   ok(answer.kind === "answer");
-  return /"values":\[\["(.*?)"\]\]/.exec(answer.results)?.[1] ?? answer.results;
+  return /"values":\[\["(.*?)"\]\]/.exec(String(answer.results))?.[1] ?? String(answer.results);
 }
 
 Deno.test("A read snapshot shows the database as of its first query, also after a failed one (F2)", () =>
@@ -44,7 +44,7 @@ Deno.test("A read snapshot shows the database as of its first query, also after 
     match(await read(early, "SELECT nothing FROM t"), /"error"/);
     match(await read(early, "DELETE FROM t"), /"error"/);
     const body = { kind: "sql", text: "WITH c AS (SELECT 1) DELETE FROM t" } as const;
-    deepStrictEqual(await early.query({ body, format: 0, isUnified: true }), { kind: "write" });
+    deepStrictEqual((await early.query({ body, format: 0, isUnified: true })).kind, "write");
     await write(machine, "DROP TABLE t; CREATE TABLE t(a); INSERT INTO t VALUES(3)");
     deepStrictEqual([await read(early), await read(late)], ["1", "1,2"]);
     early.close();
@@ -71,7 +71,7 @@ Deno.test("An endless query does not block a later read snapshot, and closing it
     const blocked = await machine.openSnapshot();
     await read(blocked);
     const endless = read(blocked, ENDLESS);
-    await new Promise((resolve) => setTimeout(resolve, 2 * SNAPSHOT_THREAD_BUSY_MS));
+    await new Promise((resolve) => setTimeout(resolve, 8 * READER_BLOCKED_MS));
     strictEqual(await read(await machine.openSnapshot()), "1");
     blocked.close();
     await rejects(endless, { code: "conflict" });

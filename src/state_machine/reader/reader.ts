@@ -1,10 +1,12 @@
 /**
  * Opens and configures a read-only connection. It has the same functions, limits and allow-list as
- * the writer's, but uses the real clock and may read node-local information.
+ * the writer's, but uses the current time and may read node-local information.
  */
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
+import { DenoEntropy } from "../../os/deno_entropy.ts";
 import { memoryBytesMax } from "../../os/deno_memory.ts";
 import { Connection } from "../../sqlite/connection.ts";
+import { ClockVfs } from "../../sqlite/hooks/clock_vfs.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type ProgressHandler, setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { shareMemoryBudget } from "../../sqlite/memory_limit.ts";
@@ -20,9 +22,15 @@ import {
 } from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { SqlSession } from "../sql/sql_session.ts";
+import type { ReadGate } from "./read_gate.ts";
+
+const ENTROPY = new DenoEntropy();
 
 interface ReaderOptions {
   readonly path: string;
+  readonly gate?: Pick<ReadGate, "timeMs">;
+  /** Reads only what the kernel has cached (sqlite/build/cached_vfs.c). */
+  readonly isCachedOnly?: boolean | undefined;
   /** For short reads: a progress handler that is polled constantly, even while the schema loads. */
   readonly shouldContinue?: ProgressHandler;
 }
@@ -32,11 +40,22 @@ interface ReaderOptions {
  * @throws {SqliteError}
  */
 export function openReader(library: Library, options: ReaderOptions): SqlSession {
+  const { path, gate } = options;
+  const clock = new ClockVfs(library, `dust-reader-${ENTROPY.bytes(8).toHex()}`, {
+    nowMs: () => gate?.timeMs ?? Date.now(),
+    base: options.isCachedOnly === true ? library.symbols.dust_cached_vfs?.() : undefined,
+  });
+  using opening = new DisposableStack();
+  opening.use(clock);
   const connection = Connection.open(library, {
-    path: options.path,
+    path,
     mode: "readonly",
     noFollow: true,
+    vfs: clock.name,
   });
+  opening.move();
+  connection.onClose(() => clock.unregister());
+  clock.reportTo(connection);
   try {
     return setUp(connection, options);
   } catch (error) {

@@ -8,7 +8,7 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { PackedError } from "../../base/packed_error.ts";
-import type { BodyText } from "../../command/request.ts";
+import type { BodyText, ParsedRequest } from "../../command/request.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { STREAM_CHUNK_BYTES } from "../limits.ts";
 
@@ -44,13 +44,12 @@ export const QUERY_FLAG = {
   unified: 4,
   encode: 8,
   rows: 16,
-  isHrana: 32,
-  changes: 64,
+  changes: 32,
 } as const;
 export const FORMAT_SHIFT = 8;
 
 /** Number of elements per query in the flat list. */
-export const QUERY_FIELDS = 4;
+export const QUERY_FIELDS = 5;
 
 export interface ReaderService {
   /** @returns the address of its connection, for `interruptConnection`. Valid until `close`. */
@@ -62,8 +61,10 @@ export interface ReaderService {
     /** The counters of /debug/vars (telemetry/statement_counters.ts). */
     readonly counters: SharedArrayBuffer;
   }): bigint;
-  /** For each query: ticket, flags, timeout in milliseconds, and body (transferred if bytes). */
-  run(list: readonly (number | BodyText)[]): void;
+  /** For each query: ticket, flags, timeout in milliseconds, snapshot, and body (transferred if bytes). */
+  run(list: readonly (number | BodyText | ParsedRequest)[]): void;
+  /** Ends the snapshot that the first query with this number has taken. */
+  release(snapshot: number): void;
   close(_: undefined): void;
 }
 

@@ -9,14 +9,22 @@
  * The last thread that the limit allows is the express thread. It serves short queries while long
  * ones occupy all other threads. A query that turns out to be long is preempted there and restarts
  * on another thread when one is free.
+ *
+ * The queries of a read transaction cannot move, so the threads that hold snapshots run nothing else.
  */
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { unpackError } from "../../base/packed_error.ts";
-import type { BodyText, ChangesRequest, QueryRequest, RequestBody } from "../../command/request.ts";
-import type { QueryOutcome } from "../../node/ports.ts";
+import {
+  bodyLength,
+  type ChangesRequest,
+  type LargeBody,
+  type QueryRequest,
+  type RequestBody,
+} from "../../command/request.ts";
+import type { QueryOutcome, SnapshotQuery } from "../../node/ports.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import {
   EXPRESS_ALL_MS_MAX,
@@ -30,6 +38,7 @@ import {
   READER_IDLE_MS_MAX,
   READERS_EXTRA_MAX,
   READS_FINISH_MS_MAX,
+  SNAPSHOT_THREADS_MAX,
   STREAM_AHEAD_AT_ONCE_BYTES,
   STREAM_AHEAD_BYTES_MAX,
   STREAM_QUEUED_BYTES_MAX,
@@ -64,6 +73,7 @@ export interface ReaderPoolOptions {
 export class ReaderPool {
   readonly #options: ReaderPoolOptions;
   readonly #threads: ReaderThread[] = [];
+  readonly #holders: ReaderThread[] = [];
   readonly #batchSizer = new QueryBatchSizer();
   readonly #waiting: PendingQuery[] = [];
   /** Waiting queries that must not run on the express thread. */
@@ -113,33 +123,54 @@ export class ReaderPool {
     request: QueryRequest,
     options: { readonly unified: boolean },
   ): Promise<QueryOutcome> {
-    let flags = flagsOf(request.body) | request.format << FORMAT_SHIFT;
+    let flags = request.format << FORMAT_SHIFT;
     if (request.transaction) flags |= QUERY_FLAG.transaction;
     if (options.unified) flags |= QUERY_FLAG.unified;
     const { id, timeoutMs, body } = request;
-    return this.#add({ id, flags, timeoutMs, text: body.text });
+    return this.#add({ id, flags, timeoutMs, body });
+  }
+
+  /** A thread for a new snapshot. Another one starts if long queries occupy those that exist. */
+  chooseHolder(): ReaderThread {
+    const holders = this.#holders;
+    const isFull = holders.length >= SNAPSHOT_THREADS_MAX;
+    return holders.find(({ blockedMs }) => blockedMs === 0) ??
+      (isFull ? holders[this.#nextTicket % holders.length] : undefined) ??
+      this.#startThread(holders);
+  }
+
+  /** The result is never streamed. */
+  querySnapshot(
+    { body, format, isUnified }: SnapshotQuery,
+    { snapshot, holder }: { readonly snapshot: number; readonly holder: ReaderThread },
+  ): Promise<QueryOutcome> {
+    const flags = format << FORMAT_SHIFT | QUERY_FLAG.transaction |
+      (isUnified ? QUERY_FLAG.unified : 0);
+    return this.#add({ id: undefined, flags, timeoutMs: 0, snapshot, body }, holder);
+  }
+
+  /** Also stops the snapshot's running query. */
+  releaseSnapshot(snapshot: number, holder: ReaderThread): void {
+    const running = holder.batches.flat().find((query) => query.snapshot === snapshot);
+    if (running !== undefined) this.#stop(running, STOP.canceled);
+    holder.release(snapshot);
   }
 
   /** Reads change events (system_tables/cdc_reader.ts). */
   changes(request: ChangesRequest): Promise<QueryOutcome> {
-    const text = JSON.stringify(request);
-    return this.#add({ id: undefined, flags: QUERY_FLAG.changes, timeoutMs: 0, text });
+    const body = { kind: "json", text: JSON.stringify(request) } as const;
+    return this.#add({ id: undefined, flags: QUERY_FLAG.changes, timeoutMs: 0, body });
   }
 
   /** Encodes a request body as the payload of a log entry; undefined if there is nothing to run. */
-  async encode(options: {
-    readonly body: RequestBody;
-    readonly transaction: boolean;
-    readonly rows: boolean;
-    readonly timeoutMs: number;
-  }): Promise<Uint8Array | undefined> {
-    let flags = flagsOf(options.body) | QUERY_FLAG.encode;
+  async encode(options: LargeBody): Promise<Uint8Array | undefined> {
+    let flags: number = QUERY_FLAG.encode;
     if (options.transaction) flags |= QUERY_FLAG.transaction;
     if (options.rows) flags |= QUERY_FLAG.rows;
     const { timeoutMs } = options;
     this.#assertOpen();
     this.#encoders ??= new ReaderPool({ ...this.#options, readers: 1 });
-    const query = { id: undefined, flags, timeoutMs, text: options.body.text };
+    const query = { id: undefined, flags, timeoutMs, body: options.body };
     const outcome = await this.#encoders.#add(query);
     assert(outcome.kind === "write", "ReaderPool: encoding returned a query result");
     return outcome.payload.length === 0 ? undefined : outcome.payload;
@@ -170,15 +201,21 @@ export class ReaderPool {
     }
   }
 
+  /** Fails the queries in flight without waiting for their threads. */
+  failAll(error: OperatingError): void {
+    for (const query of this.#byTicket.items()) {
+      // Fail it before stopping it, so that the client gets a retryable error, not `canceled`.
+      query.fail(error);
+      this.#stop(query, STOP.canceled);
+    }
+  }
+
   /** Aborts the queries in flight and closes all connections. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    for (const query of this.#byTicket.items()) {
-      // Fail it before stopping it, so that the client gets a retryable error, not `canceled`.
-      query.fail(new OperatingError("not_ready", "store not open"));
-      this.#stop(query, STOP.canceled);
-    }
+    this.failAll(new OperatingError("not_ready", "store not open"));
+    this.#threads.push(...this.#holders.splice(0));
     // A connection cannot be interrupted once it is told to close (Q12), so stop all queries first.
     while (this.#threads.some(({ batches }) => batches.length > 0)) {
       for (const thread of this.#threads) thread.stop(thread.currentTicket, STOP.canceled);
@@ -192,8 +229,9 @@ export class ReaderPool {
     readonly id: number | undefined;
     readonly flags: number;
     readonly timeoutMs: number;
-    readonly text: BodyText;
-  }): Promise<QueryOutcome> {
+    readonly snapshot?: number;
+    readonly body: RequestBody;
+  }, holder?: ReaderThread): Promise<QueryOutcome> {
     this.#assertOpen();
     if (this.#waiting.length + this.#long.length >= QUERIES_WAITING_MAX) {
       throw new OperatingError("overloaded", "Query rejected: too many queries are waiting");
@@ -212,7 +250,8 @@ export class ReaderPool {
       );
       this.#deadlines.set(ticket, timer);
     }
-    this.#waiting.push(query);
+    if (holder === undefined) this.#waiting.push(query);
+    else this.#dispatch(holder, [query]);
     this.#flushSoon();
     return query.outcome;
   }
@@ -296,14 +335,14 @@ export class ReaderPool {
     if (best !== undefined && best.batches.length === 0) return best;
     const { readers } = this.#options;
     const countMax = best === undefined ? readers + READERS_EXTRA_MAX : readers;
-    if (this.#threads.length < countMax) return this.#startThread();
+    if (this.#threads.length < countMax) return this.#startThread(this.#threads);
     const isEnough = !query.needsIdleReader &&
       this.#waiting.length >= this.#batchSizer.batchSizeMin;
     const batchesMax = isEnough ? READER_BATCHES_IN_FLIGHT_MAX : 1;
     return best !== undefined && best.batches.length < batchesMax ? best : undefined;
   }
 
-  #startThread(): ReaderThread {
+  #startThread(group: ReaderThread[]): ReaderThread {
     const { setup, onFatal } = this.#options;
     const thread: ReaderThread = new ReaderThread(setup, {
       onResults: (results) => this.#onResults(thread, results),
@@ -314,7 +353,7 @@ export class ReaderPool {
         this.#takeFrom(thread, ticket)?.fail(failure);
       },
     }, onFatal);
-    this.#threads.push(thread);
+    group.push(thread);
     return thread;
   }
 
@@ -326,9 +365,9 @@ export class ReaderPool {
     // Give each thread an even share, so that a burst does not queue up behind one of them.
     const even = Math.ceil(this.#waiting.length / this.#options.readers);
     const share = Math.max(even, this.#batchSizer.batchSizeMin);
-    for (const { text, needsIdleReader } of this.#waiting) {
+    for (const { body, needsIdleReader } of this.#waiting) {
       if (needsIdleReader && count > 0) break;
-      characters += text.length;
+      characters += bodyLength(body);
       if (count > 0 && characters > QUERY_BATCH_CHARACTERS_MAX) break;
       if (++count >= Math.min(share, countMax) || needsIdleReader) break;
     }
@@ -455,9 +494,11 @@ export class ReaderPool {
    */
   #poll(): void {
     const nowMs = this.#options.clock.monotonicMs();
-    for (const thread of this.#threads) {
+    for (const thread of [...this.#threads, ...this.#holders]) {
       this.#stopOn(thread);
       thread.poll(READER_BLOCKED_MS);
+    }
+    for (const thread of this.#threads) {
       if (thread.blockedMs > 0) this.#requeueBlocked(thread);
       const count = this.#waiting.length;
       const shareMs = Math.min(EXPRESS_MS_MAX, EXPRESS_ALL_MS_MAX / count);
@@ -567,11 +608,6 @@ export class ReaderPool {
     const [thread] = index < 0 ? [] : this.#threads.splice(index, 1);
     thread?.close().then(undefined, this.#options.onFatal);
   }
-}
-
-function flagsOf(body: RequestBody): number {
-  if (body.kind === "hrana") return QUERY_FLAG.isHrana;
-  return body.kind === "sql" ? QUERY_FLAG.isSql : 0;
 }
 
 function stopError(reason: number): OperatingError {

@@ -3,13 +3,19 @@
  * batches, and the connection address that is used to interrupt its query (Q12).
  */
 import { runInBackground } from "../../base/background.ts";
-import type { BodyText } from "../../command/request.ts";
+import { type BodyText, isTransferred, type ParsedRequest } from "../../command/request.ts";
 import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import { interruptConnection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { PendingQuery } from "./pending_query.ts";
-import { CELL, CELL_COUNT, type ReaderListener, type ReaderService } from "./reader_messages.ts";
+import {
+  CELL,
+  CELL_COUNT,
+  QUERY_FLAG,
+  type ReaderListener,
+  type ReaderService,
+} from "./reader_messages.ts";
 import { STATEMENT_COUNTER_MEMORY } from "../../telemetry/statement_counters.ts";
 
 /** Settings shared by all reader threads. */
@@ -77,13 +83,24 @@ export class ReaderThread {
   post(queries: readonly PendingQuery[]): void {
     this.batches.push(queries);
     this.idleSinceMs = undefined;
-    const list: (number | BodyText)[] = [];
+    const list: (number | BodyText | ParsedRequest)[] = [];
     const transfer: Transferable[] = [];
-    for (const { ticket, flags, timeoutMs, text } of queries) {
-      list.push(ticket, flags, timeoutMs, text);
-      if (typeof text !== "string") transfer.push(text.buffer);
+    for (const { ticket, flags, timeoutMs, snapshot, body } of queries) {
+      const content = body.kind === "parsed" ? body : body.text;
+      list.push(
+        ticket,
+        flags | (body.kind === "sql" ? QUERY_FLAG.isSql : 0),
+        timeoutMs,
+        snapshot,
+        content,
+      );
+      if (isTransferred(body)) transfer.push(body.text.buffer);
     }
     this.#thread.notify("run", list, transfer);
+  }
+
+  release(snapshot: number): void {
+    this.#thread.notify("release", snapshot);
   }
 
   /**

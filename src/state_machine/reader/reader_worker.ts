@@ -10,20 +10,26 @@
 import { assert, AssertionError } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
+import { TRANSACTION_RESULT_BYTES_MAX } from "../../base/limits.ts";
 import { packError } from "../../base/packed_error.ts";
 import {
   type BodyText,
   type ChangesRequest,
   decodeBody,
+  type ParsedRequest,
   type RequestBody,
 } from "../../command/request.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import { serveThread } from "../../os/deno_worker_thread.ts";
+import { SqliteError } from "../../sqlite/errors.ts";
+import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
+  PROGRESS_STEPS,
   READ_GATE_MS_MAX,
+  SNAPSHOT_CONNECTIONS_IDLE_MAX,
   STREAM_BYTES_MIN,
   STREAM_CHUNKS_IN_FLIGHT_MAX,
   STREAM_STALL_MS_MAX,
@@ -48,10 +54,14 @@ import { shareStatementCounters } from "../../telemetry/statement_counters.ts";
 
 const CREDIT_POLL_MS = 1000;
 
-/** The thread's state after the `open` request. */
-interface Opened {
+interface Reader {
   readonly session: SqlSession;
   readonly runner: QueryRunner;
+}
+
+/** The thread's state after the `open` request. */
+interface Opened extends Reader {
+  readonly connect: () => Reader;
   readonly cells: Int32Array<SharedArrayBuffer>;
   readonly gate: ReadGate;
   /** SQLite's memory limit for one request. */
@@ -92,7 +102,11 @@ class ResultBatch {
 const json = new JsonWriter();
 const results = new ResultBatch();
 let opened: Opened | undefined;
+/** The connections of read transactions, by snapshot, and those that are kept for later ones. */
+const held = new Map<number, Reader>();
+const idle: Reader[] = [];
 let ticket = 0;
+let snapshot = 0;
 /** Number of chunks sent for the current query. */
 let sentCount = 0;
 /**
@@ -102,18 +116,27 @@ let filters: typeof import("../../command/table_filter.ts") | undefined;
 
 const host: QueryHost = {
   onChunk(): void {
-    if (sentCount === 0 && json.size < STREAM_BYTES_MIN) return;
-    sendPiece({ isLast: false });
+    if (isStreamed()) return sendPiece({ isLast: false });
+    if (json.size <= TRANSACTION_RESULT_BYTES_MAX) return;
+    throw new OperatingError(
+      "too_large",
+      `The response exceeds ${TRANSACTION_RESULT_BYTES_MAX} bytes`,
+    );
   },
   get sentCount(): number {
     return sentCount;
   },
   stopMessage,
+  onInternalInterrupted: () => void (snapshot !== 0 && stopMessage()),
   get memoryBytes(): number {
     return require().memoryBytes;
   },
   nowMs: () => performance.now(),
 };
+
+function isStreamed(): boolean {
+  return snapshot === 0 && (sentCount > 0 || json.size >= STREAM_BYTES_MIN);
+}
 
 function stopMessage(): string | undefined {
   const { cells } = require();
@@ -156,29 +179,69 @@ function sendPiece(options: { readonly isLast: boolean }): void {
 
 function open(request: Parameters<ReaderService["open"]>[0]): bigint {
   shareStatementCounters(request.counters);
-  const session = openReader(openLibrary(request.library), request);
-  const runner = new QueryRunner(session, json, host);
+  const library = openLibrary(request.library);
+  const gate = new ReadGate(request.gate);
+  const connect = (): Reader => {
+    const session = openReader(library, { path: request.path, gate });
+    return { session, runner: new QueryRunner(session, json, host) };
+  };
   const cells = new Int32Array(request.cells);
-  const memoryBytes = limitQueryMemory(session.connection.library);
-  opened = { session, runner, cells, gate: new ReadGate(request.gate), memoryBytes };
-  return session.connection.address;
+  opened = { ...connect(), connect, cells, gate, memoryBytes: limitQueryMemory(library) };
+  return opened.session.connection.address;
 }
 
-function run(list: readonly (number | BodyText)[]): void {
+/** The connection of the current query's read transaction. */
+function heldReader(): Reader {
+  const known = held.get(snapshot);
+  if (known?.session.connection.isAutocommit === true) {
+    throw new OperatingError("conflict", "an earlier error has ended its snapshot");
+  }
+  if (known !== undefined) return known;
+  const reader = idle.pop() ?? connectStoppable();
+  held.set(snapshot, reader);
+  reader.runner.holdSnapshot();
+  return reader;
+}
+
+/** The main thread can interrupt only the first connection, so the others watch the shared memory. */
+function connectStoppable(): Reader {
+  const { cells, connect } = require();
+  const reader = connect();
+  const shouldContinue = (): boolean =>
+    cells[CELL.current] === 0 || Atomics.load(cells, CELL.stopped) !== ticket;
+  setProgressHandler(reader.session.connection, PROGRESS_STEPS, shouldContinue);
+  return reader;
+}
+
+function release(number: number): void {
+  const reader = held.get(number);
+  if (reader === undefined) return;
+  held.delete(number);
+  reader.runner.releaseSnapshot();
+  if (idle.length < SNAPSHOT_CONNECTIONS_IDLE_MAX) idle.push(reader);
+  else reader.session.connection.close();
+}
+
+function close(): void {
+  for (const reader of [opened, ...held.values(), ...idle]) reader?.session.connection.close();
+}
+
+function run(list: readonly (number | BodyText | ParsedRequest)[]): void {
   const { cells } = require();
   const startedMs = performance.now();
   for (let at = 0; at < list.length; at += QUERY_FIELDS) {
-    const [number, flags, timeoutMs, body] = list.slice(at, at + QUERY_FIELDS);
+    const [number, flags, timeoutMs, within, body] = list.slice(at, at + QUERY_FIELDS);
     assert(typeof number === "number" && typeof flags === "number", "reader_worker: bad query");
-    assert(typeof timeoutMs === "number", "reader_worker: bad query");
+    assert(typeof timeoutMs === "number" && typeof within === "number", "reader_worker: bad query");
     assert(body !== undefined && typeof body !== "number", "reader_worker: bad query");
     ticket = number;
+    snapshot = within;
     sentCount = 0;
     json.clear();
     Atomics.store(cells, CELL.credits, STREAM_CHUNKS_IN_FLIGHT_MAX);
     try {
       const isStopped = Atomics.load(cells, CELL.stopped) === ticket;
-      if (!isStopped) handleQuery({ flags, timeoutMs, text: takeText(body), startedMs });
+      if (!isStopped) handleQuery({ flags, timeoutMs, body: takeBody(body, flags), startedMs });
       else if (Atomics.load(cells, CELL.stopReason) === STOP.timeout) throw deadlineExceeded();
     } catch (error) {
       fail(error);
@@ -192,22 +255,22 @@ function run(list: readonly (number | BodyText)[]): void {
 function handleQuery(query: {
   readonly flags: number;
   readonly timeoutMs: number;
-  readonly text: string;
+  readonly body: RequestBody;
   /** Start time of its batch. */
   readonly startedMs: number;
 }): void {
-  const { flags, timeoutMs, text, startedMs } = query;
-  const { cells, runner, gate } = require();
-  if ((flags & QUERY_FLAG.changes) !== 0) {
-    const request: ChangesRequest = JSON.parse(text);
+  const { flags, timeoutMs, body, startedMs } = query;
+  const { cells, gate } = require();
+  const { runner } = snapshot === 0 ? require() : heldReader();
+  if ((flags & QUERY_FLAG.changes) !== 0 && body.kind === "json") {
+    const request: ChangesRequest = JSON.parse(decodeBody(body.text));
     const isWanted = tablePredicate(request.kind === "stream" ? "" : request.tableFilter);
     gate.pass(READ_GATE_MS_MAX);
     // Publish the ticket so that queries behind it get reassigned: a large entry takes a second.
     Atomics.store(cells, CELL.current, ticket);
     runner.changes(request, isWanted);
-    return replyResult();
+    return replyResult(runner);
   }
-  const body: RequestBody = { kind: kindOf(flags), text };
   const transaction = (flags & QUERY_FLAG.transaction) !== 0;
   const rows = (flags & QUERY_FLAG.rows) !== 0;
   if ((flags & QUERY_FLAG.encode) !== 0) {
@@ -216,15 +279,15 @@ function handleQuery(query: {
   const parsed = parseRequest(body);
   const isUnified = (flags & QUERY_FLAG.unified) !== 0;
   if (isUnified && !runner.isRead(parsed)) {
-    return replyWrite(encodeExecuteBody({ body, transaction, rows: true, timeoutMs }));
+    return replyWrite(encodeExecuteBody({ body: parsed, transaction, rows: true, timeoutMs }));
   }
   // The wait limit applies to the whole batch, not to each query: the writer may be busy with a
-  // long entry.
-  gate.pass(Math.max(startedMs + READ_GATE_MS_MAX - performance.now(), 0));
+  // long entry. A snapshot has passed the gate before, and may be what keeps it closed.
+  if (snapshot === 0) gate.pass(Math.max(startedMs + READ_GATE_MS_MAX - performance.now(), 0));
   Atomics.store(cells, CELL.current, ticket);
   runner.run(parsed, { format: flags >> FORMAT_SHIFT, isTransaction: transaction });
-  runner.countRun(body, isUnified);
-  replyResult();
+  if (snapshot === 0) runner.countRun(body, isUnified);
+  replyResult(runner);
 }
 
 /**
@@ -242,23 +305,19 @@ function tablePredicate(tableFilter: string): (table: string) => boolean {
   );
 }
 
-function replyResult(): void {
-  if (sentCount > 0 || json.size >= STREAM_BYTES_MIN) sendPiece({ isLast: true });
-  else results.add(ticket, json.text(), require().runner.stateIndex);
-}
-
-function kindOf(flags: number): RequestBody["kind"] {
-  if ((flags & QUERY_FLAG.isHrana) !== 0) return "hrana";
-  return (flags & QUERY_FLAG.isSql) === 0 ? "json" : "sql";
+function replyResult({ stateIndex }: QueryRunner): void {
+  if (isStreamed()) sendPiece({ isLast: true });
+  else results.add(ticket, json.text(), stateIndex);
 }
 
 /**
  * Decodes a body and frees its bytes immediately, because the parser needs as much memory again.
  */
-function takeText(body: BodyText): string {
+function takeBody(body: BodyText | ParsedRequest, flags: number): RequestBody {
+  if (typeof body === "object" && "statements" in body) return body;
   const text = decodeBody(body);
   if (typeof body !== "string") body.buffer.transfer(0);
-  return text;
+  return { kind: (flags & QUERY_FLAG.isSql) === 0 ? "json" : "sql", text };
 }
 
 /**
@@ -273,6 +332,9 @@ function replyWrite(payload: Uint8Array<ArrayBuffer> = new Uint8Array(0)): void 
 function fail(caught: unknown): void {
   const error = caught instanceof QueryStopped
     ? new OperatingError("canceled", caught.message)
+    // Opening a connection fails when the process is out of descriptors.
+    : snapshot !== 0 && caught instanceof SqliteError && !caught.isCorruption
+    ? new OperatingError("overloaded", `Cannot read: ${caught.message}`)
     : readFailure(caught);
   main.notify("onFailure", { ticket, error: packError(error) });
 }
@@ -282,5 +344,5 @@ function require(): Opened {
   return opened;
 }
 
-const service: ReaderService = { open, run, close: () => opened?.session.connection.close() };
+const service: ReaderService = { open, run, release, close };
 const main = serveThread<ReaderListener>({ service, explain: asFatal });

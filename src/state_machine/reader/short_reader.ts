@@ -27,6 +27,7 @@ import {
 import type { LiveState } from "../live_state.ts";
 import { readFailure, sqliteFailed } from "../thread_errors.ts";
 import { QueryRunner, QueryStopped } from "./query_runner.ts";
+import type { ReadGate } from "./read_gate.ts";
 import { openReader } from "./reader.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
 
@@ -37,10 +38,16 @@ export interface ShortRead {
   readonly isUnified: boolean;
 }
 
-interface ShortReaderOptions {
+export interface ShortReaderOptions {
+  /** Whether a read that needs the disk counts as long. */
+  readonly isCachedOnly?: boolean;
   readonly live: Pick<LiveState, "library" | "path">;
+  readonly gate: ReadGate;
   readonly clock: Clock;
 }
+
+/** The results of `dust_cache_miss`. */
+const CACHE_MISS = { none: 0, unsupported: 2 } as const;
 
 interface Opened {
   readonly session: SqlSession;
@@ -69,6 +76,7 @@ export class ShortReader {
   constructor(options: ShortReaderOptions) {
     this.#options = options;
     this.#clock = options.clock;
+    if (this.#takeCacheMiss() === CACHE_MISS.unsupported) this.#disabledUntilMs = Infinity;
   }
 
   close(): void {
@@ -97,8 +105,10 @@ export class ShortReader {
     } catch (error) {
       // Leave any other SQLite error to the reader threads, which handle it.
       if (!(error instanceof QueryStopped || error instanceof SqliteError)) throw error;
-      throwDamage(error);
-      this.#disabledUntilMs = startMs + LONG_READS_CACHED_MS;
+      const miss = this.#takeCacheMiss();
+      if (miss === CACHE_MISS.none) throwDamage(error);
+      const isLasting = miss === CACHE_MISS.unsupported;
+      this.#disabledUntilMs = isLasting ? Infinity : startMs + LONG_READS_CACHED_MS;
       return [];
     }
   }
@@ -108,14 +118,14 @@ export class ShortReader {
    * @throws {SqliteError} also if the deadline passes.
    */
   #open(): Opened {
-    const { live, clock } = this.#options;
+    const { live, gate, clock, isCachedOnly } = this.#options;
     const { library, path } = live;
     const shouldContinue = (): boolean => {
       const isInTime = this.#freePolls-- > 0 || clock.monotonicMs() < this.#untilMs;
       if (!isInTime) this.#wasInterrupted = true;
       return isInTime;
     };
-    const session = openReader(library, { path, shouldContinue });
+    const session = openReader(library, { path, gate, shouldContinue, isCachedOnly });
     const passToPool = (): never => {
       // Lift the deadline, so that ending the read transaction is not interrupted.
       this.#untilMs = Infinity;
@@ -170,21 +180,30 @@ export class ShortReader {
       this.#json.clear();
       if (!isWrite) runner.run(parsed, { format, isTransaction: transaction });
     } catch (error) {
-      if (!(error instanceof QueryStopped)) throw error;
+      // A virtual table may report a page that it could not read as corruption.
+      if (!(error instanceof QueryStopped) && this.#takeCacheMiss() === CACHE_MISS.none) {
+        throw error;
+      }
       this.#wasInterrupted = true;
     }
-    if (this.#wasInterrupted) {
+    if (this.#takeCacheMiss() !== CACHE_MISS.none || this.#wasInterrupted) {
       this.#remember(statements, nowMs + LONG_READS_CACHED_MS);
       return undefined;
     }
     if (isWrite) {
-      const payload = encodeExecuteBody({ body, transaction, rows: true, timeoutMs });
+      const payload = encodeExecuteBody({ body: parsed, transaction, rows: true, timeoutMs });
       return { kind: "write", payload: payload ?? new Uint8Array(0) };
     }
     // Index 0 means that the file was locked. A reader thread can wait for the lock.
     if (runner.stateIndex === 0) return undefined;
     runner.countRun(body, isUnified);
     return { kind: "answer", results: this.#json.text(), index: logIndex(runner.stateIndex) };
+  }
+
+  #takeCacheMiss(): number {
+    const { isCachedOnly = false, live: { library } } = this.#options;
+    if (!isCachedOnly) return CACHE_MISS.none;
+    return library.symbols.dust_cache_miss?.() ?? CACHE_MISS.unsupported;
   }
 
   #isLong(statements: readonly Statement[], nowMs: number): boolean {

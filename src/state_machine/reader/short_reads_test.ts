@@ -3,11 +3,13 @@
  * results are tested through the state machine (state_machine_test.ts).
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
+import { testUnless } from "../../base/testing/skip.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
-import type { RequestBody } from "../../command/request.ts";
+import type { RequestBody, TextBody } from "../../command/request.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
@@ -18,7 +20,7 @@ import {
   SHORT_READ_STEPS,
 } from "../limits.ts";
 import { ReadGate } from "./read_gate.ts";
-import { ShortReads, type ShortReadsOptions, shortReadThreads } from "./short_reads.ts";
+import { allowsShortReads, ShortReads, type ShortReadsOptions } from "./short_reads.ts";
 import { TestWriter } from "../testing/fixtures.ts";
 
 const ENDLESS =
@@ -51,7 +53,9 @@ class Bench implements Disposable {
   readonly writer: TestWriter;
 
   constructor(
-    options: Partial<{ path: string } & Pick<ShortReadsOptions, "isPossible" | "onFatal">> = {},
+    options: Partial<
+      { path: string } & Pick<ShortReadsOptions, "isPossible" | "isCachedOnly" | "onFatal">
+    > = {},
   ) {
     const path = this.#folder.file("db.sqlite");
     this.writer = new TestWriter(path);
@@ -59,6 +63,7 @@ class Bench implements Disposable {
     this.reads = new ShortReads({
       live: { library: testLibrary(), path: options.path ?? path },
       isPossible: options.isPossible ?? true,
+      isCachedOnly: options.isCachedOnly ?? false,
       gate: this.gate,
       clock: this.clock,
       onFatal: options.onFatal ?? ((error) => {
@@ -83,7 +88,7 @@ class Bench implements Disposable {
       ...{ freshnessMs: 0, freshnessStrict: false, linearizableTimeoutMs: 0 },
     }, options);
     if (outcome instanceof Error) throw outcome;
-    if (outcome === undefined) this.left.push(String(body.text));
+    if (outcome === undefined) this.left.push(String((body as TextBody).text));
     return outcome ?? ELSEWHERE;
   }
 
@@ -274,11 +279,10 @@ Deno.test("ShortReads.query() runs nothing where short reads are not possible", 
   strictEqual(await bench.query("SELECT 1"), ELSEWHERE);
 });
 
-Deno.test("shortReadThreads() keeps disk reads off the main thread, and extensions off all", () => {
-  const library = testLibrary();
-  strictEqual(shortReadThreads({ library, isRam: true }, NO_EXTENSIONS), "all");
-  strictEqual(shortReadThreads({ library, isRam: false }, NO_EXTENSIONS), "all_but_main");
-  strictEqual(shortReadThreads({ library, isRam: true }, "vec0.so"), "none");
+Deno.test("allowsShortReads() needs the pinned SQLite, and no extensions", () => {
+  strictEqual(allowsShortReads({ isPinned: true }, NO_EXTENSIONS), true);
+  strictEqual(allowsShortReads({ isPinned: false }, NO_EXTENSIONS), false);
+  strictEqual(allowsShortReads({ isPinned: true }, "vec0.so"), false);
 });
 
 Deno.test("ShortReads.query() reports a corrupt file, so that the next startup does not reuse it", async () => {
@@ -290,3 +294,31 @@ Deno.test("ShortReads.query() reports a corrupt file, so that the next startup d
   const error = await Promise.race([bench.query("SELECT 1"), promise]);
   ok(error instanceof FatalError && error.isStateDamaged);
 });
+
+const FILE_SYSTEM = spawnSync("sh", ["-c", 'stat -f -c %T "${TMPDIR:-/tmp}"']).stdout.toString();
+
+Deno.test(
+  testUnless(
+    /ext|xfs|btrfs/.test(FILE_SYSTEM) ? undefined : "this file system does not tell what is cached",
+    "On disk, a short read sees each commit, and leaves pages that are not cached to the pool",
+  ),
+  async () => {
+    using bench = new Bench({ isCachedOnly: true });
+    for (let value = 2; value < 5; value++) {
+      bench.writer.run([`UPDATE t SET a = ${value}`]);
+      strictEqual(await bench.value("SELECT a FROM t"), value);
+    }
+    bench.writer.run(["CREATE TABLE u AS SELECT zeroblob(3000) FROM generate_series(1, 3000)"]);
+    strictEqual(await bench.value("SELECT a FROM t"), 4);
+    const { connection } = bench.writer.writer;
+    for (const file of [connection.path, `${connection.path}-wal`]) {
+      const evict = [`of=${file}`, "oflag=nocache", "conv=notrunc,fdatasync", "count=0"];
+      strictEqual(spawnSync("dd", evict).status, 0);
+    }
+    const sql = "SELECT count(*) FROM u WHERE rowid IN (1, 700, 1400, 2100, 2800)";
+    strictEqual(await bench.query(sql), ELSEWHERE);
+    for (const file of [connection.path, `${connection.path}-wal`]) spawnSync("cksum", [file]);
+    bench.clock.advance(LONG_READS_CACHED_MS);
+    strictEqual(await bench.value(sql), 5);
+  },
+);

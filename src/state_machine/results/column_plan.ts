@@ -10,6 +10,7 @@ import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import { type Statement, StatementStatus } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
+import { hranaColumns, hranaHead } from "./hrana_result.ts";
 import { jsonString } from "./json_writer.ts";
 import { COLUMN_NAMES_LENGTH_MAX } from "../determinism/replicated_limits.ts";
 import { UnencodableValueError } from "../sql/statement_error.ts";
@@ -99,6 +100,9 @@ function makePlan(
     plannedColumn({ index, at, name: names[index] ?? "", declared: declaredTypes[index] ?? "" })
   );
   const plan = { columns, names, declaredTypes, nameColumns, isEncodable: true, ...options };
+  if ((format & FORMAT.hrana) !== 0) {
+    return { ...plan, head: UTF8.encode(hranaHead(hranaColumns(statement, names), format)) };
+  }
   const isDeclared = declaredTypes.every((type) => type !== undefined);
   return { ...plan, head: isDeclared ? UTF8.encode(headText(plan, declaredTypes)) : undefined };
 }

@@ -2,6 +2,8 @@
  * Encodes results for Hrana, libSQL's protocol: columns with their declared types, typed values,
  * and change counts. The HTTP layer formats errors.
  */
+import { RECORD } from "../../command/hrana/result_records.ts";
+import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
 import { jsonString, type JsonWriter } from "./json_writer.ts";
@@ -16,25 +18,30 @@ export interface Changes {
 /** The counts of a read-only statement. */
 export const NO_CHANGES: Changes = { rowsAffected: 0, lastInsertId: 0 };
 
+export function isRecords(format: ResultFormat): boolean {
+  return (format & FORMAT.records) !== 0;
+}
+
 /** The part of a result before its first row. */
-export function hranaHead(statement: Statement, names: readonly string[]): string {
-  return `{"cols":${columnList(statement, names)},"rows":[`;
+export function hranaHead(columns: string, format: ResultFormat): string {
+  return isRecords(format) ? `${RECORD.columns}${columns}\n` : `{"cols":${columns},"rows":[`;
 }
 
 /** Describes a statement without running it. */
-export function hranaDescription(statement: Statement): string {
+export function hranaDescription(statement: Statement, format: ResultFormat): string {
   const parameters: string[] = [];
   for (let number = 1; number <= statement.parameterCount; number++) {
     const name = statement.parameterName(number);
     parameters.push(`{"name":${name === undefined ? "null" : jsonString(name)}}`);
   }
-  const columns = columnList(statement, statement.columnNames());
+  const columns = hranaColumns(statement, statement.columnNames());
   const { explain, isReadonly } = statement;
-  return `{"params":[${parameters.join()}],"cols":${columns},"is_explain":${explain !== 0},` +
+  const tag = isRecords(format) ? RECORD.description : "";
+  return `${tag}{"params":[${parameters.join()}],"cols":${columns},"is_explain":${explain !== 0},` +
     `"is_readonly":${isReadonly}}`;
 }
 
-function columnList(statement: Statement, names: readonly string[]): string {
+export function hranaColumns(statement: Statement, names: readonly string[]): string {
   const columns = names.map((name, index) => {
     const declared = statement.columnDeclaredType(index);
     const type = declared === undefined ? "null" : jsonString(declared);
@@ -44,19 +51,20 @@ function columnList(statement: Statement, names: readonly string[]): string {
 }
 
 /** The part of a result after its last row. */
-export function hranaTail({ rowsAffected, lastInsertId }: Changes): string {
+export function hranaTail({ rowsAffected, lastInsertId }: Changes, format: ResultFormat): string {
+  if (isRecords(format)) return `\n${RECORD.done}${rowsAffected} ${lastInsertId}`;
   const rowid = lastInsertId === 0 ? "null" : `"${lastInsertId}"`;
   return `],"affected_row_count":${rowsAffected},"last_insert_rowid":${rowid}}`;
 }
 
 /** A result without columns. */
-export function hranaChanges(changes: Changes): string {
-  return `{"cols":[],"rows":[${hranaTail(changes)}`;
+export function hranaChanges(changes: Changes, format: ResultFormat): string {
+  return hranaHead("[]", format) + hranaTail(changes, format);
 }
 
 /**
- * Writes one value of the current row. JSON has no infinity, so that is written as a number that
- * parses to it. `onPiece` is called after each chunk of a long value and may send the output.
+ * Writes one value of the current row. `onPiece` is called after each chunk of a long value and may
+ * send the output.
  */
 export function writeHranaValue(
   writer: JsonWriter,

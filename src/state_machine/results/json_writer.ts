@@ -8,6 +8,7 @@
  * part. The structure of a result is defined in result_encoder.ts.
  */
 import { Buffer } from "node:buffer";
+import { realJson } from "../../command/value.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import { UnencodableValueError } from "../sql/statement_error.ts";
@@ -158,14 +159,10 @@ export class JsonWriter {
     this.#at = end;
   }
 
-  /**
-   * Appends a REAL in its shortest form. Infinities become `9.0e+999` and `-9.0e+999`, which are
-   * valid JSON.
-   */
+  /** Appends a REAL. */
   real(value: number): void {
     this.#reserve(32);
-    if (Number.isFinite(value)) this.#ascii(Object.is(value, -0) ? "-0" : String(value));
-    else this.#ascii(value > 0 ? "9.0e+999" : "-9.0e+999");
+    this.#ascii(realJson(value));
   }
 
   /**

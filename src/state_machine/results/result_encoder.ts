@@ -1,12 +1,14 @@
 /**
  * Encodes statement results as JSON, byte for byte as rqlite's API specifies.
  *
- * Each result is one object; the caller writes the enclosing array. A result that fails halfway is
+ * Each result is one object; the caller frames them (`framingOf`). A result that fails halfway is
  * discarded with `JsonWriter.truncate` and replaced by its error. If part of it has already been
  * sent, `endWithError` closes it instead.
  *
  * Column names and types are in column_plan.ts, and the encoding of values is in json_writer.ts.
  */
+import { type ConnectionState, connectionText } from "../../command/connection_state.ts";
+import { RECORD } from "../../command/hrana/result_records.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
@@ -21,8 +23,10 @@ import {
 import {
   type Changes,
   hranaChanges,
+  hranaColumns,
   hranaHead,
   hranaTail,
+  isRecords,
   NO_CHANGES,
   writeHranaValue,
 } from "./hrana_result.ts";
@@ -41,6 +45,31 @@ const CLOSE_BRACE = 0x7d;
 const UTF8 = new TextEncoder();
 const VALUES = UTF8.encode(',"values":[');
 const ROWS = UTF8.encode('"rows":[');
+
+/** What stands before, between and after the results of a request. Rows have the same separator. */
+interface Framing {
+  readonly open: string;
+  readonly separator: string;
+  readonly close: string;
+}
+
+const ARRAY: Framing = { open: "[", separator: ",", close: "]" };
+const LINES: Framing = { open: "", separator: "\n", close: "\n" };
+
+export function framingOf(format: ResultFormat): Framing {
+  return isRecords(format) ? LINES : ARRAY;
+}
+
+export function joinResults(results: readonly string[], format: ResultFormat): string {
+  const { open, separator, close } = framingOf(format);
+  return open + (results.length === 1 ? results[0] : results.join(separator)) + close;
+}
+
+/** Follows the statements' results, if they have changed the connection (F4). */
+export function connectionResult(state: ConnectionState, format: ResultFormat): string {
+  const text = connectionText(state);
+  return isRecords(format) ? RECORD.connection + text : `{"connection":"${text}"}`;
+}
 
 /** The counters of an execute-type result. A counter of 0 is omitted. */
 export interface Counters {
@@ -73,6 +102,7 @@ export function errorResult(
   options: { readonly isQuery: boolean; readonly code?: number | undefined },
 ): string {
   const error = errorMember(message, format, options.code);
+  if (isRecords(format)) return error;
   return options.isQuery && (format & FORMAT.associative) !== 0
     ? `{"rows":[],${error}}`
     : `{${error}}`;
@@ -85,12 +115,12 @@ function errorMember(message: string, format: ResultFormat, code: number | undef
   const codes = code === undefined
     ? ""
     : `,"sqlite":{"code":${code & 0xff},"extended_code":${code}}`;
-  return `"error_v2":{"message":${text}${codes}}`;
+  return `${isRecords(format) ? RECORD.error : '"error_v2":'}{"message":${text}${codes}}`;
 }
 
 /** A query-type result without columns. */
 export function emptyResult(format: ResultFormat): string {
-  if ((format & FORMAT.hrana) !== 0) return hranaChanges(NO_CHANGES);
+  if ((format & FORMAT.hrana) !== 0) return hranaChanges(NO_CHANGES, format);
   return (format & FORMAT.associative) !== 0 ? '{"rows":[]}' : "{}";
 }
 
@@ -129,9 +159,11 @@ export function writeRows(
   const plan = columnPlan(statement, format);
   const hasRow = isStepped && skipHiddenRows(statement, plan, sink);
   if ((format & FORMAT.hrana) !== 0) {
-    writer.raw(hranaHead(statement, plan.names));
+    writer.rawBytes(
+      plan.head ?? UTF8.encode(hranaHead(hranaColumns(statement, plan.names), format)),
+    );
     const count = hasRow ? allRows(writer, statement, { plan, sink }) : 0;
-    writer.raw(hranaTail(sink.changes?.() ?? NO_CHANGES));
+    writer.raw(hranaTail(sink.changes?.() ?? NO_CHANGES, format));
     return count;
   }
   const isAssociative = (format & FORMAT.associative) !== 0;
@@ -155,7 +187,8 @@ export function endWithError(
   message: string,
   { format, code }: { readonly format: ResultFormat; readonly code: number | undefined },
 ): void {
-  writer.raw(`],${errorMember(message, format, code)}}`);
+  const error = errorMember(message, format, code);
+  writer.raw(isRecords(format) ? `\n${error}` : `],${error}}`);
 }
 
 /**
@@ -177,6 +210,7 @@ function allRows(
 ): number {
   const { plan, sink } = options;
   const { onChunk } = sink;
+  const separator = framingOf(plan.format).separator.charCodeAt(0);
   let isVerified = false;
   const onPiece = (): void => {
     if (onChunk === undefined || writer.size < STREAM_CHUNK_BYTES) return;
@@ -189,7 +223,7 @@ function allRows(
     const from = writer.size;
     isVerified = false;
     try {
-      if (count > 1) writer.byte(COMMA);
+      if (count > 1) writer.byte(separator);
       oneRow(writer, statement, { plan, onPiece });
     } catch (error) {
       // Earlier rows may have been sent. Discard the partial row, so that the error can follow

@@ -106,8 +106,10 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     return this.poisonState(index) === "unapplied" || this.isAbortForced(index);
   }
 
-  onLeading(term: Term): void {
-    if (!this.ledTerms.includes(term)) this.#note({ ledTerms: [...this.ledTerms, term] });
+  async onLeading(term: Term): Promise<void> {
+    if (this.ledTerms.includes(term)) return;
+    this.#notes = { ...this.#notes, ledTerms: [...this.ledTerms, term] };
+    await this.#file.writeLedTerms(this.#notes);
   }
 
   /** The process is about to exit because of the entries that are running. */

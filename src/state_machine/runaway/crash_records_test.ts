@@ -108,7 +108,11 @@ Deno.test("CrashRecords treats the whole log as possibly applied after a power c
     const [index, state] of [[LAST_INDEX, "uncertain"], [LAST_INDEX + 1, "unapplied"]] as const
   ) {
     using directory = await Directory.make();
-    await directory.crashIn(5, 5, (records) => records.onLeading(term(3)));
+    {
+      using records = await directory.open();
+      for (const led of [2, 3]) await records.onLeading(term(led));
+    }
+    await directory.crashIn(5, 5, (records) => deepStrictEqual(records.ledTerms, [2, 3]));
     directory.reboot();
     await directory.crashIn(index, index, (records) => deepStrictEqual(records.ledTerms, []));
     await directory.crashIn(index);

@@ -1,6 +1,6 @@
 /** Long writes (A4) that run out of disk space (error classes, A3). */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { removeAuthorizer } from "../../sqlite/hooks/authorizer.ts";
+import { setAuthorizer } from "../../sqlite/hooks/authorizer.ts";
 import { entry } from "../testing/fixtures.ts";
 import { megabytes, SupervisedWriter } from "../testing/long_writes.ts";
 
@@ -8,7 +8,7 @@ const MEGABYTE = 1_000_000;
 const PAGE_BYTES = 4096;
 
 function limitFile({ writer: { connection } }: SupervisedWriter, sizeBytes: number): void {
-  removeAuthorizer(connection);
+  setAuthorizer(connection, () => "allow");
   connection.exec(`PRAGMA max_page_count=${Math.floor(sizeBytes / PAGE_BYTES)}`);
 }
 

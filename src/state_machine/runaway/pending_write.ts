@@ -32,6 +32,11 @@ export class PendingWrite {
     return this.#long;
   }
 
+  /** Whether the writer has nothing to do until the decision arrives. */
+  get awaitsDecision(): boolean {
+    return this.#long?.state === "finished" && this.#decision?.index !== this.#long.index;
+  }
+
   onReport({ index, elapsedMs, ...report }: LongWriteReport): void {
     // The writer may have started it again, for example with more memory.
     const startedMs = this.#long?.index === index

@@ -1,3 +1,4 @@
+import { ok } from "node:assert";
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { type AppliedReply, packResults, readPlainReply } from "../writer/writer_messages.ts";
@@ -12,7 +13,8 @@ function finished(index: number, elapsedMs = 0): LongWriteReport {
 
 /** The reply to a batch that has committed a long write at `index`. */
 function committed(index: number): AppliedReply {
-  const reply = readPlainReply(1, `[${index},1,"","",0,[]]\n`);
+  const reply = readPlainReply({ kind: "apply", id: 1 }, `[${index},1,"","",0,[]]\n`);
+  ok(reply.kind === "applied");
   return { ...reply, answers: packResults(["[]"]), wasLong: true };
 }
 

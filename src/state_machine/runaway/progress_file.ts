@@ -105,6 +105,12 @@ export class ProgressFile implements Disposable {
     this.#file.write(WRITER_SLOTS, encodeNotes(notes));
   }
 
+  /** A new leader must not wait for its disk (E7). A term that is missing can only prevent an abort. */
+  writeLedTerms(notes: ProcessNotes): Promise<void> {
+    const terms = encodeNotes(notes).subarray(NOTE_SLOTS);
+    return this.#file.writeInBackground(WRITER_SLOTS + NOTE_SLOTS, terms);
+  }
+
   [Symbol.dispose](): void {
     this.#file[Symbol.dispose]();
   }

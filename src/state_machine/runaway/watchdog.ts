@@ -87,6 +87,11 @@ export class Watchdog {
     this.#arm();
   }
 
+  /** Changes whenever the writer makes progress in an entry. */
+  get beats(): number {
+    return this.#watch.beats;
+  }
+
   stop(): void {
     this.#timer?.cancel();
   }

@@ -10,6 +10,7 @@ import type { Timer } from "../../os/clock.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
+import { firstStep } from "../testing/transactions.ts";
 import { Watchdog, WriterHeartbeat } from "./watchdog.ts";
 import { WATCHDOG_POLL_MS, WATCHDOG_POLLS_MAX } from "../limits.ts";
 import { StateMachine } from "../state_machine.ts";
@@ -122,7 +123,7 @@ Deno.test("An uninterruptible interactive transaction leaves no record, which wo
   const stuck = await start(place, IMPATIENT);
   await applyOnThread(stuck, [entry(2, ["CREATE TABLE t(a)"])]);
   const { payload = new Uint8Array() } = entry(3, ["BEGIN", ONE_LONG_STEP]);
-  await stuck.runStep({ id: 1, isFirst: true, payload, format: 0, keepsReads: false });
+  await stuck.runStep(firstStep(1, payload));
   await stuck.close();
   match(String(place.failures), /A statement of an interactive transaction hung/);
   const next = await start(place);

@@ -5,10 +5,15 @@
  * threshold is long: it keeps running, but is reported to the main thread, and its transaction
  * stays open until the log has a decision on it. Steps, time and memory differ between replicas, so
  * nothing that is measured here ever becomes a result.
+ *
+ * Caches differ too, and a small one writes a page many times. A write is therefore long by an upper
+ * bound of the pages that it has changed, and abortable by a lower bound.
  */
+import { TRANSACTION_BUDGET } from "../../command/limits.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
+import { countPages, exemptCache, hasPageCounts } from "../../sqlite/page_cache.ts";
 import { counterIncrease, readCounter } from "../../sqlite/settings.ts";
 import { type Statement, StatementStatus } from "../../sqlite/statement.ts";
 import type { LongWriteThresholds } from "../determinism/apply_rules.ts";
@@ -29,6 +34,10 @@ import { NO_ENTRY, type WriterHeartbeat } from "./watchdog.ts";
 const RESET = { reset: true } as const;
 const PAGE_BYTES = 4096;
 const ABORT_WRITE_BYTES = ENTRY_WRITE_BYTES * ENTRY_WRITE_FACTOR;
+
+/** How long after a long write more are expected, and how soon a statement is then taken for one. */
+const EXPECT_LONG_MS = 2_000;
+const EXPECTED_LONG_MS = 2;
 
 /** How often a long write checks the space left for its temporary files. */
 const SPACE_CHECK_MS = 10;
@@ -59,6 +68,16 @@ const TRANSACTION: WatchedWrite = {
   thresholds: { decision: { steps: 0, ms: 0 }, abort: { steps: 0, cpuMs: 0 } },
   timeoutMs: 0,
 };
+
+/** A concurrent one (F6) is interrupted at the end of its budget. */
+const CONCURRENT: WatchedWrite = {
+  ...TRANSACTION,
+  mode: "short",
+  thresholds: { ...TRANSACTION.thresholds, decision: TRANSACTION_BUDGET },
+};
+
+/** How long transactions reuse their limits, which take several files to learn. */
+const TRANSACTION_LIMITS_MS = 1_000;
 
 export interface WriteMonitorOptions {
   /** A monotonic clock. */
@@ -95,7 +114,9 @@ export class WriteMonitor {
   #long: Long | undefined;
   #wasRoomy = false;
   #transactionId = 0;
+  #limits = { atMs: -Infinity, memoryBytes: 0, temporaryReserveBytes: 0 };
   #startedMs = 0;
+  #longEndedMs = -Infinity;
   /** Steps of the write's finished statements. */
   #steps = 0;
   /** Steps of the running statement, as counted by the progress handler. */
@@ -126,6 +147,11 @@ export class WriteMonitor {
     return this.#wasRoomy;
   }
 
+  /** The steps of the write's finished statements. */
+  get steps(): number {
+    return this.#steps;
+  }
+
   /** The memory limit of a long write. */
   longMemoryBytes(): number {
     const minimum = this.#entryMemoryBytes * ENTRY_MEMORY_FACTOR;
@@ -145,13 +171,13 @@ export class WriteMonitor {
     const isRoomy = this.#wasRoomy = mode === "roomy";
     const stackBytes = ENTRY_STACK_BYTES * (isRoomy ? ENTRY_STACK_FACTOR : 1);
     if (isRoomy || mode === "decided") this.#becomeLong(write, { stackBytes });
-    else setMemoryLimit(this.#connection.library, this.#entryMemoryBytes, { stackBytes });
+    else this.#limitMemory(this.#entryMemoryBytes, stackBytes);
   }
 
   /** Watches an interactive transaction until `end`. Call `unwatch` while it waits for its client. */
-  beginTransaction(id: number): void {
+  beginTransaction(id: number, { isConcurrent }: { readonly isConcurrent: boolean }): void {
     this.#transactionId = id;
-    this.begin(TRANSACTION);
+    this.begin(isConcurrent ? CONCURRENT : TRANSACTION);
   }
 
   /** Call when the interactive transaction goes on. */
@@ -207,6 +233,7 @@ export class WriteMonitor {
 
   /** Ends the write, complete or not. */
   end(): void {
+    if (this.isLong && this.#write !== TRANSACTION) this.#longEndedMs = this.#options.nowMs();
     this.#write = undefined;
     this.#options.watch?.enter(0, 0);
     setMemoryLimit(this.#connection.library, Infinity);
@@ -228,6 +255,11 @@ export class WriteMonitor {
   #onProgress(): boolean {
     if (this.#write === undefined) return true;
     this.#running += PROGRESS_STEPS;
+    // The work until it is long would be lost, so it had better begin the next batch now.
+    const isLongExpected = this.#startedMs - this.#longEndedMs < EXPECT_LONG_MS;
+    if (isLongExpected && this.#write.mode === "short" && this.#write !== CONCURRENT) {
+      if (this.#options.nowMs() - this.#startedMs >= EXPECTED_LONG_MS) this.#stop ??= "long";
+    }
     this.#update({ readsBytes: true });
     return this.#stop === undefined;
   }
@@ -239,7 +271,7 @@ export class WriteMonitor {
     watch?.beat();
     const { decision, abort } = write.thresholds;
     const steps = this.#steps + this.#running;
-    const bytes = readsBytes ? this.#writtenBytes() : 0;
+    const bytes = readsBytes ? this.#changedBytesMax() : 0;
     if (this.#long === undefined) {
       const isLong = steps > decision.steps || bytes > ENTRY_WRITE_BYTES ||
         nowMs() - this.#startedMs > decision.ms;
@@ -259,9 +291,10 @@ export class WriteMonitor {
       long.isDecided = true;
       return setMemoryLimit(this.#connection.library, Infinity);
     }
-    if (bytes > long.uncheckedBytes) this.#checkSpace(long, bytes);
+    const isLarge = bytes > ABORT_WRITE_BYTES && this.#changedBytesMin() > ABORT_WRITE_BYTES;
+    if (isLarge && bytes > long.uncheckedBytes) this.#checkSpace(long, bytes);
     if (long.isAbortable) return this.#checkTemporarySpace(long);
-    long.isAbortable = steps > abort.steps || bytes > ABORT_WRITE_BYTES ||
+    long.isAbortable = steps > abort.steps || isLarge ||
       supervisor.cpuMs() - long.cpuBeforeMs > abort.cpuMs;
     if (long.isAbortable) this.#report(write, long, "running");
   }
@@ -271,7 +304,7 @@ export class WriteMonitor {
    * The bytes that it writes only bound what it uses: a page that is written again takes no more.
    */
   #checkSpace(long: Long, writtenBytes: number): void {
-    const spareBytes = this.#options.freeBytes() - FREE_BYTES_MIN;
+    const spareBytes = this.#options.freeBytes() - FREE_BYTES_MIN - this.dirtyBytes;
     if (spareBytes < 0) this.#stop = "full";
     long.uncheckedBytes = writtenBytes + spareBytes;
   }
@@ -287,17 +320,23 @@ export class WriteMonitor {
   #becomeLong(write: WatchedWrite, { stackBytes }: { readonly stackBytes: number }): Long {
     const { supervisor, temporary } = this.#options;
     const isDecided = write.mode === "decided";
+    if (write !== TRANSACTION || this.#startedMs - this.#limits.atMs > TRANSACTION_LIMITS_MS) {
+      this.#limits = {
+        atMs: this.#startedMs,
+        memoryBytes: this.longMemoryBytes(),
+        temporaryReserveBytes: Math.min(FREE_BYTES_MIN, temporary.freeBytes() / 2),
+      };
+    }
     const long = this.#long = {
-      cpuBeforeMs: supervisor.cpuMs(),
+      cpuBeforeMs: write === TRANSACTION ? 0 : supervisor.cpuMs(),
       uncheckedBytes: ABORT_WRITE_BYTES,
-      temporaryReserveBytes: Math.min(FREE_BYTES_MIN, temporary.freeBytes() / 2),
+      temporaryReserveBytes: this.#limits.temporaryReserveBytes,
       spaceCheckedMs: this.#startedMs,
       isDecided,
-      isAbortable: false,
+      isAbortable: write === TRANSACTION,
     };
-    const { library } = this.#connection;
-    if (isDecided) setMemoryLimit(library, Infinity);
-    else setMemoryLimit(library, this.longMemoryBytes(), { stackBytes });
+    if (isDecided) setMemoryLimit(this.#connection.library, Infinity);
+    else this.#limitMemory(this.#limits.memoryBytes, stackBytes);
     this.#report(write, long, "running");
     return long;
   }
@@ -309,8 +348,27 @@ export class WriteMonitor {
     supervisor.report({ index, timeoutMs, elapsedMs, state, isAbortable: long.isAbortable });
   }
 
-  #writtenBytes(): number {
+  /** Changes of the open transaction that are only in the cache. */
+  get dirtyBytes(): number {
+    return countPages(this.#connection, "dirty") * PAGE_BYTES;
+  }
+
+  #changedBytesMax(): number {
     const now = readCounter(this.#connection, "cacheWriteCount");
-    return counterIncrease({ before: this.#pagesBefore, now }) * PAGE_BYTES;
+    return counterIncrease({ before: this.#pagesBefore, now }) * PAGE_BYTES + this.dirtyBytes;
+  }
+
+  /** Valid for a long write, which is alone in its transaction. */
+  #changedBytesMin(): number {
+    const connection = this.#connection;
+    if (!hasPageCounts(connection.library)) return this.#changedBytesMax();
+    const pages = Math.max(countPages(connection, "dirty"), countPages(connection, "spilled"));
+    return (pages + countPages(connection, "temporary")) * PAGE_BYTES;
+  }
+
+  /** A cold cache grows and a warm one does not, so it must not count. */
+  #limitMemory(sizeBytes: number, stackBytes: number): void {
+    setMemoryLimit(this.#connection.library, sizeBytes, { stackBytes });
+    exemptCache(this.#connection);
   }
 }

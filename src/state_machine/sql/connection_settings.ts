@@ -9,7 +9,6 @@
 import {
   type ConnectionState,
   FOREIGN_KEYS_CHOSEN,
-  NEW_CONNECTION,
   SWITCH,
 } from "../../command/connection_state.ts";
 import { createFunction } from "../../sqlite/hooks/functions.ts";
@@ -76,7 +75,8 @@ export class ConnectionSettings {
 
   /** Restores the defaults, on which internal statements rely. */
   end(): void {
-    this.#apply(0, 0);
+    // They have no strings in double quotes, and the next request probably wants the same.
+    this.#apply(this.#applied.switches & SWITCH.strict_quotes, 0);
   }
 
   get hasConnection(): boolean {
@@ -158,7 +158,11 @@ export class ConnectionSettings {
       changes: this.#changes ?? initial.changes,
       totalChanges: this.#totalChanges,
     };
-    return FIELDS.every((field) => state[field] === initial[field]) ? undefined : state;
+    const isSame = state.totalChanges === initial.totalChanges &&
+      state.changes === initial.changes &&
+      state.switches === initial.switches && state.analysisLimit === initial.analysisLimit &&
+      state.lastInsertRowid === initial.lastInsertRowid;
+    return isSame ? undefined : state;
   }
 
   get #ownChanges(): number {
@@ -180,12 +184,17 @@ export class ConnectionSettings {
     }
     const session = this.#session;
     if (pragmas.length > 0) session.trusted(() => session.connection.exec(pragmas.join("")));
+    if ((changed & SWITCH.strict_quotes) !== 0) {
+      const isLax = (switches & SWITCH.strict_quotes) === 0;
+      setSwitches(session.connection, {
+        doubleQuotedStringsInDml: isLax,
+        doubleQuotedStringsInDdl: isLax,
+      });
+    }
     applied.switches = switches;
     applied.analysisLimit = analysisLimit;
   }
 }
-
-const FIELDS = Object.keys(NEW_CONNECTION) as readonly (keyof ConnectionState)[];
 
 /** Whether the pragma changes a setting of the connection. */
 export function isSetting({ name, value }: Pragma): boolean {

@@ -7,9 +7,10 @@
  * For a single statement, the usual case, values pass from the log entry's bytes to SQLite without
  * being converted to JavaScript values.
  */
+import { decodeValues } from "../../command/command_decoder.ts";
 import { TAG } from "../../command/command_format.ts";
 import type { CommandReader } from "../../command/command_reader.ts";
-import { type NamedValue, Real, type Value } from "../../command/value.ts";
+import { type NamedValue, type Value } from "../../command/value.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import type { StatementInfo } from "./sql_session.ts";
 import { StatementError } from "./statement_error.ts";
@@ -103,14 +104,11 @@ export function bindFromCommand(
 
 /** Decodes the values at the reader's position, for a multi-statement string. */
 export function readValues(reader: CommandReader): ValueList {
-  const positional: Value[] = [];
-  const named: NamedValue[] = [];
-  while (reader.nextPositional()) positional.push(currentValue(reader));
-  while (reader.nextNamed()) {
-    const name = UTF8.decode(reader.bytes.subarray(reader.nameFrom, reader.nameTo));
-    named.push({ name, value: currentValue(reader) });
-  }
-  return { positional, named, taken: 0 };
+  const values = decodeValues(
+    reader,
+    ({ bytes, from, to }) => UTF8.decode(bytes.subarray(from, to)),
+  );
+  return { ...values, taken: 0 };
 }
 
 function assertEnough(wanted: number, given: number): void {
@@ -160,23 +158,5 @@ function bindCurrent(
       return statement.bindBlob(index, bytes.subarray(reader.from, reader.to));
     default:
       return statement.bindNull(index);
-  }
-}
-
-function currentValue(reader: CommandReader): Value {
-  const { bytes } = reader;
-  switch (reader.tag) {
-    case TAG.text:
-      return UTF8.decode(bytes.subarray(reader.from, reader.to));
-    case TAG.int32:
-      return reader.number;
-    case TAG.int64:
-      return reader.isSafe ? reader.number : reader.int64();
-    case TAG.real:
-      return new Real(reader.number);
-    case TAG.blob:
-      return bytes.slice(reader.from, reader.to);
-    default:
-      return null;
   }
 }

@@ -17,8 +17,3 @@ export function lineOfStatement(script: Uint8Array, from: number): number {
   const rest = UTF8.decode(script.subarray(from));
   return line + rest.slice(0, skipBlank(rest)).split("\n").length - 1;
 }
-
-/** The form is part of a replicated result, so it must not change. */
-export function withLine(message: string, line: number): string {
-  return `${message} (line ${line})`;
-}

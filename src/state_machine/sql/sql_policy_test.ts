@@ -6,11 +6,10 @@ import { readFileSync } from "node:fs";
 import { Action } from "../../sqlite/hooks/authorizer.ts";
 import { SOURCE } from "../../sqlite/build/pinned_build.ts";
 import { openMemory } from "../../sqlite/testing/fixtures.ts";
+import { ADDED_FUNCTIONS, ADDED_MODULES } from "../testing/added_sql.ts";
 import {
   ACTION_RULES,
   actionRule,
-  ADDED_FUNCTIONS,
-  ADDED_MODULES,
   ALLOWED_MODULES,
   FUNCTION_RULES,
   functionRule,

@@ -9,7 +9,7 @@
 import { Buffer } from "node:buffer";
 import { assert } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
-import { shapeOf } from "../../sql_text/shape.ts";
+import { shapeOf, UNCOUNTED } from "../../sql_text/shape.ts";
 import type { Connection, Prepared } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { showAddedSql } from "../../sqlite/settings.ts";
@@ -36,6 +36,8 @@ export interface StatementInfo {
   readonly touchesSchema: boolean;
   /** A CREATE ... IF NOT EXISTS whose object exists. As compiled, it does nothing. */
   readonly isRepeatedCreate?: boolean;
+  /** A query of the console itself. */
+  readonly isOfConsole?: boolean;
   readonly control: Control | undefined;
   readonly pragma: Pragma | undefined;
   /** Set for libSQL's ALTER COLUMN. The compiled statement is a placeholder that must not run. */
@@ -332,6 +334,7 @@ export class SqlSession {
       isDml: DML_KEYWORDS.has(keyword) && !statement.isReadonly,
       touchesSchema,
       isRepeatedCreate: keyword === "CREATE" && !this.authorizer.isPastExistenceCheck,
+      isOfConsole: sql.startsWith(UNCOUNTED),
       control,
       pragma: keyword === "PRAGMA" ? pragma : undefined,
       createsTemporary: createsTemporary && keyword === "CREATE",

@@ -1,28 +1,10 @@
 /** Describes a finished copy of the database by the content of its system tables. */
-import { entryChainText } from "../../base/entry_chain.ts";
-import { encodeMemberTable } from "../../command/member_table.ts";
-import type { readState } from "../system_tables/state_record.ts";
+import type { AppliedState } from "../../node/ports.ts";
+import { appliedState, type readState } from "../system_tables/state_record.ts";
 
-export interface CopiedState {
-  readonly index: number;
-  readonly term: number;
-  readonly entryChain: string;
-  readonly configuration: Uint8Array;
-  readonly members: Uint8Array;
-  readonly featureLevel: number;
-  readonly timeMs: number;
-  readonly clusterId: Uint8Array;
-}
+export type CopiedState = AppliedState & { readonly timeMs: number };
 
-export function copiedState({ record, identity }: ReturnType<typeof readState>): CopiedState {
-  return {
-    index: record.appliedIndex,
-    term: record.appliedTerm,
-    entryChain: entryChainText(record.entryChain),
-    configuration: identity.configuration,
-    members: encodeMemberTable(identity.members),
-    featureLevel: record.featureLevel,
-    timeMs: record.lastTimeMs,
-    clusterId: identity.clusterId,
-  };
+export function copiedState(state: ReturnType<typeof readState>): CopiedState {
+  const { featureLevel, lastTimeMs: timeMs } = state.record;
+  return { ...appliedState(state), featureLevel, timeMs };
 }

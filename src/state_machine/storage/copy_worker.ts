@@ -6,10 +6,12 @@
 import { rmSync } from "node:fs";
 import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
 import { serveJob } from "../../os/deno_worker_thread.ts";
+import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { SCAN_LARGE_BYTES } from "../limits.ts";
 import { type CopiedState, copiedState } from "./copied_state.ts";
 import { writeCopyChecksum } from "./copy_checksum.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
@@ -21,16 +23,16 @@ import {
   syncGeneration,
 } from "./state_folders.ts";
 import { copyState } from "./state_file.ts";
-import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
+import { readState } from "../system_tables/state_record.ts";
 
 export type CopyRequest = { readonly library: LibraryLocation; readonly from: string } & CopyTarget;
 
 /** The destination of a copy. */
 export type CopyTarget =
   /** A new generation, which is verified and made durable. */
-  | ({ readonly to: "generation" } & GenerationPlace)
-  /** A file to send, or a live file that need not survive a power failure. It must not exist. */
-  | { readonly to: "file"; readonly path: string; readonly isDurable: boolean }
+  | ({ readonly to: "generation"; readonly cacheBytes?: number | undefined } & GenerationPlace)
+  /** A live file, or a self-contained one to send. It must not exist, and is not synced. */
+  | { readonly to: "file" | "export"; readonly path: string }
   /** No copy: `from` is a generation's file that was received, and is only verified and synced. */
   | ({
     readonly to: "nowhere";
@@ -40,11 +42,6 @@ export type CopyTarget =
     readonly extensions: string;
   } & GenerationPlace);
 
-interface State {
-  readonly record: StateRecord;
-  readonly identity: StateIdentity;
-}
-
 export function copy(request: CopyRequest): CopiedState {
   try {
     return copiedState(run(openLibrary(request.library), request));
@@ -53,24 +50,29 @@ export function copy(request: CopyRequest): CopiedState {
   }
 }
 
-function run(library: Library, request: CopyRequest): State {
+function run(library: Library, request: CopyRequest): ReturnType<typeof readState> {
   const { from } = request;
   switch (request.to) {
     case "generation": {
       const to = prepareGeneration(request);
       const state = copyState(library, { from, to, isDurable: true });
       // Log entries will be discarded on the strength of this copy, so verify it.
-      checkDatabase(library, { path: to });
+      checkDatabase(library, { path: to, cacheBytes: request.cacheBytes });
       writeCopyChecksum(request);
       syncGeneration(request);
       return state;
     }
     case "file":
-      return copyState(library, { from, to: request.path, isDurable: request.isDurable });
+    case "export": {
+      const isSelfContained = request.to === "export";
+      return copyState(library, { from, to: request.path, isDurable: false, isSelfContained });
+    }
     case "nowhere": {
       const state = stateOf(library, from);
-      const usesOtherExtensions = state.record.extensions !== request.extensions;
-      checkDatabase(library, { path: from, usesOtherExtensions });
+      // Other extensions give other index keys. In a large file, the scan compares them later.
+      const skipsIndexes = state.record.extensions !== request.extensions ||
+        fileBytes(from) > SCAN_LARGE_BYTES;
+      checkDatabase(library, { path: from, skipsIndexes });
       if (request.isCopy) writeCopyChecksum(request);
       syncGeneration(request);
       return state;
@@ -78,14 +80,14 @@ function run(library: Library, request: CopyRequest): State {
   }
 }
 
-function stateOf(library: Library, path: string): State {
+function stateOf(library: Library, path: string): ReturnType<typeof readState> {
   using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
   return readState(connection);
 }
 
 /** Removes the partial copy, which would use up the last space on a full disk. */
 function failure(request: CopyRequest, error: unknown): Error {
-  if (request.to === "file") rmSync(request.path, { force: true });
+  if ("path" in request) rmSync(request.path, { force: true });
   else removeGeneration(request);
   const message = `Cannot copy the state: ${messageOf(error)}`;
   if (isDiskFull(error)) return new OperatingError("disk_full", message);

@@ -68,6 +68,7 @@ export interface OpenOptions {
   readonly ramDirectory: string | undefined;
   /** Number of reader threads under normal load. */
   readonly readers: number;
+  readonly cacheBytes?: number | undefined;
   readonly sqliteLibrary: string | undefined;
   /** The writer thread, if it was started early. The caller terminates it if opening fails. */
   readonly writer?: Worker | undefined;
@@ -129,7 +130,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   if (found.path !== livePath(fallbackFolder(dataDirectory))) removeFallback(dataDirectory);
   removeTransfers(dataDirectory);
   const { record, identity } = peek(library, found.path);
-  if (!isEqual(identity.clusterId, options.identity.clusterId)) {
+  if (identity.clusterId.toHex() !== options.identity.clusterId.toHex()) {
     throw new FatalError(65, `Cannot start: ${found.path} belongs to another cluster`);
   }
   assertLevelIsKnown(record.featureLevel, `Cannot start on ${found.path}`);
@@ -150,6 +151,8 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     // Opened last, because a start that is refused must leave the data directory as it was.
     crashes: await CrashRecords.open(options),
     readers: Math.max(1, readers),
+    logger: options.logger,
+    cacheBytes: options.cacheBytes,
     clock,
     onFatal: (error) => {
       // Invalidate the file, so that the next startup rebuilds it from the durable copy and the
@@ -287,7 +290,7 @@ function placeIn(
   const onDisk = (): LivePlace =>
     placeIn(fallBack(options, `${folder.path} has too little free space`), options, parts);
   const copyFrom = (from: string) => (to: string): Promise<unknown> =>
-    copyOnThread({ library, from, to: "file", path: to, isDurable: false });
+    copyOnThread({ library, from, to: "file", path: to });
   const reseed = async (generation: number): Promise<LivePlace> => {
     const from = generationPath({ dataDirectory: options.dataDirectory, generation });
     const copy = copyFrom(from);
@@ -460,8 +463,4 @@ function tryPeek(library: Library, path: string): AppliedState | undefined {
     if (error instanceof SqliteError || error instanceof FatalError) return undefined;
     throw error;
   }
-}
-
-function isEqual(left: Uint8Array, right: Uint8Array): boolean {
-  return left.length === right.length && left.every((byte, at) => byte === right[at]);
 }

@@ -3,18 +3,36 @@
  * low, provided that the data directory can hold the file. Writes are refused for lack of memory
  * only if it cannot.
  *
+ * Requests wait while a small file is copied. A large one is copied earlier, while writes go on: a read
+ * transaction keeps all later changes in the WAL, and requests wait only for the copy of that.
+ *
  * A spill needs no fsync. The file in memory stays valid until the writer has opened the copy, and
  * startup never opens the copy: after a kill or a power failure it uses the file in memory, or the
  * snapshot, and replays the log.
  *
- * open_state.ts copies the file, and state_machine.ts restarts the threads on it.
+ * open_state.ts copies the file, and state_machine.ts switches to the copy.
  */
+import { copyFile } from "node:fs/promises";
 import { isCode } from "../../base/errors.ts";
 import type { ApplyOutcome } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
-import { fileBytes, spaceOf } from "../../os/files/deno_disk_space.ts";
-import { FREE_BYTES_MIN, FREE_SHARE_MIN, NO_SPACE_RETRY_MS } from "../limits.ts";
+import { fileBytes, freeBytesOf, spaceOf } from "../../os/files/deno_disk_space.ts";
+import { parentPath } from "../../os/files/file_system.ts";
+import { Connection } from "../../sqlite/connection.ts";
+import { setSwitches } from "../../sqlite/settings.ts";
+import { isDiskFull } from "../disk_full.ts";
+import { BUSY_TIMEOUT_MS, FREE_BYTES_MIN, FREE_SHARE_MIN, NO_SPACE_RETRY_MS } from "../limits.ts";
 import type { LiveState } from "../live_state.ts";
+import type { ReadGate } from "../reader/read_gate.ts";
+import { ramStateBytesMax } from "../writer/free_space_guard.ts";
+import { removeFallback } from "./state_folders.ts";
+
+/** A file of this size is copied early, once only this share of its size is left for the WAL. */
+export const EARLY_BYTES_MIN = 128 * 1024 * 1024;
+const EARLY_FREE_SHARE = 1 / 4;
+const EARLY_CHECK_MS = 250;
+
+type Place = Partial<LiveState>;
 
 /** Size of a database file and its WAL; 0 if there is none. */
 export function liveFileBytes(path: string): number {
@@ -38,6 +56,9 @@ export class Spill {
   #isDue = false;
   /** No spill is scheduled before this time: the last copy ran out of disk space. */
   #retryAtMs = 0;
+  #checkedMs = -Infinity;
+  /** The copy that began early, and what keeps the WAL since then. */
+  #early: { readonly place: Promise<Place | undefined>; readonly hold: Disposable } | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -57,7 +78,7 @@ export class Spill {
     if (this.#isDue) return true;
     if (live.spillToDisk === undefined || this.#clock.monotonicMs() < this.#retryAtMs) return false;
     const need = { sizeBytes: liveFileBytes(live.path), keepsReserve: memory === "low" };
-    this.#isDue = canHold(live.dataDirectory, need);
+    this.#isDue = this.#early !== undefined || canHold(live.dataDirectory, need);
     return this.#isDue;
   }
 
@@ -73,11 +94,59 @@ export class Spill {
     return this.#isDue ? { diskFull: false, mustDrain: true } : { diskFull: isDiskFull };
   }
 
+  /** @returns the copy, if it is time to begin one. The spill is due when it ends. */
+  maybeCopyEarly(live: LiveState, gate: ReadGate): Promise<unknown> | undefined {
+    if (live.spillToDisk === undefined || this.#isDue || this.#early !== undefined) {
+      return undefined;
+    }
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs < Math.max(this.#retryAtMs, this.#checkedMs + EARLY_CHECK_MS)) return undefined;
+    this.#checkedMs = nowMs;
+    if (!isNearlyFull(live)) return undefined;
+    const early = this.#early = { hold: holdWal(live, gate), place: this.#copy(live) };
+    return early.place.then((place) => {
+      if (place === undefined) this.release();
+      else this.#isDue = true;
+    });
+  }
+
   /**
-   * Copies the live file to the data directory.
+   * Copies the live file to the data directory, or waits for the early copy.
    * @returns its new location; undefined if it stays where it is.
    */
-  async copy(live: LiveState): Promise<Partial<LiveState> | undefined> {
+  copy(live: LiveState): Promise<Place | undefined> {
+    return this.#early?.place ?? this.#copy(live);
+  }
+
+  /**
+   * Call whenever the live file has been closed. Completes an early copy if it is `place`, and
+   * otherwise discards it.
+   * @returns the place to open; empty for the same file.
+   */
+  async settle(live: LiveState, place: Place): Promise<Place> {
+    if (this.#early === undefined) return place;
+    this.release();
+    try {
+      if (place.path !== undefined) {
+        await copyFile(`${live.path}-wal`, `${place.path}-wal`);
+        return place;
+      }
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+      this.#retryAtMs = this.#clock.monotonicMs() + NO_SPACE_RETRY_MS;
+    }
+    this.end();
+    removeFallback(live.dataDirectory);
+    return {};
+  }
+
+  /** Ends the read transaction of an early copy. */
+  release(): void {
+    this.#early?.hold[Symbol.dispose]();
+    this.#early = undefined;
+  }
+
+  async #copy(live: LiveState): Promise<Place | undefined> {
     try {
       return await live.spillToDisk?.();
     } catch (error) {
@@ -91,4 +160,23 @@ export class Spill {
   end(): void {
     this.#isDue = false;
   }
+}
+
+function isNearlyFull({ path, dataDirectory }: LiveState): boolean {
+  const [databaseBytes, usedBytes] = [fileBytes(path), liveFileBytes(path)];
+  if (databaseBytes < EARLY_BYTES_MIN) return false;
+  const freeBytes = Math.min(freeBytesOf(parentPath(path)), ramStateBytesMax() - usedBytes);
+  return freeBytes - FREE_BYTES_MIN < databaseBytes * EARLY_FREE_SHARE &&
+    canHold(dataDirectory, { sizeBytes: usedBytes + freeBytes, keepsReserve: true });
+}
+
+function holdWal({ library, path }: LiveState, gate: ReadGate): Disposable {
+  using stack = new DisposableStack();
+  const connection = stack.use(Connection.open(library, { path, mode: "readonly" }));
+  setSwitches(connection, { noCheckpointOnClose: true });
+  connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
+  connection.exec("BEGIN; PRAGMA schema_version");
+  gate.beginCopy();
+  stack.defer(() => gate.endCopy());
+  return stack.move();
 }

@@ -91,6 +91,8 @@ export function copyState(
     readonly to: string;
     /** Whether the copy must survive a power failure. The caller must sync its folder. */
     readonly isDurable: boolean;
+    /** Whether it leaves WAL mode, as a durable copy always does. */
+    readonly isSelfContained?: boolean;
   },
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
   using source = Connection.open(library, { path: options.from, mode: "readwrite" });
@@ -107,7 +109,7 @@ export function copyState(
   assert(step === "done", "copyState: the backup did not finish in one step");
   backup.finish();
   source.exec("COMMIT");
-  if (options.isDurable) {
+  if (options.isDurable || options.isSelfContained === true) {
     const [[mode] = []] = target.query("PRAGMA journal_mode=DELETE");
     assert(mode === "delete", "copyState: the copy is not in rollback mode");
   }

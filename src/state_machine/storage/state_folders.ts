@@ -20,7 +20,7 @@
  *   DATA_DIR/state/incoming/              an incomplete incoming snapshot, restore or load
  *   DATA_DIR/state/loads/                 files that log entries may load (load/load_files.ts)
  *   DATA_DIR/state/incoming/recorded      marks DATA_DIR/state/sqlite as current
- *                                         (server/data_directory/build_record.ts)
+ *                                         (data_directory/build_record.ts)
  */
 import {
   closeSync,

@@ -99,3 +99,21 @@ Deno.test("Unused files are removed off the main thread, because deleting large 
   deepStrictEqual(isHere(), [false, false]);
   await machine.close();
 });
+
+Deno.test("Requests that arrive during two switches in a row reach the last database, in order", async () => {
+  using folder = new TemporaryFolder();
+  const machine = await openNode(folder.path, "disk");
+  const stage = async (): Promise<number> =>
+    (await machine.stageFile((await machine.exportState()).path)).generation;
+  try {
+    await write(machine, "CREATE TABLE t(a)");
+    const generations = [await stage(), await stage()];
+    const switches = generations.map((generation) => machine.activateGeneration(generation));
+    const writes = [3, 4].map((at) => machine.apply([entry(at, [`INSERT INTO t VALUES(${at})`])]));
+    const [{ path }] = await Promise.all([machine.stats(), ...switches, ...writes]);
+    strictEqual(await rowsOf(machine), '"3,4"');
+    ok(path.endsWith(`/${generations[1]}/db.sqlite`), path);
+  } finally {
+    await machine.close();
+  }
+});

@@ -39,6 +39,8 @@ const DELIVERY_MARKS: Marks = new Map([
 const STREAM_MARKS: Marks = new Map([
   [CHANGE_KIND.tooMany, `{"op":"LOST","error":"${LOST}"}`],
   [CHANGE_KIND.load, '{"op":"LOAD"}'],
+  // Existing subscribers know that they must read again after this.
+  [CHANGE_KIND.vacuum, '{"op":"LOAD","cause":"VACUUM"}'],
   [CHANGE_KIND.schema, '{"op":"SCHEMA"}'],
 ]);
 

@@ -35,6 +35,7 @@ export const CHANGE_KIND = {
   /** Like `changes`, and the entry has also changed the schema. */
   schema: 4,
   load: 5,
+  vacuum: 6,
 } as const;
 
 /** One command deletes the events of at most this many entries for their age. */
@@ -187,6 +188,11 @@ export class CdcStore {
   recordLoad(index: number): void {
     const kind = this.#context.rules.marksChangeKinds ? CHANGE_KIND.load : CHANGE_KIND.tooMany;
     if (this.#capture.isOn) this.#store(index, kind, NOTHING);
+  }
+
+  /** Subscribers must read again, as after a load. @throws {SqliteError} */
+  recordVacuum(index: number): void {
+    if (this.#capture.isOn) this.#store(index, CHANGE_KIND.vacuum, NOTHING);
   }
 
   #hasSchemaChanged(): boolean {

@@ -1,12 +1,8 @@
 /** A database for tests of SQL behavior, which returns each statement's result in a short form. */
 import { APPLY_VERSION, OFFSET } from "../../command/command_format.ts";
-import {
-  connectionIn,
-  type ConnectionState,
-  parseConnection,
-} from "../../command/connection_state.ts";
+import { type ConnectionState, parseConnection } from "../../command/connection_state.ts";
 import { FEATURE_LEVEL } from "../../command/feature_level.ts";
-import type { ParsedRequest } from "../../command/parsing/parsed_request.ts";
+import type { ParsedRequest } from "../../command/request.ts";
 import { WriteTransaction } from "../../node/transaction/write_transaction.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { QueryRunner } from "../reader/query_runner.ts";
@@ -22,6 +18,7 @@ import {
   EPOCH_MS,
   TestWriter,
 } from "./fixtures.ts";
+import { runStatement, stepsOn } from "./transactions.ts";
 
 /** A statement's rows, or its error message. */
 export type Outcome = unknown[][] | string;
@@ -93,10 +90,7 @@ export class TestDatabase implements Disposable {
     const { writer } = this.writer;
     const transaction = new WriteTransaction({
       id: 1,
-      stateMachine: {
-        runStep: (step) => Promise.resolve(writer.runStep(step)),
-        rollback: (id) => writer.rollback(id),
-      },
+      stateMachine: stepsOn(writer),
       hasLock: true,
       start: { nowMs: EPOCH_MS, seed: [1, 2] },
       connection: this.connection,
@@ -105,7 +99,7 @@ export class TestDatabase implements Disposable {
     const outcomes: Outcome[] = [];
     let payload: Uint8Array | undefined;
     for (const statement of this.#request(statements).statements) {
-      const { result, end } = await transaction.run(statement, 0);
+      const { result, end } = await runStatement(transaction, statement);
       outcomes.push(outcomeOf(JSON.parse(result)));
       payload = end?.entry?.slice();
     }
@@ -117,12 +111,12 @@ export class TestDatabase implements Disposable {
 
   #request(statements: readonly string[]): ParsedRequest {
     const full = statements.map((sql) => ({ sql, positional: [], named: [] }));
-    return { statements: full, connection: this.connection };
+    return { kind: "parsed", statements: full, connection: this.connection };
   }
 
   #outcomes(text: string): Outcome[] {
     const results: Result[] = JSON.parse(text);
-    const state = connectionIn(JSON.stringify(results.at(-1)));
+    const state = Object(results.at(-1)).connection;
     if (state === undefined) return results.map(outcomeOf);
     this.connection = parseConnection(state);
     return results.slice(0, -1).map(outcomeOf);

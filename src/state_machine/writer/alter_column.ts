@@ -5,9 +5,9 @@
  *
  * The error messages are results, so they must not change.
  */
+import { quoteName } from "../../base/quote_name.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
-import { quoteName } from "../backup/sql_literal.ts";
 import {
   type AlterColumn,
   bodyAt,

@@ -15,7 +15,7 @@ import { SqliteError } from "../../sqlite/errors.ts";
 import type { CdcStore } from "../system_tables/cdc_store.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import { Interruption, type KnownFailure, WHOLE_ENTRY } from "./interruption.ts";
-import { errorResult } from "../results/result_encoder.ts";
+import { errorResult, joinResults } from "../results/result_encoder.ts";
 import type { DedupStore } from "../system_tables/dedup_store.ts";
 import type { InternalStatement } from "../sql/sql_session.ts";
 import { codeOf } from "../sql/statement_error.ts";
@@ -202,7 +202,8 @@ export class ClientWrite {
     if (reason !== undefined) {
       digest.aborted(reason);
       // The error cannot be attributed to one statement, so the result is a single error.
-      return `[${errorResult(reason, this.formatOf(entry.format) ?? 0, { isQuery: false })}]`;
+      const format = this.formatOf(entry.format) ?? 0;
+      return joinResults([errorResult(reason, format, { isQuery: false })], format);
     }
     this.watch(entry);
     try {
@@ -226,7 +227,9 @@ export class ClientWrite {
   #statements({ index, format }: WriteEntry): EntryResult {
     const options = { format: this.formatOf(format), failures: this.#knownFailures(index) };
     try {
-      return this.#entries.run(this.#reader, options);
+      const { rowidRuns } = this.#reader;
+      if (rowidRuns.length === 0) return this.#entries.run(this.#reader, options);
+      return this.#context.rowids.follow(rowidRuns, () => this.#entries.run(this.#reader, options));
     } catch (error) {
       throw isCode(error, "bad_request") ? undecodable(index, error) : error;
     }

@@ -10,11 +10,10 @@
  * batch_runner.ts manages transactions and restarts; statement_runner.ts runs a single statement.
  */
 import { isSameEntryChain } from "../../base/entry_chain.ts";
-import { reasonText } from "../../base/error_reasons.ts";
+import { reasonText, withLine } from "../../base/error_reasons.ts";
 import type { Replay } from "../../command/command.ts";
 import { FLAG } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
-import { connectionResult } from "../../command/connection_state.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
@@ -27,10 +26,16 @@ import { runAlterColumn } from "./alter_column.ts";
 import { Interruption, type KnownFailure } from "./interruption.ts";
 import { isSetting, isTrue, substituteOf } from "../sql/connection_settings.ts";
 import { bindFromCommand, bindValues, readValues } from "../sql/parameters.ts";
-import { emptyResult, errorResult, executeResult } from "../results/result_encoder.ts";
+import {
+  connectionResult,
+  emptyResult,
+  errorResult,
+  executeResult,
+  joinResults,
+} from "../results/result_encoder.ts";
 import { JSON_BYTES_MAX } from "../determinism/replicated_limits.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
-import { lineOfStatement, withLine } from "../sql/script_line.ts";
+import { lineOfStatement } from "../sql/script_line.ts";
 import type { Pragma } from "../sql/sql_authorizer.ts";
 import { isVacuumInto } from "../sql/sql_keyword.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
@@ -102,14 +107,14 @@ export class EntryRunner {
 
   /**
    * Runs the transaction's next SQL string, at which the command is positioned.
-   * @returns its result.
+   * @param format undefined if its client has the result already.
    * @throws {Interruption}
    */
-  step(format: ResultFormat): string {
+  step(format: ResultFormat | undefined): { readonly text: string; readonly isFailed: boolean } {
     this.#options = { format, failures: [] };
     this.#length = 0;
-    this.#runString();
-    return this.#results.pop() ?? emptyResult(format);
+    const isFailed = !this.#runString();
+    return { text: this.#results.pop() ?? emptyResult(this.#format), isFailed };
   }
 
   /** Whether the client has a transaction open. */
@@ -148,9 +153,11 @@ export class EntryRunner {
   /** The result of a VACUUM that ran outside the transaction. `failure` is its error message. */
   vacuumResult(failure: string | undefined, format: ResultFormat | undefined): EntryResult {
     this.#options = { format, failures: [] };
-    if (failure === undefined) return `[${this.#counters({ isDml: false }, undefined)}]`;
-    this.#context.digest.error(failure);
-    return `[${errorResult(failure, this.#format, { isQuery: false })}]`;
+    if (failure !== undefined) this.#context.digest.error(failure);
+    const result = failure === undefined
+      ? this.#counters({ isDml: false }, undefined)
+      : errorResult(failure, this.#format, { isQuery: false });
+    return joinResults([result], this.#format);
   }
 
   #checkPrecondition(): EntryResult | undefined {
@@ -217,9 +224,10 @@ export class EntryRunner {
   }
 
   #text(): string {
+    if (this.#options.format === undefined) return "";
     const state = this.#context.settings.changedState;
-    if (state !== undefined) this.#results.push(connectionResult(state));
-    return this.#results.length === 1 ? `[${this.#results[0]}]` : `[${this.#results.join(",")}]`;
+    if (state !== undefined) this.#results.push(connectionResult(state, this.#format));
+    return joinResults(this.#results, this.#format);
   }
 
   /** Runs one SQL string, which gives one result. @returns false if it failed. */
@@ -415,6 +423,8 @@ export class EntryRunner {
     const run = (): StatementOutcome =>
       this.#runner.run(statement, info, { format, number, isAutocommitted, isQuery });
     const outcome = info.keyword === "DROP" ? settings.drop(run) : run();
+    const isVerified = isReplay && info.isDml && this.#context.rules.verifiesCounters === true;
+    if (isVerified && outcome.rows !== undefined) this.#counters(info, undefined);
     return outcome.rows ?? this.#counters(info, outcome.seconds);
   }
 
@@ -482,7 +492,8 @@ export class EntryRunner {
     // An interactive transaction must not depend on counters left by earlier entries.
     const shown = this.#command.replay === undefined ? record : changes;
     digest.counters(shown.lastInsertId, shown.rowsAffected);
-    if ((this.#format & FORMAT.hrana) !== 0) return hranaChanges(changes);
+    if (this.#options.format === undefined) return "";
+    if ((this.#format & FORMAT.hrana) !== 0) return hranaChanges(changes, this.#format);
     return executeResult(record, this.#format, seconds);
   }
 

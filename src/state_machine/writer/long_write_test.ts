@@ -9,6 +9,7 @@ import { testLibrary } from "../../sqlite/testing/fixtures.ts";
 import type { Supervisor } from "../runaway/supervisor.ts";
 import { applyOnce, entry } from "../testing/fixtures.ts";
 import { counting, ENDLESS_WRITE, SupervisedWriter } from "../testing/long_writes.ts";
+import { firstStep } from "../testing/transactions.ts";
 
 const LONG = counting(1_500_000);
 const NOTHING = { answers: [], blocked: undefined, isDiskFull: false };
@@ -167,7 +168,7 @@ Deno.test("An endless write in an interactive transaction stops on its signal, a
   supervisor.transactionSignal = (id) => id === 7 && --pollsLeft < 0 ? "stop" : "none";
   const before = test.state;
   const { payload } = entry(test.nextIndex, ["BEGIN", noted("first"), ENDLESS_WRITE]);
-  const step = { id: 7, isFirst: true, payload, format: 0, keepsReads: false };
+  const step = firstStep(7, payload);
   const ended = { kind: "ended", reason: "it was interrupted", isDiskFull: false };
   deepStrictEqual(test.writer.runStep(step), ended);
   deepStrictEqual([test.notes, test.supervisor.take()], [["first"], []]);

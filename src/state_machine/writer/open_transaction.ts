@@ -4,14 +4,16 @@
  * become a log entry that takes effect only if it gives the same results.
  *
  * Any other work for the writer suspends the transaction, which also rolls it back. Its owner
- * (node/transaction/write_transaction.ts) then sends all its statements again.
+ * (node/transaction/write_transaction.ts) then sends all its statements again. A concurrent
+ * transaction (F6) is suspended after each step.
  */
-import { entryChainText } from "../../base/entry_chain.ts";
 import { TRANSACTION_RESULT_BYTES_MAX } from "../../base/limits.ts";
 import { CommandReader } from "../../command/command_reader.ts";
-import { connectionResult } from "../../command/connection_state.ts";
+import { connectionText } from "../../command/connection_state.ts";
+import { TRANSACTION_BUDGET } from "../../command/limits.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
-import type { StepOutcome, TransactionStep } from "../../node/ports.ts";
+import type { RanStep, StepOutcome, TransactionStep } from "../../node/transaction/step.ts";
+import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { hranaDescription } from "../results/hrana_result.ts";
 import { emptyResult, errorResult, writeRows } from "../results/result_encoder.ts";
@@ -25,6 +27,8 @@ import type { WriterContext } from "./writer_context.ts";
 
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
+const NEEDS_LOCK: StepOutcome = { kind: "needs_lock" };
+
 /** One per writer. */
 export class OpenTransaction {
   readonly #context: WriterContext;
@@ -32,6 +36,8 @@ export class OpenTransaction {
   readonly #batches: BatchRunner;
   readonly #command = new CommandReader();
   #id: number | undefined;
+  /** How long its steps have taken since it last began. */
+  #spentMs = 0;
 
   constructor(context: WriterContext, entries: EntryRunner, batches: BatchRunner) {
     this.#context = context;
@@ -53,72 +59,149 @@ export class OpenTransaction {
 
   /** Runs the step's statements. @throws {FatalError} */
   run(step: TransactionStep): StepOutcome {
-    if (!step.isFirst && step.id !== this.#id) return { kind: "suspended" };
-    const { monitor } = this.#context;
+    if (!step.isWhole && step.id !== this.#id) return { kind: "suspended" };
+    // A cold cache or a busy machine may have used up the time, which is no reason to take the lock.
+    return this.#attempt(step) ?? this.#attempt(step) ?? NEEDS_LOCK;
+  }
+
+  /** @returns undefined if a concurrent transaction has passed its steps or its time. */
+  #attempt(step: TransactionStep): StepOutcome | undefined {
+    const { monitor, rowids } = this.#context;
     this.#context.isTentative = true;
     try {
-      this.#command.open(step.payload);
-      if (step.isFirst && !this.#begin(step)) return { kind: "changed" };
-      return this.#statements(step);
+      const outcome = step.rowidEpoch === 0
+        ? this.#step(step)
+        : rowids.record(step.isConcurrent ? "exact" : "floor", () => this.#step(step));
+      if (outcome.kind !== "ran" || outcome.isOver || step.isConcurrent) this.rollback();
+      return outcome;
     } catch (error) {
       const stop = monitor.interruption ??
         (isOutOfMemory(error) ? new Interruption({ kind: "oversized" }) : error);
       const cause = causeOf(stop);
       this.rollback();
-      return cause.kind === "busy" ? { kind: "suspended" } : ended(cause);
+      if (cause.kind === "busy") return { kind: "suspended" };
+      if (cause.kind === "long" && step.isConcurrent) return undefined;
+      if (cause.kind === "oversized" && step.isConcurrent) return NEEDS_LOCK;
+      const isEarlier = cause.kind === "rolled_back" && cause.failure.statement < step.earlierCount;
+      return isEarlier ? { kind: "changed", marks: [] } : ended(cause);
     } finally {
       this.#context.isTentative = false;
     }
   }
 
-  /** @returns false if the database has changed since the transaction first began. */
-  #begin({ id, payload }: TransactionStep): boolean {
-    const { monitor, record } = this.#context;
-    this.rollback();
-    if (record.lastWriteIndex > (this.#command.lastWriteIndexMax ?? Infinity)) return false;
-    this.#id = id;
-    this.#batches.beginUnlogged(payload);
-    this.#entries.beginSteps(this.#command);
-    monitor.beginTransaction(id);
-    return true;
+  #step(step: TransactionStep): StepOutcome {
+    const { monitor, nowMs } = this.#context;
+    const startedMs = nowMs();
+    this.#command.open(step.payload);
+    if (step.id === this.#id) {
+      monitor.beginStep();
+      for (let at = 0; at < step.earlierCount; at++) this.#command.nextStatement();
+    } else {
+      const marks = this.#begin(step);
+      if (marks === undefined || (marks.at(-1) ?? 0) !== step.earlierMark) {
+        return { kind: "changed", marks: marks ?? [] };
+      }
+    }
+    const ran = this.#newStatements(step);
+    monitor.unwatch();
+    this.#spentMs += nowMs() - startedMs;
+    return ran === undefined ? NEEDS_LOCK : this.#outcomeOf(step, ran);
   }
 
-  #statements({ format, keepsReads }: TransactionStep): StepOutcome {
-    const { monitor, settings, digest } = this.#context;
-    const command = this.#command;
-    const results: string[] = [];
-    let isKept = false;
-    monitor.beginStep();
-    for (let left = command.statementCount; command.nextStatement(); left--) {
-      const isDescription = left === 1 && (format & FORMAT.description) !== 0;
-      const rowFormat = format & ~FORMAT.description;
-      const read = isDescription
-        ? this.#describe(rowFormat)
-        : keepsReads
-        ? undefined
-        : this.#read(rowFormat);
-      isKept = read === undefined;
-      results.push(read ?? this.#entries.step(rowFormat));
-      monitor.check();
+  /** Runs the earlier statements. @returns their marks; undefined if the precondition fails. */
+  #begin(step: TransactionStep): readonly number[] | undefined {
+    this.rollback();
+    const { monitor, record, rowids, digest } = this.#context;
+    if (record.lastWriteIndex > (this.#command.lastWriteIndexMax ?? Infinity)) return undefined;
+    this.#id = step.id;
+    this.#spentMs = 0;
+    this.#batches.beginUnlogged(step.payload);
+    this.#entries.beginSteps(this.#command);
+    rowids.begin(this.#command.rowidRuns, step.rowidEpoch);
+    monitor.beginTransaction(step.id, step);
+    const marks: number[] = [];
+    while (marks.length < step.earlierCount && this.#command.nextStatement()) {
+      this.#entries.step(undefined);
+      marks.push(digest.mark());
     }
-    monitor.unwatch();
+    rowids.dropUnused();
+    return marks;
+  }
+
+  /** @returns undefined if one of them needs the lock. */
+  #newStatements(step: TransactionStep): Pick<RanStep, "results" | "marks"> | undefined {
+    const { monitor, digest } = this.#context;
+    const format = step.format & ~FORMAT.description;
+    const [results, marks]: [string[], number[]] = [[], []];
+    let length = 0;
+    for (let left = this.#command.statementCount - step.earlierCount; left > 0; left--) {
+      this.#command.nextStatement();
+      const read = left === 1 && format !== step.format
+        ? { text: this.#describe(format), isFailed: false }
+        : step.keepsReads
+        ? undefined
+        : this.#read(format);
+      const { text, isFailed } = read ?? this.#entries.step(format);
+      monitor.check();
+      if (isFailed && step.isConcurrent && this.#isLocalRead()) return undefined;
+      results.push(text);
+      marks.push(read === undefined ? digest.mark() : 0);
+      length += text.length;
+      if (isFailed || !this.#entries.isInTransaction || length > TRANSACTION_BUDGET.resultBytes) {
+        break;
+      }
+    }
+    return { results, marks };
+  }
+
+  #outcomeOf(
+    step: TransactionStep,
+    { results, marks }: Pick<RanStep, "results" | "marks">,
+  ): StepOutcome {
+    const { monitor, settings, digest, rowids, session, resultBytes } = this.#context;
+    const { runs } = rowids;
+    const isSmall = !session.schemaTouched && resultBytes <= TRANSACTION_BUDGET.resultBytes &&
+      runs.length <= TRANSACTION_BUDGET.rowidRuns;
+    if (step.isConcurrent && !isSmall) return NEEDS_LOCK;
+    if (step.isConcurrent && rowids.hasTakenNew && !step.mayTakeRowids) {
+      return { kind: "needs_rowids" };
+    }
+    rowids.reserve();
     const state = settings.changedState;
-    const ran = {
+    const isOver = !this.#entries.isInTransaction;
+    const hasDigest = this.#entries.hasWritten &&
+      (isOver || step.isWhole && !hasDeferredForeignKeys(session.connection));
+    return {
       kind: "ran",
       results,
-      connection: state && connectionResult(state),
-      isKept,
+      marks,
+      connection: state && connectionText(state),
+      rowids: runs,
       lastWriteIndex: this.#batches.committed.lastWriteIndex,
-    } as const;
-    if (this.#entries.isInTransaction) return { ...ran, end: undefined };
-    const end = { hasWritten: this.#entries.hasWritten, digest: entryChainText(digest.own) };
-    this.rollback();
-    return { ...ran, end };
+      isCheap: isSmall && monitor.steps <= TRANSACTION_BUDGET.steps &&
+        this.#spentMs <= TRANSACTION_BUDGET.ms,
+      isOver,
+      digest: !hasDigest ? undefined : isOver ? digest.own : digest.ownAfterEnd,
+    };
+  }
+
+  /** Whether the current statement has failed only because no entry may contain it. */
+  #isLocalRead(): boolean {
+    const { authorizer } = this.#context.session;
+    try {
+      return this.#withStatement(({ explain }) => explain !== 0 || authorizer.hasUsedLocal) ===
+        true;
+    } catch (error) {
+      // It does not compile either way, unless this throws.
+      resultMessage(error);
+      return false;
+    }
   }
 
   #describe(format: ResultFormat): string {
     try {
-      return this.#withStatement((statement) => hranaDescription(statement)) ?? emptyResult(format);
+      return this.#withStatement((statement) => hranaDescription(statement, format)) ??
+        emptyResult(format);
     } catch (error) {
       return failure(error, format);
     }
@@ -129,7 +212,7 @@ export class OpenTransaction {
    * values of this node. Pragmas that the entry can run stay in it, because some change settings.
    * @returns undefined for any other SQL, including SQL that does not compile.
    */
-  #read(format: ResultFormat): string | undefined {
+  #read(format: ResultFormat): ReturnType<EntryRunner["step"]> | undefined {
     const { session, json, random, monitor } = this.#context;
     let isRead = false;
     try {
@@ -151,14 +234,14 @@ export class OpenTransaction {
           writeRows(json, statement, { format, sink: { onChunk } })
         );
         this.#context.addCost(statement, { startedMs, rows });
-        return json.text();
+        return { text: json.text(), isFailed: false };
       });
     } catch (error) {
       const text = failure(error, format);
       monitor.throwIfStopped();
       // Some errors make SQLite roll back, even in a query.
       if (session.connection.isAutocommit) throw new Interruption({ kind: "stopped" });
-      return isRead ? text : undefined;
+      return isRead ? { text, isFailed: true } : undefined;
     }
   }
 

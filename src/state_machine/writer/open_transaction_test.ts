@@ -18,6 +18,7 @@ import {
   TestWriter,
 } from "../testing/fixtures.ts";
 import { ENDLESS_WRITE, SupervisedWriter } from "../testing/long_writes.ts";
+import { runStatement, stepsOn } from "../testing/transactions.ts";
 
 const START = { nowMs: Date.UTC(2025, 5, 1), seed: [1, 2] as const };
 const CONFLICT = { code: "conflict", message: reasonText("transaction_conflict") };
@@ -41,23 +42,20 @@ class Transaction {
     { writer }: TestWriter,
     options: Partial<WriteTransactionOptions> = {},
   ): Promise<Transaction> {
-    const stateMachine: WriteTransactionOptions["stateMachine"] = {
-      runStep: (step) => Promise.resolve(writer.runStep(step)),
-      rollback: (id) => writer.rollback(id),
-    };
+    const stateMachine = stepsOn(writer);
     const transaction = new Transaction({ stateMachine, ...options });
     await transaction.run("BEGIN");
     return transaction;
   }
 
   async run(sql: string, ...positional: Value[]): Promise<string> {
-    const { result, end } = await this.#writes.run({ sql, positional, named: [] }, 0);
+    const { result, end } = await runStatement(this.#writes, { sql, positional, named: [] });
     this.end = end;
     return result;
   }
 
   rollback(): void {
-    this.#writes.rollback();
+    this.#writes.close();
   }
 
   /** Runs COMMIT. @returns the transaction's log entry. */

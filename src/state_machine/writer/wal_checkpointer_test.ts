@@ -8,6 +8,7 @@ import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
 import { WAL_CHECKPOINT_PAGES, WAL_GATE_BYTES, WAL_GATE_MS_MAX } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
+import { BackgroundCheckpoint } from "./background_checkpoint.ts";
 import { WalCheckpointer } from "./wal_checkpointer.ts";
 
 const PAGE_BYTES = 4096;
@@ -20,6 +21,10 @@ class KeptWal implements Disposable {
   readonly gateMemory = ReadGate.allocate();
   readonly checkpointer: WalCheckpointer;
   complaints = 0;
+  cacheBytes = 0;
+  /** How long a background pass seems to take. */
+  passMs = 0;
+  passCount = 0;
   digestWalBytesMax = 0;
   fullCount = 0;
   nowMs = 0;
@@ -33,6 +38,8 @@ class KeptWal implements Disposable {
     setSwitches(this.connection, { noCheckpointOnClose: true });
     this.checkpointer = new WalCheckpointer({
       connection: this.connection,
+      fitCache: () => this.cacheBytes,
+      startInBackground: () => this.#runPass(),
       gate: new ReadGate(this.gateMemory),
       walBytes: () => this.walBytes,
       digestWalBytesMax: () => this.digestWalBytesMax,
@@ -49,12 +56,35 @@ class KeptWal implements Disposable {
     });
   }
 
+  #runPass() {
+    const { path, connection: { library } } = this;
+    using real = new BackgroundCheckpoint({ library, path, synchronous: "off" });
+    const sleeper = new Int32Array(new SharedArrayBuffer(4));
+    while (real.isRunning) Atomics.wait(sleeper, 0, 0, 1);
+    this.passCount += 1;
+    const endMs = this.nowMs + this.passMs;
+    const isRunning = () => this.nowMs < endMs;
+    return {
+      get isRunning() {
+        return isRunning();
+      },
+      [Symbol.dispose]: () => undefined,
+    };
+  }
+
   get walBytes(): number {
     return Deno.statSync(`${this.path}-wal`).size;
   }
 
   get isGateOpen(): boolean {
     return new Int32Array(this.gateMemory)[0] === 0;
+  }
+
+  /** Calls `maintain` as the idle writer does. */
+  idle(durationMs: number): void {
+    for (const untilMs = this.nowMs + durationMs; this.nowMs < untilMs; this.nowMs += 20) {
+      if (this.checkpointer.isWaiting) this.checkpointer.maintain({ isLowOnSpace: false });
+    }
   }
 
   /** Writes this many bytes in one-megabyte transactions, calling `maintain` after each. */
@@ -87,12 +117,11 @@ Deno.test("WalCheckpointer closes the gate for a long-running reader, reports it
   wal.write(WAL_GATE_BYTES + 10_000_000);
   ok(!wal.isGateOpen);
   ok(wal.checkpointer.isWaiting);
-  const until = wal.nowMs + 3 * WAL_GATE_MS_MAX;
-  while (wal.nowMs < until) wal.checkpointer.maintain({ isLowOnSpace: false });
+  wal.idle(3 * WAL_GATE_MS_MAX);
   ok(wal.complaints >= 2, `${wal.complaints} complaints`);
   ok(!wal.isGateOpen);
   reader.exec("COMMIT");
-  wal.checkpointer.maintain({ isLowOnSpace: false });
+  wal.idle(60);
   ok(wal.isGateOpen);
   strictEqual(wal.walBytes, 0);
   strictEqual(reader.query("SELECT count(*) FROM t")[0]?.[0], 0);
@@ -102,7 +131,7 @@ Deno.test("WalCheckpointer lets the WAL grow during a digest (V1), as far as fre
   using wal = new KeptWal();
   using reader = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
   const gate = new ReadGate(wal.gateMemory);
-  gate.setDigesting({ isDigesting: true });
+  const check = gate.beginCheck();
   wal.digestWalBytesMax = 2 * WAL_GATE_BYTES;
   reader.exec("BEGIN");
   reader.query("SELECT count(*) FROM t");
@@ -111,13 +140,13 @@ Deno.test("WalCheckpointer lets the WAL grow during a digest (V1), as far as fre
   wal.write(WAL_GATE_BYTES);
   ok(!wal.isGateOpen, "past the room");
   reader.exec("COMMIT");
-  wal.checkpointer.maintain({ isLowOnSpace: false });
+  wal.idle(60);
   ok(wal.isGateOpen);
   reader.exec("BEGIN");
   reader.query("SELECT count(*) FROM t");
   wal.write(WAL_GATE_BYTES + 10_000_000);
   ok(wal.isGateOpen);
-  gate.setDigesting({ isDigesting: false });
+  check[Symbol.dispose]();
   wal.write(10_000_000);
   ok(!wal.isGateOpen, "the digest has ended");
   reader.exec("COMMIT");
@@ -135,7 +164,7 @@ Deno.test("WalCheckpointer blocks no reads during a copy of the database, and tr
   const endCopy = (): void => {
     copier.exec("COMMIT");
     gate.endCopy();
-    wal.checkpointer.maintain({ isLowOnSpace: false });
+    wal.idle(6000);
     ok(wal.isGateOpen);
     strictEqual(wal.walBytes, 0);
   };
@@ -154,7 +183,7 @@ Deno.test("WalCheckpointer blocks no reads during a copy of the database, and tr
   wal.write(WAL_GATE_BYTES + 10_000_000);
   ok(!wal.isGateOpen);
   beginCopy();
-  wal.checkpointer.maintain({ isLowOnSpace: false });
+  wal.idle(60);
   ok(wal.isGateOpen);
   reader.exec("COMMIT");
   endCopy();
@@ -168,6 +197,26 @@ Deno.test("WalCheckpointer truncates a small WAL when space is too low for write
   strictEqual(wal.walBytes, 0);
   ok(wal.isGateOpen);
   strictEqual(wal.fullCount, 0);
+});
+
+Deno.test("WalCheckpointer copies a large WAL in the background, slows only heavy writes, and shrinks it later", () => {
+  using wal = new KeptWal();
+  wal.cacheBytes = 64 * 1024 * 1024;
+  wal.passMs = 500;
+  while (wal.passCount === 0) wal.write(1_000_000);
+  ok(wal.walBytes >= wal.cacheBytes);
+  wal.write(25_000_000);
+  strictEqual(wal.nowMs, 0);
+  wal.write(15_000_000);
+  const slowedMs = wal.nowMs;
+  ok(slowedMs > 0);
+  wal.connection.exec("INSERT INTO t VALUES(1)");
+  wal.checkpointer.maintain({ isLowOnSpace: false });
+  strictEqual(wal.nowMs, slowedMs);
+  wal.idle(12_000);
+  ok(wal.isGateOpen && !wal.checkpointer.isWaiting);
+  strictEqual(wal.walBytes, 0);
+  strictEqual(wal.connection.query("SELECT count(*) FROM t")[0]?.[0], 1);
 });
 
 Deno.test("ReadGate lets reads pass, and blocks them for a limited time while it is closed", () => {

@@ -8,19 +8,16 @@
  */
 import { assert } from "../../base/assert.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
+import { FEATURE_LEVEL_LARGE } from "../../command/feature_level.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
-import type {
-  Decision,
-  PageCounts,
-  StepOutcome,
-  TransactionStep,
-  WrittenTables,
-} from "../../node/ports.ts";
+import type { Decision, PageCounts, WrittenTables } from "../../node/ports.ts";
+import type { StepOutcome, TransactionStep } from "../../node/transaction/step.ts";
 import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { ClockVfs } from "../../sqlite/hooks/clock_vfs.ts";
 import type { Library } from "../../sqlite/library.ts";
+import { hasPageCounts, resizeCache } from "../../sqlite/page_cache.ts";
 import { setLimits, setLookaside, setSwitches } from "../../sqlite/settings.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
@@ -32,6 +29,7 @@ import {
 } from "./batch_runner.ts";
 import type { WriterHeartbeat } from "../runaway/watchdog.ts";
 import { CdcStore } from "../system_tables/cdc_store.ts";
+import { BASE_CACHE_BYTES } from "./cache_size.ts";
 import { EntryRunner } from "./entry_runner.ts";
 import {
   installDeterministicMath,
@@ -47,6 +45,7 @@ import {
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
 import { DedupStore } from "../system_tables/dedup_store.ts";
+import { QuoteWatch } from "./quote_watch.ts";
 import { Savepoints } from "./savepoints.ts";
 import { OpenTransaction } from "./open_transaction.ts";
 import { installLocalFunctions } from "../sql/local_functions.ts";
@@ -83,6 +82,8 @@ export interface WriterOptions {
   readonly poisonIndexes?: readonly number[] | undefined;
   /** Set if `path` is the staged file of this name, so that its entry can be applied (S6). */
   readonly loadedFile?: string;
+  /** @see QuoteWatch */
+  readonly onQuotedString?: (quoted: string) => void;
   /** Overrides `ENTRY_MEMORY_BYTES`, for tests. */
   readonly entryMemoryBytes?: number;
   /** Free space for the database and its WAL. Defaults to that of the file system. */
@@ -151,7 +152,7 @@ export class Writer implements Disposable {
       nowMs: options.nowMs,
       record,
     });
-    const statements = new StatementRunner(this.#context);
+    const statements = new StatementRunner(this.#context, new QuoteWatch(options.onQuotedString));
     const entries = new EntryRunner(this.#context, statements);
     this.#batches = new BatchRunner({
       context: this.#context,
@@ -245,6 +246,17 @@ export class Writer implements Disposable {
       free: read("freelist_count"),
       bytesEach: read("page_size"),
     };
+  }
+
+  /**
+   * Has no effect while a member may run 0.3.0, whose rule for long writes (A4) assumes equal caches.
+   * @returns the size in use.
+   */
+  resizeCache(sizeBytes: number): number {
+    const isAllowed = this.record.featureLevel >= FEATURE_LEVEL_LARGE;
+    if (!isAllowed || !hasPageCounts(this.connection.library)) return BASE_CACHE_BYTES;
+    resizeCache(this.connection, sizeBytes);
+    return sizeBytes;
   }
 
   /** Runs `work` with the authorizer bypassed. */

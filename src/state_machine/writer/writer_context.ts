@@ -8,6 +8,7 @@ import type { RandomSource } from "../determinism/random_source.ts";
 import { ConnectionSettings } from "../sql/connection_settings.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import { ResultDigest } from "../integrity/result_digest.ts";
+import { Rowids } from "./rowids.ts";
 import type { Savepoints } from "./savepoints.ts";
 import { shapeOfStatement, type SqlSession } from "../sql/sql_session.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
@@ -20,6 +21,7 @@ export class WriterContext {
   readonly session: SqlSession;
   readonly settings: ConnectionSettings;
   readonly random: RandomSource;
+  readonly rowids: Rowids;
   readonly savepoints: Savepoints;
   readonly monitor: WriteMonitor;
   readonly digest = new ResultDigest();
@@ -66,6 +68,7 @@ export class WriterContext {
   }) {
     this.session = options.session;
     this.settings = new ConnectionSettings(options.session);
+    this.rowids = new Rowids(options.session.connection);
     this.random = options.random;
     this.savepoints = options.savepoints;
     this.monitor = options.monitor;

@@ -3,15 +3,16 @@
  * reply. A message costs each side an event loop turn; if the writer is already waiting here, the
  * round trip takes half as long.
  *
- * A batch is submitted only while the writer waits, which it does briefly after small batches, and
+ * A batch is submitted only while the writer listens, which it does briefly after small batches, and
  * only when no message or reply is in flight, so order is preserved. In both directions, anything
  * too large is sent as a message.
  *
  * Layout: 32-bit cells for the state, messages posted to the writer, messages it has received,
- * replies so far, batch size and reply size. At `ID_AT` follows the batch id as a Float64, because
+ * replies so far, batch size, reply size and kind of batch. At `ID_AT` follows the batch id as a Float64, because
  * it outgrows 32 bits within weeks. At `CELLS_BYTES` follow the batch and then the reply in UTF-8.
  */
 import { MAILBOX_BATCH_BYTES_MAX } from "../limits.ts";
+import type { BatchRequest } from "./writer_messages.ts";
 
 const CELL = {
   state: 0,
@@ -20,12 +21,13 @@ const CELL = {
   answers: 3,
   batchBytes: 4,
   answerBytes: 5,
+  isSteps: 6,
 } as const;
-const ID_AT = 24;
-const CELLS_BYTES = 32;
+const ID_AT = 32;
+const CELLS_BYTES = 40;
 /** The writer is busy or its state unknown; it is waiting for a batch; it has been given one. */
 const STATE = { away: 0, waiting: 1, given: 2 } as const;
-const ANSWER_BYTES_MAX = 16 * 1024;
+const ANSWER_BYTES_MAX = 64 * 1024;
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder();
 
@@ -62,12 +64,13 @@ export class WriterMailbox {
    * @returns the reply, which is empty if it comes as a message; undefined if the batch was not
    * accepted.
    */
-  submit(id: number, batch: ArrayBuffer): Promise<string> | undefined {
+  submit({ kind, id, batch }: BatchRequest): Promise<string> | undefined {
     const cells = this.#cells;
     if (this.#isGiven || batch.byteLength > MAILBOX_BATCH_BYTES_MAX) return undefined;
     if (Atomics.load(cells, CELL.state) !== STATE.waiting || this.#hasMessage) return undefined;
     this.#batch.set(new Uint8Array(batch));
     cells[CELL.batchBytes] = batch.byteLength;
+    cells[CELL.isSteps] = kind === "step" ? 1 : 0;
     this.#id[0] = id;
     const answers = Atomics.load(cells, CELL.answers);
     if (!this.#endWait(STATE.given)) return undefined;
@@ -86,15 +89,23 @@ export class WriterMailbox {
     Atomics.add(this.#cells, CELL.received, 1);
   }
 
+  /** Writer: accepts a batch from now on, so `take` must follow. Call it before replying. */
+  listen(): void {
+    Atomics.store(this.#cells, CELL.state, STATE.waiting);
+  }
+
   /** Writer: waits for a batch. @returns undefined on timeout or if a message is pending. */
-  take(waitMs: number): { readonly id: number; readonly batch: ArrayBuffer } | undefined {
+  take(waitMs: number): BatchRequest | undefined {
     const cells = this.#cells;
-    Atomics.store(cells, CELL.state, STATE.waiting);
     if (!this.#hasMessage) Atomics.wait(cells, CELL.state, STATE.waiting, waitMs);
     if (Atomics.exchange(cells, CELL.state, STATE.away) !== STATE.given) return undefined;
     const batch = new Uint8Array(cells[CELL.batchBytes] ?? 0);
     batch.set(this.#batch.subarray(0, batch.length));
-    return { id: this.#id[0] ?? 0, batch: batch.buffer };
+    return {
+      kind: cells[CELL.isSteps] === 1 ? "step" : "apply",
+      id: this.#id[0] ?? 0,
+      batch: batch.buffer,
+    };
   }
 
   /**
@@ -122,8 +133,10 @@ export class WriterMailbox {
   }
 
   async #awaitReply(answers: number): Promise<string> {
-    const { value } = Atomics.waitAsync(this.#cells, CELL.answers, answers);
-    await value;
+    // A reply may be read before the writer notifies, and that notification then ends the next wait.
+    do await Atomics.waitAsync(this.#cells, CELL.answers, answers).value; while (
+      Atomics.load(this.#cells, CELL.answers) === answers
+    );
     this.#isGiven = false;
     return DECODER.decode(this.#answer.subarray(0, this.#cells[CELL.answerBytes]));
   }

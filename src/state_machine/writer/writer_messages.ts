@@ -10,14 +10,20 @@ import type {
   Decision,
   EntryResult,
   PageCounts,
-  StepOutcome,
-  TransactionStep,
   WrittenTables,
 } from "../../node/ports.ts";
+import type { StepOutcome } from "../../node/transaction/step.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { LongWriteReport } from "../runaway/supervisor.ts";
 import type { WriterFailure } from "../runaway/writer_failure.ts";
 import type { Synchronous } from "./writer.ts";
+
+/** Entries (apply_batch.ts) or steps (step_batch.ts). The buffer is transferred. */
+export interface BatchRequest {
+  readonly kind: "apply" | "step";
+  readonly id: number;
+  readonly batch: ArrayBuffer;
+}
 
 /** To the writer. */
 export type WriterRequest =
@@ -30,6 +36,8 @@ export type WriterRequest =
     readonly synchronous: Synchronous;
     /** Whether the file is on tmpfs. */
     readonly isRam: boolean;
+    /** `--cache-size`; 0 for the default. */
+    readonly cacheBytes: number;
     /** The gate that every read must pass (reader/read_gate.ts). */
     readonly gate: SharedArrayBuffer;
     /** The watchdog's heartbeat (runaway/watchdog.ts). */
@@ -45,9 +53,7 @@ export type WriterRequest =
     /** Entries that crashed or hung earlier processes (crash-loop breaker, A4b). */
     readonly poisonIndexes: readonly number[];
   }
-  /** A packed batch, transferred. */
-  | { readonly kind: "apply"; readonly id: number; readonly batch: ArrayBuffer }
-  | { readonly kind: "step"; readonly id: number; readonly step: TransactionStep }
+  | BatchRequest
   | { readonly kind: "rollback"; readonly transactionId: number }
   | { readonly kind: "retry"; readonly index: number }
   | { readonly kind: "decision"; readonly decision: Decision }
@@ -73,7 +79,12 @@ export interface WriterState {
 
 /** From the writer. */
 export type WriterReply =
-  | { readonly kind: "opened"; readonly id: number; readonly state: WriterState }
+  | {
+    readonly kind: "opened";
+    readonly id: number;
+    readonly state: WriterState;
+    readonly cpuClockId: number | undefined;
+  }
   | {
     readonly kind: "applied";
     readonly id: number;
@@ -84,22 +95,26 @@ export type WriterReply =
     readonly awaitedFile?: string | undefined;
     /** Whether a `long` message was sent during the batch. */
     readonly wasLong: boolean;
+    readonly costMs: number;
     readonly isDiskFull: boolean;
     /** False when free space is low (error classes, A3). */
     readonly hasFreeSpace: boolean;
   }
   | { readonly kind: "long"; readonly report: LongWriteReport }
-  | { readonly kind: "stepped"; readonly id: number; readonly outcome: StepOutcome }
+  | { readonly kind: "stepped"; readonly id: number; readonly outcomes: readonly StepOutcome[] }
   /** The durable index; undefined when the disk is full. */
   | { readonly kind: "synced"; readonly id: number; readonly index: number | undefined }
   | { readonly kind: "stats"; readonly id: number; readonly stats: WriterStats }
   | { readonly kind: "closed"; readonly id: number }
   /** Reads have blocked WAL truncation for too long. The oldest should be interrupted. */
   | { readonly kind: "blocked_by_readers" }
+  | { readonly kind: "quoted_string"; readonly quoted: string }
   | WriterFailure;
 
 /** The reply to a batch. */
 export type AppliedReply = WriterReply & { readonly kind: "applied" };
+
+export type BatchReply = WriterReply & { readonly kind: "applied" | "stepped" };
 
 /** Statistics that only the writer has. */
 export interface WriterStats {
@@ -170,10 +185,17 @@ type PlainHead = readonly [
   timeMs: number,
   lengths: readonly number[],
   written: WrittenTables,
+  costMs: number,
 ];
 
 /** Encodes a batch's reply for the mailbox. Undefined if it has any rarely used field set. */
-export function writePlainReply(reply: AppliedReply): string | undefined {
+export function writePlainReply(reply: BatchReply): string | undefined {
+  if (reply.kind === "stepped") {
+    const isLarge = reply.outcomes.some((outcome) =>
+      outcome.kind === "ran" && outcome.results.some(({ length }) => length > PACKED_LENGTH_MAX)
+    );
+    return isLarge ? undefined : JSON.stringify(reply.outcomes);
+  }
   const { state, answers, blocked, wasLong, isDiskFull, hasFreeSpace } = reply;
   const { index, term, entryChain, timeMs, configuration, members, featureLevel } = state;
   const isPlain = configuration === undefined && members === undefined &&
@@ -190,15 +212,20 @@ export function writePlainReply(reply: AppliedReply): string | undefined {
     timeMs,
     [...lengths],
     reply.written,
+    reply.costMs,
   ];
   return `${JSON.stringify(head)}\n${text}`;
 }
 
-/** Decodes the output of `writePlainReply` for the batch `id`. */
-export function readPlainReply(id: number, plain: string): AppliedReply {
+/** Decodes the output of `writePlainReply`. */
+export function readPlainReply(
+  { kind, id }: Pick<BatchRequest, "kind" | "id">,
+  plain: string,
+): BatchReply {
+  if (kind === "step") return { kind: "stepped", id, outcomes: JSON.parse(plain) };
   const headEnd = plain.indexOf("\n");
   const text = plain.slice(headEnd + 1);
-  const [index, term, entryChain, resultChain, timeMs, lengths, written] = JSON.parse(
+  const [index, term, entryChain, resultChain, timeMs, lengths, written, costMs] = JSON.parse(
     plain.slice(0, headEnd),
   ) as PlainHead;
   return {
@@ -209,6 +236,7 @@ export function readPlainReply(id: number, plain: string): AppliedReply {
     written,
     blocked: undefined,
     wasLong: false,
+    costMs,
     isDiskFull: false,
     hasFreeSpace: true,
   };

@@ -16,8 +16,8 @@ import type { Command } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { NOW_MS_END } from "../../command/command_format.ts";
 import { FEATURE_LEVEL, FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
-import { removeAuthorizer } from "../../sqlite/hooks/authorizer.ts";
 import { Connection } from "../../sqlite/connection.ts";
+import { setAuthorizer } from "../../sqlite/hooks/authorizer.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import {
   CLUSTER_ID,
@@ -445,7 +445,7 @@ Deno.test("A full disk is not a result: nothing is applied, and the same entries
       );
       if (isFull) {
         const { connection } = writer.writer;
-        removeAuthorizer(connection);
+        setAuthorizer(connection, () => "allow");
         connection.exec("PRAGMA max_page_count=20");
         const { answers, isDiskFull, blocked } = writer.apply(batch);
         deepStrictEqual([answers, isDiskFull, blocked], [[], true, undefined]);

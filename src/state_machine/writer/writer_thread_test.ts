@@ -45,12 +45,15 @@ class TestWriterThread implements Disposable {
       onEntryAtFault: () => {},
       onFatal,
     };
-    this.thread = new WriterThread(this.#port as Worker, listener, shared);
+    this.thread = new WriterThread(this.#port as Worker, listener, {
+      ...shared,
+      clock: new FakeClock(),
+    });
     const module = new URL("./writer_mailbox.ts", import.meta.url).href;
     const source = `import { WriterMailbox } from ${JSON.stringify(module)};
       self.onmessage = ({ data: { memory, answered } }) => {
         const mailbox = new WriterMailbox(memory);
-        while (mailbox.take(60_000) === undefined);
+        do mailbox.listen(); while (mailbox.take(60_000) === undefined);
         mailbox.answer(${JSON.stringify(PLAIN)});
         Atomics.store(answered, 0, 1);
       };`;
@@ -61,7 +64,9 @@ class TestWriterThread implements Disposable {
 
   /** Delivers the writer's reply to a request that came as a message. */
   reply(id: number): void {
-    const event = new MessageEvent("message", { data: readPlainReply(id, PLAIN) });
+    const event = new MessageEvent("message", {
+      data: readPlainReply({ kind: "apply", id }, PLAIN),
+    });
     this.#port.onmessage?.call(this.#port as Worker, event);
   }
 

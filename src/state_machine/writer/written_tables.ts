@@ -8,7 +8,8 @@ export class WrittenTableSet {
   readonly #names = new Set<string>();
   #hasSchema = false;
 
-  add(names: ReadonlySet<string>): void {
+  add(names: Iterable<string>): void {
+    if (this.#hasSchema) return;
     for (const name of names) this.#names.add(name);
   }
 

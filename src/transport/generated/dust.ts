@@ -82,7 +82,26 @@ export interface Packet {
   ping: number;
   pong: number;
   calls: SmallCall[];
+  /** Dust 0.3.0 and earlier send neither of these two, and ignore them. */
+  report?:
+    | Report
+    | undefined;
+  /** Makes a ping larger than a network packet, so that it finds a wrong MTU. */
+  padding?: Uint8Array | undefined;
   checksum: number;
+}
+
+/** How the sender advances (impaired nodes, E7). ProgressReport in src/node/ports.ts has the details. */
+export interface Report {
+  sentMs: number;
+  logWaitMs: number;
+  databaseWaitMs: number;
+  passedIndex: number;
+  isFit: boolean;
+  isLinkStalled: boolean;
+  isLinkLossy: boolean;
+  transitMsMin?: number | undefined;
+  wallMs: number;
 }
 
 /**
@@ -612,7 +631,17 @@ export const Build: MessageFns<Build> = {
 };
 
 function createBasePacket(): Packet {
-  return { hello: undefined, messages: [], payload: new Uint8Array(0), ping: 0, pong: 0, calls: [], checksum: 0 };
+  return {
+    hello: undefined,
+    messages: [],
+    payload: new Uint8Array(0),
+    ping: 0,
+    pong: 0,
+    calls: [],
+    report: undefined,
+    padding: undefined,
+    checksum: 0,
+  };
 }
 
 export const Packet: MessageFns<Packet> = {
@@ -634,6 +663,12 @@ export const Packet: MessageFns<Packet> = {
     }
     for (const v of message.calls) {
       SmallCall.encode(v!, writer.uint32(50).fork()).join();
+    }
+    if (message.report !== undefined) {
+      Report.encode(message.report, writer.uint32(58).fork()).join();
+    }
+    if (message.padding !== undefined) {
+      writer.uint32(66).bytes(message.padding);
     }
     if (message.checksum !== 0) {
       writer.uint32(125).fixed32(message.checksum);
@@ -702,12 +737,172 @@ export const Packet: MessageFns<Packet> = {
             message.calls.push(SmallCall.decode(reader, reader.uint32()));
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.report = Report.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.padding = reader.bytes();
+            continue;
+          }
           case 15: {
             if (tag !== 125) {
               break;
             }
 
             message.checksum = reader.fixed32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseReport(): Report {
+  return {
+    sentMs: 0,
+    logWaitMs: 0,
+    databaseWaitMs: 0,
+    passedIndex: 0,
+    isFit: false,
+    isLinkStalled: false,
+    isLinkLossy: false,
+    transitMsMin: undefined,
+    wallMs: 0,
+  };
+}
+
+export const Report: MessageFns<Report> = {
+  encode(message: Report, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sentMs !== 0) {
+      writer.uint32(9).double(message.sentMs);
+    }
+    if (message.logWaitMs !== 0) {
+      writer.uint32(21).float(message.logWaitMs);
+    }
+    if (message.databaseWaitMs !== 0) {
+      writer.uint32(29).float(message.databaseWaitMs);
+    }
+    if (message.passedIndex !== 0) {
+      writer.uint32(32).uint64(message.passedIndex);
+    }
+    if (message.isFit !== false) {
+      writer.uint32(40).bool(message.isFit);
+    }
+    if (message.isLinkStalled !== false) {
+      writer.uint32(48).bool(message.isLinkStalled);
+    }
+    if (message.isLinkLossy !== false) {
+      writer.uint32(56).bool(message.isLinkLossy);
+    }
+    if (message.transitMsMin !== undefined) {
+      writer.uint32(65).double(message.transitMsMin);
+    }
+    if (message.wallMs !== 0) {
+      writer.uint32(73).double(message.wallMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Report {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.sentMs = reader.double();
+            continue;
+          }
+          case 2: {
+            if (tag !== 21) {
+              break;
+            }
+
+            message.logWaitMs = reader.float();
+            continue;
+          }
+          case 3: {
+            if (tag !== 29) {
+              break;
+            }
+
+            message.databaseWaitMs = reader.float();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.passedIndex = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isFit = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isLinkStalled = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.isLinkLossy = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 65) {
+              break;
+            }
+
+            message.transitMsMin = reader.double();
+            continue;
+          }
+          case 9: {
+            if (tag !== 73) {
+              break;
+            }
+
+            message.wallMs = reader.double();
             continue;
           }
         }

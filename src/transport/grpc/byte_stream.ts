@@ -25,6 +25,8 @@ export interface StreamEnd {
 export interface StreamEvents {
   /** A message arrived. The receiver may keep the bytes. */
   onBytes(bytes: Uint8Array): void;
+  /** Part of a large message arrived. Not every kind of stream reports this. */
+  onPart?(sizeBytes: number): void;
   /** The peer has finished sending. A stream that this node opened gets `onEnd` instead. */
   onHalfClose(): void;
   /** The stream has ended. */

@@ -158,7 +158,10 @@ export class TalkFramer implements ByteStream {
     const end = Math.min(chunk.length, at + partial.length - this.#partialBytes);
     partial.set(chunk.subarray(at, end), this.#partialBytes);
     this.#partialBytes += end - at;
-    if (this.#partialBytes < partial.length) return end;
+    if (this.#partialBytes < partial.length) {
+      this.#events?.onPart?.(end - at);
+      return end;
+    }
     const size = frameBytesAt(partial, 0);
     if (size > FRAME_HEAD_BYTES + FRAME_BYTES_MAX) this.#refuse("a frame that is too large");
     else if (size > partial.length) (this.#partial = new Uint8Array(size)).set(partial);

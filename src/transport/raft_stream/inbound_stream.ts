@@ -9,6 +9,7 @@ import {
   isPeersFault,
   PacketStream,
   type StreamReceiver,
+  type Traffic,
 } from "./packet_stream.ts";
 
 /** The dependencies and callbacks of an inbound stream. None of them may throw. */
@@ -37,6 +38,10 @@ export class InboundStream implements StreamEvents {
   /** Undefined until its hello has been accepted. */
   packets: PacketStream | undefined;
   isBulk = false;
+  /** Set once it has been admitted as a bulk stream. */
+  #bulkTraffic: Traffic | undefined;
+  /** The part of the next packet that has been counted. */
+  #partBytes = 0;
   #isOver = false;
 
   constructor(stream: ByteStream, options: InboundOptions) {
@@ -56,8 +61,15 @@ export class InboundStream implements StreamEvents {
     this.onEnd({ kind: "closed", text });
   }
 
+  onPart(sizeBytes: number): void {
+    this.#partBytes += sizeBytes;
+    if (this.#bulkTraffic !== undefined) this.#bulkTraffic.inboundBulkBytes += sizeBytes;
+  }
+
   onBytes(bytes: Uint8Array): void {
     if (this.#isOver) return;
+    this.onPart(Math.max(1, bytes.length - this.#partBytes));
+    this.#partBytes = 0;
     try {
       if (this.packets === undefined) this.#onHello(decodeHello(bytes));
       else this.packets.receive(bytes);
@@ -84,6 +96,7 @@ export class InboundStream implements StreamEvents {
     if (admission.kind !== "admitted") return this.close(admission.kind, admission.text);
     const { answer, receiver } = admission;
     this.isBulk = hello.lane === Lane.LANE_BULK;
+    if (this.isBulk) this.#bulkTraffic = receiver.traffic;
     this.packets = new PacketStream({
       ...{ stream: this.#stream, hello, self: answer.nodeId, clock, receiver, onBug },
       queueBytesMax: this.isBulk ? BULK_QUEUE_BYTES_MAX : CONTROL_QUEUE_BYTES_MAX,

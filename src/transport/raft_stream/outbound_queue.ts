@@ -99,7 +99,7 @@ export class OutboundQueue {
   fill(packet: PacketWriter): void {
     if (this.#calls.length > 0) this.#takeCalls(packet);
     const piece = this.#pieces?.next();
-    if (piece !== undefined && !piece.done) return packet.addPayload(piece.value);
+    if (piece !== undefined && !piece.done) return packet.addBytes("payload", piece.value);
     this.#pieces = undefined;
     this.#takeMessages(packet);
   }

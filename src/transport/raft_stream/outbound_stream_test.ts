@@ -75,7 +75,8 @@ function openStream(): {
     receiver: {
       onMessage() {},
       onCall() {},
-      traffic: { sentBytes: 0, receivedPackets: 0, receivedBytes: 0 },
+      traffic: { sentBytes: 0, receivedPackets: 0, receivedBytes: 0, inboundBulkBytes: 0 },
+      onReport: () => {},
     },
     onUp: () => undefined,
     onDown: (end) => void ends.push(end),

@@ -5,7 +5,7 @@
 import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
 import type { AppendResponse } from "../../raft/message.ts";
 import type { Entry } from "../../raft/types.ts";
-import { Head, type SmallCall } from "../generated/dust.ts";
+import { Head, Report, type SmallCall } from "../generated/dust.ts";
 import { DETACHED_BYTES_MAX } from "../limits.ts";
 import { decodeWire, verifyChecksum } from "./checked_codec.ts";
 import { KIND_FIELD, PACKET_FIELD, type TalkMessage } from "./packet_writer.ts";
@@ -17,6 +17,7 @@ export interface PacketContent {
   onMessage(message: TalkMessage, detached: readonly Uint8Array[] | undefined): void;
   onPayload(piece: Uint8Array): void;
   onCall(call: SmallCall): void;
+  onReport(report: Report): void;
   /** 0 for none. */
   onPingAndPong(ping: number, pong: number): void;
 }
@@ -125,6 +126,7 @@ export class PacketReader {
       if (field === PACKET_FIELD.messages) content.onMessage(this.#message(), this.#detached);
       else if (field === PACKET_FIELD.calls) content.onCall(this.#call());
       else if (field === PACKET_FIELD.payload) content.onPayload(packet.content);
+      else if (field === PACKET_FIELD.report) content.onReport(decodeWire(Report, packet.content));
     }
     content.onPingAndPong(packet.numbers[PACKET_FIELD.ping], packet.numbers[PACKET_FIELD.pong]);
   }

@@ -7,7 +7,7 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../os/clock.ts";
-import { type Hello, Packet, type SmallCall } from "../generated/dust.ts";
+import { type Hello, Packet, Report, type SmallCall } from "../generated/dust.ts";
 import type { ByteStream } from "../grpc/byte_stream.ts";
 import { identityOf } from "../handshake.ts";
 import { WINDOW_BYTES } from "../limits.ts";
@@ -24,6 +24,7 @@ export interface StreamReceiver {
   onMessage(message: TalkMessage): void;
   /** @throws {WireError} as the one exception. */
   onCall(call: SmallCall, stream: PacketStream): void;
+  onReport(report: Report): void;
   readonly traffic: Traffic;
 }
 
@@ -32,6 +33,8 @@ export interface Traffic {
   sentBytes: number;
   receivedPackets: number;
   receivedBytes: number;
+  /** What has arrived on the bulk streams that the peer has dialed, including parts of packets. */
+  inboundBulkBytes: number;
 }
 
 export interface PacketStreamOptions {
@@ -47,6 +50,9 @@ export interface PacketStreamOptions {
 
 /** Packets are built one at a time, so all streams share the writer and its buffer. */
 const WRITER = new PacketWriter();
+
+/** More than an Ethernet frame holds, even a jumbo frame. */
+const PADDING = new Uint8Array(9_000);
 
 const RESOLVED = Promise.resolve();
 
@@ -105,10 +111,21 @@ export class PacketStream implements PacketContent {
   }
 
   /** Does nothing while an earlier ping is unanswered, unless `replaces`. */
-  ping(onPong: () => void, { replaces }: { readonly replaces: boolean }): void {
+  ping(
+    onPong: () => void,
+    { replaces, isPadded }: { readonly replaces: boolean; readonly isPadded?: boolean },
+  ): void {
     if (this.#ping !== undefined && !replaces) return;
     this.#ping = { number: ++this.#pingNumber, onPong };
     WRITER.addNumber("ping", this.#pingNumber);
+    if (isPadded === true) WRITER.addBytes("padding", PADDING);
+    this.#write();
+  }
+
+  /** Bypasses the queue, because the receiver measures the report's time in transit. */
+  sendReport(report: Report): void {
+    if (this.#inFlightBytes >= WINDOW_BYTES) return;
+    WRITER.addBytes("report", Report.encode(report).finish());
     this.#write();
   }
 
@@ -147,6 +164,10 @@ export class PacketStream implements PacketContent {
 
   onCall(call: SmallCall): void {
     this.#options.receiver.onCall(call, this);
+  }
+
+  onReport(report: Report): void {
+    this.#options.receiver.onReport(report);
   }
 
   onPingAndPong(ping: number, pong: number): void {
@@ -190,7 +211,7 @@ export class PacketStream implements PacketContent {
 /** The first packet in each direction. */
 export function encodeHello(hello: Hello): Uint8Array {
   const rest = { messages: [], payload: new Uint8Array(0), calls: [], ping: 0, pong: 0 };
-  return encodeChecked(Packet, { hello, ...rest, checksum: 0 });
+  return encodeChecked(Packet, { hello, ...rest, report: undefined, checksum: 0 });
 }
 
 /** @throws {WireError} */

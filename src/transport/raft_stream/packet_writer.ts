@@ -32,7 +32,15 @@ export const KIND_FIELD = {
   transfer_leader: 16,
 } as const satisfies Record<TalkMessage["kind"], number>;
 
-export const PACKET_FIELD = { messages: 2, payload: 3, ping: 4, pong: 5, calls: 6 } as const;
+export const PACKET_FIELD = {
+  messages: 2,
+  payload: 3,
+  ping: 4,
+  pong: 5,
+  calls: 6,
+  report: 7,
+  padding: 8,
+} as const;
 
 const LENGTH_DELIMITED = 2;
 
@@ -71,8 +79,8 @@ export class PacketWriter {
     this.#number(PACKET_FIELD[field], value);
   }
 
-  addPayload(piece: Uint8Array): void {
-    this.#bytesField(PACKET_FIELD.payload, piece);
+  addBytes(field: "payload" | "report" | "padding", content: Uint8Array): void {
+    this.#bytesField(PACKET_FIELD[field], content);
   }
 
   addMessage(message: TalkMessage): void {

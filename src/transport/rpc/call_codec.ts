@@ -9,6 +9,7 @@ import { nodeId } from "../../base/ids.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
+import type { ForwardedWork } from "../../node/forwarding/forwarding.ts";
 import type { LoadCall } from "../../node/load/load_calls.ts";
 import { WireError } from "../raft_stream/wire_error.ts";
 import {
@@ -26,7 +27,7 @@ import {
   text,
   writeDocument,
 } from "./json_document.ts";
-import type { ForwardedWork, ForwardResponse, PeerRequest, PeerResponses } from "./peer_calls.ts";
+import type { ForwardResponse, PeerRequest, PeerResponses } from "./peer_calls.ts";
 
 const NO_BYTES = new Uint8Array(0);
 const UTF8 = new TextEncoder();

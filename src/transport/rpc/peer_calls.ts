@@ -4,14 +4,8 @@
  * yet. call_codec.ts encodes them, and server/peer_handlers.ts handles them.
  */
 import type { NodeId } from "../../base/ids.ts";
-import type {
-  Cancellation,
-  DatabaseResponse,
-  ForwardedQuery,
-  RequestBody,
-  ResultFormat,
-} from "../../command/request.ts";
-import type { LoadCall } from "../../node/load/load_calls.ts";
+import type { Cancellation, DatabaseResponse } from "../../command/request.ts";
+import type { ForwardedWork } from "../../node/forwarding/forwarding.ts";
 import type { EntryStatus } from "../../node/ports.ts";
 import type { Build } from "../fingerprint.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
@@ -201,30 +195,6 @@ export interface EntryStatusResponse extends EntryStatus {
 export interface DoneResponse {
   readonly kind: "done";
 }
-
-/** A client operation that only the leader can perform. */
-export type ForwardedWork =
-  /** `body` is an encoded command, including its deduplication id. */
-  | { readonly kind: "execute"; readonly format: ResultFormat }
-  /** `body` is several concatenated commands. The results are one JSON array of outcomes. */
-  | {
-    readonly kind: "executes";
-    readonly writes: readonly {
-      readonly format: ResultFormat;
-      readonly sizeBytes: number;
-      /** As in ForwardRequest, but per write: one call may carry writes of several clients. */
-      readonly credentials?: string | undefined;
-    }[];
-  }
-  /** `body` is a pipeline for a libSQL stream. Nodes of feature level 1 lack this. */
-  | { readonly kind: "stream"; readonly hops: number }
-  | { readonly kind: "load"; readonly call: LoadCall }
-  /** `body` is the client's unparsed request body, in UTF-8. */
-  | {
-    readonly kind: "query" | "request";
-    readonly bodyKind: RequestBody["kind"];
-    readonly request: ForwardedQuery;
-  };
 
 /** A client request that is forwarded to the leader. */
 export interface ForwardRequest {

@@ -9,7 +9,7 @@
  * Invariant: a file without `.part` is complete, matches its checksum, and is durable.
  */
 import { crc32c } from "../../base/crc32c.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { failureOf, OperatingError } from "../../base/errors.ts";
 import { type File, type FileSystem, joinPath } from "../../os/files/file_system.ts";
 import { SNAPSHOT_SYNC_BYTES } from "../limits.ts";
 import type { SnapshotOffer, SnapshotSink } from "../peer_services.ts";
@@ -23,6 +23,7 @@ export interface SnapshotFileOptions {
   /** Must exist, contain no unrelated files with such names, and serve one transfer at a time. */
   readonly directory: string;
   readonly offer: SnapshotOffer;
+  readonly onProgress?: (receivedBytes: number) => void;
   /** Called by `commit` with the complete file. */
   readonly onComplete: (path: string) => void;
   /**
@@ -88,6 +89,8 @@ class SnapshotFile implements SnapshotSink {
   #crc: number;
   #unsynced = 0;
   #hasSpace = true;
+  /** The last sync, which runs while the next bytes arrive. */
+  #syncing: Promise<PromiseSettledResult<void>[]> = Promise.resolve([]);
 
   constructor(open: OpenFile) {
     this.#open = open;
@@ -101,16 +104,26 @@ class SnapshotFile implements SnapshotSink {
     await file.write(chunk, position);
     this.#hasSpace = true;
     this.#crc = crc32c(chunk, this.#crc);
+    this.#open.onProgress?.(position + chunk.length);
     this.#unsynced += chunk.length;
     if (this.#unsynced < SNAPSHOT_SYNC_BYTES) return;
     this.#unsynced = 0;
-    await file.syncData();
+    await this.#untilSynced();
+    // A handle takes one operation at a time.
+    const other = this.#open.fileSystem.openSync(file.path, "write");
+    this.#syncing = Promise.allSettled([other.syncData().finally(() => other.close())]);
+  }
+
+  async #untilSynced(): Promise<void> {
+    const [outcome] = (await this.#syncing).splice(0);
+    if (outcome?.status === "rejected") throw outcome.reason;
   }
 
   async commit(): Promise<void> {
     const { file, fileSystem, directory, offer, name, onComplete } = this.#open;
     const part = joinPath(directory, name + PART);
     const whole = joinPath(directory, name);
+    await this.#untilSynced();
     if (file.sizeSync() > offer.sizeBytes) file.truncateSync(offer.sizeBytes);
     await file.sync();
     file.close();
@@ -126,6 +139,7 @@ class SnapshotFile implements SnapshotSink {
 
   async abort(): Promise<void> {
     const { file, fileSystem, onInterrupted } = this.#open;
+    if (await failureOf(this.#untilSynced())) this.#hasSpace = false;
     file.close();
     if (this.#hasSpace) onInterrupted?.(file.path);
     else await fileSystem.remove(file.path);

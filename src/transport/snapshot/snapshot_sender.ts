@@ -126,10 +126,11 @@ export class SnapshotSender {
     this.#write({ ...EMPTY_CHUNK, hello: hello(), offer: wire });
     await this.#until(() => this.#received !== undefined);
     let at = this.#received ?? 0;
+    const piece = new Uint8Array(PIECE_BYTES);
     for (let isLast = false; !isLast && this.#failure === undefined;) {
       await this.#until(() => at - (this.#received ?? 0) < SNAPSHOT_WINDOW_BYTES);
       if (this.#failure !== undefined) return;
-      const content = new Uint8Array(Math.min(PIECE_BYTES, sizeBytes - at));
+      const content = piece.subarray(0, sizeBytes - at);
       const size = content.length === 0 ? 0 : await file.read(content, at);
       if (size < content.length) {
         this.#fail(`Cannot read ${file.path}: it ends at ${at + size} of ${sizeBytes}`);

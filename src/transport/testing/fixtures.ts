@@ -58,6 +58,7 @@ export function recordingServices(
   const note = (text: string): void => void recorded.events.push(text);
   return {
     receive: (message) => void recorded.messages.push(withoutAbsentFields(message)),
+    onReport: (id: NodeId) => note(`report ${id}`),
     onUnreachable: (id: NodeId) => note(`unreachable ${id}`),
     onSnapshotReport: (id, outcome) => note(`snapshot ${id} ${outcome}`),
     onLeaderGone: (id, nonce) => note(`gone ${id} ${nonce}`),

@@ -29,7 +29,13 @@ export function readPacket(packet: Partial<Packet> | Uint8Array): (TalkMessage |
     ? packet
     : encodeChecked(Packet, { ...emptyPacket(), ...packet, checksum: 0 });
   const ignore = (): void => {};
-  new PacketReader({ onMessage: add, onCall: add, onPayload: ignore, onPingAndPong: ignore }).read(
+  new PacketReader({
+    onMessage: add,
+    onCall: add,
+    onPayload: ignore,
+    onReport: ignore,
+    onPingAndPong: ignore,
+  }).read(
     bytes,
   );
   return found;

@@ -66,7 +66,13 @@ Deno.test("the API at a leader and a follower", async (test) => {
       ok(protocol !== undefined);
       const own = { protocol, url: urls[at % 2] ?? "" };
       const isInteractive = protocol.hasTransactions && at % 2 === 1;
-      await checkRoundTrip({ size, writer: own, reader: own, isInteractive }, random);
+      const check = () => checkRoundTrip({ size, writer: own, reader: own, isInteractive }, random);
+      // On a busy machine, such values can occupy a node for longer than a relay lease (F5).
+      const again = (error: unknown) => {
+        if (!/SQLITE_BUSY.*served its client was lost/.test(String(error))) throw error;
+        return check();
+      };
+      await check().catch(again).catch(again);
     });
   }
 

@@ -23,18 +23,16 @@ type Way = "execute" | "batch" | "cursor";
 const FIRST_FETCH_ENTRIES = 50;
 
 const WAYS: readonly Way[] = ["execute", "batch", "cursor"];
-const HRANA = { family: "hrana", hasTransactions: true, hasInfinity: false } as const;
+const HRANA = { family: "hrana", hasTransactions: true } as const;
 
 export const HRANA_PROTOCOLS: readonly Protocol[] = [
   ...[JSON_ENCODING, PROTOBUF_ENCODING].flatMap((encoding) =>
     WAYS.flatMap((way): Protocol[] => [{
       ...HRANA,
-      hasInfinity: encoding === PROTOBUF_ENCODING,
       name: `${way} at ${encoding.route}`,
       open: (url) => Promise.resolve(httpSession(url, { encoding, way })),
     }, {
       ...HRANA,
-      hasInfinity: encoding === PROTOBUF_ENCODING,
       name: `${way} on a WebSocket with ${encoding.subprotocol}`,
       open: (url) => socketSession(url, { encoding, way }),
     }])

@@ -108,10 +108,8 @@ export async function checkGreatestValue(
 }
 
 function valuesOf({ size, writer, reader }: RoundTrip, random: SeededRandom): readonly Value[] {
-  const hasInfinity = [writer, reader].every(({ protocol }) => protocol.hasInfinity !== false);
   const several = (length: number, lengthMax: number): Value[] =>
-    Array.from({ length }, () => randomValue(random, lengthMax))
-      .map((value) => hasInfinity || value !== Infinity && value !== -Infinity ? value : 0.5);
+    Array.from({ length }, () => randomValue(random, lengthMax));
   if (size === "small") return several(1 + random.below(30), 3000);
   if (size === "many") {
     return several(random.chance(0.3) ? PARAMETERS_MAX : 1 + random.below(PARAMETERS_MAX), 20);

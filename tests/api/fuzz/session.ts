@@ -26,8 +26,6 @@ export interface Protocol {
   readonly name: string;
   readonly family: "rqlite" | "hrana";
   readonly hasTransactions: boolean;
-  /** False if its results have null for an infinity. */
-  readonly hasInfinity?: boolean;
   open(url: string): Promise<Session>;
 }
 

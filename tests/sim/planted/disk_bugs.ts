@@ -71,10 +71,9 @@ export const DISK_BUGS: readonly PlantedBug[] = [
   }),
   bug("vote_record_not_written", "term and vote are in the log", {
     in: "src/log/segmented_log.ts",
-    find: '    records.push({ kind: "hard_state", hardState });\n    this.#write(records,',
-    replace: '    if (entries.length > 0) records.push({ kind: "hard_state", hardState });\n' +
-      '    this.#write(records.length > 0 ? records : [{ kind: "hard_state", ' +
-      "hardState: this.#contents.hardState }],",
+    find: 'records.push({ kind: "hard_state", hardState });',
+    replace: 'records.push({ kind: "hard_state", ' +
+      "hardState: entries.length > 0 ? hardState : this.#contents.hardState });",
   }),
   bug("wiped_disk_votes_again", "a wiped directory is not the old voter (rule D5)", {
     in: "tests/sim/nemesis.ts",

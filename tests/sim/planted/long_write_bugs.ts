@@ -19,7 +19,7 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
   }),
   bug("lone_follower_gets_no_decision", "a write that is long only on a follower commits there", {
     in: "src/node/runaway/decisions.ts",
-    find: "this.#tryPropose(runOf(index))",
+    find: "writes.writeDecision(runOf(index))",
     replace: "Promise.resolve(true)",
   }),
   bug("aborted_although_not_abortable", "no replica has committed a write that is aborted", {
@@ -34,13 +34,13 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
   }),
   bug("readable_past_a_decision", "a read waits for a write whose decision is committed", {
     in: "src/node/apply/pending_decision.ts",
-    find: "    this.#options.decisions.onFound(decision);\n",
-    replace: "    this.#options.decisions.onFound(decision);\n" +
+    find: "    this.#decisions.onFound(decision);\n",
+    replace: "    this.#decisions.onFound(decision);\n" +
       "    this.#unappliedIndex = this.#committed;\n",
   }),
   bug("version_2_before_its_level", "an old node can apply every entry until the level rises", {
     in: "src/command/feature_level.ts",
-    find: "return Math.min(level, 3);",
+    find: "return Math.min(level, 4);",
     replace: "return Math.max(level, 2);",
   }),
   bug("no_barriers_under_an_old_leader", "a follower needs no status call to make progress", {

@@ -9,6 +9,21 @@
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
 export const NODE_BUGS: readonly PlantedBug[] = [
+  bug("impaired_leader_stays", "an impaired leader hands over (rule E7)", {
+    in: "src/node/node.ts",
+    find: "    this.#handover.onTick(nowMs);\n",
+    replace: "",
+  }),
+  bug("stuck_transfer_never_ends", "a leader that cannot transfer steps down (rule E7)", {
+    in: "src/node/impairment/handover.ts",
+    find: "loop.stepDown(successor.id);",
+    replace: "return;",
+  }),
+  bug("waits_not_compared", "disks that are equally slow raise no alarm (rule E7)", {
+    in: "src/node/impairment/progress_watch.ts",
+    find: " && waitOf(report) * BETTER_FACTOR <= ownMs",
+    replace: "",
+  }),
   bug("read_shares_a_round_under_way", "the round is asked behind the read (thesis 6.4)", {
     in: "src/node/read/read_confirmations.ts",
     find: "      this.#queued.push({ deadlineMs: nowMs + timeoutMs, round, resolve, reject });\n",
@@ -38,16 +53,14 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   ),
   bug("acknowledged_before_fsync", "nothing is promised before it is on the disk", {
     in: "src/node/log/append_queue.ts",
-    find: "    return this.#log.sync({ mayBlock }).then(() => {\n" +
-      "      this.syncTimes.observe(this.#clock.monotonicMs() - startedMs);\n" +
-      "      return works;\n    });",
-    replace: "    for (const work of works) work.onDurable();\n" +
-      "    return this.#log.sync({ mayBlock }).then(() => []);",
+    find: "    await this.#log.sync({ mayBlock });\n",
+    replace: "    for (const work of works) work.onDurable();\n    works = [];\n" +
+      "    await this.#log.sync({ mayBlock });\n",
   }),
   bug("never_synced", "entries are synced, not only written", {
     in: "src/node/log/append_queue.ts",
-    find: "if (works.some((work) => work.mustSync)) return this.#write(works);",
-    replace: "if (works.some((work) => work.entries.length > 0)) return this.#write(works);",
+    find: "if (works.some((work) => work.mustSync))",
+    replace: "if (works.some((work) => work.entries.length > 0))",
   }),
   bug("installed_configuration_ignored", "a snapshot's configuration is in force (section 7)", {
     in: "src/node/membership/applied_members.ts",
@@ -89,14 +102,14 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       "    if (proposal === undefined) return;",
   }),
   bug("read_does_not_wait_for_apply", "a read runs once its index is applied (thesis 6.4)", {
-    in: "src/node/node.ts",
+    in: "src/node/read/reads.ts",
     find: "index <= this.#loop.applyQueue.readableIndex\n",
     replace: "index >= 0\n",
   }),
   bug("ready_before_own_term", "a leader serves once an entry of its term is applied (rule E4)", {
-    in: "src/node/node.ts",
-    find: "this.leaderId !== NO_NODE && this.#loop.isOfOwnTerm(appliedIndex) &&",
-    replace: "this.leaderId !== NO_NODE && appliedIndex >= 0 &&",
+    in: "src/node/status/node_status.ts",
+    find: "this.leaderId !== NO_NODE && this.isOfOwnTerm(this.appliedIndex) &&",
+    replace: "this.leaderId !== NO_NODE &&",
   }),
   bug("tail_keeps_replaced_entries", "replaced entries are never applied (figure 7)", {
     in: "src/node/log/entry_tail.ts",
@@ -111,18 +124,16 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("purged_before_the_marker", "state, marker, purge: in this order", {
     in: "src/node/log/compaction.ts",
-    find:
-      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n",
+    find: "    if (!(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n",
     replace: "    await this.#stateMachine.releaseGenerations(snapshotPoint.generation);\n" +
-      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n",
+      "    if (!(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n",
   }),
   bug("log_purged_before_the_marker", "state, marker, purge: in this order", {
     in: "src/node/log/compaction.ts",
-    find:
-      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n" +
-      "    const heldIndex",
+    find: "    if (!(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n" +
+      "    await this.#purge",
     replace: "    await this.#log.purge(snapshotPoint.index);\n" +
-      "    if (!this.#isTrusted() || !(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n    const heldIndex",
+      "    if (!(await this.#saveSnapshotRecord(snapshotPoint))) return false;\n    await this.#purge",
   }),
   bug("install_forgets_the_vote", "the marker carries the vote record (rule S2)", {
     in: "src/node/event_loop.ts",
@@ -130,15 +141,14 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     replace: "const hardState = { term, vote: 0 as typeof vote, commit: snapshot.index };",
   }),
   bug("compaction_without_overtaking_check", "an installed snapshot is not taken back (seed 171)", {
-    in: "src/node/node.ts",
+    in: "src/node/log/compaction.ts",
     find: "      if (isOvertaken) return;\n",
     replace: "",
   }),
   bug("commit_behind_the_state", "on start commit = max(logged, applied) (rule D2; seed 4)", {
     in: "src/node/event_loop.ts",
-    find:
-      "const commit = logIndex(Math.max(options.hardState.commit, stateMachine.applied.index));",
-    replace: "const { commit } = options.hardState;",
+    find: "const commit = logIndex(Math.max(log.hardState.commit, stateMachine.applied.index));",
+    replace: "const { commit } = log.hardState;",
   }),
   bug("change_behind_a_parked_entry", "no change behind what wants a verdict (seed 29)", {
     in: "src/node/membership/membership_gate.ts",
@@ -152,12 +162,9 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("full_disk_counts_as_written", "what met a full disk is promised to nobody", {
     in: "src/node/log/append_queue.ts",
-    find: '      if (!isCode(error, "disk_full")) throw error;\n' +
-      "      return this.#run(this.#retryLater());",
-    replace: '      if (!isCode(error, "disk_full")) throw error;\n' +
-      "      this.#waiting.splice(0, works.length);\n" +
-      "      for (const work of works) work.onDurable();\n" +
-      "      return this.#run(this.#retryLater());",
+    find: "      await this.#retryLater();\n",
+    replace: "      this.#waiting.splice(0, works.length);\n" +
+      "      for (const work of works) work.onDurable();\n      await this.#retryLater();\n",
   }),
   bug("data_is_as_old_as_its_log", "a read that must be fresh is refused where much is missing", {
     in: "src/node/read/data_age.ts",
@@ -170,7 +177,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     replace: "    } finally {\n      this.#isAsking = !this.isCaughtUp;\n",
   }),
   bug("late_reads_wait_on", "whoever asks has an answer in time", {
-    in: "src/node/node.ts",
+    in: "src/node/read/reads.ts",
     find: "    this.#confirmedWaits.expire(nowMs);\n",
     replace: "",
   }),
@@ -182,24 +189,25 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       find: "  if (message.index === NO_INDEX && message.rejection === undefined) return;\n",
       replace: "",
     }, {
-      path: "src/node/peers.ts",
-      find: 'this.#loop().receive({ kind: "append", from, to, term, ...position, entries: [] });',
+      path: "src/node/event_loop.ts",
+      find: 'this.receive({ kind: "append", from, to, term, ...position, entries: [] });',
       replace: "",
     }],
   },
   bug("barriers_pass_the_lock_queue", "a transaction gets the lock beside strong reads (A5)", {
-    in: "src/node/node.ts",
-    find: "    if (this.writeLock.isClosed) {\n",
-    replace: "    if (this.writeLock.isGranted) {\n",
+    in: "src/node/write/writes.ts",
+    find: "    if (this.lock.isClosed) {\n",
+    replace: "    if (this.lock.isGranted) {\n",
   }),
   bug("writes_pass_the_lock", "nothing is written while a transaction has the lock (F2)", {
-    in: "src/node/node.ts",
-    find: "if (!this.writeLock.isClosed) return this.#propose(proposal, waitMs);",
+    in: "src/node/write/writes.ts",
+    find: "if (!this.lock.holdsWrites) return this.#proposePlain(proposal, waitMs);",
     replace: "if (waitMs > 0) return this.#propose(proposal, waitMs);",
   }),
   bug("weak_reads_ask_nobody", "a leader must be followed to answer weak reads alone (rule E4)", {
-    in: "src/node/node.ts",
-    find: ".confirmedMs(this.#loop.configuration, this.id) + ELECTION_TIMEOUT_MS;",
-    replace: ".confirmedMs(this.#loop.configuration, this.id) > -Infinity ? Infinity : -Infinity;",
+    in: "src/node/read/reads.ts",
+    find: ".confirmedMs(members.configuration, members.self) + ELECTION_TIMEOUT_MS;",
+    replace:
+      ".confirmedMs(members.configuration, members.self) > -Infinity ? Infinity : -Infinity;",
   }),
 ];

@@ -46,4 +46,18 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     find: "return Math.min(sequence, own);",
     replace: "return Math.max(sequence, own);",
   }),
+  bug(
+    "concurrent_read_unchecked",
+    "a concurrent transaction's queries hold at its commit (rule F6)",
+    {
+      in: "src/node/transaction/write_transaction.ts",
+      find: "keepsReads: !this.#hasLock,",
+      replace: "keepsReads: false,",
+    },
+  ),
+  bug("snapshot_read_unchecked", "queries before the first write still hold then (rule F2)", {
+    in: "src/node/transaction/interactive_transaction.ts",
+    find: "if (resultHash(result) === hash) continue;",
+    replace: "if (hash !== undefined) continue;",
+  }),
 ].map(inSqlite);

@@ -10,6 +10,7 @@ const TRIAL_MS_MAX = 40 * 60_000;
 const COPIED = [
   "src",
   "tests/support/campaign_options.ts",
+  "tests/support/serial_run.ts",
   "tests/sim",
   "tests/explore",
   "deno.json",

@@ -17,7 +17,7 @@ export class FakeS3 implements AsyncDisposable {
   /** Makes part uploads hang without a response, and downloads stall after they start. */
   isStuck = false;
   /** Every request waits for this, and gets the response instead of its own if there is one. */
-  outage: (() => Promise<Response | undefined>) | undefined;
+  outage: ((request: Request) => Promise<Response | undefined>) | undefined;
   /** How many of the next object requests get a "busy" error. */
   busyCount = 0;
   /** Responses to the next GET requests, in order; undefined serves the request normally. */
@@ -65,7 +65,7 @@ export class FakeS3 implements AsyncDisposable {
     }
     const token = request.headers.get("x-amz-security-token") ?? "";
     this.signers.push({ region: request.headers.get("authorization")?.split("/")[2] ?? "", token });
-    const failure = await Promise.race([this.outage?.(), this.#end.promise]);
+    const failure = await Promise.race([this.outage?.(request), this.#end.promise]);
     if (failure instanceof Response) return failure;
     if (this.expiredTokens.has(token)) return refusal(400, "ExpiredToken");
     if (/[!'()*]|%2a/.test(pathname)) return refusal(403, "SignatureDoesNotMatch");

@@ -1,0 +1,39 @@
+/**
+ * What one consistency check (V1) covers, and what the checks before it have verified. It is the
+ * content of a `compare` entry, as JSON, so that any member can continue as the next leader.
+ */
+
+/** A place in the order of tables by name, and of their rows by key. */
+export interface RowCursor {
+  readonly table: string;
+  /** The key of the last row before it, as SQL literals; empty at the table's start. */
+  readonly after: readonly string[];
+}
+
+/** Either kind ends after about `sizeBytes` of values, at the same row on equal replicas. */
+export type CheckRange =
+  /** Without a cursor, from the start. */
+  | { readonly kind: "next"; readonly from?: RowCursor | undefined; readonly sizeBytes: number }
+  /** The rows with the highest keys in these tables, named in lower case, or else in all. */
+  | {
+    readonly kind: "recent";
+    readonly tables?: readonly string[] | undefined;
+    readonly sizeBytes: number;
+  };
+
+/** A series of checks that together cover the database. Times are replicated times (T1). */
+export interface CheckPass {
+  readonly beganMs: number;
+  /** Where it continues. */
+  readonly next: RowCursor;
+  /** The members that have agreed with the majority on each range so far. */
+  readonly members: readonly number[];
+}
+
+export interface CheckPlan {
+  /** Absent for the whole database. */
+  readonly range?: CheckRange | undefined;
+  readonly pass?: CheckPass | undefined;
+  /** By node id: when the last pass began in which the member agreed throughout. */
+  readonly verifiedMs: Readonly<Record<number, number>>;
+}

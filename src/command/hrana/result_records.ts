@@ -1,0 +1,102 @@
+/**
+ * The results of a libSQL client's statements. Threads and nodes pass them on as text, which costs
+ * less than cloning objects and can be streamed. Each line begins with its tag:
+ *
+ *   c[{"name":"a",...}]   the columns, in Hrana's JSON
+ *   [{"type":"null"}]     a row, in Hrana's JSON
+ *   d1 42                 a statement is done: its number of changes, and the last rowid
+ *   e{"message":...}      a statement has failed, possibly after some rows
+ *   p{"params":...}       a statement's description, in Hrana's JSON
+ *   s0_0_42_1_1           the connection's new state (F4), after the last statement
+ */
+import { type ConnectionState, parseConnection } from "../connection_state.ts";
+import { FORMAT, type ResultFormat } from "../request.ts";
+
+export const RECORD = {
+  columns: "c",
+  row: "[",
+  done: "d",
+  error: "e",
+  description: "p",
+  connection: "s",
+} as const;
+
+export const RECORDS_FORMAT: ResultFormat = FORMAT.hrana | FORMAT.errorCodes | FORMAT.records;
+
+export interface SqlError {
+  readonly message: string;
+  /** Absent if the error is not SQLite's. */
+  readonly sqlite?: { readonly code: number };
+}
+
+/** The result of one statement. Columns, rows and descriptions are encoded, ready to be sent. */
+export interface StatementResult {
+  columns: string;
+  readonly rows: string[];
+  changeCount: number;
+  /** In decimal digits; "0" for none. */
+  lastInsertRowid: string;
+  description: string | undefined;
+  error: SqlError | undefined;
+  /** False in a streamed result whose statement has more to come. */
+  isComplete: boolean;
+}
+
+/** The results of a request, or a part of them if they are streamed. */
+export interface Results {
+  readonly statements: readonly StatementResult[];
+  /** Set if the request has changed it. */
+  readonly connection: ConnectionState | undefined;
+}
+
+export function newResult(columns = "[]"): StatementResult {
+  return {
+    columns,
+    rows: [],
+    changeCount: 0,
+    lastInsertRowid: "0",
+    description: undefined,
+    error: undefined,
+    isComplete: true,
+  };
+}
+
+/** Decodes the records of one request. */
+export class RecordReader {
+  /** The columns of the statement that has not ended. */
+  #columns: string | undefined;
+  /** The start of a line whose end has not arrived. */
+  pending = "";
+
+  /** @param text may begin and end anywhere in a line. */
+  read(text: string): Results {
+    const lines = text.split("\n");
+    lines[0] = this.pending + lines[0];
+    this.pending = lines.pop() ?? "";
+    const statements: StatementResult[] = [];
+    let connection: ConnectionState | undefined;
+    let result: StatementResult | undefined;
+    for (const line of lines) {
+      if (line[0] === RECORD.columns) this.#columns = line.slice(1);
+      else if (line[0] === RECORD.connection) connection = parseConnection(line.slice(1));
+      else if (line[0] === RECORD.row) (result ??= newResult(this.#columns)).rows.push(line);
+      else if (line !== "") {
+        statements.push(withEnd(result ?? newResult(this.#columns), line));
+        result = this.#columns = undefined;
+      }
+    }
+    if (result !== undefined) statements.push({ ...result, isComplete: false });
+    return { statements, connection };
+  }
+}
+
+function withEnd(result: StatementResult, line: string): StatementResult {
+  if (line[0] === RECORD.error) result.error = JSON.parse(line.slice(1));
+  else if (line[0] === RECORD.description) result.description = line.slice(1);
+  else {
+    const spaceAt = line.indexOf(" ");
+    result.changeCount = Number(line.slice(1, spaceAt));
+    result.lastInsertRowid = line.slice(spaceAt + 1);
+  }
+  return result;
+}

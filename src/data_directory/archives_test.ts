@@ -1,0 +1,50 @@
+/** Tests that a crash while archives are deleted leaves each of them whole or gone. */
+import { deepStrictEqual, rejects } from "node:assert/strict";
+import { startNode } from "../../tests/support/process.ts";
+import { SegmentedLog } from "../log/segmented_log.ts";
+import { DenoFileSystem } from "../os/files/deno_file_system.ts";
+import { OverlayFileSystem } from "../os/files/overlay_file_system.ts";
+import { TemporaryFolder } from "../sqlite/testing/fixtures.ts";
+import { Logger } from "../telemetry/logger.ts";
+import { pruneArchives } from "./archives.ts";
+
+class CutBeforeSync extends DenoFileSystem {
+  override syncDirectory(): Promise<void> {
+    return Promise.reject(new Error("power cut"));
+  }
+}
+
+function namesIn(path: string): string[] {
+  return Deno.readDirSync(path).map(({ name }) => name).toArray().sort();
+}
+
+Deno.test("pruneArchives() deletes nothing until the rename is durable, and finishes after a crash", async () => {
+  using folder = new TemporaryFolder();
+  await using node = await startNode();
+  await node.stop("SIGTERM");
+  for (const name of ["removed-1", "removed-2"]) {
+    await new Deno.Command("cp", { args: ["-r", node.dataDirectory, folder.file(name)] }).output();
+  }
+  const fileSystem = new DenoFileSystem();
+  const log = await SegmentedLog.openReadOnly({
+    fileSystem: new OverlayFileSystem(fileSystem),
+    directory: `${node.dataDirectory}/log`,
+  });
+  await log.close();
+  const logger = new Logger({
+    ...{ level: "ERROR", format: "text", component: "test" },
+    ...{ sink: () => undefined, wallClockMs: Date.now },
+  });
+  const { clusterId } = log.identity;
+  const options = { path: folder.path, logger, clusterId, appliedIndex: log.lastIndex };
+
+  await rejects(pruneArchives({ ...options, fileSystem: new CutBeforeSync() }), /power cut/);
+  // The cut may undo the rename, so the archive must still be whole.
+  deepStrictEqual(namesIn(folder.file("removed-deleting")), namesIn(node.dataDirectory));
+
+  // A later cut leaves any part of it.
+  Deno.removeSync(folder.file("removed-deleting/log"), { recursive: true });
+  await pruneArchives({ ...options, fileSystem });
+  deepStrictEqual(namesIn(folder.path), ["removed-2"]);
+  deepStrictEqual(namesIn(folder.file("removed-2")), namesIn(node.dataDirectory));
+});

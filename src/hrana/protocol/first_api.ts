@@ -1,0 +1,160 @@
+/**
+ * libSQL's first HTTP API, `POST /` with `{"statements": [...]}`. Converts its request to a Hrana
+ * batch, and the batch's result to its response.
+ */
+import { assert } from "../../base/assert.ts";
+import type { JsonValue } from "../../command/hrana/released_forms.ts";
+import { isScript } from "../../sql_text/statements.ts";
+import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
+import { type HranaError, isClientError, plainMessage } from "./errors.ts";
+import { assertShape } from "./json_shape.ts";
+import { protocolError, type Step, type Stmt } from "./request.ts";
+import { costMembers, type StreamResult, type Success } from "./response.ts";
+
+const INTEGER = /^-?\d+$/;
+
+/** A number as the client wrote it, which tells an integer from a float and keeps all 64 bits. */
+class JsonNumber {
+  readonly source: string;
+
+  constructor(source: string) {
+    this.source = source;
+  }
+}
+
+/** One request. Each statement runs only if the previous one succeeded. */
+export class FirstApiRequest {
+  readonly steps: readonly Step[];
+  /** Whether the first and the last step are a BEGIN and a COMMIT that the client has not sent. */
+  readonly #isWrapped: boolean;
+
+  /** @throws {OperatingError} `bad_request`; `too_large` */
+  constructor(body: string) {
+    const { statements } = Object(parse(body));
+    if (!Array.isArray(statements)) throw protocolError("statements must be an array");
+    const stmts = statements.map(stmtOf);
+    const controls = stmts.map(({ sql }) => sql).filter((sql) => controlOf(sql) !== undefined);
+    if (controls.map(controlOf).reduce<Scope>(scopeAfter, undefined) !== undefined) {
+      throw protocolError("Query error: `interactive transaction not allowed in HTTP queries`");
+    }
+    // A single statement is atomic anyway, and may be one that no transaction allows, as VACUUM.
+    this.#isWrapped = stmts.length > 1 && controls.every(namesSavepoint);
+    const all = this.#isWrapped ? [{ sql: "BEGIN" }, ...stmts, { sql: "COMMIT" }] : stmts;
+    this.steps = all.map((stmt, at) => ({
+      condition: at === 0 ? undefined : { type: "ok", step: at - 1 },
+      stmt,
+    }));
+  }
+
+  responseOf(batch: StreamResult): { readonly status: number; readonly text: string } {
+    if (batch.kind === "error") return failure(batch.error);
+    assert(batch.kind === "batch", "FirstApiRequest: not the result of a batch");
+    const { outcomes } = batch;
+    const [from, to] = this.#isWrapped ? [1, outcomes.length - 1] : [0, outcomes.length];
+    const members: string[] = [];
+    for (const [at, each] of outcomes.entries()) {
+      if (each?.kind !== "error") members.push(each === undefined ? "null" : resultText(each));
+      else if (at < from || at >= to || !isClientError(each.error)) return failure(each.error);
+      else members.push(JSON.stringify({ error: plainMessage(each.error) }));
+    }
+    return { status: 200, text: `[${members.slice(from, to).join()}]` };
+  }
+}
+
+function namesSavepoint(sql: string): boolean {
+  const control = controlOf(sql);
+  return control !== undefined && "name" in control;
+}
+
+function parse(body: string): unknown {
+  assertShape(body);
+  const revive = (_: string, value: unknown, context?: { readonly source: string }): unknown =>
+    typeof value === "number" ? new JsonNumber(context?.source ?? String(value)) : value;
+  try {
+    return JSON.parse(body, revive);
+  } catch (error) {
+    if (error instanceof SyntaxError) throw protocolError("The body is not valid JSON");
+    if (error instanceof RangeError) throw protocolError("The request is nested too deeply");
+    throw error;
+  }
+}
+
+function stmtOf(query: unknown): Stmt {
+  const { q: sql, params = null } = typeof query === "string" ? { q: query } : Object(query);
+  if (typeof sql !== "string") throw protocolError("A statement must be a string, or have q");
+  if (isScript(sql)) {
+    throw protocolError(
+      "Failed to parse query: `found more than one command in a single statement string. " +
+        "It is allowed to issue only one command per string.`",
+    );
+  }
+  if (params === null) return { sql };
+  if (Array.isArray(params)) return { sql, args: params.map(argumentOf) };
+  if (typeof params !== "object" || params instanceof JsonNumber) {
+    throw protocolError("params must be an array or an object");
+  }
+  const named = Object.entries(params).map(([name, value]) => ({ name, value: argumentOf(value) }));
+  return { sql, named_args: named };
+}
+
+function argumentOf(value: unknown): unknown {
+  if (value === null) return { type: "null" };
+  if (typeof value === "string") return { type: "text", value };
+  if (typeof value === "boolean") return { type: "integer", value: value ? "1" : "0" };
+  if (value instanceof JsonNumber) return numberOf(value);
+  const { base64 } = Object(value);
+  if (typeof base64 === "string" && isBase64(base64)) return { type: "blob", base64 };
+  throw protocolError('A parameter must be null, a number, a boolean, a string or {"base64": ...}');
+}
+
+/** Checked here, because an error after the first statement could not be a 400 without effect. */
+function isBase64(text: string): boolean {
+  try {
+    Uint8Array.fromBase64(text);
+    return true;
+  } catch (error) {
+    if (error instanceof SyntaxError) return false;
+    throw error;
+  }
+}
+
+/** As in SQL, an integer beyond 64 bits is a float. */
+function numberOf({ source }: JsonNumber): unknown {
+  const value = Number(source);
+  if (!Number.isFinite(value)) throw protocolError("A number is out of range");
+  const exact = INTEGER.test(source) ? BigInt(source) : undefined;
+  if (exact !== undefined && BigInt.asIntN(64, exact) === exact) {
+    return { type: "integer", value: source };
+  }
+  return { type: "float", value };
+}
+
+function failure(error: HranaError): { readonly status: number; readonly text: string } {
+  const text = JSON.stringify({ error: plainMessage(error) });
+  return { status: isClientError(error) ? 400 : 500, text };
+}
+
+function resultText(result: Success): string {
+  const columns: readonly { readonly name: string }[] = JSON.parse(result.columns);
+  const names = JSON.stringify(columns.map(({ name }) => name));
+  const rows = result.rows.map((row) => `[${JSON.parse(row).map(valueText).join()}]`);
+  return `{"results":{"columns":${names},"rows":[${rows.join()}],${costMembers(result)}}}`;
+}
+
+function valueText(value: JsonValue): string {
+  switch (value.type) {
+    case "null":
+      return "null";
+    case "integer":
+      return value.value;
+    case "text":
+      return JSON.stringify(value.value);
+    case "blob":
+      return JSON.stringify({ base64: value.base64 });
+    case "float": {
+      // An infinity becomes null. The fraction tells a float from an integer.
+      const text = Object.is(value.value, -0) ? "-0" : JSON.stringify(value.value);
+      return INTEGER.test(text) ? `${text}.0` : text;
+    }
+  }
+}

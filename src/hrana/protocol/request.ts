@@ -1,0 +1,231 @@
+/**
+ * Parses and validates what libSQL clients send to /v2/pipeline and /v3/pipeline. Parameter values
+ * are validated later, in command/hrana/statements.ts. Unknown members are ignored, and
+ * null is treated as absent.
+ */
+import { OperatingError } from "../../base/errors.ts";
+import { utf8Length } from "../../base/text_encoding.ts";
+import { assertShape } from "./json_shape.ts";
+
+/** Maximum requests in a pipeline, and steps in a batch. */
+const ITEMS_MAX = 100_000;
+
+/** Maximum nesting depth of conditions. */
+const CONDITION_DEPTH_MAX = 100;
+
+/** A statement's SQL and its unvalidated arguments. */
+export interface Stmt {
+  readonly sql: string;
+  readonly args?: unknown;
+  readonly named_args?: unknown;
+  /** If false, the result has no rows. */
+  readonly want_rows?: false | undefined;
+}
+
+/** The condition under which a batch step runs. */
+export type Condition =
+  | { readonly type: "ok" | "error"; readonly step: number }
+  | { readonly type: "not"; readonly cond: Condition }
+  | { readonly type: "and" | "or"; readonly conds: readonly Condition[] }
+  | { readonly type: "is_autocommit" };
+
+/** A statement that runs if its condition holds. */
+export interface Step {
+  readonly condition: Condition | undefined;
+  readonly stmt: Stmt;
+}
+
+/** One request to a stream. */
+export type StreamRequest =
+  | { readonly type: "execute"; readonly stmt: Stmt }
+  | { readonly type: "batch" | "cursor"; readonly steps: readonly Step[] }
+  | { readonly type: "sequence" | "describe"; readonly sql: string }
+  | { readonly type: "store_sql"; readonly sqlId: number; readonly sql: string }
+  | { readonly type: "close_sql"; readonly sqlId: number }
+  | { readonly type: "get_autocommit" | "close" };
+
+/** Requests for one stream. */
+export interface Pipeline {
+  /** Undefined for a new stream. */
+  readonly baton: string | undefined;
+  /**
+   * A list in the protocol's JSON form, not validated yet. `readRequest` validates one request at a
+   * time, because one may store an SQL text that the next one uses.
+   */
+  readonly requests: unknown;
+  /** The JSON that it was parsed from, which can be passed on as it is. */
+  readonly source?: string | undefined;
+}
+
+/** The SQL texts that a client has stored, by client-chosen id. */
+export type StoredTexts = ReadonlyMap<number, string>;
+
+/** An object from a client, whose members have not been validated. */
+export type Unchecked = { readonly [name: string]: unknown };
+
+/** Creates the error for a malformed request, which closes the stream. */
+export function protocolError(message: string): OperatingError {
+  return new OperatingError("bad_request", message);
+}
+
+/** @throws {OperatingError} `too_large` if the SQL of a batch exceeds `bytesMax`. */
+export function assertBatchSize(stmts: readonly Stmt[], bytesMax: number): void {
+  let sizeBytes = 0;
+  for (const { sql } of stmts) {
+    sizeBytes += utf8Length(sql);
+    if (sizeBytes <= bytesMax) continue;
+    throw new OperatingError(
+      "too_large",
+      `Request too large: a batch has over ${bytesMax} bytes of SQL`,
+    );
+  }
+}
+
+/** Parses a client's JSON. @throws {OperatingError} `bad_request`; `too_large` */
+export function parseJson(text: string, what: "body" | "message"): Unchecked {
+  assertShape(text);
+  try {
+    return Object(JSON.parse(text));
+  } catch (error) {
+    if (error instanceof SyntaxError) throw protocolError(`The ${what} is not valid JSON`);
+    throw error;
+  }
+}
+
+/** The pipeline as JSON, for another node or thread. @throws {OperatingError} `bad_request` */
+export function pipelineText({ baton, requests, source }: Pipeline): string {
+  // JSON.stringify would write a float's negative zero as 0.
+  const keepSign = (name: string, value: unknown): unknown =>
+    name === "value" && Object.is(value, -0) ? "-0" : value;
+  try {
+    return source ?? JSON.stringify({ baton, requests }, keepSign);
+  } catch (error) {
+    if (error instanceof RangeError) throw protocolError("The request is nested too deeply");
+    throw error;
+  }
+}
+
+/**
+ * Parses a body. A cursor's has `batch`, and `revokes` counts only between nodes.
+ * @throws {OperatingError} `bad_request`; `too_large`
+ */
+export function readPipeline(
+  text: string,
+): Pipeline & { readonly batch: unknown; readonly revokes: boolean } {
+  const body = parseJson(text, "body");
+  const { baton = null } = body;
+  if (baton !== null && typeof baton !== "string") throw protocolError("A baton must be a string");
+  const { batch, requests } = body;
+  const revokes = body.revokes === true;
+  return {
+    baton: baton ?? undefined,
+    batch,
+    requests,
+    revokes,
+    source: revokes ? undefined : text,
+  };
+}
+
+/** @throws {OperatingError} `bad_request` */
+export function readRequests({ requests }: Pipeline): readonly unknown[] {
+  return listOf({ requests }, "requests");
+}
+
+/** @throws {OperatingError} `bad_request` */
+export function readRequest(value: unknown, texts: StoredTexts): StreamRequest {
+  const request: Unchecked = Object(value);
+  const { type } = request;
+  switch (type) {
+    case "execute":
+      return { type, stmt: readStmt(request.stmt, texts) };
+    case "batch":
+    case "cursor":
+      return {
+        type,
+        steps: listOf(Object(request.batch), "steps").map((each) => readStep(each, texts)),
+      };
+    case "sequence":
+    case "describe":
+      return { type, sql: sqlOf(request, texts) };
+    case "store_sql":
+      if (typeof request.sql !== "string") throw protocolError("store_sql needs sql");
+      return { type, sqlId: integerOf(request, "sql_id"), sql: request.sql };
+    case "close_sql":
+      return { type, sqlId: integerOf(request, "sql_id") };
+    case "get_autocommit":
+    case "close":
+      return { type };
+    default:
+      throw protocolError(`Unknown type of request: ${formatType(type)}`);
+  }
+}
+
+function readStep(value: unknown, texts: StoredTexts): Step {
+  const { condition = null, stmt }: Unchecked = Object(value);
+  return {
+    condition: condition === null ? undefined : readCondition(condition, CONDITION_DEPTH_MAX),
+    stmt: readStmt(stmt, texts),
+  };
+}
+
+function readStmt(value: unknown, texts: StoredTexts): Stmt {
+  const stmt: Unchecked = Object(value);
+  const { args, named_args } = stmt;
+  const want_rows = stmt.want_rows === false ? false : undefined;
+  return { sql: sqlOf(stmt, texts), args, named_args, want_rows };
+}
+
+function readCondition(value: unknown, depth: number): Condition {
+  if (depth === 0) throw protocolError("Conditions are nested too deeply");
+  const condition: Unchecked = Object(value);
+  const { type, step } = condition;
+  switch (type) {
+    case "ok":
+    case "error":
+      if (typeof step === "number" && Number.isSafeInteger(step) && step >= 0) {
+        return { type, step };
+      }
+      throw protocolError("A condition needs a step index");
+    case "not":
+      return { type, cond: readCondition(condition.cond, depth - 1) };
+    case "and":
+    case "or":
+      return {
+        type,
+        conds: listOf(condition, "conds").map((each) => readCondition(each, depth - 1)),
+      };
+    case "is_autocommit":
+      return { type };
+    default:
+      throw protocolError(`Unknown type of condition: ${formatType(type)}`);
+  }
+}
+
+/** Returns the SQL given by `sql` or `sql_id`. Exactly one of them must be present. */
+function sqlOf(value: Unchecked, texts: StoredTexts): string {
+  const { sql = null, sql_id: id = null } = value;
+  if (typeof sql === "string" && id === null) return sql;
+  if (sql !== null || id === null) throw protocolError("A statement needs either sql or sql_id");
+  const stored = texts.get(integerOf(value, "sql_id"));
+  if (stored === undefined) throw protocolError(`There is no SQL text with id ${id}`);
+  return stored;
+}
+
+/** @throws {OperatingError} `bad_request` */
+export function integerOf(value: Unchecked, name: string): number {
+  const member = value[name];
+  if (typeof member === "number" && Number.isSafeInteger(member)) return member;
+  throw protocolError(`${name} must be an integer`);
+}
+
+function listOf(value: Unchecked, name: string): readonly unknown[] {
+  const list = value[name];
+  if (!Array.isArray(list)) throw protocolError(`${name} must be an array`);
+  if (list.length > ITEMS_MAX) throw protocolError(`${name} exceeds ${ITEMS_MAX} elements`);
+  return list;
+}
+
+/** Formats `type` for an error. Only strings: serializing a deeply nested value takes seconds. */
+function formatType(type: unknown): string {
+  return typeof type === "string" ? JSON.stringify(type.slice(0, 100)) : "none";
+}

@@ -1,0 +1,29 @@
+/** The messages of Hrana over WebSocket, and their JSON encoding. */
+import type { HranaError } from "./errors.ts";
+import { parseJson, protocolError } from "./request.ts";
+import { contentMember, type StreamResult } from "./response.ts";
+
+export type ServerMessage =
+  | { readonly type: "hello_ok" }
+  | { readonly type: "hello_error"; readonly error: HranaError }
+  | { readonly type: "response"; readonly requestId: number; readonly result: StreamResult };
+
+export interface SocketEncoding {
+  /** @returns the message in its JSON form. @throws {OperatingError} `bad_request`; `too_large` */
+  decode(message: string | Uint8Array): unknown;
+  encode(message: ServerMessage): string | Uint8Array;
+}
+
+/** The subprotocols hrana1, hrana2 and hrana3. */
+export const JSON_ENCODING: SocketEncoding = {
+  decode(message): unknown {
+    if (typeof message !== "string") throw protocolError("JSON needs text messages");
+    return parseJson(message, "message");
+  },
+  encode(message): string {
+    if (message.type !== "response") return JSON.stringify(message);
+    const { requestId, result } = message;
+    const type = result.kind === "error" ? "response_error" : "response_ok";
+    return `{"type":"${type}","request_id":${requestId},${contentMember(result)}}`;
+  },
+};

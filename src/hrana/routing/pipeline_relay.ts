@@ -1,0 +1,126 @@
+/**
+ * Passes pipelines on to another node, and decides what to tell the client if that node is lost.
+ *
+ * Invariant: a transaction is reported as rolled back only if it can no longer commit. Its last baton
+ * is valid until the lost node learns otherwise, and the client may present it to any node.
+ */
+import { runInBackground } from "../../base/background.ts";
+import { addBounded } from "../../base/bounded_set.ts";
+import { isCode, notLeader, type OperatingError } from "../../base/errors.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
+import type { StreamCall } from "../../command/request.ts";
+import type { StreamsPort } from "../../node/client_ports.ts";
+import type { PipelineResponse } from "../protocol/response.ts";
+import { type Baton, parseBaton } from "./baton.ts";
+import type { Caller } from "../stream/caller.ts";
+import { HranaProtocolError, throwIfError } from "../protocol/errors.ts";
+import { type Pipeline, pipelineText, readRequests } from "../protocol/request.ts";
+import { decodeRelayed } from "./relayed_response.ts";
+import { beginsTransactionFirst, mayCommit } from "./retry_safety.ts";
+import { STREAMS_MAX } from "./stream_registry.ts";
+
+/** Nodes that disagree on the leader could otherwise pass a stream around without end. */
+const HOPS_MAX = 3;
+
+const UNREACHABLE = "the node that held it cannot be reached";
+
+/** One per node. */
+export class PipelineRelay {
+  readonly #host: StreamsPort;
+  /** The batons that this node got directly from their holders, which tie their leases to it. */
+  readonly #relayed = new Set<string>();
+
+  constructor(host: StreamsPort) {
+    this.#host = host;
+  }
+
+  /** Moves a stream to the leader. @returns undefined if this node turns out to be the leader. */
+  async toLeader(
+    pipeline: { readonly baton: string; readonly requests: readonly unknown[] },
+    caller: Caller,
+  ): Promise<PipelineResponse | undefined> {
+    const { baton, requests } = pipeline;
+    let leader: number | undefined;
+    try {
+      const text = await this.#host.callLeader(callOf(pipeline, caller), (id) => leader = id);
+      return text === undefined ? undefined : this.#decode(text, leader);
+    } catch (error) {
+      if (!isLost(error)) throw error;
+      if (leader !== undefined && error.code === "outcome_unknown") {
+        runInBackground(this.#revoke(leader, baton, caller), requestFailure);
+        if (!beginsTransactionFirst(requests) || mayCommit(requests)) throw mayHaveCommitted(error);
+      }
+      // The client has no baton with which it could continue.
+      throw rolledBack();
+    }
+  }
+
+  /** Passes a pipeline on to the node that its baton names. */
+  async toHolder(
+    pipeline: Pipeline,
+    { kind, nodeId, text: baton }: Baton & { readonly kind: "held" | "open" },
+    caller: Caller,
+  ): Promise<PipelineResponse> {
+    const isRelay = this.#relayed.delete(baton);
+    try {
+      return this.#decode(await this.#host.callNode(nodeId, callOf(pipeline, caller)), nodeId);
+    } catch (error) {
+      if (!isLost(error)) throw error;
+      const revoked = this.#revoke(nodeId, baton, caller);
+      runInBackground(revoked, requestFailure);
+      const mayHaveArrived = error.code === "outcome_unknown";
+      if (mayHaveArrived && (kind === "held" || mayCommit(readRequests(pipeline)))) {
+        throw mayHaveCommitted(error);
+      }
+      if (!await this.#host.isOver(nodeId, { revoked, isRelay })) {
+        const advice = "continue it through another node, or it is rolled back";
+        throw new HranaProtocolError(
+          `The stream is unavailable: ${UNREACHABLE}; ${advice}`,
+          "STREAM_UNREACHABLE",
+        );
+      }
+      if (kind === "open") throw rolledBack();
+      throw new HranaProtocolError(`The stream has expired: ${UNREACHABLE}`, "STREAM_EXPIRED");
+    }
+  }
+
+  /** Dust 0.2.0 ignores `revokes`, and only closes the stream. */
+  #revoke(holder: number, baton: string, { credentials }: Caller): Promise<boolean> {
+    const body = JSON.stringify({ baton, requests: [{ type: "close" }], revokes: true });
+    return this.#host.revoke(holder, { body, credentials, hops: HOPS_MAX, signal: undefined });
+  }
+
+  /** @throws {HranaProtocolError} the other node's. */
+  #decode(text: string, from: number | undefined): PipelineResponse {
+    const response = throwIfError(decodeRelayed(text));
+    const parsed = parseBaton(response.baton, this.#host);
+    if (parsed.kind !== "stateless" && parsed.nodeId === from) {
+      // A copy, because a slice would keep the whole response alive.
+      addBounded(this.#relayed, structuredClone(parsed.text), STREAMS_MAX);
+    }
+    return response;
+  }
+}
+
+function callOf(pipeline: Pipeline, caller: Caller): StreamCall {
+  if (caller.hops >= HOPS_MAX) throw notLeader();
+  const abort = new AbortController();
+  caller.begin(() => abort.abort());
+  const { credentials } = caller;
+  const body = pipelineText(pipeline);
+  return { body, credentials, hops: caller.hops + 1, signal: abort.signal };
+}
+
+function isLost(error: unknown): error is OperatingError {
+  return isCode(error, "outcome_unknown") || isCode(error, "not_leader");
+}
+
+function mayHaveCommitted({ message }: OperatingError): HranaProtocolError {
+  const text = `The stream was lost, and its last request may have committed: ${message}`;
+  return new HranaProtocolError(text, "OUTCOME_UNKNOWN");
+}
+
+/** Programs begin a transaction again on SQLITE_BUSY. */
+function rolledBack(): HranaProtocolError {
+  return new HranaProtocolError(`The transaction was rolled back: ${UNREACHABLE}`, "SQLITE_BUSY");
+}

@@ -1,0 +1,264 @@
+/**
+ * Runs Hrana pipelines, whatever their transport and encoding, on the node that holds their stream.
+ *
+ * A stream without a transaction or SQL texts is held by no node: its baton has all its state. A
+ * request that begins a transaction moves the stream to the leader. Any node passes a later
+ * pipeline on to the node that the baton names, so a load balancer needs no affinity
+ * (pipeline_relay.ts).
+ */
+import type { Users } from "../../auth/users.ts";
+import { runInBackground } from "../../base/background.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
+import { formatDuration } from "../../base/duration.ts";
+import { notLeader } from "../../base/errors.ts";
+import type { StreamCall } from "../../command/request.ts";
+import type { StreamsPort } from "../../node/client_ports.ts";
+import {
+  type CursorEntry,
+  failure,
+  type PipelineResponse,
+  type StreamResult,
+} from "../protocol/response.ts";
+import { mayBeginTransaction } from "../stream/batch.ts";
+import type { ConnectionOptions } from "../stream/connection.ts";
+import { heldBaton, parseBaton, statelessBaton } from "./baton.ts";
+import { Caller } from "../stream/caller.ts";
+import { Cursor } from "../stream/cursor.ts";
+import {
+  catchProtocolError,
+  HranaProtocolError,
+  protocolErrorOf,
+  requestError,
+} from "../protocol/errors.ts";
+import { PipelineRelay } from "./pipeline_relay.ts";
+import { type Pipeline, readPipeline, readRequests, type Step } from "../protocol/request.ts";
+import { HranaStream } from "../stream/stream.ts";
+import { encodeRelayed } from "./relayed_response.ts";
+import { StreamRegistry } from "./stream_registry.ts";
+
+export interface PipelinesOptions extends ConnectionOptions {
+  readonly host: StreamsPort;
+  /** Undefined if authentication is off. */
+  readonly users: Users | undefined;
+  /** How long a held stream may be idle. */
+  readonly idleMsMax: number;
+}
+
+export interface OpenCursor {
+  /** Undefined if the stream is closed. */
+  readonly baton: string | undefined;
+  /** The caller must take all its entries, or close it. */
+  readonly cursor: Cursor;
+}
+
+/** One per node. */
+export class Pipelines {
+  readonly #options: PipelinesOptions;
+  readonly #host: StreamsPort;
+  readonly #registry: StreamRegistry;
+  readonly #relay: PipelineRelay;
+  /** While a stopping leader hands over, new transactions wait for this. */
+  #handover: Promise<unknown> | undefined;
+
+  constructor(options: PipelinesOptions) {
+    this.#options = options;
+    this.#host = options.host;
+    this.#registry = new StreamRegistry(options);
+    this.#relay = new PipelineRelay(this.#host);
+    this.#host.onCall((call, from) => this.#serveCall(call, from));
+  }
+
+  /**
+   * Runs the requests in order.
+   * @throws {OperatingError} after closing the stream. `protocolErrorOf` recognizes the errors for
+   * which Hrana has a form.
+   */
+  run(pipeline: Pipeline, caller: Caller): Promise<PipelineResponse> {
+    return this.#run(pipeline, caller, undefined);
+  }
+
+  /**
+   * Starts a pipeline of one `cursor` request. Resolves when its batch has finished, or has to wait
+   * for the client. @throws as `run`
+   */
+  async openCursor(pipeline: Pipeline, caller: Caller): Promise<OpenCursor> {
+    const cursor = new Cursor(caller);
+    const { baton, results: [forwarded] } = await this.#run(pipeline, caller, cursor);
+    return { baton, cursor: forwarded === undefined ? cursor : Cursor.of(forwarded, caller) };
+  }
+
+  /** Keeps new transactions from beginning here, where they would be aborted, until `work` settles. */
+  holdTransactions(work: Promise<void>): Promise<void> {
+    this.#handover = Promise.allSettled([work]);
+    return work;
+  }
+
+  /** A `cursor` request that runs on this node fills `cursor`, if given, and has no result. */
+  async #run(
+    pipeline: Pipeline,
+    caller: Caller,
+    cursor: Cursor | undefined,
+  ): Promise<PipelineResponse> {
+    const baton = parseBaton(pipeline.baton, this.#host);
+    if (baton.kind !== "stateless" && baton.nodeId !== this.#host.nodeId) {
+      return await this.#relay.toHolder(pipeline, baton, caller);
+    }
+    const stream = baton.kind === "stateless"
+      ? new HranaStream(this.#options, baton.connection)
+      : this.#registry.take(baton.text);
+    if (stream === undefined) throw this.#expired();
+    const { relay } = caller;
+    if (relay !== undefined) {
+      this.#registry.beginRelay(stream, { baton: pipeline.baton ?? "", relay });
+    }
+    try {
+      const requests = readRequests(pipeline);
+      const isLeaving = Object(requests.at(-1)).type === "close";
+      stream.mayKeepState = baton.kind !== "stateless" || isLeaving || !this.#registry.isFull;
+      return await this.#runHere(stream, requests, { caller, cursor });
+    } catch (error) {
+      stream.close();
+      throw error;
+    } finally {
+      if (stream.isClosed || !stream.isInTransaction) this.#registry.endRelay(stream);
+    }
+  }
+
+  async #runHere(
+    stream: HranaStream,
+    requests: readonly unknown[],
+    { caller, cursor }: { readonly caller: Caller; readonly cursor: Cursor | undefined },
+  ): Promise<PipelineResponse> {
+    const results: StreamResult[] = [];
+    let hasRunSql = false;
+    for (let at = 0; at < requests.length; at = results.length) {
+      const request = stream.read(requests[at]);
+      const mayBegin = !stream.isInTransaction && mayBeginTransaction(request);
+      if (mayBegin && this.#handover !== undefined) await this.#handover;
+      if (mayBegin && !this.#host.hostsTransactions) {
+        const remaining = requests.slice(at);
+        const rest = await this.#moveToLeader(stream, remaining, caller).catch((error) => {
+          // An error of the whole pipeline would hide that its earlier statements have committed.
+          if (!hasRunSql) throw error;
+          const result = failure(catchProtocolError(error));
+          return { baton: undefined, results: remaining.map(() => result) };
+        });
+        if (rest !== undefined) return { ...rest, results: [...results, ...rest.results] };
+      }
+      if (cursor !== undefined && "steps" in request) {
+        return { baton: await this.#fill(stream, request.steps, { caller, cursor }), results };
+      }
+      hasRunSql ||= request.type !== "store_sql";
+      const together = stream.handleTogether(requests, at, caller);
+      if (together === undefined) results.push(await stream.handle(request, caller));
+      else results.push(...await together);
+    }
+    return { baton: this.#keep(stream, caller), results };
+  }
+
+  /** @returns the baton, which the client gets before any entry, so maybe before the batch ends. */
+  async #fill(
+    stream: HranaStream,
+    steps: readonly Step[],
+    { caller, cursor }: { readonly caller: Caller; readonly cursor: Cursor },
+  ): Promise<string | undefined> {
+    const filled = stream.fill(cursor, steps, caller);
+    if (await Promise.race([filled.then(() => true), cursor.full])) {
+      cursor.end();
+      return this.#keep(stream, caller);
+    }
+    // The batch may still change the stream, so this baton is valid only once the batch has ended.
+    const held = cursor.isDetached
+      ? undefined
+      : heldBaton("held", this.#host.nodeId, this.#options.entropy);
+    const finish = (entries: readonly CursorEntry[]): void => {
+      cursor.end(entries);
+      if (held === undefined) return;
+      const isCutShort = entries.length > 0 || caller.isDisconnected;
+      if (isCutShort && !cursor.isDetached) stream.close();
+      else this.#registry.keep(held, stream);
+    };
+    const onError = (thrown: unknown): void => {
+      const error = protocolErrorOf(thrown) ?? requestError(requestFailure(thrown));
+      finish([failure(error)]);
+    };
+    runInBackground(filled.then(() => finish([]), onError), requestFailure);
+    return held ?? this.#keep(stream, caller);
+  }
+
+  #keep(stream: HranaStream, caller: Caller): string | undefined {
+    const { entropy } = this.#options;
+    // The client will not return, and others may be waiting for its lock.
+    if (caller.isDisconnected) stream.close();
+    if (stream.isClosed) return undefined;
+    if (stream.isStateless) return statelessBaton(stream.connection, this.#host, entropy);
+    const kind = stream.isInTransaction && !stream.hasTextThatMayCommit ? "open" : "held";
+    const baton = heldBaton(kind, this.#host.nodeId, entropy);
+    this.#registry.keep(baton, stream);
+    return baton;
+  }
+
+  /** @returns undefined if this node turns out to be the leader. */
+  async #moveToLeader(
+    stream: HranaStream,
+    rest: readonly unknown[],
+    caller: Caller,
+  ): Promise<PipelineResponse | undefined> {
+    const stores = stream.storeRequests();
+    const baton = statelessBaton(stream.connection, this.#host, this.#options.entropy);
+    const response = await this.#relay.toLeader({ baton, requests: [...stores, ...rest] }, caller);
+    return response && { ...response, results: response.results.slice(stores.length) };
+  }
+
+  /** Serves a pipeline that another node has passed on. */
+  async #serveCall(
+    { body, credentials, hops, signal }: StreamCall,
+    relay: number,
+  ): Promise<string> {
+    const { users } = this.#options;
+    const refusal = "remote query not authorized";
+    await users?.assertAllows(credentials, { permissions: ["query"], refusal });
+    const mayWrite = await users?.allows(credentials, ["execute"], "forwarded") ?? true;
+    const caller = new Caller({ credentials, mayWrite, hops, relay });
+    const onAbort = (): void => caller.disconnect();
+    signal?.addEventListener("abort", onAbort);
+    try {
+      if (signal?.aborted === true) onAbort();
+      const pipeline = readPipeline(body);
+      const { baton = "" } = pipeline;
+      if (pipeline.revokes) this.#registry.revoke(baton);
+      else {
+        if (this.#handover !== undefined && this.#isNew(baton)) {
+          await this.#handover;
+          // The relay waits only briefly for a former leader, so it must call the new one itself.
+          if (!this.#host.hostsTransactions) throw notLeader();
+        }
+        if (this.#isLate(baton, relay)) throw notLeader();
+      }
+      return encodeRelayed(await this.run(pipeline, caller));
+    } catch (error) {
+      return encodeRelayed(catchProtocolError(error));
+    } finally {
+      signal?.removeEventListener("abort", onAbort);
+    }
+  }
+
+  /** A request that the network has held back must not take the lock for a client that is gone. */
+  #isLate(baton: string, relay: number): boolean {
+    return this.#registry.isRevoked(baton) ||
+      this.#isNew(baton) && this.#host.relayLeases.isSilent(relay);
+  }
+
+  #isNew(baton: string): boolean {
+    return parseBaton(baton || undefined, this.#host).kind === "stateless";
+  }
+
+  #expired(): HranaProtocolError {
+    const limit = `${formatDuration(this.#options.idleMsMax)} (--transaction-idle-timeout)`;
+    return new HranaProtocolError(
+      `The stream has expired: it was idle for over ${limit}, its node has restarted, or its ` +
+        "baton was used before",
+      "STREAM_EXPIRED",
+    );
+  }
+}

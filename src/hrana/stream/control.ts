@@ -1,0 +1,106 @@
+/** Tells from the SQL text alone what a stream must do about transactions. */
+import type { TransactionRequest } from "../../command/request.ts";
+import {
+  findStatement,
+  firstKeyword,
+  firstTokens,
+  isScript,
+  nextStatement,
+  skipBlank,
+} from "../../sql_text/statements.ts";
+import { unquote } from "../../sql_text/tokenizer.ts";
+import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
+
+const ENDING_KEYWORDS: ReadonlySet<string> = new Set(["COMMIT", "END", "ROLLBACK", "RELEASE"]);
+
+/** The first is an extension of libSQL, and the second of Turso. */
+const BEGIN_MODES = ["READONLY", "CONCURRENT", "IMMEDIATE", "EXCLUSIVE"] as const;
+
+/** SQLite ignores the name of a transaction. With this one, the result is the entry's log index. */
+export const COMMIT_WITH_INDEX = "COMMIT TRANSACTION dust_log_index";
+
+/** The mode of a BEGIN statement; undefined for DEFERRED, and for any other statement. */
+export function beginModeOf(sql: string): typeof BEGIN_MODES[number] | undefined {
+  const control = controlOf(sql);
+  return control?.kind === "begin"
+    ? BEGIN_MODES.find((mode) => control.options.includes(mode))
+    : undefined;
+}
+
+/** What one SQL string needs within a transaction. Savepoints and scripts exist only on the writer. */
+export function accessOf(sql: string): TransactionRequest["access"] {
+  if (isScript(sql)) return "write";
+  const word = firstKeyword(sql);
+  if (["SELECT", "VALUES", "EXPLAIN", ""].includes(word)) return "read";
+  // Only the writer can keep this pragma until the commit.
+  if (word === "PRAGMA" && defersForeignKeys(sql)) return "write";
+  return word === "WITH" || word === "PRAGMA" ? "either" : "write";
+}
+
+function defersForeignKeys(pragma: string): boolean {
+  // The name is at most the fourth token, as in `PRAGMA main.name`.
+  return firstTokens(pragma, 4).some(({ text }) =>
+    unquote(text).toLowerCase() === "defer_foreign_keys"
+  );
+}
+
+/** Whether `sql` may commit a transaction, or end it so that later statements commit. */
+export function mayEndTransaction(sql: string): boolean {
+  return findStatement(sql, ENDING_KEYWORDS) !== undefined;
+}
+
+/**
+ * The kind of `sql` if it is a single statement that can begin or end the stream's transaction.
+ * SQLite never sees most of these, so one that runs on into other SQL, without a semicolon,
+ * does not count. It then gets SQLite's syntax error.
+ */
+export function transactionControlOf(
+  sql: string,
+): "begin" | "savepoint" | "commit" | "rollback" | undefined {
+  const control = controlOf(sql);
+  if (control === undefined || isScript(sql)) return undefined;
+  if ("name" in control) return control.kind === "savepoint" ? "savepoint" : undefined;
+  const { kind, options } = control;
+  // All that may follow is a mode, and TRANSACTION with a name.
+  const rest = options[0] === "TRANSACTION" ? options : options.slice(1);
+  return rest.length === 0 || rest[0] === "TRANSACTION" && rest.length <= 2 ? kind : undefined;
+}
+
+/** Whether `sql`, run outside a transaction, leaves one open. */
+export function opensTransaction(sql: string): boolean {
+  return openingAt(sql) !== undefined;
+}
+
+/**
+ * The length of the part of a script that runs next, as one request. A statement with which the
+ * stream's transaction begins or ends is a part of its own. Transactions that the script both begins
+ * and ends need no lock, and stay within their part.
+ */
+export function nextPartLength(
+  script: string,
+  { isInTransaction }: { readonly isInTransaction: boolean },
+): number {
+  const at = isInTransaction ? findStatement(script, ENDING_KEYWORDS) : openingAt(script);
+  if (at === undefined) return script.length;
+  return at === skipBlank(script) ? nextStatement(script, at) : at;
+}
+
+/** Where the statement starts that begins the transaction which the script leaves open. */
+function openingAt(script: string): number | undefined {
+  let scope: Scope;
+  let begunAt: number | undefined;
+  for (let at = skipBlank(script); at < script.length; at = nextStatement(script, at)) {
+    const control = controlOf(script.slice(at));
+    if (control === undefined) continue;
+    // SQLite does not know this mode.
+    if (scope === undefined && "options" in control && control.options[0] === "CONCURRENT") {
+      return at;
+    }
+    const next = scopeAfter(scope, control);
+    // This statement will fail, which ends the script.
+    if (next === scope) break;
+    scope = next;
+    begunAt = scope === undefined ? undefined : begunAt ?? at;
+  }
+  return begunAt;
+}

@@ -1,0 +1,142 @@
+/** Interactive transactions over Hrana. */
+import type { OperatingError } from "../../base/errors.ts";
+import type { Results } from "../../command/hrana/result_records.ts";
+import { type TransactionRequest } from "../../command/request.ts";
+import type { Transaction } from "../../node/client_ports.ts";
+import type { Clock } from "../../os/clock.ts";
+import type { Failure, Outcome, StreamResult } from "../protocol/response.ts";
+import type { Caller } from "./caller.ts";
+import type { HranaConnection } from "./connection.ts";
+import { accessOf, COMMIT_WITH_INDEX } from "./control.ts";
+import {
+  isStatementFailure,
+  NO_STATEMENT,
+  NOT_PERMITTED,
+  transactionError,
+} from "../protocol/errors.ts";
+import type { Stmt } from "../protocol/request.ts";
+import { descriptionOf, Outcomes } from "./outcomes.ts";
+
+/**
+ * A client's interactive transaction. After an error that ends it, it stays open until the client
+ * ends it too, and all statements fail; otherwise they would commit one by one.
+ */
+export class HranaTransaction {
+  readonly #transaction: Transaction;
+  readonly #connection: HranaConnection;
+  readonly #clock: Clock;
+  readonly #isReadOnly: boolean;
+  #isOpen = true;
+  #failure: Failure | undefined;
+
+  constructor(options: {
+    readonly transaction: Transaction;
+    readonly connection: HranaConnection;
+    readonly clock: Clock;
+    readonly isReadOnly: boolean;
+  }) {
+    this.#transaction = options.transaction;
+    this.#connection = options.connection;
+    this.#clock = options.clock;
+    this.#isReadOnly = options.isReadOnly;
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  /** @see Transaction.beginWriting @returns the error, after which the transaction is over. */
+  async beginWriting(caller: Caller): Promise<Outcome | undefined> {
+    try {
+      caller.begin(() => this.rollback());
+      await this.#transaction.beginWriting();
+      return undefined;
+    } catch (error) {
+      this.#isOpen = false;
+      return this.#fail(error);
+    }
+  }
+
+  /** Runs one SQL string, which may commit the transaction. */
+  async run(stmt: Stmt, caller: Caller): Promise<Outcome> {
+    return (await this.runAll([stmt], caller))[0] ?? NO_STATEMENT;
+  }
+
+  /** Runs the first statement, and maybe more, up to an error. Several need `isWriting`. */
+  async runAll(stmts: readonly Stmt[], caller: Caller): Promise<readonly Outcome[]> {
+    const mayWrite = caller.mayWrite && !this.#isReadOnly;
+    const access = this.isWriting ? "write" : mayWrite ? accessOf(stmts[0]?.sql ?? "") : "read";
+    const outcomes = new Outcomes(stmts, caller, this.#clock);
+    const failed = await this.#send({ stmts, access, describes: false }, caller, (results) => {
+      outcomes.isWritten = !this.#transaction.isOpen;
+      for (const result of this.#connection.adopt(results)) outcomes.add(result);
+      return undefined;
+    });
+    return failed === undefined ? outcomes.list : [...outcomes.list, failed];
+  }
+
+  /** Whether it has a schema of its own, which only `describe` shows. */
+  get isWriting(): boolean {
+    return this.#transaction.isWriting;
+  }
+
+  describe(sql: string, caller: Caller): Promise<StreamResult> {
+    const request = { stmts: [{ sql }], access: "read", describes: true } as const;
+    return this.#send(request, caller, (results) => descriptionOf(results, caller));
+  }
+
+  /** As in SQLite, it stays open if a deferred foreign key is violated. @returns undefined for no result. */
+  async commit(stmt: Stmt, caller: Caller): Promise<Outcome | undefined> {
+    const outcome = this.isWriting ? await this.run(stmt, caller) : this.#failure;
+    if (!this.isWriting || this.#failure !== undefined) this.rollback();
+    if (outcome?.kind === "error") return outcome;
+    if (outcome === undefined || stmt.sql !== COMMIT_WITH_INDEX) return undefined;
+    const rows = [`[{"type":"integer","value":"${this.#transaction.commitIndex}"}]`];
+    return { ...outcome, columns: '[{"name":"log_index","decltype":null}]', rows };
+  }
+
+  /** Idempotent. */
+  rollback(): void {
+    this.#isOpen = false;
+    this.#transaction.rollback();
+  }
+
+  /** Rolls it back without the client, which learns of that at its next statement. */
+  abort(cause: OperatingError): void {
+    if (!this.#transaction.isOpen) return;
+    this.#failure ??= { kind: "error", error: transactionError(cause) };
+    this.#transaction.rollback(cause);
+  }
+
+  async #send<Answer>(
+    { stmts, access, describes }: Pick<TransactionRequest, "access" | "describes"> & {
+      stmts: readonly Stmt[];
+    },
+    caller: Caller,
+    answerOf: (results: Results) => Answer,
+  ): Promise<Answer | Failure> {
+    if (this.#failure !== undefined) return this.#failure;
+    if (this.isWriting && !caller.mayWrite) return NOT_PERMITTED;
+    try {
+      caller.begin(() => this.rollback());
+      const results = await this.#transaction.run({
+        body: this.#connection.bodyOf(stmts),
+        describes,
+        access,
+        credentials: caller.credentials,
+      });
+      this.#isOpen &&= this.#transaction.isOpen;
+      return answerOf(results);
+    } catch (error) {
+      this.#isOpen &&= this.#transaction.isOpen;
+      return this.#fail(error);
+    }
+  }
+
+  #fail(error: unknown): Failure {
+    this.#transaction.rollback();
+    if (!isStatementFailure(error)) throw error;
+    this.#failure = { kind: "error", error: transactionError(error) };
+    return this.#failure;
+  }
+}

@@ -1,0 +1,164 @@
+/**
+ * The HTTP server of a node with several HTTP threads (`--http-threads`), as the main thread sees
+ * it. Each thread listens on the same port, and the kernel spreads connections over them. The main
+ * thread accepts none.
+ */
+import { assertDefined } from "../base/assert.ts";
+import { messageOf, OperatingError } from "../base/errors.ts";
+import { requestFailure } from "../base/internal_errors.ts";
+import type { DatabaseResponse } from "../command/request.ts";
+import { catchProtocolError } from "../hrana/protocol/errors.ts";
+import { readPipeline } from "../hrana/protocol/request.ts";
+import { Caller } from "../hrana/stream/caller.ts";
+import type { HttpApi, HttpApiOptions } from "../http/http_api.ts";
+import type {
+  HttpServer,
+  HttpServerOptions,
+  ServerCertificate,
+} from "../http/server/http_server.ts";
+import type { Database } from "../node/database.ts";
+import type { NodeObserver } from "../node/node.ts";
+import { WorkerThread } from "../os/deno_worker_thread.ts";
+import type { OutsideReaders, SharedFile } from "../state_machine/reader/shared_file.ts";
+import { ReadPermit } from "./read_permit.ts";
+import { RelayServer } from "./relay_server.ts";
+import type { ChannelToThread, MainService, Results, ThreadService } from "./services.ts";
+import { OfferedStreams } from "./streams.ts";
+
+export interface HttpThreadsOptions extends HttpServerOptions {
+  readonly count: number;
+  readonly database: Database;
+  readonly api: HttpApi;
+  /** What `api` was built from. */
+  readonly apiOptions: HttpApiOptions;
+  /** A thread has refused a connection. */
+  readonly onRefused: () => void;
+}
+
+export class HttpThreads implements HttpServer, OutsideReaders {
+  readonly hostname: string;
+  readonly port: number;
+  readonly #options: HttpThreadsOptions;
+  readonly #threads: readonly ChannelToThread[];
+  readonly #permitMemory = ReadPermit.allocate();
+  readonly #permit = new ReadPermit(this.#permitMemory);
+  #onFatal: (error: unknown) => void;
+
+  /** Use `HttpThreads.start`. */
+  constructor(options: HttpThreadsOptions) {
+    // The threads share the port, and would as readily share it with another process.
+    using probe = Deno.listen({ hostname: options.hostname, port: options.port });
+    this.hostname = probe.addr.hostname;
+    this.port = probe.addr.port;
+    this.#options = options;
+    this.#onFatal = options.crash;
+    this.#threads = Array.from({ length: options.count }, () => this.#startThread());
+  }
+
+  /** Resolves once all threads listen. @throws {Error} if they cannot. */
+  static async start(options: HttpThreadsOptions): Promise<HttpThreads> {
+    const threads = new HttpThreads(options);
+    await threads.#listen();
+    return threads;
+  }
+
+  /** Lets the threads serve reads of the open node. @returns what keeps that permission current. */
+  permitReads(): NodeObserver {
+    const { database } = this.#options;
+    const node = database.require();
+    let sentLevel = 0;
+    const update = (): void => {
+      // The first read goes to the main thread, because /readyz depends on whether there was one.
+      this.#permit.update(database.hasQueried ? node : undefined);
+      const { clusterId, featureLevel } = node.status;
+      if (featureLevel === sentLevel) return;
+      sentLevel = featureLevel;
+      for (const thread of this.#threads) thread.notify("onCluster", { clusterId, featureLevel });
+    };
+    update();
+    return { onReadRulesChanged: update };
+  }
+
+  open(file: SharedFile, onFatal: (error: unknown) => void): void {
+    this.#onFatal = onFatal;
+    for (const thread of this.#threads) thread.notify("openFile", file);
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.#threads.map((thread) => thread.call("closeFile", undefined)));
+  }
+
+  updateCertificates(certificate: ServerCertificate): void {
+    try {
+      const { certificate: cert, key } = certificate;
+      Deno.listenTls({ hostname: this.hostname, port: 0, cert, key }).close();
+    } catch (error) {
+      throw new OperatingError("conflict", `Cannot use the new certificate: ${messageOf(error)}`);
+    }
+    for (const thread of this.#threads) thread.notify("updateCertificates", certificate);
+  }
+
+  async shutdown(): Promise<void> {
+    await this.#options.api.onShutdown();
+    await Promise.all(this.#threads.map((thread) => thread.call("shutdown", undefined)));
+  }
+
+  async #listen(): Promise<void> {
+    const { api, apiOptions, hostname, certificate, connections } = this.#options;
+    const { version, advertisedAddress, allowOrigin, ownHosts, users } = apiOptions;
+    const { bodyBytesMax, requestsInFlightMax } = apiOptions;
+    await Promise.all(this.#threads.map((thread, place) =>
+      thread.call("listen", {
+        ...{ number: place + 1, hostname, port: this.port, certificate, users: users?.list },
+        hasStrictQuotes: apiOptions.hasStrictQuotes,
+        tokenKeys: users?.tokens?.keys,
+        ...{ version, advertisedAddress, allowOrigin, ownHosts, bodyBytesMax, requestsInFlightMax },
+        ...{ ...api.addThread(), permit: this.#permitMemory, connections: connections.settings },
+      })
+    ));
+  }
+
+  #startThread(): ChannelToThread {
+    const { api, apiOptions: { database, admin, users }, clock, crash, onRefused } = this.#options;
+    const streams = new OfferedStreams();
+    const toResults = ({ results, raftIndex, stateIndex }: DatabaseResponse): Results => [
+      streams.offer(results),
+      raftIndex,
+      stateIndex,
+    ];
+    const callers = new Map<number, Caller>();
+    const service: MainService = {
+      execute: (request) => database.execute(request).then(toResults),
+      query: (request) => database.query(request).then(toResults),
+      request: (request) => database.request(request).then(toResults),
+      confirmReads: (timeoutMs) => this.#options.database.confirmReads(timeoutMs),
+      pipeline: (call) => {
+        const [pipeline, caller] = [readPipeline(call.body), new Caller(call)];
+        callers.set(call.id, caller);
+        return api.pipelines.run(pipeline, caller).catch(catchProtocolError)
+          .finally(() => callers.delete(call.id));
+      },
+      cancel: (id) => callers.has(id) ? callers.get(id)?.disconnect() : database.cancel(id),
+      leaderUrlFor: ({ level, timeoutMs }) => admin.leaderUrlFor(level, { timeoutMs }),
+      checkHash: ({ check, address }) =>
+        assertDefined(users?.hashChecker, "HttpThreads: no hashes").check(check, address),
+      readStream: (id) => streams.read(id),
+      cancelStream: (id) => streams.cancel(id),
+      relay: (head) => relay.handle(head),
+      onDisconnect: (id) => relay.onDisconnect(id),
+      onSocketOpen: (id) => relay.socket(id)?.onOpen(),
+      onSocketMessage: ({ id, message, unsentBytes }) =>
+        relay.socket(id)?.onMessage(message, unsentBytes),
+      onSocketClose: (id) => relay.onSocketClose(id),
+      closeSockets: (reason) => api.closeSockets(reason),
+      onRefused,
+      onInternalError: (error) => void requestFailure(error),
+    };
+    const thread = new WorkerThread<ThreadService, MainService>(
+      new URL("./http_worker.ts", import.meta.url),
+      { service, clock, onFatal: (error) => this.#onFatal(error) },
+    );
+    const relay = new RelayServer({ api, thread, streams, crash });
+    return thread;
+  }
+}

@@ -1,0 +1,72 @@
+/** Entry point of an HTTP thread. It listens on the client port together with its siblings. */
+import { assertDefined } from "../base/assert.ts";
+import { messageOf, OperatingError } from "../base/errors.ts";
+import { handleInternalErrors } from "../base/internal_errors.ts";
+import { Counters } from "../http/counters.ts";
+import { ConnectionCount } from "../http/server/connection_count.ts";
+import type { HttpServer } from "../http/server/http_server.ts";
+import { startHttpServer } from "../http/server/server.ts";
+import { DenoClock } from "../os/deno_clock.ts";
+import { serveThread } from "../os/deno_worker_thread.ts";
+import { asFatal } from "../state_machine/thread_errors.ts";
+import { ReadPermit } from "./read_permit.ts";
+import type { MainService, ThreadService, ThreadSetup } from "./services.ts";
+import { ThreadApi } from "./thread_api.ts";
+import { ThreadDatabase } from "./thread_database.ts";
+
+interface Listening {
+  readonly server: HttpServer;
+  readonly api: ThreadApi;
+  readonly database: ThreadDatabase;
+}
+
+const clock = new DenoClock();
+let listening: Listening | undefined;
+
+const service: ThreadService = {
+  listen: (setup) => {
+    listening = listen(setup);
+  },
+  updateCertificates: (certificate) => require().server.updateCertificates(certificate),
+  shutdown: () => require().server.shutdown(),
+  onCluster: (cluster) => require().api.pipelines.onCluster(cluster),
+  openFile: (file) => require().database.openFile(file),
+  closeFile: () => require().database.closeFile(),
+  readBody: (id) => require().api.relay.readBody(id),
+  readChunk: (id) => require().api.relay.readChunk(id),
+  cancelBody: (id) => require().api.relay.cancelBody(id),
+  sendOnSocket: ({ id, message }) => require().api.relay.sendOnSocket(id, message),
+  closeSocket: ({ id, code, reason }) => require().api.relay.closeSocket(id, code, reason),
+};
+
+const main = serveThread<MainService>({ service, clock, explain: asFatal });
+
+function listen(setup: ThreadSetup): Listening {
+  handleInternalErrors({
+    onFatal: crash,
+    onInternalError: (error) => main.notify("onInternalError", error),
+  });
+  const connections = new ConnectionCount(
+    setup.connections,
+    () => main.notify("onRefused", undefined),
+  );
+  const permit = new ReadPermit(setup.permit);
+  const counters = new Counters(setup.counters);
+  const database = new ThreadDatabase({ main, permit, counters, clock, onFatal: crash });
+  const api = new ThreadApi(setup, { main, database, counters, clock });
+  try {
+    const server = startHttpServer({ ...setup, api, connections, sharesPort: true, clock, crash });
+    return { server, api, database };
+  } catch (error) {
+    throw new OperatingError("conflict", messageOf(error));
+  }
+}
+
+function require(): Listening {
+  return assertDefined(listening, "HTTP thread: not listening");
+}
+
+/** `Deno.exit` would end only this thread. */
+function crash(error: unknown): void {
+  main.reportFatal(error);
+}

@@ -1,0 +1,99 @@
+/** The interfaces through which both protocols run SQL. Expected failures are `OperatingError`s. */
+import type { OperatingError } from "../base/errors.ts";
+import type { Results } from "../command/hrana/result_records.ts";
+import type {
+  DatabaseResponse,
+  ExecuteRequest,
+  MixedRequest,
+  QueryRequest,
+  StreamCall,
+  TransactionRequest,
+} from "../command/request.ts";
+import type { Entropy } from "../os/entropy.ts";
+import type { RelayLeases } from "./transaction/relay_leases.ts";
+
+/** Implemented by the node's `Database`, and on each HTTP thread. */
+export interface DataPort {
+  /** Runs a write. Resolves once it is durable and applied. */
+  execute(request: ExecuteRequest): Promise<DatabaseResponse>;
+  /** Runs a read. */
+  query(request: QueryRequest): Promise<DatabaseResponse>;
+  /** Runs a mix of reads and writes. */
+  request(request: MixedRequest): Promise<DatabaseResponse>;
+  /**
+   * Cancels a `query` or `request` whose client disconnected. Unknown ids are ignored, because the
+   * request may just have finished.
+   */
+  cancel(id: number): void;
+}
+
+/** What the streams of libSQL clients need. Its members throw `not_ready` during startup. */
+export interface StreamsPort {
+  readonly nodeId: number;
+  readonly clusterId: Uint8Array;
+  /** Decides what of a connection (F4) a request may carry. */
+  readonly featureLevel: number;
+  /** Whether transactions begin on this node. Otherwise their streams must move to the leader. */
+  readonly hostsTransactions: boolean;
+  begin(options: TransactionOptions): Transaction;
+  /**
+   * Has another node serve a pipeline.
+   * @throws {OperatingError} `not_leader` if the call cannot have reached that node;
+   * `outcome_unknown` if it may have, and no response came; or that node's error.
+   */
+  callNode(nodeId: number, call: StreamCall): Promise<string>;
+  /** Like `callNode`, and waits for a leader. @returns undefined if that is this node. */
+  callLeader(call: StreamCall, onAttempt: (leader: number) => void): Promise<string | undefined>;
+  /** Like `callNode`, and retries for a while. @returns whether the call has arrived. */
+  revoke(nodeId: number, call: StreamCall): Promise<boolean>;
+  /**
+   * Waits a few seconds for proof that a transaction on a lost node can no longer commit.
+   * @param evidence.isRelay Whether the transaction's previous request went through this node.
+   */
+  isOver(
+    nodeId: number,
+    evidence: { readonly revoked: Promise<boolean>; readonly isRelay: boolean },
+  ): Promise<boolean>;
+  readonly relayLeases: Pick<RelayLeases, "grant" | "isSilent" | "poll">;
+  /** Sets the handler for the calls of other nodes. */
+  onCall(serve: (call: StreamCall, from: number) => Promise<string>): void;
+}
+
+export interface TransactionOptions {
+  /** Whether it should do without the write lock (F6). It takes it while the cluster cannot. */
+  readonly isConcurrent: boolean;
+  /** Whether the first statement opens the transaction, so that no BEGIN must be added. */
+  readonly beginsItself: boolean;
+  /** The limit on its statements that write. */
+  readonly sizeBytesMax: number;
+  readonly entropy: Entropy;
+  readonly onLockExpired: (expiry: LockExpiry) => void;
+}
+
+/** A transaction has lost the write lock to a time limit. */
+export interface LockExpiry {
+  readonly cause: OperatingError;
+  readonly heldMs: number;
+  readonly waitingCount: number;
+  readonly lastSql: string;
+}
+
+/** An interactive transaction (F2). It runs one request at a time. */
+export interface Transaction {
+  /** False once a statement has committed it or rolled it back. */
+  readonly isOpen: boolean;
+  /** Whether it has run anything with write access. If not, it needs no COMMIT. */
+  readonly isWriting: boolean;
+  /** The index of its log entry, once it has one. */
+  readonly commitIndex?: number;
+  /** Waits for the write lock, unless it is concurrent. @throws as `run`. */
+  beginWriting(): Promise<void>;
+  /**
+   * Runs the first SQL string, and maybe more. If that commits the transaction, resolves once the commit is durable.
+   * @throws {OperatingError} after rolling back. With `conflict` or `not_leader`, a new attempt at
+   * the transaction may succeed. With `outcome_unknown`, it may have committed.
+   */
+  run(request: TransactionRequest): Promise<Results>;
+  /** Rolls it back, and fails its running request with `cause`. Idempotent. */
+  rollback(cause?: OperatingError): void;
+}

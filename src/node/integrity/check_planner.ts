@@ -1,0 +1,80 @@
+/**
+ * Chooses what each consistency check (V1) covers. A pass goes through the database in bounded
+ * ranges, each at its own log index; a small database is one range. Once per interval, a long pass
+ * makes way for the newest rows of the tables that were just written. A range is repeated until a
+ * majority has confirmed it and no member differs.
+ *
+ * comparison.ts decides when a check begins and ends.
+ */
+import type { NodeId } from "../../base/ids.ts";
+import type { CheckPlan, RowCursor } from "../../command/check_plan.ts";
+import type { WrittenTables } from "../ports.ts";
+
+/** About a tenth of a second of work, during which the WAL is held. */
+export const RANGE_BYTES = 32 * 1024 * 1024;
+const RECENT_BYTES = RANGE_BYTES / 4;
+
+/** One per node. A follower copies the leader's plans. */
+export class CheckPlanner {
+  readonly #intervalMs: number;
+  readonly #takeWritten: () => WrittenTables;
+  /** That of the last check, updated by its outcome. */
+  #plan: CheckPlan = { verifiedMs: {} };
+  #appliedMs = 0;
+  #recentMs = -Infinity;
+
+  constructor(intervalMs: number, takeWritten: () => WrittenTables) {
+    this.#intervalMs = intervalMs;
+    this.#takeWritten = takeWritten;
+  }
+
+  /** Whether the last check names a range. */
+  get isRanged(): boolean {
+    return this.#plan.range !== undefined;
+  }
+
+  /** All of the member's rows have agreed with a majority at some time since this one (T1). */
+  verifiedMs(member: NodeId): number | undefined {
+    return this.#plan.verifiedMs[member];
+  }
+
+  next(nowMs: number, { isWhole }: { readonly isWhole: boolean }): CheckPlan {
+    const { pass, verifiedMs } = this.#plan;
+    if (isWhole) return { verifiedMs };
+    // Never twice in a row, or the pass might not advance.
+    if (pass && this.#plan.range?.kind === "next" && nowMs - this.#recentMs >= this.#intervalMs) {
+      this.#recentMs = nowMs;
+      const written = this.#takeWritten();
+      const tables = written === "schema" ? undefined : written;
+      const range = { kind: "recent", tables, sizeBytes: RECENT_BYTES } as const;
+      if (tables?.length !== 0) return { range, pass, verifiedMs };
+    }
+    return { range: { kind: "next", from: pass?.next, sizeBytes: RANGE_BYTES }, pass, verifiedMs };
+  }
+
+  onApplied(plan: CheckPlan | undefined, timeMs: number): void {
+    this.#plan = plan ?? { verifiedMs: this.#plan.verifiedMs };
+    this.#appliedMs = timeMs;
+  }
+
+  /**
+   * The last check has found a majority equal, and no difference.
+   * @returns whether a pass is in progress, which continues without waiting for the interval.
+   */
+  onAgreed(agreed: readonly NodeId[], { next, all }: {
+    readonly next: RowCursor | undefined;
+    readonly all: readonly NodeId[];
+  }): boolean {
+    const { range, pass, verifiedMs: before } = this.#plan;
+    if (range?.kind === "recent") return true;
+    const beganMs = pass?.beganMs ?? this.#appliedMs;
+    const members = agreed.filter((id) => pass?.members.includes(id) ?? true);
+    const verifiedMs: Record<number, number> = {};
+    for (const id of all) {
+      const timeMs = next === undefined && members.includes(id) ? beganMs : before[id];
+      if (timeMs !== undefined) verifiedMs[id] = timeMs;
+    }
+    this.#plan = { range, pass: next && { beganMs, next, members }, verifiedMs };
+    return next !== undefined;
+  }
+}

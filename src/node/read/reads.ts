@@ -1,0 +1,204 @@
+/**
+ * When a read may run on this node's database, and the waits until it may. database.ts chooses
+ * among them by the read's consistency level, and runs the query.
+ */
+import { notLeader, OperatingError } from "../../base/errors.ts";
+import type { LogIndex } from "../../base/ids.ts";
+import type { QueryRequest } from "../../command/request.ts";
+import type { Clock } from "../../os/clock.ts";
+import { NO_NODE } from "../../raft/types.ts";
+import type { EventLoop } from "../event_loop.ts";
+import { QUARANTINE_REASONS, type ReplicaHealth } from "../integrity/replica_health.ts";
+import { ELECTION_TIMEOUT_MS } from "../limits.ts";
+import type { StatusTracker } from "../status/node_status.ts";
+import { AppliedWaiters } from "./applied_waiters.ts";
+import { ReadConfirmations } from "./read_confirmations.ts";
+import { StalledReads } from "./stalled_reads.ts";
+
+export type Reads = Omit<ReadGate, `on${string}` | "confirmations" | "isWaiting">;
+
+export interface ReadGateOptions {
+  readonly loop: EventLoop;
+  readonly status: StatusTracker;
+  readonly health: Pick<ReplicaHealth, "isQuarantined" | "quarantineCause">;
+  readonly clock: Clock;
+}
+
+/** One per node, which calls the `on` methods. */
+export class ReadGate {
+  /** Set while subscribers wait for writes. A follower then gets and applies them without delay. */
+  isWatched = false;
+  readonly stalled = new StalledReads();
+  readonly confirmations: ReadConfirmations;
+  readonly #options: ReadGateOptions;
+  readonly #loop: EventLoop;
+  readonly #status: StatusTracker;
+  readonly #waits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
+  /** Reads with a ReadIndex, which need not wait for a long write that no replica has committed. */
+  readonly #confirmedWaits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
+
+  constructor(options: ReadGateOptions) {
+    this.#options = options;
+    this.#loop = options.loop;
+    this.#status = options.status;
+    this.confirmations = new ReadConfirmations({
+      clock: options.clock,
+      requestTurn: () => this.#loop.scheduleTurn(),
+      ask: (context) => this.#loop.readIndex(context),
+      untilApplied: (index, deadlineMs) =>
+        index <= this.#loop.applyQueue.readableIndex
+          ? undefined
+          : this.#confirmedWaits.until(index, deadlineMs),
+    });
+  }
+
+  /** The consistency level that `auto` resolves to on this node. */
+  get automaticLevel(): "weak" | "none" {
+    return this.#loop.members.configuration.voters.includes(this.#status.id) ? "weak" : "none";
+  }
+
+  /** No read may run before this index is applied: its client already has the result (D1). */
+  get answeredIndex(): LogIndex {
+    return this.#loop.applyQueue.answeredIndex;
+  }
+
+  /** Whether one write holds up all later entries (A4). */
+  get isApplyStalled(): boolean {
+    return this.#loop.applyQueue.isStalled;
+  }
+
+  /** Whether quarantine (V2), a long write (A4) or an impairment (E7) holds up apply. */
+  get isBehind(): boolean {
+    const { impairment } = this.#status;
+    const isImpaired = impairment !== undefined && impairment !== "network_lossy";
+    return this.#options.health.isQuarantined || this.isApplyStalled || isImpaired;
+  }
+
+  /** Whether only its consistency level can make a read wait or fail. */
+  get isUnhindered(): boolean {
+    return !this.#options.health.isQuarantined && this.#status.stall === undefined &&
+      this.answeredIndex <= this.#status.appliedIndex;
+  }
+
+  /**
+   * Rejects reads in quarantine (V2). A quarantined leader responds `not_leader`: it is about to
+   * transfer leadership, and the request is retried with its successor.
+   */
+  assertReadable(): void {
+    const cause = this.#options.health.quarantineCause;
+    if (cause === undefined) return;
+    if (this.#status.isLeader) throw notLeader();
+    throw new OperatingError("quarantined", `Cannot serve reads: ${QUARANTINE_REASONS[cause]}`);
+  }
+
+  /**
+   * Resolves when a read that starts now is linearizable here (ReadIndex, Raft thesis 6.4).
+   * @returns the index that the read must see.
+   */
+  confirm(timeoutMs: number): Promise<LogIndex> {
+    if (this.#status.leaderId === NO_NODE) throw notLeader();
+    this.#status.assertNotStalled();
+    return this.confirmations.confirm(timeoutMs);
+  }
+
+  /**
+   * Resolves once this node has applied `index`, under any leader.
+   * @throws {OperatingError} `index_not_reached` after `timeoutMs`; `canceled` if `signal` aborts.
+   */
+  async untilApplied(index: LogIndex, timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    if (index <= this.#status.appliedIndex) return;
+    const nowMs = this.#options.clock.monotonicMs();
+    if (!this.#status.isLeader) this.confirmations.showDemand(nowMs);
+    try {
+      await this.#waits.until(index, nowMs + timeoutMs, signal);
+    } catch (error) {
+      if (!(error instanceof OperatingError) || error.code !== "timeout") throw error;
+      const state = `this node has applied ${this.#status.appliedIndex}`;
+      throw new OperatingError("index_not_reached", `Cannot read at index ${index}: ${state}`);
+    }
+  }
+
+  /**
+   * Whether a weak read (E4) may run without confirmation.
+   * @throws {OperatingError} `not_leader`.
+   */
+  mayReadWeakly(): boolean {
+    if (!this.#status.isLeader) throw notLeader();
+    return this.#status.isReady && this.hasRecentQuorum;
+  }
+
+  /**
+   * Whether a quorum has acknowledged this leader within an election timeout. Checked again after a
+   * weak read.
+   */
+  get hasRecentQuorum(): boolean {
+    const untilMs = this.#quorumUntilMs;
+    return untilMs === Infinity || this.#options.clock.monotonicMs() < untilMs;
+  }
+
+  /** Until when, on the monotonic clock, `mayReadWeakly` holds unless something changes. */
+  get weakReadsUntilMs(): number {
+    return this.#status.isReady ? this.#quorumUntilMs : -Infinity;
+  }
+
+  get #quorumUntilMs(): number {
+    // The transferee campaigns immediately, and may already have committed writes.
+    if (!this.#status.isLeader || this.#loop.isTransferring) return -Infinity;
+    const { quorum, members } = this.#loop;
+    return quorum.confirmedMs(members.configuration, members.self) + ELECTION_TIMEOUT_MS;
+  }
+
+  /**
+   * Checks the `freshness` bound of a read at level `none`.
+   * @throws {OperatingError} `stale_read` if the leader has been silent for longer than the bound.
+   * With `freshness_strict`, also if this node has lacked committed entries for that long, or was
+   * cut off that long ago and has not caught up yet.
+   */
+  assertFresh(request: Pick<QueryRequest, "freshnessMs" | "freshnessStrict">): void {
+    const { freshnessMs, freshnessStrict } = request;
+    if (freshnessMs === 0 || this.#status.isLeader) return;
+    const ageMs = this.#status.leaderContactAgeMs ?? Infinity;
+    const nowMs = this.#options.clock.monotonicMs();
+    const dataAgeMs = Math.max(
+      this.#loop.dataAge.ageMs(nowMs),
+      nowMs - this.#status.missingSinceMs,
+    );
+    const isBehind = freshnessStrict && dataAgeMs > freshnessMs;
+    if (ageMs > freshnessMs || isBehind) throw new OperatingError("stale_read", "stale read");
+  }
+
+  /** Whether any read waits for committed entries to be applied. */
+  get isWaiting(): boolean {
+    return this.isWatched || !this.#waits.isEmpty || !this.#confirmedWaits.isEmpty;
+  }
+
+  onApplied(index: LogIndex): void {
+    this.#waits.advance(index);
+    this.#confirmedWaits.advance(index);
+  }
+
+  onReadable(index: LogIndex): void {
+    this.#confirmedWaits.advance(index);
+  }
+
+  /** Fails the confirmed reads, except those that can be forwarded. */
+  onStall(error: OperatingError): void {
+    this.stalled.wake();
+    this.#confirmedWaits.abandon(error);
+  }
+
+  onTick(nowMs: number): void {
+    this.#waits.expire(nowMs);
+    this.#confirmedWaits.expire(nowMs);
+    if (this.isApplyStalled) this.stalled.wake();
+    this.confirmations.tick(nowMs);
+    const hasDemand = this.isWatched || !this.#waits.isEmpty;
+    if (hasDemand && !this.#status.isLeader) this.confirmations.showDemand(nowMs);
+  }
+
+  onStopped(error: OperatingError): void {
+    this.#waits.abandon(error);
+    this.#confirmedWaits.abandon(error);
+    this.confirmations.stop(error);
+  }
+}

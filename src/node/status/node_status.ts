@@ -1,0 +1,228 @@
+/**
+ * Where this node stands: who leads, how far the log is committed and applied, and whether the node
+ * can serve. It decides when the node is ready, and wakes the requests that wait for a leader.
+ */
+import { notLeader } from "../../base/errors.ts";
+import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
+import { FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
+import type { Clock } from "../../os/clock.ts";
+import { NO_NODE } from "../../raft/types.ts";
+import type { EventLoop } from "../event_loop.ts";
+import { type Impairment, IMPAIRMENTS, stallError } from "../impairment/impairment.ts";
+import type { ProgressWatch } from "../impairment/progress_watch.ts";
+import type { ReplicaHealth } from "../integrity/replica_health.ts";
+import { LeaderWaiters } from "../membership/leader_waiters.ts";
+import type { ApplyPort, LogPort, UsedExtensions } from "../ports.ts";
+import { MissedEntries } from "../read/missed_entries.ts";
+
+/** How long after a long write its result, and those of the writes behind it, may take to arrive. */
+const STALL_GRACE_MS = 5_000;
+
+/** What the rest of the program may ask. None of it changes the node. */
+export type NodeStatus = Omit<StatusTracker, `on${string}` | "missingSinceMs">;
+
+export interface StatusTrackerOptions {
+  readonly loop: EventLoop;
+  readonly clusterId: Uint8Array;
+  readonly log: LogPort;
+  readonly stateMachine: Pick<ApplyPort, "applied" | "extensions">;
+  readonly health: Pick<ReplicaHealth, "isQuarantined">;
+  readonly progress: Pick<ProgressWatch, "impairment">;
+  readonly clock: Clock;
+  /** Resolves once all that is committed now has been applied here. */
+  readonly catchUp: () => Promise<unknown>;
+  /** `isReady` may have changed. */
+  readonly onReadyChecked: () => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** One per node, which calls the `on` methods. */
+export class StatusTracker {
+  readonly id: NodeId;
+  readonly clusterId: Uint8Array;
+  readonly clock: Clock;
+  /**
+   * Lets requests wait for a leader. This node counts as an available leader only when it is ready
+   * and not transferring leadership (E5).
+   */
+  readonly leaderWaiters: LeaderWaiters;
+  readonly #options: StatusTrackerOptions;
+  readonly #loop: EventLoop;
+  readonly #missed: MissedEntries;
+  #ready = false;
+  #onReady: (() => void)[] = [];
+  #updateTimeMs: number | undefined;
+  /** When this node was last the leader; -Infinity if never. */
+  #ledUntilMs = -Infinity;
+  #stalledAtMs = -Infinity;
+  #isStopping = false;
+
+  constructor(options: StatusTrackerOptions) {
+    const { loop, clock } = options;
+    this.#options = options;
+    this.#loop = loop;
+    this.id = loop.members.self;
+    this.clusterId = options.clusterId;
+    this.clock = clock;
+    this.leaderWaiters = new LeaderWaiters(clock, () => ({
+      leaderId: this.leaderId,
+      isKnown: this.isLeader ? this.#ready && !loop.isTransferring : this.leaderId !== NO_NODE,
+      isStopping: this.#isStopping,
+    }));
+    const onChanged = (): void => this.#checkReady();
+    this.#missed = new MissedEntries({ ...options, status: this, onChanged });
+  }
+
+  get term(): Term {
+    return this.#loop.term;
+  }
+
+  get isLeader(): boolean {
+    return this.#loop.role.role === "leader";
+  }
+
+  /** The known leader of the current term, or NO_NODE. */
+  get leaderId(): NodeId {
+    return this.#loop.role.leader;
+  }
+
+  /**
+   * The time since this node last heard from a leader or was the leader itself. 0 on the leader;
+   * undefined if neither has happened.
+   */
+  get leaderContactAgeMs(): number | undefined {
+    if (this.isLeader) return 0;
+    const contactMs = Math.max(this.#loop.leaderContactMs ?? -Infinity, this.#ledUntilMs);
+    return contactMs === -Infinity ? undefined : this.clock.monotonicMs() - contactMs;
+  }
+
+  /**
+   * Whether a leader is known and this node has applied both an entry of that leader's term (weak
+   * reads, E4) and every write acknowledged before this process found the leader.
+   */
+  get isReady(): boolean {
+    return this.#ready;
+  }
+
+  /** Resolves once the node is ready. */
+  untilReady(): Promise<void> {
+    if (this.#ready) return Promise.resolve();
+    return new Promise((resolve) => {
+      this.#onReady.push(resolve);
+    });
+  }
+
+  /** The monotonic time since which committed entries may be missing here; Infinity if none are. */
+  get missingSinceMs(): number {
+    return this.#missed.sinceMs;
+  }
+
+  get commitIndex(): LogIndex {
+    return this.#loop.hardState.commit;
+  }
+
+  get appliedIndex(): LogIndex {
+    return this.#loop.applyQueue.appliedIndex;
+  }
+
+  /** Whether all entries that this node has received are applied. */
+  get isQuiet(): boolean {
+    return this.appliedIndex >= this.#loop.lastIndex;
+  }
+
+  /** Whether the entry at `index` is from the current term. */
+  isOfOwnTerm(index: LogIndex): boolean {
+    return this.#options.log.term(index) === this.term;
+  }
+
+  /** The cluster's feature level (F1), as of the applied index. */
+  get featureLevel(): number {
+    return this.#options.stateMachine.applied.featureLevel ?? FEATURE_LEVEL_FIRST;
+  }
+
+  /** The SQLite extensions in use, as of the applied index. */
+  get extensions(): UsedExtensions {
+    return this.#options.stateMachine.extensions;
+  }
+
+  /** Whether the log has entries that ran with other extensions, which a new member may lack. */
+  get needsOldExtensions(): boolean {
+    const { stateMachine: { extensions }, log } = this.#options;
+    return log.firstIndex <= extensions.replacedAt;
+  }
+
+  get impairment(): Impairment | undefined {
+    return this.#options.progress.impairment;
+  }
+
+  /** The impairment (E7) that keeps this node from serving, if it has one. */
+  get stall(): Impairment | undefined {
+    const { impairment } = this.#options.progress;
+    return impairment !== undefined && IMPAIRMENTS[impairment].isStall ? impairment : undefined;
+  }
+
+  /**
+   * @throws {OperatingError} if this node is stalled: `not_leader` while it hands over, so that the
+   * request goes to its successor, and otherwise `overloaded`.
+   */
+  assertNotStalled(): void {
+    const { stall } = this;
+    if (stall === undefined) return;
+    throw this.#loop.isTransferring ? notLeader() : stallError(stall);
+  }
+
+  /** Whether a long write (A4) holds up apply, or did so recently enough to still delay results. */
+  get wasStalled(): boolean {
+    return this.clock.monotonicMs() - this.#stalledAtMs < STALL_GRACE_MS;
+  }
+
+  /** When the last entry was applied, in milliseconds since 1970; undefined before the first. */
+  get updateTimeMs(): number | undefined {
+    return this.#updateTimeMs;
+  }
+
+  onApplied(): void {
+    this.#updateTimeMs = this.clock.wallMs();
+    if (!this.#ready) this.#checkReady();
+  }
+
+  onRoleChanged({ wasLeader }: { readonly wasLeader: boolean }): void {
+    if (wasLeader && !this.isLeader) {
+      this.#ledUntilMs = this.clock.monotonicMs();
+      if (this.#ready) this.#loop.dataAge.onComplete(this.#ledUntilMs);
+    }
+    this.#missed.poll(this.clock.monotonicMs());
+    this.#checkReady();
+    this.leaderWaiters.poll();
+  }
+
+  onHealthChanged(): void {
+    this.#missed.onGap(this.clock.monotonicMs());
+    this.#checkReady();
+  }
+
+  onTick(nowMs: number): void {
+    if (this.#loop.applyQueue.isStalled && this.stall === undefined) this.#stalledAtMs = nowMs;
+    this.#missed.tick(nowMs);
+    if (!this.#ready) this.#checkReady();
+    // No event reports an abandoned leadership transfer, so poll for it.
+    this.leaderWaiters.poll();
+  }
+
+  onStopping(): void {
+    this.#isStopping = true;
+    this.leaderWaiters.poll();
+  }
+
+  #checkReady(): void {
+    const hasOwnTerm = this.leaderId !== NO_NODE && this.isOfOwnTerm(this.appliedIndex) &&
+      !this.#options.health.isQuarantined;
+    if (hasOwnTerm && this.isLeader) this.#missed.onLeading(this.#loop.term);
+    this.#ready = hasOwnTerm && this.#missed.isCaughtUp;
+    this.#options.onReadyChecked();
+    if (hasOwnTerm && !this.#ready) this.#missed.ask();
+    if (!this.#ready) return;
+    for (const resolve of this.#onReady.splice(0)) resolve();
+    this.leaderWaiters.poll();
+  }
+}

@@ -1,0 +1,79 @@
+/** One interactive transaction's use of the write lock (F2): its wait, and its time limits. */
+import { formatDuration } from "../../base/duration.ts";
+import { OperatingError } from "../../base/errors.ts";
+import type { Clock, Timer } from "../../os/clock.ts";
+import type { Writes } from "../write/writes.ts";
+import type { LockTicket } from "./write_lock.ts";
+
+export class TransactionLock {
+  readonly #writes: Pick<Writes, "lock" | "maxWriteMs" | "transactionCounts">;
+  readonly #clock: Clock;
+  readonly #abort: (cause: OperatingError) => void;
+  #ticket: LockTicket | undefined;
+  #grantedMs: number | undefined;
+  #deadline: Timer | undefined;
+  #patience: Timer | undefined;
+
+  /** `abort` must end the transaction. */
+  constructor(
+    { writes, clock }: { readonly writes: Writes; readonly clock: Clock },
+    abort: (cause: OperatingError) => void,
+  ) {
+    this.#writes = writes;
+    this.#clock = clock;
+    this.#abort = abort;
+  }
+
+  /** Undefined unless it has the lock. */
+  get heldMs(): number | undefined {
+    return this.#grantedMs === undefined ? undefined : this.#clock.monotonicMs() - this.#grantedMs;
+  }
+
+  /** Does nothing if it has the lock. @throws as `LockTicket.granted`. */
+  async acquire(): Promise<void> {
+    if (this.#ticket !== undefined) return;
+    const { lock, maxWriteMs, transactionCounts } = this.#writes;
+    const startedMs = this.#clock.monotonicMs();
+    this.#ticket = lock.acquire(() => this.#abort(leaderChanged()));
+    try {
+      await this.#ticket.granted;
+    } finally {
+      transactionCounts.lockWaitMs += this.#clock.monotonicMs() - startedMs;
+    }
+    if (this.#ticket === undefined) return;
+    this.#grantedMs = this.#clock.monotonicMs();
+    this.#deadline = this.#clock.startTimer(maxWriteMs, () => {
+      const limit = `${formatDuration(maxWriteMs)} (--max-write-time)`;
+      this.#abort(new OperatingError("timeout", `it held the write lock for over ${limit}`));
+    });
+  }
+
+  /** @see LockTicket.makeExclusive */
+  makeExclusive(): void {
+    this.#ticket?.makeExclusive();
+  }
+
+  /** Releases the lock unless `onRequest` comes in time. */
+  releaseIfIdle(patienceMs: number): void {
+    if (this.#ticket !== undefined) {
+      this.#patience = this.#clock.startTimer(patienceMs, () => this.take()?.release());
+    }
+  }
+
+  onRequest(): void {
+    this.#patience?.cancel();
+  }
+
+  /** Ends the time limits. The caller must release the ticket. */
+  take(): LockTicket | undefined {
+    const ticket = this.#ticket;
+    this.#deadline?.cancel();
+    this.#patience?.cancel();
+    this.#ticket = this.#grantedMs = undefined;
+    return ticket;
+  }
+}
+
+export function leaderChanged(): OperatingError {
+  return new OperatingError("conflict", "the leader has changed: begin it again");
+}

@@ -1,0 +1,297 @@
+/**
+ * The way into the log on the leader: rejects what the node cannot accept, holds writes back while a
+ * transaction has the write lock (F2), and queues the rest for the event loop with their deadlines.
+ */
+import { notLeader, OperatingError } from "../../base/errors.ts";
+import type { LogIndex } from "../../base/ids.ts";
+import { LARGE_ENTRY_BYTES } from "../../base/limits.ts";
+import type { Command } from "../../command/command.ts";
+import { encodeCommand } from "../../command/command_encoder.ts";
+import { KIND, kindByteOf } from "../../command/command_format.ts";
+import type { ResultFormat } from "../../command/request.ts";
+import type { Clock } from "../../os/clock.ts";
+import type { ConfChange } from "../../raft/membership/conf_change.ts";
+import type { EventLoop } from "../event_loop.ts";
+import type { ReplicaHealth } from "../integrity/replica_health.ts";
+import type { Decision, LogPort } from "../ports.ts";
+import type { Reads } from "../read/reads.ts";
+import { SharedBarrier } from "../read/shared_barrier.ts";
+import type { NodeStatus } from "../status/node_status.ts";
+import { HeldRowids } from "../transaction/held_rowids.ts";
+import { RelayLeases } from "../transaction/relay_leases.ts";
+import { TransactionCounts } from "../transaction/transaction_counts.ts";
+import { type LockTicket, WriteLock } from "../transaction/write_lock.ts";
+import type { Proposal, WriteOutcome } from "./proposals.ts";
+
+/**
+ * How long a write waits for its result before the client is told that its outcome is unknown. The
+ * client may ask for more; if it does not, the write also outwaits long writes (A4).
+ */
+const WRITE_WAIT_MS_MAX = 60_000;
+
+/** How long a strong read may wait for its barrier entry. */
+const BARRIER_WAIT_MS_MAX = 30_000;
+
+/** How long a membership change may wait to be applied. */
+const MEMBER_CHANGE_WAIT_MS_MAX = 10_000;
+
+/**
+ * A large write needs this multiple of its size in free space: it is written to the Raft log, the
+ * WAL and the database file.
+ */
+const LARGE_WRITE_COPIES = 3;
+
+const NO_PAYLOAD = new Uint8Array(0);
+
+export type Writes = Omit<WriteGate, `on${string}`>;
+
+export interface WriteGateOptions {
+  readonly loop: EventLoop;
+  readonly status: NodeStatus;
+  readonly reads: Pick<Reads, "confirm">;
+  readonly health: Pick<ReplicaHealth, "isQuarantined">;
+  readonly log: Pick<LogPort, "freeBytes">;
+  readonly clock: Clock;
+  /** How long a write may be queued for the log before it is rejected. */
+  readonly applyTimeoutMs: number;
+  readonly maxWriteMs: number;
+}
+
+/** One per node, which calls the `on` methods. */
+export class WriteGate {
+  /** How long a write without a `db_timeout` may run while this node is the leader. */
+  readonly maxWriteMs: number;
+  readonly lock: WriteLock;
+  readonly heldRowids = new HeldRowids();
+  readonly transactionCounts = new TransactionCounts();
+  readonly relayLeases: RelayLeases;
+  readonly #options: WriteGateOptions;
+  readonly #loop: EventLoop;
+  readonly #status: NodeStatus;
+  readonly #barrier: SharedBarrier;
+  #strongReadTerm = 0;
+  #isStopping = false;
+
+  constructor(options: WriteGateOptions) {
+    const { loop, status, health } = options;
+    this.#options = options;
+    this.#loop = loop;
+    this.#status = status;
+    this.maxWriteMs = options.maxWriteMs;
+    this.lock = new WriteLock({
+      isLeading: () =>
+        status.isLeader && !loop.isTransferring && !health.isQuarantined &&
+        !this.#isStopping && status.stall === undefined,
+      isDrained: () => !loop.proposals.hasQueued && status.isQuiet,
+      isStalled: () => loop.applyQueue.isStalled,
+    });
+    this.relayLeases = new RelayLeases(options.clock, this.lock);
+    this.#barrier = new SharedBarrier({
+      propose: (entry) => this.#propose(entry, BARRIER_WAIT_MS_MAX),
+      isLeader: () => status.isLeader,
+      isStopping: () => this.#isStopping,
+    });
+  }
+
+  /** The replicated time (T1). */
+  get timeMs(): number {
+    return this.#loop.timeMs;
+  }
+
+  /** The last term in which a strong read went through the log; 0 for none. */
+  get strongReadTerm(): number {
+    return this.#strongReadTerm;
+  }
+
+  /**
+   * Fails early, before work is spent on a write.
+   * @throws {OperatingError} if a write would be rejected.
+   */
+  assertWritable(): void {
+    if (!this.#status.isLeader) throw notLeader();
+    if (!this.#loop.hasFreeSpace) throw fullDisk();
+    if (!this.#loop.isTransferring) this.#status.assertNotStalled();
+  }
+
+  /**
+   * Proposes an encoded command. `timeoutMs` is how long the client wants to wait for the result.
+   * @throws {OperatingError} a rejection, or `outcome_unknown`.
+   */
+  write(payload: Uint8Array, format: ResultFormat, timeoutMs?: number): Promise<WriteOutcome> {
+    // A quarantined leader is about to transfer leadership. Only a healthy successor can give the
+    // right result.
+    if (this.#options.health.isQuarantined) return Promise.reject(notLeader());
+    if (this.lock.isClosed && kindByteOf(payload) === KIND.barrier) {
+      return this.barrier().then((raftIndex) => ({ results: "[]", raftIndex }));
+    }
+    const proposal = { payload, format, isPatient: timeoutMs === undefined };
+    const waitMs = Math.max(timeoutMs ?? 0, WRITE_WAIT_MS_MAX);
+    if (!this.#needsSpaceCheck(payload)) return this.#proposeInTurn(proposal, waitMs);
+    return this.#checkSpace(payload).then(() => this.#proposeInTurn(proposal, waitMs));
+  }
+
+  /**
+   * Proposes the entry of a transaction. With the write lock, it goes ahead of the writes that wait
+   * for the lock, and releases it.
+   * @throws as `write`.
+   */
+  async commit(
+    payload: Uint8Array,
+    { format, ticket }: { readonly format: ResultFormat; readonly ticket: LockTicket | undefined },
+  ): Promise<WriteOutcome> {
+    const propose = (): Promise<WriteOutcome> =>
+      this.#propose({ payload, format, isPatient: true });
+    if (ticket === undefined) return await (this.lock.isClosed ? this.#defer(propose) : propose());
+    let outcome: Promise<WriteOutcome>;
+    try {
+      if (this.#needsSpaceCheck(payload)) await this.#checkSpace(payload);
+      outcome = propose();
+    } finally {
+      ticket.release();
+    }
+    return await outcome;
+  }
+
+  /** Writes a command of the leader's own, such as a change of settings. @throws as `write`. */
+  async writeCommand(command: Command): Promise<void> {
+    this.assertWritable();
+    await this.write(encodeCommand(command), 0);
+  }
+
+  /** Proposes a decision on a long write (A4), ahead of all queued writes. @throws as `write`. */
+  writeDecision(decision: Decision): Promise<WriteOutcome> {
+    const payload = encodeCommand({ kind: "decision", ...decision });
+    return this.#propose({ payload, isUrgent: true });
+  }
+
+  /**
+   * Waits for a strong-read barrier (A5): an empty entry shared by all reads that wait for it. While
+   * a transaction has or awaits the write lock, the equally consistent ReadIndex replaces it: an
+   * entry would make the holder start over, and keep the log from draining for the next holder.
+   */
+  async barrier(): Promise<LogIndex> {
+    if (this.lock.isClosed) {
+      await this.#options.reads.confirm(BARRIER_WAIT_MS_MAX);
+      return this.#status.appliedIndex;
+    }
+    const index = await this.#barrier.wait();
+    this.#strongReadTerm = this.#loop.term;
+    return index;
+  }
+
+  /**
+   * Proposes a membership change, and resolves once this node has applied it.
+   * @throws {OperatingError} `not_leader`; `overloaded` while another change is in progress;
+   * `conflict` if the change is invalid; `outcome_unknown`.
+   */
+  async changeMembers(change: ConfChange): Promise<LogIndex> {
+    if (!this.#status.isLeader) throw notLeader();
+    const deadlines = this.#deadlines(MEMBER_CHANGE_WAIT_MS_MAX);
+    const { raftIndex } = await new Promise<WriteOutcome>((resolve, reject) => {
+      this.#loop.proposeChange(change, {
+        payload: NO_PAYLOAD,
+        format: 0,
+        ...deadlines,
+        resolve,
+        reject,
+      });
+    });
+    return raftIndex;
+  }
+
+  /** @see Proposals.suspendDeadlines */
+  suspendDeadlines(nowMs: number): void {
+    this.#loop.proposals.suspendDeadlines(nowMs);
+  }
+
+  onStall(error: OperatingError): void {
+    const refused = this.#status.isLeader && !this.#loop.isTransferring ? error : notLeader();
+    this.#loop.proposals.abandon({ refused, unknown: error.message, committed: 0 });
+  }
+
+  onStopping(): void {
+    this.#isStopping = true;
+    this.lock.poll();
+  }
+
+  onStopped(error: OperatingError): void {
+    this.#loop.proposals.abandon({ refused: error, unknown: error.message, committed: 0 });
+  }
+
+  #proposeInTurn(
+    proposal: Pick<Proposal, "payload" | "format" | "isPatient">,
+    waitMs: number,
+  ): Promise<WriteOutcome> {
+    if (!this.lock.holdsWrites) return this.#proposePlain(proposal, waitMs);
+    return this.#defer(() => this.#proposePlain(proposal, waitMs));
+  }
+
+  #proposePlain(
+    proposal: Pick<Proposal, "payload" | "format" | "isPatient">,
+    waitMs: number,
+  ): Promise<WriteOutcome> {
+    const payload = this.heldRowids.addTo(proposal.payload);
+    return this.lock.lastWrite = this.#propose(
+      payload === proposal.payload ? proposal : { ...proposal, payload },
+      waitMs,
+    );
+  }
+
+  #defer(propose: () => Promise<WriteOutcome>): Promise<WriteOutcome> {
+    return new Promise((resolve, reject) => this.lock.defer(() => resolve(propose()), reject));
+  }
+
+  #needsSpaceCheck(payload: Uint8Array): boolean {
+    return payload.length >= LARGE_ENTRY_BYTES && this.#options.log.freeBytes !== undefined;
+  }
+
+  /**
+   * An entry that does not fit would block all later entries until a restart (error classes, A3).
+   */
+  async #checkSpace(payload: Uint8Array): Promise<void> {
+    const freeBytes = await this.#options.log.freeBytes?.() ?? Infinity;
+    if (this.#isStopping) throw new OperatingError("not_ready", "raft is already shutdown");
+    if (freeBytes < LARGE_WRITE_COPIES * payload.length) throw fullDisk();
+  }
+
+  #propose(
+    proposal:
+      & Pick<Proposal, "payload">
+      & Partial<Pick<Proposal, "format" | "isUrgent" | "isPatient" | "onProposed">>,
+    waitMsMax = WRITE_WAIT_MS_MAX,
+  ): Promise<WriteOutcome> {
+    const { payload, format = 0, isUrgent, isPatient, onProposed } = proposal;
+    const { queueDeadlineMs, deadlineMs } = this.#deadlines(waitMsMax);
+    return new Promise((resolve, reject) => {
+      // Spelled out, because spreading the two objects costs 2% of a write.
+      this.#loop.propose({
+        payload,
+        format,
+        isUrgent,
+        isPatient,
+        onProposed,
+        queueDeadlineMs,
+        deadlineMs,
+        resolve,
+        reject,
+      });
+    });
+  }
+
+  /** Deadlines counted from now. The queue deadline is never later than the overall one. */
+  #deadlines(
+    waitMsMax: number,
+  ): { readonly queueDeadlineMs: number; readonly deadlineMs: number } {
+    const nowMs = this.#options.clock.monotonicMs();
+    const { applyTimeoutMs } = this.#options;
+    return {
+      queueDeadlineMs: nowMs + applyTimeoutMs,
+      deadlineMs: nowMs + Math.max(waitMsMax, applyTimeoutMs),
+    };
+  }
+}
+
+function fullDisk(): OperatingError {
+  const place = "the disk is full, or the database has reached its memory limit";
+  return new OperatingError("disk_full", `Cannot accept write: ${place}`);
+}

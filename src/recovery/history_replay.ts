@@ -1,0 +1,273 @@
+/**
+ * Restores a state from a history: opens a base with the production state machine, and replays the
+ * segments after it up to the target. The replay then goes on to the next check, where both hash
+ * chains (S3) must be those that the cluster computed. They cover every entry and result before it.
+ */
+import { NotFoundError } from "../backup/storage.ts";
+import { assert, AssertionError } from "../base/assert.ts";
+import { FatalError, isCode, OperatingError } from "../base/errors.ts";
+import type { LogIndex } from "../base/ids.ts";
+import { APPLY_BATCH_ENTRIES_MAX } from "../base/limits.ts";
+import type { Backup } from "../command/request.ts";
+import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
+import { planFromOlderBase, type RestorePlan, type Target } from "../history/restore_plan.ts";
+import { isWrite, type Segment, type TimedEntry } from "../history/segment.ts";
+import { AppliedMembers } from "../node/membership/applied_members.ts";
+import type { ApplyEntry, Decision } from "../node/ports.ts";
+import { abortOf, runOf } from "../node/runaway/decision_rule.ts";
+import type { Clock } from "../os/clock.ts";
+import { DenoFileSystem } from "../os/files/deno_file_system.ts";
+import { joinPath } from "../os/files/file_system.ts";
+import { NO_NODE } from "../raft/types.ts";
+import { SqliteError } from "../sqlite/errors.ts";
+import type { Library } from "../sqlite/library.ts";
+import { findLibrary } from "../sqlite/loader.ts";
+import type { StateMachine } from "../state_machine/state_machine.ts";
+import { openStateMachine } from "../state_machine/storage/open_state.ts";
+import { prepareGeneration } from "../state_machine/storage/state_folders.ts";
+import type { Logger } from "../telemetry/logger.ts";
+import { buildOf, buildText, mayReplay } from "../data_directory/build_record.ts";
+import { installExtensions } from "../data_directory/extension_files.ts";
+import { replayBatch } from "./replay.ts";
+
+/** The cluster has finished each of these writes, so none is taken for hung before this. */
+const WRITE_MS_MAX = 24 * 3_600_000;
+
+const RESULT = { format: "delete", vacuum: false, compress: false, tables: [] } as const;
+
+export interface HistoryReplayOptions {
+  readonly store: HistoryStore;
+  readonly plan: RestorePlan;
+  /** A directory for the work, which the caller deletes. */
+  readonly folder: string;
+  readonly sqliteLibrary: string | undefined;
+  /** As for `-extensions-path`. */
+  readonly extensionPaths: readonly string[];
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly onProgress?: (index: number) => void;
+}
+
+export interface RestoredState {
+  /** An ordinary SQLite file. */
+  readonly content: ReadableStream<Uint8Array>;
+  /** The last entry that it contains, and the time of its last write. */
+  readonly index: number;
+  readonly timeMs: number;
+  /** The first write that it leaves out, if the replay has met one. */
+  readonly next: TimedEntry | undefined;
+  /** False if the history ends before a check that covers `index`. */
+  readonly isChecked: boolean;
+}
+
+interface ReplayOptions extends HistoryReplayOptions {
+  /** The entries up to here are before the target, whatever their time. */
+  readonly includedIndex: number;
+}
+
+/** Another base may still lead to the target. */
+class UnusableBaseError extends Error {}
+
+/**
+ * A damaged base is replaced by an older one, with a warning. The result is readable until
+ * `folder` is deleted.
+ * @throws {Error} that names the cause, such as a damaged file or a missing extension.
+ */
+export async function replayHistory(options: HistoryReplayOptions): Promise<RestoredState> {
+  const includedIndex = await findIncludedIndex(options);
+  let failedResultCount = 0;
+  for (let { plan } = options;;) {
+    const folder = await Deno.makeTempDir({ dir: options.folder });
+    try {
+      return await replayFromBase({ ...options, plan, folder, includedIndex });
+    } catch (error) {
+      if (!(error instanceof UnusableBaseError)) throw error;
+      const older = planFromOlderBase(plan);
+      // If the results from two bases are damaged, the bases are not the cause.
+      if (isCode(error.cause, "bad_request")) failedResultCount += 1;
+      if (older === undefined || failedResultCount > 1) throw error;
+      options.logger.warn("Cannot use a base copy; replaying from an older base", {
+        reason: error.message,
+        older: older.base.name,
+      });
+      await Deno.remove(folder, { recursive: true });
+      plan = older;
+    }
+  }
+}
+
+/** If the time was set back (T1), writes with a later time than the target may precede it. */
+async function findIncludedIndex(
+  { store, plan: { target, base, segments } }: HistoryReplayOptions,
+): Promise<number> {
+  if (target.kind !== "at") return base.index;
+  const setBack = segments.filter((file, at) => file.timeMs < (segments[at - 1]?.timeMs ?? 0));
+  for (const file of setBack.reverse()) {
+    const included = (await store.readSegment(file)).entries.findLast((each) =>
+      !isPast(target, each)
+    );
+    if (included !== undefined) return included.index;
+  }
+  return base.index;
+}
+
+async function replayFromBase(options: ReplayOptions): Promise<RestoredState> {
+  const { store, plan: { base }, folder: dataDirectory, extensionPaths, sqliteLibrary } = options;
+  const { library } = findLibrary({ path: sqliteLibrary });
+  const path = prepareGeneration({ dataDirectory, generation: 1 });
+  await store.readBase(base, (database) => Deno.writeFile(path, database)).catch((cause) => {
+    const isUnusable = cause instanceof DamagedFileError || cause instanceof NotFoundError;
+    throw isUnusable ? new UnusableBaseError(cause.message, { cause }) : cause;
+  });
+  if (extensionPaths.length > 0) {
+    const fileSystem = new DenoFileSystem();
+    await installExtensions(extensionPaths, { dataDirectory, fileSystem, library });
+  }
+  const failure = Promise.withResolvers<never>();
+  const machine = await openStateMachine({
+    ...{ ...options, dataDirectory, mode: "disk", readers: 1, generation: 1, abortIndex: 0 },
+    // No such directory exists, so the folders of this machine's nodes are left alone.
+    ramDirectory: joinPath(dataDirectory, "memory"),
+    identity: { clusterId: Uint8Array.fromHex(base.clusterId), incarnation: new Uint8Array(0) },
+    lastIndex: base.index,
+    verifyHistory: () => Promise.resolve(false),
+    onDamagedCopy: () => Promise.resolve(),
+    onFatal: failure.reject,
+  }).catch((error) => {
+    const isUnusable = error instanceof FatalError &&
+      (error.exitStatus === 65 || error.cause instanceof SqliteError);
+    if (!isUnusable) throw error;
+    // The user knows the base by its name, and not by the path of its temporary copy.
+    throw new UnusableBaseError(error.message.replace(path, base.name), { cause: error });
+  });
+  try {
+    const replay = new HistoryReplay({ ...options, machine, library });
+    const state = await Promise.race([replay.run(), failure.promise]);
+    await machine.close();
+    return state;
+  } catch (error) {
+    // Only a writer that was closed lets this process open another, for an older base or a retry.
+    const isStuck = error instanceof FatalError || error instanceof AssertionError ||
+      isCode(error, "disk_full");
+    await (isStuck ? machine.abandon() : Promise.race([failure.promise, machine.close()]));
+    if (!isCode(error, "bad_request")) throw error;
+    // The result has failed its integrity check.
+    throw new UnusableBaseError(`${base.name}: ${error.message}`, { cause: error });
+  }
+}
+
+class HistoryReplay {
+  readonly #options: ReplayOptions & { machine: StateMachine; library: Library };
+  #copy: Pick<RestoredState, "index" | "timeMs" | "next"> & Pick<Backup, "content"> | undefined;
+  /** Whether a write before the target has been applied since the last check. */
+  #isUnchecked = false;
+
+  constructor(options: ReplayOptions & { machine: StateMachine; library: Library }) {
+    this.#options = options;
+  }
+
+  async run(): Promise<RestoredState> {
+    const { store, plan: { base, segments, target }, machine } = this.#options;
+    if (machine.applied.index !== base.index) {
+      throw new UnusableBaseError(
+        `${base.name} holds index ${machine.applied.index}, not the one in its name`,
+      );
+    }
+    const isAtBase = target.kind === "before" && target.index === base.index + 1;
+    for (const file of isAtBase ? [] : segments) {
+      if (file.last > machine.applied.index) await this.#replay(await store.readSegment(file));
+      // The name covers the entries even if the segment has no check.
+      if (machine.applied.index === file.last) this.#assertEntries(file.entryChain);
+      if (this.#copy !== undefined && !this.#isUnchecked) break;
+    }
+    return { ...this.#copy ?? await this.#takeCopy(undefined), isChecked: !this.#isUnchecked };
+  }
+
+  async #replay(segment: Segment): Promise<void> {
+    const { machine, plan: { target }, includedIndex, onProgress } = this.#options;
+    const { entries, first } = segment;
+    const included = entries.findLastIndex((entry) =>
+      entry.index <= includedIndex || !isPast(target, entry)
+    );
+    const excluded = entries[included + 1]?.index;
+    const checks = new Map(segment.checks.map((check) => [check.index, check]));
+    const aborts = new Map(segment.aborts.map(({ index, reason }) => [index, reason]));
+    while (machine.applied.index < segment.last) {
+      const at = machine.applied.index + 1 - first;
+      if (this.#copy === undefined && excluded !== undefined && first + at >= excluded) {
+        this.#copy = await this.#takeCopy(entries.slice(at).find(isWrite));
+      }
+      if (this.#copy !== undefined && !this.#isUnchecked) return;
+      this.#assertBuild(segment);
+      const batch = entries.slice(at, at + APPLY_BATCH_ENTRIES_MAX);
+      // The state is needed after a check and before the target, and an abort concerns a first entry.
+      const end = batch.findIndex(({ index, kind }) =>
+        checks.has(index) || index + 1 === excluded || aborts.has(index + 1) || kind !== "normal"
+      );
+      const reason = aborts.get(first + at);
+      if (reason !== undefined) machine.decision(abortOf(first + at, reason));
+      const applied = await this.#apply(end < 0 ? batch : batch.slice(0, end + 1));
+      this.#isUnchecked ||= applied.some(isWrite);
+      this.#check(checks.get(machine.applied.index));
+      onProgress?.(machine.applied.index);
+    }
+  }
+
+  /** @returns the prefix of `entries` that was applied. Only the last may change the members. */
+  async #apply(entries: readonly TimedEntry[]): Promise<readonly TimedEntry[]> {
+    const { machine: stateMachine, clock } = this.#options;
+    // The members matter for results: the forwarded writes of a removed one are rejected (X1).
+    const batch = entries.map(({ index, term, kind, payload }): ApplyEntry => ({
+      ...{ index, term, kind, payload, format: undefined, configuration: undefined },
+      ...kind === "normal" ? {} : new AppliedMembers(NO_NODE, stateMachine.applied).after(payload),
+    }));
+    const findDecision = (index: LogIndex): Promise<Decision> => Promise.resolve(runOf(index));
+    const options = { stateMachine, clock, maxWriteMs: WRITE_MS_MAX, findDecision };
+    const { appliedIndex, awaitedFile, diskFull } = await replayBatch(batch, options);
+    if (diskFull) throw new OperatingError("disk_full", `${this.#options.folder} is full`);
+    assert(awaitedFile === undefined, "HistoryReplay: a load within a segment");
+    return entries.filter(({ index }) => index <= appliedIndex);
+  }
+
+  #check(check: Segment["checks"][number] | undefined): void {
+    if (check === undefined) return;
+    const { index, resultChain } = this.#options.machine.applied;
+    this.#assertEntries(check.entryChain);
+    if (resultChain !== check.resultChain) {
+      throw new Error(`the replay up to entry ${index} gives other results than the cluster had`);
+    }
+    this.#isUnchecked = false;
+  }
+
+  #assertEntries(expectedChain: string): void {
+    const { index, entryChain } = this.#options.machine.applied;
+    if (entryChain === expectedChain) return;
+    throw new Error(
+      `a segment was altered: the entries up to ${index} are not those that the cluster applied`,
+    );
+  }
+
+  /** Replay by another build (D8). */
+  #assertBuild({ build, first }: Segment): void {
+    const { library } = this.#options;
+    if (mayReplay(library, build)) return;
+    throw new FatalError(
+      65,
+      `the cluster applied entry ${first} with ${buildText(build)}, and this program has ${
+        buildText(buildOf(library))
+      }; use the cluster's release of Dust, or a later one`,
+    );
+  }
+
+  async #takeCopy(next: TimedEntry | undefined): Promise<Omit<RestoredState, "isChecked">> {
+    const { machine, plan } = this.#options;
+    const { index, timeMs } = machine.applied;
+    const { content } = await machine.backup({ ...RESULT, isChecked: true });
+    return { content, index, timeMs: timeMs || plan.base.timeMs, next };
+  }
+}
+
+function isPast(target: Target, { index, timeMs }: TimedEntry): boolean {
+  if (target.kind === "latest") return false;
+  return target.kind === "before" ? index >= target.index : timeMs > target.timeMs;
+}

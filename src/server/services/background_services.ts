@@ -1,0 +1,91 @@
+/**
+ * The services that use the database as a client does: CDC, maintenance and automatic backups. Each
+ * runs until the stop signal, and is restarted after a bug.
+ */
+import type { AutoBackup } from "../../backup/auto_backup.ts";
+import { assert } from "../../base/assert.ts";
+import { requestFailure } from "../../base/internal_errors.ts";
+import type { ChangeFeed } from "../../cdc/change_feed.ts";
+import type { AdminPort } from "../../http/database_port.ts";
+import { MaintenanceScheduler } from "../../maintenance/scheduler.ts";
+import { type ProcessParts, untilStopped } from "../process_parts.ts";
+import { MaintainedDatabase } from "./maintenance.ts";
+
+/** How long an automatic backup waits for this node to apply all acknowledged writes. */
+export const CATCH_UP_MS_MAX = 30_000;
+
+const SERVICE_RESTART_MS = 10_000;
+
+type Tools = Pick<ProcessParts, "config" | "database" | "clock" | "logger" | "stop">;
+
+/** One per process. */
+export class BackgroundServices {
+  /** A service appears in /status and /metrics once it has started. */
+  readonly started: {
+    changes?: ChangeFeed;
+    maintenance?: MaintenanceScheduler;
+    backups?: AutoBackup;
+  } = {};
+  /** Each resolves when its service has stopped. */
+  readonly ends: Partial<Record<keyof typeof this.started, Promise<void>>> = {};
+  readonly #tools: Tools;
+
+  constructor(tools: Tools) {
+    this.#tools = tools;
+  }
+
+  startChanges(feed: ChangeFeed): void {
+    const { status, writes, stateMachine } = this.#tools.database.require();
+    this.started.changes = feed;
+    this.ends.changes = this.#keepRunning((stop) =>
+      feed.run({
+        appliedIndex: () => status.isLeader && status.isReady ? status.appliedIndex : undefined,
+        retainAfter: (deliveredIndex) =>
+          writes.writeCommand({ kind: "keep_changes", deliveredIndex }),
+        read: async (request) => {
+          const outcome = await stateMachine.changes(request);
+          assert(outcome.kind === "answer", "BackgroundServices: changes turned into a write");
+          return { payload: await new Response(outcome.results).text(), index: outcome.index };
+        },
+      }, stop)
+    );
+  }
+
+  /** @param openedMs the time of the last write before the node started. */
+  startMaintenance(openedMs: number): void {
+    const { config, database, clock, logger } = this.#tools;
+    const scheduler = new MaintenanceScheduler({ ...config.maintenance, clock, logger });
+    const source = new MaintainedDatabase(database);
+    this.started.maintenance = scheduler;
+    this.ends.maintenance = this.#keepRunning((stop) => scheduler.run(source, { openedMs, stop }));
+  }
+
+  startBackups(backups: AutoBackup, admin: Pick<AdminPort, "backup">): void {
+    const { status, writes, stateMachine } = this.#tools.database.require();
+    this.started.backups = backups;
+    this.ends.backups = this.#keepRunning((stop) =>
+      backups.run({
+        clusterId: status.clusterId.toHex(),
+        nowMs: () => writes.timeMs,
+        writtenIndex: async () => {
+          if (!status.isLeader || !status.isReady) return undefined;
+          return (await stateMachine.stats()).lastWriteIndex;
+        },
+        backup: (request) => admin.backup(request, { isStale: false, timeoutMs: CATCH_UP_MS_MAX }),
+      }, stop)
+    );
+  }
+
+  /** Never rejects. */
+  async #keepRunning(run: (stop: AbortSignal) => Promise<void>): Promise<void> {
+    const { clock, stop } = this.#tools;
+    while (!stop.aborted) {
+      try {
+        return await run(stop);
+      } catch (error) {
+        requestFailure(error);
+      }
+      await Promise.race([clock.sleep(SERVICE_RESTART_MS), untilStopped(stop)]);
+    }
+  }
+}

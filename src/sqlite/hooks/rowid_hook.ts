@@ -1,0 +1,37 @@
+/** Replaces the rowids that SQLite chooses for new rows on this thread (build/rowid_hook.c). */
+import type { Connection } from "../connection.ts";
+
+const CALLBACK = { parameters: ["u32", "f64"], result: "f64" } as const;
+
+export class RowidHook {
+  readonly #set: ((hook: Deno.PointerValue) => void) | null;
+  readonly #callback: Deno.UnsafeCallback<typeof CALLBACK>;
+
+  /** `choose` gets a hash of the table's name, and the rowid that SQLite would take. */
+  constructor(connection: Connection, choose: (table: number, rowid: number) => number) {
+    this.#set = connection.library.symbols.dust_rowid_hook;
+    this.#callback = new Deno.UnsafeCallback(CALLBACK, (table, rowid) => {
+      try {
+        return choose(table, rowid);
+      } catch (error) {
+        connection.reportCallbackFailure(error);
+        return rowid;
+      }
+    });
+    connection.onClose(() => this.#callback.close());
+  }
+
+  /** False for a library other than the pinned one. */
+  get isAvailable(): boolean {
+    return this.#set !== null;
+  }
+
+  during<Result>(work: () => Result): Result {
+    this.#set?.(this.#callback.pointer);
+    try {
+      return work();
+    } finally {
+      this.#set?.(null);
+    }
+  }
+}

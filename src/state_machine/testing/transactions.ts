@@ -1,0 +1,35 @@
+/** Drives interactive transactions (F2) on a writer of this thread. */
+import type { Statement } from "../../command/command.ts";
+import type { TransactionStep } from "../../node/transaction/step.ts";
+import type {
+  StepResult,
+  WriteTransaction,
+  WriteTransactionOptions,
+} from "../../node/transaction/write_transaction.ts";
+import type { Writer } from "../writer/writer.ts";
+
+export function stepsOn(writer: Writer): WriteTransactionOptions["stateMachine"] {
+  return {
+    runStep: (step) => Promise.resolve(writer.runStep(step)),
+    rollback: (id) => writer.rollback(id),
+  };
+}
+
+/** The first step of a transaction that has the lock. */
+export function firstStep(id: number, payload: Uint8Array): TransactionStep {
+  return {
+    ...{ id, payload, isWhole: true, earlierCount: 0, earlierMark: 0, format: 0, rowidEpoch: 0 },
+    ...{ keepsReads: false, isConcurrent: false, mayTakeRowids: false },
+  };
+}
+
+/** Runs one statement. A concurrent transaction goes on as if it had got the lock when it needs it. */
+export async function runStatement(
+  transaction: WriteTransaction,
+  statement: Statement,
+): Promise<Pick<StepResult, "end"> & { readonly result: string }> {
+  const outcome = await transaction.run([statement], { format: 0, mayTakeRowids: true });
+  if (typeof outcome !== "string") return { result: outcome.results[0] ?? "{}", end: outcome.end };
+  transaction.onLocked();
+  return await runStatement(transaction, statement);
+}
