@@ -3,6 +3,7 @@
  * failing server, and the whole command as a process.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { setTimeout as delay } from "node:timers/promises";
 import { BenchConnection } from "../../src/cli/bench/bench_connection.ts";
 import { runLoad } from "../../src/cli/bench/bench_load.ts";
 import { RequestGenerator } from "../../src/cli/bench/bench_workload.ts";
@@ -10,7 +11,7 @@ import { WRITE } from "../figures/workloads.ts";
 import { mustExecute, TestCluster, values } from "../support/cluster.ts";
 import { newDustCommand } from "../support/process.ts";
 
-const REQUEST = new TextEncoder().encode("POST / HTTP/1.1\r\n\r\n");
+const REQUEST = new TextEncoder().encode("POST / HTTP/1.1\r\nHost: x\r\n\r\n");
 
 /** A server that responds to the first request with `parts`, one at a time, then closes. */
 function pieces(parts: readonly string[]): { address: string; done: Promise<void> } {
@@ -99,6 +100,40 @@ Deno.test("runLoad() counts successes, error responses and broken connections se
   const nobody = await runLoad({ ...load, addresses: ["127.0.0.1:1"] });
   strictEqual(nobody.latencies.count, 0);
   ok(/refused/.test(nobody.firstError), nobody.firstError);
+});
+
+/** Runs one client for 10 ms. */
+function runBriefly({ addr }: { addr: Deno.NetAddr }, options = {}) {
+  return runLoad({
+    addresses: [`127.0.0.1:${addr.port}`],
+    ...{ clients: 1, seconds: 0.01, warmUpSeconds: 0, ...options },
+    requests: () => ({ next: () => REQUEST }),
+  });
+}
+
+function serveSlowly(status: number, body: string) {
+  return Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen: () => {} },
+    () => delay(200, new Response(body, { status })),
+  );
+}
+
+Deno.test("runLoad() measures a server whose response takes longer than the run", async () => {
+  await using server = serveSlowly(200, '{"results":[{}]}');
+  for (const warmUpSeconds of [0, 0.05]) {
+    const { latencies, errors, seconds } = await runBriefly(server, { warmUpSeconds });
+    deepStrictEqual([latencies.count, errors], [1, 0]);
+    ok(latencies.maxMs > 100 && seconds > 0.1, `${latencies.maxMs} ms in ${seconds} s`);
+  }
+});
+
+Deno.test("runLoad() counts a last request that fails, or gets no response", async () => {
+  await using server = serveSlowly(503, "full");
+  const failed = await runBriefly(server);
+  deepStrictEqual([failed.errors, failed.firstError], [1, "503 full"]);
+  using silent = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  const hung = await runBriefly(silent, { timeoutMs: 100 });
+  deepStrictEqual([hung.errors, hung.firstError], [1, "No response within 0.1 s"]);
 });
 
 Deno.test("dust bench prints one line of JSON, and its limits", async () => {

@@ -1,6 +1,7 @@
 /**
  * Closed-loop load: each of N clients sends a request, waits for the response, checks it and sends
  * the next. A warm-up precedes the measurement, and requests that start during it are not counted.
+ * The measurement ends with the last response, so a slow or failed last request counts like any other.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { BenchConnection, type BenchTls, isFailure } from "./bench_connection.ts";
@@ -19,6 +20,8 @@ export interface LoadOptions {
   readonly clients: number;
   readonly seconds: number;
   readonly warmUpSeconds: number;
+  /** A request with no response within this time counts as an error, and its connection is closed. */
+  readonly timeoutMs?: number;
   /** Creates the request source for client number `client`, which connects to `address`. */
   readonly requests: (client: number, address: string) => RequestSource;
 }
@@ -31,13 +34,10 @@ export interface LoadResult {
   readonly firstError: string;
 }
 
-/** A request with no response within this time counts as an error, and its connection is closed. */
-const RESPONSE_MS_MAX = 30_000;
+const TIMEOUT_MS_DEFAULT = 30_000;
 const WATCH_PERIOD_MS = 1_000;
 /** Delay before a client reconnects after a connection failure. */
 const RECONNECT_DELAY_MS = 20;
-/** How long to wait for requests in flight after the measurement ends. */
-const DRAIN_MS_MAX = 5_000;
 const ERROR_LENGTH_MAX = 200;
 
 /** Runs the load. Client errors are counted, not thrown. */
@@ -52,63 +52,64 @@ class Load {
   /** Per client: its connection, and the start time of its request in flight (0 if none). */
   readonly #connections: (BenchConnection | undefined)[] = [];
   readonly #waitingSince: number[] = [];
-  #measuredFrom = Infinity;
-  #measuredTo = Infinity;
-  #stopping = false;
+  readonly #timeoutMs: number;
+  readonly #measuredFrom: number;
+  readonly #sendUntil: number;
+  #lastSuccess = 0;
   #errors = 0;
   #firstError = "";
 
   constructor(options: LoadOptions) {
     this.#options = options;
+    this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS_DEFAULT;
+    this.#measuredFrom = performance.now() + options.warmUpSeconds * 1000;
+    this.#sendUntil = this.#measuredFrom + options.seconds * 1000;
   }
 
   async run(): Promise<LoadResult> {
-    const { clients, seconds, warmUpSeconds } = this.#options;
-    const all = Promise.all(
-      Array.from({ length: clients }, (_, client) => this.#runClient(client)),
-    );
-    const watch = setInterval(() => this.#closeTimedOut(RESPONSE_MS_MAX), WATCH_PERIOD_MS);
-    await delay(warmUpSeconds * 1000);
-    this.#measuredFrom = performance.now();
-    await delay(seconds * 1000);
-    this.#measuredTo = performance.now();
-    this.#stopping = true;
-    await Promise.race([all, delay(DRAIN_MS_MAX)]);
+    const { clients, seconds } = this.#options;
+    const watch = setInterval(() => this.#closeTimedOut(), WATCH_PERIOD_MS);
+    await Promise.all(Array.from({ length: clients }, (_, client) => this.#runClient(client)));
     clearInterval(watch);
-    this.#closeTimedOut(0);
-    await all;
     return {
       latencies: this.#latencies,
-      seconds: (this.#measuredTo - this.#measuredFrom) / 1000,
+      seconds: Math.max(seconds, (this.#lastSuccess - this.#measuredFrom) / 1000),
       errors: this.#errors,
       firstError: this.#firstError,
     };
   }
 
+  /** Records at least one latency or error, however slow the server is. */
   async #runClient(client: number): Promise<void> {
     const { addresses, tls, requests } = this.#options;
     const address = addresses[client % addresses.length] ?? "";
     const source = requests(client, address);
-    while (!this.#stopping) {
+    do {
       try {
         const connection = await BenchConnection.open(address, tls);
         this.#connections[client] = connection;
         using _closed = { [Symbol.dispose]: () => connection.close() };
-        while (!this.#stopping) await this.#exchange({ client, connection, source });
+        let isLast = false;
+        while (!isLast) isLast = await this.#exchange({ client, connection, source });
       } catch (error) {
         if (!(error instanceof Error)) throw error;
-        this.#countError(error.message);
+        this.#countError(
+          this.#isOverdue(client)
+            ? `No response within ${this.#timeoutMs / 1000} s`
+            : error.message,
+        );
         this.#waitingSince[client] = 0;
         await delay(RECONNECT_DELAY_MS);
       }
-    }
+    } while (performance.now() < this.#sendUntil);
   }
 
+  /** @returns whether this was the client's last request. */
   async #exchange(options: {
     readonly client: number;
     readonly connection: BenchConnection;
     readonly source: RequestSource;
-  }): Promise<void> {
+  }): Promise<boolean> {
     const { client, connection, source } = options;
     const request = source.next();
     const start = performance.now();
@@ -116,23 +117,29 @@ class Load {
     const response = await connection.exchange(request);
     const end = performance.now();
     this.#waitingSince[client] = 0;
+    const isMeasured = start >= this.#measuredFrom;
     if (isFailure(response)) this.#countError(`${response.status} ${response.body}`);
-    else if (start >= this.#measuredFrom && end <= this.#measuredTo) {
+    else if (isMeasured) {
       this.#latencies.record(end - start);
+      this.#lastSuccess = end;
     }
+    return isMeasured && end >= this.#sendUntil;
   }
 
   #countError(message: string): void {
-    if (this.#stopping) return;
     this.#errors += 1;
     if (this.#firstError === "") this.#firstError = message.slice(0, ERROR_LENGTH_MAX);
   }
 
   /** Closing a connection makes its pending read fail, and the client counts that error. */
-  #closeTimedOut(waitMsMax: number): void {
-    const now = performance.now();
-    for (const [client, since] of this.#waitingSince.entries()) {
-      if (since > 0 && now - since >= waitMsMax) this.#connections[client]?.close();
+  #closeTimedOut(): void {
+    for (const [client, connection] of this.#connections.entries()) {
+      if (this.#isOverdue(client)) connection?.close();
     }
+  }
+
+  #isOverdue(client: number): boolean {
+    const since = this.#waitingSince[client] ?? 0;
+    return since > 0 && performance.now() - since >= this.#timeoutMs;
   }
 }

@@ -134,9 +134,9 @@ export class WriterMailbox {
 
   async #awaitReply(answers: number): Promise<string> {
     // A reply may be read before the writer notifies, and that notification then ends the next wait.
-    do await Atomics.waitAsync(this.#cells, CELL.answers, answers).value; while (
-      Atomics.load(this.#cells, CELL.answers) === answers
-    );
+    do {
+      await Atomics.waitAsync(this.#cells, CELL.answers, answers).value;
+    } while (Atomics.load(this.#cells, CELL.answers) === answers);
     this.#isGiven = false;
     return DECODER.decode(this.#answer.subarray(0, this.#cells[CELL.answerBytes]));
   }
