@@ -95,8 +95,13 @@ export const TEST_LISTS: TestLists = {
   ],
 };
 
-/** These run last and alone: they limit how long an outage lasts, which other jobs would prolong. */
-export const EXCLUSIVE_TESTS: readonly string[] = ["tests/chaos/chaos_run_test.ts"];
+/** These run last and alone, because other jobs would prolong the pauses of their nodes. */
+export const EXCLUSIVE_TESTS: readonly string[] = [
+  // Relaying a value of 16 MiB takes a third of a relay lease (F5) on an idle machine.
+  "tests/api/fuzz/fuzz_test.ts",
+  // It limits how long an outage lasts.
+  "tests/chaos/chaos_run_test.ts",
+];
 
 /**
  * What `deno task test:long` runs against the executable that it builds, instead of the source.

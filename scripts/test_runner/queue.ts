@@ -9,7 +9,7 @@ const CORES = navigator.hardwareConcurrency;
 /** This many always run. The extra one fills the short waits of the others. */
 const RUNNING_MIN = Math.min(CORES + 1, 8);
 /** Jobs that wait now may all compute later, and their clusters must then still elect in time. */
-const RUNNING_MAX = Math.min(3 * CORES + 2, 16);
+const RUNNING_MAX = Math.min(2 * CORES + 1, 16);
 
 const SAMPLE_MS = 1_000;
 /** A further job starts after each sample in which the machine had this many cores to spare. */

@@ -67,6 +67,8 @@ Deno.test("slow SQL is logged with its user and without its values", async () =>
     return await (await fetch(node.url + path, { method: "POST", headers, body })).text();
   };
   const endless = `SELECT count(*) FROM (${COUNTING})`;
+  // The first query loads the reader's modules, so it may be slow.
+  await post("/db/query", ["SELECT 1"]);
   await post("/db/query", ["SELECT 1 AS quick"]);
   await post("/db/execute", ["CREATE TABLE t(a)"]);
   const client = createClient({ url: node.url, authToken: btoa("ann:x") });

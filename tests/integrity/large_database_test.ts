@@ -8,7 +8,7 @@ import {
   TestCluster,
   values,
 } from "../support/cluster.ts";
-import { handOverTo, meddle, replicaFacts, untilRenewed } from "../support/diverging.ts";
+import { handOverTo, meddle, QUARANTINED, RENEWED, replicaFacts } from "../support/diverging.ts";
 
 const FILL = "INSERT INTO t SELECT NULL, zeroblob(100000) FROM generate_series(1, 100)";
 const LENGTH = "SELECT length(v) FROM t WHERE id = 700";
@@ -24,7 +24,9 @@ Deno.test("A large database is copied to new members, verified in ranges, and he
   const third = await cluster.add("n3");
   await meddle(victim, "UPDATE t SET v = 'wrong' WHERE id = 700");
   await handOverTo(leader, third);
-  await untilRenewed(victim, LENGTH);
+  for (const line of [QUARANTINED, RENEWED]) {
+    await eventually(() => Promise.resolve(victim.node.log().includes(line)), `"${line}"`);
+  }
   await eventually(async () => await values(victim, LENGTH, "none") === "[[100000]]", "the row");
   await eventually(
     async () => /^dust_replica_verified_age_seconds \d/m.test(await get(leader, "/metrics")),
