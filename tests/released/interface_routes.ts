@@ -59,6 +59,7 @@ export const ROUTE_PROBES: readonly RouteProbe[] = [
   { request: "POST /boot", body: "not a database" },
   { request: "POST /snapshot" },
   { request: "POST /reap" },
+  { request: "POST /history/flush" },
   { request: "GET /leader" },
   { request: "POST /leader", body: "{" },
   { request: "DELETE /remove", body: "{" },

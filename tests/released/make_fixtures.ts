@@ -113,7 +113,7 @@ async function prepare(
   for (const member of members) nodes.push(await start(member));
   const target = nodes.at(-1);
   ok(target !== undefined);
-  const workload = new Workload(target);
+  const workload = new Workload(target, program);
   await workload.writeBeforeSnapshot();
   const deliveredIndex = receiver === undefined ? 0 : workload.lastIndex;
   if (receiver !== undefined) {

@@ -21,6 +21,7 @@ const RELEASES = [
   { commit: "25382b2", level: 1, build: /^SQLite 3053002 \(pinned a2738fa3c376/ },
   { commit: "7f6cc025", level: 2, build: /^SQLite 3054001 \(pinned .*, Dust 0\.1\.0$/ },
   { commit: "b0b84576", level: 3, build: /^SQLite 3054001 \(pinned .*, Dust 0\.3\.0$/ },
+  { commit: "7558e998", level: 4, build: /^SQLite 3054001 \(pinned .*, Dust 0\.4\.0$/ },
 ];
 const COMPARED_MS_MAX = 120_000;
 

@@ -5,12 +5,15 @@
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import {
+  FEATURE_LEVEL_CONCURRENT,
   FEATURE_LEVEL_CONNECTIONS,
   FEATURE_LEVEL_LOADS,
+  FEATURE_LEVEL_QUOTES,
   FEATURE_LEVEL_RETENTION,
 } from "../../src/command/feature_level.ts";
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { HranaStream } from "../support/hrana_stream.ts";
-import type { TestNode } from "../support/process.ts";
+import { dustCommand, type TestNode } from "../support/process.ts";
 import { type Call, type Fixture, post, readContents, type Reply } from "./fixture.ts";
 
 const SCHEMA = [
@@ -63,8 +66,12 @@ export class Workload {
   /** The log index of the last write. */
   lastIndex = 0;
   readonly #node: TestNode;
+  readonly #program: string | undefined;
+  readonly #queries = [...QUERIES];
 
-  constructor(node: TestNode) {
+  /** `program` is the main.ts of the node's build; this build's by default. */
+  constructor(node: TestNode, program?: string) {
+    this.#program = program;
     this.#node = node;
   }
 
@@ -109,6 +116,8 @@ export class Workload {
     await this.#writeHrana();
     await this.#writeOnConnection();
     await this.#writeVectors();
+    await this.#writeConcurrently();
+    await this.#migrate();
     for (const sql of UNKNOWN_SQL) {
       await this.#send({ path: "/db/execute", body: [insert(sql.replaceAll("'", ""), sql)] });
     }
@@ -119,9 +128,13 @@ export class Workload {
     await this.accepted([insert("last", "random()")]);
   }
 
-  /** Returns the responses to `QUERIES` and `extraQueries`. */
+  /** Returns the responses to its own queries and to `extraQueries`. */
   async contents(extraQueries: readonly string[] = []): Promise<Record<string, string>> {
-    const contents = await readContents(this.#node, [...QUERIES, ...extraQueries], this.lastIndex);
+    const contents = await readContents(
+      this.#node,
+      [...this.#queries, ...extraQueries],
+      this.lastIndex,
+    );
     for (const body of Object.values(contents)) match(body, /"values"/);
     return contents;
   }
@@ -217,6 +230,45 @@ export class Workload {
       insert("distance", "SELECT sum(vector_distance_cos(at, '[1, 2]')) FROM point"),
       insert("uuid7", "uuid7()"),
     ]);
+  }
+
+  /** Transactions that others overtake (F6). Releases differ in which of them commit, and how. */
+  async #writeConcurrently(): Promise<void> {
+    if (!await this.#hasLevel(FEATURE_LEVEL_CONCURRENT)) return;
+    await this.accepted([
+      "CREATE TABLE ledger(id INTEGER PRIMARY KEY, balance, at DEFAULT (unixepoch('subsec')))",
+      "INSERT INTO ledger(balance) VALUES(100)",
+    ]);
+    this.#queries.push("SELECT * FROM ledger ORDER BY id");
+    const writes = [
+      "INSERT INTO ledger(balance) VALUES(random() % 1000) RETURNING *",
+      "INSERT INTO ledger(balance) SELECT balance - 10 FROM ledger ORDER BY id DESC LIMIT 1",
+      "UPDATE account SET balance = balance + 1 WHERE name = 'bob'",
+      "INSERT OR IGNORE INTO item(name) VALUES(random()), ('blob'), (random())",
+      "INSERT INTO note VALUES('tail ' || random())",
+    ];
+    for (const sql of writes) {
+      const [early, late] = [new HranaStream(this.#node), new HranaStream(this.#node)];
+      await early.run("BEGIN CONCURRENT", sql);
+      await late.run("BEGIN CONCURRENT", sql);
+      await late.run("COMMIT");
+      await this.accepted([sql]);
+      await late.run("BEGIN IMMEDIATE", sql);
+      await late.run("COMMIT");
+      match(await early.attempt("COMMIT"), sql === writes[0] ? /"ok"/ : /"ok"|conflict/);
+    }
+  }
+
+  async #migrate(): Promise<void> {
+    if (!await this.#hasLevel(FEATURE_LEVEL_QUOTES)) return;
+    using folder = new TemporaryFolder();
+    Deno.writeTextFileSync(folder.file("1_pet.sql"), "CREATE TABLE pet(name);\n");
+    Deno.writeTextFileSync(folder.file("2_rex.sql"), "INSERT INTO pet VALUES('Rex');\n");
+    const [command, ...start] = dustCommand(this.#program);
+    const args = [...start, "migrate", "-H", this.#node.url, folder.path];
+    const { success, stderr } = await new Deno.Command(command, { args }).output();
+    ok(success, new TextDecoder().decode(stderr));
+    this.#queries.push("SELECT * FROM _dust_migrations ORDER BY name", "SELECT * FROM pet");
   }
 
   async #load(body: BodyInit): Promise<void> {
