@@ -11,11 +11,12 @@
  *   3   Dust 0.3.0: apply version 3; change events that are kept for subscribers
  *   4   Dust 0.4.0: apply version 4; concurrent transactions and their rowids (F6); consistency
  *       checks by ranges (V1); caches of any size; strict quotes
+ *   5   Dust 0.5.0: apply version 5
  */
 import { FatalError } from "../base/errors.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
-export const FEATURE_LEVEL = 4;
+export const FEATURE_LEVEL = 5;
 
 /** The level of a new cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
@@ -40,7 +41,7 @@ export const FEATURE_LEVEL_QUOTES = 4;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {
-  return Math.min(level, 4);
+  return Math.min(level, 5);
 }
 
 /** @throws {FatalError} (65), prefixed with `what`, if this build does not support `level`. */

@@ -100,7 +100,12 @@ const VERSION_4: ApplyRules = {
   marksVacuum: true,
 };
 
-const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2, VERSION_3, VERSION_4];
+const VERSION_5: ApplyRules = {
+  ...VERSION_4,
+  version: 5,
+};
+
+const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2, VERSION_3, VERSION_4, VERSION_5];
 
 /** `version` must be known to this build, which the command reader checks. */
 export function applyRulesOf(version: number): ApplyRules {
