@@ -41,6 +41,7 @@ export const TEST_LISTS: TestLists = {
   ],
   slow: [
     "tests/features/gcs_backup_test.ts",
+    "tests/migrations/real_tools_test.ts",
     "tests/cluster/history_faults_test.ts",
     "tests/features/history_shipping_test.ts",
     "tests/cluster/impairment_test.ts",

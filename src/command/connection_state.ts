@@ -26,6 +26,12 @@ export const FOREIGN_KEYS_CHOSEN = 64;
 
 const SWITCHES_KNOWN = 255;
 
+/**
+ * Set once the client has turned `strict_quotes` off, which overrides `--strict-quotes`. Only streams
+ * and their batons have this bit; requests and entries never do.
+ */
+export const STRICT_QUOTES_DECLINED = 256;
+
 export interface ConnectionState {
   readonly switches: number;
   readonly analysisLimit: number;
@@ -52,12 +58,12 @@ export function connectionText(state: ConnectionState): string {
   return `${switches}_${analysisLimit}_${lastInsertRowid}_${changes}_${totalChanges}`;
 }
 
-/** @throws {OperatingError} `bad_request` */
-export function parseConnection(text: unknown): ConnectionState {
+/** @param otherSwitches further bits to accept. @throws {OperatingError} `bad_request` */
+export function parseConnection(text: unknown, otherSwitches = 0): ConnectionState {
   const found = typeof text === "string" ? TEXT.exec(text) : null;
   const lastInsertRowid = BigInt(found?.[3] ?? 0);
   const switches = Number(found?.[1]);
-  if (found === null || switches > SWITCHES_KNOWN || !isInt64(lastInsertRowid)) {
+  if (found === null || (switches & ~otherSwitches) > SWITCHES_KNOWN || !isInt64(lastInsertRowid)) {
     throw new OperatingError("bad_request", "Invalid request: the connection state is malformed");
   }
   const [changes, totalChanges] = [Number(found[4]), Number(found[5])];

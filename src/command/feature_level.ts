@@ -39,6 +39,9 @@ export const FEATURE_LEVEL_LARGE = 4;
 /** The first level at which a connection may have the switch `strict_quotes`. */
 export const FEATURE_LEVEL_QUOTES = 4;
 
+/** The first level at which a baton may have `STRICT_QUOTES_DECLINED`. */
+export const FEATURE_LEVEL_DECLINED_QUOTES = 5;
+
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {
   return Math.min(level, 5);

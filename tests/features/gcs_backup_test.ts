@@ -7,27 +7,14 @@ import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../support/cluster.ts";
 import { FakeGcs } from "../support/fakes/fake_gcs.ts";
+import { installGoProgram } from "../support/go_programs.ts";
 import { dust, freePort, startNode, type TestNode } from "../support/process.ts";
-import { findMissingToolchain } from "../support/toolchains.ts";
 
 const EMULATOR = "github.com/fsouza/fake-gcs-server@v1.56.1";
-const INSTALL_MS_MAX = 600_000;
 
 const PROGRAMS = new TemporaryFolder();
 addEventListener("unload", () => PROGRAMS[Symbol.dispose]());
-const SKIP_REASON = findMissingToolchain("go") ?? await installEmulator();
-
-/** Uses Go's caches, because a first build takes minutes. @returns the reason if it fails. */
-async function installEmulator(): Promise<string | undefined> {
-  const { success, stderr } = await new Deno.Command("go", {
-    // Without optimization and debug data, the build takes half the time.
-    args: ["install", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", EMULATOR],
-    env: { GOBIN: PROGRAMS.path, CGO_ENABLED: "0", GOGC: "400" },
-    signal: AbortSignal.timeout(INSTALL_MS_MAX),
-  }).output();
-  const lastLine = new TextDecoder().decode(stderr).trim().split("\n").at(-1);
-  return success ? undefined : `cannot install ${EMULATOR}: ${lastLine}`;
-}
+const SKIP_REASON = await installGoProgram(EMULATOR, { folder: PROGRAMS.path });
 
 /** The emulator, with the bucket "backups". */
 class Emulator implements AsyncDisposable {

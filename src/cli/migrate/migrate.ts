@@ -1,10 +1,13 @@
 /** `dust migrate DIR`: compares a folder of migrations with the database's records, and applies the rest. */
-import { type Flag, switchFlag } from "../../config/flag.ts";
+import { choiceFlag, type Flag, switchFlag } from "../../config/flag.ts";
 import { type ClientRun, runClientCommand } from "../client/client_command.ts";
-import { ClientError } from "../client/client_error.ts";
 import { print } from "../print.ts";
-import { type Migration, readMigrations } from "./migration_files.ts";
-import { applyMigration, assertUnchanged, readRecords, recordBaseline } from "./migration_run.ts";
+import { readDatabaseState } from "./database_state.ts";
+import { LAYOUTS } from "./layouts/layouts.ts";
+import { MigrationFolder } from "./migration_folder.ts";
+import { planMigrations } from "./migration_plan.ts";
+import { writeRecords } from "./migration_records.ts";
+import { applyMigration } from "./migration_run.ts";
 
 const group = "Migrations";
 
@@ -18,9 +21,41 @@ const BASELINE_FLAG: Flag<string | undefined> = {
   parse: (text) => text,
 };
 
+const LAYOUT_NAMES = LAYOUTS.map(({ name }) => name);
+
+const LAYOUT_FLAG: Flag<string> = {
+  ...choiceFlag({
+    group,
+    description: `The tool whose rules apply: ${LAYOUT_NAMES.join(", ")}`,
+    choices: ["auto", ...LAYOUT_NAMES],
+    initial: "auto",
+  }),
+  placeholder: "NAME",
+};
+
+const FOREIGN_KEYS_FLAG: Flag<boolean | undefined> = {
+  ...switchFlag({
+    group,
+    description: "Begin each file with foreign keys on; if false, off and without a check",
+    defaultText: "as in the tool",
+  }),
+  defaultValue: undefined,
+};
+
 const FLAGS = {
   "dry-run": switchFlag({ group, description: "Only list what is pending" }),
+  "layout": LAYOUT_FLAG,
   "baseline": BASELINE_FLAG,
+  "adopt": switchFlag({
+    group,
+    on: true,
+    description: "Skip the files that another tool has recorded",
+  }),
+  "out-of-order": switchFlag({
+    group,
+    description: "Also apply files that are older than an applied one",
+  }),
+  "foreign-keys": FOREIGN_KEYS_FLAG,
   "strict-quotes": switchFlag({
     group,
     on: true,
@@ -28,7 +63,8 @@ const FLAGS = {
   }),
 } as const;
 
-const HELP = `Applies the pending files of DIR in numeric order, each completely or not at all.
+const HELP =
+  `Applies the pending files of DIR by the rules of their tool, each completely or not at all.
 
 Exit status: 0 success, 1 failure, 2 usage error.`;
 
@@ -46,57 +82,29 @@ export function migrate(
 }
 
 async function run({ client, values, file }: ClientRun<typeof FLAGS>): Promise<number> {
-  const migrations = readMigrations(file);
-  const records = await readRecords(client);
-  const { baseline = "false" } = values;
-  const pending = pendingOf(migrations, records.checksums);
+  const folder = new MigrationFolder(file);
+  const { oldNames, recorded, steps } = planMigrations(folder, {
+    database: await readDatabaseState(client),
+    layout: LAYOUTS.find(({ name }) => name === values.layout),
+    foreignKeys: values["foreign-keys"],
+    baseline: values.baseline ?? "false",
+    adopts: values.adopt,
+    allowsOutOfOrder: values["out-of-order"],
+    // Scripts read stdout, which has one line per migration.
+    report: (line) => print(Deno.stderr, `${line}\n`),
+  });
+  const isDry = values["dry-run"];
   const say = (line: string): number => print(Deno.stdout, `${line}\n`);
-  if (pending.length === 0) return say("nothing to apply");
-  if (baseline !== "false") {
-    const adopted = baselineOf(pending, baseline, records);
-    if (!values["dry-run"]) await recordBaseline(adopted, client);
-    for (const { name } of adopted) {
-      say(`${values["dry-run"] ? "would record" : "recorded"} ${name}`);
-    }
-    return 0;
-  }
-  const options = { client, hasStrictQuotes: values["strict-quotes"] };
-  for (const each of pending) {
-    say(values["dry-run"] ? `pending ${each.name}` : await applyMigration(each, options));
+  if (!isDry) await writeRecords(recorded, oldNames, client);
+  if (recorded.length + steps.length === 0) return say("nothing to apply");
+  for (const { name } of recorded) say(`${isDry ? "would record" : "recorded"} ${name}`);
+  const options = {
+    client,
+    hasStrictQuotes: values["strict-quotes"],
+    allowsViolations: values["foreign-keys"] === false,
+  };
+  for (const step of steps) {
+    say(isDry ? `pending ${step.migration.name}` : await applyMigration(step, options));
   }
   return 0;
-}
-
-/** @throws {ClientError} if an applied file has changed or was renamed. */
-function pendingOf(
-  migrations: readonly Migration[],
-  checksums: ReadonlyMap<string, string>,
-): readonly Migration[] {
-  for (const each of migrations) assertUnchanged(each, checksums.get(each.name));
-  const pending = migrations.filter(({ name }) => !checksums.has(name));
-  const names = new Set(migrations.map(({ name }) => name));
-  for (const [name, checksum] of checksums.entries().filter(([each]) => !names.has(each))) {
-    const renamed = pending.find((each) => each.checksum === checksum);
-    if (renamed) throw new ClientError(`${renamed.path} was applied as ${name}; restore that name`);
-    print(Deno.stderr, `note: ${name} was applied, but is not in this folder\n`);
-  }
-  return pending;
-}
-
-/** A bare `--baseline` that stays in a deployment script must not skip later files. */
-function baselineOf(
-  pending: readonly Migration[],
-  last: string,
-  { checksums, isEmpty }: Awaited<ReturnType<typeof readRecords>>,
-): readonly Migration[] {
-  if (last === "true") {
-    if (checksums.size === 0 && !isEmpty) return pending;
-    const state = isEmpty ? "has no tables" : "already has migrations";
-    throw new ClientError(
-      `the database ${state}; to skip files all the same, pass --baseline=NAME`,
-    );
-  }
-  const at = pending.findIndex(({ name }) => name === last || name.startsWith(`${last}.`));
-  if (at < 0) throw new ClientError(`--baseline: no pending migration is named ${last}`);
-  return pending.slice(0, at + 1);
 }

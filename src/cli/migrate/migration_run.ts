@@ -4,117 +4,126 @@
  */
 import { COMMIT_WITH_INDEX } from "../../hrana/stream/control.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
+import { firstKeyword, firstTokens } from "../../sql_text/statements.ts";
 import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
 import { ClientError, PermissionError } from "../client/client_error.ts";
 import type { NodeConnection } from "../client/responses.ts";
-import { addedViolation, readViolations } from "./key_violations.ts";
-import { type Migration, type MigrationStatement, statementsOf } from "./migration_files.ts";
+import { addedViolation, readViolations } from "./keys/key_violations.ts";
+import type { Step } from "./migration_plan.ts";
+import { CREATE_RECORDS, isApplied, RECORDS, recordSql } from "./migration_records.ts";
+import type { MigrationStatement } from "./migration_script.ts";
 import { MigrationError, MigrationStream } from "./migration_stream.ts";
-
-const RECORDS = "_dust_migrations";
-
-const CREATE = `CREATE TABLE IF NOT EXISTS ${RECORDS}(
-  name TEXT NOT NULL PRIMARY KEY,
-  checksum TEXT NOT NULL,
-  applied_at TEXT NOT NULL DEFAULT CURRENT_TIMESTAMP
-)`;
-
-const KEYS_OFF = /^PRAGMA\s+(?:main\.)?foreign_keys\s*[=(]\s*['"]?(?:OFF|0|FALSE|NO)\b/i;
 
 const ATTEMPTS_MAX = 30;
 const RETRY_MS = 500;
 
+/** How SQLite ends the error for an unknown name in double quotes. */
+const QUOTES_ERROR = "string literal in single-quotes?";
+
 export interface RunOptions {
   readonly client: NodeConnection;
   readonly hasStrictQuotes: boolean;
-}
-
-/** The checksums of the applied migrations by name, and whether there are other tables. */
-export async function readRecords(
-  client: NodeConnection,
-): Promise<{ readonly checksums: ReadonlyMap<string, string>; readonly isEmpty: boolean }> {
-  await using stream = new MigrationStream(client);
-  const tables = (await stream.run("SELECT name FROM sqlite_schema WHERE type = 'table'")).flat();
-  const sql = `SELECT name, checksum FROM ${RECORDS}`;
-  const rows = tables.includes(RECORDS) ? await stream.run(sql) : [];
-  return {
-    checksums: new Map(rows.map(([name = "", checksum = ""]) => [name, checksum])),
-    isEmpty: tables.every((name) => name === RECORDS || name.startsWith("sqlite_")),
-  };
-}
-
-/** @throws {MigrationError} */
-export function assertUnchanged({ path, checksum }: Migration, recorded: string | undefined): void {
-  if (recorded === undefined || recorded === checksum) return;
-  throw new MigrationError(
-    `${path} has changed since it was applied; restore it, and put the change in a new file`,
-  );
-}
-
-/** Records migrations without running them. */
-export async function recordBaseline(
-  migrations: readonly Migration[],
-  client: NodeConnection,
-): Promise<void> {
-  await using stream = new MigrationStream(client);
-  for (const sql of ["BEGIN EXCLUSIVE", CREATE, ...migrations.map(recordSql), "COMMIT"]) {
-    await stream.run(sql);
-  }
+  readonly allowsViolations: boolean;
 }
 
 /** @returns what has happened, for the user. @throws {ClientError} */
-export async function applyMigration(migration: Migration, options: RunOptions): Promise<string> {
-  const statements = statementsOf(migration);
+export async function applyMigration(step: Step, options: RunOptions): Promise<string> {
+  const { path } = step.migration;
+  const outcome = await retrying(path, () => attemptMigration(step, options));
+  // VACUUM cannot run in a transaction, and no other statement depends on it.
+  if (step.statements.some(isVacuum)) {
+    const place = `${outcome}, but its VACUUM failed`;
+    await retrying(place, async () => {
+      await using stream = new MigrationStream(options.client);
+      await stream.run("VACUUM", place);
+    });
+  }
+  return outcome;
+}
+
+async function retrying<Result>(place: string, run: () => Promise<Result>): Promise<Result> {
   for (let attempt = 1;; attempt++) {
     try {
-      return await attemptMigration(migration, statements, options);
+      return await run();
     } catch (error) {
       const isFinal = error instanceof MigrationError || error instanceof PermissionError;
       if (isFinal || !(error instanceof ClientError)) throw error;
       if (attempt === ATTEMPTS_MAX) {
-        throw new ClientError(`${migration.path}: ${error.message}; it is safe to run this again`);
+        throw new ClientError(`${place}: ${error.message}; it is safe to run this again`);
       }
       await new DenoClock().sleep(RETRY_MS);
     }
   }
 }
 
-async function attemptMigration(
-  migration: Migration,
-  statements: readonly MigrationStatement[],
-  { client, hasStrictQuotes }: RunOptions,
-): Promise<string> {
+async function attemptMigration(step: Step, options: RunOptions): Promise<string> {
+  const { migration } = step;
   const { name, path } = migration;
-  await using stream = new MigrationStream(client);
-  // SQLite ignores this pragma inside a transaction, so it holds for the whole file.
-  if (statements.some(({ sql }) => KEYS_OFF.test(sql))) await stream.run("PRAGMA foreign_keys=OFF");
-  if (hasStrictQuotes) await makeStrict(stream);
+  await using stream = new MigrationStream(options.client);
+  await setKeys(stream, step);
+  await setQuotes(stream, options);
   await stream.run("BEGIN EXCLUSIVE", path);
-  await stream.run(CREATE, path);
+  await stream.run(CREATE_RECORDS, path);
   const [record] = await stream.run(
     `SELECT checksum FROM ${RECORDS} WHERE name = ${textLiteral(name)}`,
   );
-  assertUnchanged(migration, record?.[0]);
-  if (record !== undefined) return `${name} was applied meanwhile; dust history shows its index`;
+  if (isApplied(migration, record?.[0])) {
+    return `${name} was applied meanwhile; dust history shows its index`;
+  }
   await stream.run(recordSql(migration), path);
-  const before = await readViolations(stream);
-  for (const { sql, line } of statements) await stream.run(sql, `${path}:${line}`);
-  const violation = addedViolation(before, await readViolations(stream));
+  const before = options.allowsViolations ? undefined : await readViolations(stream);
+  await runStatements(stream, step, options);
+  const violation = before && addedViolation(before, await readViolations(stream));
   if (violation !== undefined) {
-    throw new MigrationError(`${path}: FOREIGN KEY constraint failed: ${violation}`);
+    const hint = step.keys === "off"
+      ? "; the file ran with foreign keys off: --foreign-keys=true begins it with them on, and =false allows such rows"
+      : "";
+    throw new MigrationError(`${path}: FOREIGN KEY constraint failed: ${violation}${hint}`);
   }
   const [[index] = []] = await stream.run(COMMIT_WITH_INDEX, path);
   return index === undefined ? `applied ${name}` : `applied ${name} at log index ${index}`;
 }
 
-async function makeStrict(stream: MigrationStream): Promise<void> {
-  await stream.run("PRAGMA strict_quotes=ON");
-  if (typeof await stream.tryRun('SELECT "no such column"') === "string") return;
-  throw new MigrationError(
-    "strict quotes need Dust 0.4.0 on every node; or pass --strict-quotes=false",
-  );
+/** SQLite ignores the pragma inside a transaction, so it holds for the whole file. */
+async function setKeys(stream: MigrationStream, { keys, migration }: Step): Promise<void> {
+  if (keys !== "on except for DROP") await stream.run(`PRAGMA foreign_keys=${keys}`);
+  else if ((await stream.run("PRAGMA foreign_keys"))[0]?.[0] !== "1") {
+    throw new MigrationError(
+      `${migration.path} needs foreign keys on except for its DROP; ` +
+        "start the nodes with --fk, or move the DROP to a file of its own",
+    );
+  }
 }
 
-function recordSql({ name, checksum }: Migration): string {
-  return `INSERT INTO ${RECORDS}(name, checksum) VALUES(${textLiteral(name)}, '${checksum}')`;
+async function setQuotes(stream: MigrationStream, { hasStrictQuotes }: RunOptions): Promise<void> {
+  // Only a change from on to off overrides `--strict-quotes`, which the leader alone may have.
+  await stream.run("PRAGMA strict_quotes=ON");
+  if (!hasStrictQuotes) await stream.run("PRAGMA strict_quotes=OFF");
+  else if (typeof await stream.tryRun('SELECT "no such column"') !== "string") {
+    throw new MigrationError(
+      "strict quotes need Dust 0.4.0 on every node; or pass --strict-quotes=false",
+    );
+  }
+}
+
+async function runStatements(
+  stream: MigrationStream,
+  { migration, statements }: Step,
+  { hasStrictQuotes }: RunOptions,
+): Promise<void> {
+  for (const { sql, line } of statements.filter((each) => !isVacuum(each))) {
+    const result = await stream.tryRun(sql);
+    if (typeof result !== "string") continue;
+    const hint = hasStrictQuotes
+      ? " If so, --strict-quotes=false accepts it"
+      : " To override the nodes' flag, --strict-quotes=false needs Dust 0.5.0 on every node";
+    throw new MigrationError(
+      `${migration.path}:${line}: ${result}${result.includes(QUOTES_ERROR) ? hint : ""}`,
+    );
+  }
+}
+
+/** Not VACUUM INTO, which fails. */
+function isVacuum({ sql }: MigrationStatement): boolean {
+  return firstKeyword(sql) === "VACUUM" && firstTokens(sql, 3).length < 3;
 }

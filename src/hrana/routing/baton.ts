@@ -17,6 +17,7 @@ import {
   connectionText,
   NEW_CONNECTION,
   parseConnection,
+  STRICT_QUOTES_DECLINED,
 } from "../../command/connection_state.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { HranaProtocolError } from "../protocol/errors.ts";
@@ -58,7 +59,7 @@ export function parseBaton(text: string | undefined, cluster: Cluster): Baton {
   if (kind === "held" || kind === "open") return { kind, nodeId: Number(nodeId), text };
   const [, content = "", connection, check] = STATE.exec(text) ?? [];
   if (connection !== undefined && check === checkOf(content, cluster)) {
-    return { kind: "stateless", connection: parseConnection(connection) };
+    return { kind: "stateless", connection: parseConnection(connection, STRICT_QUOTES_DECLINED) };
   }
   throw new HranaProtocolError(
     "The baton is not valid: it was altered, or comes from another cluster or an older version",

@@ -1,6 +1,14 @@
 /** A stream's way to the database. It sends parsed statements, and turns their results into outcomes. */
-import { type ConnectionState, SWITCH } from "../../command/connection_state.ts";
-import { FEATURE_LEVEL_CONNECTIONS, FEATURE_LEVEL_QUOTES } from "../../command/feature_level.ts";
+import {
+  type ConnectionState,
+  STRICT_QUOTES_DECLINED,
+  SWITCH,
+} from "../../command/connection_state.ts";
+import {
+  FEATURE_LEVEL_CONNECTIONS,
+  FEATURE_LEVEL_DECLINED_QUOTES,
+  FEATURE_LEVEL_QUOTES,
+} from "../../command/feature_level.ts";
 import { decodeResults } from "../../command/hrana/released_forms.ts";
 import {
   RecordReader,
@@ -79,15 +87,28 @@ export class HranaConnection {
     const { host: { featureLevel }, hasStrictQuotes } = this.#options;
     if (featureLevel < FEATURE_LEVEL_CONNECTIONS) return undefined;
     let { switches } = this.state;
-    if (hasStrictQuotes === true) switches |= SWITCH.strict_quotes;
+    if ((switches & STRICT_QUOTES_DECLINED) !== 0) switches &= ~STRICT_QUOTES_DECLINED;
+    else if (hasStrictQuotes === true) switches |= SWITCH.strict_quotes;
     if (featureLevel < FEATURE_LEVEL_QUOTES) switches &= ~SWITCH.strict_quotes;
     return switches === this.state.switches ? this.state : { ...this.state, switches };
   }
 
   /** Takes over the state in which the statements have left the connection. */
   adopt({ statements, connection }: Results): readonly StatementResult[] {
-    this.state = connection ?? this.state;
+    if (connection === undefined) return statements;
+    this.state = this.#declinesStrictQuotes(connection)
+      ? { ...connection, switches: connection.switches | STRICT_QUOTES_DECLINED }
+      : connection;
     return statements;
+  }
+
+  /** Whether the client has turned them off, with the statements that led to `next` or earlier. */
+  #declinesStrictQuotes(next: ConnectionState): boolean {
+    const { host, hasStrictQuotes } = this.#options;
+    if ((next.switches & SWITCH.strict_quotes) !== 0) return false;
+    const hadThem = hasStrictQuotes === true ||
+      (this.state.switches & (SWITCH.strict_quotes | STRICT_QUOTES_DECLINED)) !== 0;
+    return hadThem && host.featureLevel >= FEATURE_LEVEL_DECLINED_QUOTES;
   }
 
   /** Runs statements as one read or one log entry. An error is the last outcome. */

@@ -1,6 +1,6 @@
 /** Tells the foreign key violations that a migration adds from those that the database had. */
-import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
-import { MigrationError, type MigrationStream } from "./migration_stream.ts";
+import { textLiteral } from "../../../state_machine/backup/sql_literal.ts";
+import { MigrationError, type MigrationStream } from "../migration_stream.ts";
 
 interface Violation {
   readonly tables: readonly string[];

@@ -13,6 +13,7 @@ import {
 } from "../support/cluster.ts";
 import { dustWith, startNode } from "../support/process.ts";
 import { restoredValue, untilRestorable } from "../support/stored_history.ts";
+import { TestFolder } from "./test_folder.ts";
 
 const TABLES = `CREATE TABLE a(id INTEGER PRIMARY KEY, name);
 CREATE TABLE c(a REFERENCES a ON DELETE CASCADE);
@@ -26,43 +27,30 @@ INSERT INTO b ${select};
 DROP TABLE a; ALTER TABLE b RENAME TO a; COMMIT;
 PRAGMA foreign_keys=ON`;
 
-function setUp(url: string) {
-  const folder = new TemporaryFolder();
-  const run = (...flags: string[]) =>
-    dustWith({ DUST_HOST: url }, "migrate", folder.path, ...flags);
-  return Object.assign(folder, {
-    write: (name: string, text: string) => Deno.writeTextFileSync(folder.file(name), text),
-    succeeds: async (...flags: string[]) => {
-      const { code, stdout, stderr } = await run(...flags);
-      strictEqual(code, 0, stderr);
-      return stdout;
-    },
-    fails: async (message: RegExp, ...flags: string[]) => {
-      const { code, stderr } = await run(...flags);
-      match(stderr, message);
-      strictEqual(code, 1);
-    },
-  });
-}
-
 Deno.test("A migration applies once, in order, completely or not at all", async () => {
   using history = new TemporaryFolder();
   await using node = await startNode({ flags: ["--fk", "--history", history.path] });
-  using folder = setUp(node.url);
-  const { write, succeeds, fails } = folder;
-  await fails(/has no files/);
-  write("2_tables.up.sql", `\ufeff${TABLES.replaceAll("\n", "\r\n")}`);
-  write("2_tables.down.sql", "DROP TABLE a");
-  write("10_rebuild.sql", rebuild('SELECT "id", "colour" FROM a'));
-  strictEqual(await succeeds("--dry-run"), "pending 2_tables.up.sql\npending 10_rebuild.sql\n");
-  await fails(/has no tables/, "--baseline");
-  await fails(/10_rebuild.sql:3: no such column: "colour"/);
-  write("2_tables.up.sql", TABLES);
-  write("10_rebuild.sql", rebuild("SELECT id + 1, name FROM a"));
-  await fails(/10_rebuild.sql: FOREIGN KEY constraint failed: rows of c have no parent in a/);
+  using folder = new TestFolder(node);
+  await folder.fails(/has no files/);
+  folder.write({ "2_tables.up.sql": `\ufeff${TABLES.replaceAll("\n", "\r\n")}` });
+  folder.write({ "2_tables.down.sql": "DROP TABLE a" });
+  folder.write({ "10_rebuild.sql": rebuild('SELECT "id", "colour" FROM a') });
+  strictEqual(
+    (await folder.succeeds("--dry-run")).stdout,
+    "pending 2_tables.up.sql\npending 10_rebuild.sql\n",
+  );
+  await folder.fails(/has no tables/, "--baseline");
+  await folder.fails(/10_rebuild.sql:3: no such column: "colour"/);
+  folder.write({ "2_tables.up.sql": TABLES });
+  folder.write({ "10_rebuild.sql": rebuild("SELECT id + 1, name FROM a") });
+  await folder.fails(
+    /10_rebuild.sql: FOREIGN KEY constraint failed: rows of c have no parent in a/,
+  );
   strictEqual(await values({ node }, "PRAGMA foreign_keys"), "[[1]]");
-  write("10_rebuild.sql", rebuild("SELECT id, name FROM a"));
-  const outputs = (await Promise.all([succeeds(), succeeds()])).join("");
+  folder.write({ "10_rebuild.sql": rebuild("SELECT id, name FROM a") });
+  const outputs = (await Promise.all([folder.succeeds(), folder.succeeds()])).map(({ stdout }) =>
+    stdout
+  ).join("");
   const [index = 0, ...others] = outputs.match(/(?<=at log index )\d+/g)?.map(Number) ?? [];
   deepStrictEqual(others, []);
   strictEqual(await values({ node }, "SELECT colour FROM a JOIN c ON a = id"), '[["one\\nline"]]');
@@ -74,51 +62,53 @@ Deno.test("A migration applies once, in order, completely or not at all", async 
     "1",
     "2",
   ]);
-  write("11_delete.sql", "DELETE FROM a");
-  await fails(/already has migrations/, "--baseline");
-  await succeeds();
+  folder.write({ "11_delete.sql": "DELETE FROM a" });
+  await folder.fails(/already has migrations/, "--baseline");
+  await folder.succeeds();
   strictEqual(await values({ node }, "SELECT count(*) FROM c"), "[[0]]");
   Deno.renameSync(folder.file("11_delete.sql"), folder.file("12_delete.sql"));
-  await fails(/was applied as 11_delete.sql/);
-  write("11_delete.sql", "DELETE FROM c");
-  await fails(/11_delete.sql has changed/);
+  match((await folder.succeeds()).stderr, /was applied as 11_delete.sql/);
+  folder.write({ "12_delete.sql": "DELETE FROM c" });
+  await folder.fails(/12_delete.sql has changed/);
 });
 
 Deno.test("A baseline adopts a database, whose old violations block no migration", async () => {
   await using node = await startNode();
-  using folder = setUp(node.url);
+  using folder = new TestFolder(node);
   await mustExecute({ node }, [
     TABLES,
     "INSERT INTO c VALUES(7)",
     "CREATE TABLE d(x REFERENCES a(name))",
   ]);
-  folder.write("1.sql", TABLES);
-  strictEqual(await folder.succeeds("--baseline"), "recorded 1.sql\n");
-  folder.write(
-    "2.sql",
-    `ALTER TABLE c RENAME TO e; ;
+  folder.write({ "1.sql": TABLES });
+  strictEqual((await folder.succeeds("--baseline")).stdout, "recorded 1.sql\n");
+  folder.write({
+    "2.sql": `ALTER TABLE c RENAME TO e; ;
     CREATE TRIGGER g AFTER INSERT ON e BEGIN SELECT 1; SELECT ';'; END;
     CREATE TABLE f AS SELECT "text" a -- The end`,
+  });
+  match(
+    (await folder.succeeds("--strict-quotes=false")).stdout,
+    /^applied 2.sql at log index \d+\n$/,
   );
-  match(await folder.succeeds("--strict-quotes=false"), /^applied 2.sql at log index \d+\n$/);
   match(node.log(), /double quotes that is no column.*text/);
-  folder.write("3.sql", "-- +goose Up\nSELECT 1;\n-- +goose Down\nDROP TABLE a;");
-  await folder.fails(/has a down section/);
+  folder.write({ "3.sql": "-- +goose Up\nSELECT 1;\n-- +goose Down\nDROP TABLE a;" });
+  await folder.fails(/has a down section/, "--layout=plain");
 });
 
 Deno.test("A migration outlives its leader, and strict quotes hold on every replica", async () => {
   const flagsOf = (number: number) => number === 2 ? ["--strict-quotes", "--http-threads=2"] : [];
   await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER, flagsOf });
   const [leader, strict, other] = cluster.members as [Member, Member, Member];
-  using folder = setUp(other.node.url);
-  folder.write("1.sql", `${TABLES}${"INSERT INTO c VALUES(1);\n".repeat(299)}`);
+  using folder = new TestFolder(other.node);
+  folder.write({ "1.sql": `${TABLES}${"INSERT INTO c VALUES(1);\n".repeat(299)}` });
   const migrated = folder.succeeds();
   await eventually(
     async () => /^dust_write_lock_held 1/m.test(await get(leader, "/metrics")),
     "the lock",
   );
   await leader.node.stop("SIGKILL");
-  match(await migrated, /applied/);
+  match((await migrated).stdout, /applied/);
   await cluster.restart(leader);
   const client = createClient({ url: strict.node.url });
   const update = 'UPDATE a SET name = name || "colour"';
@@ -139,6 +129,25 @@ Deno.test("A migration outlives its leader, and strict quotes hold on every repl
     );
     doesNotMatch(member.node.log(), /double quotes/);
   }
+});
+
+Deno.test("--strict-quotes=false overrides the flag of any node, for its own stream", async () => {
+  const flagsOf = (number: number) => number < 3 ? ["--strict-quotes", "--http-threads=2"] : [];
+  await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER, flagsOf });
+  for (const [index, { node }] of cluster.members.entries()) {
+    using folder = new TestFolder(node, {
+      [`${index}.sql`]:
+        `CREATE TABLE t${index}(a CHECK (a <> "")); INSERT INTO t${index} VALUES("x"); UPDATE t${index} SET a = a || "y"`,
+    });
+    await folder.fails(/no such column.*--strict-quotes=false/);
+    await folder.succeeds("--strict-quotes=false");
+  }
+  for (const member of cluster.members) {
+    strictEqual(await values(member, "SELECT * FROM t0, t1, t2"), '[["xy","xy","xy"]]');
+  }
+  const client = createClient({ url: (cluster.members[0] as Member).node.url });
+  await rejects(client.execute('SELECT "x"'), /no such column/);
+  client.close();
 });
 
 Deno.test("A shell script says when it changes foreign_keys, and undoes that if it fails", async () => {

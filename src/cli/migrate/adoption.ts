@@ -1,0 +1,64 @@
+/** Finds the pending migrations that another tool has already applied. */
+import { ClientError } from "../client/client_error.ts";
+import type { DatabaseState } from "./database_state.ts";
+import type { Layout } from "./layouts/layouts.ts";
+import type { ToolRecord } from "./layouts/record_formats.ts";
+import type { Migration } from "./migration_folder.ts";
+
+export interface AdoptionOptions {
+  readonly all: readonly Migration[];
+  readonly layouts: readonly Layout[];
+  readonly database: DatabaseState;
+}
+
+/**
+ * Once Dust has records, another tool's table matters only if it covers a pending file.
+ * @returns the name of the table that records each.
+ * @throws {ClientError} if the records leave it unclear which files have run.
+ */
+export function findAdopted(
+  pending: readonly Migration[],
+  { all, layouts, database }: AdoptionOptions,
+): ReadonlyMap<Migration, string> {
+  const { checksums, toolTables } = database;
+  // Dust's own record of a repeatable file is the newer one.
+  const unrecorded = pending.filter(({ name }) => !checksums.has(name));
+  const adopted = new Map<Migration, string>();
+  const unrelated: string[] = [];
+  for (const { name, format, rows } of toolTables) {
+    if (
+      format === undefined || !format.hasNames && !layouts.some(({ records }) => records === format)
+    ) {
+      if (format?.match(rows, []).length !== 0) {
+        unrelated.push(`the table ${name} seems to hold the records of another tool`);
+      }
+      continue;
+    }
+    const records = format.match(rows, all);
+    const covered = new Set(records.flatMap(({ migrations = [] }) => migrations));
+    const found = unrecorded.filter((each) => covered.has(each));
+    const problem = records.map((each) => problemOf(each, name)).find((each) => each !== undefined);
+    if (problem !== undefined && (found.length > 0 || checksums.size === 0)) throw refusal(problem);
+    for (const each of found) adopted.set(each, name);
+  }
+  const [problem] = unrelated;
+  if (problem !== undefined && checksums.size + adopted.size === 0) throw refusal(problem);
+  return adopted;
+}
+
+function problemOf(
+  { key, migrations, hasFailed, hasChanged }: ToolRecord,
+  table: string,
+): string | undefined {
+  if (hasFailed) return `${table} records ${key} as failed, so a part of it may have run`;
+  if (hasChanged) return `${table} records ${key} with another checksum`;
+  return migrations === undefined
+    ? `${table} records ${key}, which is not in this folder`
+    : undefined;
+}
+
+function refusal(problem: string): ClientError {
+  return new ClientError(
+    `${problem}; name the last applied file with --baseline=NAME, or ignore that table with --adopt=false`,
+  );
+}

@@ -1,0 +1,55 @@
+/** Finds the tables that a statement or the body of a trigger writes. Names are in lower case. */
+import { type Token, unquote } from "../../../sql_text/tokenizer.ts";
+
+export interface TableWrite {
+  readonly event: "INSERT" | "UPDATE" | "DELETE";
+  readonly table: string;
+  /** Those that an UPDATE sets. */
+  readonly columns: readonly string[];
+  /** It deletes the rows with which it conflicts. */
+  readonly replaces: boolean;
+}
+
+/** An upsert is an INSERT and an UPDATE. */
+export function writesOf(tokens: readonly Token[]): TableWrite[] {
+  const writes: TableWrite[] = [];
+  for (const [at, { key }] of tokens.entries()) {
+    if (key === "INTO") {
+      const replaces = tokens[at - 1]?.key === "REPLACE";
+      writes.push({ event: "INSERT", table: nameAt(tokens, at + 1).name, columns: [], replaces });
+    } else if (key === "DELETE") {
+      writes.push({ event: key, table: nameAt(tokens, at + 2).name, columns: [], replaces: false });
+    } else if (key === "UPDATE") {
+      const next = tokens[at + 1]?.key;
+      const table = next === "SET"
+        ? writes.at(-1)?.table ?? ""
+        : nameAt(tokens, at + (next === "OR" ? 3 : 1)).name;
+      const replaces = next === "OR" && tokens[at + 2]?.key === "REPLACE";
+      writes.push({ event: key, table, columns: assignedColumns(tokens.slice(at)), replaces });
+    }
+  }
+  return writes;
+}
+
+/** Reads a name, after any IF EXISTS, IF NOT EXISTS and schema. `end` is the index after it. */
+export function nameAt(
+  tokens: readonly Token[],
+  from: number,
+): { readonly name: string; readonly end: number } {
+  let at = from;
+  while (/^(?:IF|NOT|EXISTS)$/.test(tokens[at]?.key ?? "")) at++;
+  if (tokens[at + 1]?.key === ".") at += 2;
+  return { name: unquote(tokens[at]?.text ?? "").toLowerCase(), end: at + 1 };
+}
+
+function assignedColumns(update: readonly Token[]): string[] {
+  const columns: string[] = [];
+  let [depth, isTarget] = [0, false];
+  for (const { key, kind, text } of update) {
+    depth += Number(key === "(") - Number(key === ")");
+    if (depth === 0 && (key === "WHERE" || key === ";")) break;
+    if (depth === 0 && (key === "SET" || key === "," || key === "=")) isTarget = key !== "=";
+    else if (isTarget && kind !== "punctuation") columns.push(unquote(text).toLowerCase());
+  }
+  return columns;
+}

@@ -1,0 +1,35 @@
+/** The numbers with which the names of migrations begin. They can exceed 64 bits. */
+import { ClientError } from "../../client/client_error.ts";
+import type { MigrationEntry, MigrationFolder } from "../migration_folder.ts";
+
+/** Without leading zeros. Of a Flyway name, all parts but trailing zeros: `V1_02.0__a` has 1.2. */
+export function versionOf(name: string): string | undefined {
+  const digits = /^\d+|(?<=^V)\d+(?:[._]\d+)*/.exec(name)?.[0];
+  return digits?.split(/[._]/).map(BigInt).join(".").replace(/(?:\.0)+$/, "");
+}
+
+/** Compares results of `versionOf`. No version comes after every version. */
+export function compareVersions(a: string | undefined, b: string | undefined): number {
+  if (a === undefined || b === undefined) return Number(a === undefined) - Number(b === undefined);
+  const [left, right] = [a.split("."), b.split(".")];
+  for (let at = 0; at < Math.max(left.length, right.length); at++) {
+    const difference = BigInt(left[at] ?? 0) - BigInt(right[at] ?? 0);
+    if (difference !== 0n) return Number(difference);
+  }
+  return 0;
+}
+
+/** The folder cannot be that of a tool that knows its migrations by their versions. */
+export class DuplicateVersionError extends ClientError {}
+
+/** @throws {DuplicateVersionError} */
+export function assertDistinctVersions(
+  entries: readonly MigrationEntry[],
+  folder: MigrationFolder,
+): void {
+  for (const same of Map.groupBy(entries, ({ version, name }) => version ?? name).values()) {
+    if (same.length === 1) continue;
+    const paths = same.map(({ file }) => folder.pathOf(file));
+    throw new DuplicateVersionError(`${paths.join(" and ")} have the same version; rename one`);
+  }
+}
