@@ -73,6 +73,12 @@ const CASES: Readonly<Record<string, Case>> = {
     flag: "--layout=d1",
     result: "123 ",
   },
+  "the same after a pragma that D1 ignores": {
+    files: two(`PRAGMA foreign_keys=OFF;${REBUILD_WITH_COPY}`),
+    refusal: UNCLEAR,
+    flag: "--layout=d1",
+    result: "123 ",
+  },
   "a rebuild that does not": {
     files: two(REBUILD),
     refusal: UNCLEAR,

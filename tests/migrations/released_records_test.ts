@@ -22,6 +22,7 @@ const NO_RELEASE = hasCommit(RELEASE) ? undefined : `the Git history lacks ${REL
 /** `#` stands for a number. */
 const FOLDERS: readonly { name: string; head?: string; others?: (count: number) => Files }[] = [
   { name: "#.sql" },
+  { name: "#_a.sql", others: () => ({ "archive/V1__a.sql": "DROP TABLE log" }) },
   { name: "000#_a.sql", head: "\ufeff-- Migration number: 1\r\n" },
   { name: "#_a.up.sql" },
   { name: "#_a.sql", head: "-- +goose Up\n" },
@@ -68,7 +69,7 @@ Deno.test(
       out: "out",
       dbCredentials: { url: ofDrizzle.url },
     };
-    project.write("drizzle.config.json", JSON.stringify(config));
+    project.write("drizzle.config.js", `export default ${JSON.stringify(config)}`);
     await project.run(`ln -s ${folder.path} out`);
     for (const columns of ["a: text()", "a: text(), b: text()"]) {
       project.write(

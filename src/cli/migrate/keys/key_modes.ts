@@ -14,7 +14,7 @@ import { type Layouts, namesOf } from "../layouts/layout_choice.ts";
 import { type KeyMode, type Layout, PLAIN } from "../layouts/layouts.ts";
 import type { MigrationStatement } from "../migration_script.ts";
 import { KeyActions } from "./key_actions.ts";
-import { nameAt } from "./table_writes.ts";
+import { nameAt, restoresRows } from "./table_writes.ts";
 
 export interface KeyOptions {
   readonly layouts: Layouts;
@@ -54,13 +54,19 @@ export class KeyModes {
    * @throws {ClientError}
    */
   next(path: string, scripts: ReadonlyMap<Layout, readonly MigrationStatement[]>): KeyMode {
-    const { layouts, note } = this.#options;
-    const states = this.#readings.map((each) => follow(each, scripts.get(each.layout) ?? []));
+    const { layouts, isNamed, foreignKeys, note } = this.#options;
+    const statements = scripts.get(layouts[0]) ?? [];
+    // A file that saves rows and puts them back may count on a tool that ignores its pragma.
+    const isDoubtful = !isNamed && foreignKeys === undefined && restoresRows(statements);
+    const ignoring = isDoubtful ? this.#readings.map((each) => ({ ...each, obeysOff: false })) : [];
+    const states = [...this.#readings, ...ignoring].map((each) =>
+      follow(each, scripts.get(each.layout) ?? [])
+    );
     let modes: readonly KeyMode[] = states.flat().every((isOn) => isOn)
       ? ["on"]
       : ["off", "on except for DROP", "on"];
     let requested: KeyMode | undefined;
-    for (const [index, { sql, line }] of (scripts.get(layouts[0]) ?? []).entries()) {
+    for (const [index, { sql, line }] of statements.entries()) {
       requested = pragmaOf(sql) ?? requested;
       const child = this.#actions.follow(sql);
       if (child === undefined) continue;

@@ -1,5 +1,5 @@
 /** Finds the tables that a statement or the body of a trigger writes. Names are in lower case. */
-import { type Token, unquote } from "../../../sql_text/tokenizer.ts";
+import { type Token, tokensOf, unquote } from "../../../sql_text/tokenizer.ts";
 
 export interface TableWrite {
   readonly event: "INSERT" | "UPDATE" | "DELETE";
@@ -29,6 +29,22 @@ export function writesOf(tokens: readonly Token[]): TableWrite[] {
     }
   }
   return writes;
+}
+
+/** Whether a script copies rows out of a table, and later from a query into that same table. */
+export function restoresRows(statements: readonly { readonly sql: string }[]): boolean {
+  const copied = new Set<string>();
+  for (const { sql } of statements.filter((each) => /\b(?:FROM|DROP)\b/i.test(each.sql))) {
+    const tokens = tokensOf(sql).toArray();
+    if (tokens[0]?.key === "DROP") copied.delete(nameAt(tokens, 2).name);
+    const fromAt = tokens.findIndex(({ key }) => key === "FROM");
+    if (fromAt < 0 || tokens[0]?.key === "DELETE") continue;
+    if (writesOf(tokens).some(({ event, table }) => event === "INSERT" && copied.has(table))) {
+      return true;
+    }
+    copied.add(nameAt(tokens, fromAt + 1).name);
+  }
+  return false;
 }
 
 /** Reads a name, after any IF EXISTS, IF NOT EXISTS and schema. `end` is the index after it. */

@@ -12,7 +12,7 @@ const UP = "(?:ups?|upgrade|do|apply|deploy|forwards?)";
 const DOWN_EXTENSION = new RegExp(`(?:^|\\.)${DOWN}\\.`, "i");
 const DOWN_IN_NAME = new RegExp(`[-_. ]+${DOWN}(?=[-_. ])`, "i");
 const UP_IN_NAME = new RegExp(`[-_. ]+${UP}(?=[-_. ])`, "i");
-const ONLY_DOWN = new RegExp(`^(?:${DOWN}|create above drop below)$`);
+const ONLY_DOWN = new RegExp(`^(?:${DOWN}(?: ${DOWN})?|create above drop below)$`);
 const BEGINS_WITH_DOWN = new RegExp(`^${DOWN}\\b`);
 const BEGINS_WITH_UP = /^(?:ups?|upgrade)\b/;
 

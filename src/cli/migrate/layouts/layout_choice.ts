@@ -6,7 +6,7 @@ import { ClientError } from "../../client/client_error.ts";
 import type { DatabaseState } from "../database_state.ts";
 import type { MigrationEntry, MigrationFolder } from "../migration_folder.ts";
 import { type Layout, LAYOUTS, PLAIN } from "./layouts.ts";
-import { isPlainFile } from "./listings.ts";
+import { isPlainFile, nameOf } from "./listings.ts";
 import { DuplicateVersionError } from "./versions.ts";
 
 export type Layouts = readonly [Layout, ...Layout[]];
@@ -24,7 +24,7 @@ export function recognizeLayouts(folder: MigrationFolder, database: DatabaseStat
   );
   const [first, ...others] = LAYOUTS.filter(({ manifest, isMarked }) =>
     manifest !== undefined && folder.matching(manifest).length > 0 || isMarked?.(folder)
-  );
+  ).filter((layout) => !isArchived(layout, folder, database));
   if (first === undefined) return unmarkedLayouts(folder, recorded);
   // Wrangler often applies the folder of an ORM, by its own rules.
   const isOrm = first.manifest !== undefined;
@@ -41,6 +41,19 @@ export function recognizeLayouts(folder: MigrationFolder, database: DatabaseStat
   }
   if (!isOrm) assertNoStrayFile(first, folder, database);
   return layouts;
+}
+
+/** Whether the layout's files only lie in subfolders, beside the migrations that are in use. */
+function isArchived(
+  layout: Layout,
+  folder: MigrationFolder,
+  { checksums }: DatabaseState,
+): boolean {
+  if (layout.manifest !== undefined) return false;
+  return layout.files(folder).every(({ name, file }) =>
+    file.includes("/") && !checksums.has(name)
+  ) &&
+    strayFiles(layout, folder).some((file) => checksums.has(nameOf(file)));
 }
 
 function unmarkedLayouts(folder: MigrationFolder, recorded: readonly Layout[]): Layouts {
@@ -71,7 +84,7 @@ function assertNoStrayFile(
   folder: MigrationFolder,
   { checksums }: DatabaseState,
 ): void {
-  const stray = strayFiles(layout, folder).find((file) => !checksums.has(file.replace(/\/.*/, "")));
+  const stray = strayFiles(layout, folder).find((file) => !checksums.has(nameOf(file)));
   if (stray === undefined) return;
   throw new ClientError(
     `${

@@ -8,6 +8,11 @@ const JOURNAL = "meta/_journal.json";
 
 const NUMERIC_ORDER = new Intl.Collator("en", { numeric: true });
 
+/** A migration with a folder of its own has that folder's name. */
+export function nameOf(file: string): string {
+  return file.replace(/\/.*/, "");
+}
+
 /** Whether the plain layout applies the file. */
 export function isPlainFile(file: string, folder: MigrationFolder): boolean {
   return /^v?\d[^/]*(?:\/migration)?\.sql$/i.test(file) && !isDownFile(file, folder);
@@ -83,5 +88,5 @@ export function dieselFiles(folder: MigrationFolder): MigrationEntry[] {
 
 function entriesOf(folder: MigrationFolder, pattern: RegExp): MigrationEntry[] {
   return folder.matching(pattern).filter((file) => !isDownFile(file, folder))
-    .map((file) => ({ name: file.replace(/\/.*/, ""), file }));
+    .map((file) => ({ name: nameOf(file), file }));
 }
