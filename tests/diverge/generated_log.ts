@@ -12,6 +12,7 @@ import type { Value } from "../../src/command/value.ts";
 import { alterColumn, connectionState, localRead, setting, temporary } from "./connections.ts";
 import { Draw } from "./draw.ts";
 import { firstSchema, joining, planning, schemaChange } from "./schema.ts";
+import { PROBED_SCHEMA, settingProbe } from "./setting_probes.ts";
 import {
   change,
   control,
@@ -91,6 +92,12 @@ const RETENTIONS_MS = [30 * 60_000, 4 * 3_600_000, 0];
 const TOO_FEW_SHARE = 0.5;
 /** Share of entries that drop something and repeat an earlier EXPLAIN of what may now be gone. */
 const EXPLAINED_SHARE = 0.4;
+/**
+ * One in this many logs consists mostly of setting_probes.ts. It has only the newest apply version,
+ * because up to version 4 their results depend on what a replica has cached.
+ */
+const PROBING_TURN = 4;
+const PROBES_SHARE = 0.8;
 
 /** The entries of a seed, with `statementCount` statements or a few more. */
 export function generateLog(seed: number, statementCount: number): GeneratedEntry[] {
@@ -98,7 +105,8 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
   const entries: GeneratedEntry[] = [];
   const recent: GeneratedStatement[] = [];
   let nowMs = FIRST_MS;
-  const schema = firstSchema(draw);
+  const isProbing = seed % PROBING_TURN === 0;
+  const schema = [...firstSchema(draw), ...isProbing ? PROBED_SCHEMA : []];
   const add = (statements: readonly GeneratedStatement[], key?: string): void => {
     // Leaders' clocks occasionally go backward.
     const stepMs = draw.happens(0.05) ? -draw.below(5000) : draw.below(400_000);
@@ -116,7 +124,7 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
     const isSetUp = number < 2 * schema.length;
     const turn = Math.floor(number / VERSION_TURN);
     // The schema and interactive transactions need the newest version, so it gets every second turn.
-    const isNewest = isSetUp || turn % 2 === 0;
+    const isNewest = isSetUp || isProbing || turn % 2 === 0;
     const applyVersion = isNewest ? APPLY_VERSION : 1 + (turn >> 1) % (APPLY_VERSION - 1);
     const mayConnect = applyVersion >= 2 && !isSetUp;
     entries.push({
@@ -137,7 +145,7 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
   };
   for (const sql of schema) add([{ sql, ...draw.take() }]);
   for (let count = entries.length; count < statementCount;) {
-    const statements = drawEntry(draw, recent);
+    const statements = isProbing && draw.happens(PROBES_SHARE) ? drawProbes(draw) : drawEntry(draw, recent);
     if (statements.some(takesAway) && draw.happens(EXPLAINED_SHARE)) {
       const before = explained(draw);
       count += before.length;
@@ -205,6 +213,13 @@ function drawEntry(draw: Draw, recent: GeneratedStatement[]): GeneratedStatement
     return statement;
   });
   return [...first, ...rest];
+}
+
+function drawProbes(draw: Draw): GeneratedStatement[] {
+  return Array.from({ length: 1 + draw.below(STATEMENTS_MAX) }, () => {
+    const sql = draw.happens(0.15) ? setting(draw) : settingProbe(draw);
+    return { sql, ...draw.take() };
+  });
 }
 
 /**
