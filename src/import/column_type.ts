@@ -24,6 +24,12 @@ export interface ColumnType {
   readonly booleanWord?: string | undefined;
   /** How to read a column that is text only for lack of proof, if a table wants numbers. */
   readonly ifNumeric?: ColumnType;
+  /** `--decimal`. */
+  readonly givenMark?: Mark | undefined;
+  /** The first value such as `45.000` that may mean thousands, though SQLite reads a fraction. */
+  readonly doubtful?: string | undefined;
+  /** The first value that stays text in a table's numeric column, unless the whole column is numeric. */
+  readonly unconverted?: string | undefined;
 }
 
 /** No leading zero or plus sign, and at most 15 digits: other digit strings are identifiers. */
@@ -38,6 +44,11 @@ const GROUPED = {
   ",": /^-?[1-9]\d{0,2}([. '’\xa0\u202f])\d{3}(?:\1\d{3}){0,3}(?=,|$)/,
 } as const;
 
+const POINT_GROUPED = /^[+-]?[1-9]\d{0,2}\.\d{3}$/;
+
+/** What SQLite converts in a numeric column. */
+const SQLITE_NUMBER = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i;
+
 /** Enough to identify every double. */
 const DIGITS_MAX = 17;
 
@@ -51,7 +62,11 @@ export class TypeInference {
   readonly #reader: Pick<TableReader, "typing" | "delimiter">;
   /** The decimal marks with which every value so far is a number. */
   #marks: readonly Mark[];
-  readonly #isMarkGiven: boolean;
+  readonly #givenMark: Mark | undefined;
+  /** The marks for which some value is a number that is none with the other mark. */
+  readonly #provenMarks = new Set<Mark>();
+  #pointGrouped: string | undefined;
+  #unconverted: string | undefined;
   /** The marks that occur in the values. */
   readonly #seenMarks = new Set<Mark>();
   /** For each decimal mark, the first value that then has separators. */
@@ -70,7 +85,7 @@ export class TypeInference {
   constructor(reader: Pick<TableReader, "typing" | "delimiter">, { decimalMark }: ImportOptions) {
     this.#reader = reader;
     this.#marks = decimalMark === undefined ? [".", ","] : [decimalMark];
-    this.#isMarkGiven = decimalMark !== undefined;
+    this.#givenMark = decimalMark;
   }
 
   get hasValue(): boolean {
@@ -90,15 +105,38 @@ export class TypeInference {
     }
   }
 
-  result(): ColumnType {
-    const column = { ...this.#infer(), respelled: this.#respelled, booleanWord: this.#booleanWord };
+  /** Whether the column suggests that a point separates thousands in its file. */
+  get suggestsDecimalComma(): boolean {
+    const { delimiter } = this.#reader;
+    // Spreadsheets write semicolons in the locales with a decimal comma.
+    return delimiter === ";" ||
+      delimiter !== "," && !this.#types.has("TEXT") && this.#provenMarks.has(",") &&
+        this.#seenMarks.has(",");
+  }
+
+  /** `isText` is `--text`. `mayHaveDecimalComma` holds if any column `suggestsDecimalComma`. */
+  result(options: { readonly isText: boolean; readonly mayHaveDecimalComma: boolean }): ColumnType {
+    const isDoubtful = this.#givenMark !== undefined || this.#provenMarks.has(",") ||
+      options.mayHaveDecimalComma && !this.#provenMarks.has(".");
+    const spellings = {
+      respelled: this.#respelled,
+      givenMark: this.#givenMark,
+      doubtful: isDoubtful ? this.#pointGrouped : undefined,
+      unconverted: this.#unconverted,
+    };
+    if (options.isText) return { ...TEXT_COLUMN, ...spellings };
+    const column = {
+      ...this.#infer(spellings.doubtful),
+      ...spellings,
+      booleanWord: this.#booleanWord,
+    };
     // Where commas separate the fields, `"2,4"` is as likely a list.
     const isUnproven = column.decimalMark === "," && this.#reader.delimiter === "," &&
-      !this.#isMarkGiven && column.grouped === undefined;
+      this.#givenMark === undefined && column.grouped === undefined;
     return isUnproven ? { ...TEXT_COLUMN, grouped: this.#respelled, ifNumeric: column } : column;
   }
 
-  #infer(): ColumnType {
+  #infer(doubtful: string | undefined): ColumnType {
     const types = this.#types;
     if (this.#reader.typing === "exact" || types.has("BLOB")) {
       const [only = "TEXT"] = types;
@@ -113,7 +151,7 @@ export class TypeInference {
     if (this.#hasBigInteger && types.has("REAL")) return TEXT_COLUMN;
     const missing = { count: this.#missingCount, words: [...this.#missingWords] };
     if (types.size === 0) return { ...TEXT_COLUMN, missing };
-    const decimalMark = this.#decimalMark();
+    const decimalMark = this.#decimalMark(doubtful);
     if (decimalMark === undefined) {
       return {
         ...TEXT_COLUMN,
@@ -137,6 +175,7 @@ export class TypeInference {
     const text = value.trim();
     if (this.#respelled === undefined && isRespelled(text)) this.#respelled = text;
     if (this.#booleanWord === undefined && booleanText(text)) this.#booleanWord = text;
+    this.#addSpelling(text);
     if (this.#strays.length > STRAYS_MAX) return;
     if (typing === "fields" && this.#addNumber(text)) {
       this.#types.add("INTEGER");
@@ -147,6 +186,21 @@ export class TypeInference {
     } else {
       this.#types.add("TEXT");
       this.#strays.push(text.slice(0, 40));
+    }
+  }
+
+  /** Also in a column of text, because a table's numeric column converts each value that it can. */
+  #addSpelling(text: string): void {
+    if (this.#unconverted === undefined && storedNumber(text, this.#givenMark) === undefined) {
+      this.#unconverted = text.slice(0, 40);
+    }
+    if (POINT_GROUPED.test(text)) this.#pointGrouped ??= text;
+    else if (/^-?\d*[.,]/.test(text)) {
+      for (const [mark, other] of [[".", ","], [",", "."]] as const) {
+        const isProof = !this.#provenMarks.has(mark) && numberText(text, mark) !== undefined &&
+          numberText(text, other) === undefined;
+        if (isProof) this.#provenMarks.add(mark);
+      }
     }
   }
 
@@ -169,20 +223,19 @@ export class TypeInference {
    * undefined if the values leave it open, as `1,234` does. Without any fraction, groups of digits
    * may also be telephone numbers, IP addresses or lists.
    */
-  #decimalMark(): Mark | undefined {
+  #decimalMark(doubtful: string | undefined): Mark | undefined {
     const [first = ".", second] = this.#marks;
     const isPlain = this.#grouped[first] === undefined;
     if (second === undefined) {
-      return this.#isMarkGiven || isPlain || this.#seenMarks.has(first) ? first : undefined;
+      return this.#givenMark !== undefined || isPlain || this.#seenMarks.has(first)
+        ? first
+        : undefined;
     }
-    // Spreadsheets write semicolons in the locales where a point separates thousands.
-    return isPlain && (!this.#seenMarks.has(".") || this.#reader.delimiter !== ";")
-      ? "."
-      : undefined;
+    return isPlain && doubtful === undefined ? "." : undefined;
   }
 }
 
-export const TEXT_COLUMN: ColumnType = {
+const TEXT_COLUMN: ColumnType = {
   type: "TEXT",
   isExact: false,
   decimalMark: ".",
@@ -205,6 +258,13 @@ export function numberText(field: string, decimalMark: Mark): string | undefined
   if (match === undefined) return undefined;
   const digits = (whole + fraction).replace(/^0+|(?<!0)0+$/g, "");
   return digits.length > DIGITS_MAX ? undefined : text;
+}
+
+/** The number that a table's numeric column gets for a field among text; undefined if it stays text. */
+export function storedNumber(field: string, givenMark: Mark | undefined): string | undefined {
+  const text = field.trim();
+  const number = givenMark && numberText(text.replace(/^\+(?=\d)/, ""), givenMark);
+  return number ?? (SQLITE_NUMBER.test(text) ? text : undefined);
 }
 
 /** `t` and `f` are PostgreSQL's. */

@@ -1,5 +1,5 @@
 /** The second pass of an import: turns a scanned file into SQL. */
-import { booleanText, numberText } from "./column_type.ts";
+import { booleanText, numberText, storedNumber } from "./column_type.ts";
 import { blobText } from "./sql_value.ts";
 import { changedError, type Column, ImportError, type TableFile } from "./table_file.ts";
 import { type Blank, type Cell, cellText, foldName, plural, type Row } from "./table_reader.ts";
@@ -43,7 +43,7 @@ const INSERT_CHARACTERS_MAX = 256 * 1024;
 
 /**
  * Yields one SQL script, a statement at a time, without BEGIN and COMMIT.
- * @throws {ImportError} if the table lacks a column, or the file changed since it was scanned.
+ * @throws {ImportError} if the table lacks a column, a number is ambiguous, or the file has changed.
  */
 export async function* importScript(file: TableFile, target: ImportTarget): AsyncIterable<string> {
   for await (const { sql } of importStatements(file, target)) yield sql;
@@ -99,11 +99,11 @@ export async function* importStatements(
 
 /**
  * What the user should know about the import, one sentence each.
- * @throws {ImportError} if the table lacks a column.
+ * @throws {ImportError} if the table lacks a column, or a number is ambiguous.
  */
 export function importNotes(file: TableFile, target: ImportTarget): string[] {
   const notes = pairColumns(file, target).flatMap((pair) => {
-    const { column: { type, missing, grouped, stray, decimalMark }, existing } = pair;
+    const { column: { type, missing, grouped, decimalMark }, existing } = pair;
     const { name } = existing ?? pair.column;
     if (existing?.isGenerated) return [`column ${name} is generated, so its values are ignored`];
     const texts: string[] = [];
@@ -116,9 +116,14 @@ export function importNotes(file: TableFile, target: ImportTarget): string[] {
     } else if (grouped !== undefined && type === "TEXT" && !hasTextAffinity(existing)) {
       texts.push(`${grouped} is ambiguous and read as text; for numbers, set --decimal to . or ,`);
     }
-    const { respelled, booleanWord, isExact } = pair.column;
+    const { booleanWord, isExact, givenMark, doubtful, unconverted } = pair.column;
+    const isByValue = convertsEachValue(pair);
+    const respelled = (isByValue ? doubtful : undefined) ?? pair.column.respelled;
+    const stray = isByValue ? pair.column.stray && unconverted : pair.column.stray;
     if (respelled !== undefined && grouped === undefined && !isExact) {
-      const number = Number(isNumeric ? numberText(respelled, decimalMark) : respelled);
+      const number = Number(
+        isNumeric ? numberText(respelled, decimalMark) : storedNumber(respelled, givenMark),
+      );
       const isConverted = existing === undefined ? isNumeric : hasNumericAffinity(existing);
       if (isConverted && !Number.isNaN(number)) texts.push(`${respelled} read as ${number}`);
     }
@@ -156,18 +161,41 @@ function pairColumns(file: TableFile, { table, existingColumns }: ImportTarget):
       : ordered[at];
     if (existing === undefined) fail(`table ${table} has no column "${column.name}"; ${listed}`);
     const numeric = hasNumericAffinity(existing) ? column.ifNumeric : undefined;
-    return { at, column: numeric ? { ...numeric, name: column.name } : column, existing };
+    const pair = { at, column: numeric ? { ...numeric, name: column.name } : column, existing };
+    const ambiguous = ambiguousNumber(pair);
+    if (ambiguous === undefined) return pair;
+    return fail(
+      `column ${existing?.name}: ${ambiguous} is ambiguous, and the table declares ` +
+        `${existing?.type}; set --decimal to the file's decimal mark, . or ,`,
+    );
   });
+}
+
+/** A value that a numeric column would store as the wrong number, or as text, without `--decimal`. */
+function ambiguousNumber(pair: Pair): string | undefined {
+  const { column: { givenMark, doubtful, grouped }, existing } = pair;
+  if (!convertsEachValue(pair) || givenMark !== undefined || existing?.isGenerated) {
+    return undefined;
+  }
+  return doubtful ?? (isDeclaredNumber(existing) ? grouped : undefined);
+}
+
+/** Whether text goes to a column in which SQLite converts whatever looks like a number. */
+function convertsEachValue({ column, existing }: Pair): boolean {
+  return column.type === "TEXT" && !column.isExact && hasNumericAffinity(existing);
 }
 
 /** Returns a function from a value to its SQL, or to undefined if the scan has not seen it. */
 function converter(pair: Pair): (value: NonNullable<Cell>) => string | undefined {
   const { column: { isExact, isFormatted, decimalMark, missing }, existing } = pair;
   if (isExact) return (value) => typeof value === "string" ? quoteText(value) : cellText(value);
-  if (takesBooleans(pair)) {
-    return (value) => booleanText(cellText(value)) ?? quoteText(cellText(value));
-  }
-  if (!takesNumbers(pair)) return (value) => quoteText(cellText(value));
+  const mark = convertsEachValue(pair) ? pair.column.givenMark : undefined;
+  const asText = (value: NonNullable<Cell>): string =>
+    quoteText(
+      typeof value === "string" ? (mark && storedNumber(value, mark)) ?? value : cellText(value),
+    );
+  if (takesBooleans(pair)) return (value) => booleanText(cellText(value)) ?? asText(value);
+  if (!takesNumbers(pair)) return asText;
   const isAlwaysNumber = existing === undefined || isFormatted;
   return (value) => {
     if (typeof value !== "string") return cellText(value);
@@ -182,7 +210,12 @@ function takesNumbers({ column, existing }: Pair): boolean {
   if (column.type !== "TEXT") {
     return !((column.isFormatted || column.respelled !== undefined) && hasTextAffinity(existing));
   }
-  return column.missing.count > 0 && /INT|REAL|FLOA|DOUB|NUM|DEC/i.test(existing?.type ?? "");
+  return column.missing.count > 0 && isDeclaredNumber(existing);
+}
+
+/** Types such as DATE and UUID have numeric affinity too. */
+function isDeclaredNumber(column: ExistingColumn | undefined): boolean {
+  return /INT|REAL|FLOA|DOUB|NUM|DEC/i.test(column?.type ?? "");
 }
 
 /** ORMs also declare booleans as integers. There, only the two plain words count. */

@@ -2,7 +2,7 @@
  * The first pass of an import: detects the format of a CSV, TSV or JSON file, validates it, and
  * infers its columns. This folder uses only web APIs, because the console runs it in a browser.
  */
-import { type ColumnType, numberText, TEXT_COLUMN, TypeInference } from "./column_type.ts";
+import { type ColumnType, numberText, TypeInference } from "./column_type.ts";
 import { csvReader } from "./csv_reader.ts";
 import { exportedCsvReader, NotExportedError } from "./exported_csv.ts";
 import { jsonReader } from "./json_reader.ts";
@@ -225,6 +225,7 @@ function columnsOf(reader: TableReader, { inferences, hasHeader, options, notes 
   const given = reader.names.map((name, at) => isExact ? name : columnName(reader.names, at));
   const names = uniqueNames(given);
   const isText = textColumnTest(names, options);
+  const mayHaveDecimalComma = inferences.some((each) => each.suggestsDecimalComma);
   const kept = inferences.flatMap((inference, at) => {
     // Spreadsheets save empty columns beside a table.
     if (hasHeader && !isExact && !inference.hasValue && reader.names[at] === "") return [];
@@ -232,7 +233,10 @@ function columnsOf(reader: TableReader, { inferences, hasHeader, options, notes 
     if (name !== given[at]) {
       notes.push(`column ${at + 1} repeats the name ${given[at]}, and is renamed ${name}`);
     }
-    return [{ at, column: { name, ...(isText(name) ? TEXT_COLUMN : inference.result()) } }];
+    return [{
+      at,
+      column: { name, ...inference.result({ isText: isText(name), mayHaveDecimalComma }) },
+    }];
   });
   // Years are common names of columns.
   const numeric = kept.find(({ column: { name, type, decimalMark } }) =>

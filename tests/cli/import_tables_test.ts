@@ -5,6 +5,8 @@ import { get, mustExecute } from "../support/cluster.ts";
 import { dustWith, startNode } from "../support/process.ts";
 
 const SIZES = 'a,b\n"2,4",1.50\n"1,10",3\n';
+const THOUSANDS = "a;b\nx;45.000\n";
+const AMBIGUOUS = /cannot import .*column b: 45.000 is ambiguous.* --decimal/;
 const DEFAULTS = "a, b TEXT NOT NULL DEFAULT 'x', c INT NOT NULL DEFAULT (1 + 1), d DEFAULT word";
 const TREE = "a INTEGER PRIMARY KEY, b REFERENCES t";
 const children = (parent: number) =>
@@ -17,6 +19,24 @@ const CASES: readonly (readonly [string, string, RegExp, unknown[][], string?])[
   ["", SIZES, /2,4 is ambiguous[^]*1.50 read as 1.5/, [["2,4", 1.5], ["1,10", 3]]],
   ["a REAL, b TEXT", SIZES, /a: 2,4 read as 2.4\n$/, [[2.4, "1.50"], [1.1, "3"]]],
   ["a TEXT, b INT", "a;b\n7,25;007\n", /b: 007 read as 7/, [["7,25", 7]]],
+  ["a, b INTEGER", THOUSANDS, AMBIGUOUS, []],
+  ["a, b INTEGER", THOUSANDS, /45.000 read as 45000\n/, [["x", 45000]], "--decimal ,"],
+  ["a, b INTEGER", THOUSANDS, /45.000 read as 45\n/, [["x", 45]], "--decimal ."],
+  ["a, b INTEGER", THOUSANDS, AMBIGUOUS, [], "--text"],
+  ["a, b", THOUSANDS, /read as text/, [["x", "45.000"]]],
+  ["a, b MONEY", `${THOUSANDS}y;1.234.567\n`, AMBIGUOUS, []],
+  ["a, b REAL", `${THOUSANDS}y;-\n`, AMBIGUOUS, []],
+  [
+    "a, b INT",
+    `${THOUSANDS}y;-\n`,
+    /45.000 read as 45000\n/,
+    [["x", 45000], ["y", "-"]],
+    "--decimal ,",
+  ],
+  ["a, b INT", "a;b\nx;+45.000\n", /read as 45000\n/, [["x", 45000]], "--decimal ,"],
+  ["a, b INT", "a\tb\n7,25\t45.000\n", AMBIGUOUS, []],
+  ["a, b INT", 'a,b\nx,"45,000"\n', AMBIGUOUS, []],
+  ["a, b REAL", "a;b\nx;1\ny;7,25\nz;1.5\n", /"7,25" is text/, [["x", 1], ["y", "7,25"]]],
   ["a BOOLEAN, b INTEGER, c TEXT", "a,b,c\ntrue,True,true\nFALSE,0,f\n", /true read as 1/, [
     [true, 1, "true"],
     [false, 0, "f"],
