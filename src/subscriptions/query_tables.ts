@@ -8,7 +8,9 @@ import { type Token, tokensOf, unquote } from "../sql_text/tokenizer.ts";
 import type { LocalDatabase } from "./local_database.ts";
 
 const SCHEMA = "SELECT lower(name), lower(tbl_name), rootpage, " +
-  "iif(rootpage = 0 AND type <> 'trigger', sql, NULL) FROM sqlite_schema";
+  "iif(rootpage = 0, sql, NULL) FROM sqlite_schema WHERE type <> 'trigger'";
+
+const MODULES = "SELECT lower(name) FROM pragma_module_list";
 
 /** The opcodes whose second operand is the root page of a table or index. */
 const OPENING: ReadonlySet<unknown> = new Set(["OpenRead", "ReopenIdx"]);
@@ -16,7 +18,7 @@ const OPENING: ReadonlySet<unknown> = new Set(["OpenRead", "ReopenIdx"]);
 /** Tables that change without a statement that names them. */
 const IMPLICIT = /^(?:pragma_|dbstat$|sqlite_(?:sequence$|stat|dbpage$))/;
 
-const READS_NO_TABLE = /^(?:jsonb?_(?:each|tree)|generate_series|\()$/;
+const READS_NO_TABLE = /^(?:jsonb?_(?:each|tree)|generate_series)$/;
 
 interface SchemaObject {
   readonly name: string;
@@ -36,11 +38,11 @@ export async function tablesOf(
   database: Pick<LocalDatabase, "rows">,
 ): Promise<readonly string[] | undefined> {
   const values = [...positional.map(() => null), ...named.map(({ name }) => ({ [name]: null }))];
-  const [schema, program] = await database.rows([SCHEMA, [
+  const [schema, modules, program] = await database.rows([SCHEMA, MODULES, [
     `EXPLAIN ${sql.slice(skipBlank(sql))}`,
     ...values,
   ]]);
-  if (schema?.error !== undefined) return undefined;
+  if (schema?.error !== undefined || modules?.error !== undefined) return undefined;
   if (program?.error !== undefined) return /^no such /.test(program.error) ? [] : undefined;
   const objects = (schema?.values ?? []).map(([name, table, rootPage, text]): SchemaObject => ({
     ...{
@@ -58,7 +60,7 @@ export async function tablesOf(
     objects.filter(({ rootPage }) => pages.has(rootPage)).map(({ table }) => table),
   );
   if (steps.some(([, opcode]) => opcode === "VOpen")) {
-    const sources = virtualSources(sql, objects);
+    const sources = virtualSources(sql, objects, new Set(modules?.values?.flat()));
     if (sources === undefined) return undefined;
     for (const name of sources) tables.add(name);
   }
@@ -76,8 +78,10 @@ export async function tablesOf(
 function virtualSources(
   sql: string,
   objects: readonly SchemaObject[],
+  modules: ReadonlySet<unknown>,
 ): readonly string[] | undefined {
-  const byName = new Map(objects.map((object) => [object.name, object]));
+  // SQLite tells apart names that differ in the case of a letter outside ASCII.
+  const byName = Map.groupBy(objects, ({ name }) => name);
   const sources = new Set<string>();
   const seen = new Set<string>();
   let isCertain = true;
@@ -85,30 +89,35 @@ function virtualSources(
     const tokens = [...tokensOf(text)];
     for (const [at, token] of tokens.entries()) {
       const name = unquote(token.text).toLowerCase();
-      const object = byName.get(name);
-      if (object === undefined) {
-        if (IMPLICIT.test(name)) sources.add(name);
-        isCertain &&= !mayReadAnyTable(name, tokens, at);
-        continue;
+      if (name === "vector_top_k") {
+        const index = literalIndex(tokens, at);
+        const found = index === undefined ? undefined : byName.get(index);
+        isCertain &&= found !== undefined;
+        for (const { table } of found ?? []) sources.add(table);
+      } else if (modules.has(name) && tokens[at - 1]?.key !== "USING") {
+        // An extension's table-valued function may read any table.
+        isCertain &&= READS_NO_TABLE.test(name);
       }
-      // An index is named as the argument of a table-valued function.
-      if (isOfVirtual || isVirtual(object) || object.table !== name) sources.add(object.table);
+      if (IMPLICIT.test(name)) sources.add(name);
       const key = `${isOfVirtual} ${name}`;
-      if (object.sql === undefined || seen.has(key)) continue;
+      if (seen.has(key)) continue;
       seen.add(key);
-      visit(object.sql, { isOfVirtual: isOfVirtual || isVirtual(object) });
+      for (const object of byName.get(name) ?? []) {
+        const isSource = isOfVirtual || isVirtual(object);
+        if (isSource) sources.add(object.table);
+        if (object.sql !== undefined) visit(object.sql, { isOfVirtual: isSource });
+      }
     }
   };
   visit(sql, { isOfVirtual: false });
   return isCertain ? [...sources] : undefined;
 }
 
-/** Whether the token names a table-valued function that is an extension's, or whose index is computed. */
-function mayReadAnyTable(name: string, tokens: readonly Token[], at: number): boolean {
-  const [open, argument, comma] = tokens.slice(at + 1, at + 4).map(({ text }) => text);
-  if (name === "vector_top_k") return open !== "(" || !argument?.startsWith("'") || comma !== ",";
-  const isTable = ["FROM", "JOIN"].includes(tokens[at - 1]?.key ?? "");
-  return isTable && open === "(" && !READS_NO_TABLE.test(name);
+/** The index of the `vector_top_k` at `at`, in lower case; undefined if it is computed. */
+function literalIndex(tokens: readonly Token[], at: number): string | undefined {
+  const [open, argument = "", comma] = tokens.slice(at + 1, at + 4).map(({ text }) => text);
+  if (open !== "(" || !argument.startsWith("'") || comma !== ",") return undefined;
+  return unquote(argument).toLowerCase().replace(/^main\./, "");
 }
 
 function isVirtual({ sql }: SchemaObject): boolean {

@@ -200,6 +200,24 @@ Deno.test("live queries", async (t) => {
     });
   }
 
+  await run(
+    "CREATE TABLE spot(v F32_BLOB(2))",
+    "CREATE INDEX near ON spot(libsql_vector_idx(v))",
+    "CREATE INDEX twin ON spot(libsql_vector_idx(v))",
+    "CREATE TRIGGER twin AFTER DELETE ON other BEGIN SELECT 1; END",
+    "CREATE VIEW nearest AS SELECT id FROM vector_top_k('main.near', '[1,0]', 99)",
+  );
+  const searches = ["'near'", "'main.near'", "'MAIN.Near'", "'ne' || 'ar'", "'twin'"]
+    .map((index) => `vector_top_k(${index}, '[1,0]', 99)`);
+  for (const [count, source] of [...searches, "nearest"].entries()) {
+    await t.step(`the result follows ${source}`, async () => {
+      using stream = await live(`SELECT count(*) FROM ${source}`);
+      strictEqual(await stream.rows(), `[[${count}]]`);
+      await run("INSERT INTO spot VALUES(vector('[1,1]'))");
+      strictEqual(await stream.rows(), `[[${count + 1}]]`);
+    });
+  }
+
   await t.step("the result follows a view that is redefined, and a load", async () => {
     const body = await (await fetch(`${node.url}/db/backup`)).bytes();
     using stream = await live("SELECT count(*) FROM seen");
