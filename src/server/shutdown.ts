@@ -5,6 +5,7 @@
  */
 import { isCode, OperatingError } from "../base/errors.ts";
 import type { Config } from "../config/config.ts";
+import type { Node } from "../node/node.ts";
 import type { DenoClock } from "../os/deno_clock.ts";
 import type { ServiceManager } from "../os/deno_service_manager.ts";
 import { removeGeneration } from "../state_machine/storage/state_folders.ts";
@@ -29,11 +30,20 @@ const MANAGER_MARGIN_MS = 5_000;
  */
 const NOTICE_MS = 400;
 
-/** How long open transactions get before the leadership transfer, which aborts them. */
-const TRANSACTIONS_MS = { step: 100, max: 1_000 } as const;
+/**
+ * How long open transactions get before the leadership transfer, which aborts them: `idle` since the
+ * last one ended, because those that queue for the write lock run one by one, and `max` in all.
+ */
+const TRANSACTIONS_MS = { step: 100, idle: 2_000, max: 4_000 } as const;
 
-/** How long in-flight requests and queued writes may take to finish once shutdown has begun. */
-const DRAIN_MS_MAX = 5_000;
+/** How long a former leader stays, to refer the transactions that it has held back to the new one. */
+const REFERRAL_MS = 200;
+
+/**
+ * How long in-flight requests and queued writes may take to finish. A slow handover shortens it, so
+ * that both together take `withHandover`.
+ */
+const DRAIN_MS = { min: 2_000, max: 5_000, withHandover: 6_000 } as const;
 
 /** How long the writer may take to finish its batches after that, and to close the database. */
 const WRITER_MS_MAX = 2_000;
@@ -84,15 +94,20 @@ export async function shutDown(options: {
   // The history cannot rely on the next leader either, which may be stopping too.
   const flushed = running?.cluster.parts.history?.flush(HISTORY_MS_MAX);
   await Promise.race([Promise.all([changes, flushed]), clock.sleep(LEAVE_MS_MAX)]);
+  const handoverMs = clock.monotonicMs();
   if (running !== undefined) {
+    const wasLeader = running.cluster.node.status.isLeader;
     const transferred = transferLeadership(running, config, clock);
     await warnOnFailure(port.api.pipelines.holdTransactions(transferred), logger);
+    if (wasLeader && running.cluster.hasPeers) await clock.sleep(REFERRAL_MS);
   }
   await noticed;
-  const drainedMs = clock.monotonicMs() + DRAIN_MS_MAX;
+  const leftMs = handoverMs + DRAIN_MS.withHandover - clock.monotonicMs();
+  const drainMs = Math.min(Math.max(leftMs, DRAIN_MS.min), DRAIN_MS.max);
+  const drainedMs = clock.monotonicMs() + drainMs;
   await Promise.race([
     Promise.all([port.server.shutdown(), backups, maintenance]),
-    clock.sleep(DRAIN_MS_MAX),
+    clock.sleep(drainMs),
   ]);
   const count = await port.api.flushQueue(Math.max(0, drainedMs - clock.monotonicMs()));
   if (count > 0) {
@@ -166,12 +181,22 @@ async function transferLeadership(
   const { node, membership, hasPeers } = cluster;
   const isEnabled = raft.leavesOnShutdown || raft.stepsDownOnShutdown;
   if (!hasPeers || !node.status.isLeader || !isEnabled) return;
-  // A transaction takes the lock only at its first write, if at all.
-  for (let waitedMs = 0; waitedMs < TRANSACTIONS_MS.max; waitedMs += TRANSACTIONS_MS.step) {
-    await clock.sleep(TRANSACTIONS_MS.step);
-    if (!node.writes.lock.isClosed) break;
-  }
+  await waitForTransactions(node, clock);
   if (node.status.isLeader) await membership.transfer(undefined);
+}
+
+async function waitForTransactions({ writes, status }: Node, clock: DenoClock): Promise<void> {
+  const { open } = writes.transactionCounts;
+  const { step, idle, max } = TRANSACTIONS_MS;
+  const startedMs = clock.monotonicMs();
+  let lastEndMs = startedMs;
+  while (status.isLeader && clock.monotonicMs() < Math.min(lastEndMs + idle, startedMs + max)) {
+    const countBefore = open.size;
+    await clock.sleep(step);
+    // A load holds the lock without a transaction.
+    if (open.size === 0 && !writes.lock.isClosed) return;
+    if (open.size < countBefore) lastEndMs = clock.monotonicMs();
+  }
 }
 
 /** Asks the leader to remove this node. Does nothing unless another node is the leader. */

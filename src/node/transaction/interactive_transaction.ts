@@ -163,6 +163,7 @@ export class InteractiveTransaction implements Transaction {
     this.#writes?.close(end);
     this.#lock.take()?.release();
     this.#host.writes.transactionCounts.concurrent.delete(this.#id);
+    this.#host.writes.transactionCounts.open.delete(this.#id);
   }
 
   #assertAlive(): void {

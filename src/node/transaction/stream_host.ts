@@ -76,7 +76,8 @@ export class StreamHost {
       contention: new Contention(clock),
       isCaughtUp: () => reads.mayReadWeakly(),
     };
-    return new InteractiveTransaction(++this.#lastId, this.#host, options);
+    writes.transactionCounts.open.add(++this.#lastId);
+    return new InteractiveTransaction(this.#lastId, this.#host, options);
   }
 
   onCall(serve: Serve): void {
