@@ -10,6 +10,7 @@
  * request has been acknowledged.
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
+import { runInBackground } from "../base/background.ts";
 import { readingSettings } from "../base/settings_file.ts";
 import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { shellWord } from "../base/shell_word.ts";
@@ -41,6 +42,7 @@ import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
 import { listenForClients, loadHttpTls } from "./http_port.ts";
 import { NodeStart, type NodeStartOptions, type RunningNode } from "./node_start.ts";
 import { type ProcessParts, untilStopped } from "./process_parts.ts";
+import { checkQuotes } from "./quote_check.ts";
 import { BackgroundServices } from "./services/background_services.ts";
 import type { OtlpOptions } from "./services/otlp_export.ts";
 import { closeNode, shutDown } from "./shutdown.ts";
@@ -183,6 +185,7 @@ async function runUntilStopped(
         isJson ? readyLine(running, logger) : banner(config, running),
         stream,
       );
+      if (config.http.hasStrictQuotes) runInBackground(checkQuotes(parts, sqlite.library), crash);
     }
   }
 

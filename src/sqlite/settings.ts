@@ -122,7 +122,10 @@ function configure(
   connection.check(code);
 }
 
-/** Shows or hides the SQL of build/added_sql/. A new connection shows it, if its library has it. */
+/**
+ * Shows or hides the SQL of build/added_sql/. A new connection shows it, if its library has it.
+ * SQLite also forgets the columns of all views.
+ */
 export function showAddedSql(
   connection: Connection,
   { isShown }: { readonly isShown: boolean },

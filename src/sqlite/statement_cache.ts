@@ -17,9 +17,15 @@ import { StatementStatus } from "./statement.ts";
 /** A cached statement, with its memory use at the time it was prepared. */
 interface Cached extends Prepared {
   readonly sizeBytes: number;
+  readonly settings: string;
 }
 
 export class StatementCache {
+  /**
+   * Identifies the connection's current settings. A statement serves only those under which it was
+   * prepared: SQLite would compile it again, but only once it runs.
+   */
+  settings = "";
   readonly #connection: Connection;
   readonly #generationCountMax: number;
   #young = new Map<string, Cached>();
@@ -44,6 +50,10 @@ export class StatementCache {
     const isShort = sql.length <= CACHED_SQL_LENGTH_MAX;
     const cached = isShort ? this.#young.get(sql) ?? this.#promote(sql) : undefined;
     if (cached !== undefined && cached.statement?.isBusy !== true) {
+      if (cached.settings !== this.settings) {
+        this.forget(sql);
+        return this.prepare(sql);
+      }
       cached.statement?.clearBindings();
       return { statement: cached.statement, tail: cached.tail, isCached: true };
     }
@@ -51,7 +61,7 @@ export class StatementCache {
     const prepared = this.#connection.prepareNext(new SqlText(sql), 0, { persistent });
     const sizeBytes = persistent ? sizeOf(prepared) : 0;
     const isCached = persistent && sizeBytes <= CACHED_STATEMENT_BYTES_MAX;
-    if (isCached) this.#keep(sql, { ...prepared, sizeBytes });
+    if (isCached) this.#keep(sql, { ...prepared, sizeBytes, settings: this.settings });
     return { statement: prepared.statement, tail: prepared.tail, isCached };
   }
 

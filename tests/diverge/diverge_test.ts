@@ -84,6 +84,13 @@ Deno.test("The fuzzer detects planted bugs", async () => {
   }
 });
 
+Deno.test("The fuzzer detects views that are cached across settings", async () => {
+  const bug = PLANTED_BUGS.find(({ name }) => name === "view_columns_leak");
+  ok(bug);
+  const { outcome, reason } = await trial(bug, { statementCount: 3000, seed: 4 });
+  strictEqual(outcome, "caught", reason);
+});
+
 Deno.test("Every planted divergence bug matches the code exactly once", () => {
   strictEqual(new Set(PLANTED_BUGS.map(({ name }) => name)).size, PLANTED_BUGS.length);
   ok(PLANTED_BUGS.length >= 15);

@@ -12,7 +12,7 @@ import type { Value } from "../../src/command/value.ts";
 import { alterColumn, connectionState, localRead, setting, temporary } from "./connections.ts";
 import { Draw } from "./draw.ts";
 import { firstSchema, joining, planning, schemaChange } from "./schema.ts";
-import { PROBED_SCHEMA, settingProbe } from "./setting_probes.ts";
+import { PROBED_SCHEMA, PROBED_VIRTUAL_TABLES, settingProbe } from "./setting_probes.ts";
 import {
   change,
   control,
@@ -107,6 +107,7 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
   let nowMs = FIRST_MS;
   const isProbing = seed % PROBING_TURN === 0;
   const schema = [...firstSchema(draw), ...isProbing ? PROBED_SCHEMA : []];
+  if (seed % (2 * PROBING_TURN) === 0) schema.push(...PROBED_VIRTUAL_TABLES);
   const add = (statements: readonly GeneratedStatement[], key?: string): void => {
     // Leaders' clocks occasionally go backward.
     const stepMs = draw.happens(0.05) ? -draw.below(5000) : draw.below(400_000);
@@ -145,7 +146,9 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
   };
   for (const sql of schema) add([{ sql, ...draw.take() }]);
   for (let count = entries.length; count < statementCount;) {
-    const statements = isProbing && draw.happens(PROBES_SHARE) ? drawProbes(draw) : drawEntry(draw, recent);
+    const statements = isProbing && draw.happens(PROBES_SHARE)
+      ? drawProbes(draw)
+      : drawEntry(draw, recent);
     if (statements.some(takesAway) && draw.happens(EXPLAINED_SHARE)) {
       const before = explained(draw);
       count += before.length;

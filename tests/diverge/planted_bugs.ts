@@ -11,6 +11,7 @@ const ENTRIES = "src/state_machine/writer/entry_runner.ts";
 const STATEMENTS = "src/state_machine/writer/statement_runner.ts";
 const SETTINGS = "src/state_machine/sql/connection_settings.ts";
 const TRANSACTION = "src/state_machine/writer/open_transaction.ts";
+const VIEWS = "src/state_machine/sql/view_cache.ts";
 const POLICY = "src/state_machine/sql/sql_policy.ts";
 
 const CHANCE_AND_TIME: readonly PlantedBug[] = [
@@ -97,6 +98,21 @@ const LEAKS: readonly PlantedBug[] = [
     in: SETTINGS,
     find: "    this.#switches = state?.switches ?? 0;\n",
     replace: "    this.#switches = state?.switches ?? this.#switches;\n",
+  }),
+  bug("view_columns_leak", "nothing cached serves other settings (rule Q6)", {
+    in: VIEWS,
+    find: "    this.isStrict = undefined;\n",
+    replace: "    if (isStrict) return;\n",
+  }),
+  bug("virtual_tables_leak", "nothing cached serves other settings (rule Q6)", {
+    in: VIEWS,
+    find: "    if (needsReload) this.#reloadSchema();\n",
+    replace: "",
+  }),
+  bug("statements_of_other_settings", "nothing cached serves other settings (rule Q6)", {
+    in: "src/sqlite/statement_cache.ts",
+    find: "cached.settings !== this.settings",
+    replace: "false",
   }),
   bug("temporary_objects_leak", "temporary objects end with their entry (rule Q6)", {
     in: BATCHES,

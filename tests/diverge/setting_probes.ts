@@ -14,6 +14,10 @@ export const PROBED_SCHEMA: readonly string[] = [
   `CREATE TRIGGER su AFTER UPDATE ON sp BEGIN INSERT INTO sc(n) VALUES("changed"); END`,
   `CREATE TRIGGER sr AFTER INSERT ON sc WHEN new.n < 3 BEGIN
     INSERT INTO sc(n) VALUES(new.n + 1); END`,
+];
+
+/** With these, strict quotes reload the whole schema, which would hide other faults. */
+export const PROBED_VIRTUAL_TABLES: readonly string[] = [
   "CREATE VIRTUAL TABLE s4 USING fts4(content='sv')",
   "CREATE VIRTUAL TABLE s5 USING fts5(s, content='sw5', content_rowid='id')",
   "CREATE VIEW sw5 AS SELECT * FROM sv",

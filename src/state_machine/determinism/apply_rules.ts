@@ -37,6 +37,8 @@ export interface ApplyRules {
   readonly verifiesCounters?: true;
   /** Whether stored change events tell of a VACUUM, which may renumber rows. */
   readonly marksVacuum?: true;
+  /** Whether `strict_quotes` resets the cached views (sql/view_cache.ts), and spares VACUUM. */
+  readonly isolatesQuotes?: true;
   /**
    * `timeoutMs` is the client's `db_timeout`, 0 for none. `softLimitSteps` is the replicated
    * setting of that name, which only tests set below `DECISION_STEPS`.
@@ -103,6 +105,7 @@ const VERSION_4: ApplyRules = {
 const VERSION_5: ApplyRules = {
   ...VERSION_4,
   version: 5,
+  isolatesQuotes: true,
 };
 
 const RULES: readonly ApplyRules[] = [VERSION_1, VERSION_2, VERSION_3, VERSION_4, VERSION_5];

@@ -217,7 +217,8 @@ class ScriptRunner {
     }
     if (name === "defer_foreign_keys") {
       this.#hasDeferredKeys = true;
-      return false;
+      this.#settings.deferForeignKeys(value);
+      return true;
     }
     if (!isSetting(pragma)) return this.#setWritableSchema();
     this.#settings.set(pragma, { isInTransaction: this.#user.isOpen });

@@ -138,6 +138,7 @@ export class QueryRunner {
    */
   isRead({ statements, connection }: ParsedRequest): boolean {
     const hasConnection = connection !== undefined;
+    this.#useSettings(connection);
     return this.#withMemoryLimit(() =>
       statements.every(({ sql }, at) => {
         if (at > 0) this.#host.onNext?.();
@@ -146,10 +147,19 @@ export class QueryRunner {
     );
   }
 
+  /** Foreign keys stay off until a statement shows them, because each change recompiles all. */
+  #useSettings(connection: ParsedRequest["connection"]): void {
+    uninterrupted(() => this.#settings.begin(connection));
+    this.#settings.suspendForeignKeys({ isSuspended: true });
+  }
+
   #isReadString(sql: string, client: { readonly hasConnection: boolean }): boolean {
     for (;;) {
       try {
-        return this.#everyStatement(sql, (statement, info) => isReading(statement, info, client));
+        return this.#everyStatement(sql, (statement, info) => {
+          this.#maybeSet(info);
+          return isReading(statement, info, client);
+        });
       } catch (error) {
         if (error instanceof StatementError) return false;
         if (!(error instanceof SqliteError)) throw error;
@@ -173,7 +183,7 @@ export class QueryRunner {
     this.#runCount = 0;
     this.#errorCount = 0;
     this.#uncounted = [];
-    uninterrupted(() => this.#settings.begin(connection));
+    this.#useSettings(connection);
     const { open, separator, close } = framingOf(options.format);
     json.raw(open);
     try {
@@ -368,11 +378,11 @@ export class QueryRunner {
     try {
       for (let from = first.tail; from < script.sizeBytes;) {
         this.#host.onNext?.();
+        this.#maybeSet(this.#session.info(last));
         const { statement, tail } = this.#session.compileNext(script, from);
         from = tail;
         if (statement === undefined) break;
         assertReading(last, this.#session.info(last));
-        this.#maybeSet(this.#session.info(last));
         // Each statement consumes its parameters, whether or not it runs.
         bindValues(last, this.#session.info(last), values);
         if (last !== first.statement) last.finalize();
@@ -399,8 +409,8 @@ export class QueryRunner {
       using other = this.#session.compileSubstitute(substitute);
       return this.#one(other, this.#session.info(other), { ...run, values: NO_VALUES });
     }
-    // Only this pragma depends on the setting, which may have changed since the last request.
-    if (info.pragma?.name === "foreign_keys") {
+    // The default may have changed since the last request.
+    if (info.showsForeignKeys === true) {
       this.#settings.applyForeignKeys(foreignKeyDefaults(this.#numberOf(this.#foreignKeys)));
     }
     this.#rows(statement, info, run.format);

@@ -6,6 +6,7 @@
  * SQLite applies these pragmas when it compiles them, which a cached statement skips. The
  * authorizer therefore turns them into no-ops, and the runners call `set`.
  */
+import { quoteName } from "../../base/quote_name.ts";
 import {
   type ConnectionState,
   FOREIGN_KEYS_CHOSEN,
@@ -22,6 +23,12 @@ const FLAG_PRAGMAS = [
   "legacy_alter_table",
   "ignore_check_constraints",
 ] as const;
+
+/** The switches that `#apply` passes on to SQLite's compiler. */
+const COMPILED = FLAG_PRAGMAS.reduce<number>(
+  (all, name) => all | SWITCH[name],
+  SWITCH.strict_quotes,
+);
 
 /** The replicated settings for foreign keys (system_tables/state_record.ts). */
 export interface ForeignKeyDefaults {
@@ -48,6 +55,8 @@ export class ConnectionSettings {
     switches: 0,
     analysisLimit: 0,
   };
+  /** Stays set if `#apply` is interrupted, which leaves SQLite with some of the new settings. */
+  #isApplying = false;
 
   /** Overrides `changes()` and `total_changes()`, whose counters SQLite has no call to set. */
   constructor(session: SqlSession) {
@@ -59,6 +68,7 @@ export class ConnectionSettings {
       const isFirst = this.#changes === undefined && this.#ownChanges === 0;
       return isFirst && this.#initial !== undefined ? this.#initial.changes : connection.changes;
     });
+    this.#onApplied();
   }
 
   /** `sharedRowid` is `last_insert_rowid()` for a request without a connection. */
@@ -77,6 +87,11 @@ export class ConnectionSettings {
   end(): void {
     // They have no strings in double quotes, and the next request probably wants the same.
     this.#apply(this.#applied.switches & SWITCH.strict_quotes, 0);
+  }
+
+  /** For VACUUM, which parses the existing checks and indexes again. */
+  allowQuotedStrings(): void {
+    this.#apply(0, 0);
   }
 
   get hasConnection(): boolean {
@@ -105,6 +120,13 @@ export class ConnectionSettings {
     if (foreignKeys === this.#applied.foreignKeys) return;
     setSwitches(this.#session.connection, { foreignKeys });
     this.#applied.foreignKeys = foreignKeys;
+    this.#onApplied();
+  }
+
+  /** Runs a client's `PRAGMA defer_foreign_keys`. The caller turns it off after the transaction. */
+  deferForeignKeys(value: string): void {
+    const sql = `PRAGMA defer_foreign_keys=${quoteName(value)}`;
+    this.#session.trusted(() => this.#session.connection.exec(sql));
   }
 
   /**
@@ -175,14 +197,15 @@ export class ConnectionSettings {
 
   #apply(switches: number, analysisLimit: number): void {
     const applied = this.#applied;
-    const changed = switches ^ applied.switches;
+    const changed = this.#isApplying ? ~0 : switches ^ applied.switches;
     if (changed === 0 && analysisLimit === applied.analysisLimit) return;
     const pragmas = FLAG_PRAGMAS.filter((name) => (changed & SWITCH[name]) !== 0)
       .map((name) => `PRAGMA ${name}=${switches & SWITCH[name]};`);
-    if (analysisLimit !== applied.analysisLimit) {
+    if (this.#isApplying || analysisLimit !== applied.analysisLimit) {
       pragmas.push(`PRAGMA analysis_limit=${analysisLimit};`);
     }
     const session = this.#session;
+    this.#isApplying = true;
     if (pragmas.length > 0) session.trusted(() => session.connection.exec(pragmas.join("")));
     if ((changed & SWITCH.strict_quotes) !== 0) {
       const isLax = (switches & SWITCH.strict_quotes) === 0;
@@ -193,6 +216,14 @@ export class ConnectionSettings {
     }
     applied.switches = switches;
     applied.analysisLimit = analysisLimit;
+    this.#isApplying = false;
+    this.#onApplied();
+  }
+
+  #onApplied(): void {
+    const { switches, analysisLimit } = this.#applied;
+    this.#session.hasStrictQuotes = (switches & SWITCH.strict_quotes) !== 0;
+    this.#session.cache.settings = `${switches & COMPILED} ${analysisLimit} ${this.foreignKeys}`;
   }
 }
 

@@ -168,6 +168,11 @@ export const PRAGMA_RULES_2: ReadonlyMap<string, PragmaRules> = new Map<string, 
   ),
 ]);
 
+/** From apply version 5 on, it takes effect when it runs, and not when it is explained or described. */
+const PRAGMA_RULES_5: ReadonlyMap<string, PragmaRules> = new Map<string, PragmaRules>(
+  words("defer_foreign_keys", { write: "ignore", read: "ignore" } as const),
+);
+
 /** For the rule `same`. A pragma that is not listed is off. */
 export const HELD_VALUES: ReadonlyMap<string, RegExp> = new Map([
   ["auto_vacuum", /^(?:0|none)$/i],
@@ -275,7 +280,8 @@ export function functionRule(name: string): FunctionRule | undefined {
 /** Unknown pragmas are ignored in reads, as in SQLite, and denied in writes. */
 export function pragmaRules(name: string, applyVersion: number): PragmaRules {
   const known = name.toLowerCase();
-  return (applyVersion >= 2 ? PRAGMA_RULES_2.get(known) : undefined) ??
+  return (applyVersion >= 5 ? PRAGMA_RULES_5.get(known) : undefined) ??
+    (applyVersion >= 2 ? PRAGMA_RULES_2.get(known) : undefined) ??
     PRAGMA_RULES.get(known) ?? { write: "refuse", read: "skip" };
 }
 

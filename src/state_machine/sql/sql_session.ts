@@ -25,6 +25,7 @@ import { type AlterColumn, parseAlterColumn } from "./alter_column_syntax.ts";
 import { type Control, type Pragma, SqlAuthorizer, SYSTEM_TABLE_PREFIX } from "./sql_authorizer.ts";
 import { DML_KEYWORDS, firstKeywordOf } from "./sql_keyword.ts";
 import { StatementError } from "./statement_error.ts";
+import { ViewCache } from "./view_cache.ts";
 
 /** Properties of a statement that are known once it is compiled. */
 export interface StatementInfo {
@@ -45,6 +46,8 @@ export interface StatementInfo {
   readonly createsTemporary: boolean;
   /** Reads `table_list`, whose result depends on the tables that the connection has used. */
   readonly listsTables: boolean;
+  /** Its rows may show whether foreign keys are on. */
+  readonly showsForeignKeys?: boolean;
   /** @see SqlAuthorizer.writtenTables */
   readonly writtenTables: Set<string>;
   /** No other statement follows in the string. */
@@ -140,6 +143,9 @@ export class SqlSession {
   schemaTouched = false;
   /** Set instead for a statement that `isRepeatedCreate`. It counts as a write, but needs no reload. */
   createRepeated = false;
+  /** What SQLite has. Set by connection_settings.ts. */
+  hasStrictQuotes = false;
+  readonly #views: ViewCache;
 
   constructor(
     connection: Connection,
@@ -153,6 +159,10 @@ export class SqlSession {
     const { statementsCachedMax = STATEMENTS_CACHED_MAX } = options;
     this.cache = new StatementCache(connection, statementsCachedMax);
     this.authorizer = new SqlAuthorizer(connection, options);
+    this.#views = new ViewCache(connection, () => {
+      if (options.isWriter) this.reloadSchema();
+      else connection.exec("PRAGMA writable_schema=RESET");
+    });
   }
 
   /** Follows the SQL policy of an apply version (F3). The cache was filled under another. */
@@ -160,6 +170,7 @@ export class SqlSession {
     if (version === this.authorizer.applyVersion) return;
     this.authorizer.applyVersion = version;
     this.cache.clear();
+    this.#views.isStrict = undefined;
     showAddedSql(this.connection, { isShown: applyRulesOf(version).hasAddedSql === true });
   }
 
@@ -191,6 +202,7 @@ export class SqlSession {
    * statistics. Table names are tried until one is not in use by a client.
    */
   reloadSchema(): void {
+    this.#views.onSchemaReloaded();
     this.trusted(() => {
       this.connection.exec("SAVEPOINT dust_reset");
       for (let attempt = 0;; attempt++) {
@@ -299,7 +311,10 @@ export class SqlSession {
   }
 
   #guarded<T>(findKeyword: () => string, compile: () => T): T {
-    const { authorizer } = this;
+    const { authorizer, hasStrictQuotes: isStrict } = this;
+    if (isStrict !== this.#views.isStrict && applyRulesOf(authorizer.applyVersion).isolatesQuotes) {
+      this.trusted(() => this.#views.reset({ isStrict }));
+    }
     let keyword: string | undefined;
     authorizer.control = undefined;
     authorizer.pragma = undefined;
@@ -339,6 +354,7 @@ export class SqlSession {
       pragma: keyword === "PRAGMA" ? pragma : undefined,
       createsTemporary: createsTemporary && keyword === "CREATE",
       listsTables,
+      showsForeignKeys: keyword === "EXPLAIN" || statement.isReadonly && /foreign_keys/i.test(sql),
       writtenTables: this.authorizer.writtenTables,
       isOnlyStatement,
       parameters: undefined,

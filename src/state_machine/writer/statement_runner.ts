@@ -89,7 +89,9 @@ export class StatementRunner {
   #notePragma(pragma: Pragma): void {
     if (pragma.value === undefined) return;
     this.#context.hasWritten = true;
-    if (pragma.name === "defer_foreign_keys") this.#context.hasDeferredKeys = true;
+    if (pragma.name !== "defer_foreign_keys") return;
+    this.#context.hasDeferredKeys = true;
+    this.#context.settings.deferForeignKeys(pragma.value);
   }
 
   /**
