@@ -17,7 +17,7 @@ import { StatementStatus } from "./statement.ts";
 /** A cached statement, with its memory use at the time it was prepared. */
 interface Cached extends Prepared {
   readonly sizeBytes: number;
-  readonly settings: string;
+  readonly sql: string;
 }
 
 export class StatementCache {
@@ -48,12 +48,9 @@ export class StatementCache {
   prepare(sql: string): Prepared & { readonly isCached: boolean } {
     // Looking up a long text would hash all of it.
     const isShort = sql.length <= CACHED_SQL_LENGTH_MAX;
-    const cached = isShort ? this.#young.get(sql) ?? this.#promote(sql) : undefined;
+    const key = this.#keyOf(sql);
+    const cached = isShort ? this.#young.get(key) ?? this.#promote(key) : undefined;
     if (cached !== undefined && cached.statement?.isBusy !== true) {
-      if (cached.settings !== this.settings) {
-        this.forget(sql);
-        return this.prepare(sql);
-      }
       cached.statement?.clearBindings();
       return { statement: cached.statement, tail: cached.tail, isCached: true };
     }
@@ -61,20 +58,25 @@ export class StatementCache {
     const prepared = this.#connection.prepareNext(new SqlText(sql), 0, { persistent });
     const sizeBytes = persistent ? sizeOf(prepared) : 0;
     const isCached = persistent && sizeBytes <= CACHED_STATEMENT_BYTES_MAX;
-    if (isCached) this.#keep(sql, { ...prepared, sizeBytes, settings: this.settings });
+    if (isCached) this.#keep(key, { ...prepared, sizeBytes, sql });
     return { statement: prepared.statement, tail: prepared.tail, isCached };
   }
 
   /** Removes a statement from the cache. The caller now owns it and must finalize it. */
   release(sql: string): void {
-    if (!this.#young.delete(sql)) this.#old.delete(sql);
+    const key = this.#keyOf(sql);
+    if (!this.#young.delete(key)) this.#old.delete(key);
   }
 
-  /** Removes a statement from the cache and finalizes it. */
+  /** Removes a statement from the cache and finalizes it, for all settings. */
   forget(sql: string): void {
-    const cached = this.#young.get(sql) ?? this.#old.get(sql);
-    this.release(sql);
-    cached?.statement?.finalize();
+    for (const generation of [this.#young, this.#old]) {
+      for (const [key, cached] of generation) {
+        if (cached.sql !== sql) continue;
+        generation.delete(key);
+        cached.statement?.finalize();
+      }
+    }
   }
 
   /** Finalizes all statements. */
@@ -89,15 +91,19 @@ export class StatementCache {
     return this.#young.size + this.#old.size;
   }
 
-  #promote(sql: string): Cached | undefined {
-    const prepared = this.#old.get(sql);
+  #keyOf(sql: string): string {
+    return `${this.settings};${sql}`;
+  }
+
+  #promote(key: string): Cached | undefined {
+    const prepared = this.#old.get(key);
     if (prepared === undefined) return undefined;
-    this.#old.delete(sql);
-    this.#keep(sql, prepared);
+    this.#old.delete(key);
+    this.#keep(key, prepared);
     return prepared;
   }
 
-  #keep(sql: string, cached: Cached): void {
+  #keep(key: string, cached: Cached): void {
     const sizeBytes = this.#youngBytes + cached.sizeBytes;
     const isFull = this.#young.size >= this.#generationCountMax ||
       sizeBytes > CACHED_STATEMENTS_BYTES_MAX / 2;
@@ -106,7 +112,7 @@ export class StatementCache {
       [this.#old, this.#young] = [this.#young, this.#old];
       this.#youngBytes = 0;
     }
-    this.#young.set(sql, cached);
+    this.#young.set(key, cached);
     this.#youngBytes += cached.sizeBytes;
   }
 }

@@ -97,7 +97,7 @@ const EXPLAINED_SHARE = 0.4;
  * because up to version 4 their results depend on what a replica has cached.
  */
 const PROBING_TURN = 4;
-const PROBES_SHARE = 0.8;
+const PROBES_SHARE = 0.9;
 
 /** The entries of a seed, with `statementCount` statements or a few more. */
 export function generateLog(seed: number, statementCount: number): GeneratedEntry[] {

@@ -47,15 +47,20 @@ const PROBES: Readonly<Record<string, readonly string[]>> = {
   ],
   recursive_triggers: ["INSERT INTO sc(n) VALUES(0)"],
   ignore_check_constraints: ["INSERT INTO sp(s) VALUES('bad'); DELETE FROM sp WHERE s = 'bad'"],
-  legacy_alter_table: ["ALTER TABLE sc RENAME TO sd; ALTER TABLE sd RENAME TO sc"],
   analysis_limit: ["PRAGMA analysis_limit"],
   query_only: ["PRAGMA query_only"],
+};
+
+/** Rare, because a change of the schema empties the caches. */
+const RENAME = {
+  name: "legacy_alter_table",
+  sql: "ALTER TABLE sc RENAME TO sd; ALTER TABLE sd RENAME TO sc",
 };
 
 const STATEMENTS = Object.entries(PROBES)
   .flatMap(([name, list]) => list.map((sql) => ({ name, sql })));
 
 export function settingProbe(draw: Draw): string {
-  const { name, sql } = draw.pick(STATEMENTS);
+  const { name, sql } = draw.happens(0.005) ? RENAME : draw.pick(STATEMENTS);
   return draw.mark(`probe of ${name}`, sql);
 }
