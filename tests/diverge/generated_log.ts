@@ -107,7 +107,7 @@ export function generateLog(seed: number, statementCount: number): GeneratedEntr
   let nowMs = FIRST_MS;
   const isProbing = seed % PROBING_TURN === 0;
   const schema = [...firstSchema(draw), ...isProbing ? PROBED_SCHEMA : []];
-  if (seed % (2 * PROBING_TURN) === 0) schema.push(...PROBED_VIRTUAL_TABLES);
+  if (seed % (2 * PROBING_TURN) === PROBING_TURN) schema.push(...PROBED_VIRTUAL_TABLES);
   const add = (statements: readonly GeneratedStatement[], key?: string): void => {
     // Leaders' clocks occasionally go backward.
     const stepMs = draw.happens(0.05) ? -draw.below(5000) : draw.below(400_000);
