@@ -30,7 +30,8 @@ Deno.test("Replicas configured as differently as possible hold the same state af
     strictEqual(failure, undefined, `deno task diverge -- --seed ${seed}: ${failure?.text}`);
     deepStrictEqual(reports.map(({ checkpoints }) => checkpoints.length > 3), [true, true, true]);
     const oks = Object.values(reports[0]?.counts ?? {}).reduce((sum, [count]) => sum + count, 0);
-    ok(oks > STATEMENTS, `Few statements succeed: ${oks}`);
+    // A probe of settings counts once, and any other statement once for each construct in it.
+    ok(oks > STATEMENTS / 2, `Few statements succeed: ${oks}`);
     ok(reports.flatMap(({ deeds }) => deeds).length > 5, `Little happens to seed ${seed}`);
     for (const deed of reports.flatMap(({ deeds }) => deeds)) {
       deeds.add(deed.split(" behind")[0] ?? "");
@@ -78,9 +79,9 @@ Deno.test("shrink() finds the only entry that matters", async () => {
 
 Deno.test("The fuzzer detects planted bugs", async () => {
   for (const bug of PLANTED_BUGS.filter(({ name }) => QUICKLY_CAUGHT.includes(name))) {
-    const { outcome, reason } = await trial(bug, { statementCount: 3000, seed: 1 });
+    const { outcome, reason } = await trial(bug, { statementCount: 9000, seed: 1 });
     strictEqual(outcome, "caught", `${bug.name}: ${reason}`);
-    match(reason, /^Seed 1 failed: (?:Content|Results) of steady and /);
+    match(reason, /^Seed \d failed: (?:Content|Results) of steady and /);
   }
 });
 

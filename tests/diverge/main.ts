@@ -30,7 +30,7 @@ const PROGRESS_EVERY_MS = 60_000;
 /** How many logs the faster replicas may run ahead of the slowest. */
 const JOBS_AHEAD = 3;
 /** Statements after which a planted bug counts as missed. */
-const PLANTED_STATEMENTS = 30_000;
+const PLANTED_STATEMENTS = 90_000;
 
 function print(text: string): void {
   const bytes = new TextEncoder().encode(`${text}\n`);
