@@ -67,7 +67,7 @@ export interface ExecuteOptions {
 
 /** Makes an interactive transaction commit with the results that its client saw, or not at all. */
 export interface Replay {
-  /** Unix time in milliseconds at which it began; its statements use this as the current time. */
+  /** The Unix time in milliseconds that its statements see; or `TIME_OF_ENTRY`. */
   readonly nowMs: number;
   /** As in `ExecuteCommand`, but as two 32-bit halves. */
   readonly seed: readonly [low: number, high: number];

@@ -33,6 +33,7 @@ import {
   STATEMENT_BYTES_MIN,
   STATEMENT_FLAG_SCRIPT,
   TAG,
+  TIME_OF_ENTRY,
 } from "./command_format.ts";
 import { CONNECTION_BYTES, type ConnectionState, writeConnection } from "./connection_state.ts";
 import { ENCODER_SHARED_BYTES_MAX, ENCODER_SLAB_BYTES } from "./limits.ts";
@@ -366,10 +367,15 @@ export function stampCommand(
   },
 ): void {
   assert(payload.length >= HEADER_BYTES, "stampCommand: no command");
-  const view = new DataView(payload.buffer, payload.byteOffset, HEADER_BYTES);
+  const view = new DataView(payload.buffer, payload.byteOffset, payload.length);
   view.setUint8(OFFSET.applyVersion, stamp.applyVersion);
   setTimes(view, 0, stamp);
   view.setBigUint64(OFFSET.seed, stamp.seed, LITTLE_ENDIAN);
+  // The entry of a concurrent transaction has none of the sections that would come before its time.
+  const sections = FLAG.lastWriteIndexMax | FLAG.key | FLAG.session | FLAG.replay;
+  if ((view.getUint8(OFFSET.flags) & sections) !== FLAG.replay) return;
+  if (Number(view.getBigUint64(HEADER_BYTES, LITTLE_ENDIAN)) !== TIME_OF_ENTRY) return;
+  view.setBigUint64(HEADER_BYTES, BigInt(stamp.nowMs), LITTLE_ENDIAN);
 }
 
 /** How many bytes `command` takes if all its text is ASCII. */

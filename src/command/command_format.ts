@@ -117,6 +117,9 @@ export function kindByteOf(payload: Uint8Array): number | undefined {
   return payload.length < HEADER_BYTES ? undefined : payload[OFFSET.kind];
 }
 
+/** A time in the section of `FLAG.replay` that the leader replaces with that of the entry. */
+export const TIME_OF_ENTRY = 0;
+
 /** Size of the section that `FLAG.replay` adds. */
 export const REPLAY_BYTES = 24;
 

@@ -20,6 +20,11 @@ export const ROWID_RUN_BYTES = 21;
 
 export const NO_RUNS: readonly RowidRun[] = [];
 
+/** Runs that give the same rowids while no row has a higher one, and otherwise the next after that. */
+export function asLowerLimits(runs: readonly RowidRun[]): readonly RowidRun[] {
+  return runs.map(({ table, first, count }) => ({ table, isExact: false, first, count }));
+}
+
 /** Adds runs to an `execute` command that has none. @returns a copy, unless nothing changes. */
 export function withRowidRuns(payload: Uint8Array, runs: readonly RowidRun[]): Uint8Array {
   if (runs.length === 0) return payload;

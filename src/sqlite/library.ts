@@ -35,6 +35,8 @@ const SYMBOLS = {
     result: "void",
     optional: true,
   },
+  dust_footprint_begin: { parameters: [], result: "void", optional: true },
+  dust_footprint_end: { parameters: [BUF, I32], result: I32, optional: true },
   dust_rowid_hook: { parameters: [PTR], result: "void", optional: true },
   dust_show_added_sql: { parameters: [PTR, I32], result: I32, optional: true },
   dust_cache_resize: { parameters: [PTR, I32], result: "void", optional: true },

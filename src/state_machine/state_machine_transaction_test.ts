@@ -58,7 +58,7 @@ class Setup implements AsyncDisposable {
   /** Begins a transaction without the lock. @returns a function that runs one statement in it. */
   begin(): (sql: string) => Promise<string> {
     const { machine } = this;
-    const transaction = new InteractiveTransaction(++this.#lastId, {
+    const transaction = new InteractiveTransaction(() => ++this.#lastId, {
       // It has no write lock, so any use of that fails.
       ...asNodeParts({
         timeMs: Date.now(),

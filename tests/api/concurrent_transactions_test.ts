@@ -3,31 +3,8 @@ import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/st
 import { openHttp, openWs } from "@libsql/hrana-client";
 import { TestCluster } from "../support/cluster.ts";
 import { sleep, startNode } from "../support/process.ts";
-import { assertWaits, connect, pipeline, summaryOf, valueOf } from "./libsql_clients.ts";
-
-/** With this, a write that waits for a lock fails before the idle limit releases it. */
-const NEVER_IDLE = "--transaction-idle-timeout=10m";
-const CONFLICT = { code: "SQLITE_BUSY", message: /conflict/ };
-
-type Target = { readonly url: string };
-
-/** Sends statements in one request. @returns the last one's first value, or "ok". @throws its error. */
-type Run = (...sql: string[]) => Promise<unknown>;
-
-async function begin(node: Target, mode = "CONCURRENT"): Promise<Run> {
-  let baton: string | null | undefined;
-  const run: Run = async (...sql) => {
-    const reply = await pipeline(node, sql, { baton });
-    baton = reply.baton;
-    const error = reply.results === undefined
-      ? reply
-      : reply.results.find((each) => each.error)?.error;
-    if (error !== undefined) throw Object.assign(new Error(), error);
-    return summaryOf(reply).at(-1);
-  };
-  await run(`BEGIN ${mode}`);
-  return run;
-}
+import { assertWaits, connect, pipeline, valueOf } from "./libsql_clients.ts";
+import { begin, CONFLICT, NEVER_IDLE, type Target } from "./transaction_client.ts";
 
 async function metric({ url }: Target, name: string): Promise<number> {
   const lines = (await (await fetch(`${url}/metrics`)).text()).split("\n");
@@ -127,7 +104,8 @@ Deno.test("increments, time, random values, errors and savepoints do not conflic
     );
   }
   await client.executeMultiple("BEGIN CONCURRENT; UPDATE t SET n = n + 1 WHERE id = 1; COMMIT;");
-  for (const stream of streams.toReversed()) await stream.run("COMMIT");
+  // They share a row, so they must commit in the order of the rowids and times that they have seen.
+  for (const stream of streams) await stream.run("COMMIT");
   for (const each of clients) each.close();
   for (const { node } of cluster.members) {
     strictEqual(await valueOf(connect(node), "SELECT n FROM t WHERE id = 1"), 2 + streams.length);
@@ -138,7 +116,7 @@ Deno.test("increments, time, random values, errors and savepoints do not conflic
   }
 });
 
-Deno.test("inserts of concurrent, locked and plain writers get rowids as from a sequence (F6)", async () => {
+Deno.test("inserts of concurrent, locked and plain writers commit side by side, in a serial order (F6)", async () => {
   await using node = await startNode({ flags: [NEVER_IDLE] });
   const client = connect(node);
   await client.executeMultiple(
@@ -165,10 +143,12 @@ Deno.test("inserts of concurrent, locked and plain writers get rowids as from a 
     await Promise.all([locked("COMMIT"), waiting, undone("ROLLBACK")]);
     await early("COMMIT");
     await client.execute(insert("g"));
-    const rows = `SELECT group_concat(rowid || a, ' ' ORDER BY rowid) FROM ${table}`;
-    strictEqual(await valueOf(client, rows), "1a 2b 4c 5d 6e 7f 8g", table);
+    const rows = `SELECT group_concat(a, '' ORDER BY rowid) FROM ${table}`;
+    // No client has seen the rowids of a trigger, so those are in the order of the commits.
+    strictEqual(await valueOf(client, rows), table === "audit" ? "bcfdeag" : "abcfdeg", table);
   }
-  strictEqual(await valueOf(client, "SELECT seq FROM sqlite_sequence"), 8);
+  const last = Number(await valueOf(client, "SELECT max(id) FROM auto"));
+  strictEqual(await valueOf(client, "SELECT seq FROM sqlite_sequence"), last);
   strictEqual(await valueOf(client, "PRAGMA integrity_check"), "ok");
   // Without concurrent transactions, SQLite's rowids return, which it reuses.
   const locked = await begin(node, "IMMEDIATE");
@@ -176,10 +156,10 @@ Deno.test("inserts of concurrent, locked and plain writers get rowids as from a 
   strictEqual(await locked(...again, ...again), "1");
   await locked("COMMIT");
   const mixed = await begin(node);
-  await mixed("INSERT INTO auto(id) VALUES(NULL), (10), (NULL), (20), (NULL)", "COMMIT");
+  await mixed("INSERT INTO auto(id) VALUES(NULL), (100), (NULL), (200), (NULL)", "COMMIT");
   strictEqual(
-    await valueOf(client, "SELECT group_concat(id) FROM auto WHERE id > 8"),
-    "9,10,11,20,21",
+    await valueOf(client, `SELECT group_concat(id) FROM auto WHERE id > ${last}`),
+    `${last + 1},100,101,200,201`,
   );
 });
 
@@ -215,7 +195,7 @@ Deno.test("busy plain inserts cause no conflict, and each statement's rowids are
 Deno.test("a concurrent transaction takes the lock when it passes its budget or changes the schema (F6)", async () => {
   await using node = await startNode({ flags: [NEVER_IDLE, "--concurrent-transactions"] });
   const client = connect(node);
-  await client.execute("CREATE TABLE t(a)");
+  await client.executeMultiple("CREATE TABLE t(a); CREATE TABLE other(a)");
   const causes = [
     Array.from({ length: 32 }, () => "INSERT INTO t VALUES(0)"),
     [`INSERT INTO t VALUES('${"x".repeat(70_000)}')`],
@@ -227,13 +207,23 @@ Deno.test("a concurrent transaction takes the lock when it passes its budget or 
   for (const cause of causes) {
     const run = await begin(node, "IMMEDIATE");
     const rowid = await run("INSERT INTO t VALUES('mine') RETURNING rowid");
-    await client.execute("INSERT INTO t VALUES('before')");
+    await client.execute("INSERT INTO other VALUES('before')");
     await run(...cause, "SELECT count(*) FROM t");
     const other = client.execute("INSERT INTO t VALUES('after')");
     await assertWaits(other);
     await Promise.all([run("COMMIT"), other]);
     strictEqual(await valueOf(client, `SELECT a FROM t WHERE rowid = ${rowid}`), "mine");
   }
+  // With the lock it follows all other writes, which it cannot once its rowid is overtaken.
+  const overtaken = await begin(node);
+  await overtaken("INSERT INTO t VALUES('mine')");
+  await client.execute("INSERT INTO t VALUES('higher')");
+  await rejects(overtaken("DROP INDEX i"), CONFLICT);
+  await client.execute("INSERT INTO other SELECT value FROM generate_series(1, 100000)");
+  const picker = await begin(node, "DEFERRED");
+  const picked = await picker("SELECT rowid FROM other ORDER BY random() LIMIT 1");
+  await picker(`UPDATE other SET a = 'picked' WHERE +rowid = ${picked}`, "COMMIT");
+  strictEqual(await valueOf(client, "SELECT rowid FROM other WHERE a = 'picked'"), Number(picked));
   // A query on the snapshot that cannot be repeated is no conflict either.
   for (const mode of ["DEFERRED", "EXCLUSIVE"]) {
     const run = await begin(node, mode);
@@ -275,6 +265,31 @@ Deno.test("transactions that keep conflicting take turns, and a slow one is not 
   // One that is idle gives the lock back.
   await (await begin(node))("SELECT n FROM t WHERE id = 1");
   await client.execute("DELETE FROM t");
+});
+
+Deno.test("a slow transaction with new values in each attempt commits within five (F6)", async () => {
+  await using node = await startNode({ flags: [NEVER_IDLE] });
+  await connect(node).executeMultiple(`${SCHEMA}; CREATE TABLE job(id TEXT PRIMARY KEY)`);
+  const attempt = async (pauseMs: number): Promise<boolean> => {
+    const run = await begin(node);
+    try {
+      await run(`INSERT INTO job VALUES('${crypto.randomUUID()}')`);
+      await run(`UPDATE t SET n = n + 1, name = '${crypto.randomUUID()}' WHERE id = 1 RETURNING n`);
+      await sleep(pauseMs);
+      await run("COMMIT");
+      return true;
+    } catch (error) {
+      match(String(error), CONFLICT.message);
+      return false;
+    }
+  };
+  let [attempts, isDone] = [1, false];
+  const slow = (async () => {
+    while (attempts <= 5 && !await attempt(1_000)) attempts += 1;
+  })().finally(() => isDone = true);
+  while (!isDone) await attempt(10);
+  await slow;
+  ok(attempts > 1 && attempts <= 5, `${attempts} attempts`);
 });
 
 Deno.test("BEGIN CONCURRENT is refused past 2,048 open transactions (F6)", async () => {

@@ -1,12 +1,14 @@
 /**
  * Prints the rate of TPC-B on three nodes with `--on-disk`, beside that of PostgreSQL (postgres.ts) at
  * its default isolation, read committed. They take turns and run the same statements. It fails on any
- * error but SQLITE_BUSY, and if the balances or the history disagree with the commits.
+ * error but SQLITE_BUSY, and if the balances or the history disagree with the commits. With
+ * `--checkout`, the build of Dust in that folder takes turns too.
  *
- *   deno run -A tests/figures/tpcb.ts [--rounds 5] [--seconds 3] [--scale 10]
- *     [locked] [concurrent] [pauses] [batch] [inserts]
+ *   deno run -A tests/figures/tpcb.ts [--rounds 5] [--seconds 3] [--scale 10] [--checkout DIR]
+ *     [locked] [concurrent] [pauses] [batch] [inserts] [orders]
  */
 import { ok, strictEqual } from "node:assert/strict";
+import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { BenchConnection, encodeRequest, isFailure } from "../../src/cli/bench/bench_connection.ts";
 import { type BenchStatement, hranaRequest } from "../../src/cli/bench/bench_workload.ts";
@@ -24,9 +26,15 @@ interface Work {
   readonly pauseMs?: number;
   /** Further clients, which only insert into the history. They are not part of the rate. */
   readonly inserters?: number;
+  /** In place of those of TPC-B. One must insert into the history. */
+  readonly statements?: readonly string[];
 }
 
 const CONCURRENT = { clients: 16, begin: "BEGIN CONCURRENT" };
+
+const PLAIN_INSERT = "INSERT INTO pgbench_history VALUES(0, 0, 0, 0, CURRENT_TIMESTAMP)";
+const LINE_TABLE = "CREATE TABLE line(aid INT)";
+const LINE_INSERT = "INSERT INTO line VALUES(:aid)";
 
 const WORKS: Readonly<Record<string, Work>> = {
   locked: { title: "Under the lock", clients: 1, begin: "BEGIN IMMEDIATE" },
@@ -34,6 +42,11 @@ const WORKS: Readonly<Record<string, Work>> = {
   pauses: { title: "Concurrent, 2 ms between statements", ...CONCURRENT, pauseMs: 2 },
   batch: { title: "The whole transaction as one batch", clients: 16 },
   inserts: { title: "Concurrent, beside plain inserts", ...CONCURRENT, inserters: 2 },
+  orders: {
+    title: "Concurrent, only inserts: one row, then three in another table",
+    ...CONCURRENT,
+    statements: [PLAIN_INSERT, LINE_INSERT, LINE_INSERT, LINE_INSERT],
+  },
 };
 
 const { values: options, positionals: names } = parseArgs({
@@ -43,6 +56,7 @@ const { values: options, positionals: names } = parseArgs({
     rounds: { type: "string", default: "5" },
     seconds: { type: "string", default: "3" },
     scale: { type: "string", default: "10" },
+    checkout: { type: "string" },
   },
 });
 const scale = Number(options.scale);
@@ -67,13 +81,6 @@ const STATEMENTS = [
   "INSERT INTO pgbench_history VALUES(:tid, :bid, :aid, :delta, CURRENT_TIMESTAMP)",
 ];
 
-const POSITIONAL = STATEMENTS.map((sql) => ({
-  sql: sql.replace(/:\w+/g, "?"),
-  names: sql.match(/(?<=:)\w+/g) ?? [],
-}));
-
-const PLAIN_INSERT = "INSERT INTO pgbench_history VALUES(0, 0, 0, 0, CURRENT_TIMESTAMP)";
-
 /** Gives 1 if the four sums are equal. */
 const DISTINCT_SUMS = `SELECT count(*) FROM (${
   TABLES.map(({ table, balance }) => `SELECT sum(${balance}) FROM ${table} UNION `).join("")
@@ -93,6 +100,7 @@ class Tally {
 }
 
 async function createTables(leader: Server): Promise<void> {
+  await runSql(leader, LINE_TABLE);
   for (const { table, key, balance, count } of TABLES) {
     await runSql(
       leader,
@@ -107,15 +115,16 @@ async function createTables(leader: Server): Promise<void> {
 }
 
 /** The pipelines of a random transaction. As in libSQL's client, BEGIN goes with the first statement. */
-function pipelinesOf({ begin }: Work): readonly object[][] {
+function pipelinesOf({ begin, statements: texts = STATEMENTS }: Work): readonly object[][] {
   const values = new Map(
     VARIABLES.map((
       { name, min, max },
     ) => [name, min + Math.floor(Math.random() * (max - min + 1))]),
   );
-  const statements = POSITIONAL.map((
-    { sql, names },
-  ): BenchStatement => [sql, ...names.map((name) => values.get(name) ?? NaN)]);
+  const statements = texts.map((sql): BenchStatement => [
+    sql.replace(/:\w+/g, "?"),
+    ...(sql.match(/(?<=:)\w+/g) ?? []).map((name) => values.get(name) ?? NaN),
+  ]);
   if (begin === undefined) return [[hranaRequest(statements), CLOSE]];
   const pipelines = statements.map((statement) => [hranaRequest([statement])]);
   pipelines[0]?.unshift(hranaRequest([[begin]]));
@@ -175,7 +184,7 @@ async function dustRate(
 
 async function postgresRate(
   server: Postgres,
-  { clients, begin, pauseMs, inserters }: Work,
+  { clients, begin, pauseMs, inserters, statements = STATEMENTS }: Work,
 ): Promise<number> {
   const pgbench = (name: string, count: number, lines: readonly string[]): Promise<string> => {
     Deno.writeTextFileSync(`${server.folder}/${name}`, `${lines.join("\n")}\n`);
@@ -183,7 +192,7 @@ async function postgresRate(
     return server.run("pgbench", "--no-vacuum", "--protocol=extended", ...load);
   };
   const pause = pauseMs === undefined ? [] : [`\\sleep ${pauseMs} ms`];
-  const transaction = ["BEGIN;", ...STATEMENTS.flatMap((sql) => [`${sql};`, ...pause]), "COMMIT;"];
+  const transaction = ["BEGIN;", ...statements.flatMap((sql) => [`${sql};`, ...pause]), "COMMIT;"];
   const [output] = await Promise.all([
     pgbench("transaction", clients, [
       ...VARIABLES.map(({ name, min, max }) => `\\set ${name} random(${min}, ${max})`),
@@ -204,9 +213,13 @@ async function printWork(work: Work, leader: Server, other: Postgres): Promise<v
     rates: new Array<number>(),
     run: () => dustRate(leader, work, { transactions, inserts }),
   };
+  const uncounted = { transactions: new Tally(), inserts: new Tally() };
+  const earlier = checkout === undefined
+    ? []
+    : [{ rates: new Array<number>(), run: () => dustRate(checkout.leader, work, uncounted) }];
   // Round 0 is the warm-up.
   for (let round = 0; round <= Number(options.rounds); round++) {
-    for (const { rates, run } of rotated([theirs, ours], round)) {
+    for (const { rates, run } of rotated([theirs, ours, ...earlier], round)) {
       const rate = await run();
       if (round > 0) rates.push(rate);
     }
@@ -222,17 +235,24 @@ async function printWork(work: Work, leader: Server, other: Postgres): Promise<v
     ...[work.title, work.clients, median(theirs.rates).toFixed(0), median(ours.rates).toFixed(0)],
     medianRatio(ours.rates, theirs.rates).toFixed(2),
     ...[transactions.conflictShare, inserts.conflictShare, "exact"],
+    ...earlier.map(({ rates }) => medianRatio(ours.rates, rates).toFixed(2)),
   );
 }
 
 ok(names.every((name) => name in WORKS), `The loads are ${Object.keys(WORKS).join(", ")}`);
 await using other = await postgres();
 await other.run("pgbench", "--initialize", `--scale=${scale}`);
+await other.run("psql", "-c", LINE_TABLE);
 await using cluster = await dust(3, ["--on-disk"]);
 await createTables(cluster.leader);
+await using checkout = options.checkout === undefined
+  ? undefined
+  : await dust(3, ["--on-disk", "--http-threads=0"], resolve(options.checkout, "main.ts"));
+if (checkout !== undefined) await createTables(checkout.leader);
 printRow(
   ...["TPC-B", "Clients", "PostgreSQL, a second", "Dust", "Ratio"],
   ...["SQLITE_BUSY", "SQLITE_BUSY of plain inserts", "Balances"],
+  ...checkout === undefined ? [] : ["Ratio to the checkout"],
 );
 for (const [name, work] of Object.entries(WORKS)) {
   if (names.length === 0 || names.includes(name)) await printWork(work, cluster.leader, other);

@@ -262,10 +262,11 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
   },
   F6: {
     what:
-      "Concurrent transactions are serializable without the lock, and get rowids as from a sequence",
+      "Concurrent transactions are serializable without the lock, also in their rowids and times",
     tests: [
       "concurrent transactions allow no anomaly, and fail at the commit or at their next statement (F6)",
-      "inserts of concurrent, locked and plain writers get rowids as from a sequence (F6)",
+      "inserts of concurrent, locked and plain writers commit side by side, in a serial order (F6)",
+      "random groups of transactions end as some serial order on plain SQLite (F6)",
     ],
   },
 };

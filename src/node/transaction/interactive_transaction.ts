@@ -32,9 +32,11 @@ import { statementCosts } from "../../telemetry/statement_counters.ts";
 import type { Transaction, TransactionOptions } from "../client_ports.ts";
 import type { Node } from "../node.ts";
 import type { QueryPort } from "../ports.ts";
-import type { Contention } from "./contention.ts";
+import { ConcurrentCommit } from "./concurrent_commit.ts";
+import type { Attempt, Contention } from "./contention.ts";
 import { formatOf, resultHash, SnapshotReads } from "./snapshot_reads.ts";
-import { leaderChanged, TransactionLock } from "./transaction_lock.ts";
+import { TransactionLock } from "./transaction_lock.ts";
+import { leaderChanged } from "./write_lock.ts";
 import { sizeOf, type StepResult, WriteTransaction } from "./write_transaction.ts";
 
 /** At feature level 1, many transactions can be open at once, and none has a budget. */
@@ -62,6 +64,7 @@ export interface TransactionHost extends Pick<Node, "status" | "writes"> {
 
 export class InteractiveTransaction implements Transaction {
   readonly #id: number;
+  readonly #newId: () => number;
   readonly #host: TransactionHost;
   readonly #options: TransactionOptions;
   /** It can write only in the term in which it began. Other nodes rely on that (stream_host.ts). */
@@ -73,7 +76,9 @@ export class InteractiveTransaction implements Transaction {
   #isConcurrent: boolean;
   /** @see Contention.onBegin */
   #patienceMs = 0;
-  #first: Statement | undefined;
+  #attempt: Attempt | undefined;
+  /** When its last request ended. */
+  #idleMs = 0;
   commitIndex = 0;
   #lastSql = "BEGIN";
   #isWriting = false;
@@ -82,8 +87,10 @@ export class InteractiveTransaction implements Transaction {
   /** Why it was aborted, unless by its own statements. */
   #failure: OperatingError | undefined;
 
-  constructor(id: number, host: TransactionHost, options: TransactionOptions) {
-    this.#id = id;
+  constructor(newId: () => number, host: TransactionHost, options: TransactionOptions) {
+    this.#newId = newId;
+    this.#id = newId();
+    host.writes.transactionCounts.open.add(this.#id);
     this.#host = host;
     this.#options = options;
     this.#term = host.status.term;
@@ -117,12 +124,15 @@ export class InteractiveTransaction implements Transaction {
       this.#assertAlive();
       this.#lock.onRequest();
       this.#lastSql = statement.sql;
-      if (this.#isConcurrent && this.#first === undefined) await this.#onFirst(statement);
+      if (this.#attempt !== undefined) this.#onNext(this.#attempt, statement);
+      else if (this.#isConcurrent) await this.#onFirst(statement);
       const mayRead = !this.#isWriting && request.access !== "write";
       return (mayRead ? await this.#read(request) : undefined) ??
         await this.#write(request, statement);
     } catch (error) {
       throw this.#fail(error);
+    } finally {
+      this.#idleMs = this.#host.clock.monotonicMs();
     }
   }
 
@@ -148,12 +158,7 @@ export class InteractiveTransaction implements Transaction {
     const culprit = this.#writes?.culprit;
     writes.transactionCounts.conflicts += 1;
     if (culprit !== undefined) statementCosts().addConflict(hashShape(shapeOf(culprit.sql)));
-    if (this.#first !== undefined) {
-      contention.onConflict(this.#first, {
-        culprit: culprit ?? this.#first,
-        patienceMs: this.#patienceMs,
-      });
-    }
+    if (this.#attempt !== undefined) contention.onConflict(this.#attempt);
     return error;
   }
 
@@ -186,11 +191,22 @@ export class InteractiveTransaction implements Transaction {
   async #onFirst(statement: Statement): Promise<void> {
     // It takes the lock anyway if it goes on to write.
     if (sizeOf(statement) > TRANSACTION_BUDGET.bytes) return;
-    this.#first = statement;
-    this.#patienceMs = this.#host.contention.onBegin(statement);
+    this.#attempt = {
+      statements: [statement],
+      beganMs: this.#host.clock.monotonicMs(),
+      pausedMs: 0,
+    };
+    this.#patienceMs = this.#host.contention.onBegin(this.#attempt);
     if (this.#patienceMs === 0) return;
     if (!this.#isWriting) await this.#beginWriting();
     await this.#acquire();
+  }
+
+  #onNext(attempt: Attempt, statement: Statement): void {
+    const { statements, bytes } = TRANSACTION_BUDGET;
+    attempt.pausedMs += this.#host.clock.monotonicMs() - this.#idleMs;
+    const fits = attempt.statements.length < statements && sizeOf(statement) <= bytes / statements;
+    if (fits) attempt.statements.push(statement);
   }
 
   async #read(request: TransactionRequest): Promise<Results | undefined> {
@@ -273,12 +289,15 @@ export class InteractiveTransaction implements Transaction {
     const mayLock = this.#level >= FEATURE_LEVEL_CONNECTIONS;
     const hasLock = mayLock && !this.#isConcurrent;
     const writes = this.#writes = new WriteTransaction({
-      id: this.#id,
+      // The writer interrupts whatever has the id of a transaction that was rolled back.
+      id: this.#newId(),
       stateMachine,
       hasLock,
       rowids: this.#level >= FEATURE_LEVEL_CONCURRENT ? heldRowids : undefined,
       needsBegin: !beginsItself,
       start: { nowMs, seed: [entropy.below(2 ** 32), entropy.below(2 ** 32)] },
+      timeMs: () => this.#host.writes.timeMs,
+      hasOtherReads: this.#reads?.index !== undefined,
       connection: request.connection,
       sizeBytesMax: mayLock ? sizeBytesMax : UNLOCKED_BYTES_MAX,
     });
@@ -328,7 +347,7 @@ export class InteractiveTransaction implements Transaction {
     this.#end({ isApplied: true });
     if (results !== undefined && results.statements.length > 0) return results;
     counts.commits[hasLock ? "locked" : "concurrent"] += 1;
-    if (!hasLock && this.#first !== undefined) contention.onCommit(this.#first);
+    if (this.#attempt !== undefined) contention.onCommit(this.#attempt, { hasLock });
     return undefined;
   }
 
@@ -347,23 +366,21 @@ export class InteractiveTransaction implements Transaction {
   async #propose(entry: Uint8Array, { credentials }: TransactionRequest): Promise<Results> {
     const { writes, propose } = this.#host;
     const format = RECORDS_FORMAT;
-    if (this.#isConcurrent) this.#assertLeading();
+    const transaction = this.#writes;
+    const assertLeading = (): void => this.#assertLeading();
     try {
       const { results, raftIndex } = await (this.#level < FEATURE_LEVEL_CONNECTIONS
         ? propose(entry, { format, credentials })
+        : transaction?.isConcurrent
+        ? new ConcurrentCommit({ writes, transaction, entry, assertLeading }).run(this.#lock.take())
         : writes.commit(entry, { format, ticket: this.#lock.take() }));
       assert(typeof results === "string", "InteractiveTransaction: a commit returned rows");
       this.commitIndex = raftIndex;
       return decodeResults(results);
     } catch (error) {
-      // Its foreign keys held at its last statement, so another write has broken them.
       const isConflict = hasReason(error, "precondition_failed") ||
-        hasReason(error, "transaction_conflict") ||
-        this.#isConcurrent && hasReason(error, "foreign_key");
-      if (!isConflict) throw error;
-      // The entry's result does not name the statement.
-      if (this.#isConcurrent && !writes.lock.isExclusive) await this.#check();
-      throw new ReasonError("transaction_conflict");
+        hasReason(error, "transaction_conflict");
+      throw isConflict ? new ReasonError("transaction_conflict") : error;
     }
   }
 

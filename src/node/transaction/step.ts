@@ -24,6 +24,17 @@ export interface TransactionStep {
   readonly rowidEpoch: number;
   /** Whether no plain write is on its way, which would take the same rowids. */
   readonly mayTakeRowids: boolean;
+  /** Whether it has run queries that stay out of the entry. */
+  readonly hasOtherReads: boolean;
+  /**
+   * The current time, if it is first tried as the latest write: with that time, and with rowids above
+   * all others. With 0, or if that changes a result, it keeps the time and rowids of its command.
+   */
+  readonly nowMs: number;
+  /** The last entry after which it has run as the latest write; 0 if nothing can have overtaken it. */
+  readonly sinceIndex: number;
+  /** If it was overtaken, it gets its place in this turn (commit_turns.ts); 0 before its commit. */
+  readonly turn: number;
 }
 
 export interface RanStep {
@@ -35,6 +46,14 @@ export interface RanStep {
   /** The connection's new state (F4) as text, if it has changed. */
   readonly connection: string | undefined;
   readonly rowids: readonly RowidRun[];
+  /** One run for each table, which plain writes must stay above. */
+  readonly held: readonly RowidRun[];
+  /** The time that its statements have seen. */
+  readonly nowMs: number;
+  /** Whether it has kept an earlier time or rowid, because its client has seen that. */
+  readonly isOvertaken: boolean;
+  /** For its next step. */
+  readonly sinceIndex: number;
   /** The last entry that changed the database before the transaction. */
   readonly lastWriteIndex: number;
   /** Whether its work so far is within `TRANSACTION_BUDGET`. */
@@ -51,8 +70,8 @@ export interface RanStep {
 /** After all but `ran`, the transaction is rolled back. All of it survives JSON. */
 export type StepOutcome =
   | RanStep
-  /** It must come again: whole, with the lock, or when it may take rowids. */
-  | { readonly kind: "suspended" | "needs_lock" | "needs_rowids" }
+  /** It must come again: whole, with the lock, when it may take rowids, or in the next turn. */
+  | { readonly kind: "suspended" | "needs_lock" | "needs_rowids" | "needs_turn" }
   /** The precondition or an earlier result does not hold. `marks` are those of the earlier statements. */
   | { readonly kind: "changed"; readonly marks: readonly number[] }
   | { readonly kind: "ended"; readonly reason: string; readonly isDiskFull: boolean };

@@ -76,8 +76,7 @@ export class StreamHost {
       contention: new Contention(clock),
       isCaughtUp: () => reads.mayReadWeakly(),
     };
-    writes.transactionCounts.open.add(++this.#lastId);
-    return new InteractiveTransaction(this.#lastId, this.#host, options);
+    return new InteractiveTransaction(() => ++this.#lastId, this.#host, options);
   }
 
   onCall(serve: Serve): void {

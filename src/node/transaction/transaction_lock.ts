@@ -3,7 +3,7 @@ import { formatDuration } from "../../base/duration.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Writes } from "../write/writes.ts";
-import type { LockTicket } from "./write_lock.ts";
+import { leaderChanged, type LockTicket } from "./write_lock.ts";
 
 export class TransactionLock {
   readonly #writes: Pick<Writes, "lock" | "maxWriteMs" | "transactionCounts">;
@@ -72,8 +72,4 @@ export class TransactionLock {
     this.#ticket = this.#grantedMs = undefined;
     return ticket;
   }
-}
-
-export function leaderChanged(): OperatingError {
-  return new OperatingError("conflict", "the leader has changed: begin it again");
 }

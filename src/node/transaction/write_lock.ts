@@ -4,8 +4,8 @@
  * fully applied, so its holder sees the latest data, and nothing changes that data.
  *
  * Transactions get it in order of arrival. All waiting writes go between any two of them, so
- * neither kind starves the other. No safety property depends on the lock: a commit is verified when
- * it is applied.
+ * neither kind starves the other. A commit is verified when it is applied, so only the place of an
+ * overtaken transaction (commit_turns.ts) depends on the lock.
  *
  * Concurrent transactions (F6) share a weaker form while a statement takes rowids. It holds back only
  * plain writes, whose rowids are not known before they are applied. The two take turns as well.
@@ -25,6 +25,8 @@ export interface LockTicket {
   readonly granted: Promise<void>;
   /** Gives up the lock or the place in line. Idempotent. */
   release(): void;
+  /** Whether the lock is granted, and neither released nor lost. */
+  isHeld(): boolean;
   /** The holder costs too much to be run again, so concurrent transactions wait for it too. */
   makeExclusive(): void;
 }
@@ -107,6 +109,7 @@ export class WriteLock {
     return {
       granted: promise,
       release: () => this.#release(contender),
+      isHeld: () => this.#isGranted && this.#line[0] === contender,
       makeExclusive: () => this.#exclusive = contender,
     };
   }
@@ -201,4 +204,8 @@ export class WriteLock {
     this.#writes = [];
     for (const { proceed } of writes) proceed();
   }
+}
+
+export function leaderChanged(): OperatingError {
+  return new OperatingError("conflict", "the leader has changed: begin it again");
 }

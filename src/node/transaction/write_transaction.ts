@@ -7,17 +7,16 @@
  * requires that the database has not changed. Without it, queries are verified like writes, and
  * another write that changes a result is a conflict. A transaction can take the lock midway.
  */
-import type { EntryChain } from "../../base/entry_chain.ts";
 import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { utf8Length } from "../../base/text_encoding.ts";
 import type { ExecuteOptions, Replay, Statement } from "../../command/command.ts";
 import { CommandEncoder } from "../../command/command_encoder.ts";
-import { STATEMENT_BYTES_MIN } from "../../command/command_format.ts";
+import { STATEMENT_BYTES_MIN, TIME_OF_ENTRY } from "../../command/command_format.ts";
 import { type ConnectionState, parseConnection } from "../../command/connection_state.ts";
 import { STATEMENTS_MAX, TRANSACTION_BUDGET } from "../../command/limits.ts";
 import type { ResultFormat } from "../../command/request.ts";
-import { NO_RUNS, withRowidRuns } from "../../command/rowid_runs.ts";
+import { asLowerLimits, NO_RUNS, withRowidRuns } from "../../command/rowid_runs.ts";
 import type { Value } from "../../command/value.ts";
 import type { QueryPort } from "../ports.ts";
 import type { HeldRowids } from "./held_rowids.ts";
@@ -27,6 +26,7 @@ const ENCODER = new CommandEncoder();
 const NO_DIGEST = { high: 0, low: 0 };
 
 const BEGIN: Statement = { sql: "BEGIN", positional: [], named: [] };
+const COMMIT: Statement = { ...BEGIN, sql: "COMMIT" };
 const PLAIN_COMMIT = /^COMMIT;?$/i;
 
 export interface WriteTransactionOptions {
@@ -39,6 +39,10 @@ export interface WriteTransactionOptions {
   readonly needsBegin?: boolean;
   /** The time and the random seed of all its statements. */
   readonly start: Pick<Replay, "nowMs" | "seed">;
+  /** The current time, which a concurrent transaction follows until its client has seen it. */
+  readonly timeMs?: () => number;
+  /** Whether it has run queries on a snapshot. */
+  readonly hasOtherReads?: boolean;
   readonly connection: ConnectionState | undefined;
   /** The limit on the statements in its entry. */
   readonly sizeBytesMax: number;
@@ -63,14 +67,25 @@ export class WriteTransaction {
   #hasLock: boolean;
   /** Set by the first step with the lock. */
   #lastWriteIndexMax: number | undefined;
-  #last: Pick<RanStep, "rowids" | "digest" | "isCheap"> | undefined;
+  #last: Omit<RanStep, "results"> | undefined;
+  #hasOtherReads: boolean;
   #isOnWriter = false;
   #isClosed = false;
 
   constructor(options: WriteTransactionOptions) {
     this.#options = options;
     this.#hasLock = options.hasLock;
+    this.#hasOtherReads = options.hasOtherReads === true;
     options.rowids?.hold(options.id, NO_RUNS);
+  }
+
+  get id(): number {
+    return this.#options.id;
+  }
+
+  /** @see RanStep.isOvertaken */
+  get isOvertaken(): boolean {
+    return this.#last?.isOvertaken === true;
   }
 
   get isConcurrent(): boolean {
@@ -93,19 +108,26 @@ export class WriteTransaction {
    */
   async run(
     statements: readonly Statement[],
-    { format, mayTakeRowids = false }: {
+    { format, mayTakeRowids = false, turn = 0 }: {
       readonly format: ResultFormat;
       readonly mayTakeRowids?: boolean;
+      readonly turn?: number;
     },
-  ): Promise<StepResult | "needs_lock" | "needs_rowids"> {
-    const { id, stateMachine, rowids, needsBegin } = this.#options;
+  ): Promise<StepResult | "needs_lock" | "needs_rowids" | "needs_turn"> {
+    const { id, stateMachine, rowids, needsBegin, start, timeMs } = this.#options;
+    const sinceIndex = this.#last?.sinceIndex ?? 0;
+    const mayMove = !this.isOvertaken &&
+      (this.#hasLock ? this.#lastWriteIndexMax === undefined : this.isConcurrent);
     const { isConcurrent } = this;
     const all = needsBegin === true && this.#last === undefined
       ? [BEGIN, ...statements]
       : statements;
     if (isConcurrent && statements.length > 0 && !this.#fits(all)) return "needs_lock";
     for (let isWhole = !this.#isOnWriter || this.isCheap;; isWhole = true) {
-      const command = this.#encode(isWhole ? this.#kept.concat(all) : all, NO_DIGEST);
+      const command = this.#encode(isWhole ? this.#kept.concat(all) : all, {
+        digest: NO_DIGEST,
+        nowMs: this.#last?.nowMs ?? start.nowMs,
+      });
       this.#isOnWriter = !isConcurrent;
       const outcome = await stateMachine.runStep({
         id,
@@ -118,6 +140,10 @@ export class WriteTransaction {
         isConcurrent,
         rowidEpoch: rowids?.epoch ?? 0,
         mayTakeRowids,
+        hasOtherReads: this.#hasOtherReads,
+        nowMs: mayMove ? timeMs?.() ?? start.nowMs : 0,
+        sinceIndex,
+        turn,
       });
       if (this.#isClosed) {
         // The step may have reached the writer after the rollback did.
@@ -136,9 +162,17 @@ export class WriteTransaction {
 
   /** The transaction's entry, if `statement` is a COMMIT that need not run to know its result. */
   entryWith(statement: Statement): Uint8Array | undefined {
-    const digest = this.#last?.digest;
-    if (digest === undefined || !PLAIN_COMMIT.test(statement.sql)) return undefined;
-    return this.#entryOf([...this.#kept, { ...BEGIN, sql: statement.sql }], digest);
+    return PLAIN_COMMIT.test(statement.sql) ? this.entry() : undefined;
+  }
+
+  /** The entry that commits it as it has last run. @see RanStep.digest for when there is none. */
+  entry(): Uint8Array | undefined {
+    if (this.#last?.digest === undefined) return undefined;
+    const { digest, rowids, isOver, isOvertaken } = this.#last;
+    const nowMs = this.isConcurrent && !isOvertaken ? TIME_OF_ENTRY : this.#last.nowMs;
+    const command = this.#encode(isOver ? this.#kept : [...this.#kept, COMMIT], { digest, nowMs });
+    if (rowids.every(({ first }) => first === 0)) return command;
+    return withRowidRuns(command, isOvertaken ? rowids : asLowerLimits(rowids));
   }
 
   /** Idempotent. @param end.isApplied whether its entry is, which has rolled it back on the writer. */
@@ -158,18 +192,19 @@ export class WriteTransaction {
   }
 
   #onRan(outcome: RanStep, statements: readonly Statement[]): StepResult {
-    const { marks, rowids, digest, isCheap, isOver } = outcome;
-    this.#last = { rowids, digest, isCheap };
-    this.#options.rowids?.hold(this.#options.id, rowids);
+    const { results, ...last } = outcome;
+    const { marks, held, isOver } = this.#last = last;
+    this.#hasOtherReads ||= marks.includes(0);
+    this.#options.rowids?.hold(this.#options.id, held);
     this.#isOnWriter &&= !isOver;
     if (this.#hasLock) this.#lastWriteIndexMax ??= outcome.lastWriteIndex;
     marks.forEach((mark, at) => mark !== 0 && this.#keep(statements[at] as Statement, mark));
     return {
-      results: statements[0] === BEGIN ? outcome.results.slice(1) : outcome.results,
+      results: statements[0] === BEGIN ? results.slice(1) : results,
       connection: outcome.connection === undefined
         ? undefined
         : parseConnection(outcome.connection),
-      end: isOver ? { entry: digest && this.#entryOf(this.#kept, digest) } : undefined,
+      end: isOver ? { entry: this.entry() } : undefined,
     };
   }
 
@@ -184,14 +219,8 @@ export class WriteTransaction {
     this.#marks.push(mark);
   }
 
-  #entryOf(statements: readonly Statement[], digest: EntryChain): Uint8Array {
-    const runs = this.#last?.rowids ?? NO_RUNS;
-    const areNatural = runs.every(({ first }) => first === 0);
-    return withRowidRuns(this.#encode(statements, digest), areNatural ? NO_RUNS : runs);
-  }
-
-  #encode(statements: readonly Statement[], digest: EntryChain): Uint8Array {
-    const { start: { nowMs, seed }, connection } = this.#options;
+  #encode(statements: readonly Statement[], { digest, nowMs }: Omit<Replay, "seed">): Uint8Array {
+    const { start: { seed }, connection } = this.#options;
     const options: ExecuteOptions = {
       transaction: false,
       rows: true,

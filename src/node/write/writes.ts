@@ -17,6 +17,7 @@ import type { Decision, LogPort } from "../ports.ts";
 import type { Reads } from "../read/reads.ts";
 import { SharedBarrier } from "../read/shared_barrier.ts";
 import type { NodeStatus } from "../status/node_status.ts";
+import { CommitTurns } from "../transaction/commit_turns.ts";
 import { HeldRowids } from "../transaction/held_rowids.ts";
 import { RelayLeases } from "../transaction/relay_leases.ts";
 import { TransactionCounts } from "../transaction/transaction_counts.ts";
@@ -62,6 +63,7 @@ export class WriteGate {
   /** How long a write without a `db_timeout` may run while this node is the leader. */
   readonly maxWriteMs: number;
   readonly lock: WriteLock;
+  readonly commitTurns: CommitTurns;
   readonly heldRowids = new HeldRowids();
   readonly transactionCounts = new TransactionCounts();
   readonly relayLeases: RelayLeases;
@@ -85,6 +87,7 @@ export class WriteGate {
       isDrained: () => !loop.proposals.hasQueued && status.isQuiet,
       isStalled: () => loop.applyQueue.isStalled,
     });
+    this.commitTurns = new CommitTurns(this.lock);
     this.relayLeases = new RelayLeases(options.clock, this.lock);
     this.#barrier = new SharedBarrier({
       propose: (entry) => this.#propose(entry, BARRIER_WAIT_MS_MAX),
@@ -137,7 +140,10 @@ export class WriteGate {
    */
   async commit(
     payload: Uint8Array,
-    { format, ticket }: { readonly format: ResultFormat; readonly ticket: LockTicket | undefined },
+    { format, ticket }: {
+      readonly format: ResultFormat;
+      readonly ticket: Pick<LockTicket, "release"> | undefined;
+    },
   ): Promise<WriteOutcome> {
     const propose = (): Promise<WriteOutcome> =>
       this.#propose({ payload, format, isPatient: true });

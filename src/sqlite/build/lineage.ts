@@ -12,4 +12,6 @@ export const PREDECESSORS: readonly string[] = [
   "e808715992c5db18",
   // With the added SQL, in Dust 0.3.0.
   "68f63cfc9be425b6",
+  // With the rowid hook, in Dust 0.4.0.
+  "b34c876cabef8e92",
 ];

@@ -27,6 +27,7 @@ const C_FILES = [
   "cached_vfs.c",
   "page_cache.c",
   "quoted_strings.c",
+  "footprint.c",
   "rowid_hook.c",
   "write_and_sync.c",
   ...ADDED_SQL,

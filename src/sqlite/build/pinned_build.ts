@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "b34c876cabef8e92",
+  id: "1614899dc674e200",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "b34c876cabef8e9236b2d07ca6f750b5246930b79fe25677ca7d67ec6823b631",
+  sha256: "1614899dc674e200d30cf7e347a44eeb706002c2889554238e50d29f79280e3b",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

@@ -42,7 +42,8 @@ export class ClockVfs implements Disposable {
   readonly #int64View = new DataView(this.#int64.buffer);
   readonly #doubleView = new DataView(this.#double.buffer);
   readonly #nowMs: (() => number) | undefined;
-  #isSet = false;
+  #unixMs: number | undefined;
+  #usedMs: number | undefined;
   #connection: Connection | undefined;
 
   /**
@@ -106,7 +107,14 @@ export class ClockVfs implements Disposable {
     const julianMs = unixMs + UNIX_EPOCH_JULIAN_MS;
     this.#int64View.setBigInt64(0, BigInt(julianMs), LITTLE_ENDIAN);
     this.#doubleView.setFloat64(0, julianMs / DAY_MS, LITTLE_ENDIAN);
-    this.#isSet = true;
+    this.#unixMs = unixMs;
+  }
+
+  /** The time that SQLite has got since the last call; undefined if it has not asked. */
+  takeUsedMs(): number | undefined {
+    const usedMs = this.#usedMs;
+    this.#usedMs = undefined;
+    return usedMs;
   }
 
   /** Makes `connection` rethrow exceptions from the clock's callbacks (callback errors, Q8). */
@@ -131,7 +139,8 @@ export class ClockVfs implements Disposable {
   #write(target: Deno.PointerValue, time: Uint8Array<ArrayBuffer>): number {
     try {
       if (this.#nowMs !== undefined) this.setTimeMs(this.#nowMs());
-      assert(this.#isSet, "ClockVfs: the time was asked for before it was set");
+      this.#usedMs = this.#unixMs;
+      assert(this.#usedMs !== undefined, "ClockVfs: the time was asked for before it was set");
       this.#library.symbols.memcpy_in(target, time, TIME_SIZE_BYTES);
       return ResultCode.OK;
     } catch (error) {

@@ -19,7 +19,8 @@ export function stepsOn(writer: Writer): WriteTransactionOptions["stateMachine"]
 export function firstStep(id: number, payload: Uint8Array): TransactionStep {
   return {
     ...{ id, payload, isWhole: true, earlierCount: 0, earlierMark: 0, format: 0, rowidEpoch: 0 },
-    ...{ keepsReads: false, isConcurrent: false, mayTakeRowids: false },
+    ...{ keepsReads: false, isConcurrent: false, mayTakeRowids: false, hasOtherReads: false },
+    ...{ nowMs: 0, sinceIndex: 0, turn: 0 },
   };
 }
 

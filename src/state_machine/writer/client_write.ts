@@ -208,7 +208,9 @@ export class ClientWrite {
     this.watch(entry);
     try {
       this.#changes.begin();
-      const answer = this.#statements(entry);
+      const answer = context.order.maybeBeginEntry(index)
+        ? this.#recorded(entry)
+        : this.#statements(entry);
       this.#changes.end(index);
       monitor.finish();
       return answer;
@@ -221,6 +223,20 @@ export class ClientWrite {
     } finally {
       if (monitor.isLong) this.#longIndex = index;
       monitor.end();
+    }
+  }
+
+  /** Runs the statements for a leader whose concurrent transactions (F6) they may overtake. */
+  #recorded(entry: WriteEntry): EntryResult {
+    const context = this.#context;
+    let effect: "none" | "rows" | "unknown" = "unknown";
+    try {
+      const answer = this.#statements(entry);
+      if (typeof answer !== "string") effect = "none";
+      else if (!context.hasWritten && !context.session.schemaTouched) effect = "rows";
+      return answer;
+    } finally {
+      context.order.endEntry(entry.index, this.#reader, effect);
     }
   }
 

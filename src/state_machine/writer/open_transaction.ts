@@ -5,14 +5,19 @@
  *
  * Any other work for the writer suspends the transaction, which also rolls it back. Its owner
  * (node/transaction/write_transaction.ts) then sends all its statements again. A concurrent
- * transaction (F6) is suspended after each step.
+ * transaction (F6) is suspended after each step. Each time it runs as the latest write, with a new
+ * time and new rowids, unless its client has seen the old ones. It is then overtaken, and needs an
+ * earlier place in the serial order (serial_order.ts).
  */
+import { assertDefined } from "../../base/assert.ts";
 import { TRANSACTION_RESULT_BYTES_MAX } from "../../base/limits.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import { connectionText } from "../../command/connection_state.ts";
 import { TRANSACTION_BUDGET } from "../../command/limits.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
+import { asLowerLimits } from "../../command/rowid_runs.ts";
 import type { RanStep, StepOutcome, TransactionStep } from "../../node/transaction/step.ts";
+import { ROWID_TAKEN_MESSAGE } from "../../sqlite/hooks/rowid_hook.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { hranaDescription } from "../results/hrana_result.ts";
@@ -22,12 +27,17 @@ import { codeOf, StatementError } from "../sql/statement_error.ts";
 import type { BatchRunner } from "./batch_runner.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import { Interruption, type InterruptionCause } from "./interruption.ts";
+import type { Use } from "./serial_order.ts";
 import { causeOf, isOutOfMemory, resultMessage } from "./statement_runner.ts";
 import type { WriterContext } from "./writer_context.ts";
 
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
 const NEEDS_LOCK: StepOutcome = { kind: "needs_lock" };
+const CHANGED: StepOutcome = { kind: "changed", marks: [] };
+
+/** Where in the serial order a step runs. */
+type Position = Pick<RanStep, "nowMs" | "isOvertaken">;
 
 /** One per writer. */
 export class OpenTransaction {
@@ -38,6 +48,8 @@ export class OpenTransaction {
   #id: number | undefined;
   /** How long its steps have taken since it last began. */
   #spentMs = 0;
+  /** What the last run of a concurrent transaction has used. */
+  #use: Use | undefined;
 
   constructor(context: WriterContext, entries: EntryRunner, batches: BatchRunner) {
     this.#context = context;
@@ -60,18 +72,54 @@ export class OpenTransaction {
   /** Runs the step's statements. @throws {FatalError} */
   run(step: TransactionStep): StepOutcome {
     if (!step.isWhole && step.id !== this.#id) return { kind: "suspended" };
+    const { order } = this.#context;
+    const { sinceIndex, isConcurrent } = step;
+    if (step.nowMs > 0) {
+      const outcome = this.#runAt(step, { nowMs: step.nowMs, isOvertaken: false });
+      const mayBeOvertaken = outcome.kind === "ran" && isConcurrent &&
+        (outcome.rowids.length > 0 || this.#use?.nowMs !== undefined);
+      if (mayBeOvertaken) order.keepAfter(outcome.sinceIndex);
+      if (outcome.kind !== "changed" || sinceIndex === 0) return outcome;
+    }
+    this.#command.open(step.payload);
+    const nowMs = this.#command.replay?.nowMs ?? 0;
+    // With the lock, its queries stay out of its footprint. It must therefore be the latest write.
+    if (!isConcurrent && sinceIndex > 0 && !order.isLatest({ nowMs, sinceIndex })) return CHANGED;
+    if (step.turn > 0) return this.#place(step, { nowMs, mayChangeTime: true });
+    return this.#runAt(step, { nowMs, isOvertaken: isConcurrent && sinceIndex > 0 });
+  }
+
+  /** Runs an overtaken transaction for its commit. */
+  #place(
+    step: TransactionStep,
+    { nowMs, mayChangeTime }: { readonly nowMs: number; readonly mayChangeTime: boolean },
+  ): StepOutcome {
+    const outcome = this.#runAt(step, { nowMs, isOvertaken: true });
+    if (outcome.kind !== "ran") return outcome;
+    const use = assertDefined(this.#use, "OpenTransaction: no footprint");
+    const { sinceIndex, turn } = step;
+    const placement = this.#context.order.place(use, { command: this.#command, sinceIndex, turn });
+    if (placement.kind === "placed") return outcome;
+    if (placement.kind === "needs_turn") return { kind: "needs_turn" };
+    if (placement.kind !== "needs_time" || !mayChangeTime) return CHANGED;
+    return this.#place(step, { nowMs: placement.nowMs, mayChangeTime: false });
+  }
+
+  #runAt(step: TransactionStep, position: Position): StepOutcome {
     // A cold cache or a busy machine may have used up the time, which is no reason to take the lock.
-    return this.#attempt(step) ?? this.#attempt(step) ?? NEEDS_LOCK;
+    return this.#attempt(step, position) ?? this.#attempt(step, position) ?? NEEDS_LOCK;
   }
 
   /** @returns undefined if a concurrent transaction has passed its steps or its time. */
-  #attempt(step: TransactionStep): StepOutcome | undefined {
+  #attempt(step: TransactionStep, position: Position): StepOutcome | undefined {
     const { monitor, rowids } = this.#context;
     this.#context.isTentative = true;
     try {
-      const outcome = step.rowidEpoch === 0
-        ? this.#step(step)
-        : rowids.record(step.isConcurrent ? "exact" : "floor", () => this.#step(step));
+      const outcome = step.isConcurrent
+        ? this.#concurrentStep(step, position)
+        : step.rowidEpoch === 0
+        ? this.#step(step, position)
+        : rowids.record("locked", () => this.#step(step, position));
       if (outcome.kind !== "ran" || outcome.isOver || step.isConcurrent) this.rollback();
       return outcome;
     } catch (error) {
@@ -83,13 +131,23 @@ export class OpenTransaction {
       if (cause.kind === "long" && step.isConcurrent) return undefined;
       if (cause.kind === "oversized" && step.isConcurrent) return NEEDS_LOCK;
       const isEarlier = cause.kind === "rolled_back" && cause.failure.statement < step.earlierCount;
-      return isEarlier ? { kind: "changed", marks: [] } : ended(cause);
+      return isEarlier ? CHANGED : ended(cause);
     } finally {
       this.#context.isTentative = false;
     }
   }
 
-  #step(step: TransactionStep): StepOutcome {
+  #concurrentStep(step: TransactionStep, position: Position): StepOutcome {
+    const { rowids, order } = this.#context;
+    try {
+      const taker = position.isOvertaken ? "overtaken" : "concurrent";
+      return rowids.record(taker, () => this.#step(step, position));
+    } finally {
+      this.#use = order.end({ isUnknown: this.#context.hasWritten });
+    }
+  }
+
+  #step(step: TransactionStep, position: Position): StepOutcome {
     const { monitor, nowMs } = this.#context;
     const startedMs = nowMs();
     this.#command.open(step.payload);
@@ -97,7 +155,7 @@ export class OpenTransaction {
       monitor.beginStep();
       for (let at = 0; at < step.earlierCount; at++) this.#command.nextStatement();
     } else {
-      const marks = this.#begin(step);
+      const marks = this.#begin(step, position);
       if (marks === undefined || (marks.at(-1) ?? 0) !== step.earlierMark) {
         return { kind: "changed", marks: marks ?? [] };
       }
@@ -105,20 +163,22 @@ export class OpenTransaction {
     const ran = this.#newStatements(step);
     monitor.unwatch();
     this.#spentMs += nowMs() - startedMs;
-    return ran === undefined ? NEEDS_LOCK : this.#outcomeOf(step, ran);
+    return "kind" in ran ? ran : this.#outcomeOf(step, ran, position);
   }
 
   /** Runs the earlier statements. @returns their marks; undefined if the precondition fails. */
-  #begin(step: TransactionStep): readonly number[] | undefined {
+  #begin(step: TransactionStep, { nowMs, isOvertaken }: Position): readonly number[] | undefined {
     this.rollback();
     const { monitor, record, rowids, digest } = this.#context;
     if (record.lastWriteIndex > (this.#command.lastWriteIndexMax ?? Infinity)) return undefined;
     this.#id = step.id;
     this.#spentMs = 0;
-    this.#batches.beginUnlogged(step.payload);
+    this.#batches.beginUnlogged(step.payload, nowMs);
     this.#entries.beginSteps(this.#command);
-    rowids.begin(this.#command.rowidRuns, step.rowidEpoch);
+    const { rowidRuns } = this.#command;
+    rowids.begin(isOvertaken ? rowidRuns : asLowerLimits(rowidRuns), step.rowidEpoch);
     monitor.beginTransaction(step.id, step);
+    if (step.isConcurrent) this.#context.order.begin();
     const marks: number[] = [];
     while (marks.length < step.earlierCount && this.#command.nextStatement()) {
       this.#entries.step(undefined);
@@ -128,8 +188,8 @@ export class OpenTransaction {
     return marks;
   }
 
-  /** @returns undefined if one of them needs the lock. */
-  #newStatements(step: TransactionStep): Pick<RanStep, "results" | "marks"> | undefined {
+  /** @returns an outcome if one of them cannot run. */
+  #newStatements(step: TransactionStep): Pick<RanStep, "results" | "marks"> | StepOutcome {
     const { monitor, digest } = this.#context;
     const format = step.format & ~FORMAT.description;
     const [results, marks]: [string[], number[]] = [[], []];
@@ -143,7 +203,8 @@ export class OpenTransaction {
         : this.#read(format);
       const { text, isFailed } = read ?? this.#entries.step(format);
       monitor.check();
-      if (isFailed && step.isConcurrent && this.#isLocalRead()) return undefined;
+      if (isFailed && step.isConcurrent && this.#isLocalRead()) return NEEDS_LOCK;
+      if (isFailed && text.includes(ROWID_TAKEN_MESSAGE)) return CHANGED;
       results.push(text);
       marks.push(read === undefined ? digest.mark() : 0);
       length += text.length;
@@ -157,8 +218,9 @@ export class OpenTransaction {
   #outcomeOf(
     step: TransactionStep,
     { results, marks }: Pick<RanStep, "results" | "marks">,
+    { nowMs, isOvertaken }: Position,
   ): StepOutcome {
-    const { monitor, settings, digest, rowids, session, resultBytes } = this.#context;
+    const { monitor, settings, digest, rowids, order, session, resultBytes } = this.#context;
     const { runs } = rowids;
     const isSmall = !session.schemaTouched && resultBytes <= TRANSACTION_BUDGET.resultBytes &&
       runs.length <= TRANSACTION_BUDGET.rowidRuns;
@@ -166,7 +228,10 @@ export class OpenTransaction {
     if (step.isConcurrent && rowids.hasTakenNew && !step.mayTakeRowids) {
       return { kind: "needs_rowids" };
     }
-    rowids.reserve();
+    const { appliedIndex, lastWriteIndex } = this.#batches.committed;
+    if (!step.isConcurrent) {
+      order.onLockedStep(this.#command, { hasOtherReads: step.hasOtherReads || marks.includes(0) });
+    }
     const state = settings.changedState;
     const isOver = !this.#entries.isInTransaction;
     const hasDigest = this.#entries.hasWritten &&
@@ -177,7 +242,11 @@ export class OpenTransaction {
       marks,
       connection: state && connectionText(state),
       rowids: runs,
-      lastWriteIndex: this.#batches.committed.lastWriteIndex,
+      held: rowids.reserve(),
+      nowMs,
+      isOvertaken,
+      sinceIndex: isOvertaken ? step.sinceIndex : step.isConcurrent ? appliedIndex : 0,
+      lastWriteIndex,
       isCheap: isSmall && monitor.steps <= TRANSACTION_BUDGET.steps &&
         this.#spentMs <= TRANSACTION_BUDGET.ms,
       isOver,

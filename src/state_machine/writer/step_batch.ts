@@ -1,10 +1,10 @@
 /**
- * Packs the steps of interactive transactions into one buffer for the writer: their number and ten
- * fields for each as f64, in native byte order, and then their commands.
+ * Packs the steps of interactive transactions into one buffer for the writer: their number and the
+ * fields of each as f64, in native byte order, and then their commands.
  */
 import type { TransactionStep } from "../../node/transaction/step.ts";
 
-const FIELDS = 10;
+const FIELDS = 14;
 
 export function packSteps(steps: readonly TransactionStep[]): ArrayBuffer {
   let at = 8 * (1 + steps.length * FIELDS);
@@ -12,8 +12,9 @@ export function packSteps(steps: readonly TransactionStep[]): ArrayBuffer {
   const fields = new Float64Array(bytes.buffer, 0, at / 8);
   fields[0] = steps.length;
   steps.forEach((step, place) => {
-    const { payload, id, earlierCount, earlierMark, format, rowidEpoch } = step;
-    const { isWhole, keepsReads, isConcurrent, mayTakeRowids } = step;
+    const { payload, id, earlierCount, earlierMark, format, rowidEpoch, nowMs, sinceIndex, turn } =
+      step;
+    const { isWhole, keepsReads, isConcurrent, mayTakeRowids, hasOtherReads } = step;
     const values = [
       payload.length,
       id,
@@ -21,10 +22,14 @@ export function packSteps(steps: readonly TransactionStep[]): ArrayBuffer {
       earlierMark,
       format,
       rowidEpoch,
+      nowMs,
+      sinceIndex,
+      turn,
       +isWhole,
       +keepsReads,
       +isConcurrent,
       +mayTakeRowids,
+      +hasOtherReads,
     ];
     for (let field = 0; field < FIELDS; field++) {
       fields[1 + place * FIELDS + field] = values[field] as number;
@@ -51,10 +56,14 @@ export function unpackSteps(buffer: ArrayBuffer): readonly TransactionStep[] {
       earlierMark: next(),
       format: next(),
       rowidEpoch: next(),
+      nowMs: next(),
+      sinceIndex: next(),
+      turn: next(),
       isWhole: next() === 1,
       keepsReads: next() === 1,
       isConcurrent: next() === 1,
       mayTakeRowids: next() === 1,
+      hasOtherReads: next() === 1,
     });
   }
   return steps;

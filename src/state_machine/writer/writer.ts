@@ -16,6 +16,7 @@ import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { ClockVfs } from "../../sqlite/hooks/clock_vfs.ts";
+import { FootprintRecorder } from "../../sqlite/hooks/footprint.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { hasPageCounts, resizeCache } from "../../sqlite/page_cache.ts";
 import { setLimits, setLookaside, setSwitches } from "../../sqlite/settings.ts";
@@ -47,6 +48,7 @@ import { RandomSource } from "../determinism/random_source.ts";
 import { DedupStore } from "../system_tables/dedup_store.ts";
 import { QuoteWatch } from "./quote_watch.ts";
 import { Savepoints } from "./savepoints.ts";
+import { SerialOrder } from "./serial_order.ts";
 import { OpenTransaction } from "./open_transaction.ts";
 import { installLocalFunctions } from "../sql/local_functions.ts";
 import { SqlSession } from "../sql/sql_session.ts";
@@ -147,6 +149,7 @@ export class Writer implements Disposable {
     this.#context = new WriterContext({
       session: this.#session,
       random: this.#random,
+      order: new SerialOrder(new FootprintRecorder(options.library), this.#clock),
       savepoints: new Savepoints(this.#session),
       monitor: new WriteMonitor(this.connection, { ...options, supervisor, freeBytes, temporary }),
       nowMs: options.nowMs,

@@ -10,6 +10,7 @@ import { JsonWriter } from "../results/json_writer.ts";
 import { ResultDigest } from "../integrity/result_digest.ts";
 import { Rowids } from "./rowids.ts";
 import type { Savepoints } from "./savepoints.ts";
+import type { SerialOrder } from "./serial_order.ts";
 import { shapeOfStatement, type SqlSession } from "../sql/sql_session.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
 import type { WriteMonitor } from "../runaway/write_monitor.ts";
@@ -22,6 +23,7 @@ export class WriterContext {
   readonly settings: ConnectionSettings;
   readonly random: RandomSource;
   readonly rowids: Rowids;
+  readonly order: SerialOrder;
   readonly savepoints: Savepoints;
   readonly monitor: WriteMonitor;
   readonly digest = new ResultDigest();
@@ -61,6 +63,7 @@ export class WriterContext {
   constructor(options: {
     readonly session: SqlSession;
     readonly random: RandomSource;
+    readonly order: SerialOrder;
     readonly savepoints: Savepoints;
     readonly monitor: WriteMonitor;
     readonly nowMs: () => number;
@@ -69,6 +72,7 @@ export class WriterContext {
     this.session = options.session;
     this.settings = new ConnectionSettings(options.session);
     this.rowids = new Rowids(options.session.connection);
+    this.order = options.order;
     this.random = options.random;
     this.savepoints = options.savepoints;
     this.monitor = options.monitor;

@@ -55,6 +55,11 @@ export const SQL_BUGS: readonly PlantedBug[] = [
       replace: "keepsReads: false,",
     },
   ),
+  bug("overtaken_without_a_place", "rowids are in a serial order (rule F6)", {
+    in: "src/state_machine/writer/serial_order.ts",
+    find: "if (overlap.hasLowerRowid) range.last",
+    replace: "if (at < 0) range.last",
+  }),
   bug("snapshot_read_unchecked", "queries before the first write still hold then (rule F2)", {
     in: "src/node/transaction/interactive_transaction.ts",
     find: "if (resultHash(result) === hash) continue;",
