@@ -22,6 +22,12 @@ export const EXCEPTIONS: readonly Exception[] = [
     reason: "A process of its own, which never loads Dust's SQLite",
   },
   {
+    rule: "package",
+    path: "tests/serializable/reference.ts",
+    count: 1,
+    reason: "An unpatched SQLite as the reference, which opens no file",
+  },
+  {
     rule: "database-file",
     path: "src/state_machine/storage/spill.ts",
     count: 1,

@@ -2,8 +2,16 @@
  * A rolling upgrade from each release to this build, under load and with no flag. The release's
  * source comes from the Git history.
  */
-import { doesNotMatch, match, notStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { FEATURE_LEVEL } from "../../src/command/feature_level.ts";
+import {
+  deepStrictEqual,
+  doesNotMatch,
+  match,
+  notStrictEqual,
+  ok,
+  rejects,
+  strictEqual,
+} from "node:assert/strict";
+import { FEATURE_LEVEL, FEATURE_LEVEL_CONCURRENT } from "../../src/command/feature_level.ts";
 import { hasCommit, OtherBuild } from "../support/builds.ts";
 import {
   eventually,
@@ -14,6 +22,7 @@ import {
   TestCluster,
   untilFacts,
 } from "../support/cluster.ts";
+import { runGroups } from "../serializable/campaign.ts";
 import { handOverTo, replicaFacts } from "../support/diverging.ts";
 import { Rollout, WriteLoad } from "../support/rolling.ts";
 
@@ -108,6 +117,10 @@ async function upgrade({ commit, level, build }: typeof RELEASES[number]): Promi
   const peers = JSON.parse(await get(inMemory, "/status?key=cluster.peers"));
   match(peers[0].fingerprint, build);
   notStrictEqual(JSON.stringify(peers[0].fingerprint), fingerprint);
+  if (level >= FEATURE_LEVEL_CONCURRENT) {
+    await makeLeader(cluster, inMemory);
+    deepStrictEqual((await runGroups(inMemory.node, { seed: 1, count: 50 })).anomalies, []);
+  }
   await compareResults(cluster, last, inMemory);
   strictEqual(await get(inMemory, "/status?key=cluster.feature_level"), `${level}`);
 
