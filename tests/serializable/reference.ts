@@ -2,7 +2,7 @@
  * Looks for a serial order that explains what the clients of a group have seen. It runs on the SQLite
  * of `node:sqlite`, which chooses its own rowids, and whose clock ticks once for each transaction.
  */
-import { DatabaseSync } from "node:sqlite";
+import { DatabaseSync, type StatementSync } from "node:sqlite";
 import { CONTENT, RESET, resultText, SCHEMA, TOLD_ROWID, type Writer } from "./groups.ts";
 
 export interface Committed extends Writer {
@@ -12,10 +12,12 @@ export interface Committed extends Writer {
   readonly ended: number;
 }
 
+const PREPARED_MAX = 5_000;
 const RANKED = /(\w+)#([\d.]+)/g;
 
 export class Reference implements Disposable {
   readonly #database = new DatabaseSync(":memory:");
+  readonly #prepared = new Map<string, StatementSync>();
   #time = 0;
 
   constructor() {
@@ -60,7 +62,10 @@ export class Reference implements Disposable {
   }
 
   #rows(sql: string): unknown[][] {
-    return this.#database.prepare(sql).all().map((row) => Object.values(row));
+    if (this.#prepared.size > PREPARED_MAX) this.#prepared.clear();
+    const statement = this.#prepared.get(sql) ?? this.#database.prepare(sql);
+    this.#prepared.set(sql, statement);
+    return statement.all().map((row) => Object.values(row));
   }
 
   [Symbol.dispose](): void {
