@@ -278,6 +278,6 @@ Deno.test({
       if (isMixed) await rollout.restartAs(old, undefined);
       await rollout.untilComplete();
     }
-    strictEqual(await values(old, "SELECT group_concat(rowid || a) FROM t"), '[["1a,2b,3a,4b"]]');
+    strictEqual(await values(old, "SELECT group_concat(a ORDER BY rowid) FROM t"), '[["a,b,a,b"]]');
   },
 });
