@@ -86,6 +86,14 @@ const CASES: Record<string, Case> = {
     others: [OTHER_ORDER, "REPLACE INTO cell SELECT value, 'b' FROM generate_series(1, 2000)"],
   },
   "a change of the schema": { own: [ORDER], others: [OTHER_ORDER, "ANALYZE done"] },
+  ...Object.fromEntries(["INSERT", "INSERT OR IGNORE"].map((verb) => [
+    `${verb} into a full-text table reaches the other's rowid`,
+    {
+      own: ["INSERT INTO words VALUES('a')"],
+      others: ["INSERT INTO words VALUES('b')"],
+      later: [`${verb} INTO words SELECT value FROM generate_series(1, 33)`],
+    },
+  ])),
   ...Object.fromEntries([[], ["INSERT INTO tag(name) VALUES('other')"]].map((others) => [
     `an ignored row uses no rowid, after ${others.length} other inserts`,
     {
@@ -114,12 +122,12 @@ Deno.test("an overtaken transaction commits as if it had run before or after the
       }
       await sleep(2);
       const commit = run(...later, "COMMIT");
-      if (result === undefined) await rejects(commit, CONFLICT, `${name}, ${mode}`);
-      else {strictEqual(
-          await commit.then(() => valueOf(client, result[0]), String),
-          result[1],
-          `${name}, ${mode}`,
-        );}
+      if (result === undefined) {
+        await rejects(commit, CONFLICT, `${name}, ${mode}`);
+      } else {
+        const value = await commit.then(() => valueOf(client, result[0]), String);
+        strictEqual(value, result[1], `${name}, ${mode}`);
+      }
     }
   }
   await client.executeMultiple(RESET);

@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "1614899dc674e200",
+  id: "11341ba8ba6edb26",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "1614899dc674e200d30cf7e347a44eeb706002c2889554238e50d29f79280e3b",
+  sha256: "11341ba8ba6edb26f01251eb8471d66f4664b8c0ecbd641cab4d99630bd79647",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

@@ -2,7 +2,8 @@
 ** Lets a callback replace the rowid that SQLite would give a new row (patches/11-rowids.patch).
 **
 ** A table is known by a hash of its name, because root pages differ between replicas. Rowids pass
-** as doubles, so those outside (0, 2^52) stay SQLite's choice.
+** as doubles, so those outside (0, 2^52) stay SQLite's choice. A call with table 0 says that another
+** row has the chosen rowid: a virtual table may reword or ignore the error that follows.
 */
 typedef double (*DustRowidHook)(u32 table, double rowid, double writtenMax);
 static __thread DustRowidHook dustRowidHook;
@@ -55,6 +56,7 @@ static int dustCallRowidHook(Vdbe *p, VdbeCursor *pC, double writtenMax, i64 *pR
   rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, *pRowid, 0, &res);
   pC->seekResult = 0;
   if( rc!=SQLITE_OK || res!=0 ) return rc;
+  dustRowidHook(0, 0, 0);
   sqlite3VdbeError(p, "another write has taken the rowid");
   return SQLITE_CONSTRAINT_ROWID;
 }

@@ -3,10 +3,9 @@ import type { Connection } from "../connection.ts";
 
 const CALLBACK = { parameters: ["u32", "f64", "f64"], result: "f64" } as const;
 
-/** The error of an insert for which the hook has chosen the rowid of another row. */
-export const ROWID_TAKEN_MESSAGE = "another write has taken the rowid";
-
 export class RowidHook {
+  /** Whether the hook has chosen the rowid of another row since `during` began. */
+  hasCollided = false;
   readonly #set: ((hook: Deno.PointerValue) => void) | null;
   readonly #callback: Deno.UnsafeCallback<typeof CALLBACK>;
 
@@ -20,6 +19,10 @@ export class RowidHook {
   ) {
     this.#set = connection.library.symbols.dust_rowid_hook;
     this.#callback = new Deno.UnsafeCallback(CALLBACK, (table, rowid, writtenMax) => {
+      if (table === 0) {
+        this.hasCollided = true;
+        return rowid;
+      }
       try {
         return choose(table, rowid, writtenMax);
       } catch (error) {
@@ -36,6 +39,7 @@ export class RowidHook {
   }
 
   during<Result>(work: () => Result): Result {
+    this.hasCollided = false;
     this.#set?.(this.#callback.pointer);
     try {
       return work();

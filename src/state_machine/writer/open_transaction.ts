@@ -17,7 +17,6 @@ import { TRANSACTION_BUDGET } from "../../command/limits.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import { asLowerLimits } from "../../command/rowid_runs.ts";
 import type { RanStep, StepOutcome, TransactionStep } from "../../node/transaction/step.ts";
-import { ROWID_TAKEN_MESSAGE } from "../../sqlite/hooks/rowid_hook.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { hranaDescription } from "../results/hrana_result.ts";
@@ -148,7 +147,7 @@ export class OpenTransaction {
   }
 
   #step(step: TransactionStep, position: Position): StepOutcome {
-    const { monitor, nowMs } = this.#context;
+    const { monitor, nowMs, rowids } = this.#context;
     const startedMs = nowMs();
     this.#command.open(step.payload);
     if (step.id === this.#id) {
@@ -163,6 +162,7 @@ export class OpenTransaction {
     const ran = this.#newStatements(step);
     monitor.unwatch();
     this.#spentMs += nowMs() - startedMs;
+    if (position.isOvertaken && rowids.hasCollided) return CHANGED;
     return "kind" in ran ? ran : this.#outcomeOf(step, ran, position);
   }
 
@@ -204,7 +204,6 @@ export class OpenTransaction {
       const { text, isFailed } = read ?? this.#entries.step(format);
       monitor.check();
       if (isFailed && step.isConcurrent && this.#isLocalRead()) return NEEDS_LOCK;
-      if (isFailed && text.includes(ROWID_TAKEN_MESSAGE)) return CHANGED;
       results.push(text);
       marks.push(read === undefined ? digest.mark() : 0);
       length += text.length;

@@ -69,6 +69,11 @@ export class Rowids {
     this.#hook = new RowidHook(connection, (...values) => this.#choose(...values));
   }
 
+  /** Whether the last step has needed a rowid that another write has taken. */
+  get hasCollided(): boolean {
+    return this.#hook.hasCollided;
+  }
+
   /** Runs an entry. */
   follow<Result>(runs: readonly RowidRun[], work: () => Result): Result {
     if (!this.#hook.isAvailable) {
