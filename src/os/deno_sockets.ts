@@ -19,7 +19,10 @@ const SYMBOLS = {
 
 const AF_INET = 2;
 const AF_INET6 = 10;
+const SOL_SOCKET = 1;
+const SO_RCVBUF = 8;
 const IPPROTO_TCP = 6;
+const TCP_NODELAY = 1;
 const TCP_DEFER_ACCEPT = 9;
 const TCP_INFO = 11;
 const FIONREAD = 0x541bn;
@@ -30,7 +33,7 @@ const SHUT_RDWR = 2;
 const RLIMIT_NOFILE = 7;
 
 /** Offsets in `tcp_info`, and its state while both sides are open. */
-const INFO = { state: 0, bytesAcked: 120, bytesReceived: 128, size: 136 } as const;
+const INFO = { state: 0, bytesAcked: 120, bytesReceived: 128, minRtt: 148, size: 152 } as const;
 const ESTABLISHED = 1;
 
 /** The kernel assigns the lowest free descriptor, so no socket is expected beyond such a gap. */
@@ -85,6 +88,17 @@ export class TcpSocket {
     };
   }
 
+  /** The shortest recent round trip. */
+  get roundTripMs(): number {
+    return (this.#info()?.getUint32(INFO.minRtt, IS_LITTLE_ENDIAN) ?? 0) / 1000;
+  }
+
+  /** Fixes the size, which the kernel otherwise raises to megabytes. */
+  setReceiveBuffer(sizeBytes: number): void {
+    if (!this.#isAt(this.#find())) return;
+    callsOf()?.setsockopt(this.#find(), SOL_SOCKET, SO_RCVBUF, Int32Array.of(sizeBytes), 4);
+  }
+
   /** Copies bytes that have arrived into `buffer` without consuming them. @returns their count. */
   peek(buffer: Uint8Array<ArrayBuffer>): number {
     const count = callsOf()?.recv(
@@ -130,12 +144,22 @@ export class TcpSocket {
  * arrived, or after about a second, so that `peek` finds them.
  */
 export function deferAccepting(port: number): void {
+  enableOnListeners(port, TCP_DEFER_ACCEPT);
+}
+
+/**
+ * Sets TCP_NODELAY on all connections that this process accepts on `port`; Deno cannot with TLS.
+ * Otherwise the second part of a response may wait 40 ms for the client's delayed acknowledgment.
+ */
+export function sendWithoutDelay(port: number): void {
+  enableOnListeners(port, TCP_NODELAY);
+}
+
+function enableOnListeners(port: number, option: number): void {
   findDescriptor((descriptor) => {
     const isListener = addressOf("getsockname", descriptor)?.port === port &&
       addressOf("getpeername", descriptor) === undefined;
-    if (isListener) {
-      callsOf()?.setsockopt(descriptor, IPPROTO_TCP, TCP_DEFER_ACCEPT, Int32Array.of(1), 4);
-    }
+    if (isListener) callsOf()?.setsockopt(descriptor, IPPROTO_TCP, option, Int32Array.of(1), 4);
     return false;
   }, 100);
 }

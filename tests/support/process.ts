@@ -20,7 +20,7 @@ const MEMORY_FOLDER = "/dev/shm";
 
 /** A running node. */
 export interface TestNode extends AsyncDisposable {
-  /** `http://127.0.0.1:PORT`. */
+  /** `http://127.0.0.1:PORT`, or HTTPS with `--cert-dir`. */
   readonly url: string;
   readonly httpAddress: string;
   readonly raftAddress: string;
@@ -113,7 +113,7 @@ export async function startNode(options: StartOptions = {}): Promise<TestNode> {
     return status;
   };
   const node: TestNode = {
-    url: `http://${httpAddress}`,
+    url: `${options.flags?.includes("--cert-dir") ? "https" : "http"}://${httpAddress}`,
     httpAddress,
     raftAddress,
     nodeId,

@@ -148,10 +148,12 @@ export function encodeRequest(request: {
   readonly body: string;
   /** Value of the Authorization header; undefined for none. */
   readonly authorization?: string | undefined;
+  readonly userAgent?: string | undefined;
 }): Uint8Array {
   const body = new TextEncoder().encode(request.body);
   const header = `POST ${request.path} HTTP/1.1\r\nHost: ${request.address}\r\n` +
     (request.authorization === undefined ? "" : `Authorization: ${request.authorization}\r\n`) +
+    `User-Agent: ${request.userAgent ?? "dust-bench"}\r\n` +
     `Content-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n`;
   const bytes = new Uint8Array(header.length + body.length);
   new TextEncoder().encodeInto(header, bytes);

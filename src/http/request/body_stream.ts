@@ -15,8 +15,7 @@ const WITHOUT_LENGTH =
 
 /**
  * Deno seldom polls other sockets while one always has data. Without pauses, a fast upload would keep
- * clients and Raft's messages waiting for a second at a time. A chunked body gets none: once its client
- * is ahead, Deno 2.9.6 buffers it without limit.
+ * clients and Raft's messages waiting for a second at a time.
  */
 const PAUSE_BYTES = 4 * 1024 * 1024;
 
@@ -76,7 +75,7 @@ export class BodyStream implements AsyncIterator<Uint8Array> {
         throw new OperatingError("bad_request", WITHOUT_LENGTH);
       }
       const isPauseDue = this.#sizeBytes % PAUSE_BYTES < chunk.length;
-      if (isPauseDue && this.announcedBytes > 0) await this.#options.clock.sleep(1);
+      if (isPauseDue) await this.#options.clock.sleep(1);
       return { done: false, value: chunk };
     } catch (error) {
       this.#isOver = true;
