@@ -73,6 +73,8 @@ export interface AdminPort {
   }): Promise<readonly NodesEntry[]>;
   /** Returns the leader, or undefined if none is known or it does not respond. */
   leader(options: { readonly timeoutMs: number }): Promise<NodesEntry | undefined>;
+  /** A node is `closed` until it has opened its log and database. */
+  readonly role: "closed" | "follower" | "leader";
   /** Whether this node can serve requests. */
   readiness(options: {
     /** Also wait until this node has caught up to the leader's commit index at call time. */

@@ -22,13 +22,13 @@ export function startProxy(name: ProxyName, { folder, nodes, ca, port = freePort
     .replace(/\b40(?:0(0)|1([123]))\b/g, (_, main, check) => `${ports[main ?? check]}`)
     .replace(/\b([abc])\.example:4001/g, (_, letter) => nodeOf(letter))
     .replace(/^ *(?:user|group) haproxy$/gm, "").replace("/dev/log", `${folder}/log`)
-    .replaceAll("/var/log/nginx", folder).replaceAll("/etc/dust/ca.pem", `${ca}`);
+    .replace(/\/var\/log\/nginx|\/run(?=\/)/g, folder).replaceAll("/etc/dust/ca.pem", `${ca}`);
   if (ca === undefined) {
     text = text.replace(/^ *(?:default-server ssl|proxy_ssl).*/gm, "").replaceAll(
       "https:",
       "http:",
     );
-  } else text = text.replaceAll("c.example", nodeOf("c").replace(/:.*/, ""));
+  } else if (nodeOf("c").startsWith("localhost")) text = text.replaceAll("c.example", "localhost");
   const path = `${folder}/${name}.conf`;
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
     .map((kind) => `${kind}_temp_path ${folder}/${kind};`).join("");
@@ -43,6 +43,7 @@ export function startProxy(name: ProxyName, { folder, nodes, ca, port = freePort
   const child = new Deno.Command(`/usr/sbin/${name}`, { args }).spawn();
   return {
     url: `http://127.0.0.1:${port}`,
+    pid: child.pid,
     [Symbol.asyncDispose]: () => child[Symbol.asyncDispose](),
   };
 }

@@ -130,7 +130,14 @@ export class AdminEndpoints {
   /** GET /readyz. */
   async readyz(exchange: Exchange): Promise<Response> {
     this.#counters.add("num_readyz");
-    const { noLeader, sync, timeoutMs } = exchange.options;
+    const { noLeader, leader, open, sync, timeoutMs } = exchange.options;
+    const { role } = this.#admin;
+    if (open && role === "closed") {
+      return this.#responses.text("[+]node ok\n[+]store not open", { status: 503 });
+    }
+    if (leader && role !== "leader") {
+      return this.#responses.text("[+]node ok\n[+]node is not the leader", { status: 503 });
+    }
     if (noLeader) return this.#responses.text("[+]node ok");
     const readiness = await this.#admin.readiness({ sync, timeoutMs });
     const status = readiness.state === "ready" ? 200 : 503;

@@ -201,6 +201,22 @@ Deno.test("GET /readyz?noleader does not consult the node", async () => {
   deepStrictEqual(setup.database.calls, []);
 });
 
+Deno.test("GET /readyz tells a proxy which node is the leader, and which are open", async () => {
+  const setup = setUp();
+  const cases = [
+    ["leader", "ready", [200, 200]],
+    ["leader", "store_not_ready", [503, 200]],
+    ["follower", "ready", [503, 200]],
+    ["follower", "no_leader", [503, 200]],
+    ["closed", "no_leader", [503, 503]],
+  ] as const;
+  for (const [role, state, statuses] of cases) {
+    Object.assign(setup.database, { role, ready: { state } });
+    const calls = ["leader", "noleader&open"].map((query) => call(setup, `/readyz?${query}`));
+    deepStrictEqual((await Promise.all(calls)).map(({ status }) => status), statuses);
+  }
+});
+
 Deno.test("POST /snapshot returns a status by outcome, and is counted", async () => {
   const setup = setUp();
   const post = { method: "POST" };

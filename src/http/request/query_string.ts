@@ -44,6 +44,9 @@ export interface RequestOptions {
   readonly queue: boolean;
   readonly wait: boolean;
   readonly noLeader: boolean;
+  /** For /readyz: what a proxy asks of the node. */
+  readonly leader: boolean;
+  readonly open: boolean;
   readonly trailingLogs: number;
   /** The index that this node must have applied before a read; 0 for none. */
   readonly minIndex: number;
@@ -121,6 +124,8 @@ export function parseQueryString(query: string): RequestOptions {
     queue: values.has("queue"),
     wait: values.has("wait"),
     noLeader: values.has("noleader"),
+    leader: values.has("leader"),
+    open: values.has("open"),
     trailingLogs,
     minIndex,
     index: values.get("index"),

@@ -32,6 +32,8 @@ Deno.test("parseQueryString() has rqlite's defaults", () => {
     queue: false,
     wait: false,
     noLeader: false,
+    leader: false,
+    open: false,
     trailingLogs: 0,
     minIndex: 0,
     nonVoters: false,
@@ -56,7 +58,7 @@ Deno.test("parseQueryString() recognizes every supported flag and value", () => 
     "timings&transaction&raft_index&associative&blob_array&qualify_columns&level=STRONG" +
       "&freshness=1.5s&freshness_strict&linearizable_timeout=2s&timeout=3s&db_timeout=10us&redirect" +
       "&queue&wait&noleader&trailing_logs=7&min_index=9&nonvoters&health&typed&ver=2&sync&key=a.b&retries=2&unknown=1" +
-      "&fmt=Delete&vacuum&compress&tables=a+b,%20,c&state_index",
+      "&fmt=Delete&vacuum&compress&tables=a+b,%20,c&state_index&leader&open",
   );
   deepStrictEqual(all, {
     backup: { format: "delete", vacuum: true, compress: true, tables: ["a b", "c"] },
@@ -77,6 +79,8 @@ Deno.test("parseQueryString() recognizes every supported flag and value", () => 
     queue: true,
     wait: true,
     noLeader: true,
+    leader: true,
+    open: true,
     trailingLogs: 7,
     minIndex: 9,
     nonVoters: true,

@@ -50,6 +50,7 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
   change: Error | undefined;
   sections: { readonly [section: string]: StatusTree } | Error = { store: { open: false } };
   members: readonly NodesEntry[] | Error = [];
+  role: AdminPort["role"] = "leader";
   ready: Readiness | Error = { state: "ready" };
   running: RunningWrite | undefined;
   cancellation: Cancellation | Error = { index: 7, outcome: "aborted" };
