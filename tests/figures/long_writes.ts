@@ -10,8 +10,8 @@
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { freePort, isReady, sleep, startNode } from "../support/process.ts";
+import { cpuSeconds } from "./process_memory.ts";
 
-const TICKS_PER_SECOND = 100;
 const IDLE_MS = 500;
 const READY_POLLS_MAX = 600;
 
@@ -90,11 +90,6 @@ function plainSqlite(): Promise<Server> {
       return Promise.resolve(folder[Symbol.dispose]());
     },
   });
-}
-
-function cpuSeconds(pid: number): number {
-  const fields = Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
-  return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
 }
 
 async function cpuSecondsWhenIdle(pid: number): Promise<number> {

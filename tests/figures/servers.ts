@@ -2,6 +2,8 @@
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, TestCluster } from "../support/cluster.ts";
 import { freePort, isReady } from "../support/process.ts";
+import { AUTHORIZATION, prepareProduction } from "../support/production.ts";
+import { type ProxyName, startProxy } from "../support/proxies.ts";
 
 export interface Server {
   readonly url: string;
@@ -30,6 +32,27 @@ export async function dust(
   const leader = await cluster.leader();
   const servers = [...cluster.others(leader), leader].map(({ node }) => node);
   return Object.assign(stack.move(), { servers, leader: leader.node });
+}
+
+/** Three nodes as in docs/production.md. The proxies list the leader last. */
+export async function dustInProduction() {
+  await using stack = new AsyncDisposableStack();
+  const setUp = stack.use(await prepareProduction(stack.use(new TemporaryFolder()).path));
+  const { servers, leader } = stack.use(await dust(3, setUp.flags));
+  const nodes = servers.map(({ url }) => new URL(url).host);
+  const client = { authorization: AUTHORIZATION, caCerts: setUp.caCerts };
+  const start = async (name: ProxyName) => {
+    const { url, pid } = stack.use(startProxy(name, { ...setUp, nodes }));
+    await eventually(() => isReady(url), name);
+    return { url, pid, ...client };
+  };
+  const proxies = { haproxy: await start("haproxy"), nginx: await start("nginx") };
+  return Object.assign(stack.move(), {
+    setUp,
+    servers,
+    leader: { ...leader, ...client },
+    ...proxies,
+  });
 }
 
 export async function rqlited(

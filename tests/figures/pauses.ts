@@ -1,0 +1,142 @@
+/**
+ * Prints how long large requests keep the main thread of each of three nodes from answering a health
+ * check, in the set-up of docs/production.md or with `--plain`. In parentheses is the most CPU time
+ * that the thread used meanwhile, which other processes do not inflate. The client is Python's.
+ *
+ *   deno run -A tests/figures/pauses.ts [--plain] [--threads 1] [--follower] [--megabytes 300] [--only Load]
+ */
+import { ok } from "node:assert/strict";
+import { Connection } from "../../src/sqlite/connection.ts";
+import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { readCampaignOptions } from "../support/campaign_options.ts";
+import { STEADY_LEADER } from "../support/cluster.ts";
+import { sleep } from "../support/process.ts";
+import { AUTHORIZATION, prepareProduction } from "../support/production.ts";
+import { cpuSeconds } from "./process_memory.ts";
+import { dust, type Server } from "./servers.ts";
+import { printRow } from "./table.ts";
+import { runSql } from "./workloads.ts";
+
+const CLIENT = `
+import sys, urllib.request as u
+url, authorization, path, size = sys.argv[1:]
+file = open(path, "rb")
+body = iter(lambda: file.read(int(size)), b"") if int(size) else file.read()
+answer = u.urlopen(u.Request(url, body, {"Authorization": authorization})).read()
+assert b'"error"' not in answer and b'"message"' not in answer, answer[:200] + answer[-500:]
+`;
+
+const INSERT = "INSERT INTO t VALUES(?)";
+const SELECT = "SELECT a FROM t WHERE rowid = 1";
+const VALUE = "word ".repeat(4e6);
+
+const { plain, threads = 1, follower, megabytes = 300, only = "" } = readCampaignOptions(
+  Deno.args,
+  {
+    amounts: ["threads", "megabytes"],
+    texts: ["only"],
+    switches: ["plain", "follower"],
+  },
+);
+
+using folder = new TemporaryFolder();
+using production = await prepareProduction(folder.path);
+await using cluster = await dust(3, [
+  ...plain ? ["--on-disk"] : production.flags,
+  `--http-threads=${threads}`,
+  ...STEADY_LEADER,
+]);
+const target = follower ? cluster.servers[0] as Server : cluster.leader;
+
+async function printPauses(
+  title: string,
+  route: string,
+  write: (path: string) => void,
+  chunkBytes = 0,
+) {
+  if (!title.includes(only)) return;
+  const path = folder.file("body");
+  write(path);
+  const [cpuBefore, startMs] = [cpuSeconds(target.pid), performance.now()];
+  let isOver = false;
+  const probes = cluster.servers.map(async ({ url, pid }) => {
+    const busyMs = () => parseInt(Deno.readTextFileSync(`/proc/${pid}/schedstat`)) / 1e6;
+    let [longestMs, longestBusyMs] = [0, 0];
+    for (; !isOver; await sleep(10)) {
+      const [fromMs, busyBeforeMs] = [performance.now(), busyMs()];
+      await (await fetch(`${url}/readyz?noleader`)).text();
+      longestMs = Math.max(longestMs, performance.now() - fromMs);
+      longestBusyMs = Math.max(longestBusyMs, busyMs() - busyBeforeMs);
+    }
+    return `${longestMs.toFixed(0)} (${longestBusyMs.toFixed(0)})`;
+  });
+  const { success } = await new Deno.Command("python3", {
+    args: ["-c", CLIENT, target.url + route, AUTHORIZATION, path, `${chunkBytes}`],
+    env: { SSL_CERT_FILE: production.ca },
+  }).spawn().status;
+  const seconds = [(performance.now() - startMs) / 1000, cpuSeconds(target.pid) - cpuBefore];
+  // The followers and the history come later.
+  await sleep(2_000);
+  isOver = true;
+  printRow(title, ...seconds.map((each) => each.toFixed(1)), ...await Promise.all(probes));
+  ok(success, title);
+  Deno.removeSync(path);
+}
+
+const json = (body: unknown) => (path: string) =>
+  Deno.writeTextFileSync(path, JSON.stringify(body));
+const pipeline = (request: object) => json({ requests: [request, { type: "close" }] });
+const stmtOf = (value: string) => ({ sql: INSERT, args: [{ type: "text", value }] });
+const names = Array.from({ length: 99_000 }, (_, at) => `name ${at}`);
+const steps = [{ sql: "BEGIN" }, ...names.map(stmtOf), { sql: "COMMIT" }]
+  .map((stmt, at) => ({ stmt, condition: at === 0 ? null : { type: "ok", step: at - 1 } }));
+const rollback = {
+  stmt: { sql: "ROLLBACK" },
+  condition: { type: "not", cond: { type: "ok", step: steps.length - 1 } },
+};
+const script = names.map((name) => `INSERT INTO t VALUES('${name}');\n`).join("");
+
+function writeDatabase(path: string): void {
+  using database = Connection.open(testLibrary(), { path, mode: "create" });
+  database.exec(
+    `CREATE TABLE t AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT 1 FROM n LIMIT ${
+      megabytes * 250
+    })
+    SELECT randomblob(3900) a FROM n`,
+  );
+}
+
+await runSql(target, "CREATE TABLE t AS SELECT printf('%.*c', 16000000, 'x') a");
+await sleep(1_000);
+printRow("Request", "Seconds", "CPU", "Longest pause in ms: follower", "Follower", "Leader");
+await printPauses(
+  "99,000 statements",
+  "/db/execute?transaction",
+  json(names.map((name) => [INSERT, name])),
+);
+await printPauses(
+  "99,000 statements, Hrana",
+  "/v2/pipeline",
+  pipeline({ type: "batch", batch: { steps: [...steps, rollback] } }),
+);
+await printPauses(
+  "99,000 statements, Hrana's script",
+  "/v2/pipeline",
+  pipeline({ type: "sequence", sql: script }),
+);
+await printPauses("Writing a value of 20 MB", "/db/execute", json([[INSERT, VALUE]]));
+await printPauses(
+  "Writing a value of 20 MB, Hrana",
+  "/v2/pipeline",
+  pipeline({ type: "execute", stmt: stmtOf(VALUE) }),
+);
+await printPauses("Reading a value of 16 MB", "/db/query", json([SELECT]));
+await printPauses(
+  "Reading a value of 16 MB, Hrana",
+  "/v2/pipeline",
+  pipeline({ type: "execute", stmt: { sql: SELECT } }),
+);
+await printPauses("Load with a length", "/db/load", writeDatabase);
+for (const size of [65_524, 8_192, 1_000]) {
+  await printPauses(`Load in chunks of ${size} bytes`, "/db/load", writeDatabase, size);
+}
