@@ -3,6 +3,8 @@
  * bypasses all faults.
  */
 import { ChaosNode } from "./chaos_node.ts";
+import type { Production } from "../support/production.ts";
+import { missingProxy, startProxy } from "../support/proxies.ts";
 import { TestNetwork } from "../support/test_network.ts";
 
 const READY_MS_MAX = 60_000;
@@ -11,11 +13,28 @@ const ASK_MS_MAX = 5_000;
 export class ChaosCluster {
   readonly nodes: ChaosNode[] = [];
   readonly network = new TestNetwork();
+  /** Undefined for plain nodes. */
+  readonly production: Production | undefined;
+  /** Deno automatically resends a POST if a reused connection closes before the response. */
+  readonly connectionEach: Deno.HttpClient;
+  /** In production, HAProxy in front of the first three nodes. */
+  proxy: ReturnType<typeof startProxy> | undefined;
 
-  constructor(folder: string, modes: readonly boolean[]) {
+  /** @param modes whether each node is on disk, as all are in production. */
+  constructor(folder: string, modes: readonly boolean[], production?: Production) {
+    this.production = production;
+    this.connectionEach = Deno.createHttpClient({
+      poolMaxIdlePerHost: 0,
+      caCerts: production?.caCerts ?? [],
+    });
     modes.forEach((isOnDisk, place) => {
-      const name = `n${place + 1}`;
-      this.nodes.push(new ChaosNode({ name, folder, isOnDisk }, this.network));
+      const flags = production === undefined
+        ? ["--history", `${folder}/history`, ...isOnDisk ? ["--on-disk"] : []]
+        : [...production.flags, "--http-threads=2"];
+      const scheme = production === undefined ? "http" : "https";
+      this.nodes.push(
+        new ChaosNode({ name: `n${place + 1}`, folder, flags, scheme }, this.network),
+      );
     });
   }
 
@@ -25,6 +44,11 @@ export class ChaosCluster {
       this.startNode(node);
       await this.untilReady(node);
     }
+    if (this.production === undefined || missingProxy("haproxy") !== undefined) return;
+    const nodes = [0, 1, 2].map((at) =>
+      `${this.nodes[at % this.nodes.length]?.advertisedHttpAddress}`
+    );
+    this.proxy = startProxy("haproxy", { ...this.production, nodes });
   }
 
   /**
@@ -78,6 +102,8 @@ export class ChaosCluster {
 
   async close(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.kill("SIGKILL")));
+    await this.proxy?.[Symbol.asyncDispose]();
+    this.connectionEach.close();
     this.network[Symbol.dispose]();
   }
 }

@@ -18,7 +18,9 @@ export const CHANGES_RETENTION_MS = 30_000;
 export interface NodeSite {
   readonly name: string;
   readonly folder: string;
-  readonly isOnDisk: boolean;
+  /** For storage, security and the history. */
+  readonly flags: readonly string[];
+  readonly scheme: "http" | "https";
 }
 
 export class ChaosNode {
@@ -81,19 +83,19 @@ export class ChaosNode {
   }
 
   get url(): string {
-    return `http://${this.advertisedHttpAddress}`;
+    return `${this.site.scheme}://${this.advertisedHttpAddress}`;
   }
 
   /** Bypasses the proxy, for the judge. */
   get directUrl(): string {
-    return `http://${this.httpAddress}`;
+    return `${this.site.scheme}://${this.httpAddress}`;
   }
 
   /** Starts the process. `tracer` is a wrapper command that may kill it or inject errors. */
   start(options: { readonly join: string | undefined; readonly tracer?: readonly string[] }): void {
     if (this.#child !== undefined) return;
     this.hasBegun = true;
-    const { name, folder, isOnDisk } = this.site;
+    const { name, folder, flags } = this.site;
     const ramDirectory = `${folder}/ram-${name}`;
     Deno.mkdirSync(ramDirectory, { recursive: true, mode: 0o700 });
     const [command = "", ...args] = [
@@ -102,12 +104,11 @@ export class ChaosNode {
       ...["--node-id", name, "--http-addr", this.httpAddress, "--raft-addr", this.raftAddress],
       ...["--http-adv-addr", this.advertisedHttpAddress],
       ...["--raft-adv-addr", this.advertisedRaftAddress],
-      ...["--ram-dir", ramDirectory, ...(isOnDisk ? ["--on-disk"] : [])],
+      ...["--ram-dir", ramDirectory, ...flags],
       // Makes snapshots and catch-up by snapshot happen within minutes.
       ...["--raft-snap", "500", "--raft-snap-int", "1s"],
       // A client whose request is lost leaves the write lock held for this long.
       ...["--transaction-idle-timeout", "2s"],
-      ...["--history", `${folder}/history`],
       ...["--changes-retention", `${CHANGES_RETENTION_MS}ms`],
       ...(options.join === undefined
         ? []

@@ -34,8 +34,8 @@ const ENDLESS = `${NUMBERS}) SELECT max(x) FROM c`;
 /** The errors of an aborted long write. Two kills during the write count as crashes (A4b). */
 const ABORTS: ReadonlySet<unknown> = new Set(["execute timeout", CRASH_REASON]);
 
-/** Deno automatically resends a POST if a reused connection closes before the response. */
-const CONNECTION_EACH = Deno.createHttpClient({ poolMaxIdlePerHost: 0 });
+/** Every third client is behind the proxy, if there is one. */
+const PROXIED_EACH = 3;
 
 /** Statuses that mean that the request had no effect. */
 const REFUSALS: ReadonlySet<number> = new Set([400, 413, 422, 429, 503, 507]);
@@ -90,6 +90,7 @@ export class History {
     reads: 0,
     sets: 0,
     retries: 0,
+    proxied: 0,
     waits: 0,
     longWrites: 0,
     aborts: 0,
@@ -378,15 +379,19 @@ export class Client {
   ): Promise<Received | undefined> {
     const node = this.#random.pick(this.#cluster.nodes);
     const timeoutMs = this.#random.chance(0.5) ? TIMEOUT_MS : 3 * REQUEST_MS_MAX;
-    const request = post(
-      node,
-      { url: `${node.url}${path}`, body, headers, timeoutMs },
-      this.#history.liveness,
-    );
+    const { proxy, nodes, connectionEach } = this.#cluster;
+    const { liveness, counts } = this.#history;
+    const content = { body, headers, timeoutMs };
+    const isProxied = proxy !== undefined && this.#name % PROXIED_EACH === 1;
+    // Connections to the proxy are reused, because it must keep Deno from sending a write again.
+    const request = isProxied
+      ? post(nodes, { url: proxy.url + path, ...content }, liveness)
+      : post([node], { url: node.url + path, client: connectionEach, ...content }, liveness);
     const patience = Promise.withResolvers<"over">();
     const timer = setTimeout(() => patience.resolve("over"), TIMEOUT_MS);
     const received = await Promise.race([request, patience.promise]);
     clearTimeout(timer);
+    if (isProxied && received !== "over" && received?.response.ok) counts.proxied += 1;
     if (received !== "over") return received;
     this.#abandoned.add(request);
     return undefined;
@@ -404,7 +409,11 @@ export async function probe(
   const url = `${node.directUrl}/db/execute`;
   const body = [["REPLACE INTO probe VALUES(?)", node.site.name]];
   const write = async (): Promise<void> => {
-    const received = await post(node, { url, body, headers: {}, timeoutMs: TIMEOUT_MS }, liveness);
+    const received = await post(
+      [node],
+      { url, body, headers: {}, timeoutMs: TIMEOUT_MS },
+      liveness,
+    );
     if (received?.text.includes('"rows_affected":1')) liveness.onCommit();
   };
   const watch = async (): Promise<void> => {
@@ -424,12 +433,13 @@ export async function probe(
 }
 
 /**
- * Sends one request and records its duration, without the time for which the node was paused.
+ * Sends one request and records its duration, without the time for which its node was paused.
  * @returns undefined if the response is missing or partial.
  */
 async function post(
-  node: ChaosNode,
-  { url, body, headers, timeoutMs }: {
+  nodes: readonly ChaosNode[],
+  { url, client, body, headers, timeoutMs }: {
+    readonly client?: Deno.HttpClient;
     readonly url: string;
     readonly body: unknown;
     readonly headers: Record<string, string>;
@@ -438,11 +448,12 @@ async function post(
   liveness: Liveness,
 ): Promise<Received | undefined> {
   const fromMs = performance.now();
-  const { pausedMs, site: { name } } = node;
+  const name = nodes.map(({ site }) => site.name).join(" or ");
+  const pausedMs = nodes.map((node) => node.pausedMs);
   let outcome = "no response";
   try {
     const response = await fetch(url, {
-      client: CONNECTION_EACH,
+      ...client && { client },
       method: "POST",
       headers: { "content-type": "application/json", ...headers },
       body: JSON.stringify(body),
@@ -462,8 +473,9 @@ async function post(
     }
     throw error;
   } finally {
-    const durationMs = performance.now() - fromMs - (node.pausedMs - pausedMs);
-    const what = `${url.slice(url.indexOf("/", "http://".length))} at ${name}: ${outcome}`;
+    const pausesMs = nodes.map((node, at) => node.pausedMs - Number(pausedMs[at]));
+    const durationMs = performance.now() - fromMs - Math.max(...pausesMs);
+    const what = `${url.slice(url.indexOf("/", "https://".length))} at ${name}: ${outcome}`;
     liveness.onRequest({ fromMs, durationMs, what });
   }
 }

@@ -6,7 +6,8 @@
  */
 import { Connection } from "../../src/sqlite/connection.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { dust } from "../support/process.ts";
+import { dustWith } from "../support/process.ts";
+import { USER } from "../support/production.ts";
 import { checkSerialRun, SERIAL_TABLES } from "../support/serial_run.ts";
 import { type ChaosCluster, get } from "./chaos_cluster.ts";
 import type { ChaosNode } from "./chaos_node.ts";
@@ -74,8 +75,10 @@ async function checkRestore(
 ): Promise<readonly string[]> {
   const { directUrl, site: { folder } } = cluster.nodes[0] as ChaosNode;
   const path = `${folder}/restored`;
-  const { code, stderr } = await dust(
+  const { code, stderr } = await dustWith(
+    { DUST_USER: USER },
     "restore",
+    ...cluster.production === undefined ? [] : ["--ca-cert", cluster.production.ca],
     "-H",
     directUrl,
     "--from",

@@ -1,14 +1,19 @@
 /**
- * `deno task chaos -- --minutes N [--seed S] [--nodes 3|5]` runs a cluster of real processes under
+ * `deno task chaos -- --minutes N [--seed S] [--nodes 3|5] [--plain]` runs real processes under
  * faults for N minutes while clients record their responses, then heals all faults and checks the
  * history. It prints a summary, and exits with status 1 on a violation or if too little happened.
  * The data needed to investigate an anomaly is kept in the folder that it prints. The seed
  * determines faults and requests but not timing, so a rerun is similar, not identical.
+ *
+ * The set-up is that of docs/production.md, with two HTTP threads. With `--plain` there is no TLS,
+ * password or proxy, and each node has a random storage mode.
  */
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { readCampaignOptions } from "../support/campaign_options.ts";
 import { reasonAgainstStrace } from "../crash/tracer.ts";
 import { sleep } from "../support/process.ts";
+import { prepareProduction } from "../support/production.ts";
+import { missingProxy } from "../support/proxies.ts";
 import { ChaosCluster } from "./chaos_cluster.ts";
 import { Client, History, probe, SCHEMA } from "./clients.ts";
 import { judge } from "./judge.ts";
@@ -28,7 +33,12 @@ function print(text: string): void {
 
 /** Performs one run. @returns whether it passed. */
 export async function runChaos(
-  options: { readonly minutes: number; readonly seed: number; readonly nodes: number },
+  options: {
+    readonly minutes: number;
+    readonly seed: number;
+    readonly nodes: number;
+    readonly isPlain: boolean;
+  },
 ): Promise<boolean> {
   const { minutes, seed, nodes } = options;
   const random = new SeededRandom(seed);
@@ -41,7 +51,11 @@ export async function runChaos(
   const modes = Array.from({ length: nodes }, () => random.below(2) === 0);
   // The first use compiles the library, which takes longer than a node's startup timeout.
   testLibrary();
-  const cluster = new ChaosCluster(folder, modes);
+  using production = options.isPlain ? undefined : await prepareProduction(folder);
+  const noProxy = options.isPlain ? "the nodes are plain" : missingProxy("haproxy");
+  if (noProxy !== undefined) print(`No proxy: ${noProxy}`);
+  const run = { minutes, canTrace: reason === undefined, hasProxy: noProxy === undefined };
+  const cluster = new ChaosCluster(folder, modes, production);
   const history = new History();
   const { liveness } = history;
   let subscribers: readonly MovingSubscriber[] = [];
@@ -80,7 +94,7 @@ export async function runChaos(
     await Promise.race([running, sleep(minutes * 60_000)]);
     // A busy machine gets more time to do enough of everything.
     for (let seconds = 0; seconds < EXTRA_SECONDS_MAX; seconds++) {
-      if (tooFew(history, nemesis, { minutes, canTrace: reason === undefined }).length === 0) break;
+      if (tooFew(history, nemesis, run).length === 0) break;
       await Promise.race([running, sleep(1_000)]);
     }
     nemesis.end();
@@ -101,7 +115,7 @@ export async function runChaos(
     for (const { text } of measurements) print(text);
     const endings = [...history.endings].map(([ending, count]) => `${ending} ${count}`);
     print(`Interactive transactions ended with: ${endings.sort().join(", ")}`);
-    const missing = tooFew(history, nemesis, { minutes, canTrace: reason === undefined });
+    const missing = tooFew(history, nemesis, run);
     for (const text of anomalies.slice(0, ANOMALIES_SHOWN)) print(`ANOMALY: ${text}`);
     if (missing.length > 0) print(`Too few to mean anything: ${missing.join(", ")}`);
     isGood = anomalies.length === 0 && missing.length === 0;
@@ -138,7 +152,7 @@ function summary(history: History, nemesis: Nemesis): string {
 function tooFew(
   { counts }: History,
   nemesis: Nemesis,
-  run: { readonly minutes: number; readonly canTrace: boolean },
+  run: { readonly minutes: number; readonly canTrace: boolean; readonly hasProxy: boolean },
 ): readonly string[] {
   const { diskFaults, ...faults } = nemesis.counts;
   const all = { ...faults, ...(run.canTrace ? { diskFaults } : {}) };
@@ -146,6 +160,7 @@ function tooFew(
   const floors: Record<string, number> = {
     acknowledged: 50 * run.minutes,
     reads: 20 * run.minutes,
+    proxied: run.hasProxy ? 20 * run.minutes : 0,
     sets: run.minutes,
     waits: 5 * run.minutes,
     retries: run.minutes,
@@ -179,13 +194,15 @@ function writeHistory(folder: string, history: History): void {
 }
 
 if (import.meta.main) {
-  const { minutes, seed, nodes } = readCampaignOptions(Deno.args, {
+  const { minutes, seed, nodes, plain } = readCampaignOptions(Deno.args, {
     amounts: ["minutes", "seed", "nodes"],
+    switches: ["plain"],
   });
   const isGood = await runChaos({
     minutes: minutes ?? 1,
     seed: seed ?? 1 + Math.floor(Math.random() * 1e6),
     nodes: nodes ?? 3,
+    isPlain: plain === true,
   });
   Deno.exit(isGood ? 0 : 1);
 }
