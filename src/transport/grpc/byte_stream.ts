@@ -7,7 +7,13 @@
  */
 
 /** The three methods of the service `Peer` in proto/dust.proto. */
-export type Method = "talk" | "send_snapshot" | "call";
+export const PATHS = {
+  talk: "/dust.v1.Peer/Talk",
+  send_snapshot: "/dust.v1.Peer/SendSnapshot",
+  call: "/dust.v1.Peer/Call",
+} as const;
+
+export type Method = keyof typeof PATHS;
 
 /** How a stream ended. */
 export interface StreamEnd {

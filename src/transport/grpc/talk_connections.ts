@@ -8,39 +8,44 @@ import { connect as connectTls } from "node:tls";
 import { HANDSHAKE_TIMEOUT_MS } from "../limits.ts";
 import { clientTlsOptions, hostOf } from "../tls/peer_credentials.ts";
 import type { PeerTls } from "../tls/peer_tls.ts";
-import type { ByteStream, DialedStream, StreamEnd, StreamEvents } from "./byte_stream.ts";
+import type { Acceptor, ByteStream, DialedStream, StreamEnd, StreamEvents } from "./byte_stream.ts";
 import { CLOSED_MESSAGE, noConnectionText } from "./grpc_status.ts";
 import { ACCEPTANCE, openingOf, TalkFramer } from "./talk_framer.ts";
 
 const CONNECTION_ENDED: StreamEnd = { kind: "broken", text: "The connection ended" };
 
+/** These have a connection of their own. */
+const METHODS = ["talk", "send_snapshot"] as const;
+
 /** Serves a new connection to the peer port. Nothing may have been read from it. */
-export function acceptConnection(socket: Socket, { isSecure, onTalk, onOther }: {
+export function acceptConnection(socket: Socket, { isSecure, accept, onOther }: {
   readonly isSecure: boolean;
-  readonly onTalk: (stream: ByteStream) => StreamEvents;
+  readonly accept: Acceptor;
   /** Must start reading the socket, which then gets the bytes again that were seen here. */
   readonly onOther: () => void;
 }): void {
   const timer = setTimeout(() => socket.destroy(), HANDSHAKE_TIMEOUT_MS);
   socket.on("error", () => socket.destroy()).once("close", () => clearTimeout(timer));
-  expect(socket, openingOf({ isSecure }), (isExpected, rest) => {
+  expect(socket, METHODS.map((method) => openingOf(method, { isSecure })), (found, rest) => {
     clearTimeout(timer);
-    if (!isExpected) {
+    const method = METHODS[found];
+    if (method === undefined) {
       onOther();
       return void socket.push(rest);
     }
     const framer = frameSocket(socket, "server");
-    framer.attach(onTalk(framer));
+    framer.attach(accept(method, framer));
     framer.onChunk(rest);
   });
 }
 
 export interface TalkDialerOptions {
+  readonly method: typeof METHODS[number];
   readonly tls: PeerTls | undefined;
   readonly dialByGrpc: (address: string, events: StreamEvents) => DialedStream;
 }
 
-/** Opens Talk streams. The caller limits how long that may take. */
+/** Opens the streams of one method. The caller limits how long that may take. */
 export class TalkDialer {
   readonly #options: TalkDialerOptions;
   /** The addresses whose last stream closed on something that the framer cannot read. */
@@ -51,7 +56,7 @@ export class TalkDialer {
   }
 
   dial(address: string, events: StreamEvents): DialedStream {
-    const { tls, dialByGrpc } = this.#options;
+    const { method, tls, dialByGrpc } = this.#options;
     const port = Number(/:(\d{1,5})$/.exec(address)?.[1]);
     if (this.#unusual.delete(address) || !(port <= 0xffff)) return dialByGrpc(address, events);
     const target = { host: hostOf(address), port, autoSelectFamily: true };
@@ -62,9 +67,9 @@ export class TalkDialer {
     socket.on("error", ({ message }) => opening.fail(noConnectionText(message)));
     socket.once("close", () => opening.fail(CLOSED_MESSAGE));
     socket.once(tls === undefined ? "connect" : "secureConnect", () => {
-      socket.write(openingOf({ isSecure: tls !== undefined }));
-      expect(socket, ACCEPTANCE, (isExpected, rest) => {
-        if (!isExpected) {
+      socket.write(openingOf(method, { isSecure: tls !== undefined }));
+      expect(socket, [ACCEPTANCE], (found, rest) => {
+        if (found < 0) {
           socket.destroy();
           return opening.continueWith(dialByGrpc(address, events));
         }
@@ -132,22 +137,24 @@ class OpeningStream implements DialedStream {
 }
 
 /**
- * Reads until the socket's first bytes are `expected` or differ from them.
- * @param then gets the bytes after them, or else all that were read.
+ * Reads until the socket's first bytes are one of `expected`, or differ from all.
+ * @param then gets its index and the bytes after it, or else -1 and all that were read.
  */
 function expect(
   socket: Socket,
-  expected: Buffer,
-  then: (isExpected: boolean, rest: Buffer) => void,
+  expected: readonly Buffer[],
+  then: (found: number, rest: Buffer) => void,
 ): void {
   let seen = Buffer.alloc(0);
   takeChunks(socket, (chunk) => {
     seen = Buffer.concat([seen, chunk]);
-    const size = Math.min(seen.length, expected.length);
-    const isExpected = seen.subarray(0, size).equals(expected.subarray(0, size));
-    if (isExpected && size < expected.length) return;
+    const found = expected.findIndex((each) =>
+      seen.subarray(0, each.length).equals(each.subarray(0, seen.length))
+    );
+    const size = expected[found]?.length ?? 0;
+    if (seen.length < size) return;
     Reflect.deleteProperty(socket, "push");
-    then(isExpected, isExpected ? seen.subarray(size) : seen);
+    then(found, seen.subarray(size));
   });
   socket.read(0);
 }

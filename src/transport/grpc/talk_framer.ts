@@ -1,5 +1,5 @@
 /**
- * The Talk stream between two nodes of this or a later release, framed without grpc-js, whose layers
+ * A Talk or SendSnapshot stream between two nodes, framed without grpc-js, whose layers
  * cost more than the rest of a small request. It is valid gRPC: one HTTP/2 stream (RFC 9113) on its
  * own connection, with one message in each DATA frame.
  *
@@ -10,7 +10,13 @@
  */
 import { Buffer } from "node:buffer";
 import { GRPC_MESSAGE_BYTES_MAX } from "../limits.ts";
-import type { ByteStream, StreamEnd, StreamEvents } from "./byte_stream.ts";
+import {
+  type ByteStream,
+  type Method,
+  PATHS,
+  type StreamEnd,
+  type StreamEvents,
+} from "./byte_stream.ts";
 import { closingCodeOf, endKindOf } from "./grpc_status.ts";
 
 const TYPE = { data: 0, headers: 1, settings: 4, windowUpdate: 8 } as const;
@@ -41,14 +47,14 @@ const GREETING = Buffer.concat([
 const SETTINGS_ACK = frame(TYPE.settings, FLAG.ack, 0, []);
 
 /** What the client sends before it waits for `ACCEPTANCE`. */
-export function openingOf({ isSecure }: { readonly isSecure: boolean }): Buffer {
+export function openingOf(method: Method, { isSecure }: { readonly isSecure: boolean }): Buffer {
   return Buffer.concat([
     Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
     GREETING,
     headers(0, {
       ":method": "POST",
       ":scheme": isSecure ? "https" : "http",
-      ":path": "/dust.v1.Peer/Talk",
+      ":path": PATHS[method],
       ":authority": "dust",
       "content-type": "application/grpc",
       te: "trailers",

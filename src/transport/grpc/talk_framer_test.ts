@@ -112,7 +112,7 @@ Deno.test("An HTTP/2 library reads what TalkFramer sends as a gRPC call", async 
   const server = createHttp2Server({ settings: { maxFrameSize: 2 ** 20 } }).listen(0, "127.0.0.1");
   await once(server, "listening");
   const socket = connect((server.address() as AddressInfo).port, "127.0.0.1").resume();
-  socket.write(openingOf({ isSecure: false }));
+  socket.write(openingOf("talk", { isSecure: false }));
   const [stream, headers] = await once(server, "stream");
   deepStrictEqual([headers[":path"], headers["content-type"]], [
     "/dust.v1.Peer/Talk",
@@ -132,6 +132,7 @@ Deno.test("TalkDialer leaves a peer to grpc-js that begins otherwise, or has sen
   );
   await once(server.listen(0, "127.0.0.1"), "listening");
   const dialer = new TalkDialer({
+    method: "talk",
     tls: undefined,
     dialByGrpc: (_, { onEnd }) => {
       const write = (bytes: Uint8Array): void =>
@@ -164,7 +165,7 @@ Deno.test("The peer port closes a connection that does not complete its opening"
   await using networks = new TestNetworks();
   const { peer } = await networks.open(identityOf(1));
   const socket = connect(Number(peer.address.split(":")[1]), "127.0.0.1").resume();
-  socket.write(openingOf({ isSecure: false }).subarray(0, 50));
+  socket.write(openingOf("talk", { isSecure: false }).subarray(0, 50));
   await once(socket, "close", { signal: AbortSignal.timeout(10 * HANDSHAKE_TIMEOUT_MS) });
   strictEqual(socket.bytesRead, 0);
 });
