@@ -54,7 +54,7 @@ export interface StreamsPort {
     nodeId: number,
     evidence: { readonly revoked: Promise<boolean>; readonly isRelay: boolean },
   ): Promise<boolean>;
-  readonly relayLeases: Pick<RelayLeases, "grant" | "isSilent" | "poll">;
+  readonly relayLeases: Pick<RelayLeases, "grant" | "isSilent" | "poll" | "watchPause">;
   /** Sets the handler for the calls of other nodes. */
   onCall(serve: (call: StreamCall, from: number) => Promise<string>): void;
 }
@@ -84,6 +84,8 @@ export interface Transaction {
   readonly isOpen: boolean;
   /** Whether it has run anything with write access. If not, it needs no COMMIT. */
   readonly isWriting: boolean;
+  /** Whether it has the write lock, and will keep it while its client pauses. */
+  readonly keepsLock: boolean;
   /** The index of its log entry, once it has one. */
   readonly commitIndex?: number;
   /** Waits for the write lock, unless it is concurrent. @throws as `run`. */

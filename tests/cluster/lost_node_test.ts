@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { RELAY_LEASE_ENDED_MS } from "../../src/node/transaction/relay_leases.ts";
-import { assertWaits, pipeline, type PipelineReply, summaryOf } from "../api/libsql_clients.ts";
+import { pipeline, type PipelineReply, summaryOf } from "../api/libsql_clients.ts";
 import {
   eventually,
   execute,
@@ -95,16 +95,14 @@ Deno.test("A transaction through a follower, and an admin call, when a node is l
     });
   }
 
-  await test.step("a cut-off node cannot end a transaction that came through another, so its lock stays", async () => {
+  await test.step("a cut-off node cannot end a transaction that came through another, but a waiting writer does", async () => {
     const [leader, follower, other] = await roles(cluster);
     const open = await begin(leader);
     network.partition([follower.name], [leader.name, other.name]);
     const reply = await soon(pipeline(follower.node, ["SELECT 1"], open));
     deepStrictEqual(summaryOf(reply), ["STREAM_UNREACHABLE"]);
-    const write = assertUnlocked(other);
-    await assertWaits(write);
-    await pipeline(other.node, ["ROLLBACK"], open);
-    await write;
+    await assertUnlocked(other);
+    deepStrictEqual(summaryOf(await pipeline(other.node, ["COMMIT"], open)), ["SQLITE_BUSY"]);
     network.heal();
     await assertUnlocked(follower);
   });
@@ -133,6 +131,19 @@ Deno.test("A transaction through a follower that exits", async (test) => {
       await begin(follower);
       await follower.node.stop(signal);
       await assertUnlocked(leader);
+      await cluster.restart(follower);
+    }
+  });
+
+  await test.step("the lock goes when a node ends that did not serve the last request", async () => {
+    for (const signal of ["SIGKILL", "SIGTERM"] as const) {
+      const [leader, follower, other] = await roles(cluster);
+      const { node } = signal === "SIGKILL" ? other : leader;
+      const open = await pipeline(node, ["INSERT INTO t VALUES(1)"], await begin(follower));
+      deepStrictEqual(summaryOf(open), ["ok"]);
+      await follower.node.stop(signal);
+      await assertUnlocked(leader);
+      deepStrictEqual(summaryOf(await pipeline(node, ["COMMIT"], open)), ["SQLITE_BUSY"]);
       await cluster.restart(follower);
     }
   });

@@ -1,6 +1,7 @@
 /**
  * The streams that this node holds between their requests, by baton. An idle one expires. So does the
- * transaction of one whose latest request came through a node that is lost or has given up on it.
+ * transaction of one whose latest request came through a node that is lost or has given up on it,
+ * and one that keeps writers waiting after the loss of any node.
  */
 import { addBounded } from "../../base/bounded_set.ts";
 import { formatDuration } from "../../base/duration.ts";
@@ -17,11 +18,13 @@ const CHARACTERS_MAX = 64 * 1024 * 1024;
 const REVOKED_MAX = 10_000;
 
 const RELAY_LOST = "the node that served its client was lost: begin it again";
+const PAUSED = "it was idle while others waited, and a node was lost: begin it again";
 
 interface Waiting {
   readonly stream: HranaStream;
   readonly characters: number;
   readonly untilMs: number;
+  readonly endPause: (() => void) | undefined;
 }
 
 export class StreamRegistry {
@@ -61,6 +64,9 @@ export class StreamRegistry {
       stream,
       characters,
       untilMs: this.#clock.monotonicMs() + this.#idleMsMax,
+      endPause: stream.keepsLock
+        ? this.#host.relayLeases.watchPause(() => abort(stream, PAUSED))
+        : undefined,
     });
     this.#characters += characters;
     this.#timer ??= this.#clock.startTimer(this.#idleMsMax, () => this.#expire());
@@ -85,6 +91,7 @@ export class StreamRegistry {
   take(baton: string): HranaStream | undefined {
     const found = this.#waiting.get(baton);
     if (found === undefined) return undefined;
+    found.endPause?.();
     if (this.#relayed.has(found.stream)) this.#host.relayLeases.poll();
     this.endRelay(found.stream);
     this.#waiting.delete(baton);
@@ -117,6 +124,6 @@ export class StreamRegistry {
   }
 }
 
-function abort(stream: HranaStream): void {
-  stream.abortTransaction(new OperatingError("conflict", RELAY_LOST));
+function abort(stream: HranaStream, reason = RELAY_LOST): void {
+  stream.abortTransaction(new OperatingError("conflict", reason));
 }

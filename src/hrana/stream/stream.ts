@@ -83,6 +83,11 @@ export class HranaStream {
     if (this.isInTransaction) this.#transaction?.abort(cause);
   }
 
+  /** @see Transaction.keepsLock */
+  get keepsLock(): boolean {
+    return this.#transaction?.keepsLock === true;
+  }
+
   get isClosed(): boolean {
     return this.#isClosed;
   }

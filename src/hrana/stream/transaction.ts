@@ -80,6 +80,10 @@ export class HranaTransaction {
     return this.#transaction.isWriting;
   }
 
+  get keepsLock(): boolean {
+    return this.#transaction.keepsLock;
+  }
+
   describe(sql: string, caller: Caller): Promise<StreamResult> {
     const request = { stmts: [{ sql }], access: "read", describes: true } as const;
     return this.#send(request, caller, (results) => descriptionOf(results, caller));

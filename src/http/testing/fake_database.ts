@@ -34,13 +34,25 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     hostsTransactions: true,
     begin: () => {
       const fail = (): Promise<never> => Promise.reject(new OperatingError("conflict", "fake"));
-      return { isOpen: true, isWriting: false, beginWriting: fail, run: fail, rollback: () => {} };
+      return {
+        isOpen: true,
+        isWriting: false,
+        keepsLock: false,
+        beginWriting: fail,
+        run: fail,
+        rollback: () => {},
+      };
     },
     callNode: () => Promise.reject(notLeader()),
     callLeader: () => Promise.resolve(undefined),
     revoke: () => Promise.resolve(false),
     isOver: () => Promise.resolve(true),
-    relayLeases: { grant: () => () => {}, isSilent: () => false, poll: () => {} },
+    relayLeases: {
+      grant: () => () => {},
+      isSilent: () => false,
+      poll: () => {},
+      watchPause: () => () => {},
+    },
     onCall: () => {},
   };
   leaderKnown = true;

@@ -107,6 +107,10 @@ export class InteractiveTransaction implements Transaction {
     return this.#isWriting;
   }
 
+  get keepsLock(): boolean {
+    return !this.#isConcurrent && this.#lock.heldMs !== undefined;
+  }
+
   async beginWriting(): Promise<void> {
     try {
       await this.#beginWriting();

@@ -2,6 +2,9 @@
  * Relay leases (F5). A transaction whose client talks to another node, its relay, lives on the leader only while that
  * node answers heartbeats. The write lock is therefore freed when the relay is lost, and a relay that
  * has lost the leader can tell its client that the transaction is over.
+ *
+ * A client behind a proxy may send its next request to any member, and give up if that one is lost.
+ * The leader cannot tell this from a pause, so a loss also limits the pauses of the lock's holder.
  */
 import type { Clock } from "../../os/clock.ts";
 import type { WriteLock } from "./write_lock.ts";
@@ -18,6 +21,19 @@ const GONE_LEASE_MS = 600;
  */
 export const RELAY_LEASE_ENDED_MS = 2 * RELAY_LEASE_MS + 100;
 
+/** How long the lock's holder may pause after the loss of a member, if others wait. */
+export const PAUSE_MS_MAX = 2_000;
+
+/** How long proxies may send requests to a lost member. A longer outage limits no new pause. */
+export const RECENT_LOSS_MS = 10_000;
+
+interface Pause {
+  readonly sinceMs: number;
+  readonly onEnd: () => void;
+  /** Infinite until a member is lost. Its return changes nothing: the client has had its error. */
+  untilMs: number;
+}
+
 /** One per node. Only a leader ends leases. */
 export class RelayLeases {
   readonly #clock: Clock;
@@ -26,6 +42,7 @@ export class RelayLeases {
   readonly #gone = new Set<number>();
   readonly #lock: Pick<WriteLock, "waitingCount">;
   #leadingSinceMs = Infinity;
+  #pause: Pause | undefined;
 
   constructor(clock: Clock, lock: Pick<WriteLock, "waitingCount">) {
     this.#clock = clock;
@@ -49,6 +66,18 @@ export class RelayLeases {
     return () => void leases.delete(onEnd);
   }
 
+  /**
+   * The lock's holder now waits for its client. Calls `onEnd` once, if it must give way.
+   * @returns a function to call when the client is back.
+   */
+  watchPause(onEnd: () => void): () => void {
+    const pause = { sinceMs: this.#clock.monotonicMs(), onEnd, untilMs: Infinity };
+    this.#pause = pause;
+    return () => {
+      if (this.#pause === pause) this.#pause = undefined;
+    };
+  }
+
   /** Ends leases first: after a pause of this node, responses are handled before the next tick. */
   onHeard(member: number): void {
     this.#expire(member);
@@ -59,17 +88,37 @@ export class RelayLeases {
   /** The transport has evidence that a member's process has exited (E2). */
   onGone(member: number): void {
     this.#gone.add(member);
+    this.#limitPause();
   }
 
   /** Call on each tick, and before a transaction continues. */
   poll(): void {
     for (const relay of this.#leases.keys()) this.#expire(relay);
+    this.#limitPause();
   }
 
   /** Call when this node begins or ends to lead. */
-  reset({ isLeader }: { readonly isLeader: boolean }): void {
+  reset(
+    { isLeader, peers }: { readonly isLeader: boolean; readonly peers: readonly number[] },
+  ): void {
     this.#heardMs.clear();
     this.#leadingSinceMs = isLeader ? this.#clock.monotonicMs() : Infinity;
+    // The former leader may never be heard.
+    for (const peer of peers) this.#heardMs.set(peer, this.#leadingSinceMs);
+  }
+
+  #limitPause(): void {
+    const pause = this.#pause;
+    if (pause === undefined) return;
+    const nowMs = this.#clock.monotonicMs();
+    for (const [member, heardMs] of this.#heardMs) {
+      const isLost = this.#gone.has(member) || this.isSilent(member);
+      if (!isLost || nowMs - heardMs > RECENT_LOSS_MS) continue;
+      pause.untilMs = Math.min(pause.untilMs, Math.max(pause.sinceMs, heardMs) + PAUSE_MS_MAX);
+    }
+    if (nowMs <= pause.untilMs || this.#lock.waitingCount === 0) return;
+    this.#pause = undefined;
+    pause.onEnd();
   }
 
   #expire(relay: number): void {
