@@ -3,7 +3,7 @@
  * place once all of it is on disk.
  */
 import { journalPaths, staleJournalText } from "../base/journal_files.ts";
-import { type FileSystem, joinPath } from "../os/files/file_system.ts";
+import { joinPath, type Mount } from "../os/files/file_system.ts";
 import type { FolderSettings } from "./settings.ts";
 import {
   AlreadyExistsError,
@@ -21,7 +21,7 @@ const UNFINISHED = ".unfinished";
 /** Dependencies of `FolderStorage`. */
 export interface FolderStorageOptions {
   readonly nodeId: string;
-  readonly fileSystem: FileSystem;
+  readonly fileSystem: Mount;
   /** Called before each write. @throws {OperatingError} `disk_full` if the space is reserved. */
   readonly assertFreeSpace: (sizeBytes: number) => void;
 }
@@ -35,7 +35,7 @@ export class FolderStorage implements BackupStorage {
    * shared directory while the old leader is still writing.
    */
   readonly #unfinished: string;
-  readonly #fileSystem: FileSystem;
+  readonly #fileSystem: Mount;
   readonly #assertFreeSpace: FolderStorageOptions["assertFreeSpace"];
 
   constructor(
@@ -96,7 +96,7 @@ export class FolderStorage implements BackupStorage {
   }
 
   async *#chunks(path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const file = this.#fileSystem.openSync(path, "read");
+    const file = await this.#fileSystem.open(path);
     try {
       for (let at = 0;;) {
         signal.throwIfAborted();
@@ -107,7 +107,7 @@ export class FolderStorage implements BackupStorage {
         yield chunk.subarray(0, sizeBytes);
       }
     } finally {
-      file.close();
+      await file.close();
     }
   }
 
@@ -127,7 +127,7 @@ export class FolderStorage implements BackupStorage {
       await file.sync();
       return sizeBytes;
     } finally {
-      file.close();
+      await file.close();
     }
   }
 

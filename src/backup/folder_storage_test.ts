@@ -2,10 +2,10 @@
  * Tests backups in a directory: the previous backup stays until the next one is complete.
  */
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
-import { DenoFileSystem } from "../os/files/deno_file_system.ts";
+import { DenoMount } from "../os/files/deno_mount.ts";
 import { FolderStorage } from "./folder_storage.ts";
 
-const NODE = { nodeId: "a:1", fileSystem: new DenoFileSystem(), assertFreeSpace: () => undefined };
+const NODE = { nodeId: "a:1", assertFreeSpace: () => undefined };
 const SIGNAL = new AbortController().signal;
 
 function pieces(...texts: readonly string[]): ReadableStream<Uint8Array> {
@@ -13,11 +13,12 @@ function pieces(...texts: readonly string[]): ReadableStream<Uint8Array> {
 }
 
 Deno.test("FolderStorage.save() creates the folder, and replaces a backup only with a complete one", async () => {
+  using fileSystem = new DenoMount();
   const parent = await Deno.makeTempDir();
   try {
     const folder = `${parent}/new/folder`;
     const settings = { type: "file", folder, name: "db" } as const;
-    const storage = new FolderStorage(settings, NODE);
+    const storage = new FolderStorage(settings, { ...NODE, fileSystem });
     const options = { name: "db", signal: SIGNAL };
     await rejects(storage.read(options), /no such file$/);
     deepStrictEqual(await storage.list(), []);
@@ -33,7 +34,7 @@ Deno.test("FolderStorage.save() creates the folder, and replaces a backup only w
     const assertFreeSpace = (sizeBytes: number): void => {
       if (sizeBytes === 4) throw new Error("no room");
     };
-    const narrow = new FolderStorage(settings, { ...NODE, assertFreeSpace });
+    const narrow = new FolderStorage(settings, { ...NODE, fileSystem, assertFreeSpace });
     await rejects(narrow.save(pieces("some", "more"), options), /no room/);
     deepStrictEqual([...Deno.readDirSync(folder)].map(({ name }) => name), ["db"]);
     // A leftover from a crash.
@@ -53,10 +54,11 @@ Deno.test("FolderStorage.save() creates the folder, and replaces a backup only w
 });
 
 Deno.test("FolderStorage.save() cancels the content stream if it cannot write", async () => {
+  using fileSystem = new DenoMount();
   const file = await Deno.makeTempFile();
   try {
     const settings = { type: "file", folder: `${file}/folder`, name: "db" } as const;
-    const storage = new FolderStorage(settings, NODE);
+    const storage = new FolderStorage(settings, { ...NODE, fileSystem });
     const { promise: canceled, resolve } = Promise.withResolvers<void>();
     const content = new ReadableStream<Uint8Array>({ cancel: () => resolve() });
     await rejects(storage.save(content, { name: "db", signal: SIGNAL }));

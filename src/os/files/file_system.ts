@@ -70,6 +70,21 @@ export interface DirectoryLock {
   release(): void;
 }
 
+/** The operations that another thread can carry out, for a file system that may hang. */
+export interface Mount extends
+  Pick<
+    FileSystem,
+    "makeDirectory" | "syncDirectory" | "listFiles" | "exists" | "remove" | "rename"
+  > {
+  create(path: string): Promise<MountFile>;
+  /** Opens an existing file for reading. */
+  open(path: string): Promise<MountFile>;
+}
+
+export interface MountFile extends Pick<File, "read" | "write" | "sync"> {
+  close(): void | Promise<void>;
+}
+
 /** Paths are used as given, without normalization. No operation traverses a directory tree. */
 export interface FileSystem {
   /** Opens an existing file. @throws {FatalError} also if it does not exist. */
@@ -80,7 +95,7 @@ export interface FileSystem {
    * @throws {FatalError} also if it already exists.
    */
   createSync(path: string): File;
-  /** Asynchronous `createSync`, for a file system that may hang, such as a network mount. */
+  /** Asynchronous `createSync`. */
   create(path: string): Promise<File>;
   /** Deletes a file. @throws {FatalError} also if it does not exist. */
   removeSync(path: string): void;

@@ -23,6 +23,7 @@ import { FatalError, isCode } from "../../base/errors.ts";
 import { readingSettings } from "../../base/settings_file.ts";
 import type { SnapshotPoint } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
+import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { type FillOptions, fillState } from "../../state_machine/backup/restore_state.ts";
 import {
   makeIncomingFolder,
@@ -80,7 +81,13 @@ export async function restoreBackup(
   const settings = await readingSettings(() => readRestoreSettings(path, logger));
   const identities = await readIdentities(settings.identityPath, logger);
   // Nothing else needs the disk yet, so no space is reserved.
-  const tools = { nodeId, clock, logger, assertFreeSpace: () => undefined };
+  const tools = {
+    nodeId,
+    clock,
+    logger,
+    fileSystem: new DenoFileSystem(),
+    assertFreeSpace: () => undefined,
+  };
   const storage = await storageFor(settings.storage, tools);
   const { place } = storage;
   // A download left by a crash would take up the space that this one needs.

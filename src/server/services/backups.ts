@@ -11,7 +11,7 @@ import { schemeOf } from "../../base/url_scheme.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
-import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { DenoMount } from "../../os/files/deno_mount.ts";
 import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { readSettingsSource } from "../../os/deno_settings_file.ts";
@@ -38,6 +38,7 @@ export async function openAutoBackup(
   const storage = await storageFor(settings.storage, {
     nodeId,
     assertFreeSpace,
+    fileSystem: new DenoMount(),
     ...tools,
   });
   return new AutoBackup({ ...tools, settings, storage });
@@ -62,14 +63,12 @@ export async function checkRecipients(
  */
 export async function storageFor(
   settings: StorageSettings,
-  tools: Pick<FolderStorageOptions, "nodeId" | "assertFreeSpace"> & {
+  tools: FolderStorageOptions & {
     readonly clock: Clock;
     readonly logger: Logger;
   },
 ): Promise<BackupStorage> {
-  if (settings.type === "file") {
-    return new FolderStorage(settings, { ...tools, fileSystem: new DenoFileSystem() });
-  }
+  if (settings.type === "file") return new FolderStorage(settings, tools);
   if (settings.type === "gcs") {
     // Imported lazily: only GCS backups need them.
     const { parseServiceAccount } = await import("../../backup/gcs_credentials.ts");

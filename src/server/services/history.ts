@@ -7,6 +7,7 @@ import type { Node } from "../../node/node.ts";
 import { DecisionScan } from "../../node/runaway/decision_scan.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { DenoMount } from "../../os/files/deno_mount.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
 import type { Logger } from "../../telemetry/logger.ts";
@@ -60,6 +61,7 @@ export async function historyOpener(
     const store = await openHistoryStore(settings, {
       ...{ clock, logger, signal: stop.signal, identities: [] },
       writer: `${source.clusterId}-${config.nodeId}`,
+      fileSystem: new DenoMount(),
       // The directory may be on the disk whose free space the log and the database need.
       assertFreeSpace: (sizeBytes) => assertBackupSpace(config.dataDirectory, sizeBytes),
     });

@@ -13,6 +13,8 @@ import { clusterHistories, type ClusterHistory } from "../../history/cluster_his
 import { HistoryStore } from "../../history/history_store.ts";
 import type { Clock } from "../../os/clock.ts";
 import { readSettingsSource } from "../../os/deno_settings_file.ts";
+import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import type { Mount } from "../../os/files/file_system.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { storageFor } from "./backups.ts";
 
@@ -20,6 +22,7 @@ export interface StoreOptions {
   /** Tells this process's temporary files from those of others that write to the location. */
   readonly writer: string;
   readonly assertFreeSpace: (sizeBytes: number) => void;
+  readonly fileSystem: Mount;
   readonly identities: readonly string[];
   readonly clock: Clock;
   readonly logger: Logger;
@@ -60,9 +63,14 @@ export async function readHistorySettings(
 /** Opens a history for reading. @throws {NotFoundError} if there is none. @throws {Error} */
 export async function listHistory(
   storage: StorageSettings,
-  options: Omit<StoreOptions, "writer" | "assertFreeSpace">,
+  options: Omit<StoreOptions, "writer" | "fileSystem" | "assertFreeSpace">,
 ): Promise<ListedHistory> {
-  const reader = { ...options, writer: "", assertFreeSpace: (): void => undefined };
+  const reader = {
+    ...options,
+    writer: "",
+    fileSystem: new DenoFileSystem(),
+    assertFreeSpace: (): void => undefined,
+  };
   const store = await openHistoryStore({ storage, recipients: [] }, reader);
   const histories = clusterHistories(await store.list());
   if (histories.length === 0) throw new NotFoundError(`there is no history in ${store.place}`);
