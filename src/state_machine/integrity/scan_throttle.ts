@@ -2,8 +2,8 @@
  * Throttles the integrity scan of a state file (state_scan_worker.ts) by pausing between slices of
  * work.
  *
- * Each table is read in one transaction, which stays open during pauses. Once that holds back much of
- * the WAL (D3), the pauses are postponed until the table is done.
+ * Each table is read in one transaction, which stays open during pauses. Once that holds back a
+ * checkpoint (D3), the pauses are postponed until the table is done.
  */
 import { SCAN_SLICE_MS } from "../limits.ts";
 import type { ReadGate } from "../reader/read_gate.ts";

@@ -129,7 +129,7 @@ function scanWithRetries(
   for (let attempt = 1; attempt <= SCAN_ATTEMPTS_MAX && !throttle.isStopped; attempt++) {
     throttle.pause();
     gate?.pass(READ_GATE_MS_MAX);
-    using _check = gate?.beginCheck();
+    using _scan = gate?.beginScan();
     try {
       return { damage: scanTable(connection, table) };
     } catch (error) {

@@ -13,12 +13,12 @@ const CLOSED = 1;
 
 /** A view of the gate. Each thread creates its own over the same shared memory. */
 export class ReadGate {
-  /** Gate closed; the numbers of checks, copies and read transactions; WAL held. */
+  /** Gate closed; the numbers of checks, copies and read transactions; WAL held; scanning. */
   readonly #state: Int32Array<SharedArrayBuffer>;
   readonly #timeMs: Float64Array<SharedArrayBuffer>;
 
   constructor(memory: SharedArrayBuffer) {
-    this.#state = new Int32Array(memory, 0, 5);
+    this.#state = new Int32Array(memory, 0, 6);
     this.#timeMs = new Float64Array(memory, 24, 1);
   }
 
@@ -46,7 +46,7 @@ export class ReadGate {
     return Atomics.load(this.#state, 0) === CLOSED;
   }
 
-  /** Counts a digest's or a scan's read transaction until the result is disposed of. */
+  /** Counts a digest's read transaction until the result is disposed of. */
   beginCheck(): Disposable {
     Atomics.add(this.#state, 1, 1);
     return { [Symbol.dispose]: () => void Atomics.sub(this.#state, 1, 1) };
@@ -56,7 +56,17 @@ export class ReadGate {
     return Atomics.load(this.#state, 1) > 0;
   }
 
-  /** Whether a reader keeps much of the WAL from being checkpointed. */
+  /** Marks a scan's read transaction until the result is disposed of. */
+  beginScan(): Disposable {
+    Atomics.store(this.#state, 5, 1);
+    return { [Symbol.dispose]: () => void Atomics.store(this.#state, 5, 0) };
+  }
+
+  get isScanning(): boolean {
+    return Atomics.load(this.#state, 5) === 1;
+  }
+
+  /** Whether a reader was in the way of the last checkpoint. */
   get isWalHeld(): boolean {
     return Atomics.load(this.#state, 4) === 1;
   }

@@ -7,7 +7,7 @@
  * - A large checkpoint runs in the background. The WAL starts over only once all of it is copied, so
  *   heavy writes are slowed until each pass is half the last, and the writer copies the small rest.
  * - During a digest or a scan, and while read transactions are open, the limit depends on the free
- *   space.
+ *   space. A scan can be repeated, so it gets no more than the database's size.
  * - When space is low, even a small WAL is truncated, because that may free just enough.
  * - During a copy of the database, which cannot be interrupted, the gate stays open. Otherwise
  *   reads would wait for minutes.
@@ -68,6 +68,7 @@ export interface WalCheckpointerOptions {
   readonly gate: ReadGate;
   /** Size of the WAL in bytes; 0 if there is none. */
   readonly walBytes: () => number;
+  readonly databaseBytes: () => number;
   /** How large the WAL may grow during a digest, given the free space. */
   readonly digestWalBytesMax: () => number;
   readonly nowMs: () => number;
@@ -198,10 +199,13 @@ export class WalCheckpointer {
     }
     gate.isWalHeld = false;
     if (this.#closedAtMs !== undefined) return this.#truncate();
-    if (tryCheckpoint(connection, "passive") === "full") {
+    let outcome = tryCheckpoint(connection, "passive");
+    if (outcome === "full") {
       this.#options.onFull();
-      if (tryCheckpoint(connection, "passive") === "full") return;
+      outcome = tryCheckpoint(connection, "passive");
+      if (outcome === "full") return;
     }
+    gate.isWalHeld = outcome === "blocked";
     this.#wasFull = false;
     this.#pagesBefore = this.#pagesAtLastCall;
     if (isCalm && this.#isWalLarge) this.#tryTruncating(0);
@@ -224,10 +228,12 @@ export class WalCheckpointer {
   }
 
   #isTooLarge(): boolean {
-    const { gate, walBytes, digestWalBytesMax } = this.#options;
+    const { gate, walBytes, databaseBytes, digestWalBytesMax } = this.#options;
     const sizeBytes = walBytes();
     if (sizeBytes < Math.max(WAL_GATE_BYTES, 4 * this.#checkpointPages * PAGE_BYTES)) return false;
-    return !(gate.isChecking || gate.hasSnapshots) || sizeBytes >= digestWalBytesMax();
+    const mayGrow = gate.isChecking || gate.hasSnapshots ||
+      gate.isScanning && sizeBytes < databaseBytes();
+    return !mayGrow || sizeBytes >= digestWalBytesMax();
   }
 
   #closeGate(): void {

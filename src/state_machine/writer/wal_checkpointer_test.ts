@@ -6,7 +6,14 @@ import { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
-import { WAL_CHECKPOINT_PAGES, WAL_GATE_BYTES, WAL_GATE_MS_MAX } from "../limits.ts";
+import { ScanThrottle } from "../integrity/scan_throttle.ts";
+import {
+  SCAN_LARGE_PAUSE_FACTOR,
+  SCAN_SLICE_MS,
+  WAL_CHECKPOINT_PAGES,
+  WAL_GATE_BYTES,
+  WAL_GATE_MS_MAX,
+} from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { BackgroundCheckpoint } from "./background_checkpoint.ts";
 import { WalCheckpointer } from "./wal_checkpointer.ts";
@@ -22,6 +29,7 @@ class KeptWal implements Disposable {
   readonly checkpointer: WalCheckpointer;
   complaints = 0;
   cacheBytes = 0;
+  databaseBytes = 0;
   /** How long a background pass seems to take. */
   passMs = 0;
   passCount = 0;
@@ -42,6 +50,7 @@ class KeptWal implements Disposable {
       startInBackground: () => this.#runPass(),
       gate: new ReadGate(this.gateMemory),
       walBytes: () => this.walBytes,
+      databaseBytes: () => this.databaseBytes,
       digestWalBytesMax: () => this.digestWalBytesMax,
       nowMs: () => this.nowMs,
       sleepMs: (durationMs) => {
@@ -150,6 +159,53 @@ Deno.test("WalCheckpointer lets the WAL grow during a digest (V1), as far as fre
   wal.write(10_000_000);
   ok(!wal.isGateOpen, "the digest has ended");
   reader.exec("COMMIT");
+});
+
+/** Holds the WAL as a scan does, on a disk without a limit. */
+function beginScan(wal: KeptWal): Disposable {
+  const stack = new DisposableStack();
+  wal.digestWalBytesMax = Infinity;
+  stack.use(new ReadGate(wal.gateMemory).beginScan());
+  stack.use(Connection.open(testLibrary(), { path: wal.path, mode: "readonly" }))
+    .exec("BEGIN; SELECT count(*) FROM t");
+  return stack;
+}
+
+Deno.test("WalCheckpointer ends the pauses of a scan that holds the WAL, with any cache", () => {
+  for (const cacheBytes of [0, 12_000_000, 32_000_000]) {
+    using wal = new KeptWal();
+    wal.cacheBytes = cacheBytes;
+    // A checkpoint adopts the cache's size.
+    wal.write(10_000_000);
+    using _scan = beginScan(wal);
+    const throttle = new ScanThrottle({
+      gate: new ReadGate(wal.gateMemory),
+      pauseFactor: SCAN_LARGE_PAUSE_FACTOR,
+      isStopped: () => false,
+      nowMs: () => wal.nowMs,
+      waitMs: (durationMs) => {
+        wal.nowMs += durationMs;
+        wal.write(1_000_000);
+      },
+    });
+    for (let slice = 0; slice < 10; slice++) {
+      wal.nowMs += SCAN_SLICE_MS;
+      ok(throttle.shouldContinue());
+    }
+    ok(wal.walBytes < WAL_GATE_BYTES, `${wal.walBytes} bytes with a cache of ${cacheBytes}`);
+  }
+});
+
+Deno.test("WalCheckpointer interrupts a scan once the WAL is as large as the database", () => {
+  for (const cacheBytes of [0, 12_000_000]) {
+    using wal = new KeptWal();
+    [wal.cacheBytes, wal.databaseBytes] = [cacheBytes, 100_000_000];
+    using _scan = beginScan(wal);
+    wal.write(90_000_000);
+    ok(wal.isGateOpen);
+    wal.write(30_000_000);
+    ok(!wal.isGateOpen, `${wal.walBytes} bytes with a cache of ${cacheBytes}`);
+  }
 });
 
 Deno.test("WalCheckpointer blocks no reads during a copy of the database, and truncates the WAL afterward", () => {
