@@ -4,7 +4,7 @@
  * optionally gzipped. It handles one request and exits.
  *
  * Memory use is independent of the database size. Each step deletes its input, so at most two files
- * exist at a time.
+ * exist at a time. None is synced: that would hold up the log's syncs, and a restart deletes them.
  */
 import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import type { BackupRequest } from "../../command/request.ts";
@@ -50,6 +50,7 @@ export async function makeBackup({ library: location, path, request }: BackupJob
 function transform(library: Library, path: string, request: BackupRequest): string {
   const { format, vacuum, tables } = request;
   using connection = Connection.open(library, { path, mode: "readwrite" });
+  connection.exec("PRAGMA synchronous=OFF");
   if (format === "sql") {
     const text = `${path}.sql`;
     // The dump evaluates CHECK constraints and views.

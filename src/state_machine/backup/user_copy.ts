@@ -40,7 +40,8 @@ function renameSystemTables(library: Library, path: string): void {
 
 function openCopy(library: Library, path: string): Connection {
   const connection = Connection.open(library, { path, mode: "readwrite" });
-  connection.exec("PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF; PRAGMA secure_delete=ON");
+  // In this order: leaving WAL mode would otherwise sync the whole file.
+  connection.exec("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF; PRAGMA secure_delete=ON");
   return connection;
 }
 

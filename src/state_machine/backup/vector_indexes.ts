@@ -21,6 +21,7 @@ export function fillVectorIndexes(library: Library, path: string): void {
   // Must come before the schema is read. The library then treats them as ordinary indexes too.
   const key = { name: "libsql_vector_idx", argumentCount: -1, deterministic: true };
   createFunction(connection, key, () => null);
+  connection.exec("PRAGMA synchronous=OFF");
   rebuildAll(connection);
 }
 
