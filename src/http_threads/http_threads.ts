@@ -23,7 +23,7 @@ import type { OutsideReaders, SharedFile } from "../state_machine/reader/shared_
 import { ReadPermit } from "./read_permit.ts";
 import { RelayServer } from "./relay_server.ts";
 import type { ChannelToThread, MainService, Results, ThreadService } from "./services.ts";
-import { OfferedStreams } from "./streams.ts";
+import { OfferedStreams } from "../os/thread_streams.ts";
 
 export interface HttpThreadsOptions extends HttpServerOptions {
   readonly count: number;

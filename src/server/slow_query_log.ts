@@ -10,6 +10,7 @@ import {
   bodyLength,
   type DatabaseResponse,
   decodeBody,
+  type ExecuteRequest,
   isTransferred,
   type RequestBody,
 } from "../command/request.ts";
@@ -30,7 +31,7 @@ interface Options {
 }
 
 interface Sql {
-  readonly body: RequestBody;
+  readonly body: ExecuteRequest["body"];
   readonly credentials?: string | undefined;
 }
 
@@ -91,17 +92,17 @@ function startTiming(
 ): () => void {
   const startedMs = clock.monotonicMs();
   // A large body moves to another thread, so only the start of its first statement is kept.
-  const head = body.kind !== "parsed" && body.text.length > LARGE_BODY_CHARACTERS
+  const head = "text" in body && body.text.length > LARGE_BODY_CHARACTERS
     ? decodeBody(body.text.slice(0, SHAPE_CHARACTERS_MAX))
     : undefined;
-  const kept = head === undefined && isTransferred(body)
+  const kept = head === undefined && "text" in body && isTransferred(body)
     ? { ...body, text: decodeBody(body.text) }
     : body;
   return () => {
     const durationMs = clock.monotonicMs() - startedMs;
     if (durationMs < slowQueryMs) return;
     const user = userOf(credentials);
-    const sql = shapesOf(kept, head);
+    const sql = kept.kind === "encoded" ? shapeOf(kept.head) + CUT : shapesOf(kept, head);
     logger.warn("Slow SQL", { duration_ms: Math.round(durationMs), user, sql });
   };
 }

@@ -30,6 +30,7 @@ import {
   protocolErrorOf,
   requestError,
 } from "../protocol/errors.ts";
+import { LargePipelines } from "./large_pipelines.ts";
 import { PipelineRelay } from "./pipeline_relay.ts";
 import { type Pipeline, readPipeline, readRequests, type Step } from "../protocol/request.ts";
 import { HranaStream } from "../stream/stream.ts";
@@ -53,6 +54,7 @@ export interface OpenCursor {
 
 /** One per node. */
 export class Pipelines {
+  readonly large: LargePipelines;
   readonly #options: PipelinesOptions;
   readonly #host: StreamsPort;
   readonly #registry: StreamRegistry;
@@ -63,6 +65,7 @@ export class Pipelines {
   constructor(options: PipelinesOptions) {
     this.#options = options;
     this.#host = options.host;
+    this.large = new LargePipelines(options);
     this.#registry = new StreamRegistry(options);
     this.#relay = new PipelineRelay(this.#host);
     this.#host.onCall((call, from) => this.#serveCall(call, from));

@@ -1,4 +1,5 @@
 /** Runs a pipeline that needs nothing but its baton, and so can run on any thread of any node. */
+import { AssertionError } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
 import type { StreamsPort } from "../../node/client_ports.ts";
 import { type Pipeline, readRequest, readRequests } from "../protocol/request.ts";
@@ -9,6 +10,20 @@ import type { ConnectionOptions } from "../stream/connection.ts";
 import { HranaStream } from "../stream/stream.ts";
 import { parseBaton, statelessBaton } from "./baton.ts";
 
+export type StatelessOptions = ConnectionOptions & {
+  readonly host: Pick<StreamsPort, "clusterId">;
+};
+
+/** For a thread other than the main one. */
+export function statelessHost(
+  { clusterId, featureLevel }: Pick<StreamsPort, "clusterId" | "featureLevel">,
+): StatelessOptions["host"] {
+  const begin = (): never => {
+    throw new AssertionError("runStateless: a stateless pipeline has begun a transaction");
+  };
+  return { clusterId, featureLevel, begin };
+}
+
 /**
  * @returns undefined, before anything has run, if a node holds the stream or would have to.
  * @throws as `Pipelines.run`
@@ -16,7 +31,7 @@ import { parseBaton, statelessBaton } from "./baton.ts";
 export async function runStateless(
   pipeline: Pipeline,
   caller: Caller,
-  options: ConnectionOptions & { readonly host: Pick<StreamsPort, "clusterId"> },
+  options: StatelessOptions,
 ): Promise<PipelineResponse | undefined> {
   const baton = parseBaton(pipeline.baton, options.host);
   if (baton.kind !== "stateless" || !staysStateless(pipeline)) return undefined;

@@ -34,7 +34,7 @@ const PROTOBUF_TYPE = "application/x-protobuf";
 const UTF8 = new TextEncoder();
 
 export interface HranaEndpointOptions {
-  readonly pipelines: Pick<Pipelines, "run">;
+  readonly pipelines: Pick<Pipelines, "run"> & Partial<Pick<Pipelines, "large">>;
   readonly clock: Clock;
   readonly counters: Counters;
   readonly responses: Responses;
@@ -92,11 +92,17 @@ export class HranaEndpoint {
 
   /** POST /v2/pipeline and /v3/pipeline: runs requests on one stream, with one result for each. */
   pipeline(exchange: Exchange): Promise<Response> {
-    const { pipelines, responses } = this.#options;
+    const { pipelines, responses, unread } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
-      const text = pipelineJson(await pipelines.run(readPipeline(decodeBody(body)), caller));
-      if (text.length > RESPONSE_TEXT_CHARACTERS_MAX) return this.#text(text, JSON_TYPE);
-      return responses.results(text, exchange.request);
+      const large = pipelines.large?.takes(body)
+        ? await pipelines.large.run(body, caller)
+        : undefined;
+      const json = large ??
+        pipelineJson(await pipelines.run(readPipeline(decodeBody(body)), caller));
+      if (json.length > RESPONSE_TEXT_CHARACTERS_MAX) {
+        return responses.bytes(unread.stream(json), JSON_TYPE);
+      }
+      return responses.results(decodeBody(json), exchange.request);
     });
   }
 
