@@ -4,7 +4,7 @@ import { createClient as createSocketClient } from "@libsql/client/ws";
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { eventually, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import { eventually, type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import { isReady, sleep } from "../support/process.ts";
 import { missingProxy, startProxy } from "../support/proxies.ts";
 
@@ -83,9 +83,9 @@ for (const name of ["haproxy", "nginx"] as const) {
         }
       });
       deepStrictEqual(failures, []);
-      // The proxy uses the first node, which is a follower at least the second time.
-      for (const chosen of [cluster.members[0], cluster.members[0], undefined]) {
-        const victim = chosen ?? await cluster.leader();
+      for (const isLeader of [true, false, true]) {
+        const leader = await cluster.leader();
+        const victim = isLeader ? leader : cluster.others(leader)[0] as Member;
         await writeDuring(proxy.url, () => victim.node.stop("SIGKILL").then(() => sleep(1500)));
         for (const { node } of cluster.members) doesNotMatch(node.log(), /idle for over/);
         await cluster.restart(victim);

@@ -9,7 +9,7 @@ import { resolve } from "node:path";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { TestCluster, values } from "../support/cluster.ts";
 import { prepareProduction } from "../support/production.ts";
-import { cpuSeconds } from "./process_memory.ts";
+import { readFigures } from "../limits/process_figures.ts";
 import { printRow } from "./table.ts";
 import { fillTable, runSql } from "./workloads.ts";
 
@@ -29,13 +29,13 @@ for (let round = 0; round < Number(rounds); round++) {
     await fillTable(leader, { table: "t", values: "printf('%490d', random())", count });
     const snapshot = await fetch(`${leader.url}/snapshot?trailing_logs=1`, { method: "POST" });
     strictEqual(snapshot.ok, true, await snapshot.text());
-    const [startMs, cpuBefore] = [performance.now(), cpuSeconds(leader.pid)];
+    const [startMs, cpuBefore] = [performance.now(), readFigures(leader.pid).cpuSeconds];
     const joiner = await cluster.add("new");
     strictEqual(await values(joiner, "SELECT max(rowid) FROM t"), `[[${count}]]`);
     const seconds = [
       (performance.now() - startMs) / 1000,
-      cpuSeconds(leader.pid) - cpuBefore,
-      cpuSeconds(joiner.node.pid),
+      readFigures(leader.pid).cpuSeconds - cpuBefore,
+      readFigures(joiner.node.pid).cpuSeconds,
     ];
     printRow(checkout, ...seconds.map((each) => each.toFixed(1)));
   }

@@ -10,7 +10,7 @@
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { freePort, isReady, sleep, startNode } from "../support/process.ts";
-import { cpuSeconds } from "./process_memory.ts";
+import { readFigures } from "../limits/process_figures.ts";
 
 const IDLE_MS = 500;
 const READY_POLLS_MAX = 600;
@@ -93,9 +93,9 @@ function plainSqlite(): Promise<Server> {
 }
 
 async function cpuSecondsWhenIdle(pid: number): Promise<number> {
-  for (let before = cpuSeconds(pid);;) {
+  for (let before = readFigures(pid).cpuSeconds;;) {
     await sleep(IDLE_MS);
-    const now = cpuSeconds(pid);
+    const now = readFigures(pid).cpuSeconds;
     if (now - before < 0.025) return before;
     before = now;
   }

@@ -12,7 +12,7 @@ import { readCampaignOptions } from "../support/campaign_options.ts";
 import { STEADY_LEADER } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
 import { AUTHORIZATION, prepareProduction } from "../support/production.ts";
-import { cpuSeconds } from "./process_memory.ts";
+import { readFigures } from "../limits/process_figures.ts";
 import { dust, type Server } from "./servers.ts";
 import { printRow } from "./table.ts";
 import { runSql } from "./workloads.ts";
@@ -57,7 +57,7 @@ async function printPauses(
   if (!title.includes(only)) return;
   const path = folder.file("body");
   write(path);
-  const [cpuBefore, startMs] = [cpuSeconds(target.pid), performance.now()];
+  const [cpuBefore, startMs] = [readFigures(target.pid).cpuSeconds, performance.now()];
   let isOver = false;
   const probes = cluster.servers.map(async ({ url, pid }) => {
     const busyMs = () => parseInt(Deno.readTextFileSync(`/proc/${pid}/schedstat`)) / 1e6;
@@ -74,7 +74,10 @@ async function printPauses(
     args: ["-c", CLIENT, target.url + route, AUTHORIZATION, path, `${chunkBytes}`],
     env: { SSL_CERT_FILE: production.ca },
   }).spawn().status;
-  const seconds = [(performance.now() - startMs) / 1000, cpuSeconds(target.pid) - cpuBefore];
+  const seconds = [
+    (performance.now() - startMs) / 1000,
+    readFigures(target.pid).cpuSeconds - cpuBefore,
+  ];
   // The followers and the history come later.
   await sleep(2_000);
   isOver = true;

@@ -7,7 +7,6 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { dustCommand } from "../support/process.ts";
 
 const MB = 1_000_000;
-const TICKS_PER_SECOND = 100;
 
 /** Runs a command of Dust under GNU time. */
 export async function timeCommand(
@@ -74,10 +73,4 @@ function blocksBytes(path: string): number {
     if (error instanceof Deno.errors.NotFound) return 0;
     throw error;
   }
-}
-
-/** The processor time that a process has used. */
-export function cpuSeconds(pid: number): number {
-  const fields = Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ").at(-1)?.split(" ") ?? [];
-  return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
 }
