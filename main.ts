@@ -5,7 +5,7 @@
 import { crash } from "./src/server/crash.ts";
 import { platformRefusal } from "./src/os/deno_platform.ts";
 import { bypassProxyForLoopback } from "./src/os/deno_proxy.ts";
-import { misspellingWarning, selectCommand } from "./src/cli/commands.ts";
+import { selectCommand, unknownCommand } from "./src/cli/commands.ts";
 import { print } from "./src/cli/print.ts";
 
 /** The oldest Deno with all the HTTP/2 features that the peer transport needs. */
@@ -55,8 +55,9 @@ async function run({ argv, environment }: Invocation): Promise<number> {
         const text = `No such command: dust ${first}; ${instead}`;
         return print(Deno.stderr, `${text} (for a data directory of that name: ./${first})\n`, 2);
       }
-      const warning = misspellingWarning(argv);
-      if (warning !== undefined) print(Deno.stderr, `${warning}\n`);
+      const unknown = unknownCommand(argv);
+      if (unknown !== undefined) print(Deno.stderr, `${unknown.text}\n`);
+      if (unknown?.isFatal) return 2;
       const selected = selectCommand(argv);
       const runCommand = await selected.command.load();
       return await runCommand(selected.argv, environment);

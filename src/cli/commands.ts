@@ -119,20 +119,25 @@ export function selectCommand(
 }
 
 /**
- * A warning if `argv` starts a node in a directory whose name is close to that of a command. The
- * node starts all the same, because a script may mean that directory.
+ * What to tell a user whose first word may be meant as a command, but is none. A word alone starts a
+ * node all the same, because a script may mean that directory.
  */
-export function misspellingWarning(argv: readonly string[]): string | undefined {
+export function unknownCommand(
+  argv: readonly string[],
+): { readonly text: string; readonly isFatal: boolean } | undefined {
   const [word = "", ...rest] = argv;
-  if (COMMANDS.has(word) || !/^[a-z]+$/i.test(word)) return undefined;
+  if (COMMANDS.has(word) || !/^[a-z][\w-]*$/i.test(word)) return undefined;
   const names = [...COMMANDS.keys()].filter((name) => name !== undefined);
   const meant = closestWord(word.toLowerCase(), [...names, "help", "version"]);
-  if (meant === undefined) return undefined;
-  const question = `No such command: dust ${word}; did you mean dust ${meant}?`;
-  // Nothing may follow a data directory, so `serve` refuses to start.
-  if (rest.length > 0) return question;
-  if (isDirectory(word)) return undefined;
-  return `${question} Starting a node with the new data directory ./${word}; Ctrl-C stops it.`;
+  const advice = meant === undefined
+    ? "dust --help lists the commands. A node's data directory goes after its flags"
+    : `did you mean dust ${meant}?`;
+  const text = `No such command: dust ${word}; ${advice}`;
+  // Nothing may follow a data directory.
+  if (rest.length > 0) return { text, isFatal: true };
+  if (meant === undefined || /[^a-z]/i.test(word) || isDirectory(word)) return undefined;
+  const start = `Starting a node with the new data directory ./${word}; Ctrl-C stops it.`;
+  return { text: `${text} ${start}`, isFatal: false };
 }
 
 function isDirectory(path: string): boolean {

@@ -81,6 +81,20 @@ Deno.test("dust does not mistake an unknown command for a data directory, and li
   const { code, stderr } = await dust(["boot"]);
   strictEqual(code, 2);
   ok(stderr.startsWith("No such command: dust boot; use dust restore FILE"), stderr);
+  const unknown = "dust --help lists the commands. A node's data directory goes after its flags";
+  for (
+    const [line, advice] of Object.entries({
+      "migarte migrations": "did you mean dust migrate?",
+      "back-up --help": "did you mean dust backup?",
+      "dump out.sql": unknown,
+      "data --on-disk": unknown,
+    })
+  ) {
+    const words = line.split(" ");
+    const outcome = await dust(words);
+    strictEqual(outcome.stderr, `No such command: dust ${words[0]}; ${advice}\n`);
+    strictEqual(outcome.code, 2);
+  }
 });
 
 Deno.test("dust shell behaves against a node as rqlite's end-to-end test expects", async () => {
