@@ -208,6 +208,9 @@ const ENVIRONMENT_PREFIX = "DUST";
 /** Supplies the data directory, which is not a flag, when the command line has none. */
 const DATA_DIRECTORY_VARIABLE = "DUST_DATA_DIR";
 
+/** Other commands read these, and a node may be started from the same shell. */
+const CLIENT_VARIABLES = ["DUST_HOST", "DUST_USER", "DUST_TOKEN", "DUST_HISTFILESIZE"];
+
 type Values = FlagValues<typeof SERVE_FLAGS>;
 
 /** The arguments after `serve`, and the whole environment. */
@@ -474,6 +477,7 @@ function otlpConfig(values: Values): OtlpConfig | undefined {
 function unknownVariables(environment: Readonly<Record<string, string>>): string[] {
   const known = new Set([
     DATA_DIRECTORY_VARIABLE,
+    ...CLIENT_VARIABLES,
     ...Object.keys(SERVE_FLAGS).map((name) => environmentName(ENVIRONMENT_PREFIX, name)),
   ]);
   return Object.keys(environment)

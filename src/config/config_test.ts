@@ -277,6 +277,14 @@ Deno.test("parseConfig() says which flags and variables have no effect", () => {
   ]);
 });
 
+Deno.test("parseConfig() knows every variable that the manual names", () => {
+  const docs = new URL("../../docs/", import.meta.url);
+  const names = [...Deno.readDirSync(docs)].filter(({ name }) => name.endsWith(".md"))
+    .flatMap(({ name }) => Deno.readTextFileSync(new URL(name, docs)).match(/\bDUST_\w+/g) ?? []);
+  ok(names.includes("DUST_HOST"));
+  deepStrictEqual(noticesOf("data", Object.fromEntries(names.map((name) => [name, ""]))), []);
+});
+
 Deno.test("parseConfig() keeps -scrub-int between 100ms and 12h", () => {
   strictEqual(configOf("-scrub-int 1m data").storage.scrubIntervalMs, 60_000);
   strictEqual(configOf("-scrub-int 1000h data").storage.scrubIntervalMs, 43_200_000);

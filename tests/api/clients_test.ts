@@ -6,7 +6,7 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { readPage } from "../lint/readme_examples.ts";
-import { startNode } from "../support/process.ts";
+import { freePort, startNode } from "../support/process.ts";
 import { findMissingToolchain, runScript, TOOLCHAIN_CHECKS } from "../support/toolchains.ts";
 
 /** The install commands, the program (whose first line names its file), its command and output. */
@@ -62,6 +62,13 @@ for (const { title, install, language, program, fileName, command, output } of e
           await Deno.writeTextFile(`${directory}/${fileName}`, source);
           strictEqual(await runScript(command, directory), output);
         }
+        if (!title.includes("gorqlite")) return;
+        // As behind a proxy, the client cannot use the address that the node advertises.
+        await using node = await startNode({ flags: [`--http-adv-addr=127.0.0.1:${freePort()}`] });
+        const [, options = ""] = /gorqlite.*`(\?\S+)`/.exec(readPage("docs/production.md")) ?? [];
+        const source = program.replace("http://localhost:4001", node.url + options);
+        await Deno.writeTextFile(`${directory}/${fileName}`, source);
+        strictEqual(await runScript(command, directory), output);
       } finally {
         await Deno.remove(directory, { recursive: true });
       }

@@ -3,7 +3,7 @@ import { deepStrictEqual, doesNotMatch, match } from "node:assert";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { PROJECT } from "../lint/readme_examples.ts";
+import { PROJECT, readPage } from "../lint/readme_examples.ts";
 import { eventually } from "../support/cluster.ts";
 import { dust, freePort, isReady } from "../support/process.ts";
 import { installPromtool, promtool } from "../support/promtool.ts";
@@ -21,12 +21,18 @@ Deno.test(testUnless(reason, "docs/production.md leads to a restored migration")
   for (const name of ["migrations", "history"]) Deno.mkdirSync(`${folder}/${name}`);
   Deno.writeTextFileSync(`${folder}/migrations/0001_pet.sql`, "CREATE TABLE pet AS SELECT 'Rex' a");
   const outcomes = [];
-  let environment = "";
-  for (const written of commandsOf("docs/production.md")) {
-    const command = written.replace("/mnt/", `${folder}/`).replace(/:4000\b/, `:${proxy.port}`);
+  const commands = commandsOf("docs/production.md");
+  // The reader may start a node in the shell that has the clients' variables.
+  const environment = `${commands.find((each) => each.startsWith("export"))} `
+    .replace("export", "env").replace(/:4000\b/, `:${proxy.port}`);
+  const repeated = commands.slice(commands.findIndex((each) => each.startsWith("dust migrate")));
+  for (const written of [...commands, ...repeated]) {
+    const command = written.replace("/mnt/", `${folder}/`);
     if (command.startsWith("dust --cert-dir")) {
       for (const host of [HOSTS.a, HOSTS.b, HOSTS.c]) {
-        outcomes.push(site.start(command.replace(/(?<=certs\/|-addr )[^: ]+/g, host)));
+        outcomes.push(
+          site.start(environment + command.replace(/(?<=certs\/|-addr )[^: ]+/g, host)),
+        );
       }
     } else if (command === "sudo systemctl restart haproxy") {
       const { url } = stack.use(startProxy("haproxy", proxy));
@@ -35,18 +41,17 @@ Deno.test(testUnless(reason, "docs/production.md leads to a restored migration")
         async () => (readyCount = await isReady(url) ? readyCount + 1 : 0) > 9,
         "all",
       );
-    } else if (command.startsWith("export")) environment = command.replace("export", "env") + " ";
-    else if (command.startsWith("promtool")) {
+    } else if (command.startsWith("promtool")) {
       await promtool(
         ...command.replace("alerts", `${PROJECT.pathname}docs/alerts`).split(" ").slice(1),
       );
-    } else if (!command.startsWith("sudo")) {
+    } else if (!/^(sudo|export) /.test(command)) {
       // A reader takes longer than the history's interval to get here.
       if (command.startsWith("dust history")) {
         const list = () => dust(...command.split(" ").slice(1));
         await eventually(async () => (await list()).stdout.includes("pet"), "the history");
       }
-      await site.run(environment + command, /user \S+ a/.test(command) ? "PASSWORD\n" : "");
+      await site.run(environment + command, /user \S+ \w/.test(command) ? "PASSWORD\n" : "");
     }
   }
   using trial = Connection.open(testLibrary(), {
@@ -54,6 +59,10 @@ Deno.test(testUnless(reason, "docs/production.md leads to a restored migration")
     mode: "readonly",
   });
   deepStrictEqual(trial.query("SELECT * FROM pet"), [["Rex"]]);
+  const [, scraper] = /scrape `\/metrics`.* user `(\w+)`/.exec(readPage("docs/production.md")) ??
+    [];
+  const scrape = `curl -fsS --noproxy '*' --cacert certs/ca.pem -u ${scraper}:PASSWORD`;
+  for (const node of nodes) match(await site.run(`${scrape} https://${node}/metrics`), /^dust_/m);
   // nginx verifies only host names, which one of these nodes has. It must not use the other two.
   const nginx = stack.use(startProxy("nginx", { ...proxy, port: freePort() }));
   await eventually(() => isReady(nginx.url), "nginx");
@@ -62,5 +71,7 @@ Deno.test(testUnless(reason, "docs/production.md leads to a restored migration")
     match(await (await fetch(`${url}/db/query?q=SELECT+*+FROM+pet`, { headers })).text(), /Rex/);
   }
   await site.stop();
-  for (const { stderr } of await Promise.all(outcomes)) doesNotMatch(stderr, / ERROR |fatal/);
+  for (const { stderr } of await Promise.all(outcomes)) {
+    doesNotMatch(stderr, / ERROR |fatal|has no effect/);
+  }
 });
