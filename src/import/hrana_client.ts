@@ -66,8 +66,16 @@ export class HranaClient<Result> {
 
   /** @throws if the stream is lost, now or since the previous statement. */
   execute(sql: string, signal?: AbortSignal): Promise<Outcome<Result>> {
+    return this.#enqueue({ type: "execute", stmt: { sql } }, signal);
+  }
+
+  /** Runs a script up to its first error, without results. @throws as `execute` */
+  sequence(sql: string): Promise<Outcome<Result>> {
+    return this.#enqueue({ type: "sequence", sql });
+  }
+
+  #enqueue(request: object, signal?: AbortSignal): Promise<Outcome<Result>> {
     clearTimeout(this.#timer);
-    const request = { type: "execute", stmt: { sql } };
     const sent = this.#previous.then(() => this.#send([request], signal));
     this.#previous = sent;
     return sent;

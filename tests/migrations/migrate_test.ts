@@ -1,6 +1,6 @@
 /** `dust migrate`, `--strict-quotes`, and foreign keys in shell scripts. tests/orms/ has generated folders. */
 import { createClient } from "@libsql/client/http";
-import { deepStrictEqual, doesNotMatch, match, rejects, strictEqual } from "node:assert";
+import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import {
   eventually,
@@ -12,6 +12,7 @@ import {
   values,
 } from "../support/cluster.ts";
 import { dustWith, startNode } from "../support/process.ts";
+import { RoundRobinProxy } from "../support/round_robin_proxy.ts";
 import { restoredValue, untilRestorable } from "../support/stored_history.ts";
 import { TestFolder } from "./test_folder.ts";
 
@@ -96,12 +97,59 @@ Deno.test("A baseline adopts a database, whose old violations block no migration
   await folder.fails(/has a down section/, "--layout=plain");
 });
 
+Deno.test("A migration checks the foreign keys of only the tables that it can affect", async () => {
+  await using node = await startNode();
+  await mustExecute({ node }, [TABLES]);
+  using folder = new TestFolder(node, { "1.sql": "CREATE TABLE z(x); ALTER TABLE c ADD note" });
+  await folder.succeeds();
+  doesNotMatch(await get({ node }, "/statements"), /foreign_key_check/);
+  folder.write({
+    "2.sql": "CREATE TRIGGER g AFTER INSERT ON z BEGIN UPDATE a SET id = 2; END",
+    "3.sql": "PRAGMA foreign_keys=OFF; INSERT INTO z VALUES(1); CREATE TEMP TABLE c(a)",
+  });
+  await folder.fails(/3.sql: FOREIGN KEY constraint failed: rows of c have no parent in a/);
+  match(await get({ node }, "/statements"), /foreign_key_check/);
+});
+
+Deno.test("A long migration takes few requests, and its errors name their line", async () => {
+  await using node = await startNode();
+  await using proxy = new RoundRobinProxy([node.url]);
+  using folder = new TestFolder(node);
+  const lines = Array.from({ length: 1100 }, (_, at) => `INSERT INTO t VALUES(${at});`)
+    .with(0, "CREATE TABLE t(a UNIQUE);");
+  for (
+    const [line, sql, error] of [
+      [2, "INSERT INTO t VALUES(;", "syntax error"],
+      [20, "INSERT OR ROLLBACK INTO t VALUES(1);", "UNIQUE"],
+      [30, "INSERT INTO t VALUES(?);", "parameter 1"],
+      [1100, "INSERT INTO t VALUES(1);", "UNIQUE"],
+    ] as const
+  ) {
+    folder.write({ "1.sql": lines.with(line - 1, sql).join("\n") });
+    await folder.fails(new RegExp(`1.sql:${line}: .*${error}`));
+  }
+  folder.write({ "1.sql": lines.join("\n") });
+  await folder.succeeds("-H", proxy.url);
+  strictEqual(await values({ node }, "SELECT count(*) FROM t WHERE a = rowid"), "[[1099]]");
+  ok(proxy.requestCount < 100, `${proxy.requestCount} requests`);
+});
+
+Deno.test("A long migration does not repeat a statement that has used up its time", async () => {
+  await using node = await startNode({ flags: ["--max-write-time=2s"] });
+  const endless =
+    "INSERT INTO c WITH n AS (SELECT 1 UNION ALL SELECT 1 FROM n) SELECT count(*) FROM n;";
+  await mustExecute({ node }, [TABLES]);
+  using folder = new TestFolder(node, { "1.sql": "DELETE FROM c;\n".repeat(200) + endless });
+  await folder.fails(/1.sql:1-201: /);
+});
+
 Deno.test("A migration outlives its leader, and strict quotes hold on every replica", async () => {
   const flagsOf = (number: number) => number === 2 ? ["--strict-quotes", "--http-threads=2"] : [];
   await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER, flagsOf });
   const [leader, strict, other] = cluster.members as [Member, Member, Member];
   using folder = new TestFolder(other.node);
-  folder.write({ "1.sql": `${TABLES}${"INSERT INTO c VALUES(1);\n".repeat(299)}` });
+  // The queries make each statement a request, so that the lock is held for a while.
+  folder.write({ "1.sql": `${TABLES}${"INSERT INTO c VALUES(1); SELECT 1;\n".repeat(299)}` });
   const migrated = folder.succeeds();
   await eventually(
     async () => /^dust_write_lock_held 1/m.test(await get(leader, "/metrics")),

@@ -16,6 +16,10 @@ export class RoundRobinProxy implements AsyncDisposable {
     this.url = `http://127.0.0.1:${this.#server.addr.port}`;
   }
 
+  get requestCount(): number {
+    return this.#requests;
+  }
+
   async #forward(request: Request): Promise<Response> {
     const target = this.#targets[this.#requests++ % this.#targets.length];
     const { pathname, search } = new URL(request.url);

@@ -8,10 +8,11 @@ import { firstKeyword, firstTokens } from "../../sql_text/statements.ts";
 import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
 import { ClientError, PermissionError } from "../client/client_error.ts";
 import type { NodeConnection } from "../client/responses.ts";
+import { KeyScope } from "./keys/key_scope.ts";
 import { addedViolation, readViolations } from "./keys/key_violations.ts";
 import type { Step } from "./migration_plan.ts";
 import { CREATE_RECORDS, isApplied, RECORDS, recordSql } from "./migration_records.ts";
-import type { MigrationStatement } from "./migration_script.ts";
+import { batchesOf, type MigrationStatement } from "./migration_script.ts";
 import { MigrationError, MigrationStream } from "./migration_stream.ts";
 
 const ATTEMPTS_MAX = 30;
@@ -19,6 +20,13 @@ const RETRY_MS = 500;
 
 /** How SQLite ends the error for an unknown name in double quotes. */
 const QUOTES_ERROR = "string literal in single-quotes?";
+
+/** A step with what can be worked out before the lock is taken. */
+interface PreparedStep extends Step {
+  readonly scope: KeyScope;
+  /** Each is one request. One that fails is replaced by its single statements. */
+  readonly batches: MigrationStatement[][];
+}
 
 export interface RunOptions {
   readonly client: NodeConnection;
@@ -29,7 +37,12 @@ export interface RunOptions {
 /** @returns what has happened, for the user. @throws {ClientError} */
 export async function applyMigration(step: Step, options: RunOptions): Promise<string> {
   const { path } = step.migration;
-  const outcome = await retrying(path, () => attemptMigration(step, options));
+  const statements = step.statements.filter((each) => !isVacuum(each));
+  const prepared = { ...step, scope: new KeyScope(statements), batches: batchesOf(statements) };
+  let outcome: string | undefined;
+  while (outcome === undefined) {
+    outcome = await retrying(path, () => attemptMigration(prepared, options));
+  }
   // VACUUM cannot run in a transaction, and no other statement depends on it.
   if (step.statements.some(isVacuum)) {
     const place = `${outcome}, but its VACUUM failed`;
@@ -56,7 +69,11 @@ async function retrying<Result>(place: string, run: () => Promise<Result>): Prom
   }
 }
 
-async function attemptMigration(step: Step, options: RunOptions): Promise<string> {
+/** @returns undefined if it was rolled back, and must run again to find the line of an error. */
+async function attemptMigration(
+  step: PreparedStep,
+  options: RunOptions,
+): Promise<string | undefined> {
   const { migration } = step;
   const { name, path } = migration;
   await using stream = new MigrationStream(options.client);
@@ -71,9 +88,10 @@ async function attemptMigration(step: Step, options: RunOptions): Promise<string
     return `${name} was applied meanwhile; dust history shows its index`;
   }
   await stream.run(recordSql(migration), path);
-  const before = options.allowsViolations ? undefined : await readViolations(stream);
-  await runStatements(stream, step, options);
-  const violation = before && addedViolation(before, await readViolations(stream));
+  const isChecked = options.allowsViolations ? () => false : await step.scope.read(stream);
+  const before = await readViolations(stream, isChecked);
+  if (!await runBatches(stream, step, options)) return undefined;
+  const violation = addedViolation(before, await readViolations(stream, isChecked));
   if (violation !== undefined) {
     const hint = step.keys === "off"
       ? "; the file ran with foreign keys off: --foreign-keys=true begins it with them on, and =false allows such rows"
@@ -106,14 +124,22 @@ async function setQuotes(stream: MigrationStream, { hasStrictQuotes }: RunOption
   }
 }
 
-async function runStatements(
+/** @returns false if a batch has failed, and was split: its error does not name the statement. */
+async function runBatches(
   stream: MigrationStream,
-  { migration, statements }: Step,
+  { migration, batches }: PreparedStep,
   { hasStrictQuotes }: RunOptions,
-): Promise<void> {
-  for (const { sql, line } of statements.filter((each) => !isVacuum(each))) {
-    const result = await stream.tryRun(sql);
+): Promise<boolean> {
+  for (const [at, batch] of batches.entries()) {
+    const isScript = batch.length > 1;
+    const result = await stream.tryRun(batch.map(({ sql }) => sql).join(""), { isScript });
     if (typeof result !== "string") continue;
+    // After a time limit, another attempt would hold up all writes for as long again.
+    if (isScript && !stream.isInterrupted) {
+      batches.splice(at, 1, ...batch.map((each) => [each]));
+      return false;
+    }
+    const line = `${batch[0]?.line}${isScript ? `-${batch.at(-1)?.line}` : ""}`;
     const hint = hasStrictQuotes
       ? " If so, --strict-quotes=false accepts it"
       : " To override the nodes' flag, --strict-quotes=false needs Dust 0.5.0 on every node";
@@ -121,6 +147,7 @@ async function runStatements(
       `${migration.path}:${line}: ${result}${result.includes(QUOTES_ERROR) ? hint : ""}`,
     );
   }
+  return true;
 }
 
 /** Not VACUUM INTO, which fails. */

@@ -1,6 +1,6 @@
 /** Splits the sections of a migration into statements. */
 import { transactionControlOf } from "../../hrana/stream/control.ts";
-import { skipBlank, statementEnd } from "../../sql_text/statements.ts";
+import { firstKeyword, skipBlank, statementEnd } from "../../sql_text/statements.ts";
 import { allTokensOf, tokenEnd } from "../../sql_text/tokenizer.ts";
 import { ClientError } from "../client/client_error.ts";
 import { findDownSection } from "./layouts/down_migrations.ts";
@@ -11,6 +11,8 @@ import type { Migration, MigrationFolder } from "./migration_folder.ts";
 export interface MigrationStatement {
   readonly sql: string;
   readonly line: number;
+  /** Whether a semicolon ends it. Otherwise it may end inside a comment or a string. */
+  readonly isTerminated: boolean;
   /** Those between the previous statement and this one. */
   readonly comments: readonly string[];
   /** Whether the migration's own tool would run it in a transaction. */
@@ -19,6 +21,11 @@ export interface MigrationStatement {
 
 /** Drizzle's end of a statement, which needs no semicolon. SQL may follow on the same line. */
 const BREAKPOINT = "--> statement-breakpoint";
+
+/** Up to this many statements, a request for each costs less than running a failed file twice. */
+const UNBATCHED_MAX = 100;
+const BATCH_STATEMENTS_MAX = 1_000;
+const BATCH_CHARACTERS_MAX = 256 * 1024;
 
 /** Without BEGIN and COMMIT, because the whole file is one transaction. @throws {ClientError} */
 export function statementsOf(
@@ -49,6 +56,25 @@ export function statementsOf(
   });
 }
 
+/** Groups consecutive writes of rows, which act in one script as they do one by one. */
+export function batchesOf(statements: readonly MigrationStatement[]): MigrationStatement[][] {
+  const batches: MigrationStatement[][] = [];
+  let [open, characters]: [MigrationStatement[], number] = [[], Infinity];
+  for (const statement of statements) {
+    const { sql, isTerminated } = statement;
+    const mayJoin = statements.length > UNBATCHED_MAX && isTerminated &&
+      /^(?:INSERT|REPLACE|UPDATE|DELETE)$/.test(firstKeyword(sql));
+    const size = mayJoin ? sql.length : Infinity;
+    if (characters + size > BATCH_CHARACTERS_MAX || open.length === BATCH_STATEMENTS_MAX) {
+      [open, characters] = [[], 0];
+      batches.push(open);
+    }
+    open.push(statement);
+    characters += size;
+  }
+  return batches;
+}
+
 function splitSection(section: Section): MigrationStatement[] {
   const text = withoutBreakpoints(section.text);
   const statements: MigrationStatement[] = [];
@@ -59,9 +85,10 @@ function splitSection(section: Section): MigrationStatement[] {
     const comments = allTokensOf(text.slice(end, at)).filter(({ kind }) => kind === "comment").map((
       token,
     ) => token.text).toArray();
-    end = statementEnd(text, at) ?? text.length;
+    const terminatedAt = statementEnd(text, at);
+    end = terminatedAt ?? text.length;
     const sql = text.slice(at, end);
-    statements.push({ sql, line, comments, isInTransaction });
+    statements.push({ sql, line, comments, isInTransaction, isTerminated: end === terminatedAt });
     const control = transactionControlOf(sql);
     if (control === "begin" || control === "commit") isInTransaction = control === "begin";
   }

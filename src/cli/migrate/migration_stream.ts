@@ -14,6 +14,8 @@ const PASSING_CODE = /^(?:SQLITE_BUSY|STREAM_|OUTCOME_UNKNOWN|NOT_|NO_LEADER|OVE
 export class MigrationStream implements AsyncDisposable {
   /** Whether the last error has ended the transaction, so that further statements would commit. */
   isLost = false;
+  /** Whether the last error was a time limit or a cancellation. */
+  isInterrupted = false;
   readonly #stream: HranaClient<Json>;
 
   constructor(client: NodeConnection) {
@@ -21,15 +23,16 @@ export class MigrationStream implements AsyncDisposable {
   }
 
   /** @returns the rows, or the statement's error. @throws {ClientError} for any other failure. */
-  async tryRun(sql: string): Promise<string[][] | string> {
+  async tryRun(sql: string, { isScript } = { isScript: false }): Promise<string[][] | string> {
     const wasInTransaction = this.#stream.isInTransaction;
-    const { error, response } = await this.#stream.execute(sql);
+    const { error, response } = await this.#stream[isScript ? "sequence" : "execute"](sql);
     if (error === undefined) {
       return elementsOf(memberOf(response?.result, "rows"))
         .map((row) => elementsOf(row).map((cell) => plainText(memberOf(cell, "value"))));
     }
     if (PASSING_CODE.test(error.code)) throw new ClientError(error.message);
     this.isLost = wasInTransaction && !this.#stream.isInTransaction;
+    this.isInterrupted = error.code === "TIMEOUT" || error.code === "CANCELED";
     return withoutErrorPrefix(error.message);
   }
 

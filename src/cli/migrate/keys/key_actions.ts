@@ -3,9 +3,15 @@
  * action of a foreign key, such as ON DELETE CASCADE. Only those store different rows with keys on
  * and off. Conditions are not evaluated, so it errs toward "may". All names are in lower case.
  */
-import { type Token, tokensOf, unquote } from "../../../sql_text/tokenizer.ts";
+import { type Token, unquote } from "../../../sql_text/tokenizer.ts";
 import type { DatabaseState } from "../database_state.ts";
-import { nameAt, type TableWrite, writesOf } from "./table_writes.ts";
+import {
+  definitionTokens,
+  nameAt,
+  plainInsertOf,
+  type TableWrite,
+  writesOf,
+} from "./table_writes.ts";
 
 interface ForeignKey {
   readonly parents: Set<string>;
@@ -36,8 +42,11 @@ export class KeyActions {
 
   /** Call for each statement, in order. @returns a table that its foreign key may change. */
   follow(sql: string): string | undefined {
-    const tokens = tokensOf(sql).filter(({ key }, at) => at !== 1 || !/^TEMP(?:ORARY)?$/.test(key))
-      .toArray();
+    const table = plainInsertOf(sql);
+    if (table !== undefined) {
+      return this.#write([{ event: "INSERT", table, columns: [], replaces: false }]);
+    }
+    const tokens = definitionTokens(sql);
     const { name, end } = nameAt(tokens, 2);
     const rest = tokens.slice(end);
     switch (`${tokens[0]?.key} ${tokens[1]?.key}`) {

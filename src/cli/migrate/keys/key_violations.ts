@@ -1,6 +1,7 @@
 /** Tells the foreign key violations that a migration adds from those that the database had. */
 import { textLiteral } from "../../../state_machine/backup/sql_literal.ts";
 import { MigrationError, type MigrationStream } from "../migration_stream.ts";
+import type { TableFilter } from "./key_scope.ts";
 
 interface Violation {
   readonly tables: readonly string[];
@@ -14,28 +15,27 @@ export interface Violations {
 }
 
 /** @throws {ClientError} */
-export async function readViolations(stream: MigrationStream): Promise<Violations> {
-  const sql = "SELECT name FROM sqlite_schema WHERE type = 'table'";
-  const tables = new Set((await stream.run(sql)).flat());
+export async function readViolations(
+  stream: MigrationStream,
+  isChecked: TableFilter,
+): Promise<Violations> {
+  const tables = await stream.run(
+    "SELECT name, sql LIKE '%REFERENCES%' FROM sqlite_schema WHERE type = 'table'",
+  );
   const found = new Map<string, Violation>();
-  const check = async (argument: string): Promise<string | undefined> => {
-    const rows = await stream.tryRun(
-      `SELECT [table], parent, count(*) FROM pragma_foreign_key_check${argument} GROUP BY 1, 2`,
-    );
+  for (const [child = "", mayHaveKeys] of tables) {
+    if (mayHaveKeys !== "1" || !isChecked(child)) continue;
+    const check = `pragma_foreign_key_check(${textLiteral(child)}, 'main')`;
+    const rows = await stream.tryRun(`SELECT parent, count(*) FROM ${check} GROUP BY 1`);
     if (stream.isLost) throw new MigrationError(`cannot check the foreign keys: ${rows}`);
-    if (typeof rows === "string") return rows;
-    for (const [child = "", parent = "", count] of rows) {
+    // A key that names no unique columns fails the check.
+    if (typeof rows === "string") found.set(rows, { tables: [child], count: 1 });
+    for (const [parent = "", count] of typeof rows === "string" ? [] : rows) {
       const violation = { tables: [child, parent], count: Number(count) };
       found.set(`rows of ${child} have no parent in ${parent}`, violation);
     }
-    return undefined;
-  };
-  // One key that names no unique columns fails the check of all tables.
-  for (const table of await check("") === undefined ? [] : tables) {
-    const error = await check(`(${textLiteral(table)})`);
-    if (error !== undefined) found.set(error, { tables: [table], count: 1 });
   }
-  return { tables, found };
+  return { tables: new Set(tables.map(([name = ""]) => name)), found };
 }
 
 /** Describes the first new violation. A table with a new name may keep those of one that is gone. */

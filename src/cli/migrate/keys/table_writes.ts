@@ -10,6 +10,25 @@ export interface TableWrite {
   readonly replaces: boolean;
 }
 
+const INSERT_HEAD = /^INSERT INTO (\w+|"\w+"|`\w+`)(?: ?\(| VALUES\b)/i;
+
+/**
+ * The table of an INSERT of values in its usual spelling. A file may have thousands, and this spares
+ * their tokens.
+ */
+export function plainInsertOf(sql: string): string | undefined {
+  const name = INSERT_HEAD.exec(sql)?.[1];
+  if (name === undefined || /\b(?:UPDATE|FROM)\b/i.test(sql)) return undefined;
+  return unquote(name).toLowerCase();
+}
+
+/** The tokens of a statement, without the TEMP after CREATE. */
+export function definitionTokens(sql: string): Token[] {
+  const tokens = tokensOf(sql).toArray();
+  const isTemporary = tokens[0]?.key === "CREATE" && /^TEMP(?:ORARY)?$/.test(tokens[1]?.key ?? "");
+  return isTemporary ? tokens.toSpliced(1, 1) : tokens;
+}
+
 /** An upsert is an INSERT and an UPDATE. */
 export function writesOf(tokens: readonly Token[]): TableWrite[] {
   const writes: TableWrite[] = [];
@@ -53,7 +72,9 @@ export function nameAt(
   from: number,
 ): { readonly name: string; readonly end: number } {
   let at = from;
-  while (/^(?:IF|NOT|EXISTS)$/.test(tokens[at]?.key ?? "")) at++;
+  // IF alone is a name.
+  if (tokens[at]?.key === "IF" && tokens[at + 1]?.key === "EXISTS") at += 2;
+  else if (tokens[at]?.key === "IF" && tokens[at + 2]?.key === "EXISTS") at += 3;
   if (tokens[at + 1]?.key === ".") at += 2;
   return { name: unquote(tokens[at]?.text ?? "").toLowerCase(), end: at + 1 };
 }
