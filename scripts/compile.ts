@@ -4,7 +4,7 @@
  * built first if it is missing.
  *
  * The first choice is `deno compile`, which downloads its base runtime (`denort`) unless DENORT_BIN
- * names a local copy. Where it cannot, or with `--launcher`, executable/launcher.ts is used.
+ * names a local copy. If that gives no working file, or with `--launcher`, executable/launcher.ts is used.
  */
 import { dirname, resolve } from "node:path";
 import { platformRefusal } from "../src/os/deno_platform.ts";
@@ -14,16 +14,15 @@ import { smokeRun } from "./executable/smoke_run.ts";
 
 const USAGE = "Usage: deno task compile [--output FILE] [--launcher]";
 
-export type BuildKind = "deno compile" | "the launcher";
-
 /**
- * Builds the executable. An existing file is replaced only by one that has served queries.
+ * Builds the executable. An existing file is replaced only by one that has passed `smokeRun`.
+ * @returns with what it was built and why, for the user.
  * @throws {BuildError}
  */
 export async function compile(
   output: string,
   { mustUseLauncher }: { readonly mustUseLauncher: boolean },
-): Promise<BuildKind> {
+): Promise<string> {
   const refusal = platformRefusal();
   if (refusal !== undefined) throw new BuildError(refusal);
   const denort = Deno.env.get("DENORT_BIN");
@@ -37,33 +36,40 @@ export async function compile(
     });
     const parts = findParts(PROJECT);
     const built = resolve(work, "dust");
-    const isCompiled = !mustUseLauncher && await tryDenoCompile(parts, built);
-    if (!isCompiled) await buildWithLauncher(parts, { output: built, work });
-    await smokeRun(built);
+    const why = mustUseLauncher ? "" : await tryDenoCompile(parts, built);
+    if (why !== undefined) {
+      await buildWithLauncher(parts, { output: built, work });
+      await smokeRun(built);
+    }
     await Deno.rename(built, output);
-    return isCompiled ? "deno compile" : "the launcher";
+    return why === undefined ? "deno compile" : `the launcher${why && `, because ${why}`}`;
   } finally {
     await Deno.remove(work, { recursive: true });
   }
 }
 
-/**
- * The executable has all permissions, because Deno allows access to /dev/shm only with all of them.
- * @returns false if the base runtime cannot be downloaded.
- */
-async function tryDenoCompile(parts: Parts, output: string): Promise<boolean> {
+/** @returns why it has given no working executable; undefined if it has. */
+async function tryDenoCompile(parts: Parts, output: string): Promise<string | undefined> {
   try {
-    await runTool(Deno.execPath(), [
-      ...["compile", "--quiet", "--no-check", "--no-prompt", "--allow-all", "--exclude-unused-npm"],
-      ...parts.runtimeOptions,
-      ...[...parts.workers, parts.library].flatMap((path) => ["--include", path]),
-      ...["--output", output, "main.ts"],
-    ]);
-    return true;
+    await runTool(Deno.execPath(), ["--quiet", ...compileArguments(parts, output)]);
+    await smokeRun(output);
+    return undefined;
   } catch (error) {
-    if (error instanceof BuildError && isBaseMissing(error.message)) return false;
-    throw error;
+    if (!(error instanceof BuildError)) throw error;
+    if (isBaseMissing(error.message)) return "deno compile cannot download its base runtime";
+    print(Deno.stderr, `Cannot use deno compile: ${error.message}`, 0);
+    return "deno compile gave no working executable";
   }
+}
+
+/** The executable has all permissions, because Deno allows access to /dev/shm only with all of them. */
+export function compileArguments(parts: Parts, output: string): readonly string[] {
+  return [
+    ...["compile", "--no-check", "--no-prompt", "--allow-all", "--exclude-unused-npm"],
+    ...parts.runtimeOptions,
+    ...[...parts.workers, parts.library].flatMap((path) => ["--include", path]),
+    ...["--output", output, "main.ts"],
+  ];
 }
 
 /** Whether the error output of `deno compile` says that it could not download its base runtime. */
@@ -100,11 +106,8 @@ async function main(args: readonly string[]): Promise<number> {
   const path = resolve(isNamed ? Deno.env.get("INIT_CWD") ?? "." : PROJECT, output);
   try {
     const kind = await compile(path, { mustUseLauncher });
-    const why = kind === "the launcher" && !mustUseLauncher
-      ? ", because deno compile cannot download its base runtime"
-      : "";
     const megabytes = ((await Deno.stat(path)).size / 1e6).toFixed(0);
-    return print(Deno.stdout, `Built ${output} (${megabytes} MB) with ${kind}${why}`, 0);
+    return print(Deno.stdout, `Built ${output} (${megabytes} MB) with ${kind}`, 0);
   } catch (error) {
     if (!(error instanceof BuildError)) throw error;
     return print(Deno.stderr, `Cannot build the executable: ${error.message}`, 1);

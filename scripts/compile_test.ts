@@ -29,7 +29,7 @@ Deno.test("runtimeOptions() returns the memory-saving options of deno task start
   deepStrictEqual(others, []);
 });
 
-Deno.test("Only a failed download of the base runtime leads to the launcher", () => {
+Deno.test("isBaseMissing() tells a failed download of the base runtime from other errors", () => {
   const download = "Caused by:\n    0: Setting up base binary.\n    1: error sending request for " +
     "url (https://host/release/v2.9.6/denort-x86_64-unknown-linux-gnu.zip): client error\n";
   strictEqual(isBaseMissing(download), Deno.env.get("DENORT_BIN") === undefined);
@@ -54,18 +54,21 @@ Deno.test("deno task compile names the cause of a failure in one sentence", asyn
   ]);
 });
 
-Deno.test("smokeRun() refuses a file that does not start, exits, or fails a query", async () => {
+Deno.test("smokeRun() refuses a file that does not start, exits, or cannot serve", async () => {
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
   const run = async (script: string, mode = 0o755): Promise<void> => {
     await Deno.writeTextFile(`${folder}/dust`, `#!/bin/sh\n${script}\n`, { mode });
     await smokeRun(`${folder}/dust`);
   };
   try {
-    await rejects(run("", 0o644), /^BuildError: what was built does not start: /);
-    await rejects(run("echo No library >&2; exit 3"), /it has exited \(status 3\)\nNo library$/);
-    await rejects(run("exit 0"), /it has exited \(status 0\)$/);
+    await rejects(run("", 0o644), /^BuildError: what was built does not work: .*Permission denied/);
+    await rejects(run("echo No library >&2; exit 3"), /status 3: No library$/);
+    await rejects(run("exit 0"), /status 0: no output$/);
     const node = `'${Deno.execPath()}' run -A --quiet '${PROJECT}/main.ts'`;
-    await rejects(run(`DUST_HTTP_MAX_BODY=2000 exec ${node} "$@"`), /: \/db\/query returned /);
+    await rejects(
+      run(`[ $1 = serve ] && export DUST_SQLITE_LIB=missing; exec ${node} "$@"`),
+      /a node exited with status 2.*Cannot open missing/s,
+    );
   } finally {
     await Deno.remove(folder, { recursive: true });
   }

@@ -1,102 +1,194 @@
 /**
- * Starts a newly built executable as a node and queries it. A build tool's success does not show that
- * the Workers, the console and the SQLite library are in the file.
+ * Uses a newly built executable so that it starts every Worker, and loads every module that is imported
+ * on demand. A build tool's success does not show that they are in the file, or that they run there.
+ * tests/executable/embedded_files_test.ts fails if one is left out here.
  */
-import { dirname } from "node:path";
+import { generateIdentity, identityToRecipient } from "age-encryption";
+import { zipSync } from "fflate";
+import { createTarGzip } from "nanotar";
 import { messageOf } from "../../src/base/errors.ts";
 import { bypassProxyForLoopback } from "../../src/os/deno_proxy.ts";
-import { BuildError } from "./parts.ts";
+import { BuildError, runTool } from "./parts.ts";
+import { type SmokeNode, SmokeSite } from "./smoke_site.ts";
 
-const RUN_MS_MAX = 120_000;
-const POLL_MS = 50;
-const JSON_TYPE = { "content-type": "application/json" };
+const PASSWORD = crypto.randomUUID();
+const LOGIN = ["--ca-cert", "certs/ca.pem", "--user", `admin:${PASSWORD}`];
+const CLUSTER_FLAGS = [
+  ...["--cert-dir", "certs/127.0.0.1", "--auth=users.json"],
+  ...["--history=history.json", "--auto-backup=backup.json", "--cdc-config=cdc.json"],
+  // An election on a busy machine must not fail the build.
+  "--raft-heartbeat-timeout=5s",
+];
+const QUERY = "/db/query?q=SELECT+x+FROM+t";
+const ROWS = /"values":\[\[42\]\]/;
 
 /** A reader thread, not the main thread, parses a body of this size. */
-const LARGE_TEXT = "x".repeat(100_000);
+const LARGE_QUERY = JSON.stringify([["SELECT x FROM t WHERE length(?)", "x".repeat(100_000)]]);
 
-/** Each needs another part of the executable. */
-const REQUESTS: readonly { path: string; body?: unknown; expected: RegExp }[] = [
-  { path: "/db/execute", body: ["CREATE TABLE t AS SELECT 42 AS x"], expected: /^(?!.*"error")/ },
-  {
-    path: "/db/query",
-    body: [["SELECT x, length(?) FROM t", LARGE_TEXT]],
-    expected: /"values":\[\[42,100000\]\]/,
-  },
-  { path: "/db/backup", expected: /^SQLite format 3/ },
-  { path: "/console/", expected: /<html/ },
-];
+/** A pipeline with the one request `close`. */
+const PROTOBUF_PIPELINE = Uint8Array.of(0x12, 2, 0x0a, 0);
 
 /**
- * The node writes only to a temporary directory, and to the executable's own.
- * @throws {BuildError} with the node's output, unless it serves and then stops cleanly.
+ * It writes only to a temporary directory, and to the executable's own.
+ * @throws {BuildError} with the step that has failed, and the nodes' output.
  */
 export async function smokeRun(executable: string): Promise<void> {
   bypassProxyForLoopback();
-  const folder = await Deno.makeTempDir({ prefix: "dust-build-" });
+  const site = new SmokeSite(executable);
   try {
-    const [http, raft] = freeAddresses();
-    const node = spawn(executable, [
-      ...["serve", "--http-addr", http, "--raft-addr", raft],
-      ...["--ram-dir", folder, `${folder}/data`],
-    ]);
-    await check(node, `http://${http}`);
-  } finally {
-    await Deno.remove(folder, { recursive: true });
-  }
-}
-
-function freeAddresses(): readonly [string, string] {
-  using http = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  using raft = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  return [`127.0.0.1:${http.addr.port}`, `127.0.0.1:${raft.addr.port}`];
-}
-
-function spawn(executable: string, args: string[]): Deno.ChildProcess {
-  // The user's settings could make this node join a real cluster, or hide a missing library.
-  const inherited = Object.entries(Deno.env.toObject())
-    .filter(([name]) => !/^(DUST_|NOTIFY_SOCKET$)/.test(name));
-  const cwd = dirname(executable);
-  try {
-    return new Deno.Command(executable, {
-      ...{ args, cwd, stdin: "null", stdout: "null", stderr: "piped", clearEnv: true },
-      env: { ...Object.fromEntries(inherited), TMPDIR: cwd, NO_COLOR: "1" },
-    }).spawn();
+    await using _ = site;
+    await site.run(["version"], /^dust /);
+    await writeFiles(site);
+    await useCluster(site);
+    await Promise.all([useHistory(site), useOtherCommands(site)]);
   } catch (error) {
-    throw new BuildError(`what was built does not start: ${messageOf(error)}`);
+    throw new BuildError(`what was built does not work: ${messageOf(error)}\n${site.log}`.trim());
   }
 }
 
-async function check(node: Deno.ChildProcess, url: string): Promise<void> {
-  const exit = new AbortController();
-  const output = node.output().finally(() => exit.abort(new Error("it has exited")));
-  const kill = (signal: Deno.Signal): void => void (exit.signal.aborted || node.kill(signal));
-  const timer = setTimeout(() => kill("SIGKILL"), RUN_MS_MAX);
-  const [served] = await Promise.allSettled([query(url, exit.signal)]);
-  kill("SIGTERM");
-  const { code, stderr } = await output;
-  clearTimeout(timer);
-  if (served.status === "fulfilled" && code === 0) return;
-  const reason = served.status === "rejected" ? messageOf(served.reason) : "its stop failed";
-  const log = new TextDecoder().decode(stderr);
-  throw new BuildError(`what was built does not work: ${reason} (status ${code})\n${log}`.trim());
-}
-
-async function query(url: string, signal: AbortSignal): Promise<void> {
-  const send = async (path: string, body?: unknown): Promise<{ ok: boolean; text: string }> => {
-    const post = body === undefined ? {} : { method: "POST", body: JSON.stringify(body) };
-    const response = await fetch(url + path, { ...post, headers: JSON_TYPE, signal });
-    return { ok: response.ok, text: await response.text() };
+async function writeFiles({ folder, serviceAddress }: SmokeSite): Promise<void> {
+  const identity = await generateIdentity();
+  const history = { version: 1, type: "file", sub: { dir: folder, name: "history" } };
+  const keys = { recipients: [await identityToRecipient(identity)], identity_file: "key.txt" };
+  const files = {
+    "key.txt": identity,
+    "history.json": JSON.stringify({ ...history, ...keys }),
+    "backup.json": JSON.stringify({
+      ...history,
+      interval: "1h",
+      sub: { dir: folder, name: "auto" },
+    }),
+    "cdc.json": JSON.stringify({
+      endpoint: `http://${serviceAddress}/changes`,
+      table_filter: "^t$",
+    }),
+    "aws.ini": "[default]\naws_access_key_id=none\naws_secret_access_key=none\n",
+    "extension.c": "int sqlite3_extension_init(void *db, void *error, void *api) { return 0; }\n",
+    "migrations/1.sql": "CREATE TABLE t(x); INSERT INTO t VALUES(42);",
   };
-  for (;; await new Promise((resolve) => setTimeout(resolve, POLL_MS))) {
-    try {
-      if ((await send("/readyz")).ok) break;
-    } catch (error) {
-      // The node is not listening yet.
-      if (!(error instanceof TypeError)) throw error;
-    }
+  await Deno.mkdir(`${folder}/migrations`);
+  for (const [name, text] of Object.entries(files)) {
+    await Deno.writeTextFile(`${folder}/${name}`, text);
   }
-  for (const { path, body, expected } of REQUESTS) {
-    const { ok, text } = await send(path, body);
-    if (!ok || !expected.test(text)) throw new Error(`${path} returned ${text.slice(0, 200)}`);
+}
+
+async function useOtherCommands(site: SmokeSite): Promise<void> {
+  await site.run(["check", "--ram-dir", site.folder, "second"], /second/);
+  await site.run(["help"], /Usage/);
+  await site.run(["recover", "--help"], /Usage/);
+  for (const url of ["s3://bucket/history", "gs://bucket/history"]) {
+    await site.run(["history", url], /\b403\b/, { status: 1 });
   }
+}
+
+/** Two nodes with TLS, of which the second joins through a snapshot. */
+async function useCluster(site: SmokeSite): Promise<void> {
+  await site.run(["cert", "certs", "127.0.0.1"], /certs/);
+  await site.run(["user", "users.json", "admin", "--perms=all"], /admin/, { input: PASSWORD });
+  const token = (await site.run(["token", "keys"], /^ey/)).trim();
+  site.logIn({ caFile: "certs/ca.pem", user: `admin:${PASSWORD}` });
+  const first = await site.start([
+    ...[...CLUSTER_FLAGS, "--http-threads=2", "--auth-jwt-key-file=keys/public.pem"],
+    ...["--otlp-endpoint", site.serviceAddress, "--otlp-insecure", "--otlp-interval=1s", "first"],
+  ]);
+  await useClientCommands(site, first);
+  await site.request(first.url + QUERY, ROWS, { headers: { authorization: `Bearer ${token}` } });
+  await site.request(`${first.url}/snapshot?trailing_logs=1`, /^/, { method: "POST" });
+  const second = await site.start(
+    [
+      ...CLUSTER_FLAGS,
+      "--http-threads=1",
+      "--scrub-int=100ms",
+      "--join",
+      first.raftAddress,
+      "second",
+    ],
+  );
+  for (const node of [first, second]) await useRoutes(site, node);
+  await site.untilServed(/MetricsService/);
+  await site.until(() => site.run(["history", "history.json", "--grep=CREATE"], /dust_bench/));
+  await site.untilResponse(`${second.url}/metrics`, /^dust_state_scans_total [1-9]/m);
+  await site.untilResponse(`${first.url}/metrics`, /^dust_replica_compared_index [1-9]/m);
+  await Promise.all([first.stop(), second.stop()]);
+}
+
+async function useClientCommands(site: SmokeSite, { url }: SmokeNode): Promise<void> {
+  const connection = ["--host", url, ...LOGIN];
+  await site.run(["migrate", ...connection, "migrations"], /^applied/);
+  await site.untilServed(/changes/);
+  await site.run(["status", "--insecure", ...connection], /leader/i);
+  await site.run(["backup", ...connection, "backup.sqlite"]);
+  await site.run(["restore", ...connection, "backup.sqlite"]);
+  await site.run(
+    ["shell", ...connection, ".export t.csv t", ".import t.csv u", "SELECT * FROM u"],
+    /42/,
+  );
+  await site.run([
+    ...["bench", "--scheme=https", "--addr", new URL(url).host, ...LOGIN],
+    ...["--mode=read", "--rows=1", "--clients=1", "--seconds=1", "--warm-up=0", "--limits=."],
+  ], /bare/i);
+}
+
+async function useRoutes(site: SmokeSite, { url }: SmokeNode): Promise<void> {
+  await site.request(url + QUERY, ROWS);
+  const headers = { "content-type": "application/json" };
+  await site.request(`${url}/db/query`, ROWS, { method: "POST", headers, body: LARGE_QUERY });
+  await site.request(`${url}/v3-protobuf/pipeline`, /./, {
+    method: "POST",
+    body: PROTOBUF_PIPELINE,
+  });
+  await site.request(`${url}/console/`, /<html/);
+}
+
+/** Restores the history to a file, and to a single node that has what the cluster has not used. */
+async function useHistory(site: SmokeSite): Promise<void> {
+  await site.run(["restore", "--from=history.json", "--output=past.sqlite"]);
+  await Deno.stat(`${site.folder}/past.sqlite`);
+  const flags = ["--node-id=single", "--http-threads=1", "--on-disk", `${site.libraryFolder}/data`];
+  const restored = await site.start([
+    "--auto-restore=history.json",
+    "--mem-profile=heap",
+    ...flags,
+  ]);
+  await site.request(restored.url + QUERY, ROWS);
+  await useWebSocket(restored);
+  await restored.stop();
+  await Deno.stat(`${site.folder}/heap`);
+  const etcd = JSON.stringify({ endpoints: [site.serviceAddress] });
+  const hasExtensions = Deno.build.os === "linux";
+  const node = await site.start([
+    ...hasExtensions ? ["--extensions-path", await packExtension(site.folder)] : [],
+    ...["--disco-mode=etcd-kv", "--disco-config", etcd, ...flags],
+  ]);
+  if (hasExtensions) await site.untilResponse(`${node.url}/status?key=extensions`, /"names":\["e/);
+  await site.untilServed(/etcdserverpb/);
+  await node.stop();
+}
+
+async function useWebSocket({ url }: SmokeNode): Promise<void> {
+  const socket = new WebSocket(url, "hrana3");
+  let reply = "nothing";
+  socket.onopen = () => socket.send('{"type":"hello"}');
+  socket.onmessage = ({ data }) => {
+    reply = data;
+    socket.close();
+  };
+  await new Promise((resolve) => socket.onclose = resolve);
+  if (!reply.includes("hello_ok")) throw new Error(`a WebSocket returned ${reply}`);
+}
+
+/** @returns the paths of an archive in each format. */
+async function packExtension(folder: string): Promise<string> {
+  const [source, name] = [`${folder}/extension.c`, "extension.so"];
+  await runTool(Deno.env.get("CC") || "cc", [
+    "-shared",
+    "-fPIC",
+    "-o",
+    `${folder}/${name}`,
+    source,
+  ]);
+  const data = await Deno.readFile(`${folder}/${name}`);
+  await Deno.writeFile(`${folder}/extension.zip`, zipSync({ [name]: data }));
+  await Deno.writeFile(`${folder}/extension.tar.gz`, await createTarGzip([{ name, data }]));
+  return "extension.zip,extension.tar.gz";
 }

@@ -61,6 +61,7 @@ export const TEST_LISTS: TestLists = {
     "tests/orms/prisma_test.ts",
     "tests/orms/astro_test.ts",
     "tests/orms/vector_stores_test.ts",
+    "tests/executable/embedded_files_test.ts",
     "tests/packaging/packages_test.ts",
     "tests/packaging/git_install_test.ts",
     "tests/integrity/crash_loop_test.ts",
@@ -109,7 +110,7 @@ export const EXCLUSIVE_TESTS: readonly string[] = [
  * Together they start every kind of Worker, and use TLS, the console, backups and the shell.
  */
 export const EXECUTABLE_TESTS: readonly string[] = [
-  "tests/executable",
+  "tests/executable/alone_test.ts",
   "tests/console",
   "tests/api/https_test.ts",
   "tests/api/tokens_test.ts",

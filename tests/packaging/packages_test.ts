@@ -5,7 +5,6 @@
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
-import { compile } from "../../scripts/compile.ts";
 import { PROJECT } from "../../scripts/executable/parts.ts";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { DUST_VERSION } from "../../src/config/version.ts";
@@ -39,7 +38,12 @@ addEventListener("unload", () => scratch[Symbol.dispose]());
 const dist = `${scratch.path}/dist`;
 const given = Deno.env.get("TEST_EXECUTABLE");
 const executable = given ? resolve(given) : `${scratch.path}/dust`;
-if (!given) await compile(executable, { mustUseLauncher: true });
+// With a base runtime that cannot serve, so that this build also tests the way to the launcher.
+const build = given ? undefined : await run([
+  ...["env", "DENORT_BIN=/bin/true", Deno.execPath(), "run", "-A", "--no-prompt"],
+  ...[`${PROJECT}/scripts/compile.ts`, "--output", executable],
+]);
+strictEqual(build?.code ?? 0, 0, build?.stderr);
 const formats = hasDpkg ? [] : ["tar", "npm"];
 await succeed([...PACKAGE, ...formats, "--executable", executable, "--output", dist]);
 
@@ -47,6 +51,20 @@ function namesIn(folder: string): string[] {
   return [...Deno.readDirSync(folder)].map(({ name }) => name).filter((name) => name !== ".lock")
     .sort();
 }
+
+Deno.test(
+  testUnless(given && "TEST_EXECUTABLE is set", "a build says why it has used the launcher"),
+  () => {
+    match(
+      build?.stderr ?? "",
+      /^Cannot use deno compile: what was built does not work: dust version/m,
+    );
+    match(
+      build?.stdout ?? "",
+      /with the launcher, because deno compile gave no working executable/,
+    );
+  },
+);
 
 Deno.test("each package has a stable name and a checksum that sha256sum accepts", async () => {
   const packages = [`${NAME}.tar.gz`, `${NAME}.npm.tgz`, ...(hasDpkg ? [DEB, SHIMS_DEB] : [])];
