@@ -30,10 +30,13 @@ export class SmokeSite implements AsyncDisposable {
   readonly #timer = setTimeout(() => this.#failure.abort(new Error("timed out")), RUN_MS_MAX);
   readonly #running = new Map<Deno.ChildProcess, Promise<unknown>>();
   readonly #servedPaths = new Set<string>();
-  readonly #service = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, ({ url }) => {
-    this.#servedPaths.add(new URL(url).pathname);
-    return new Response(null, { status: url.endsWith("/changes") ? 200 : 403 });
-  });
+  readonly #service = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen: () => {} },
+    ({ url }) => {
+      this.#servedPaths.add(new URL(url).pathname);
+      return new Response(null, { status: url.endsWith("/changes") ? 200 : 403 });
+    },
+  );
   readonly serviceAddress = `127.0.0.1:${this.#service.addr.port}`;
   #client: Deno.HttpClient | undefined;
   #authorization = "";

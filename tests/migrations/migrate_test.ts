@@ -141,6 +141,7 @@ Deno.test("A long migration does not repeat a statement that has used up its tim
   await mustExecute({ node }, [TABLES]);
   using folder = new TestFolder(node, { "1.sql": "DELETE FROM c;\n".repeat(200) + endless });
   await folder.fails(/1.sql:1-201: /);
+  strictEqual(await values({ node }, "SELECT count(*) FROM c"), "[[1]]");
 });
 
 Deno.test("A migration outlives its leader, and strict quotes hold on every replica", async () => {

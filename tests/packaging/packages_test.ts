@@ -43,7 +43,7 @@ const build = given ? undefined : await run([
   ...["env", "DENORT_BIN=/bin/true", Deno.execPath(), "run", "-A", "--no-prompt"],
   ...[`${PROJECT}/scripts/compile.ts`, "--output", executable],
 ]);
-strictEqual(build?.code ?? 0, 0, build?.stderr);
+if (build !== undefined) strictEqual(build.code, 0, build.stderr);
 const formats = hasDpkg ? [] : ["tar", "npm"];
 await succeed([...PACKAGE, ...formats, "--executable", executable, "--output", dist]);
 
