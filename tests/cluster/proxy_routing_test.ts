@@ -59,14 +59,15 @@ async function startMocks(name: ProxyName, handshakeMs = 0) {
   const { url } = stack.use(startProxy(name, { folder, nodes, ca: `${folder}/certs/ca.pem` }));
   await eventually(() => isReady(url), name);
   const write = async () => await (await fetch(url, { method: "POST", body: "x" })).text();
-  const assertSettlesOn = (letter: string) => {
-    let count = 0;
-    return eventually(
-      async () => (count = await write() === letter ? count + 1 : 0) > 5,
-      `node ${letter}`,
-    );
-  };
-  return Object.assign(stack.move(), { url, state, write, assertSettlesOn });
+  return Object.assign(stack.move(), { url, state, write });
+}
+
+async function assertSettlesOn(write: () => Promise<string>, letter: string): Promise<void> {
+  let answers = "";
+  for (let count = 0; count < 200 && !answers.endsWith(letter.repeat(6)); count++) {
+    answers += await sleep(50).then(write);
+  }
+  strictEqual(answers.slice(-6), letter.repeat(6));
 }
 
 for (const name of ["haproxy", "nginx"] as const) {
@@ -76,11 +77,11 @@ for (const name of ["haproxy", "nginx"] as const) {
     testUnless(reason, `${name} prefers the leader, then a node that is open`),
     async () => {
       await using mocks = await startMocks(name, 250);
-      await mocks.assertSettlesOn("c");
+      await assertSettlesOn(mocks.write, "c");
       Object.assign(mocks.state, { leader: "", open: "b" });
-      await mocks.assertSettlesOn("b");
+      await assertSettlesOn(mocks.write, "b");
       Object.assign(mocks.state, { leader: "c", open: "abc" });
-      await mocks.assertSettlesOn("c");
+      await assertSettlesOn(mocks.write, "c");
     },
   );
 
@@ -96,7 +97,7 @@ for (const name of ["haproxy", "nginx"] as const) {
     testUnless(missing, `Behind ${name}, a write whose node dies is sent once`),
     async () => {
       await using mocks = await startMocks(name);
-      await mocks.assertSettlesOn("c");
+      await assertSettlesOn(mocks.write, "c");
       for (const [program = "", ...args] of CLIENTS) {
         mocks.state.lostWrites = 0;
         await new Deno.Command(program, { args, env: { URL: mocks.url } }).output();
