@@ -1,6 +1,6 @@
 /**
  * Any system call on a network mount may hang, even `close`. strace shows that the main thread makes
- * none in the folders of the history and of automatic backups.
+ * none in the folders of the history and of automatic backups, and syncs no folder while it serves.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -8,11 +8,15 @@ import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { ask, CrashNode, makeCrashSite, removeCrashSite } from "../crash/crash_node.ts";
 import { reasonAgainstStrace } from "../crash/tracer.ts";
+import { newFile } from "../loads/scene.ts";
 import { eventually } from "../support/cluster.ts";
 import { restoredValue } from "../support/stored_history.ts";
 
 Deno.test({
-  ...testUnless(await reasonAgainstStrace(), "The main thread never touches a shared folder"),
+  ...testUnless(
+    await reasonAgainstStrace(),
+    "The main thread never touches a shared folder, and syncs none",
+  ),
   fn: async () => {
     using folder = new TemporaryFolder();
     const [mount, trace] = [folder.file("mount"), folder.file("trace")];
@@ -27,11 +31,16 @@ Deno.test({
     const node = CrashNode.start(site, { tracer });
     try {
       ok(await node.untilReady() !== undefined, node.text);
+      const startupLength = Deno.readTextFileSync(trace).length;
+      const body = new Uint8Array(newFile().content);
+      const loaded = await fetch(`http://${site.address}/db/load`, { method: "POST", body });
+      strictEqual(loaded.status, 200, await loaded.text());
       for (const path of ["/db/execute", "/history/flush"]) {
-        const answer = await ask(site.address, { path, body: '["CREATE TABLE t AS SELECT 7"]' });
-        strictEqual(answer?.status, 200, answer?.body);
+        const answer = await ask(site.address, { path, body: '["CREATE TABLE late AS SELECT 7"]' });
+        strictEqual(answer?.status, 200, String(answer?.body));
       }
       await eventually(() => Promise.resolve(existsSync(`${sub.dir}/db`)), "a backup");
+      deepStrictEqual(Deno.readTextFileSync(trace).slice(startupLength).match(/^fsync.*/gm), null);
     } finally {
       await node.kill();
       await removeCrashSite(site);
@@ -39,6 +48,6 @@ Deno.test({
     const calls = Deno.readTextFileSync(trace).split("\n");
     ok(calls.some((call) => call.includes(`${site.dataDirectory}/log/`)), "traced another thread");
     deepStrictEqual(calls.filter((call) => call.includes(mount)), []);
-    strictEqual(await restoredValue(history, { sql: "SELECT * FROM t" }), "7");
+    strictEqual(await restoredValue(history, { sql: "SELECT * FROM late" }), "7");
   },
 });

@@ -23,7 +23,7 @@ import {
   makeFolder,
   makeIncomingFolder,
   removeUnused,
-  syncFolder,
+  syncFolderAsync,
 } from "../storage/state_folders.ts";
 import type { InstallJob } from "./install_worker.ts";
 import { installOnThread, prepareOnThread } from "./load_threads.ts";
@@ -166,12 +166,12 @@ export class LoadFiles implements LoadPort {
     } finally {
       file.close();
     }
-    syncFolder(from);
+    await syncFolderAsync(from);
     makeFolder(folder);
     renameSync(from, joinPath(folder, name));
     this.#staged.add(name);
-    syncFolder(folder);
-    syncFolder(joinPath(folder, ".."));
+    await syncFolderAsync(folder);
+    await syncFolderAsync(joinPath(folder, ".."));
   }
 
   async remove(name: string): Promise<void> {
