@@ -37,7 +37,7 @@ Deno.test({
       strictEqual(loaded.status, 200, await loaded.text());
       for (const path of ["/db/execute", "/history/flush"]) {
         const answer = await ask(site.address, { path, body: '["CREATE TABLE late AS SELECT 7"]' });
-        strictEqual(answer?.status, 200, answer?.body);
+        strictEqual(answer?.status, 200, String(answer?.body));
       }
       await eventually(() => Promise.resolve(existsSync(`${sub.dir}/db`)), "a backup");
       deepStrictEqual(Deno.readTextFileSync(trace).slice(startupLength).match(/^fsync.*/gm), null);
