@@ -23,7 +23,7 @@ import {
   makeFolder,
   makeIncomingFolder,
   removeUnused,
-  syncFolderAsync,
+  syncFolder,
 } from "../storage/state_folders.ts";
 import type { InstallJob } from "./install_worker.ts";
 import { installOnThread, prepareOnThread } from "./load_threads.ts";
@@ -166,12 +166,12 @@ export class LoadFiles implements LoadPort {
     } finally {
       file.close();
     }
-    await syncFolderAsync(from);
+    syncFolder(from);
     makeFolder(folder);
     renameSync(from, joinPath(folder, name));
     this.#staged.add(name);
-    await syncFolderAsync(folder);
-    await syncFolderAsync(joinPath(folder, ".."));
+    syncFolder(folder);
+    syncFolder(joinPath(folder, ".."));
   }
 
   async remove(name: string): Promise<void> {
