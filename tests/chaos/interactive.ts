@@ -178,7 +178,9 @@ class Stream {
     const body: PipelineBody = text?.startsWith("{") ? JSON.parse(text) : {};
     const [first] = body.results ?? [];
     if (first === undefined) {
-      const code = text === undefined ? NO_RESPONSE : body.code ?? text.trim().slice(0, 40);
+      const code = text === undefined
+        ? NO_RESPONSE
+        : body.code ?? text.replace(/<.*?>|\n.*/gs, "").slice(0, 40);
       return { results: [], failure: { code, message: text ?? "" } };
     }
     this.#baton = body.baton ?? null;

@@ -10,7 +10,7 @@ import { isQuorum } from "../../raft/membership/quorum.ts";
 import type { MemberStatus } from "../../raft/status.ts";
 import type { EventLoop } from "../event_loop.ts";
 import { type Impairment, IMPAIRMENTS } from "./impairment.ts";
-import type { ProgressWatch } from "./progress_watch.ts";
+import { type ProgressWatch, STALL_MS_MIN } from "./progress_watch.ts";
 
 /** How long a transfer may take before the leader steps down. */
 const TRANSFER_MS_MAX = 600;
@@ -85,7 +85,9 @@ export class Handover {
       isActive && match === lastIndex;
     const voters = this.#otherVoters();
     const fit = voters.filter((voter) => watch.reportOf(voter.id)?.isFit ?? isCurrent(voter));
-    const electors = [...fit, ...voters.filter(isCurrent)].map((voter) => voter.id);
+    const electors = voters.filter((voter) => isCurrent(voter) || this.#canElect(voter.id)).map((
+      voter,
+    ) => voter.id);
     // With any other impairment, this node may be unable to store its vote or later entries.
     if (impairment === "database_stalled") electors.push(self);
     const successor = fit[0]?.id;
@@ -103,10 +105,17 @@ export class Handover {
   #maybeStepDown(): void {
     const { loop, watch } = this.#options;
     this.#isTransferring = false;
-    const isFit = (voter: NodeId): boolean => watch.reportOf(voter)?.isFit === true;
-    const successor = this.#otherVoters().find(({ id }) => isFit(id));
-    if (successor === undefined || !isQuorum(loop.members.configuration, isFit)) return;
-    loop.stepDown(successor.id);
+    const successor = this.#otherVoters().find(({ id }) => watch.reportOf(id)?.isFit === true);
+    const hasElectors = isQuorum(loop.members.configuration, (voter) => this.#canElect(voter));
+    if (successor !== undefined && hasElectors) loop.stepDown(successor.id);
+  }
+
+  /** A stalled leader commits nothing, so even a majority with a slow member does better. */
+  #canElect(voter: NodeId): boolean {
+    const { watch, watch: { impairment } } = this.#options;
+    const report = watch.reportOf(voter);
+    const isStalled = impairment !== undefined && IMPAIRMENTS[impairment].isStall;
+    return report !== undefined && (report.isFit || isStalled && report.logWaitMs < STALL_MS_MIN);
   }
 
   /** The longest log first. Among equals, the next id after this node's, so that all get a turn. */

@@ -60,9 +60,13 @@ class Leader {
     this.#node.start();
   }
 
+  get isLeader(): boolean {
+    return this.#node.loop.role.role === "leader";
+  }
+
   /** Has a member say how far it has applied the log. */
-  hear(member: number, passedIndex: number): void {
-    const report = { ...FIT, sentMs: 0, wallMs: this.#clock.wallMs(), passedIndex };
+  hear(member: number, passedIndex: number, health: Partial<typeof FIT> = {}): void {
+    const report = { ...FIT, ...health, sentMs: 0, wallMs: this.#clock.wallMs(), passedIndex };
     this.#node.links.onReport(nodeId(member), report, 0);
   }
 
@@ -145,6 +149,21 @@ Deno.test("With nobody to compare with, a blocked writer is a stall after ten se
   deepStrictEqual(await leader.pass(9_500), []);
   deepStrictEqual(await leader.pass(1_000), [1]);
   deepStrictEqual(leader.told, ["database_stalled"]);
+});
+
+Deno.test("A stalled leader steps down although a voter is slow, unless that one cannot store its vote", async () => {
+  for (const [logWaitMs, staysLeader] of [[0, false], [700, false], [5_000, true]] as const) {
+    const leader = new Leader([1, 2, 3]);
+    leader.behind.add(nodeId(1)).add(nodeId(3));
+    await leader.pass(5_000);
+    deepStrictEqual(leader.isLeader, true);
+    for (let round = 0; round < 20 && leader.isLeader; round++) {
+      leader.hear(1, 0, { isLinkStalled: true, isFit: false, logWaitMs });
+      leader.hear(3, 0, { isLinkStalled: true });
+      await leader.pass(100);
+    }
+    deepStrictEqual([leader.told, leader.isLeader], [["network_stalled"], staysLeader]);
+  }
 });
 
 Deno.test("A new leader with a backlog hands over once, to a voter without one", async () => {

@@ -19,7 +19,7 @@ import { WaitMeter } from "./wait_meter.ts";
 
 /** A wait is a stall after this many election timeouts, and no sooner than two pings are missed. */
 const STALL_TIMEOUTS = 2.5;
-const STALL_MS_MIN = 2_000;
+export const STALL_MS_MIN = 2_000;
 
 /** Without a majority that does better, a wait must be this many times as long to be a stall. */
 const LONE_STALL_FACTOR = 5;
