@@ -15,7 +15,8 @@ const WITHOUT_LENGTH =
 
 /**
  * Deno seldom polls other sockets while one always has data. Without pauses, a fast upload would keep
- * clients and Raft's messages waiting for a second at a time.
+ * clients and Raft's messages waiting for a second at a time. A chunked body has pauses of its own
+ * (deno_chunked_body.ts).
  */
 const PAUSE_BYTES = 4 * 1024 * 1024;
 
@@ -75,7 +76,7 @@ export class BodyStream implements AsyncIterator<Uint8Array> {
         throw new OperatingError("bad_request", WITHOUT_LENGTH);
       }
       const isPauseDue = this.#sizeBytes % PAUSE_BYTES < chunk.length;
-      if (isPauseDue) await this.#options.clock.sleep(1);
+      if (isPauseDue && this.announcedBytes > 0) await this.#options.clock.sleep(1);
       return { done: false, value: chunk };
     } catch (error) {
       this.#isOver = true;

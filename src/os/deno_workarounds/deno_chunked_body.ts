@@ -7,7 +7,7 @@
  * until that turn empties the buffer. A small receive buffer keeps such a burst short.
  */
 import { Buffer } from "node:buffer";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import type { TcpSocket } from "../deno_sockets.ts";
 import { countGarbage } from "./deno_buffer_garbage.ts";
 
@@ -38,6 +38,8 @@ export function readInBursts(request: Request, tcp: TcpSocket): void {
       pending = reader.read();
       result = await Promise.race([pending, turn]);
     }
+    // Lets Deno poll the other sockets.
+    if (sizeBytes >= BURST_BYTES_MAX) await sleep(1);
     if (isCanceled) return;
     if (chunks.length > 0) controller.enqueue(Buffer.concat(chunks));
     if (result?.done === true) controller.close();
