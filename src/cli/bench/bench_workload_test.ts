@@ -61,6 +61,6 @@ Deno.test("encodeRequest() counts bytes, not characters", () => {
   const text = new TextDecoder().decode(encodeRequest({ address: "h:1", path: "/p", body: "ü" }));
   strictEqual(
     text,
-    "POST /p HTTP/1.1\r\nHost: h:1\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\nü",
+    "POST /p HTTP/1.1\r\nHost: h:1\r\nUser-Agent: dust-bench\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\nü",
   );
 });
