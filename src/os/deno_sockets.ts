@@ -99,6 +99,14 @@ export class TcpSocket {
     callsOf()?.setsockopt(this.#find(), SOL_SOCKET, SO_RCVBUF, Int32Array.of(sizeBytes), 4);
   }
 
+  /** Sets TCP_NODELAY. @returns whether it is known to have been set already. */
+  ensureNoDelay(): boolean {
+    const value = new Int32Array(1);
+    callsOf()?.getsockopt(this.#find(), IPPROTO_TCP, TCP_NODELAY, value, Uint32Array.of(4));
+    callsOf()?.setsockopt(this.#find(), IPPROTO_TCP, TCP_NODELAY, Int32Array.of(1), 4);
+    return value[0] !== 0;
+  }
+
   /** Copies bytes that have arrived into `buffer` without consuming them. @returns their count. */
   peek(buffer: Uint8Array<ArrayBuffer>): number {
     const count = callsOf()?.recv(
@@ -148,7 +156,7 @@ export function deferAccepting(port: number): void {
 }
 
 /**
- * Sets TCP_NODELAY on all connections that this process accepts on `port`; Deno cannot with TLS.
+ * Sets TCP_NODELAY on the connections that arrive at `port` from now on; Deno cannot with TLS.
  * Otherwise the second part of a response may wait 40 ms for the client's delayed acknowledgment.
  */
 export function sendWithoutDelay(port: number): void {

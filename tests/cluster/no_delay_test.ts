@@ -1,10 +1,11 @@
 /** Without TCP_NODELAY, the second part of a message can wait 40 ms for an acknowledgment. */
-import { ok } from "node:assert/strict";
+import { deepStrictEqual, ok } from "node:assert/strict";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { openPipelines } from "../figures/pipelines.ts";
-import { get, TestCluster, untilFacts } from "../support/cluster.ts";
+import { eventually, get, TestCluster, untilFacts } from "../support/cluster.ts";
 import { AUTHORIZATION, prepareProduction } from "../support/production.ts";
+import { isReady, startNode } from "../support/process.ts";
 
 const [PIDFD_OPEN, PIDFD_GETFD, IPPROTO_TCP, TCP_NODELAY] = [434, 438, 6, 1];
 
@@ -64,3 +65,22 @@ Deno.test(testUnless(reason, "Every connection of clients and peers has TCP_NODE
     }
   }
 });
+
+Deno.test(
+  testUnless(reason, "So has one that arrives while the node begins to listen"),
+  async () => {
+    using folder = new TemporaryFolder();
+    using production = await prepareProduction(folder.path);
+    await using node = await startNode({ flags: production.flags, isNotAwaited: true });
+    using connections = new DisposableStack();
+    const port = Number(new URL(node.url).port);
+    for (let attempt = 0, count = 0; attempt < 1_000_000 && count < 50; attempt++) {
+      const [opened] = await Promise.allSettled([Deno.connect({ hostname: "127.0.0.1", port })]);
+      if (opened.status === "rejected") continue;
+      connections.use(opened.value);
+      count += 1;
+    }
+    await eventually(() => isReady(node.url), "the node");
+    deepStrictEqual(new Set(noDelayOf(node.pid)), new Set([1]));
+  },
+);
