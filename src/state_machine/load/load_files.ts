@@ -23,7 +23,7 @@ import {
   makeFolder,
   makeIncomingFolder,
   removeUnused,
-  syncFolder,
+  syncFolderAsync,
 } from "../storage/state_folders.ts";
 import type { InstallJob } from "./install_worker.ts";
 import { installOnThread, prepareOnThread } from "./load_threads.ts";
@@ -131,7 +131,7 @@ export class LoadFiles implements LoadPort {
   }
 
   read(name: string): ReadableStream<Uint8Array> {
-    const path = this.#staged.has(name)
+    const path = existsSync(this.#stagedPath(name))
       ? this.#stagedPath(name)
       : this.#uploadPath(uploadIdOf(name));
     if (!existsSync(path) || this.#changed.has(name)) throw noSuchFile();
@@ -166,12 +166,18 @@ export class LoadFiles implements LoadPort {
     } finally {
       file.close();
     }
-    syncFolder(from);
+    await syncFolderAsync(from);
     makeFolder(folder);
     renameSync(from, joinPath(folder, name));
+    try {
+      await syncFolderAsync(folder);
+      await syncFolderAsync(joinPath(folder, ".."));
+    } catch (error) {
+      renameSync(joinPath(folder, name), from);
+      throw error;
+    }
+    // Only now may the load's entry rely on it.
     this.#staged.add(name);
-    syncFolder(folder);
-    syncFolder(joinPath(folder, ".."));
   }
 
   async remove(name: string): Promise<void> {

@@ -36,7 +36,7 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs";
-import { rm } from "node:fs/promises";
+import { open, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { getuid } from "node:process";
 import { FatalError, isDiskFailure, OperatingError } from "../../base/errors.ts";
@@ -193,13 +193,31 @@ export function syncFolder(path: string): void {
   try {
     fsyncSync(folder);
   } catch (error) {
-    // After a disk failure it is unknown what is durable, so the node stops (error classes, A3).
-    // The caller handles a full disk.
-    if (!isDiskFailure(error)) throw error;
-    throw new FatalError(74, `Cannot sync ${path}: ${error.message}`, { cause: error });
+    throw syncError(path, error);
   } finally {
     closeSync(folder);
   }
+}
+
+/** `syncFolder` for the main thread of a serving node. */
+export async function syncFolderAsync(path: string): Promise<void> {
+  const folder = await open(path, "r");
+  try {
+    await folder.sync();
+  } catch (error) {
+    throw syncError(path, error);
+  } finally {
+    await folder.close();
+  }
+}
+
+/**
+ * After a disk failure it is unknown what is durable, so the node stops (error classes, A3). The
+ * caller handles a full disk.
+ */
+function syncError(path: string, error: unknown): unknown {
+  if (!isDiskFailure(error)) return error;
+  return new FatalError(74, `Cannot sync ${path}: ${error.message}`, { cause: error });
 }
 
 /**
