@@ -6,7 +6,7 @@ import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/st
 import { request } from "node:http";
 import { text } from "node:stream/consumers";
 import { eventually, get, mustExecute, TestCluster } from "../support/cluster.ts";
-import { freePort, isReady, startNode, type TestNode } from "../support/process.ts";
+import { freePort, isReady, sleep, startNode, type TestNode } from "../support/process.ts";
 
 const FLAGS = ["--http-threads", "3"];
 const ENDLESS = "WITH RECURSIVE c(n) AS (VALUES(1) UNION ALL SELECT n FROM c) SELECT max(n) FROM c";
@@ -60,10 +60,11 @@ Deno.test("--http-max-requests counts the requests of all threads, and a disconn
   await using node = await startNode({ flags: [...FLAGS, "--http-max-requests", "2"] });
   const leave = new AbortController();
   const isFull = async () => /^Too many/.test(await post(node, "/db/query", '["SELECT 1"]'));
-  // A probe may have the place that a query wants, so the query tries again.
+  // A probe may have the place that a query wants, for as long as a reader thread takes to start.
   const endless = [1, 2].map(async () => {
-    for (let attempt = 0; attempt < 100; attempt++) {
+    for (let attempt = 0; attempt < 1_000; attempt++) {
       await post(node, "/db/query", `["${ENDLESS}"]`, leave.signal);
+      await sleep(50);
     }
   });
   await eventually(isFull, "both queries");

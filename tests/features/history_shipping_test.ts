@@ -110,7 +110,10 @@ Deno.test("a node stores its history in a bucket", async (t) => {
     // As a periodic snapshot may, this one leaves nothing new for the next.
     await (await fetch(`${node.url}/snapshot`, { method: "POST" })).text();
     ok(await compact(member) > lost);
-    storage.outage = undefined;
+    // A segment that was read before the compaction may still be on its way.
+    const isLate = (url: string) => Number(/_(\d+)_log_/.exec(url)?.[1]) === lost;
+    storage.outage = ({ url }) =>
+      Promise.resolve(isLate(url) ? refusal(403, "AccessDenied") : undefined);
     await untilRestorable(member, { source, index: await insert() });
     match((await dust("history", source)).stdout, /gap: the segments with entries \d+ to \d+ are/);
     // Each kind of request that has failed is reported until its own retry has succeeded.
