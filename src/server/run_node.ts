@@ -136,7 +136,7 @@ async function runUntilStopped(
     ),
   };
   const opened = (): SubscribedNode | undefined => cluster?.subscribed;
-  const subscriptions = new Subscriptions({ ...config.subscriptions, clock, stop, opened });
+  const subscriptions = new Subscriptions({ ...config.subscriptions, clock, opened });
   const background = new BackgroundServices(parts);
   const foreignNodes = new Map<string, string>();
   const admin = new DatabaseService({
@@ -193,7 +193,7 @@ async function runUntilStopped(
   manager.stopping();
   tls?.close();
   const lastExport = stopExport?.();
-  await shutDown({ config, running, port, background, manager, logger, clock });
+  await shutDown({ config, running, port, subscriptions, background, manager, logger, clock });
   await lastExport;
   await writeProfiles?.();
   manager.close();

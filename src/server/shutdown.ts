@@ -70,6 +70,7 @@ export async function shutDown(options: {
   readonly config: Config;
   readonly running: RunningNode | undefined;
   readonly port: HttpPort;
+  readonly subscriptions: { stop(): void };
   readonly background: BackgroundServices;
   readonly manager: ServiceManager;
   readonly logger: Logger;
@@ -102,6 +103,8 @@ export async function shutDown(options: {
     if (wasLeader && running.cluster.hasPeers) await clock.sleep(REFERRAL_MS);
   }
   await noticed;
+  // Any sooner, a proxy would send the subscribers back to this node.
+  options.subscriptions.stop();
   const leftMs = handoverMs + DRAIN_MS.withHandover - clock.monotonicMs();
   const drainMs = Math.min(Math.max(leftMs, DRAIN_MS.min), DRAIN_MS.max);
   const drainedMs = clock.monotonicMs() + drainMs;

@@ -38,7 +38,6 @@ export interface SubscriptionsOptions {
   readonly changesRetentionMs: number;
   readonly countMax: number;
   readonly clock: Clock;
-  readonly stop: AbortSignal;
   /** Returns undefined while the node starts. */
   readonly opened: () => SubscribedNode | undefined;
 }
@@ -64,11 +63,17 @@ export class Subscriptions {
   #tickCount = 0;
   #wakeCount = 0;
   #wokenMs = -Infinity;
+  #isStopped = false;
 
   constructor(options: SubscriptionsOptions) {
     this.#options = options;
     this.#queue = new RunQueue(options.clock);
-    options.stop.addEventListener("abort", () => this.#tick(), { once: true });
+  }
+
+  /** Ends all streams, and refuses new ones. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#tick();
   }
 
   /** @see SubscriptionsPort */
@@ -206,7 +211,7 @@ export class Subscriptions {
 
   #reasonToEnd(): OperatingError | undefined {
     const node = this.#options.opened();
-    const cause = this.#options.stop.aborted
+    const cause = this.#isStopped
       ? "is stopping"
       : node?.isTrusted() === false
       ? "is quarantined"

@@ -7,6 +7,7 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import { isReady, sleep } from "../support/process.ts";
 import { missingProxy, startProxy } from "../support/proxies.ts";
+import { Subscriber } from "../support/subscriber.ts";
 
 let lastNumber = 0;
 
@@ -78,7 +79,13 @@ for (const name of ["haproxy", "nginx"] as const) {
       await useEveryKind(proxy.url);
       const failures = await writeDuring(proxy.url, async () => {
         for (const member of cluster.members) {
-          await member.node.stop("SIGTERM");
+          // The one at the node tells when a subscriber behind the proxy would come back.
+          using ending = await Subscriber.live(member.node, "SELECT 7");
+          const stopped = member.node.stop("SIGTERM");
+          match(await ending.reason(), /is stopping/);
+          using next = await Subscriber.live(proxy, "SELECT 7");
+          strictEqual(await next.rows(), "[[7]]");
+          await stopped;
           await cluster.restart(member);
         }
       });
