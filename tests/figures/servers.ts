@@ -76,8 +76,9 @@ export async function rqlited(
       if (!hasEnded) child.kill("SIGKILL");
       await ended;
     });
-    await eventually(() => isReady(`http://${http}`), "rqlited");
-    servers.unshift({ url: `http://${http}`, pid: child.pid });
+    const url = `${flags.includes("-http-cert") ? "https" : "http"}://${http}`;
+    await eventually(() => isReady(url), "rqlited");
+    servers.unshift({ url, pid: child.pid });
     join ??= ["-join", raft];
   }
   return Object.assign(stack.move(), { servers, leader: servers.at(-1) as Server });

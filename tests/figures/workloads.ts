@@ -6,6 +6,7 @@ import {
   type Workload,
 } from "../../src/cli/bench/bench_workload.ts";
 import { HranaStream } from "../support/hrana_stream.ts";
+import type { Target } from "./pipelines.ts";
 
 const FILL_ROWS = 50_000;
 
@@ -38,14 +39,17 @@ export async function setUp(leader: { readonly url: string }): Promise<void> {
 }
 
 export async function measure(
-  servers: readonly { readonly url: string }[],
+  servers: readonly Target[],
   { workload, clients }: { readonly workload: Workload; readonly clients: number },
   seconds: number,
 ): Promise<Figure> {
+  const { caCerts, authorization } = servers[0] ?? {};
   const { latencies, errors, firstError, ...result } = await runLoad({
     ...{ clients, seconds, warmUpSeconds: 0 },
+    tls: caCerts && { caCerts },
     addresses: servers.map(({ url }) => new URL(url).host),
-    requests: (client, address) => new RequestGenerator({ workload, address, client }),
+    requests: (client, address) =>
+      new RequestGenerator({ workload: { ...workload, authorization }, address, client }),
   });
   if (errors > 0) throw new Error(`${errors} requests failed, the first with: ${firstError}`);
   return { perSecond: latencies.count / result.seconds, p99Ms: latencies.percentileMs(0.99) };
