@@ -99,11 +99,11 @@ const rollback = {
 };
 const script = names.map((name) => `INSERT INTO t VALUES('${name}');\n`).join("");
 
-function writeDatabase(path: string): void {
+function writeDatabase(path: string, sizeMb = megabytes): void {
   using database = Connection.open(testLibrary(), { path, mode: "create" });
   database.exec(
     `CREATE TABLE t AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT 1 FROM n LIMIT ${
-      megabytes * 250
+      sizeMb * 250
     })
     SELECT randomblob(3900) a FROM n`,
   );
@@ -140,6 +140,12 @@ await printPauses(
   pipeline({ type: "execute", stmt: { sql: SELECT } }),
 );
 await printPauses("Load with a length", "/db/load", writeDatabase);
-for (const size of [65_524, 8_192, 1_000]) {
+for (const size of [65_524, 8_192]) {
   await printPauses(`Load in chunks of ${size} bytes`, "/db/load", writeDatabase, size);
 }
+await printPauses(
+  "Load of a tenth in chunks of 1000 bytes",
+  "/db/load",
+  (path) => writeDatabase(path, megabytes / 10),
+  1_000,
+);

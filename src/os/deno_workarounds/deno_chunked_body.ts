@@ -14,6 +14,9 @@ import { countGarbage } from "./deno_buffer_garbage.ts";
 /** With TLS, a read takes one record, so the socket may never be empty. */
 const BURST_BYTES_MAX = 4 * 1024 * 1024;
 
+/** Small chunks can still fill the buffer. Then only their own request is slow. */
+const BURST_MS_MAX = 40;
+
 /** Enough for 100 MB a second, up to a round trip of 10 ms. */
 const RECEIVE_BYTES = { min: 128 * 1024, max: 1024 * 1024, perMs: 100_000 } as const;
 
@@ -29,17 +32,19 @@ export function readInBursts(request: Request, tcp: TcpSocket): void {
     let result: ReadableStreamReadResult<Uint8Array> | undefined = await (pending ?? reader.read());
     const turn = nextTurn(undefined);
     const chunks: Uint8Array[] = [];
+    const untilMs = performance.now() + BURST_MS_MAX;
     let sizeBytes = 0;
+    const isFull = (): boolean => sizeBytes >= BURST_BYTES_MAX || performance.now() > untilMs;
     while (result?.done === false) {
       pending = undefined;
       chunks.push(result.value);
       sizeBytes += result.value.length;
-      if (sizeBytes >= BURST_BYTES_MAX) break;
+      if (isFull()) break;
       pending = reader.read();
       result = await Promise.race([pending, turn]);
     }
     // Lets Deno poll the other sockets.
-    if (sizeBytes >= BURST_BYTES_MAX) await sleep(1);
+    if (isFull()) await sleep(1);
     if (isCanceled) return;
     if (chunks.length > 0) controller.enqueue(Buffer.concat(chunks));
     if (result?.done === true) controller.close();
