@@ -1,0 +1,86 @@
+/** Each takes out a sync that D3, S2 or S6 depends on. `options` say where main.ts looks for it. */
+import { bug, type PlantedBug } from "../sim/planted/planted_bug.ts";
+
+const STORAGE = "src/state_machine/storage";
+const LOAD_FILES = "src/state_machine/load/load_files.ts";
+const INSTALL = "src/state_machine/load/install_worker.ts";
+
+const SNAPSHOTS = "--nodes=1 --mode=ram --only=snapshot";
+const LOADS = "--nodes=1 --only=load";
+const INSTALLS = "--mode=ram --only=install";
+
+const ROWS = [
+  [
+    "database",
+    "D3",
+    "--nodes=1 --mode=disk --only=compaction",
+    "src/state_machine/writer/writer.ts",
+    'this.#setSynchronous("full");',
+    "",
+  ],
+  [
+    "checkpoint",
+    "D3",
+    "--nodes=1 --mode=disk --only=checkpoint,snapshot",
+    "src/state_machine/open_database.ts",
+    '? "normal" : "off"',
+    '? "off" : "off"',
+  ],
+  ["copy", "D3", SNAPSHOTS, `${STORAGE}/state_file.ts`, '? "FULL" : "OFF"', '? "OFF" : "OFF"'],
+  ["checksum", "D3", SNAPSHOTS, `${STORAGE}/copy_checksum.ts`, "fsyncSync(file);", ""],
+  [
+    "generation_folder",
+    "S2",
+    SNAPSHOTS,
+    `${STORAGE}/state_folders.ts`,
+    "syncFolder(generationFolder(place));",
+    "",
+  ],
+  [
+    "state_folder",
+    "S2",
+    SNAPSHOTS,
+    `${STORAGE}/state_folders.ts`,
+    "syncFolder(stateFolder(place.dataDirectory));",
+    "",
+  ],
+  [
+    "snapshot_record",
+    "S2",
+    LOADS,
+    "src/log/segmented_log.ts",
+    "hardState }]);\n    await this.sync();",
+    "hardState }]);",
+  ],
+  [
+    "received_file",
+    "S2",
+    INSTALLS,
+    "src/transport/snapshot/snapshot_file.ts",
+    "await file.sync();",
+    "",
+  ],
+  [
+    "received_generation",
+    "S2",
+    INSTALLS,
+    `${STORAGE}/copy_worker.ts`,
+    "isCopy) writeCopyChecksum(request);\n      syncGeneration(request);",
+    "isCopy) writeCopyChecksum(request);",
+  ],
+  ["staged_file", "S6", LOADS, LOAD_FILES, "await file.sync();", ""],
+  ["staged_folder", "S6", LOADS, LOAD_FILES, "await syncFolderAsync(from);", ""],
+  ["loads_folder", "S6", LOADS, LOAD_FILES, "await syncFolderAsync(folder);", ""],
+  ["loads_parent", "S6", LOADS, LOAD_FILES, 'await syncFolderAsync(joinPath(folder, ".."));', ""],
+  ["system_tables", "S6", LOADS, INSTALL, "main.synchronous=FULL", "main.synchronous=OFF"],
+  ["load_entry", "S6", LOADS, INSTALL, 'synchronous: "full"', 'synchronous: "off"'],
+  ["loaded_file", "S6", LOADS, INSTALL, '"PRAGMA synchronous=FULL"', '"PRAGMA synchronous=OFF"'],
+  ["loaded_generation", "S6", LOADS, INSTALL, "syncGeneration(job);", ""],
+] as const;
+
+export const PLANTED_BUGS: readonly (PlantedBug & { readonly options: string })[] = ROWS.map(
+  ([name, rule, options, path, find, replace]) => ({
+    ...bug(name, rule, { in: path, find, replace }),
+    options,
+  }),
+);
