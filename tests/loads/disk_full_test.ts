@@ -5,6 +5,7 @@ import { LoopDisk, reasonAgainstLoopDisk } from "../crash/loop_disk.ts";
 import {
   eventually,
   execute,
+  get,
   type Member,
   mustExecute,
   STEADY_LEADER,
@@ -28,7 +29,6 @@ import {
   newScript,
   roles,
   settledVersion,
-  untilStage,
   whilePaused,
 } from "./scene.ts";
 
@@ -83,8 +83,13 @@ for (const [mode, flags] of Object.entries(MODES)) {
 
       await test.step("on the client's node, during the upload", async () => {
         const filled = Promise.withResolvers<void>();
-        const answered = load(small, halting(newFile(), filled.promise));
-        await untilStage(small, "receiving");
+        const file = newFile();
+        const answered = load(small, halting(file, filled.promise));
+        // What is still arriving would take the space that is left for the log.
+        await untilFacts(
+          () => get(small, "/status?key=store.load"),
+          (text) => text.includes(`"done_bytes":${file.content.length / 2},`),
+        );
         nearlyFill();
         filled.resolve();
         const { status, text } = await answered;

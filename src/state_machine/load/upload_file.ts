@@ -1,5 +1,5 @@
 /** Writes an upload to disk in constant memory, and leaves space for the log and the database. */
-import { OperatingError } from "../../base/errors.ts";
+import { isCode, OperatingError } from "../../base/errors.ts";
 import type { LoadControl } from "../../node/load/load_port.ts";
 import { countGarbage } from "../../os/deno_workarounds/deno_buffer_garbage.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
@@ -51,7 +51,7 @@ export async function writeUpload(
         assertLoadSpace(folder, chunk.length);
         checkedBytes = sizeBytes + CHECK_BYTES;
       }
-      file.writeSync(chunk, sizeBytes);
+      await file.write(chunk, sizeBytes);
       sizeBytes += chunk.length;
       onProgress(sizeBytes);
       countGarbage(chunk.length);
@@ -62,6 +62,10 @@ export async function writeUpload(
     }
     await untilSynced();
     return sizeBytes;
+  } catch (error) {
+    // Something else may have filled the disk since the last check.
+    if (isCode(error, "disk_full")) assertLoadSpace(folder, CHECK_BYTES);
+    throw error;
   } finally {
     await syncing;
     synced.close();
