@@ -7,7 +7,6 @@ import { generateIdentity, identityToRecipient } from "age-encryption";
 import { zipSync } from "fflate";
 import { createTarGzip } from "nanotar";
 import { messageOf } from "../../src/base/errors.ts";
-import { LARGE_PIPELINE_BYTES } from "../../src/hrana/routing/large_pipelines.ts";
 import { bypassProxyForLoopback } from "../../src/os/deno_proxy.ts";
 import { BuildError, runTool } from "./parts.ts";
 import { type SmokeNode, SmokeSite } from "./smoke_site.ts";
@@ -138,8 +137,6 @@ async function useRoutes(site: SmokeSite, { url }: SmokeNode): Promise<void> {
     method: "POST",
     body: PROTOBUF_PIPELINE,
   });
-  const body = '{"requests":[{"type":"close"}]}'.padEnd(LARGE_PIPELINE_BYTES);
-  await site.request(`${url}/v2/pipeline`, /"ok"/, { method: "POST", body });
   await site.request(`${url}/console/`, /<html/);
 }
 

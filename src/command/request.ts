@@ -31,14 +31,6 @@ export interface ParsedRequest {
 
 export type RequestBody = TextBody | ParsedRequest;
 
-/** What `encodeExecuteBody` has made of a request on another thread. */
-interface EncodedBody {
-  readonly kind: "encoded";
-  readonly payload: Uint8Array<ArrayBuffer> | undefined;
-  /** The start of the first statement, for the log. */
-  readonly head: string;
-}
-
 /** About the number of characters in a body. */
 export function bodyLength(body: RequestBody): number {
   if (body.kind !== "parsed") return body.text.length;
@@ -105,7 +97,7 @@ export interface ExecuteRequest {
    * itself, under its own deduplication id, for up to `leaderTimeoutMs`.
    */
   readonly isAcknowledged?: boolean;
-  readonly body: RequestBody | EncodedBody;
+  readonly body: RequestBody;
   readonly transaction: boolean;
   /** Whether queries return their rows, as on /db/request. */
   readonly rows?: boolean;

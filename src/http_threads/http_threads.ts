@@ -23,7 +23,7 @@ import type { OutsideReaders, SharedFile } from "../state_machine/reader/shared_
 import { ReadPermit } from "./read_permit.ts";
 import { RelayServer } from "./relay_server.ts";
 import type { ChannelToThread, MainService, Results, ThreadService } from "./services.ts";
-import { OfferedStreams } from "../os/thread_streams.ts";
+import { OfferedStreams } from "./streams.ts";
 
 export interface HttpThreadsOptions extends HttpServerOptions {
   readonly count: number;
@@ -133,9 +133,10 @@ export class HttpThreads implements HttpServer, OutsideReaders {
       request: (request) => database.request(request).then(toResults),
       confirmReads: (timeoutMs) => this.#options.database.confirmReads(timeoutMs),
       pipeline: (call) => {
-        const [pipeline, caller] = [readPipeline(call.body), new Caller(call)];
+        const caller = new Caller(call);
         callers.set(call.id, caller);
-        return api.pipelines.run(pipeline, caller).catch(catchProtocolError)
+        return readPipeline(call.body).then((pipeline) => api.pipelines.run(pipeline, caller))
+          .catch(catchProtocolError)
           .finally(() => callers.delete(call.id));
       },
       cancel: (id) => callers.has(id) ? callers.get(id)?.disconnect() : database.cancel(id),

@@ -17,7 +17,7 @@ import type { ServerSocket, SocketMessage, SocketUpgrade } from "../http/server/
 import type { Clock } from "../os/clock.ts";
 import { forSending } from "../os/thread_channel.ts";
 import type { ChannelToMain, RelayedResponse } from "./services.ts";
-import { nextChunk, receiveContent } from "../os/thread_streams.ts";
+import { nextChunk, receiveContent } from "./streams.ts";
 
 interface Body {
   readonly request: ClientRequest;

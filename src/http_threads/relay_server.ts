@@ -11,7 +11,7 @@ import type {
 } from "../http/server/websocket.ts";
 import { forSending } from "../os/thread_channel.ts";
 import type { ChannelToThread, RelayedResponse, RequestHead } from "./services.ts";
-import { type OfferedStreams, remoteStream } from "../os/thread_streams.ts";
+import { type OfferedStreams, remoteStream } from "./streams.ts";
 
 export interface RelayServerOptions {
   readonly api: Pick<HttpApi, "handle">;

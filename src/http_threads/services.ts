@@ -15,7 +15,6 @@ import type { ServerCertificate } from "../http/server/http_server.ts";
 import type { SocketMessage, SocketUpgrade } from "../http/server/websocket.ts";
 import type { StreamsPort } from "../node/client_ports.ts";
 import type { ThreadChannel } from "../os/thread_channel.ts";
-import type { Content, StreamSource } from "../os/thread_streams.ts";
 import type { SharedFile } from "../state_machine/reader/shared_file.ts";
 
 export interface ThreadSetup extends DispatcherSettings {
@@ -39,6 +38,9 @@ export interface ThreadSetup extends DispatcherSettings {
 }
 
 export type ThreadCluster = Pick<StreamsPort, "clusterId" | "featureLevel">;
+
+/** A string, or the id of a stream for `readStream`. */
+export type Content = string | number;
 
 /** A `DatabaseResponse`. Without member names it is cloned in half the time. */
 export type Results = readonly [
@@ -69,7 +71,7 @@ export type RelayedResponse =
   }
   | { readonly kind: "upgrade" } & Pick<SocketUpgrade, "protocol" | "messageBytesMax">;
 
-export interface MainService extends StreamSource {
+export interface MainService {
   execute(request: ExecuteRequest): Promise<Results>;
   query(request: MixedRequest): Promise<Results>;
   request(request: MixedRequest): Promise<Results>;
@@ -85,6 +87,9 @@ export interface MainService extends StreamSource {
   checkHash(
     request: { readonly check: HashCheck; readonly address: string | undefined },
   ): Promise<boolean>;
+  /** @returns undefined at the end. */
+  readStream(id: number): Promise<Uint8Array | undefined>;
+  cancelStream(id: number): Promise<void>;
   relay(head: RequestHead): Promise<RelayedResponse>;
   onDisconnect(id: number): void;
   onSocketOpen(id: number): void;

@@ -25,7 +25,7 @@ import "../state_machine/reader/short_reader.ts";
 import { ShortReads } from "../state_machine/reader/short_reads.ts";
 import type { ReadPermit } from "./read_permit.ts";
 import type { ChannelToMain, Results } from "./services.ts";
-import { receiveContent } from "../os/thread_streams.ts";
+import { receiveContent } from "./streams.ts";
 import { shareStatementCounters } from "../telemetry/statement_counters.ts";
 
 export interface ThreadDatabaseOptions {

@@ -10,7 +10,6 @@ import {
   bodyLength,
   type DatabaseResponse,
   decodeBody,
-  type ExecuteRequest,
   isTransferred,
   type RequestBody,
 } from "../command/request.ts";
@@ -31,7 +30,7 @@ interface Options {
 }
 
 interface Sql {
-  readonly body: ExecuteRequest["body"];
+  readonly body: RequestBody;
   readonly credentials?: string | undefined;
 }
 
@@ -92,17 +91,17 @@ function startTiming(
 ): () => void {
   const startedMs = clock.monotonicMs();
   // A large body moves to another thread, so only the start of its first statement is kept.
-  const head = "text" in body && body.text.length > LARGE_BODY_CHARACTERS
+  const head = body.kind !== "parsed" && body.text.length > LARGE_BODY_CHARACTERS
     ? decodeBody(body.text.slice(0, SHAPE_CHARACTERS_MAX))
     : undefined;
-  const kept = head === undefined && "text" in body && isTransferred(body)
+  const kept = head === undefined && isTransferred(body)
     ? { ...body, text: decodeBody(body.text) }
     : body;
   return () => {
     const durationMs = clock.monotonicMs() - startedMs;
     if (durationMs < slowQueryMs) return;
     const user = userOf(credentials);
-    const sql = kept.kind === "encoded" ? shapeOf(kept.head) + CUT : shapesOf(kept, head);
+    const sql = shapesOf(kept, head);
     logger.warn("Slow SQL", { duration_ms: Math.round(durationMs), user, sql });
   };
 }

@@ -1,7 +1,8 @@
-/** A pipeline of a megabyte or more runs on another thread, which no client may notice. */
+/** A large request or response is converted in pieces, which no client may notice. */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { LARGE_PIPELINE_BYTES } from "../../src/hrana/routing/large_pipelines.ts";
+import { PIECE_CHARACTERS } from "../../src/hrana/protocol/large_json.ts";
 import { eventually, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import { LARGE_REQUESTS, sendLarge, TRANSPORTS } from "./large_requests.ts";
 import { connect, valueOf } from "./libsql_clients.ts";
 
 const execute = (sql: string) => ({ type: "execute", stmt: { sql } });
@@ -46,8 +47,8 @@ Deno.test("A large pipeline gets the response of a small one, at a leader and a 
   });
   for (const { node, node: { url } } of cluster.members) {
     deepStrictEqual(
-      await responsesOf(url, LARGE_PIPELINE_BYTES),
-      await responsesOf(url, LARGE_PIPELINE_BYTES - 1),
+      await responsesOf(url, 8 * PIECE_CHARACTERS),
+      await responsesOf(url, PIECE_CHARACTERS),
     );
     const client = connect(node);
     const inserts = Array.from(
@@ -57,8 +58,14 @@ Deno.test("A large pipeline gets the response of a small one, at a leader and a 
     strictEqual((await client.batch(inserts, "write")).at(-1)?.lastInsertRowid, 12_003n);
     strictEqual(await valueOf(client, "SELECT a FROM t WHERE rowid = 12003"), "name 11999");
     await eventually(
-      () => Promise.resolve(/Slow SQL.*INSERT INTO t VALUES ?\(\?\)(\.\.\.|…)/.test(node.log())),
+      () => Promise.resolve(/Slow SQL.*INSERT INTO t VALUES ?\(\?\)/.test(node.log())),
       "the log",
     );
+    await client.executeMultiple("DROP TABLE t; CREATE TABLE t(a)");
+    for (const transport in TRANSPORTS) {
+      for (const request in LARGE_REQUESTS) {
+        await sendLarge({ url, transport, request, count: 2_001 });
+      }
+    }
   }
 });

@@ -1,17 +1,18 @@
 /**
  * Prints how long large requests keep the main thread of each of three nodes from answering a health
  * check, in the set-up of docs/production.md or with `--plain`. In parentheses is the most CPU time
- * that the thread used meanwhile, which other processes do not inflate. The client is Python's.
+ * that the thread used meanwhile, which other processes do not inflate.
  *
  *   deno run -A tests/figures/pauses.ts [--plain] [--threads 1] [--follower] [--megabytes 300] [--only Load]
  */
 import { ok } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { LARGE_REQUESTS, TRANSPORTS } from "../api/large_requests.ts";
 import { readCampaignOptions } from "../support/campaign_options.ts";
 import { STEADY_LEADER } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
-import { AUTHORIZATION, prepareProduction } from "../support/production.ts";
+import { AUTHORIZATION, prepareProduction, USER } from "../support/production.ts";
 import { readFigures } from "../limits/process_figures.ts";
 import { dust, type Server } from "./servers.ts";
 import { printRow } from "./table.ts";
@@ -41,6 +42,7 @@ const { plain, threads = 1, follower, megabytes = 300, only = "" } = readCampaig
 
 using folder = new TemporaryFolder();
 using production = await prepareProduction(folder.path);
+const { ca } = production;
 await using cluster = await dust(3, [
   ...plain ? ["--on-disk"] : production.flags,
   `--http-threads=${threads}`,
@@ -57,6 +59,19 @@ async function printPauses(
   if (!title.includes(only)) return;
   const path = folder.file("body");
   write(path);
+  await measure(title, "python3", [
+    "-c",
+    CLIENT,
+    target.url + route,
+    AUTHORIZATION,
+    path,
+    `${chunkBytes}`,
+  ]);
+  Deno.removeSync(path);
+}
+
+async function measure(title: string, client: string, args: string[]) {
+  if (!title.includes(only)) return;
   const [cpuBefore, startMs] = [readFigures(target.pid).cpuSeconds, performance.now()];
   let isOver = false;
   const probes = cluster.servers.map(async ({ url, pid }) => {
@@ -70,9 +85,9 @@ async function printPauses(
     }
     return `${longestMs.toFixed(0)} (${longestBusyMs.toFixed(0)})`;
   });
-  const { success } = await new Deno.Command("python3", {
-    args: ["-c", CLIENT, target.url + route, AUTHORIZATION, path, `${chunkBytes}`],
-    env: { SSL_CERT_FILE: production.ca },
+  const { success } = await new Deno.Command(client, {
+    args,
+    env: { SSL_CERT_FILE: ca, CURL_CA_BUNDLE: ca, DENO_CERT: ca, DUST_USER: USER },
   }).spawn().status;
   const seconds = [
     (performance.now() - startMs) / 1000,
@@ -83,7 +98,6 @@ async function printPauses(
   isOver = true;
   printRow(title, ...seconds.map((each) => each.toFixed(1)), ...await Promise.all(probes));
   ok(success, title);
-  Deno.removeSync(path);
 }
 
 const json = (body: unknown) => (path: string) =>
@@ -91,12 +105,6 @@ const json = (body: unknown) => (path: string) =>
 const pipeline = (request: object) => json({ requests: [request, { type: "close" }] });
 const stmtOf = (value: string) => ({ sql: INSERT, args: [{ type: "text", value }] });
 const names = Array.from({ length: 99_000 }, (_, at) => `name ${at}`);
-const steps = [{ sql: "BEGIN" }, ...names.map(stmtOf), { sql: "COMMIT" }]
-  .map((stmt, at) => ({ stmt, condition: at === 0 ? null : { type: "ok", step: at - 1 } }));
-const rollback = {
-  stmt: { sql: "ROLLBACK" },
-  condition: { type: "not", cond: { type: "ok", step: steps.length - 1 } },
-};
 const script = names.map((name) => `INSERT INTO t VALUES('${name}');\n`).join("");
 
 function writeDatabase(path: string, sizeMb = megabytes): void {
@@ -117,11 +125,18 @@ await printPauses(
   "/db/execute?transaction",
   json(names.map((name) => [INSERT, name])),
 );
-await printPauses(
-  "99,000 statements, Hrana",
-  "/v2/pipeline",
-  pipeline({ type: "batch", batch: { steps: [...steps, rollback] } }),
-);
+for (const transport in TRANSPORTS) {
+  for (const request in LARGE_REQUESTS) {
+    const job = { url: target.url, token: btoa(USER), transport, request, count: names.length };
+    const program = import.meta.resolve("../api/large_requests.ts");
+    await measure(`${request}, ${transport}`, Deno.execPath(), [
+      "run",
+      "-A",
+      program,
+      JSON.stringify(job),
+    ]);
+  }
+}
 await printPauses(
   "99,000 statements, Hrana's script",
   "/v2/pipeline",
@@ -142,6 +157,25 @@ await printPauses(
 await printPauses("Load with a length", "/db/load", writeDatabase);
 for (const size of [65_524, 8_192]) {
   await printPauses(`Load in chunks of ${size} bytes`, "/db/load", writeDatabase, size);
+}
+for (
+  const [name, command] of Object.entries({
+    "curl -T -": 'curl -fsS -o /dev/null -u "$DUST_USER" -X POST -T - "$1/db/load"',
+    "dust restore -": `"$2" run -A "$3" restore --host "$1" ${
+      plain ? "" : `--ca-cert ${ca}`
+    } - >/dev/null`,
+  }).filter(([name]) => `Load with ${name}`.includes(only))
+) {
+  const path = folder.file(name);
+  writeDatabase(path);
+  const program = [Deno.execPath(), import.meta.resolve("../../main.ts")];
+  await measure(`Load with ${name}`, "sh", [
+    "-c",
+    `cat "$0" | ${command}`,
+    path,
+    target.url,
+    ...program,
+  ]);
 }
 await printPauses(
   "Load of a tenth in chunks of 1000 bytes",

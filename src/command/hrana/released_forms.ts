@@ -50,8 +50,13 @@ export function argumentOf(value: Value): unknown {
 /** Decodes complete results in either form. */
 export function decodeResults(text: string): Results {
   if (text.endsWith("\n")) return new RecordReader().read(text);
+  return releasedResults(JSON.parse(text));
+}
+
+/** Converts some or all elements of the released form. */
+export function releasedResults(elements: readonly ReturnType<typeof JSON.parse>[]): Results {
   const statements: StatementResult[] = [];
-  for (const element of JSON.parse(text)) {
+  for (const element of elements) {
     const { connection, cols = [], rows = [] } = element;
     if (connection !== undefined) return { statements, connection: parseConnection(connection) };
     statements.push({

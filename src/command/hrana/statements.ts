@@ -21,9 +21,14 @@ type Unchecked = { readonly [name: string]: unknown };
 
 /** Validates `[{sql, args, named_args}]`. @throws {OperatingError} `bad_request` or `too_large`. */
 export function readStatements(statements: readonly unknown[]): Statement[] {
-  if (statements.length > STATEMENTS_MAX) throw tooMany(`${STATEMENTS_MAX} statements`);
+  return statements.map(statementReader(statements.length));
+}
+
+/** `readStatements` for one statement at a time. @throws as that does, and so does the function. */
+export function statementReader(statementCount: number): (statement: unknown) => Statement {
+  if (statementCount > STATEMENTS_MAX) throw tooMany(`${STATEMENTS_MAX} statements`);
   let count = 0;
-  return statements.map((each) => {
+  return (each) => {
     const { sql, args, named_args: namedArgs }: Unchecked = Object(each);
     const positional = listOf(args ?? [], "args");
     const named = listOf(namedArgs ?? [], "named_args").map((one): Unchecked => Object(one));
@@ -34,7 +39,7 @@ export function readStatements(statements: readonly unknown[]): Statement[] {
       throw tooMany(`${PARAMETERS_MAX} parameters (a blob counts as ${BLOB_PARAMETERS})`);
     }
     return readStatement({ sql, positional, named });
-  });
+  };
 }
 
 function weightOf(value: unknown): number {

@@ -4,12 +4,12 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { JsonValue } from "../../command/hrana/released_forms.ts";
+import { joinInSlices, mapInSlices } from "../../os/deno_time_slices.ts";
 import { isScript } from "../../sql_text/statements.ts";
 import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
 import { type HranaError, isClientError, plainMessage } from "./errors.ts";
-import { assertShape } from "./json_shape.ts";
-import { protocolError, type Step, type Stmt } from "./request.ts";
-import { costMembers, type StreamResult, type Success } from "./response.ts";
+import { parseJson, protocolError, type Step, type Stmt } from "./request.ts";
+import { costMembers, type StepOutcome, type StreamResult } from "./response.ts";
 
 const INTEGER = /^-?\d+$/;
 
@@ -29,11 +29,19 @@ export class FirstApiRequest {
   readonly #isWrapped: boolean;
 
   /** @throws {OperatingError} `bad_request`; `too_large` */
-  constructor(body: string) {
-    const { statements } = Object(parse(body));
+  static async parse(body: string): Promise<FirstApiRequest> {
+    const { statements } = await parseJson(body, "body", (text) => JSON.parse(text, revive));
     if (!Array.isArray(statements)) throw protocolError("statements must be an array");
-    const stmts = statements.map(stmtOf);
-    const controls = stmts.map(({ sql }) => sql).filter((sql) => controlOf(sql) !== undefined);
+    const controls: string[] = [];
+    const stmts = await mapInSlices(statements, (each) => {
+      const stmt = stmtOf(each);
+      if (controlOf(stmt.sql) !== undefined) controls.push(stmt.sql);
+      return stmt;
+    });
+    return new FirstApiRequest(stmts, controls);
+  }
+
+  private constructor(stmts: readonly Stmt[], controls: readonly string[]) {
     if (controls.map(controlOf).reduce<Scope>(scopeAfter, undefined) !== undefined) {
       throw protocolError("Query error: `interactive transaction not allowed in HTTP queries`");
     }
@@ -46,18 +54,18 @@ export class FirstApiRequest {
     }));
   }
 
-  responseOf(batch: StreamResult): { readonly status: number; readonly text: string } {
+  async responseOf(
+    batch: StreamResult,
+  ): Promise<{ readonly status: number; readonly text: string }> {
     if (batch.kind === "error") return failure(batch.error);
     assert(batch.kind === "batch", "FirstApiRequest: not the result of a batch");
     const { outcomes } = batch;
     const [from, to] = this.#isWrapped ? [1, outcomes.length - 1] : [0, outcomes.length];
-    const members: string[] = [];
     for (const [at, each] of outcomes.entries()) {
-      if (each?.kind !== "error") members.push(each === undefined ? "null" : resultText(each));
-      else if (at < from || at >= to || !isClientError(each.error)) return failure(each.error);
-      else members.push(JSON.stringify({ error: plainMessage(each.error) }));
+      if (each?.kind !== "error") continue;
+      if (at < from || at >= to || !isClientError(each.error)) return failure(each.error);
     }
-    return { status: 200, text: `[${members.slice(from, to).join()}]` };
+    return { status: 200, text: `[${await joinInSlices(outcomes.slice(from, to), resultText)}]` };
   }
 }
 
@@ -66,17 +74,8 @@ function namesSavepoint(sql: string): boolean {
   return control !== undefined && "name" in control;
 }
 
-function parse(body: string): unknown {
-  assertShape(body);
-  const revive = (_: string, value: unknown, context?: { readonly source: string }): unknown =>
-    typeof value === "number" ? new JsonNumber(context?.source ?? String(value)) : value;
-  try {
-    return JSON.parse(body, revive);
-  } catch (error) {
-    if (error instanceof SyntaxError) throw protocolError("The body is not valid JSON");
-    if (error instanceof RangeError) throw protocolError("The request is nested too deeply");
-    throw error;
-  }
+function revive(_: string, value: unknown, context?: { readonly source: string }): unknown {
+  return typeof value === "number" ? new JsonNumber(context?.source ?? String(value)) : value;
 }
 
 function stmtOf(query: unknown): Stmt {
@@ -134,11 +133,16 @@ function failure(error: HranaError): { readonly status: number; readonly text: s
   return { status: isClientError(error) ? 400 : 500, text };
 }
 
-function resultText(result: Success): string {
+async function resultText(result: StepOutcome): Promise<string> {
+  if (result === undefined) return "null";
+  if (result.kind === "error") return JSON.stringify({ error: plainMessage(result.error) });
   const columns: readonly { readonly name: string }[] = JSON.parse(result.columns);
   const names = JSON.stringify(columns.map(({ name }) => name));
-  const rows = result.rows.map((row) => `[${JSON.parse(row).map(valueText).join()}]`);
-  return `{"results":{"columns":${names},"rows":[${rows.join()}],${costMembers(result)}}}`;
+  const rows = await joinInSlices(
+    result.rows,
+    (row) => `[${JSON.parse(row).map(valueText).join()}]`,
+  );
+  return `{"results":{"columns":${names},"rows":[${rows}],${costMembers(result)}}}`;
 }
 
 function valueText(value: JsonValue): string {

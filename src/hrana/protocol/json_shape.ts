@@ -1,9 +1,19 @@
 /**
- * Checks, before parsing, that a large body has a shape that a libSQL client could send. JSON.parse
- * blocks the node's main thread for a time that depends on the number of values it creates, not on
- * the text's length: 16 MB of brackets take four seconds and half a gigabyte.
+ * Checks, before parsing, that a large body has a shape that a libSQL client could send. The cost of
+ * parsing depends on the number of values, not on the text's length: 16 MB of brackets take four
+ * seconds and half a gigabyte.
  */
 import { OperatingError } from "../../base/errors.ts";
+import { whileInSlices } from "../../os/deno_time_slices.ts";
+import {
+  BRACE,
+  BRACKET,
+  COLON,
+  COMMA,
+  endOfString,
+  PIECE_CHARACTERS,
+  QUOTE,
+} from "./large_json.ts";
 
 /** Shorter texts parse quickly, whatever they contain. */
 const CHECKED_LENGTH_MIN = 256 * 1024;
@@ -20,15 +30,8 @@ const MEMBERS_MAX = 100;
 const NAMES_MAX = 1_000;
 const NAME_LENGTH_MAX = 100;
 
-const QUOTE = 0x22;
-const COMMA = 0x2c;
-const COLON = 0x3a;
-const BACKSLASH = 0x5c;
-const BRACKET = { open: 0x5b, close: 0x5d } as const;
-const BRACE = { open: 0x7b, close: 0x7d } as const;
-
 /** Does not validate syntax: invalid JSON may pass. @throws {OperatingError} `too_large` */
-export function assertShape(text: string): void {
+export async function assertShape(text: string): Promise<void> {
   if (text.length < CHECKED_LENGTH_MIN) return;
   /** The member count so far of each enclosing object; -Infinity for an array. */
   const members: number[] = [];
@@ -36,48 +39,44 @@ export function assertShape(text: string): void {
   let values = 0;
   /** The bounds of the last string. If a colon follows, it is a member name. */
   let [from, to] = [0, 0];
-  for (let at = 0; at < text.length; at++) {
-    switch (text.charCodeAt(at)) {
-      case QUOTE:
-        from = at;
-        at = endOfString(text, at);
-        to = at;
-        break;
-      case COLON:
-        if (to - from > NAME_LENGTH_MAX) throw tooLarge(`${NAME_LENGTH_MAX} characters in a name`);
-        names.add(text.slice(from, to));
-        if (names.size > NAMES_MAX) throw tooLarge(`${NAMES_MAX} distinct member names`);
-        break;
-      case COMMA: {
-        values += 1;
-        const count = (members.at(-1) ?? 0) + 1;
-        members[members.length - 1] = count;
-        if (count > MEMBERS_MAX) throw tooLarge(`${MEMBERS_MAX} members in an object`);
-        break;
+  let at = 0;
+  await whileInSlices(() => {
+    for (const end = Math.min(at + PIECE_CHARACTERS, text.length); at < end; at++) {
+      switch (text.charCodeAt(at)) {
+        case QUOTE:
+          from = at;
+          at = endOfString(text, at);
+          to = at;
+          break;
+        case COLON:
+          if (to - from > NAME_LENGTH_MAX) {
+            throw tooLarge(`${NAME_LENGTH_MAX} characters in a name`);
+          }
+          names.add(text.slice(from, to));
+          if (names.size > NAMES_MAX) throw tooLarge(`${NAMES_MAX} distinct member names`);
+          break;
+        case COMMA: {
+          values += 1;
+          const count = (members.at(-1) ?? 0) + 1;
+          members[members.length - 1] = count;
+          if (count > MEMBERS_MAX) throw tooLarge(`${MEMBERS_MAX} members in an object`);
+          break;
+        }
+        case BRACKET.open:
+        case BRACE.open:
+          values += 1;
+          members.push(text.charCodeAt(at) === BRACE.open ? 0 : -Infinity);
+          if (members.length > DEPTH_MAX) throw tooLarge(`${DEPTH_MAX} levels of nesting`);
+          break;
+        case BRACKET.close:
+        case BRACE.close:
+          members.pop();
+          break;
       }
-      case BRACKET.open:
-      case BRACE.open:
-        values += 1;
-        members.push(text.charCodeAt(at) === BRACE.open ? 0 : -Infinity);
-        if (members.length > DEPTH_MAX) throw tooLarge(`${DEPTH_MAX} levels of nesting`);
-        break;
-      case BRACKET.close:
-      case BRACE.close:
-        members.pop();
-        break;
+      if (values > VALUES_MAX) throw tooLarge(`${VALUES_MAX} values`);
     }
-    if (values > VALUES_MAX) throw tooLarge(`${VALUES_MAX} values`);
-  }
-}
-
-/** Returns the index of the closing quote, or the text's length if there is none. */
-function endOfString(text: string, start: number): number {
-  for (let end = text.indexOf('"', start + 1); end >= 0; end = text.indexOf('"', end + 1)) {
-    let escapes = 0;
-    while (text.charCodeAt(end - 1 - escapes) === BACKSLASH) escapes += 1;
-    if (escapes % 2 === 0) return end;
-  }
-  return text.length;
+    return at < text.length;
+  });
 }
 
 function tooLarge(what: string): OperatingError {

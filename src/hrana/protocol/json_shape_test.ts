@@ -1,4 +1,4 @@
-import { throws } from "node:assert/strict";
+import { rejects } from "node:assert/strict";
 import { assertShape } from "./json_shape.ts";
 
 const LENGTH = 300_000;
@@ -8,17 +8,19 @@ function long(part: string, length = LENGTH): string {
   return part.repeat(Math.ceil(length / part.length));
 }
 
-Deno.test("assertShape() accepts what clients send, however long their strings are", () => {
+Deno.test("assertShape() accepts what clients send, however long their strings are", async () => {
   const value = { type: "text", value: long('[{,"\\') };
   const args = Array.from({ length: 1_000 }, () => ({ type: "integer", value: "1" }));
-  assertShape(JSON.stringify({ requests: [{ stmt: { sql: "\\", args: [value, ...args] } }] }));
-  assertShape(`[${long("[1,2,3],")}1]`);
-  assertShape(long("[", 1_000));
-  assertShape(`"${long("a")}`);
-  assertShape(`"a\\\\"${long(" ")}`);
+  await assertShape(
+    JSON.stringify({ requests: [{ stmt: { sql: "\\", args: [value, ...args] } }] }),
+  );
+  await assertShape(`[${long("[1,2,3],")}1]`);
+  await assertShape(long("[", 1_000));
+  await assertShape(`"${long("a")}`);
+  await assertShape(`"a\\\\"${long(" ")}`);
 });
 
-Deno.test("assertShape() rejects JSON whose parsing would block the node", () => {
+Deno.test("assertShape() rejects JSON whose parsing would block the node", async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     [long("["), /1000 levels of nesting/],
     [long('{"a":'), /1000 levels of nesting/],
@@ -33,6 +35,6 @@ Deno.test("assertShape() rejects JSON whose parsing would block the node", () =>
     [`["\\\\",${long("[")}`, /levels of nesting/],
   ];
   for (const [text, message] of cases) {
-    throws(() => assertShape(text), { code: "too_large", message });
+    await rejects(() => assertShape(text), { code: "too_large", message });
   }
 });

@@ -2,39 +2,74 @@
  * Hrana's Protobuf encoding (proto/hrana.proto). Requests are decoded to their JSON form, which
  * request.ts validates. Imported only when a client uses Protobuf.
  */
+import { Buffer } from "node:buffer";
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as wire from "./generated/hrana.ts";
 import { argumentOf, type JsonValue } from "../../command/hrana/released_forms.ts";
 import { Real } from "../../command/value.ts";
+import { inSlice, mapInSlices, whileInSlices } from "../../os/deno_time_slices.ts";
 import { type Pipeline, protocolError } from "./request.ts";
-import type { CursorEntry, PipelineResponse, StreamResult, Success } from "./response.ts";
+import type {
+  CursorEntry,
+  PipelineResponse,
+  StepOutcome,
+  StreamResult,
+  Success,
+} from "./response.ts";
 import type { ServerMessage, SocketEncoding } from "./socket_messages.ts";
 
 /** The default decoder would drop a byte order mark from the start of a text value. */
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
+/** How many items of a list are encoded at once. */
+const GROUP_ITEMS = 100;
+
+const NO_RESULT: wire.StmtResult = wire.StmtResult.decode(new Uint8Array());
+
 /** The body of POST /v3-protobuf/pipeline. @throws {OperatingError} `bad_request` */
-export function decodePipeline(body: Uint8Array): Pipeline {
-  return decode(body, (reader) => {
-    const { baton, requests } = wire.PipelineRequest.decode(reader);
-    return { baton, requests: requests.map(requestOf) };
+export function decodePipeline(body: Uint8Array): Promise<Pipeline> {
+  return decoding(async () => {
+    const { baton, requests } = wire.PipelineRequest.decode(readerOf(body));
+    const read = (bytes: Uint8Array): unknown =>
+      requestOf(wire.HttpRequest.decode(readerOf(bytes)));
+    return { baton, requests: await mapInSlices(requests, read) };
   });
 }
 
 /** The body of POST /v3-protobuf/cursor. @throws {OperatingError} `bad_request` */
-export function decodeCursor(body: Uint8Array): Pipeline {
-  return decode(body, (reader) => {
-    const { baton, batch } = wire.CursorRequest.decode(reader);
-    return { baton, requests: [{ type: "cursor", batch: batch && batchOf(batch) }] };
+export function decodeCursor(body: Uint8Array): Promise<Pipeline> {
+  return decoding(async () => {
+    const { baton, batch } = wire.CursorRequest.decode(readerOf(body));
+    return { baton, requests: [{ type: "cursor", batch: batch && await batchOf(batch) }] };
   });
 }
 
-export function encodePipeline({ baton, results }: PipelineResponse): Uint8Array {
-  const encoded = results.map((result): wire.HttpResult => {
-    if (result.kind === "error") return { kind: { $case: "error", value: result.error } };
-    return { kind: { $case: "ok", value: responseOf(result) as wire.HttpResponse } };
+export function encodePipeline({ baton, results }: PipelineResponse): Promise<Uint8Array> {
+  return encodeInGroups(results, async (group, at) =>
+    wire.PipelineResponse.encode({
+      baton: at === 0 ? baton : undefined,
+      results: await mapInSlices(group, httpResultOf),
+    }));
+}
+
+async function httpResultOf(result: StreamResult): Promise<wire.HttpResult> {
+  if (result.kind === "error") return { kind: { $case: "error", value: result.error } };
+  return { kind: { $case: "ok", value: await responseOf(result) as wire.HttpResponse } };
+}
+
+/** Messages that follow each other are one message, whose lists have the items of all. */
+async function encodeInGroups<Item>(
+  items: readonly Item[],
+  encode: (group: readonly Item[], at: number) => BinaryWriter | Promise<BinaryWriter>,
+): Promise<Uint8Array> {
+  if (items.length <= GROUP_ITEMS) return (await encode(items, 0)).finish();
+  const parts: Uint8Array[] = [];
+  await whileInSlices(async () => {
+    const at = parts.length * GROUP_ITEMS;
+    parts.push((await encode(items.slice(at, at + GROUP_ITEMS), at)).finish());
+    return at + GROUP_ITEMS < items.length;
   });
-  return wire.PipelineResponse.encode({ baton, results: encoded }).finish();
+  return Buffer.concat(parts);
 }
 
 /** The first message of a cursor's response, prefixed with its length. */
@@ -52,31 +87,39 @@ export function encodeCursorEntries(entries: readonly CursorEntry[]): Uint8Array
 
 /** The subprotocol hrana3-protobuf. */
 export const PROTOBUF_ENCODING: SocketEncoding = {
-  decode(message): unknown {
+  async decode(message): Promise<unknown> {
     if (typeof message === "string") throw protocolError("Protobuf needs binary messages");
-    return decode(message, (reader) => {
-      const { kind } = wire.ClientMessage.decode(reader);
+    return await decoding(async () => {
+      const { kind } = wire.ClientMessage.decode(readerOf(message));
       if (kind?.$case !== "request") return { type: kind?.$case, ...kind?.value };
-      return { type: "request", request_id: kind.value.request_id, request: requestOf(kind.value) };
+      return {
+        type: "request",
+        request_id: kind.value.request_id,
+        request: await requestOf(kind.value),
+      };
     });
   },
-  encode: (message) => wire.ServerMessage.encode(serverMessageOf(message)).finish(),
+  encode: async (message) => wire.ServerMessage.encode(await serverMessageOf(message)).finish(),
 };
 
-function serverMessageOf(message: ServerMessage): wire.ServerMessage {
+async function serverMessageOf(message: ServerMessage): Promise<wire.ServerMessage> {
   if (message.type === "hello_ok") return { kind: { $case: message.type, value: {} } };
   if (message.type === "hello_error") return { kind: { $case: message.type, value: message } };
   const { requestId: request_id, result } = message;
   if (result.kind === "error") {
     return { kind: { $case: "response_error", value: { request_id, error: result.error } } };
   }
-  const value = { request_id, ...responseOf(result) };
+  const value = { request_id, ...await responseOf(result) };
   return { kind: { $case: "response_ok", value } } as wire.ServerMessage;
 }
 
-function decode<Message>(bytes: Uint8Array, read: (reader: BinaryReader) => Message): Message {
+function readerOf(bytes: Uint8Array): BinaryReader {
+  return new BinaryReader(bytes, (text) => UTF8.decode(text));
+}
+
+async function decoding<Message>(read: () => Promise<Message>): Promise<Message> {
   try {
-    return read(new BinaryReader(bytes, (text) => UTF8.decode(text)));
+    return await inSlice(read);
   } catch (error) {
     // The library throws plain errors, and too deep a nesting overflows the stack.
     if (!(error instanceof Error)) throw error;
@@ -84,23 +127,22 @@ function decode<Message>(bytes: Uint8Array, read: (reader: BinaryReader) => Mess
   }
 }
 
-function requestOf({ kind }: wire.HttpRequest | wire.SocketRequest): unknown {
-  const { stmt, batch }: { stmt?: wire.Stmt; batch?: wire.Batch } = Object(kind?.value);
+async function requestOf({ kind }: wire.HttpRequest | wire.SocketRequest): Promise<unknown> {
+  const { stmt, batch }: { stmt?: wire.Stmt; batch?: Uint8Array } = Object(kind?.value);
   return {
     ...kind?.value,
     type: kind?.$case,
     stmt: stmt && stmtOf(stmt),
-    batch: batch && batchOf(batch),
+    batch: batch && await batchOf(batch),
   };
 }
 
-function batchOf({ steps }: wire.Batch): unknown {
-  return {
-    steps: steps.map(({ condition, stmt }) => ({
-      condition: condition && conditionOf(condition),
-      stmt: stmt && stmtOf(stmt),
-    })),
-  };
+async function batchOf(batch: Uint8Array): Promise<unknown> {
+  const steps = await mapInSlices(wire.Batch.decode(readerOf(batch)).steps, (step) => {
+    const { condition, stmt } = wire.Step.decode(readerOf(step));
+    return { condition: condition && conditionOf(condition), stmt: stmt && stmtOf(stmt) };
+  });
+  return { steps };
 }
 
 function conditionOf({ kind }: wire.Condition): unknown {
@@ -138,17 +180,13 @@ function parse(text: string): ReturnType<typeof JSON.parse> {
   return JSON.parse(text, (_, value) => value ?? undefined);
 }
 
-function responseOf(result: StreamResult): { readonly kind: unknown } {
+async function responseOf(result: StreamResult): Promise<{ readonly kind: unknown }> {
   const as = (value: unknown): { kind: unknown } => ({ kind: { $case: result.kind, value } });
   switch (result.kind) {
     case "execute":
-      return as({ result: resultOf(result.result) });
-    case "batch": {
-      const { outcomes } = result;
-      const results = outcomes.map((each) => each?.kind === "ok" ? resultOf(each) : undefined);
-      const errors = outcomes.map((each) => each?.kind === "error" ? each.error : undefined);
-      return as({ result: { step_results: byStep(results), step_errors: byStep(errors) } });
-    }
+      return as({ result: await encodeResult(result.result) });
+    case "batch":
+      return as({ result: await encodeInGroups(result.outcomes, encodeSteps) });
     case "describe":
       return as({ result: parse(result.description) });
     case "get_autocommit":
@@ -160,14 +198,28 @@ function responseOf(result: StreamResult): { readonly kind: unknown } {
   }
 }
 
-function byStep<Item>(items: readonly (Item | undefined)[]): Record<number, Item> {
-  return Object.fromEntries(items.flatMap((item, at) => item === undefined ? [] : [[at, item]]));
+async function encodeSteps(outcomes: readonly StepOutcome[], first: number): Promise<BinaryWriter> {
+  const results: wire.BatchResult_ByStep[] = [];
+  const errors: wire.BatchResult_ByStep[] = [];
+  await mapInSlices(outcomes, async (outcome, at) => {
+    const key = first + at;
+    if (outcome?.kind === "ok") results.push({ key, value: await encodeResult(outcome) });
+    else if (outcome) errors.push({ key, value: wire.Failure.encode(outcome.error).finish() });
+  });
+  return wire.BatchResult.encode({ step_results: results, step_errors: errors });
 }
 
-function resultOf(result: Success): wire.StmtResult {
+function encodeResult(result: Success): Promise<Uint8Array> {
+  return encodeInGroups(
+    result.rows,
+    (rows, at) =>
+      wire.StmtResult.encode({ ...at === 0 ? headOf(result) : NO_RESULT, rows: rows.map(rowOf) }),
+  );
+}
+
+function headOf(result: Success): Omit<wire.StmtResult, "rows"> {
   return {
     cols: parse(result.columns),
-    rows: result.rows.map(rowOf),
     affected_row_count: String(result.changeCount),
     last_insert_rowid: result.rowid,
     rows_read: String(result.readCount),

@@ -5,13 +5,17 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { utf8Length } from "../../base/text_encoding.ts";
+import { joinInSlices, mapInSlices } from "../../os/deno_time_slices.ts";
 import { assertShape } from "./json_shape.ts";
+import { parseInSlices, PIECE_CHARACTERS } from "./large_json.ts";
 
 /** Maximum requests in a pipeline, and steps in a batch. */
 const ITEMS_MAX = 100_000;
 
 /** Maximum nesting depth of conditions. */
 const CONDITION_DEPTH_MAX = 100;
+
+const TOO_DEEP = "The request is nested too deeply";
 
 /** A statement's SQL and its unvalidated arguments. */
 export interface Stmt {
@@ -82,25 +86,47 @@ export function assertBatchSize(stmts: readonly Stmt[], bytesMax: number): void 
 }
 
 /** Parses a client's JSON. @throws {OperatingError} `bad_request`; `too_large` */
-export function parseJson(text: string, what: "body" | "message"): Unchecked {
-  assertShape(text);
+export async function parseJson(
+  text: string,
+  what: "body" | "message",
+  parse: (text: string) => unknown = JSON.parse,
+): Promise<Unchecked> {
   try {
-    return Object(JSON.parse(text));
+    if (text.length <= PIECE_CHARACTERS) return Object(parse(text));
+    await assertShape(text);
+    return Object(await parseInSlices(text, { parse }));
   } catch (error) {
     if (error instanceof SyntaxError) throw protocolError(`The ${what} is not valid JSON`);
+    if (error instanceof RangeError) throw protocolError(TOO_DEEP);
     throw error;
   }
 }
 
 /** The pipeline as JSON, for another node or thread. @throws {OperatingError} `bad_request` */
-export function pipelineText({ baton, requests, source }: Pipeline): string {
+export async function pipelineText({ baton, requests, source }: Pipeline): Promise<string> {
+  if (source !== undefined) return source;
+  if (!Array.isArray(requests)) return jsonOf({ baton, requests });
+  return `{"baton":${jsonOf(baton ?? null)},"requests":[${await joinInSlices(
+    requests,
+    requestText,
+  )}]}`;
+}
+
+async function requestText(request: unknown): Promise<string> {
+  const { type, batch } = Object(request);
+  const isBatch = (type === "batch" || type === "cursor") && Array.isArray(batch?.steps);
+  if (!isBatch) return jsonOf(request);
+  return `{"type":"${type}","batch":{"steps":[${await joinInSlices(batch.steps, jsonOf)}]}}`;
+}
+
+function jsonOf(value: unknown): string {
   // JSON.stringify would write a float's negative zero as 0.
-  const keepSign = (name: string, value: unknown): unknown =>
-    name === "value" && Object.is(value, -0) ? "-0" : value;
+  const keepSign = (name: string, member: unknown): unknown =>
+    name === "value" && Object.is(member, -0) ? "-0" : member;
   try {
-    return source ?? JSON.stringify({ baton, requests }, keepSign);
+    return JSON.stringify(value, keepSign);
   } catch (error) {
-    if (error instanceof RangeError) throw protocolError("The request is nested too deeply");
+    if (error instanceof RangeError) throw protocolError(TOO_DEEP);
     throw error;
   }
 }
@@ -109,10 +135,10 @@ export function pipelineText({ baton, requests, source }: Pipeline): string {
  * Parses a body. A cursor's has `batch`, and `revokes` counts only between nodes.
  * @throws {OperatingError} `bad_request`; `too_large`
  */
-export function readPipeline(
+export async function readPipeline(
   text: string,
-): Pipeline & { readonly batch: unknown; readonly revokes: boolean } {
-  const body = parseJson(text, "body");
+): Promise<Pipeline & { readonly batch: unknown; readonly revokes: boolean }> {
+  const body = await parseJson(text, "body");
   const { baton = null } = body;
   if (baton !== null && typeof baton !== "string") throw protocolError("A baton must be a string");
   const { batch, requests } = body;
@@ -132,7 +158,7 @@ export function readRequests({ requests }: Pipeline): readonly unknown[] {
 }
 
 /** @throws {OperatingError} `bad_request` */
-export function readRequest(value: unknown, texts: StoredTexts): StreamRequest {
+export async function readRequest(value: unknown, texts: StoredTexts): Promise<StreamRequest> {
   const request: Unchecked = Object(value);
   const { type } = request;
   switch (type) {
@@ -142,7 +168,10 @@ export function readRequest(value: unknown, texts: StoredTexts): StreamRequest {
     case "cursor":
       return {
         type,
-        steps: listOf(Object(request.batch), "steps").map((each) => readStep(each, texts)),
+        steps: await mapInSlices(
+          listOf(Object(request.batch), "steps"),
+          (each) => readStep(each, texts),
+        ),
       };
     case "sequence":
     case "describe":
@@ -168,7 +197,8 @@ function readStep(value: unknown, texts: StoredTexts): Step {
   };
 }
 
-function readStmt(value: unknown, texts: StoredTexts): Stmt {
+/** @throws {OperatingError} `bad_request` */
+export function readStmt(value: unknown, texts: StoredTexts): Stmt {
   const stmt: Unchecked = Object(value);
   const { args, named_args } = stmt;
   const want_rows = stmt.want_rows === false ? false : undefined;

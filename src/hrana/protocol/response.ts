@@ -1,4 +1,5 @@
 /** What a stream answers, and its JSON. Columns and rows are JSON already. */
+import { joinInSlices } from "../../os/deno_time_slices.ts";
 import type { HranaError } from "./errors.ts";
 
 /** A statement's result, as libSQL's server reports it. */
@@ -56,43 +57,44 @@ export function failure(error: HranaError): Failure {
   return { kind: "error", error };
 }
 
-export function pipelineJson({ baton, results }: PipelineResponse): string {
+export async function pipelineJson({ baton, results }: PipelineResponse): Promise<string> {
   const head = `"baton":${baton === undefined ? "null" : `"${baton}"`},"base_url":null`;
-  return `{${head},"results":[${results.map(streamResultJson).join()}]}`;
+  return `{${head},"results":[${await joinInSlices(results, streamResultJson)}]}`;
 }
 
-export function streamResultJson(result: StreamResult): string {
-  return `{"type":"${result.kind === "error" ? "error" : "ok"}",${contentMember(result)}}`;
+export async function streamResultJson(result: StreamResult): Promise<string> {
+  return `{"type":"${result.kind === "error" ? "error" : "ok"}",${await contentMember(result)}}`;
 }
 
 /** The member `response` or `error`. */
-export function contentMember(result: StreamResult): string {
+export async function contentMember(result: StreamResult): Promise<string> {
   if (result.kind === "error") return `"error":${JSON.stringify(result.error)}`;
-  const members = responseMembers(result);
+  const members = await responseMembers(result);
   return `"response":{"type":"${result.kind}"${members === "" ? "" : ","}${members}}`;
 }
 
 /** The members of a response, without its type. */
-export function responseMembers(result: StreamResult): string {
+export async function responseMembers(result: StreamResult): Promise<string> {
   switch (result.kind) {
     case "execute":
       return `"result":${successJson(result.result)}`;
     case "batch": {
       const { outcomes } = result;
-      const results = outcomes.map((each) => each?.kind === "ok" ? successJson(each) : "null");
+      const results = await joinInSlices(
+        outcomes,
+        (each) => each?.kind === "ok" ? successJson(each) : "null",
+      );
       const errors = outcomes.map((each) => each?.kind === "error" ? each.error : null);
-      return `"result":{"step_results":[${results.join()}],"step_errors":${
-        JSON.stringify(errors)
-      }}`;
+      return `"result":{"step_results":[${results}],"step_errors":${JSON.stringify(errors)}}`;
     }
     case "describe":
       return `"result":${result.description}`;
     case "get_autocommit":
       return `"is_autocommit":${result.isAutocommit}`;
     case "cursor":
-      return `"entries":[${result.entries.map(entryJson).join()}]`;
+      return `"entries":[${await joinInSlices(result.entries, entryJson)}]`;
     case "fetch_cursor":
-      return `"entries":[${result.entries.map(entryJson).join()}],"done":${result.isDone}`;
+      return `"entries":[${await joinInSlices(result.entries, entryJson)}],"done":${result.isDone}`;
     default:
       return "";
   }

@@ -10,20 +10,20 @@ export type ServerMessage =
 
 export interface SocketEncoding {
   /** @returns the message in its JSON form. @throws {OperatingError} `bad_request`; `too_large` */
-  decode(message: string | Uint8Array): unknown;
-  encode(message: ServerMessage): string | Uint8Array;
+  decode(message: string | Uint8Array): Promise<unknown>;
+  encode(message: ServerMessage): Promise<string | Uint8Array>;
 }
 
 /** The subprotocols hrana1, hrana2 and hrana3. */
 export const JSON_ENCODING: SocketEncoding = {
-  decode(message): unknown {
+  async decode(message): Promise<unknown> {
     if (typeof message !== "string") throw protocolError("JSON needs text messages");
-    return parseJson(message, "message");
+    return await parseJson(message, "message");
   },
-  encode(message): string {
+  async encode(message): Promise<string> {
     if (message.type !== "response") return JSON.stringify(message);
     const { requestId, result } = message;
     const type = result.kind === "error" ? "response_error" : "response_ok";
-    return `{"type":"${type}","request_id":${requestId},${contentMember(result)}}`;
+    return `{"type":"${type}","request_id":${requestId},${await contentMember(result)}}`;
   },
 };

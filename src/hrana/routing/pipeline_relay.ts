@@ -42,8 +42,9 @@ export class PipelineRelay {
     const { baton, requests } = pipeline;
     let leader: number | undefined;
     try {
-      const text = await this.#host.callLeader(callOf(pipeline, caller), (id) => leader = id);
-      return text === undefined ? undefined : this.#decode(text, leader);
+      const call = await callOf(pipeline, caller);
+      const text = await this.#host.callLeader(call, (id) => leader = id);
+      return text === undefined ? undefined : await this.#decode(text, leader);
     } catch (error) {
       if (!isLost(error)) throw error;
       if (leader !== undefined && error.code === "outcome_unknown") {
@@ -63,7 +64,8 @@ export class PipelineRelay {
   ): Promise<PipelineResponse> {
     const isRelay = this.#relayed.delete(baton);
     try {
-      return this.#decode(await this.#host.callNode(nodeId, callOf(pipeline, caller)), nodeId);
+      const call = await callOf(pipeline, caller);
+      return await this.#decode(await this.#host.callNode(nodeId, call), nodeId);
     } catch (error) {
       if (!isLost(error)) throw error;
       const revoked = this.#revoke(nodeId, baton, caller);
@@ -91,8 +93,8 @@ export class PipelineRelay {
   }
 
   /** @throws {HranaProtocolError} the other node's. */
-  #decode(text: string, from: number | undefined): PipelineResponse {
-    const response = throwIfError(decodeRelayed(text));
+  async #decode(text: string, from: number | undefined): Promise<PipelineResponse> {
+    const response = throwIfError(await decodeRelayed(text));
     const parsed = parseBaton(response.baton, this.#host);
     if (parsed.kind !== "stateless" && parsed.nodeId === from) {
       // A copy, because a slice would keep the whole response alive.
@@ -102,12 +104,12 @@ export class PipelineRelay {
   }
 }
 
-function callOf(pipeline: Pipeline, caller: Caller): StreamCall {
+async function callOf(pipeline: Pipeline, caller: Caller): Promise<StreamCall> {
   if (caller.hops >= HOPS_MAX) throw notLeader();
+  const body = await pipelineText(pipeline);
   const abort = new AbortController();
   caller.begin(() => abort.abort());
   const { credentials } = caller;
-  const body = pipelineText(pipeline);
   return { body, credentials, hops: caller.hops + 1, signal: abort.signal };
 }
 

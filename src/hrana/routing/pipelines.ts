@@ -30,7 +30,6 @@ import {
   protocolErrorOf,
   requestError,
 } from "../protocol/errors.ts";
-import { LargePipelines } from "./large_pipelines.ts";
 import { PipelineRelay } from "./pipeline_relay.ts";
 import { type Pipeline, readPipeline, readRequests, type Step } from "../protocol/request.ts";
 import { HranaStream } from "../stream/stream.ts";
@@ -54,7 +53,6 @@ export interface OpenCursor {
 
 /** One per node. */
 export class Pipelines {
-  readonly large: LargePipelines;
   readonly #options: PipelinesOptions;
   readonly #host: StreamsPort;
   readonly #registry: StreamRegistry;
@@ -65,7 +63,6 @@ export class Pipelines {
   constructor(options: PipelinesOptions) {
     this.#options = options;
     this.#host = options.host;
-    this.large = new LargePipelines(options);
     this.#registry = new StreamRegistry(options);
     this.#relay = new PipelineRelay(this.#host);
     this.#host.onCall((call, from) => this.#serveCall(call, from));
@@ -135,8 +132,8 @@ export class Pipelines {
     const results: StreamResult[] = [];
     let hasRunSql = false;
     for (let at = 0; at < requests.length; at = results.length) {
-      const request = stream.read(requests[at]);
-      const mayBegin = !stream.isInTransaction && mayBeginTransaction(request);
+      const request = await stream.read(requests[at]);
+      const mayBegin = !stream.isInTransaction && await mayBeginTransaction(request);
       if (mayBegin && this.#handover !== undefined) await this.#handover;
       if (mayBegin && !this.#host.hostsTransactions) {
         const remaining = requests.slice(at);
@@ -227,7 +224,7 @@ export class Pipelines {
     signal?.addEventListener("abort", onAbort);
     try {
       if (signal?.aborted === true) onAbort();
-      const pipeline = readPipeline(body);
+      const pipeline = await readPipeline(body);
       const { baton = "" } = pipeline;
       if (pipeline.revokes) this.#registry.revoke(baton);
       else {
@@ -238,9 +235,9 @@ export class Pipelines {
         }
         if (this.#isLate(baton, relay)) throw notLeader();
       }
-      return encodeRelayed(await this.run(pipeline, caller));
+      return await encodeRelayed(await this.run(pipeline, caller));
     } catch (error) {
-      return encodeRelayed(catchProtocolError(error));
+      return await encodeRelayed(catchProtocolError(error));
     } finally {
       signal?.removeEventListener("abort", onAbort);
     }

@@ -3,7 +3,9 @@
  * the baton, a line break and the results in JSON; or else an error in JSON.
  */
 import { encodeRow } from "../../command/hrana/released_forms.ts";
+import { joinInSlices, mapInSlices } from "../../os/deno_time_slices.ts";
 import type { HranaError } from "../protocol/errors.ts";
+import { parseInSlices } from "../protocol/large_json.ts";
 import {
   type CursorEntry,
   failure,
@@ -17,25 +19,28 @@ import {
 /** It comes from this cluster, so it is not validated. */
 type Json = ReturnType<typeof JSON.parse>;
 
-export function encodeRelayed(response: PipelineResponse | HranaError): string {
+export async function encodeRelayed(response: PipelineResponse | HranaError): Promise<string> {
   if ("code" in response) return JSON.stringify(response);
-  return `${response.baton ?? ""}\n[${response.results.map(streamResultJson).join()}]`;
+  return `${response.baton ?? ""}\n[${await joinInSlices(response.results, streamResultJson)}]`;
 }
 
-export function decodeRelayed(text: string): PipelineResponse | HranaError {
+export async function decodeRelayed(text: string): Promise<PipelineResponse | HranaError> {
   const [baton, results] = text.split("\n");
   if (results === undefined) return JSON.parse(text);
-  return { baton: baton || undefined, results: JSON.parse(results).map(streamResultOf) };
+  return {
+    baton: baton || undefined,
+    results: await mapInSlices(await parseInSlices(results), streamResultOf),
+  };
 }
 
-function streamResultOf({ response, error }: Json): StreamResult {
+async function streamResultOf({ response, error }: Json): Promise<StreamResult> {
   if (error !== undefined) return failure(error);
   const { type: kind, result } = response;
   switch (kind) {
     case "execute":
-      return { kind, result: successOf(result) };
+      return { kind, result: await successOf(result) };
     case "batch": {
-      const outcomes = result.step_results.map((each: Json, at: number): StepOutcome => {
+      const outcomes = await mapInSlices<Json, StepOutcome>(result.step_results, (each, at) => {
         if (each !== null) return successOf(each);
         return result.step_errors[at] === null ? undefined : failure(result.step_errors[at]);
       });
@@ -46,18 +51,18 @@ function streamResultOf({ response, error }: Json): StreamResult {
     case "get_autocommit":
       return { kind, isAutocommit: response.is_autocommit };
     case "cursor":
-      return { kind, entries: response.entries.map(entryOf) };
+      return { kind, entries: await mapInSlices(response.entries, entryOf) };
     default:
       return { kind };
   }
 }
 
 /** Dust 0.2.0 sends no costs. */
-function successOf(result: Json): Success {
+async function successOf(result: Json): Promise<Success> {
   return {
     kind: "ok",
     columns: JSON.stringify(result.cols),
-    rows: result.rows.map(encodeRow),
+    rows: await mapInSlices(result.rows, encodeRow),
     changeCount: result.affected_row_count,
     rowid: result.last_insert_rowid ?? undefined,
     readCount: result.rows_read ?? 0,

@@ -1,5 +1,4 @@
 /** Runs a pipeline that needs nothing but its baton, and so can run on any thread of any node. */
-import { AssertionError } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
 import type { StreamsPort } from "../../node/client_ports.ts";
 import { type Pipeline, readRequest, readRequests } from "../protocol/request.ts";
@@ -10,20 +9,6 @@ import type { ConnectionOptions } from "../stream/connection.ts";
 import { HranaStream } from "../stream/stream.ts";
 import { parseBaton, statelessBaton } from "./baton.ts";
 
-export type StatelessOptions = ConnectionOptions & {
-  readonly host: Pick<StreamsPort, "clusterId">;
-};
-
-/** For a thread other than the main one. */
-export function statelessHost(
-  { clusterId, featureLevel }: Pick<StreamsPort, "clusterId" | "featureLevel">,
-): StatelessOptions["host"] {
-  const begin = (): never => {
-    throw new AssertionError("runStateless: a stateless pipeline has begun a transaction");
-  };
-  return { clusterId, featureLevel, begin };
-}
-
 /**
  * @returns undefined, before anything has run, if a node holds the stream or would have to.
  * @throws as `Pipelines.run`
@@ -31,27 +16,27 @@ export function statelessHost(
 export async function runStateless(
   pipeline: Pipeline,
   caller: Caller,
-  options: StatelessOptions,
+  options: ConnectionOptions & { readonly host: Pick<StreamsPort, "clusterId"> },
 ): Promise<PipelineResponse | undefined> {
   const baton = parseBaton(pipeline.baton, options.host);
-  if (baton.kind !== "stateless" || !staysStateless(pipeline)) return undefined;
+  if (baton.kind !== "stateless" || !await staysStateless(pipeline)) return undefined;
   const stream = new HranaStream(options, baton.connection);
   const results: StreamResult[] = [];
   for (const request of readRequests(pipeline)) {
-    results.push(await stream.handle(stream.read(request), caller));
+    results.push(await stream.handle(await stream.read(request), caller));
   }
   if (stream.isClosed) return { baton: undefined, results };
   return { baton: statelessBaton(stream.connection, options.host, options.entropy), results };
 }
 
-function staysStateless(pipeline: Pipeline): boolean {
+async function staysStateless(pipeline: Pipeline): Promise<boolean> {
   const texts = new Map<number, string>();
   try {
     for (const each of readRequests(pipeline)) {
-      const request = readRequest(each, texts);
+      const request = await readRequest(each, texts);
       if (request.type === "close") return true;
       if (request.type === "store_sql") texts.set(request.sqlId, request.sql);
-      else if (mayBeginTransaction(request)) return false;
+      else if (await mayBeginTransaction(request)) return false;
     }
     return texts.size === 0;
   } catch (error) {

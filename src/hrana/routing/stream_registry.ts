@@ -94,6 +94,7 @@ export class StreamRegistry {
     found.endPause?.();
     if (this.#relayed.has(found.stream)) this.#host.relayLeases.poll();
     this.endRelay(found.stream);
+    found.stream.abandonment = undefined;
     this.#waiting.delete(baton);
     this.#characters -= found.characters;
     return found.stream;
@@ -125,5 +126,6 @@ export class StreamRegistry {
 }
 
 function abort(stream: HranaStream, reason = RELAY_LOST): void {
-  stream.abortTransaction(new OperatingError("conflict", reason));
+  stream.abandonment = new OperatingError("conflict", reason);
+  stream.abortTransaction(stream.abandonment);
 }

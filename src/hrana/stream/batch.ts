@@ -3,6 +3,7 @@
  * `BEGIN`, steps that each run if the previous one succeeded, `COMMIT`, and a `ROLLBACK` that runs
  * if the commit did not succeed. Such a sequence is executed as one log entry.
  */
+import { whileInSlices } from "../../os/deno_time_slices.ts";
 import { mainKeyword } from "../../sql_text/statements.ts";
 import { controlOf } from "../../sql_text/transaction_scope.ts";
 import type { StepOutcome } from "../protocol/response.ts";
@@ -51,36 +52,35 @@ export function evaluateCondition(
 }
 
 /** Returns the transaction that starts at step `begin`, if it is complete and in the usual form. */
-export function findCompleteTransaction(
+export async function findCompleteTransaction(
   steps: readonly Step[],
   begin: number,
-): CompleteTransaction | undefined {
+): Promise<CompleteTransaction | undefined> {
   if (transactionControlOf(steps[begin]?.stmt.sql ?? "") !== "begin") return undefined;
-  for (let at = begin + 1; at < steps.length; at++) {
-    const step = steps[at];
-    if (step === undefined || !isAfter(step.condition, at - 1)) return undefined;
-    const { stmt, stmt: { sql } } = step;
-    if (transactionControlOf(sql) === "commit") {
-      return { begin, commit: at, end: at + (isRollbackStep(steps[at + 1], at) ? 2 : 1) };
-    }
-    if (!isPlainStatement(stmt)) return undefined;
-  }
-  return undefined;
+  let at = begin;
+  let stmt: Stmt | undefined;
+  await whileInSlices(() => {
+    const step = steps[++at];
+    stmt = isAfter(step?.condition, at - 1) ? step?.stmt : undefined;
+    return stmt !== undefined && isPlainStatement(stmt);
+  });
+  if (transactionControlOf(stmt?.sql ?? "") !== "commit") return undefined;
+  return { begin, commit: at, end: at + (isRollbackStep(steps[at + 1], at) ? 2 : 1) };
 }
 
 /** Whether the request may begin an interactive transaction. */
-export function mayBeginTransaction(request: StreamRequest): boolean {
+export function mayBeginTransaction(request: StreamRequest): Promise<boolean> | false {
   if ("steps" in request) return leavesTransactionOpen(request.steps);
   if (request.type === "execute") return opensTransaction(request.stmt.sql);
   return request.type === "sequence" && opensTransaction(request.sql);
 }
 
 /** Whether a step may begin a transaction that the batch does not complete in the usual form. */
-function leavesTransactionOpen(steps: readonly Step[]): boolean {
+async function leavesTransactionOpen(steps: readonly Step[]): Promise<boolean> {
   for (let at = 0; at < steps.length; at++) {
-    const complete = findCompleteTransaction(steps, at);
+    const complete = await findCompleteTransaction(steps, at);
     if (complete !== undefined) at = complete.end - 1;
-    else if (opensTransaction(steps[at]?.stmt.sql ?? "")) return true;
+    else if (await opensTransaction(steps[at]?.stmt.sql ?? "")) return true;
   }
   return false;
 }
@@ -89,11 +89,14 @@ function leavesTransactionOpen(steps: readonly Step[]): boolean {
  * The index from which the steps change nothing: no data, and no state of their stream unless it is
  * in a transaction.
  */
-export function trailingQueriesAt(steps: readonly Step[]): number {
-  if (leavesTransactionOpen(steps)) return steps.length;
-  return steps.findLastIndex(({ stmt: { sql } }) =>
-    !QUERY_KEYWORDS.has(mainKeyword(sql)) && transactionControlOf(sql) === undefined
-  ) + 1;
+export async function trailingQueriesAt(steps: readonly Step[]): Promise<number> {
+  let at = steps.length;
+  if (await leavesTransactionOpen(steps)) return at;
+  await whileInSlices(() => {
+    const sql = steps[--at]?.stmt.sql ?? "";
+    return QUERY_KEYWORDS.has(mainKeyword(sql)) || transactionControlOf(sql) !== undefined;
+  });
+  return at + 1;
 }
 
 /**

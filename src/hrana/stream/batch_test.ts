@@ -33,17 +33,21 @@ Deno.test("evaluateCondition() evaluates each condition against the outcomes of 
   throws(() => evaluateCondition(ok(3), 3, facts), { message: /Invalid reference to step/ });
 });
 
-Deno.test("findCompleteTransaction() recognizes only a complete transaction from BEGIN to COMMIT", () => {
+Deno.test("findCompleteTransaction() recognizes only a complete transaction from BEGIN to COMMIT", async () => {
   const undoing: Condition = { type: "not", cond: ok(2) };
   const whole = steps(["BEGIN"], ["A", ok(0)], ["COMMIT", ok(1)], ["ROLLBACK", undoing], ["B"]);
-  deepStrictEqual(findCompleteTransaction(whole, 0), { begin: 0, commit: 2, end: 4 });
-  strictEqual(findCompleteTransaction(whole, 1), undefined);
-  deepStrictEqual(findCompleteTransaction(whole.slice(0, 3), 0), { begin: 0, commit: 2, end: 3 });
+  deepStrictEqual(await findCompleteTransaction(whole, 0), { begin: 0, commit: 2, end: 4 });
+  strictEqual(await findCompleteTransaction(whole, 1), undefined);
+  deepStrictEqual(await findCompleteTransaction(whole.slice(0, 3), 0), {
+    begin: 0,
+    commit: 2,
+    end: 3,
+  });
   const others = [
     steps(["BEGIN"], ["A", ok(0)]),
     steps(["BEGIN"], ["A"], ["COMMIT", ok(1)]),
     steps(["BEGIN"], ["A", ok(0)], ["B", ok(0)], ["COMMIT", ok(2)]),
     steps(["BEGIN"], ["SAVEPOINT a", ok(0)], ["COMMIT", ok(1)]),
   ];
-  for (const each of others) strictEqual(findCompleteTransaction(each, 0), undefined);
+  for (const each of others) strictEqual(await findCompleteTransaction(each, 0), undefined);
 });

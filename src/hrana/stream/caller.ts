@@ -48,8 +48,12 @@ export class Caller {
 
   /** Call before each piece of work. @throws {OperatingError} `canceled` after a disconnect. */
   begin(cancel: () => void): void {
-    if (this.#isDisconnected) throw new OperatingError("canceled", "The client has disconnected");
+    this.assertConnected();
     this.#cancel = cancel;
+  }
+
+  assertConnected(): void {
+    if (this.#isDisconnected) throw new OperatingError("canceled", "The client has disconnected");
   }
 
   /**

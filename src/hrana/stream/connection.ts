@@ -9,14 +9,14 @@ import {
   FEATURE_LEVEL_DECLINED_QUOTES,
   FEATURE_LEVEL_QUOTES,
 } from "../../command/feature_level.ts";
-import { decodeResults } from "../../command/hrana/released_forms.ts";
+import { decodeResults, releasedResults } from "../../command/hrana/released_forms.ts";
 import {
   RecordReader,
   RECORDS_FORMAT,
   type Results,
   type StatementResult,
 } from "../../command/hrana/result_records.ts";
-import { readStatements } from "../../command/hrana/statements.ts";
+import { statementReader } from "../../command/hrana/statements.ts";
 import {
   type DatabaseResponse,
   FORMAT,
@@ -26,8 +26,10 @@ import {
 import type { DataPort, LockExpiry, StreamsPort } from "../../node/client_ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
+import { inSlice, mapInSlices } from "../../os/deno_time_slices.ts";
 import { mainKeyword } from "../../sql_text/statements.ts";
 import { isStatementFailure, requestError } from "../protocol/errors.ts";
+import { parseInSlices, PIECE_CHARACTERS } from "../protocol/large_json.ts";
 import { assertBatchSize, type Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult } from "../protocol/response.ts";
 import type { Caller, CallerOptions } from "./caller.ts";
@@ -78,8 +80,9 @@ export class HranaConnection {
   }
 
   /** @throws {OperatingError} `bad_request`; `too_large` */
-  bodyOf(stmts: readonly Stmt[]): ParsedRequest {
-    return { kind: "parsed", statements: readStatements(stmts), connection: this.#stateToSend() };
+  async bodyOf(stmts: readonly Stmt[]): Promise<ParsedRequest> {
+    const statements = await mapInSlices(stmts, statementReader(stmts.length));
+    return { kind: "parsed", statements, connection: this.#stateToSend() };
   }
 
   /** Only what every member can read (F1). */
@@ -120,9 +123,10 @@ export class HranaConnection {
     const id = this.#begin(caller);
     const outcomes = new Outcomes(stmts, caller, clock);
     try {
-      const { results, raftIndex } = await this.#send(id, stmts, options);
+      const { results, raftIndex } = await this.#send(id, await this.bodyOf(stmts), options);
       outcomes.isWritten = raftIndex > 0;
-      if (typeof results !== "string") await this.#readStream(results, outcomes, options);
+      const isLarge = typeof results !== "string" || results.length > PIECE_CHARACTERS;
+      if (isLarge) await this.#readLarge(results, outcomes, options);
       else for (const result of this.adopt(decodeResults(results))) outcomes.add(result);
       return outcomes.list;
     } catch (error) {
@@ -134,7 +138,7 @@ export class HranaConnection {
   async describe(sql: string, caller: Caller): Promise<StreamResult> {
     const id = this.#begin(caller);
     try {
-      const query = this.#queryOf(id, [{ sql }], { caller });
+      const query = this.#queryOf(id, await this.bodyOf([{ sql }]), { caller });
       const format = query.format | FORMAT.description;
       const { results } = await this.#options.database.query({ ...query, format });
       return descriptionOf(decodeResults(await new Response(results).text()), caller);
@@ -151,20 +155,22 @@ export class HranaConnection {
     return id;
   }
 
-  #send(id: number, stmts: readonly Stmt[], options: RunOptions): Promise<DatabaseResponse> {
+  #send(id: number, body: ParsedRequest, options: RunOptions): Promise<DatabaseResponse> {
     const { database } = this.#options;
-    const query = this.#queryOf(id, stmts, options);
+    // It may have left while the body was read.
+    options.caller.assertConnected();
+    const query = this.#queryOf(id, body, options);
     if (options.readsOnly === true || !options.caller.mayWrite) return database.query(query);
-    const isWrite = stmts.some(({ sql }) => WRITE_KEYWORDS.has(mainKeyword(sql)));
+    const isWrite = body.statements.some(({ sql }) => WRITE_KEYWORDS.has(mainKeyword(sql)));
     if (!isWrite) return database.request(query);
-    const { body, transaction, format, timeoutMs, credentials } = query;
+    const { transaction, format, timeoutMs, credentials } = query;
     return database.execute({ body, transaction, format, timeoutMs, credentials, rows: true });
   }
 
-  #queryOf(id: number, stmts: readonly Stmt[], options: RunOptions): QueryRequest {
+  #queryOf(id: number, body: ParsedRequest, options: RunOptions): QueryRequest {
     return {
       id,
-      body: this.bodyOf(stmts),
+      body,
       transaction: options.transaction === true,
       format: RECORDS_FORMAT,
       timeoutMs: 0,
@@ -176,34 +182,35 @@ export class HranaConnection {
     };
   }
 
-  async #readStream(
-    results: ReadableStream<Uint8Array>,
+  async #readLarge(
+    results: DatabaseResponse["results"],
     outcomes: Outcomes,
     { caller, sink }: RunOptions,
   ): Promise<void> {
-    for await (const part of decodeStream(results, (held) => caller.assertSpace(held, outcomes))) {
-      for (const result of this.adopt(part)) {
-        if (sink !== undefined) await outcomes.addToCursor(result, sink);
-        else outcomes.add(result);
-      }
+    const add = (result: StatementResult): void | Promise<void> =>
+      sink === undefined || typeof results === "string"
+        ? outcomes.add(result)
+        : outcomes.addToCursor(result, sink);
+    const reader = new RecordReader();
+    for await (const piece of piecesOf(results)) {
+      await inSlice(() => mapInSlices(this.adopt(reader.read(piece)), add));
+      if (typeof results !== "string") caller.assertSpace(reader.pending.length, outcomes);
+    }
+    // The released form has no line break.
+    if (reader.pending === "") return;
+    for (const element of await parseInSlices(reader.pending)) {
+      await mapInSlices(this.adopt(releasedResults([element])), add);
     }
   }
 }
 
-/**
- * Decodes streamed results. Only records come in parts. Cancels the stream if it ends early.
- * @param onHeld is told the length of the text that cannot be decoded yet, and may throw.
- */
-async function* decodeStream(
-  results: ReadableStream<Uint8Array>,
-  onHeld: (characters: number) => void,
-): AsyncGenerator<Results> {
+/** Cancels a stream if the caller ends early. */
+async function* piecesOf(results: DatabaseResponse["results"]): AsyncGenerator<string> {
   const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-  const reader = new RecordReader();
-  for await (const chunk of results) {
-    yield reader.read(decoder.decode(chunk, { stream: true }));
-    onHeld(reader.pending.length);
+  for await (const chunk of typeof results === "string" ? [results] : results) {
+    const text = typeof chunk === "string" ? chunk : decoder.decode(chunk, { stream: true });
+    for (let at = 0; at < text.length; at += PIECE_CHARACTERS) {
+      yield text.slice(at, at + PIECE_CHARACTERS);
+    }
   }
-  // The released form has no line break.
-  if (reader.pending !== "") yield decodeResults(reader.pending);
 }

@@ -1,5 +1,6 @@
 /** Tells from the SQL text alone what a stream must do about transactions. */
 import type { TransactionRequest } from "../../command/request.ts";
+import { whileInSlices } from "../../os/deno_time_slices.ts";
 import {
   findStatement,
   firstKeyword,
@@ -67,8 +68,8 @@ export function transactionControlOf(
 }
 
 /** Whether `sql`, run outside a transaction, leaves one open. */
-export function opensTransaction(sql: string): boolean {
-  return openingAt(sql) !== undefined;
+export async function opensTransaction(sql: string): Promise<boolean> {
+  return await openingAt(sql) !== undefined;
 }
 
 /**
@@ -76,31 +77,45 @@ export function opensTransaction(sql: string): boolean {
  * stream's transaction begins or ends is a part of its own. Transactions that the script both begins
  * and ends need no lock, and stay within their part.
  */
-export function nextPartLength(
+export async function nextPartLength(
   script: string,
   { isInTransaction }: { readonly isInTransaction: boolean },
-): number {
-  const at = isInTransaction ? findStatement(script, ENDING_KEYWORDS) : openingAt(script);
-  if (at === undefined) return script.length;
-  return at === skipBlank(script) ? nextStatement(script, at) : at;
+): Promise<number> {
+  const at = isInTransaction
+    ? await skipStatements(script, (at) => !ENDING_KEYWORDS.has(firstKeyword(script, at)))
+    : await openingAt(script) ?? script.length;
+  return at < script.length && at === skipBlank(script) ? nextStatement(script, at) : at;
 }
 
 /** Where the statement starts that begins the transaction which the script leaves open. */
-function openingAt(script: string): number | undefined {
+async function openingAt(script: string): Promise<number | undefined> {
   let scope: Scope;
   let begunAt: number | undefined;
-  for (let at = skipBlank(script); at < script.length; at = nextStatement(script, at)) {
+  await skipStatements(script, (at) => {
     const control = controlOf(script.slice(at));
-    if (control === undefined) continue;
+    if (control === undefined) return true;
     // SQLite does not know this mode.
     if (scope === undefined && "options" in control && control.options[0] === "CONCURRENT") {
-      return at;
+      begunAt = at;
+      return false;
     }
     const next = scopeAfter(scope, control);
     // This statement will fail, which ends the script.
-    if (next === scope) break;
+    if (next === scope) return false;
     scope = next;
     begunAt = scope === undefined ? undefined : begunAt ?? at;
-  }
+    return true;
+  });
   return begunAt;
+}
+
+/** @returns the start of the first statement that is not skipped, or else the script's length. */
+async function skipStatements(script: string, isSkipped: (at: number) => boolean): Promise<number> {
+  let at = skipBlank(script);
+  await whileInSlices(() => {
+    if (at >= script.length || !isSkipped(at)) return false;
+    at = nextStatement(script, at);
+    return at < script.length;
+  });
+  return at;
 }

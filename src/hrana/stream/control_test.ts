@@ -33,7 +33,7 @@ Deno.test("keywords in comments, strings and names have no effect", () => {
   deepStrictEqual(begins.map(beginModeOf), ["READONLY", undefined, "EXCLUSIVE", undefined]);
 });
 
-Deno.test("nextPartLength() cuts a script only where the stream's transaction begins or may end", () => {
+Deno.test("nextPartLength() cuts a script only where the stream's transaction begins or may end", async () => {
   const cases: readonly (readonly [isInTransaction: boolean, part: string, rest: string])[] = [
     [false, "BEGIN; DELETE FROM t; COMMIT; SAVEPOINT a; RELEASE a", ""],
     [false, "BEGIN; DELETE FROM t; COMMIT; ", "BEGIN; DELETE FROM t"],
@@ -45,12 +45,15 @@ Deno.test("nextPartLength() cuts a script only where the stream's transaction be
     [true, "-- nothing", ""],
   ];
   for (const [isInTransaction, part, rest] of cases) {
-    deepStrictEqual((part + rest).slice(0, nextPartLength(part + rest, { isInTransaction })), part);
+    deepStrictEqual(
+      (part + rest).slice(0, await nextPartLength(part + rest, { isInTransaction })),
+      part,
+    );
   }
 });
 
-Deno.test("opensTransaction() runs in linear time over many savepoints", () => {
+Deno.test("opensTransaction() runs in linear time over many savepoints", async () => {
   const savepoints = "SAVEPOINT a;".repeat(100_000);
-  ok(!opensTransaction(savepoints + "ROLLBACK TO a; RELEASE a;".repeat(100_000)));
-  ok(opensTransaction(savepoints + "RELEASE unknown;".repeat(100_000)));
+  ok(!await opensTransaction(savepoints + "ROLLBACK TO a; RELEASE a;".repeat(100_000)));
+  ok(await opensTransaction(savepoints + "RELEASE unknown;".repeat(100_000)));
 });

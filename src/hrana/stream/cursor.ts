@@ -19,8 +19,8 @@ import { type Pipeline, readPipeline } from "../protocol/request.ts";
 const CURSOR_CHARACTERS_MAX = 256 * 1024;
 
 /** Parses the body of POST /v3/cursor. @throws as `readPipeline` */
-export function cursorPipeline(text: string): Pipeline {
-  const { baton, batch } = readPipeline(text);
+export async function cursorPipeline(text: string): Promise<Pipeline> {
+  const { baton, batch } = await readPipeline(text);
   return { baton, requests: [{ type: "cursor", batch }] };
 }
 

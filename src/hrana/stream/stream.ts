@@ -1,7 +1,15 @@
 /** Executes the requests of a Hrana stream. */
 import type { OperatingError } from "../../base/errors.ts";
 import type { ConnectionState } from "../../command/connection_state.ts";
-import type { Failure, Outcome, StepOutcome, StreamResult, Success } from "../protocol/response.ts";
+import { mapInSlices } from "../../os/deno_time_slices.ts";
+import type {
+  CursorEntry,
+  Failure,
+  Outcome,
+  StepOutcome,
+  StreamResult,
+  Success,
+} from "../protocol/response.ts";
 import {
   type CompleteTransaction,
   evaluateCondition,
@@ -18,6 +26,7 @@ import { NO_STATEMENT, NO_TRANSACTION, NOT_PERMITTED } from "../protocol/errors.
 import {
   protocolError,
   readRequest,
+  readStmt,
   type Step,
   type Stmt,
   type StreamRequest,
@@ -59,6 +68,8 @@ const TOO_MANY_STREAMS = failed(
 export class HranaStream {
   /** If false, requests that would store SQL or begin a transaction fail. */
   mayKeepState = true;
+  /** Why the running pipeline must not begin a transaction: its response may reach nobody. */
+  abandonment: OperatingError | undefined;
   readonly #options: ConnectionOptions;
   readonly #connection: HranaConnection;
   readonly #texts = new Map<number, string>();
@@ -122,7 +133,7 @@ export class HranaStream {
   }
 
   /** Validates the next request. @throws {OperatingError} `bad_request` */
-  read(value: unknown): StreamRequest {
+  read(value: unknown): Promise<StreamRequest> {
     if (this.#isClosed) throw protocolError("The stream was closed");
     return readRequest(value, this.#texts);
   }
@@ -138,8 +149,13 @@ export class HranaStream {
       }
       case "batch":
         return { kind, outcomes: await this.#batch(request.steps, caller) };
-      case "cursor":
-        return { kind, entries: (await this.#batch(request.steps, caller)).flatMap(entriesOf) };
+      case "cursor": {
+        const entries: CursorEntry[] = [];
+        await mapInSlices(await this.#batch(request.steps, caller), (outcome, at) => {
+          for (const entry of entriesOf(outcome, at)) entries.push(entry);
+        });
+        return { kind, entries };
+      }
       case "sequence":
         return await this.#sequence(request.sql, caller) ?? { kind };
       case "store_sql":
@@ -172,8 +188,8 @@ export class HranaStream {
   ): Promise<readonly StreamResult[]> | undefined {
     const outcomes = this.#runTogether(caller, (offset) => {
       if (Object(requests[at + Math.max(offset, 1)]).type !== "execute") return undefined;
-      const request = this.read(requests[at + offset]);
-      return request.type === "execute" ? request.stmt : undefined;
+      const { type, stmt } = Object(requests[at + offset]);
+      return type === "execute" ? readStmt(stmt, this.#texts) : undefined;
     });
     return outcomes?.then((all) =>
       all.map((result) => result.kind === "ok" ? { kind: "execute", result } : result)
@@ -204,7 +220,7 @@ export class HranaStream {
    * @throws as `handle`
    */
   async fill(cursor: Cursor, steps: readonly Step[], caller: Caller): Promise<void> {
-    const queriesAt = trailingQueriesAt(steps);
+    const queriesAt = await trailingQueriesAt(steps);
     const outcomes: StepOutcome[] = [];
     let copy: HranaStream | undefined;
     while (outcomes.length < steps.length) {
@@ -214,11 +230,11 @@ export class HranaStream {
       }
       await cursor.waitForSpace();
       const next = await (copy ?? this).#nextSteps(steps, outcomes, { caller, cursor });
-      for (const outcome of next) {
+      await mapInSlices(next, (outcome) => {
         cursor.endStep(outcome, outcomes.length);
         // Conditions need no results, which would add up.
         outcomes.push(outcome?.kind === "ok" ? DONE : outcome);
-      }
+      });
       caller.releaseSpace();
     }
   }
@@ -240,7 +256,8 @@ export class HranaStream {
   /** Runs a script, which may be empty, up to its first error. */
   async #sequence(script: string, caller: Caller): Promise<Failure | undefined> {
     for (let rest = script; rest !== "";) {
-      const sql = rest.slice(0, nextPartLength(rest, { isInTransaction: this.isInTransaction }));
+      const { isInTransaction } = this;
+      const sql = rest.slice(0, await nextPartLength(rest, { isInTransaction }));
       const outcome = await this.#statement({ sql, want_rows: false }, caller);
       if (outcome.kind === "error") return outcome;
       rest = rest.slice(sql.length);
@@ -271,6 +288,7 @@ export class HranaStream {
     control: "begin" | "savepoint",
     caller: Caller,
   ): Promise<Outcome> {
+    if (this.abandonment !== undefined) throw this.abandonment;
     if (!this.mayKeepState) return TOO_MANY_STREAMS;
     const { host, clock, entropy, bodyBytesMax: sizeBytesMax, onLockExpired } = this.#options;
     const beginsItself = control === "savepoint";
@@ -301,9 +319,8 @@ export class HranaStream {
   async #batch(steps: readonly Step[], caller: Caller): Promise<readonly StepOutcome[]> {
     const outcomes: StepOutcome[] = [];
     while (outcomes.length < steps.length) {
-      for (const outcome of await this.#nextSteps(steps, outcomes, { caller })) {
-        outcomes.push(outcome);
-      }
+      const next = await this.#nextSteps(steps, outcomes, { caller });
+      await mapInSlices(next, (outcome) => outcomes.push(outcome));
     }
     return outcomes;
   }
@@ -324,7 +341,7 @@ export class HranaStream {
       return offset === 0 || followsSuccess(next?.condition, at + offset) ? next?.stmt : undefined;
     });
     if (together) return await together;
-    const complete = isAutocommit ? findCompleteTransaction(steps, at) : undefined;
+    const complete = isAutocommit ? await findCompleteTransaction(steps, at) : undefined;
     if (complete === undefined) {
       const sink = cursor && { cursor, at };
       return [validateStatement(step.stmt) ?? await this.#statement(step.stmt, caller, sink)];

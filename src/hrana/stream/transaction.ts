@@ -124,7 +124,7 @@ export class HranaTransaction {
     try {
       caller.begin(() => this.rollback());
       const results = await this.#transaction.run({
-        body: this.#connection.bodyOf(stmts),
+        body: await this.#connection.bodyOf(stmts),
         describes,
         access,
         credentials: caller.credentials,

@@ -34,7 +34,7 @@ const PROTOBUF_TYPE = "application/x-protobuf";
 const UTF8 = new TextEncoder();
 
 export interface HranaEndpointOptions {
-  readonly pipelines: Pick<Pipelines, "run"> & Partial<Pick<Pipelines, "large">>;
+  readonly pipelines: Pick<Pipelines, "run">;
   readonly clock: Clock;
   readonly counters: Counters;
   readonly responses: Responses;
@@ -64,12 +64,12 @@ export class HranaEndpoint {
   statements(exchange: Exchange): Promise<Response> {
     const { responses } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
-      const request = new FirstApiRequest(decodeBody(body));
+      const request = await FirstApiRequest.parse(decodeBody(body));
       const result = await this.#runAlone(
         { type: "batch", batch: { steps: request.steps } },
         caller,
       );
-      const { status, text } = request.responseOf(result);
+      const { status, text } = await request.responseOf(result);
       if (status === 200) return this.#text(text, BARE_JSON_TYPE);
       return responses.text(text, { status, contentType: BARE_JSON_TYPE });
     });
@@ -79,10 +79,10 @@ export class HranaEndpoint {
   single(exchange: Exchange, type: "execute" | "batch"): Promise<Response> {
     const { responses } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
-      const { stmt, batch } = parseJson(decodeBody(body), "body");
+      const { stmt, batch } = await parseJson(decodeBody(body), "body");
       const result = await this.#runAlone({ type, stmt, batch }, caller);
       if (result.kind !== "error") {
-        return this.#text(`{${responseMembers(result)}}`, BARE_JSON_TYPE);
+        return this.#text(`{${await responseMembers(result)}}`, BARE_JSON_TYPE);
       }
       const { error } = result;
       const status = isClientError(error) ? 400 : 500;
@@ -92,17 +92,13 @@ export class HranaEndpoint {
 
   /** POST /v2/pipeline and /v3/pipeline: runs requests on one stream, with one result for each. */
   pipeline(exchange: Exchange): Promise<Response> {
-    const { pipelines, responses, unread } = this.#options;
+    const { pipelines, responses } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
-      const large = pipelines.large?.takes(body)
-        ? await pipelines.large.run(body, caller)
-        : undefined;
-      const json = large ??
-        pipelineJson(await pipelines.run(readPipeline(decodeBody(body)), caller));
-      if (json.length > RESPONSE_TEXT_CHARACTERS_MAX) {
-        return responses.bytes(unread.stream(json), JSON_TYPE);
-      }
-      return responses.results(decodeBody(json), exchange.request);
+      const text = await pipelineJson(
+        await pipelines.run(await readPipeline(decodeBody(body)), caller),
+      );
+      if (text.length > RESPONSE_TEXT_CHARACTERS_MAX) return this.#text(text, JSON_TYPE);
+      return responses.results(text, exchange.request);
     });
   }
 
@@ -112,7 +108,7 @@ export class HranaEndpoint {
     const linesOf = (entries: readonly CursorEntry[]): string =>
       entries.map((entry) => `${entryJson(entry)}\n`).join("");
     return this.#serve(exchange, "JSON", async (body, caller) => {
-      const pipeline = cursorPipeline(decodeBody(body));
+      const pipeline = await cursorPipeline(decodeBody(body));
       const { baton = null, cursor } = await pipelines.openCursor(pipeline, caller);
       const head = JSON.stringify({ baton, base_url: null });
       const first = `${head}\n${linesOf(await cursor.take(Infinity))}`;
@@ -127,8 +123,11 @@ export class HranaEndpoint {
   binaryPipeline(exchange: Exchange): Promise<Response> {
     return this.#serve(exchange, "Protobuf", async (body, caller) => {
       const { decodePipeline, encodePipeline } = await import("../../hrana/protocol/protobuf.ts");
-      const response = await this.#options.pipelines.run(decodePipeline(bytesOf(body)), caller);
-      return this.#binary(encodePipeline(response));
+      const response = await this.#options.pipelines.run(
+        await decodePipeline(bytesOf(body)),
+        caller,
+      );
+      return this.#binary(await encodePipeline(response));
     });
   }
 
@@ -139,7 +138,10 @@ export class HranaEndpoint {
       const { decodeCursor, encodeCursorEntries: encode, encodeCursorHead } = await import(
         "../../hrana/protocol/protobuf.ts"
       );
-      const { baton, cursor } = await pipelines.openCursor(decodeCursor(bytesOf(body)), caller);
+      const { baton, cursor } = await pipelines.openCursor(
+        await decodeCursor(bytesOf(body)),
+        caller,
+      );
       const head = Buffer.concat([encodeCursorHead(baton), encode(await cursor.take(Infinity))]);
       if (cursor.isDone) return this.#binary(head);
       return responses.bytes(cursorBody(cursor, { head, encode, unread }), PROTOBUF_TYPE);

@@ -1,5 +1,6 @@
 /** Streams a cursor as the body of an HTTP response. */
 import type { OperatingError } from "../../base/errors.ts";
+import { inSlice } from "../../os/deno_time_slices.ts";
 import type { CursorEntry } from "../../hrana/protocol/response.ts";
 import type { UnreadResponses } from "./result_stream.ts";
 import type { Cursor } from "../../hrana/stream/cursor.ts";
@@ -30,9 +31,9 @@ export function cursorBody(cursor: Cursor, { head, encode, unread }: {
       // The time that a slow query takes is no stall of the client.
       unread.hold(abort, 0);
       const entries = await cursor.take(Infinity);
+      const chunk = await inSlice(() => encode(entries));
       if (isCanceled) return;
       if (entries.length === 0) return controller.close();
-      const chunk = encode(entries);
       controller.enqueue(chunk);
       unread.hold(abort, chunk.length + cursor.characters);
     },

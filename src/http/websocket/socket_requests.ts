@@ -55,32 +55,38 @@ export class SocketRequests {
   }
 
   /**
-   * Starts a request. Ids are resolved at once, because the client may reuse them in its next one.
-   * @throws {OperatingError} synchronously, after which the caller must close the socket.
+   * Reads a request, and returns the function that starts it. That must be called before the next
+   * request is read, because the client may reuse an id there.
+   * @throws {OperatingError} and so may the function, after which the caller must close the socket.
    */
-  start(request: Unchecked, user: CallerOptions): StreamResult | Promise<StreamResult> {
+  async read(
+    request: Unchecked,
+    user: CallerOptions,
+  ): Promise<() => StreamResult | Promise<StreamResult>> {
     switch (request.type) {
       case "open_stream":
-        return this.#openStream(integerOf(request, "stream_id"));
+        return () => this.#openStream(integerOf(request, "stream_id"));
       case "close_stream":
-        return this.#closeStream(integerOf(request, "stream_id"));
-      case "open_cursor":
-        return this.#openCursor(request, user);
+        return () => this.#closeStream(integerOf(request, "stream_id"));
+      case "open_cursor": {
+        const resolved = await this.#resolve({ type: "cursor", batch: request.batch });
+        return () => this.#openCursor(request, resolved, user);
+      }
       case "fetch_cursor":
-        return this.#fetch(integerOf(request, "cursor_id"), integerOf(request, "max_count"));
+        return () => this.#fetch(integerOf(request, "cursor_id"), integerOf(request, "max_count"));
       case "close_cursor":
-        return this.#closeCursor(integerOf(request, "cursor_id"));
+        return () => this.#closeCursor(integerOf(request, "cursor_id"));
       case "store_sql":
-        return this.#storeSql(integerOf(request, "sql_id"), request.sql);
+        return () => this.#storeSql(integerOf(request, "sql_id"), request.sql);
       case "close_sql":
-        return this.#closeSql(integerOf(request, "sql_id"));
+        return () => this.#closeSql(integerOf(request, "sql_id"));
       case "close":
       case "cursor":
         throw protocolError(`Unknown type of request: "${request.type}"`);
       default: {
-        const resolved = this.#resolve(request);
+        const resolved = await this.#resolve(request);
         const stream = this.#streams.get(integerOf(request, "stream_id"));
-        return stream?.enqueue(() => stream.run(resolved, user)) ?? NO_STREAM;
+        return () => stream?.enqueue(() => stream.run(resolved, user)) ?? NO_STREAM;
       }
     }
   }
@@ -99,8 +105,8 @@ export class SocketRequests {
   }
 
   /** The request in its JSON form, with SQL in place of each `sql_id`. */
-  #resolve(value: Unchecked): unknown {
-    const request = readRequest(value, this.#texts);
+  async #resolve(value: Unchecked): Promise<unknown> {
+    const request = await readRequest(value, this.#texts);
     if (!("steps" in request)) return request;
     const { type, steps } = request;
     assertBatchSize(steps.map(({ stmt }) => stmt), this.#options.bodyBytesMax);
@@ -129,10 +135,13 @@ export class SocketRequests {
     });
   }
 
-  #openCursor(request: Unchecked, user: CallerOptions): StreamResult | Promise<StreamResult> {
+  #openCursor(
+    request: Unchecked,
+    resolved: unknown,
+    user: CallerOptions,
+  ): StreamResult | Promise<StreamResult> {
     const id = integerOf(request, "cursor_id");
     if (this.#cursors.has(id)) throw protocolError(`Cursor id ${id} is already in use`);
-    const resolved = this.#resolve({ type: "cursor", batch: request.batch });
     const stream = this.#streams.get(integerOf(request, "stream_id"));
     if (stream === undefined) return NO_STREAM;
     if (this.#cursorIds.has(stream)) throw protocolError("The stream already has an open cursor");

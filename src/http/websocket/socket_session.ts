@@ -63,8 +63,9 @@ export class SocketSession implements SocketListener {
   readonly #disconnected = Promise.withResolvers<void>();
   /** Undefined until `hello` has succeeded. */
   #user: CallerOptions | undefined;
-  /** Messages start in order. Only `hello` makes the next one wait. */
+  /** Messages start in order. Only `hello` makes the next one wait for its end. */
   #started: Promise<void> = Promise.resolve();
+  #sent: Promise<void> = Promise.resolve();
   /** When the token of the last `hello` expires, on the wall clock. */
   #untilMs = Infinity;
   /** Closes the socket if no `hello` arrives, and later when its token expires. */
@@ -121,14 +122,14 @@ export class SocketSession implements SocketListener {
     this.#inFlight++;
     try {
       let response: Promise<void> | undefined;
-      this.#started = this.#started.then(() => {
+      this.#started = this.#started.then(async () => {
         // The timer may be late.
         if (this.#options.clock.wallMs() >= this.#untilMs) this.#watchExpiry();
-        if (this.#state !== "open") return undefined;
-        const decoded: Unchecked = Object(this.#peer.encoding.decode(message));
-        if (decoded.type === "hello") return this.#hello(decoded);
-        response = this.#request(decoded);
-        return undefined;
+        if (this.#state !== "open") return;
+        const decoded: Unchecked = Object(await this.#peer.encoding.decode(message));
+        if (decoded.type === "hello") return await this.#hello(decoded);
+        const start = await this.#read(decoded);
+        if (this.#state === "open") response = start();
       });
       await this.#started;
       await response;
@@ -147,15 +148,16 @@ export class SocketSession implements SocketListener {
     if (decision !== undefined && decision.kind !== "grant") {
       counters.add("auth_fail");
       const { message, code } = decision.kind === "refusal" ? decision : DENIED;
-      this.#send({ type: "hello_error", error: { message, code } });
+      await this.#send({ type: "hello_error", error: { message, code } });
       throw new OperatingError("unauthorized", message);
     }
     if (users !== undefined) counters.add("auth_ok");
     const mayWrite = await users?.allows(credentials, ["execute"], origin) ?? true;
     this.#user = { credentials, mayWrite, address: origin.remoteAddr.hostname };
     this.#untilMs = decision?.untilMs ?? Infinity;
-    this.#send({ type: "hello_ok" });
+    const sent = this.#send({ type: "hello_ok" });
     this.#watchExpiry();
+    await sent;
   }
 
   /** Closes the socket when its token expires, also an idle one, which may hold the write lock. */
@@ -168,19 +170,28 @@ export class SocketSession implements SocketListener {
     else this.drain(new OperatingError("unauthorized", EXPIRED.message));
   }
 
-  /** Not `async`: a malformed request must throw before the next message starts. */
-  #request(message: Unchecked): Promise<void> {
+  /** @returns the function that starts it. A malformed request throws before the next one starts. */
+  async #read(message: Unchecked): Promise<() => Promise<void>> {
     if (message.type !== "request") throw protocolError("A message must be a hello or a request");
     if (this.#user === undefined) throw protocolError("The first message must be a hello");
     const requestId = integerOf(message, "request_id");
-    const request: Unchecked = Object(message.request);
-    return Promise.resolve(this.#requests.start(request, this.#user))
-      .then((result) => this.#send({ type: "response", requestId, result }));
+    const start = await this.#requests.read(Object(message.request), this.#user);
+    return () =>
+      Promise.resolve(start()).then((result) =>
+        this.#send({ type: "response", requestId, result })
+      );
   }
 
-  #send(reply: ServerMessage): void {
+  /** Encodes and sends a reply after all earlier ones. */
+  #send(reply: ServerMessage): Promise<void> {
+    return this.#sent = this.#sent.then(async () => {
+      if (this.#state !== "closed") this.#write(reply, await this.#peer.encoding.encode(reply));
+    }).catch((error) => this.#fail(error));
+  }
+
+  #write(reply: ServerMessage, encoded: string | Uint8Array): void {
     if (this.#state === "closed") return;
-    const { socket, encoding } = this.#peer;
+    const { socket } = this.#peer;
     const { unfetchedCharacters } = this.#requests;
     const isFetch = reply.type === "response" && reply.result.kind === "fetch_cursor";
     // A client that fetches has not stalled, even if its cursor has refilled to the same size.
@@ -188,7 +199,7 @@ export class SocketSession implements SocketListener {
       this.#options.unread.hold(this.#abort, this.#unfetchedCharacters = unfetchedCharacters);
     }
     if (socket.bufferedAmount + unfetchedCharacters <= UNREAD_BYTES_MAX) {
-      return socket.send(encoding.encode(reply));
+      return socket.send(encoded);
     }
     const message = `The client has left over ${UNREAD_BYTES_MAX} bytes of results unread`;
     this.#abort(new OperatingError("overloaded", message));
@@ -211,6 +222,7 @@ export class SocketSession implements SocketListener {
 
   async #end(cause: OperatingError): Promise<void> {
     await this.#requests.closeAll(protocolErrorOf(cause) ?? requestError(cause));
+    await this.#sent;
     this.#closeSocket(cause);
     await Promise.race([this.#disconnected.promise, this.#options.clock.sleep(CLOSE_MS_MAX)]);
   }

@@ -44,7 +44,10 @@ export const PROTOBUF_ENCODING: Encoding = {
       return wire.CursorRequest.encode({ baton, batch: batchOf(batch) }).finish();
     }
     if (kind === "pipeline") {
-      return wire.PipelineRequest.encode({ baton, requests: requests.map(requestOf) }).finish();
+      const encoded = requests.map((each: Message) =>
+        wire.HttpRequest.encode(requestOf(each)).finish()
+      );
+      return wire.PipelineRequest.encode({ baton, requests: encoded }).finish();
     }
     const value = request === undefined ? message : { request_id, ...requestOf(request) };
     return wire.ClientMessage.encode({ kind: { $case: message.type, value } }).finish();
@@ -114,13 +117,15 @@ function requestOf({ type, stmt, batch, ...rest }: Message): Message {
   return { kind: { $case: type, value } };
 }
 
-function batchOf({ steps }: Message): wire.Batch {
-  return {
-    steps: steps.map(({ stmt, condition }: Message) => ({
-      stmt: stmtOf(stmt, wireOfValue),
-      condition: condition && conditionOf(condition),
-    })),
-  };
+function batchOf({ steps }: Message): Uint8Array {
+  return wire.Batch.encode({
+    steps: steps.map(({ stmt, condition }: Message) =>
+      wire.Step.encode({
+        stmt: stmtOf(stmt, wireOfValue),
+        condition: condition && conditionOf(condition),
+      }).finish()
+    ),
+  }).finish();
 }
 
 function conditionOf({ type, step, cond, conds }: Message): wire.Condition {
@@ -131,7 +136,20 @@ function conditionOf({ type, step, cond, conds }: Message): wire.Condition {
 function outcomeOf({ $case, value }: Message): Message {
   if ($case.endsWith("error")) return { error: value.error ?? value };
   const response = value.kind?.value;
-  return { response: { ...response, entries: response?.entries?.map(entryOf) } };
+  const result = resultOf(value.kind?.$case, response?.result);
+  return { response: { ...response, result, entries: response?.entries?.map(entryOf) } };
+}
+
+function resultOf(type: string, result: Message): Message {
+  if (type === "execute") return wire.StmtResult.decode(new BinaryReader(result, decodeUtf8));
+  if (type !== "batch") return result;
+  const byStep = (entries: Message, decode: (bytes: Uint8Array) => Message) =>
+    Object.fromEntries(entries.map(({ key, value }: Message) => [key, decode(value)]));
+  const { step_results, step_errors } = wire.BatchResult.decode(result);
+  return {
+    step_results: byStep(step_results, (bytes) => resultOf("execute", bytes)),
+    step_errors: byStep(step_errors, (bytes) => wire.Failure.decode(bytes)),
+  };
 }
 
 function entryOf({ kind }: Message): Message {

@@ -15,6 +15,9 @@ export const protobufFileName = "hrana.proto";
  * The Protobuf encoding of Hrana 3, the protocol of libSQL clients, over WebSocket and HTTP.
  * Field numbers and types are fixed by the protocol. Field names are those of its JSON encoding,
  * so that src/hrana/protocol/protobuf.ts can convert most messages without naming their fields.
+ *
+ * A message that can be large or very frequent is declared as bytes, which is the same on the wire, so
+ * that it can be converted in pieces. A comment then names its type.
  */
 
 export interface Empty {
@@ -69,7 +72,7 @@ export interface Step {
 }
 
 export interface Batch {
-  steps: Step[];
+  steps: Uint8Array[];
 }
 
 export interface StoreSql {
@@ -104,18 +107,16 @@ export interface StmtResult {
 }
 
 export interface BatchResult {
-  step_results: { [key: number]: StmtResult };
-  step_errors: { [key: number]: Failure };
+  /** StmtResult */
+  step_results: BatchResult_ByStep[];
+  /** Failure */
+  step_errors: BatchResult_ByStep[];
 }
 
-export interface BatchResult_StepResultsEntry {
+/** The entry of a map. */
+export interface BatchResult_ByStep {
   key: number;
-  value?: StmtResult | undefined;
-}
-
-export interface BatchResult_StepErrorsEntry {
-  key: number;
-  value?: Failure | undefined;
+  value?: Uint8Array | undefined;
 }
 
 export interface Parameter {
@@ -130,11 +131,11 @@ export interface Description {
 }
 
 export interface ExecuteResponse {
-  result?: StmtResult | undefined;
+  result?: Uint8Array | undefined;
 }
 
 export interface BatchResponse {
-  result?: BatchResult | undefined;
+  result?: Uint8Array | undefined;
 }
 
 export interface DescribeResponse {
@@ -188,7 +189,7 @@ export interface HttpRequest_Execute {
 }
 
 export interface HttpRequest_RunBatch {
-  batch?: Batch | undefined;
+  batch?: Uint8Array | undefined;
 }
 
 export interface HttpRequest_Sql {
@@ -214,8 +215,11 @@ export interface HttpResult {
 }
 
 export interface PipelineRequest {
-  baton?: string | undefined;
-  requests: HttpRequest[];
+  baton?:
+    | string
+    | undefined;
+  /** HttpRequest */
+  requests: Uint8Array[];
 }
 
 /** Without results, it also begins the response of a cursor. Field 2, base_url, is never sent. */
@@ -225,8 +229,11 @@ export interface PipelineResponse {
 }
 
 export interface CursorRequest {
-  baton?: string | undefined;
-  batch?: Batch | undefined;
+  baton?:
+    | string
+    | undefined;
+  /** Batch */
+  batch?: Uint8Array | undefined;
 }
 
 export interface SocketRequest {
@@ -262,13 +269,15 @@ export interface SocketRequest_Execute {
 
 export interface SocketRequest_RunBatch {
   stream_id: number;
-  batch?: Batch | undefined;
+  /** Batch */
+  batch?: Uint8Array | undefined;
 }
 
 export interface SocketRequest_OpenCursor {
   stream_id: number;
   cursor_id: number;
-  batch?: Batch | undefined;
+  /** Batch */
+  batch?: Uint8Array | undefined;
 }
 
 export interface SocketRequest_FetchCursor {
@@ -875,7 +884,7 @@ function createBaseBatch(): Batch {
 export const Batch: MessageFns<Batch> = {
   encode(message: Batch, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.steps) {
-      Step.encode(v!, writer.uint32(10).fork()).join();
+      writer.uint32(10).bytes(v!);
     }
     return writer;
   },
@@ -898,7 +907,7 @@ export const Batch: MessageFns<Batch> = {
               break;
             }
 
-            message.steps.push(Step.decode(reader, reader.uint32()));
+            message.steps.push(reader.bytes());
             continue;
           }
         }
@@ -1241,17 +1250,17 @@ export const StmtResult: MessageFns<StmtResult> = {
 };
 
 function createBaseBatchResult(): BatchResult {
-  return { step_results: {}, step_errors: {} };
+  return { step_results: [], step_errors: [] };
 }
 
 export const BatchResult: MessageFns<BatchResult> = {
   encode(message: BatchResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    globalThis.Object.entries(message.step_results).forEach(([key, value]: [string, StmtResult]) => {
-      BatchResult_StepResultsEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
-    });
-    globalThis.Object.entries(message.step_errors).forEach(([key, value]: [string, Failure]) => {
-      BatchResult_StepErrorsEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
-    });
+    for (const v of message.step_results) {
+      BatchResult_ByStep.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.step_errors) {
+      BatchResult_ByStep.encode(v!, writer.uint32(18).fork()).join();
+    }
     return writer;
   },
 
@@ -1273,10 +1282,7 @@ export const BatchResult: MessageFns<BatchResult> = {
               break;
             }
 
-            const entry1 = BatchResult_StepResultsEntry.decode(reader, reader.uint32());
-            if (entry1.value !== undefined) {
-              message.step_results[entry1.key] = entry1.value;
-            }
+            message.step_results.push(BatchResult_ByStep.decode(reader, reader.uint32()));
             continue;
           }
           case 2: {
@@ -1284,10 +1290,7 @@ export const BatchResult: MessageFns<BatchResult> = {
               break;
             }
 
-            const entry2 = BatchResult_StepErrorsEntry.decode(reader, reader.uint32());
-            if (entry2.value !== undefined) {
-              message.step_errors[entry2.key] = entry2.value;
-            }
+            message.step_errors.push(BatchResult_ByStep.decode(reader, reader.uint32()));
             continue;
           }
         }
@@ -1303,22 +1306,22 @@ export const BatchResult: MessageFns<BatchResult> = {
   },
 };
 
-function createBaseBatchResult_StepResultsEntry(): BatchResult_StepResultsEntry {
+function createBaseBatchResult_ByStep(): BatchResult_ByStep {
   return { key: 0, value: undefined };
 }
 
-export const BatchResult_StepResultsEntry: MessageFns<BatchResult_StepResultsEntry> = {
-  encode(message: BatchResult_StepResultsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+export const BatchResult_ByStep: MessageFns<BatchResult_ByStep> = {
+  encode(message: BatchResult_ByStep, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.key !== 0) {
       writer.uint32(8).uint32(message.key);
     }
     if (message.value !== undefined) {
-      StmtResult.encode(message.value, writer.uint32(18).fork()).join();
+      writer.uint32(18).bytes(message.value);
     }
     return writer;
   },
 
-  decode(input: BinaryReader | Uint8Array, length?: number): BatchResult_StepResultsEntry {
+  decode(input: BinaryReader | Uint8Array, length?: number): BatchResult_ByStep {
     const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
     const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
     if (previousRecursionDepth >= 100) {
@@ -1327,7 +1330,7 @@ export const BatchResult_StepResultsEntry: MessageFns<BatchResult_StepResultsEnt
     (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
     try {
       const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseBatchResult_StepResultsEntry();
+      const message = createBaseBatchResult_ByStep();
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
@@ -1344,64 +1347,7 @@ export const BatchResult_StepResultsEntry: MessageFns<BatchResult_StepResultsEnt
               break;
             }
 
-            message.value = StmtResult.decode(reader, reader.uint32());
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-};
-
-function createBaseBatchResult_StepErrorsEntry(): BatchResult_StepErrorsEntry {
-  return { key: 0, value: undefined };
-}
-
-export const BatchResult_StepErrorsEntry: MessageFns<BatchResult_StepErrorsEntry> = {
-  encode(message: BatchResult_StepErrorsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.key !== 0) {
-      writer.uint32(8).uint32(message.key);
-    }
-    if (message.value !== undefined) {
-      Failure.encode(message.value, writer.uint32(18).fork()).join();
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): BatchResult_StepErrorsEntry {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseBatchResult_StepErrorsEntry();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 8) {
-              break;
-            }
-
-            message.key = reader.uint32();
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.value = Failure.decode(reader, reader.uint32());
+            message.value = reader.bytes();
             continue;
           }
         }
@@ -1549,7 +1495,7 @@ function createBaseExecuteResponse(): ExecuteResponse {
 export const ExecuteResponse: MessageFns<ExecuteResponse> = {
   encode(message: ExecuteResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.result !== undefined) {
-      StmtResult.encode(message.result, writer.uint32(10).fork()).join();
+      writer.uint32(10).bytes(message.result);
     }
     return writer;
   },
@@ -1572,7 +1518,7 @@ export const ExecuteResponse: MessageFns<ExecuteResponse> = {
               break;
             }
 
-            message.result = StmtResult.decode(reader, reader.uint32());
+            message.result = reader.bytes();
             continue;
           }
         }
@@ -1595,7 +1541,7 @@ function createBaseBatchResponse(): BatchResponse {
 export const BatchResponse: MessageFns<BatchResponse> = {
   encode(message: BatchResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.result !== undefined) {
-      BatchResult.encode(message.result, writer.uint32(10).fork()).join();
+      writer.uint32(10).bytes(message.result);
     }
     return writer;
   },
@@ -1618,7 +1564,7 @@ export const BatchResponse: MessageFns<BatchResponse> = {
               break;
             }
 
-            message.result = BatchResult.decode(reader, reader.uint32());
+            message.result = reader.bytes();
             continue;
           }
         }
@@ -2167,7 +2113,7 @@ function createBaseHttpRequest_RunBatch(): HttpRequest_RunBatch {
 export const HttpRequest_RunBatch: MessageFns<HttpRequest_RunBatch> = {
   encode(message: HttpRequest_RunBatch, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.batch !== undefined) {
-      Batch.encode(message.batch, writer.uint32(10).fork()).join();
+      writer.uint32(10).bytes(message.batch);
     }
     return writer;
   },
@@ -2190,7 +2136,7 @@ export const HttpRequest_RunBatch: MessageFns<HttpRequest_RunBatch> = {
               break;
             }
 
-            message.batch = Batch.decode(reader, reader.uint32());
+            message.batch = reader.bytes();
             continue;
           }
         }
@@ -2457,7 +2403,7 @@ export const PipelineRequest: MessageFns<PipelineRequest> = {
       writer.uint32(10).string(message.baton);
     }
     for (const v of message.requests) {
-      HttpRequest.encode(v!, writer.uint32(18).fork()).join();
+      writer.uint32(18).bytes(v!);
     }
     return writer;
   },
@@ -2488,7 +2434,7 @@ export const PipelineRequest: MessageFns<PipelineRequest> = {
               break;
             }
 
-            message.requests.push(HttpRequest.decode(reader, reader.uint32()));
+            message.requests.push(reader.bytes());
             continue;
           }
         }
@@ -2571,7 +2517,7 @@ export const CursorRequest: MessageFns<CursorRequest> = {
       writer.uint32(10).string(message.baton);
     }
     if (message.batch !== undefined) {
-      Batch.encode(message.batch, writer.uint32(18).fork()).join();
+      writer.uint32(18).bytes(message.batch);
     }
     return writer;
   },
@@ -2602,7 +2548,7 @@ export const CursorRequest: MessageFns<CursorRequest> = {
               break;
             }
 
-            message.batch = Batch.decode(reader, reader.uint32());
+            message.batch = reader.bytes();
             continue;
           }
         }
@@ -2957,7 +2903,7 @@ export const SocketRequest_RunBatch: MessageFns<SocketRequest_RunBatch> = {
       writer.uint32(8).int32(message.stream_id);
     }
     if (message.batch !== undefined) {
-      Batch.encode(message.batch, writer.uint32(18).fork()).join();
+      writer.uint32(18).bytes(message.batch);
     }
     return writer;
   },
@@ -2988,7 +2934,7 @@ export const SocketRequest_RunBatch: MessageFns<SocketRequest_RunBatch> = {
               break;
             }
 
-            message.batch = Batch.decode(reader, reader.uint32());
+            message.batch = reader.bytes();
             continue;
           }
         }
@@ -3017,7 +2963,7 @@ export const SocketRequest_OpenCursor: MessageFns<SocketRequest_OpenCursor> = {
       writer.uint32(16).int32(message.cursor_id);
     }
     if (message.batch !== undefined) {
-      Batch.encode(message.batch, writer.uint32(26).fork()).join();
+      writer.uint32(26).bytes(message.batch);
     }
     return writer;
   },
@@ -3056,7 +3002,7 @@ export const SocketRequest_OpenCursor: MessageFns<SocketRequest_OpenCursor> = {
               break;
             }
 
-            message.batch = Batch.decode(reader, reader.uint32());
+            message.batch = reader.bytes();
             continue;
           }
         }

@@ -3,19 +3,11 @@
  * instead of filling memory.
  */
 import { assertDefined } from "../base/assert.ts";
-import { countGarbage } from "./deno_workarounds/deno_buffer_garbage.ts";
-import { forSending, type ThreadChannel } from "./thread_channel.ts";
+import { countGarbage } from "../os/deno_workarounds/deno_buffer_garbage.ts";
+import { forSending } from "../os/thread_channel.ts";
+import type { ChannelToMain, Content } from "./services.ts";
 
-/** A string, or the id of a stream for `readStream`. */
-export type Content = string | number;
-
-/** The methods with which the main thread serves its `OfferedStreams`. */
-export interface StreamSource {
-  readStream(id: number): Promise<Uint8Array | undefined>;
-  cancelStream(id: number): Promise<void>;
-}
-
-/** The main thread's streams that one other thread reads. */
+/** The main thread's streams that one HTTP thread reads. */
 export class OfferedStreams {
   readonly #readers = new Map<number, ReadableStreamDefaultReader<Uint8Array>>();
   #lastId = 0;
@@ -46,7 +38,7 @@ export class OfferedStreams {
 
 /** The receiving end of `OfferedStreams.offer`. */
 export function receiveContent(
-  main: Pick<ThreadChannel<StreamSource, StreamSource>, "call">,
+  main: ChannelToMain,
   content: Content,
 ): string | ReadableStream<Uint8Array> {
   if (typeof content === "string") return content;
