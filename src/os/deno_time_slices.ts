@@ -7,36 +7,43 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 
 const SLICE_MS = 10;
 
-/** Watching for the end of a turn costs more than a small request, so it begins after this much work. */
-const UNWATCHED_MS = 1;
+/**
+ * Timing would slow small requests down. It begins after so many steps of one loop, or of all loops,
+ * and ends with the turn.
+ */
+const UNTIMED_STEPS = { loop: 8, all: 256 } as const;
 
-let unwatchedMs = 0;
-/** Undefined while this turn is not watched. */
+let untimedSteps = 0;
 let sliceStartMs: number | undefined;
+
+function startSlice(): void {
+  if (sliceStartMs !== undefined) return;
+  untimedSteps = 0;
+  sliceStartMs = performance.now();
+  setImmediate(() => sliceStartMs = undefined);
+}
+
+/** Call after each step. `steps` is the count of the calling loop. */
+function isSliceOver(steps: number): boolean {
+  if (sliceStartMs !== undefined) return performance.now() - sliceStartMs >= SLICE_MS;
+  if (steps >= UNTIMED_STEPS.loop || ++untimedSteps >= UNTIMED_STEPS.all) startSlice();
+  return false;
+}
+
+async function nextSlice(): Promise<void> {
+  // Deno polls its sockets when it has to wait, so the timer must outlast the rest of this turn.
+  await nextTurn();
+  await sleep(2);
+  startSlice();
+}
 
 /** Calls `step` until it returns false. */
 export async function whileInSlices(step: () => boolean | Promise<boolean>): Promise<void> {
-  for (let hasMore = true, fromMs = performance.now(); hasMore;) {
+  for (let hasMore = true, steps = 1; hasMore; steps++) {
     const result = step();
-    const toMs = performance.now();
-    countWork(fromMs, toMs);
-    hasMore = typeof result === "boolean" ? result : await result;
-    fromMs = typeof result === "boolean" ? toMs : performance.now();
-    if (sliceStartMs === undefined || fromMs - sliceStartMs < SLICE_MS) continue;
-    // Deno polls its sockets when it has to wait, so the timer must outlast the rest of this turn.
-    await nextTurn();
-    await sleep(2);
-    fromMs = performance.now();
+    hasMore = result instanceof Promise ? await result : result;
+    if (isSliceOver(steps)) await nextSlice();
   }
-}
-
-function countWork(fromMs: number, toMs: number): void {
-  if (sliceStartMs !== undefined) return;
-  unwatchedMs += toMs - fromMs;
-  if (unwatchedMs < UNWATCHED_MS) return;
-  unwatchedMs = 0;
-  sliceStartMs = fromMs;
-  setImmediate(() => sliceStartMs = undefined);
 }
 
 /** Converts the items one after the other. */
@@ -45,18 +52,20 @@ export async function mapInSlices<Item, Result>(
   convert: (item: Item, at: number) => Result | Promise<Result>,
 ): Promise<Result[]> {
   const results: Result[] = [];
-  if (items.length === 0) return results;
-  const add = (result: Result): boolean => results.push(result) < items.length;
-  await whileInSlices(() => {
-    const result = convert(items[results.length] as Item, results.length);
-    return result instanceof Promise ? result.then(add) : add(result);
-  });
+  for (let at = 0; at < items.length; at++) {
+    const result = convert(items[at] as Item, at);
+    results.push(result instanceof Promise ? await result : result);
+    if (isSliceOver(results.length)) await nextSlice();
+  }
   return results;
 }
 
-/** Runs work that cannot be divided, and then yields if the slice is used up. */
+/** Runs one long step, and then yields if the slice is used up. */
 export async function inSlice<Result>(work: () => Result | Promise<Result>): Promise<Result> {
-  return (await mapInSlices([undefined], work))[0] as Result;
+  startSlice();
+  const result = await work();
+  if (isSliceOver(1)) await nextSlice();
+  return result;
 }
 
 /** V8 copies the parts of a string only when it is joined, so that is done in groups. */

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { inSlice, joinInSlices, mapInSlices, whileInSlices } from "./deno_time_slices.ts";
+import { joinInSlices, mapInSlices, whileInSlices } from "./deno_time_slices.ts";
 
 Deno.test("a timer fires during one long loop, and during many short ones", async () => {
   for (const isOneLoop of [true, false]) {
@@ -7,7 +7,7 @@ Deno.test("a timer fires during one long loop, and during many short ones", asyn
     setTimeout(() => hasFired = true);
     const step = () => !hasFired && ++steps < 20_000_000;
     if (isOneLoop) await whileInSlices(step);
-    else while (await inSlice(step));
+    else while ((await mapInSlices([0], step))[0]);
     ok(hasFired);
   }
 });

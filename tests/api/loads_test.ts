@@ -226,6 +226,26 @@ Deno.test("over HTTP/2, large SQL loads only if it has a length and is complete"
   }
 });
 
+Deno.test("curl -T - loads a file or gzip over HTTP/2, unless it is truncated", async () => {
+  await using node = await startNode({ flags: SMALL_BODIES });
+  using folder = new TemporaryFolder();
+  const curl = async (body: Uint8Array) => {
+    Deno.writeFileSync(folder.file("body"), body);
+    const script = 'cat "$0" | curl -sS --http2-prior-knowledge -X POST -T - "$1/db/load" 2>&1';
+    const args = ["-c", script, folder.file("body"), node.url];
+    return Buffer.from((await new Deno.Command("sh", { args }).output()).stdout).toString();
+  };
+  match(await curl(gzipSync(LARGE_SQL)), /^{"results":(?!.*"error")/);
+  const file = await (await fetch(`${node.url}/db/backup`)).bytes();
+  match(await post(node, "/db/load", `DROP TABLE t; ${OLD}`), /^200 (?!.*"error")/);
+  match(await curl(file.subarray(0, -4_096)), /truncated/);
+  match(await curl(gzipSync(LARGE_SQL).subarray(0, -8)), /truncated/);
+  match(await curl(Buffer.from(LARGE_SQL.repeat(10))), /curl --http1.1/);
+  await assertUntouched(node);
+  match(await curl(file), /^{"results":(?!.*"error")/);
+  await assertLoaded(node);
+});
+
 const noTmpfs = await LoopDisk.makeTmpfs(1).then(
   (tmpfs) => tmpfs[Symbol.asyncDispose]().then(() => undefined),
   (error: Error) => error.message,

@@ -7,7 +7,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as wire from "./generated/hrana.ts";
 import { argumentOf, type JsonValue } from "../../command/hrana/released_forms.ts";
 import { Real } from "../../command/value.ts";
-import { inSlice, mapInSlices, whileInSlices } from "../../os/deno_time_slices.ts";
+import { mapInSlices, whileInSlices } from "../../os/deno_time_slices.ts";
 import { type Pipeline, protocolError } from "./request.ts";
 import type {
   CursorEntry,
@@ -119,7 +119,7 @@ function readerOf(bytes: Uint8Array): BinaryReader {
 
 async function decoding<Message>(read: () => Promise<Message>): Promise<Message> {
   try {
-    return await inSlice(read);
+    return await read();
   } catch (error) {
     // The library throws plain errors, and too deep a nesting overflows the stack.
     if (!(error instanceof Error)) throw error;

@@ -8,6 +8,8 @@ import type { Clock, Timer } from "../../os/clock.ts";
 import type { DatabasePort } from "../database_port.ts";
 import type { Exchange } from "../exchange.ts";
 import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
+import { withoutLength } from "../request/body_stream.ts";
+import { marksItsEnd } from "../request/load_content.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import { type Responses, StreamedResponse } from "../response/responses.ts";
@@ -48,7 +50,9 @@ export class Uploads {
     const body = bodies.stream(request);
     let response: Response;
     try {
-      response = await respond(await unpack(body), body.announcedBytes);
+      const unpacked = await unpack(body);
+      if (!body.hasEnd && !marksItsEnd(unpacked)) throw withoutLength();
+      response = await respond(unpacked, body.announcedBytes);
     } catch (error) {
       if (!(error instanceof OperatingError)) {
         await body.close();

@@ -10,9 +10,6 @@ import type { ClientRequest } from "../exchange.ts";
 import { BODY_PACE_BYTES } from "../limits.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
 
-const WITHOUT_LENGTH =
-  "SQL or a file sent over HTTP/2 needs a Content-Length header, so that truncation can be detected";
-
 /**
  * Deno seldom polls other sockets while one always has data. Without pauses, a fast upload would keep
  * clients and Raft's messages waiting for a second at a time. A chunked body has pauses of its own
@@ -33,9 +30,10 @@ export interface BodyStreamOptions {
 export class BodyStream implements AsyncIterator<Uint8Array> {
   /** The Content-Length; 0 if there is none. */
   readonly announcedBytes: number;
+  /** Whether its truncation would be detected. */
+  readonly hasEnd: boolean;
   readonly #options: BodyStreamOptions;
   readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
-  readonly #isRejected: boolean;
   /** Fails each read that is waiting for the client. */
   readonly #waiting = new Set<(error: OperatingError) => void>();
   #sizeBytes = 0;
@@ -49,8 +47,7 @@ export class BodyStream implements AsyncIterator<Uint8Array> {
     this.#options = options;
     this.#reader = body?.getReader();
     // Chunked encoding, which exists only in HTTP/1.1, marks its own end.
-    this.#isRejected = options.needsEnd && !headers.has("content-length") &&
-      !headers.has("transfer-encoding");
+    this.hasEnd = headers.has("content-length") || headers.has("transfer-encoding");
   }
 
   /** Whether the body has ended or failed. */
@@ -72,11 +69,11 @@ export class BodyStream implements AsyncIterator<Uint8Array> {
         return { done: true, value: undefined };
       }
       // Deno delivers an empty chunk for a request without a body.
-      if (this.#isRejected && chunk.length > 0) {
-        throw new OperatingError("bad_request", WITHOUT_LENGTH);
-      }
+      if (this.#options.needsEnd && !this.hasEnd && chunk.length > 0) throw withoutLength();
       const isPauseDue = this.#sizeBytes % PAUSE_BYTES < chunk.length;
-      if (isPauseDue && this.announcedBytes > 0) await this.#options.clock.sleep(1);
+      if (isPauseDue && (this.announcedBytes > 0 || !this.hasEnd)) {
+        await this.#options.clock.sleep(1);
+      }
       return { done: false, value: chunk };
     } catch (error) {
       this.#isOver = true;
@@ -136,6 +133,14 @@ export class BodyStream implements AsyncIterator<Uint8Array> {
   #failReads(error: OperatingError): void {
     for (const fail of this.#waiting) fail(error);
   }
+}
+
+export function withoutLength(): OperatingError {
+  return new OperatingError(
+    "bad_request",
+    "SQL or a file sent over HTTP/2 needs a Content-Length header, so that truncation can be " +
+      "detected; or use HTTP/1.1, as with curl --http1.1",
+  );
 }
 
 export function stalled(): OperatingError {

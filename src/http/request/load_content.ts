@@ -8,6 +8,7 @@ import {
   ageFormatOf,
   archiveFormatOf,
   declaredDatabaseBytes,
+  isDatabaseFile,
   textEncodingOf,
 } from "../../command/parsing/file_head.ts";
 import type { UnpackedStream } from "../../os/unpacked_stream.ts";
@@ -23,6 +24,12 @@ export interface LoadContent {
   readonly content: AsyncIterableIterator<Uint8Array>;
   /** 0 if unknown. */
   readonly expectedBytes: number;
+}
+
+/** Whether the content itself would show a truncation. An empty body is refused for being empty. */
+export function marksItsEnd({ head, wasCompressed }: UnpackedStream): boolean {
+  return wasCompressed || head.length === 0 ||
+    isDatabaseFile(head) && declaredDatabaseBytes(head) > 0;
 }
 
 /**

@@ -115,9 +115,9 @@ export class BodyReader {
     return this.#read(request, { needsEnd: true, keepsBytes: true });
   }
 
-  /** Opens a body of any size, which fails if it is truncated. The caller must close it. */
+  /** Opens a body of any size. The caller must check its `hasEnd`, and close it. */
   stream(request: BodySource): BodyStream {
-    return this.#open(request, { needsEnd: true });
+    return this.#open(request, { needsEnd: false });
   }
 
   #open(request: BodySource, options: { readonly needsEnd: boolean }): BodyStream {

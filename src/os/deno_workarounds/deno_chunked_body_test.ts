@@ -39,3 +39,13 @@ Deno.test("Deno buffers a chunked body without limit, unless it is read in burst
   const aheadBytes = await readAheadBytes(readInBursts);
   ok(aheadBytes < 1e6, `${aheadBytes}`);
 });
+
+Deno.test("a burst of tiny chunks ends long before its limit in bytes", async () => {
+  const body = new ReadableStream({ pull: (controller) => controller.enqueue(new Uint8Array(1)) });
+  const request = new Request("http://localhost/", { method: "POST", body });
+  readInBursts(request, { roundTripMs: 0, setReceiveBuffer() {} } as unknown as TcpSocket);
+  const reader = request.body?.getReader();
+  const sizeBytes = (await reader?.read())?.value?.length ?? 0;
+  await reader?.cancel();
+  ok(sizeBytes > 0 && sizeBytes < 2e6, `${sizeBytes}`);
+});
