@@ -157,6 +157,9 @@ export const SHORT_READ_MEMORY_BYTES = 1024 * 1024;
 export const LONG_READS_CACHED_MAX = 256;
 export const LONG_READS_CACHED_MS = 10_000;
 
+/** The same for a statement that needed the disk. With other parameters, it may not. */
+export const UNCACHED_READS_MS = 50;
+
 /**
  * Time limit for reloading a changed schema on the main thread; if it is exceeded, short reads are
  * suspended for a while. The first clock checks, enough for 300 tables, are exempt: on a busy

@@ -23,6 +23,7 @@ import {
   SHORT_READ_SCHEMA_MS_MAX,
   SHORT_READS_MS_EACH,
   SHORT_READS_MS_MAX,
+  UNCACHED_READS_MS,
 } from "../limits.ts";
 import type { LiveState } from "../live_state.ts";
 import { readFailure, sqliteFailed } from "../thread_errors.ts";
@@ -107,8 +108,8 @@ export class ShortReader {
       if (!(error instanceof QueryStopped || error instanceof SqliteError)) throw error;
       const miss = this.#takeCacheMiss();
       if (miss === CACHE_MISS.none) throwDamage(error);
-      const isLasting = miss === CACHE_MISS.unsupported;
-      this.#disabledUntilMs = isLasting ? Infinity : startMs + LONG_READS_CACHED_MS;
+      const pauseMs = miss === CACHE_MISS.none ? LONG_READS_CACHED_MS : UNCACHED_READS_MS;
+      this.#disabledUntilMs = miss === CACHE_MISS.unsupported ? Infinity : startMs + pauseMs;
       return [];
     }
   }
@@ -175,19 +176,20 @@ export class ShortReader {
     this.#freePolls = SHORT_READ_EXEMPT_CHECKS;
     this.#wasInterrupted = false;
     let isWrite = false;
+    let isUncached = false;
     try {
       isWrite = isUnified && !runner.isRead(parsed);
       this.#json.clear();
       if (!isWrite) runner.run(parsed, { format, isTransaction: transaction });
     } catch (error) {
       // A virtual table may report a page that it could not read as corruption.
-      if (!(error instanceof QueryStopped) && this.#takeCacheMiss() === CACHE_MISS.none) {
-        throw error;
-      }
+      isUncached = this.#takeCacheMiss() !== CACHE_MISS.none;
+      if (!(error instanceof QueryStopped) && !isUncached) throw error;
       this.#wasInterrupted = true;
     }
-    if (this.#takeCacheMiss() !== CACHE_MISS.none || this.#wasInterrupted) {
-      this.#remember(statements, nowMs + LONG_READS_CACHED_MS);
+    isUncached ||= this.#takeCacheMiss() !== CACHE_MISS.none;
+    if (isUncached || this.#wasInterrupted) {
+      this.#remember(statements, nowMs + (isUncached ? UNCACHED_READS_MS : LONG_READS_CACHED_MS));
       return undefined;
     }
     if (isWrite) {

@@ -18,6 +18,7 @@ import {
   SHORT_READ_CHARACTERS_MAX,
   SHORT_READ_MEMORY_BYTES,
   SHORT_READ_STEPS,
+  UNCACHED_READS_MS,
 } from "../limits.ts";
 import { ReadGate } from "./read_gate.ts";
 import { allowsShortReads, ShortReads, type ShortReadsOptions } from "./short_reads.ts";
@@ -318,7 +319,7 @@ Deno.test(
     const sql = "SELECT count(*) FROM u WHERE rowid IN (1, 700, 1400, 2100, 2800)";
     strictEqual(await bench.query(sql), ELSEWHERE);
     for (const file of [connection.path, `${connection.path}-wal`]) spawnSync("cksum", [file]);
-    bench.clock.advance(LONG_READS_CACHED_MS);
+    bench.clock.advance(UNCACHED_READS_MS);
     strictEqual(await bench.value(sql), 5);
   },
 );
