@@ -133,9 +133,12 @@ export class Users {
     const isPermitted = permissions.every((each) =>
       user?.permissions.has(each) === true || this.#everybody.has(each)
     );
+    const grant: Decision = user === undefined
+      ? DENIAL
+      : { kind: "grant", untilMs: Infinity, permissions: user.permissions };
     return whenKnown(
       this.#isCorrectPassword(credentials, origin === "forwarded" ? undefined : origin),
-      (isCorrect) => isCorrect && isPermitted ? GRANT : DENIAL,
+      (isCorrect) => isCorrect && isPermitted ? grant : DENIAL,
     );
   }
 

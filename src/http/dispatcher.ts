@@ -125,7 +125,16 @@ export class Dispatcher {
     }
     const unknown = namespaceRefusal(request);
     if (unknown !== undefined) return this.#responses.refusal(404, unknown);
-    const exchange = { request, client, path, query, options, startedMs, sender: undefined };
+    const exchange = {
+      request,
+      client,
+      path,
+      query,
+      options,
+      startedMs,
+      sender: undefined,
+      grant: undefined,
+    };
     return this.#users === undefined
       ? this.#serve(route.endpoint, method, exchange)
       : this.#serveUser(this.#users, { route, exchange });

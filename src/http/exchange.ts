@@ -51,7 +51,7 @@ export interface Exchange {
   /** The client's `Authorization`, for forwarding to the leader; undefined if auth is off. */
   readonly sender: { readonly credentials: string } | undefined;
   /** What the client's token allows, and until when; undefined without one. */
-  readonly grant?: Partial<Grant>;
+  readonly grant?: Partial<Grant> | undefined;
 }
 
 /** The handler of one route. */
