@@ -7,6 +7,7 @@
  * matched its hash is cached, one per user, so that only the first request pays for bcrypt.
  */
 import { FatalError, OperatingError } from "../base/errors.ts";
+import { whenKnown } from "../base/when_known.ts";
 import {
   type Credentials,
   formatAuthorization,
@@ -235,14 +236,6 @@ export class Users {
     this.#verifiedPasswords.set(user.name, password);
     return true;
   }
-}
-
-/** Like `then`, but synchronous if `value` is no promise. */
-function whenKnown<Value, Result>(
-  value: Value | Promise<Value>,
-  map: (value: Value) => Result,
-): Result | Promise<Result> {
-  return value instanceof Promise ? value.then(map) : map(value);
 }
 
 /** Compares two strings in a time that depends only on `given`. */

@@ -4,6 +4,7 @@
  */
 import { setImmediate } from "node:timers";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { type Eventual, whenKnown } from "../base/when_known.ts";
 
 const SLICE_MS = 10;
 
@@ -11,7 +12,7 @@ const SLICE_MS = 10;
  * Timing would slow small requests down. It begins after so many steps of one loop, or of all loops,
  * and ends with the turn.
  */
-const UNTIMED_STEPS = { loop: 8, all: 256 } as const;
+const UNTIMED_STEPS = { loop: 8, all: 2_048 } as const;
 
 let untimedSteps = 0;
 let sliceStartMs: number | undefined;
@@ -38,7 +39,7 @@ async function nextSlice(): Promise<void> {
 }
 
 /** Calls `step` until it returns false. */
-export async function whileInSlices(step: () => boolean | Promise<boolean>): Promise<void> {
+export async function whileInSlices(step: () => Eventual<boolean>): Promise<void> {
   for (let hasMore = true, steps = 1; hasMore; steps++) {
     const result = step();
     hasMore = result instanceof Promise ? await result : result;
@@ -46,22 +47,32 @@ export async function whileInSlices(step: () => boolean | Promise<boolean>): Pro
   }
 }
 
-/** Converts the items one after the other. */
-export async function mapInSlices<Item, Result>(
+/** Converts the items one after the other. It stays synchronous, errors included, while it can. */
+export function mapInSlices<Item, Result>(
   items: readonly Item[],
-  convert: (item: Item, at: number) => Result | Promise<Result>,
-): Promise<Result[]> {
+  convert: (item: Item, at: number) => Eventual<Result>,
+): Eventual<Result[]> {
   const results: Result[] = [];
-  for (let at = 0; at < items.length; at++) {
-    const result = convert(items[at] as Item, at);
-    results.push(result instanceof Promise ? await result : result);
-    if (isSliceOver(results.length)) await nextSlice();
-  }
-  return results;
+  const add = (result: Result): Promise<void> | undefined =>
+    isSliceOver(results.push(result)) ? nextSlice() : undefined;
+  /** @returns what the next item must wait for; undefined after the last. */
+  const advance = (): Promise<unknown> | undefined => {
+    while (results.length < items.length) {
+      const result = convert(items[results.length] as Item, results.length);
+      if (result instanceof Promise) return result.then(add);
+      const wait = add(result);
+      if (wait !== undefined) return wait;
+    }
+    return undefined;
+  };
+  return advance()?.then(async () => {
+    for (let wait = advance(); wait !== undefined; wait = advance()) await wait;
+    return results;
+  }) ?? results;
 }
 
 /** Runs one long step, and then yields if the slice is used up. */
-export async function inSlice<Result>(work: () => Result | Promise<Result>): Promise<Result> {
+export async function inSlice<Result>(work: () => Eventual<Result>): Promise<Result> {
   startSlice();
   const result = await work();
   if (isSliceOver(1)) await nextSlice();
@@ -72,14 +83,13 @@ export async function inSlice<Result>(work: () => Result | Promise<Result>): Pro
 const JOINED_MAX = 1_000;
 
 /** The items' texts, with commas between them. */
-export async function joinInSlices<Item>(
+export function joinInSlices<Item>(
   items: readonly Item[],
-  textOf: (item: Item) => string | Promise<string>,
-): Promise<string> {
-  if (items.length <= JOINED_MAX) return (await mapInSlices(items, textOf)).join();
-  const groups: string[] = [];
-  for (let at = 0; at < items.length; at += JOINED_MAX) {
-    groups.push(await joinInSlices(items.slice(at, at + JOINED_MAX), textOf));
-  }
-  return await inSlice(() => groups.join());
+  textOf: (item: Item) => Eventual<string>,
+): Eventual<string> {
+  const texts = items.length <= JOINED_MAX ? mapInSlices(items, textOf) : mapInSlices(
+    Array.from({ length: Math.ceil(items.length / JOINED_MAX) }, (_, at) => at * JOINED_MAX),
+    (from) => joinInSlices(items.slice(from, from + JOINED_MAX), textOf),
+  );
+  return whenKnown(texts, (known) => known.join());
 }

@@ -18,5 +18,5 @@ Deno.test("items keep their order, and an error ends the loop", async () => {
     deepStrictEqual(await mapInSlices(items, (at) => at % 2 ? at : Promise.resolve(at)), items);
     strictEqual(await joinInSlices(items, String), items.join());
   }
-  await rejects(mapInSlices(["1", "{"], (text) => JSON.parse(text)), SyntaxError);
+  await rejects(async () => await mapInSlices(["1", "{"], (text) => JSON.parse(text)), SyntaxError);
 });

@@ -5,6 +5,7 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { utf8Length } from "../../base/text_encoding.ts";
+import { type Eventual, whenKnown } from "../../base/when_known.ts";
 import { joinInSlices, mapInSlices } from "../../os/deno_time_slices.ts";
 import { assertShape } from "./json_shape.ts";
 import { parseInSlices, PIECE_CHARACTERS } from "./large_json.ts";
@@ -158,7 +159,7 @@ export function readRequests({ requests }: Pipeline): readonly unknown[] {
 }
 
 /** @throws {OperatingError} `bad_request` */
-export async function readRequest(value: unknown, texts: StoredTexts): Promise<StreamRequest> {
+export function readRequest(value: unknown, texts: StoredTexts): Eventual<StreamRequest> {
   const request: Unchecked = Object(value);
   const { type } = request;
   switch (type) {
@@ -166,13 +167,10 @@ export async function readRequest(value: unknown, texts: StoredTexts): Promise<S
       return { type, stmt: readStmt(request.stmt, texts) };
     case "batch":
     case "cursor":
-      return {
-        type,
-        steps: await mapInSlices(
-          listOf(Object(request.batch), "steps"),
-          (each) => readStep(each, texts),
-        ),
-      };
+      return whenKnown(
+        mapInSlices(listOf(Object(request.batch), "steps"), (each) => readStep(each, texts)),
+        (steps) => ({ type, steps }),
+      );
     case "sequence":
     case "describe":
       return { type, sql: sqlOf(request, texts) };

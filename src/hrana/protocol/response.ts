@@ -1,4 +1,5 @@
 /** What a stream answers, and its JSON. Columns and rows are JSON already. */
+import { type Eventual, whenKnown } from "../../base/when_known.ts";
 import { joinInSlices } from "../../os/deno_time_slices.ts";
 import type { HranaError } from "./errors.ts";
 
@@ -57,44 +58,49 @@ export function failure(error: HranaError): Failure {
   return { kind: "error", error };
 }
 
-export async function pipelineJson({ baton, results }: PipelineResponse): Promise<string> {
+export function pipelineJson({ baton, results }: PipelineResponse): Eventual<string> {
   const head = `"baton":${baton === undefined ? "null" : `"${baton}"`},"base_url":null`;
-  return `{${head},"results":[${await joinInSlices(results, streamResultJson)}]}`;
+  return whenKnown(
+    joinInSlices(results, streamResultJson),
+    (all) => `{${head},"results":[${all}]}`,
+  );
 }
 
-export async function streamResultJson(result: StreamResult): Promise<string> {
-  return `{"type":"${result.kind === "error" ? "error" : "ok"}",${await contentMember(result)}}`;
+export function streamResultJson(result: StreamResult): Eventual<string> {
+  const type = result.kind === "error" ? "error" : "ok";
+  return whenKnown(contentMember(result), (content) => `{"type":"${type}",${content}}`);
 }
 
 /** The member `response` or `error`. */
-export async function contentMember(result: StreamResult): Promise<string> {
+export function contentMember(result: StreamResult): Eventual<string> {
   if (result.kind === "error") return `"error":${JSON.stringify(result.error)}`;
-  const members = await responseMembers(result);
-  return `"response":{"type":"${result.kind}"${members === "" ? "" : ","}${members}}`;
+  return whenKnown(
+    responseMembers(result),
+    (members) => `"response":{"type":"${result.kind}"${members === "" ? "" : ","}${members}}`,
+  );
 }
 
 /** The members of a response, without its type. */
-export async function responseMembers(result: StreamResult): Promise<string> {
+export function responseMembers(result: StreamResult): Eventual<string> {
   switch (result.kind) {
     case "execute":
       return `"result":${successJson(result.result)}`;
     case "batch": {
       const { outcomes } = result;
-      const results = await joinInSlices(
-        outcomes,
-        (each) => each?.kind === "ok" ? successJson(each) : "null",
-      );
       const errors = outcomes.map((each) => each?.kind === "error" ? each.error : null);
-      return `"result":{"step_results":[${results}],"step_errors":${JSON.stringify(errors)}}`;
+      return whenKnown(
+        joinInSlices(outcomes, (each) => each?.kind === "ok" ? successJson(each) : "null"),
+        (all) => `"result":{"step_results":[${all}],"step_errors":${JSON.stringify(errors)}}`,
+      );
     }
     case "describe":
       return `"result":${result.description}`;
     case "get_autocommit":
       return `"is_autocommit":${result.isAutocommit}`;
     case "cursor":
-      return `"entries":[${await joinInSlices(result.entries, entryJson)}]`;
+      return whenKnown(joinInSlices(result.entries, entryJson), (all) => `"entries":[${all}]`);
     case "fetch_cursor":
-      return `"entries":[${await joinInSlices(result.entries, entryJson)}],"done":${result.isDone}`;
+      return `"entries":[${result.entries.map(entryJson).join()}],"done":${result.isDone}`;
     default:
       return "";
   }

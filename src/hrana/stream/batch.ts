@@ -77,12 +77,14 @@ export function mayBeginTransaction(request: StreamRequest): Promise<boolean> | 
 
 /** Whether a step may begin a transaction that the batch does not complete in the usual form. */
 async function leavesTransactionOpen(steps: readonly Step[]): Promise<boolean> {
-  for (let at = 0; at < steps.length; at++) {
+  let [at, isOpen] = [0, false];
+  await whileInSlices(async () => {
     const complete = await findCompleteTransaction(steps, at);
-    if (complete !== undefined) at = complete.end - 1;
-    else if (await opensTransaction(steps[at]?.stmt.sql ?? "")) return true;
-  }
-  return false;
+    isOpen = complete === undefined && await opensTransaction(steps[at]?.stmt.sql ?? "");
+    at = complete?.end ?? at + 1;
+    return !isOpen && at < steps.length;
+  });
+  return isOpen;
 }
 
 /**

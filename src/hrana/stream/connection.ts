@@ -1,4 +1,5 @@
 /** A stream's way to the database. It sends parsed statements, and turns their results into outcomes. */
+import { type Eventual, whenKnown } from "../../base/when_known.ts";
 import {
   type ConnectionState,
   STRICT_QUOTES_DECLINED,
@@ -80,9 +81,11 @@ export class HranaConnection {
   }
 
   /** @throws {OperatingError} `bad_request`; `too_large` */
-  async bodyOf(stmts: readonly Stmt[]): Promise<ParsedRequest> {
-    const statements = await mapInSlices(stmts, statementReader(stmts.length));
-    return { kind: "parsed", statements, connection: this.#stateToSend() };
+  bodyOf(stmts: readonly Stmt[]): Eventual<ParsedRequest> {
+    return whenKnown(
+      mapInSlices(stmts, statementReader(stmts.length)),
+      (statements) => ({ kind: "parsed", statements, connection: this.#stateToSend() }),
+    );
   }
 
   /** Only what every member can read (F1). */

@@ -68,8 +68,9 @@ export function transactionControlOf(
 }
 
 /** Whether `sql`, run outside a transaction, leaves one open. */
-export async function opensTransaction(sql: string): Promise<boolean> {
-  return await openingAt(sql) !== undefined;
+export function opensTransaction(sql: string): Promise<boolean> | false {
+  if (controlOf(sql) === undefined && !sql.includes(";")) return false;
+  return openingAt(sql).then((at) => at !== undefined);
 }
 
 /**

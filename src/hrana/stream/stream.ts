@@ -1,5 +1,6 @@
 /** Executes the requests of a Hrana stream. */
 import type { OperatingError } from "../../base/errors.ts";
+import type { Eventual } from "../../base/when_known.ts";
 import type { ConnectionState } from "../../command/connection_state.ts";
 import { mapInSlices } from "../../os/deno_time_slices.ts";
 import type {
@@ -133,7 +134,7 @@ export class HranaStream {
   }
 
   /** Validates the next request. @throws {OperatingError} `bad_request` */
-  read(value: unknown): Promise<StreamRequest> {
+  read(value: unknown): Eventual<StreamRequest> {
     if (this.#isClosed) throw protocolError("The stream was closed");
     return readRequest(value, this.#texts);
   }
