@@ -61,7 +61,7 @@ export class PendingDecision {
     return this.#search === undefined ? undefined : this.#entry;
   }
 
-  get isBlocked(): boolean {
+  get #isBlocked(): boolean {
     return this.entry?.state === "blocked";
   }
 
@@ -87,7 +87,7 @@ export class PendingDecision {
 
   /** Follows the current state of the long write, or its end. */
   follow(long: LongWrite | undefined): void {
-    if (this.isBlocked || long === this.#entry) return;
+    if (this.#isBlocked || long === this.#entry) return;
     if (long === undefined) return this.end();
     if (long.index !== this.#entry?.index) return this.#begin(long);
     this.#entry = long;
@@ -95,7 +95,7 @@ export class PendingDecision {
   }
 
   block(blocked: Blocked): void {
-    if (!this.isBlocked) this.#begin(blocked);
+    if (!this.#isBlocked) this.#begin(blocked);
   }
 
   /** Forgets the entry. */

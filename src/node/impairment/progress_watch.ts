@@ -49,7 +49,7 @@ export interface ProgressWatchOptions {
   readonly peers: Pick<PeersPort, "sendReport" | "isConnected">;
   readonly clock: Clock;
   readonly electionTimeoutMs: number;
-  readonly health: Pick<ReplicaHealth, "isQuarantined">;
+  readonly health: Pick<ReplicaHealth, "mayLead">;
   readonly onChanged: () => void;
 }
 
@@ -85,7 +85,7 @@ export class ProgressWatch {
   }
 
   avoidLeadershipIfUnfit(): void {
-    const avoidsLeadership = this.#options.health.isQuarantined || this.#impairment !== undefined;
+    const avoidsLeadership = !this.#options.health.mayLead || this.#impairment !== undefined;
     this.#options.loop.setAvoidsLeadership({ avoidsLeadership });
   }
 
@@ -227,7 +227,7 @@ export class ProgressWatch {
         logWaitMs: this.#log.highMs,
         databaseWaitMs: this.#database.highMs,
         passedIndex: appliedIndex - (stateMachine.longWrite?.state === "running" ? 1 : 0),
-        isFit: this.#finding === undefined && !health.isQuarantined,
+        isFit: this.#finding === undefined && health.mayLead,
         isLinkStalled: link.stalledMs >= this.#stallMs,
         isLinkLossy: link.isLossy,
         transitMsMin: link.transitMsMin,

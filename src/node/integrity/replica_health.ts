@@ -71,11 +71,20 @@ export class ReplicaHealth {
   }
 
   /**
-   * Whether this node's database is known to be wrong or to lack a load. It then serves no reads and leads only
-   * briefly.
+   * Whether this node's database is known to be wrong or to lack a load. Only the integrity checks and
+   * reports ask this. Other code asks what it may do.
    */
   get isQuarantined(): boolean {
     return this.#record.quarantine !== undefined;
+  }
+
+  get mayRead(): boolean {
+    return !this.isQuarantined;
+  }
+
+  /** Otherwise it avoids elections. If elected anyway, it accepts no writes and hands over. */
+  get mayLead(): boolean {
+    return !this.isQuarantined;
   }
 
   /** Undefined outside quarantine. */

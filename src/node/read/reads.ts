@@ -20,7 +20,7 @@ export type Reads = Omit<ReadGate, `on${string}` | "confirmations" | "isWaiting"
 export interface ReadGateOptions {
   readonly loop: EventLoop;
   readonly status: StatusTracker;
-  readonly health: Pick<ReplicaHealth, "isQuarantined" | "quarantineCause">;
+  readonly health: Pick<ReplicaHealth, "mayRead" | "quarantineCause">;
   readonly clock: Clock;
 }
 
@@ -71,12 +71,12 @@ export class ReadGate {
   get isBehind(): boolean {
     const { impairment } = this.#status;
     const isImpaired = impairment !== undefined && impairment !== "network_lossy";
-    return this.#options.health.isQuarantined || this.isApplyStalled || isImpaired;
+    return !this.#options.health.mayRead || this.isApplyStalled || isImpaired;
   }
 
   /** Whether only its consistency level can make a read wait or fail. */
   get isUnhindered(): boolean {
-    return !this.#options.health.isQuarantined && this.#status.stall === undefined &&
+    return this.#options.health.mayRead && this.#status.stall === undefined &&
       this.answeredIndex <= this.#status.appliedIndex;
   }
 

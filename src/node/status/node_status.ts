@@ -26,7 +26,7 @@ export interface StatusTrackerOptions {
   readonly clusterId: Uint8Array;
   readonly log: LogPort;
   readonly stateMachine: Pick<ApplyPort, "applied" | "extensions">;
-  readonly health: Pick<ReplicaHealth, "isQuarantined">;
+  readonly health: Pick<ReplicaHealth, "mayRead">;
   readonly progress: Pick<ProgressWatch, "impairment">;
   readonly clock: Clock;
   /** Resolves once all that is committed now has been applied here. */
@@ -216,7 +216,7 @@ export class StatusTracker {
 
   #checkReady(): void {
     const hasOwnTerm = this.leaderId !== NO_NODE && this.isOfOwnTerm(this.appliedIndex) &&
-      !this.#options.health.isQuarantined;
+      this.#options.health.mayRead;
     if (hasOwnTerm && this.isLeader) this.#missed.onLeading(this.#loop.term);
     this.#ready = hasOwnTerm && this.#missed.isCaughtUp;
     this.#options.onReadyChecked();

@@ -50,7 +50,7 @@ export interface WriteGateOptions {
   readonly loop: EventLoop;
   readonly status: NodeStatus;
   readonly reads: Pick<Reads, "confirm">;
-  readonly health: Pick<ReplicaHealth, "isQuarantined">;
+  readonly health: Pick<ReplicaHealth, "mayLead">;
   readonly log: Pick<LogPort, "freeBytes">;
   readonly clock: Clock;
   /** How long a write may be queued for the log before it is rejected. */
@@ -82,7 +82,7 @@ export class WriteGate {
     this.maxWriteMs = options.maxWriteMs;
     this.lock = new WriteLock({
       isLeading: () =>
-        status.isLeader && !loop.isTransferring && !health.isQuarantined &&
+        status.isLeader && !loop.isTransferring && health.mayLead &&
         !this.#isStopping && status.stall === undefined,
       isDrained: () => !loop.proposals.hasQueued && status.isQuiet,
       isStalled: () => loop.applyQueue.isStalled,
@@ -123,7 +123,7 @@ export class WriteGate {
   write(payload: Uint8Array, format: ResultFormat, timeoutMs?: number): Promise<WriteOutcome> {
     // A quarantined leader is about to transfer leadership. Only a healthy successor can give the
     // right result.
-    if (this.#options.health.isQuarantined) return Promise.reject(notLeader());
+    if (!this.#options.health.mayLead) return Promise.reject(notLeader());
     if (this.lock.isClosed && kindByteOf(payload) === KIND.barrier) {
       return this.barrier().then((raftIndex) => ({ results: "[]", raftIndex }));
     }
