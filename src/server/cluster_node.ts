@@ -89,27 +89,38 @@ interface Parts
 
 /** @returns a node that has not started. */
 export async function openClusterNode(options: ClusterNodeOptions): Promise<ClusterNode> {
-  const { config: { raft }, data, port, logger } = options;
+  const { config: { raft }, data, port, clock, entropy, logger, onFatal } = options;
   const { log, stateMachine } = data;
   const health = new ReplicaHealth(data.health.record);
-  const storage = { ...options, log, stateMachine, health, isTrusted: () => !health.isQuarantined };
   const peers = new Peers({
-    ...storage,
+    log,
+    stateMachine,
+    health,
+    clock,
+    onFatal,
     carrier: port,
     onExportFailed: (reason) =>
       logger.warn("Cannot create a snapshot for members that need one", { reason }),
   });
   const electionTicks = Math.ceil(raft.electionTimeoutMs / TICK_MS);
   const node = new Node({
-    ...storage,
+    log,
+    stateMachine,
+    health,
+    clock,
+    entropy,
+    onFatal,
     peers,
     config: productionConfig(nodeId(log.identity.nodeId), electionTicks),
     clusterId: log.identity.clusterId,
     applyTimeoutMs: raft.applyTimeoutMs,
     maxWriteMs: raft.maxWriteMs,
   });
-  const history = await options.openHistory?.({ ...node, data, port });
-  const cluster = new ClusterNode(node, { ...storage, ...node, peers, history });
+  const { status, writes, gauges } = node;
+  const history = await options.openHistory?.({ status, writes, gauges, data, port });
+  const isTrusted = (): boolean => health.mayRead;
+  const parts = { ...options, ...node, log, stateMachine, health, isTrusted, peers, history };
+  const cluster = new ClusterNode(node, parts);
   // Reports fall back on these stats while the writer is busy, which it is not yet.
   await cluster.report.stats();
   return cluster;
@@ -142,45 +153,46 @@ export class ClusterNode {
   readonly #parts: Parts;
 
   constructor(node: Node, parts: Parts) {
-    const { config, port, log, stateMachine, history } = parts;
+    const { config, port, log, stateMachine, history, clock, isTrusted } = parts;
+    const { status, writes, reads, members } = node;
     this.node = node;
     this.parts = this.#parts = parts;
     const policy = compactionPolicy(config);
-    this.compaction = new Compaction({ ...parts, policy });
+    this.compaction = makeCompaction(parts, policy);
     const dropLog = (): Promise<void> => {
       log.cut();
       return this.compaction.dropApplied();
     };
 
     const calls = leaderCalls(port);
-    const forwarding = new Forwarding({ ...parts, calls, bootNonce: port.identity.bootNonce });
+    const { bootNonce } = port.identity;
+    const forwarding = new Forwarding({ status, writes, clock, calls, bootNonce });
     this.longWrites = makeLongWrites(parts);
     this.decisions = makeDecisions(parts, forwarding, this.longWrites);
     this.membership = makeMembership(parts);
     this.leaderWatch = new LeaderWatch(parts);
     this.view = makeView(parts, this.membership, this.decisions);
 
-    this.replicas = new ReplicaIntegrity({
-      ...parts,
-      store: parts.data.health,
-      logger: parts.logger.forComponent("replicas"),
-      onDivergence: config.cluster.onDivergence,
-    });
+    this.replicas = makeReplicaIntegrity(parts);
     const { watch, quarantine } = this.replicas;
     const progress = this.loadProgress;
-    const { loads, loadSwitch } = makeLoads({ ...parts, quarantine, calls, progress, dropLog });
+    const { loads, loadSwitch } = makeLoads(parts, { quarantine, calls, progress, dropLog });
     this.scrubber = makeScrubber(parts, this.compaction);
     this.stateScrubber = makeStateScrubber(parts, this.compaction, quarantine);
 
     this.commitStall = makeCommitStall(parts);
     this.catchUp = makeCatchUpProgress(parts);
     this.streams = new StreamStatus({ lock: node.writes.lock, genesis: stateMachine.genesis });
-    const { dataDirectory } = config;
-    this.report = new NodeReport({ ...parts, dataDirectory, policy, view: this.view });
-    const { status, writes, reads, members } = node;
+    this.report = makeReport(parts, policy, this.view);
     this.opened = { status, writes, reads, members, stateMachine, forwarding, loads };
     const catchUp = (waitMs: number): Promise<void> => parts.database.catchUp(waitMs);
-    this.subscribed = { ...parts, database: new LocalDatabase(stateMachine), catchUp };
+    this.subscribed = {
+      status,
+      reads,
+      isTrusted,
+      database: new LocalDatabase(stateMachine),
+      catchUp,
+    };
 
     port.setMembers(members.table);
     this.observers = [
@@ -237,10 +249,79 @@ function compactionPolicy({ raft }: Config): CompactionPolicy {
   };
 }
 
+function makeCompaction(parts: Parts, policy: CompactionPolicy): Compaction {
+  const { log, stateMachine, peers, history, clock, isTrusted, runExclusive, onFatal } = parts;
+  return new Compaction({
+    log,
+    stateMachine,
+    peers,
+    history,
+    clock,
+    isTrusted,
+    runExclusive,
+    onFatal,
+    policy,
+  });
+}
+
+function makeReplicaIntegrity(parts: Parts): ReplicaIntegrity {
+  const { status, members, writes, leadership, apply, runExclusive, onHealthChanged } = parts;
+  const { health, log, stateMachine, peers, port, clock, onFatal } = parts;
+  return new ReplicaIntegrity({
+    status,
+    members,
+    writes,
+    leadership,
+    apply,
+    runExclusive,
+    onHealthChanged,
+    health,
+    log,
+    stateMachine,
+    peers,
+    port,
+    clock,
+    onFatal,
+    store: parts.data.health,
+    logger: parts.logger.forComponent("replicas"),
+    onDivergence: parts.config.cluster.onDivergence,
+  });
+}
+
+function makeReport(parts: Parts, policy: CompactionPolicy, view: ClusterView): NodeReport {
+  const { status, members, writes, reads, leadership, health, log, stateMachine } = parts;
+  const { database, identity, clock, stop, config: { dataDirectory } } = parts;
+  return new NodeReport({
+    status,
+    members,
+    writes,
+    reads,
+    leadership,
+    health,
+    log,
+    stateMachine,
+    database,
+    identity,
+    clock,
+    stop,
+    dataDirectory,
+    policy,
+    view,
+  });
+}
+
 function makeDecisions(parts: Parts, forwarding: Forwarding, longWrites: LongWrites): Decisions {
-  const { port } = parts;
+  const { status, members, writes, leadership, apply, log, stateMachine, port } = parts;
   return new Decisions({
-    ...parts,
+    status,
+    members,
+    writes,
+    leadership,
+    apply,
+    log,
+    stateMachine,
+    clock: parts.clock,
+    onFatal: parts.onFatal,
     leaderBarrier: () => forwarding.barrier(FORWARD_TIMEOUT_MS_DEFAULT),
     onDecision: (decision) => longWrites.onDecision(decision),
     othersMemoryBytes: () =>
@@ -255,9 +336,13 @@ function makeDecisions(parts: Parts, forwarding: Forwarding, longWrites: LongWri
 }
 
 function makeView(parts: Parts, membership: Membership, decisions: Decisions): ClusterView {
-  const { port } = parts;
+  const { status, members, writes, port, clock, votersMin } = parts;
   return new ClusterView({
-    ...parts,
+    status,
+    members,
+    writes,
+    clock,
+    votersMin,
     membership,
     decisions,
     version: DUST_VERSION,
@@ -281,10 +366,13 @@ function makeView(parts: Parts, membership: Membership, decisions: Decisions): C
 /** Observers that have the cluster record change events, if the flags ask for them. */
 function makeChangeCapture(parts: Parts): readonly NodeObserver[] {
   const { changeEndpoint, subscriptions: { changesRetentionMs: retentionMs } } = parts.config;
+  const { status, writes, onFatal } = parts;
   const lastWriteMs = (): number => parts.stateMachine.applied.timeMs ?? 0;
   return [
     ...(changeEndpoint === undefined ? [] : [new CdcActivation(parts)]),
-    ...(retentionMs > 0 ? [new ChangeRetention({ ...parts, retentionMs, lastWriteMs })] : []),
+    ...(retentionMs > 0
+      ? [new ChangeRetention({ status, writes, onFatal, retentionMs, lastWriteMs })]
+      : []),
   ];
 }
 
@@ -323,9 +411,11 @@ function makeCatchUpProgress({ status, logger }: Parts): CatchUpProgress {
 }
 
 function makeScrubber(parts: Parts, compaction: Compaction): LogScrubber {
-  const { config, status, logger } = parts;
+  const { config, status, log, clock, logger, onFatal } = parts;
   return new LogScrubber({
-    ...parts,
+    log,
+    clock,
+    onFatal,
     appliedIndex: () => status.appliedIndex,
     repair: () => compaction.dropApplied(),
     intervalMs: config.storage.scrubIntervalMs,
@@ -340,9 +430,10 @@ function makeStateScrubber(
   compaction: Compaction,
   quarantine: Quarantine,
 ): StateScrubber {
-  const { config, stateMachine, writes, members, logger } = parts;
+  const { config, stateMachine, writes, members, clock, logger, onFatal } = parts;
   return new StateScrubber({
-    ...parts,
+    clock,
+    onFatal,
     verifiedAgeMs: () => stateMachine.verifiedAgeMs,
     scan: () => stateMachine.scan(),
     replaceCopy: async () => {
@@ -360,10 +451,20 @@ function makeStateScrubber(
 }
 
 function makeMembership(parts: Parts): Membership {
-  const { config, identity, port, health, logger } = parts;
+  const { status, members, reads, writes, leadership, links } = parts;
+  const { config, identity, port, health, extensions, clock, logger, onRemoved, onFatal } = parts;
   const { incarnation } = port.identity;
   return new Membership({
-    ...parts,
+    status,
+    members,
+    reads,
+    writes,
+    leadership,
+    links,
+    extensions,
+    clock,
+    onRemoved,
+    onFatal,
     self: { ...identity, incarnation, isReadOnly: config.cluster.isReadOnly },
     isAlive: (member) => port.isConnected(member),
     hasDiverged: (member) => health.diverged.has(member),

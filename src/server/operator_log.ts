@@ -50,7 +50,7 @@ export function otherMembers(port: PeerPort, members: Members): readonly MemberR
 }
 
 export function makeAlarms(sources: Sources): readonly NodeObserver[] {
-  const { status, members, port, logger } = sources;
+  const { status, members, gauges, port, clock, logger, isRemoved } = sources;
   const others = (): readonly MemberReachability[] => otherMembers(port, members);
   return [
     new MemberAlarm({
@@ -61,12 +61,14 @@ export function makeAlarms(sources: Sources): readonly NodeObserver[] {
       },
     }),
     new TimeAlarm({
-      ...sources,
+      status,
+      gauges,
       warn: (aheadMs) => logger.warn(TIME_AHEAD, { aheadMs: `${aheadMs}` }),
     }),
     impairmentLog(sources),
     new LeaderChanges({
-      ...sources,
+      status,
+      clock,
       onChange: ({ leaderId, leaderlessMs }) => {
         // Undefined on a node that has just joined and does not know the members yet.
         const leader = members.row(leaderId)?.name;
@@ -74,7 +76,8 @@ export function makeAlarms(sources: Sources): readonly NodeObserver[] {
       },
     }),
     new LeaderlessAlarm({
-      ...sources,
+      status,
+      isRemoved,
       warn: () => {
         const missing = others().filter(({ reason }) => reason !== undefined)
           .map(({ name, address, reason }) => `${name} at ${address}: ${reason}`).join("; ");
@@ -89,9 +92,13 @@ export function makeAlarms(sources: Sources): readonly NodeObserver[] {
 }
 
 export function makeCommitStall(sources: Sources): CommitStall {
-  const { logger } = sources;
+  const { status, members, leadership, gauges, links, logger } = sources;
   return new CommitStall({
-    ...sources,
+    status,
+    members,
+    leadership,
+    gauges,
+    links,
     onStall: (reason) => logger.warn("The leader cannot commit, so writes wait", { reason }),
     onEnd: () => logger.warn("The leader commits again"),
   });

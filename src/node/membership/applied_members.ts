@@ -23,10 +23,19 @@ import {
 import type { ConfState } from "../../raft/types.ts";
 import type { AppliedState } from "../ports.ts";
 
-export type Members = Omit<AppliedMembers, "after" | "change" | "replace">;
+export interface Members {
+  readonly self: NodeId;
+  readonly configuration: ConfState;
+  readonly table: MemberTable;
+  row(id: number): MemberRow | undefined;
+  readonly others: readonly MemberRow[];
+  readonly isVoter: boolean;
+  /** Whether this node is the only voter and there are no learners. */
+  readonly isAlone: boolean;
+}
 
 /** One per node. Only the event loop changes it. */
-export class AppliedMembers {
+export class AppliedMembers implements Members {
   readonly self: NodeId;
   #configuration: ConfState;
   /** Undefined if the database stores no member table. */
@@ -60,7 +69,6 @@ export class AppliedMembers {
     return isVoter(this.#configuration, this.self);
   }
 
-  /** Whether this node is the only voter and there are no learners. */
   get isAlone(): boolean {
     const { voters, votersOutgoing, learners } = this.#configuration;
     return voters.length === 1 && votersOutgoing.length === 0 && learners.length === 0 &&

@@ -15,7 +15,55 @@ import { AppliedWaiters } from "./applied_waiters.ts";
 import { ReadConfirmations } from "./read_confirmations.ts";
 import { StalledReads } from "./stalled_reads.ts";
 
-export type Reads = Omit<ReadGate, `on${string}` | "confirmations" | "isWaiting">;
+export interface Reads {
+  /** Set while subscribers wait for writes. A follower then gets and applies them without delay. */
+  isWatched: boolean;
+  readonly stalled: StalledReads;
+  /** The consistency level that `auto` resolves to on this node. */
+  readonly automaticLevel: "weak" | "none";
+  /** No read may run before this index is applied: its client already has the result (D1). */
+  readonly answeredIndex: LogIndex;
+  /** Whether one write holds up all later entries (A4). */
+  readonly isApplyStalled: boolean;
+  /** Whether quarantine (V2), a long write (A4) or an impairment (E7) holds up apply. */
+  readonly isBehind: boolean;
+  /** Whether only its consistency level can make a read wait or fail. */
+  readonly isUnhindered: boolean;
+  /**
+   * Rejects reads in quarantine (V2). A quarantined leader responds `not_leader`: it is about to
+   * transfer leadership, and the request is retried with its successor.
+   */
+  assertReadable(): void;
+  /**
+   * Resolves when a read that starts now is linearizable here (ReadIndex, Raft thesis 6.4).
+   * @returns the index that the read must see.
+   */
+  confirm(timeoutMs: number): Promise<LogIndex>;
+  /**
+   * Resolves once this node has applied `index`, under any leader.
+   * @throws {OperatingError} `index_not_reached` after `timeoutMs`; `canceled` if `signal` aborts.
+   */
+  untilApplied(index: LogIndex, timeoutMs: number, signal?: AbortSignal): Promise<void>;
+  /**
+   * Whether a weak read (E4) may run without confirmation.
+   * @throws {OperatingError} `not_leader`.
+   */
+  mayReadWeakly(): boolean;
+  /**
+   * Whether a quorum has acknowledged this leader within an election timeout. Checked again after a
+   * weak read.
+   */
+  readonly hasRecentQuorum: boolean;
+  /** Until when, on the monotonic clock, `mayReadWeakly` holds unless something changes. */
+  readonly weakReadsUntilMs: number;
+  /**
+   * Checks the `freshness` bound of a read at level `none`.
+   * @throws {OperatingError} `stale_read` if the leader has been silent for longer than the bound.
+   * With `freshness_strict`, also if this node has lacked committed entries for that long, or was
+   * cut off that long ago and has not caught up yet.
+   */
+  assertFresh(request: Pick<QueryRequest, "freshnessMs" | "freshnessStrict">): void;
+}
 
 export interface ReadGateOptions {
   readonly loop: EventLoop;
@@ -25,8 +73,7 @@ export interface ReadGateOptions {
 }
 
 /** One per node, which calls the `on` methods. */
-export class ReadGate {
-  /** Set while subscribers wait for writes. A follower then gets and applies them without delay. */
+export class ReadGate implements Reads {
   isWatched = false;
   readonly stalled = new StalledReads();
   readonly confirmations: ReadConfirmations;
@@ -52,38 +99,29 @@ export class ReadGate {
     });
   }
 
-  /** The consistency level that `auto` resolves to on this node. */
   get automaticLevel(): "weak" | "none" {
     return this.#loop.members.configuration.voters.includes(this.#status.id) ? "weak" : "none";
   }
 
-  /** No read may run before this index is applied: its client already has the result (D1). */
   get answeredIndex(): LogIndex {
     return this.#loop.applyQueue.answeredIndex;
   }
 
-  /** Whether one write holds up all later entries (A4). */
   get isApplyStalled(): boolean {
     return this.#loop.applyQueue.isStalled;
   }
 
-  /** Whether quarantine (V2), a long write (A4) or an impairment (E7) holds up apply. */
   get isBehind(): boolean {
     const { impairment } = this.#status;
     const isImpaired = impairment !== undefined && impairment !== "network_lossy";
     return !this.#options.health.mayRead || this.isApplyStalled || isImpaired;
   }
 
-  /** Whether only its consistency level can make a read wait or fail. */
   get isUnhindered(): boolean {
     return this.#options.health.mayRead && this.#status.stall === undefined &&
       this.answeredIndex <= this.#status.appliedIndex;
   }
 
-  /**
-   * Rejects reads in quarantine (V2). A quarantined leader responds `not_leader`: it is about to
-   * transfer leadership, and the request is retried with its successor.
-   */
   assertReadable(): void {
     const cause = this.#options.health.quarantineCause;
     if (cause === undefined) return;
@@ -91,20 +129,12 @@ export class ReadGate {
     throw new OperatingError("quarantined", `Cannot serve reads: ${QUARANTINE_REASONS[cause]}`);
   }
 
-  /**
-   * Resolves when a read that starts now is linearizable here (ReadIndex, Raft thesis 6.4).
-   * @returns the index that the read must see.
-   */
   confirm(timeoutMs: number): Promise<LogIndex> {
     if (this.#status.leaderId === NO_NODE) throw notLeader();
     this.#status.assertNotStalled();
     return this.confirmations.confirm(timeoutMs);
   }
 
-  /**
-   * Resolves once this node has applied `index`, under any leader.
-   * @throws {OperatingError} `index_not_reached` after `timeoutMs`; `canceled` if `signal` aborts.
-   */
   async untilApplied(index: LogIndex, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (index <= this.#status.appliedIndex) return;
     const nowMs = this.#options.clock.monotonicMs();
@@ -118,25 +148,16 @@ export class ReadGate {
     }
   }
 
-  /**
-   * Whether a weak read (E4) may run without confirmation.
-   * @throws {OperatingError} `not_leader`.
-   */
   mayReadWeakly(): boolean {
     if (!this.#status.isLeader) throw notLeader();
     return this.#status.isReady && this.hasRecentQuorum;
   }
 
-  /**
-   * Whether a quorum has acknowledged this leader within an election timeout. Checked again after a
-   * weak read.
-   */
   get hasRecentQuorum(): boolean {
     const untilMs = this.#quorumUntilMs;
     return untilMs === Infinity || this.#options.clock.monotonicMs() < untilMs;
   }
 
-  /** Until when, on the monotonic clock, `mayReadWeakly` holds unless something changes. */
   get weakReadsUntilMs(): number {
     return this.#status.isReady ? this.#quorumUntilMs : -Infinity;
   }
@@ -148,12 +169,6 @@ export class ReadGate {
     return quorum.confirmedMs(members.configuration, members.self) + ELECTION_TIMEOUT_MS;
   }
 
-  /**
-   * Checks the `freshness` bound of a read at level `none`.
-   * @throws {OperatingError} `stale_read` if the leader has been silent for longer than the bound.
-   * With `freshness_strict`, also if this node has lacked committed entries for that long, or was
-   * cut off that long ago and has not caught up yet.
-   */
   assertFresh(request: Pick<QueryRequest, "freshnessMs" | "freshnessStrict">): void {
     const { freshnessMs, freshnessStrict } = request;
     if (freshnessMs === 0 || this.#status.isLeader) return;

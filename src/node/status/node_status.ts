@@ -19,7 +19,56 @@ import { MissedEntries } from "../read/missed_entries.ts";
 const STALL_GRACE_MS = 5_000;
 
 /** What the rest of the program may ask. None of it changes the node. */
-export type NodeStatus = Omit<StatusTracker, `on${string}` | "missingSinceMs">;
+export interface NodeStatus {
+  readonly id: NodeId;
+  readonly clusterId: Uint8Array;
+  readonly clock: Clock;
+  /**
+   * Lets requests wait for a leader. This node counts as an available leader only when it is ready
+   * and not transferring leadership (E5).
+   */
+  readonly leaderWaiters: LeaderWaiters;
+  readonly term: Term;
+  readonly isLeader: boolean;
+  /** The known leader of the current term, or NO_NODE. */
+  readonly leaderId: NodeId;
+  /**
+   * The time since this node last heard from a leader or was the leader itself. 0 on the leader;
+   * undefined if neither has happened.
+   */
+  readonly leaderContactAgeMs: number | undefined;
+  /**
+   * Whether a leader is known and this node has applied both an entry of that leader's term (weak
+   * reads, E4) and every write acknowledged before this process found the leader.
+   */
+  readonly isReady: boolean;
+  /** Resolves once the node is ready. */
+  untilReady(): Promise<void>;
+  readonly commitIndex: LogIndex;
+  readonly appliedIndex: LogIndex;
+  /** Whether all entries that this node has received are applied. */
+  readonly isQuiet: boolean;
+  /** Whether the entry at `index` is from the current term. */
+  isOfOwnTerm(index: LogIndex): boolean;
+  /** The cluster's feature level (F1), as of the applied index. */
+  readonly featureLevel: number;
+  /** The SQLite extensions in use, as of the applied index. */
+  readonly extensions: UsedExtensions;
+  /** Whether the log has entries that ran with other extensions, which a new member may lack. */
+  readonly needsOldExtensions: boolean;
+  readonly impairment: Impairment | undefined;
+  /** The impairment (E7) that keeps this node from serving, if it has one. */
+  readonly stall: Impairment | undefined;
+  /**
+   * @throws {OperatingError} if this node is stalled: `not_leader` while it hands over, so that the
+   * request goes to its successor, and otherwise `overloaded`.
+   */
+  assertNotStalled(): void;
+  /** Whether a long write (A4) holds up apply, or did so recently enough to still delay results. */
+  readonly wasStalled: boolean;
+  /** When the last entry was applied, in milliseconds since 1970; undefined before the first. */
+  readonly updateTimeMs: number | undefined;
+}
 
 export interface StatusTrackerOptions {
   readonly loop: EventLoop;
@@ -37,14 +86,10 @@ export interface StatusTrackerOptions {
 }
 
 /** One per node, which calls the `on` methods. */
-export class StatusTracker {
+export class StatusTracker implements NodeStatus {
   readonly id: NodeId;
   readonly clusterId: Uint8Array;
   readonly clock: Clock;
-  /**
-   * Lets requests wait for a leader. This node counts as an available leader only when it is ready
-   * and not transferring leadership (E5).
-   */
   readonly leaderWaiters: LeaderWaiters;
   readonly #options: StatusTrackerOptions;
   readonly #loop: EventLoop;
@@ -58,7 +103,7 @@ export class StatusTracker {
   #isStopping = false;
 
   constructor(options: StatusTrackerOptions) {
-    const { loop, clock } = options;
+    const { loop, clock, catchUp, onFatal } = options;
     this.#options = options;
     this.#loop = loop;
     this.id = loop.members.self;
@@ -70,7 +115,7 @@ export class StatusTracker {
       isStopping: this.#isStopping,
     }));
     const onChanged = (): void => this.#checkReady();
-    this.#missed = new MissedEntries({ ...options, status: this, onChanged });
+    this.#missed = new MissedEntries({ catchUp, onFatal, status: this, onChanged });
   }
 
   get term(): Term {
@@ -81,30 +126,20 @@ export class StatusTracker {
     return this.#loop.role.role === "leader";
   }
 
-  /** The known leader of the current term, or NO_NODE. */
   get leaderId(): NodeId {
     return this.#loop.role.leader;
   }
 
-  /**
-   * The time since this node last heard from a leader or was the leader itself. 0 on the leader;
-   * undefined if neither has happened.
-   */
   get leaderContactAgeMs(): number | undefined {
     if (this.isLeader) return 0;
     const contactMs = Math.max(this.#loop.leaderContactMs ?? -Infinity, this.#ledUntilMs);
     return contactMs === -Infinity ? undefined : this.clock.monotonicMs() - contactMs;
   }
 
-  /**
-   * Whether a leader is known and this node has applied both an entry of that leader's term (weak
-   * reads, E4) and every write acknowledged before this process found the leader.
-   */
   get isReady(): boolean {
     return this.#ready;
   }
 
-  /** Resolves once the node is ready. */
   untilReady(): Promise<void> {
     if (this.#ready) return Promise.resolve();
     return new Promise((resolve) => {
@@ -125,27 +160,22 @@ export class StatusTracker {
     return this.#loop.applyQueue.appliedIndex;
   }
 
-  /** Whether all entries that this node has received are applied. */
   get isQuiet(): boolean {
     return this.appliedIndex >= this.#loop.lastIndex;
   }
 
-  /** Whether the entry at `index` is from the current term. */
   isOfOwnTerm(index: LogIndex): boolean {
     return this.#options.log.term(index) === this.term;
   }
 
-  /** The cluster's feature level (F1), as of the applied index. */
   get featureLevel(): number {
     return this.#options.stateMachine.applied.featureLevel ?? FEATURE_LEVEL_FIRST;
   }
 
-  /** The SQLite extensions in use, as of the applied index. */
   get extensions(): UsedExtensions {
     return this.#options.stateMachine.extensions;
   }
 
-  /** Whether the log has entries that ran with other extensions, which a new member may lack. */
   get needsOldExtensions(): boolean {
     const { stateMachine: { extensions }, log } = this.#options;
     return log.firstIndex <= extensions.replacedAt;
@@ -155,28 +185,21 @@ export class StatusTracker {
     return this.#options.progress.impairment;
   }
 
-  /** The impairment (E7) that keeps this node from serving, if it has one. */
   get stall(): Impairment | undefined {
     const { impairment } = this.#options.progress;
     return impairment !== undefined && IMPAIRMENTS[impairment].isStall ? impairment : undefined;
   }
 
-  /**
-   * @throws {OperatingError} if this node is stalled: `not_leader` while it hands over, so that the
-   * request goes to its successor, and otherwise `overloaded`.
-   */
   assertNotStalled(): void {
     const { stall } = this;
     if (stall === undefined) return;
     throw this.#loop.isTransferring ? notLeader() : stallError(stall);
   }
 
-  /** Whether a long write (A4) holds up apply, or did so recently enough to still delay results. */
   get wasStalled(): boolean {
     return this.clock.monotonicMs() - this.#stalledAtMs < STALL_GRACE_MS;
   }
 
-  /** When the last entry was applied, in milliseconds since 1970; undefined before the first. */
   get updateTimeMs(): number | undefined {
     return this.#updateTimeMs;
   }

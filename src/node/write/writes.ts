@@ -44,7 +44,59 @@ const LARGE_WRITE_COPIES = 3;
 
 const NO_PAYLOAD = new Uint8Array(0);
 
-export type Writes = Omit<WriteGate, `on${string}`>;
+export interface Writes {
+  /** How long a write without a `db_timeout` may run while this node is the leader. */
+  readonly maxWriteMs: number;
+  readonly lock: WriteLock;
+  readonly commitTurns: CommitTurns;
+  readonly heldRowids: HeldRowids;
+  readonly transactionCounts: TransactionCounts;
+  readonly relayLeases: RelayLeases;
+  /** The replicated time (T1). */
+  readonly timeMs: number;
+  /** The last term in which a strong read went through the log; 0 for none. */
+  readonly strongReadTerm: number;
+  /**
+   * Fails early, before work is spent on a write.
+   * @throws {OperatingError} if a write would be rejected.
+   */
+  assertWritable(): void;
+  /**
+   * Proposes an encoded command. `timeoutMs` is how long the client wants to wait for the result.
+   * @throws {OperatingError} a rejection, or `outcome_unknown`.
+   */
+  write(payload: Uint8Array, format: ResultFormat, timeoutMs?: number): Promise<WriteOutcome>;
+  /**
+   * Proposes the entry of a transaction. With the write lock, it goes ahead of the writes that wait
+   * for the lock, and releases it.
+   * @throws as `write`.
+   */
+  commit(
+    payload: Uint8Array,
+    { format, ticket }: {
+      readonly format: ResultFormat;
+      readonly ticket: Pick<LockTicket, "release"> | undefined;
+    },
+  ): Promise<WriteOutcome>;
+  /** Writes a command of the leader's own, such as a change of settings. @throws as `write`. */
+  writeCommand(command: Command): Promise<void>;
+  /** Proposes a decision on a long write (A4), ahead of all queued writes. @throws as `write`. */
+  writeDecision(decision: Decision): Promise<WriteOutcome>;
+  /**
+   * Waits for a strong-read barrier (A5): an empty entry shared by all reads that wait for it. While
+   * a transaction has or awaits the write lock, the equally consistent ReadIndex replaces it: an
+   * entry would make the holder start over, and keep the log from draining for the next holder.
+   */
+  barrier(): Promise<LogIndex>;
+  /**
+   * Proposes a membership change, and resolves once this node has applied it.
+   * @throws {OperatingError} `not_leader`; `overloaded` while another change is in progress;
+   * `conflict` if the change is invalid; `outcome_unknown`.
+   */
+  changeMembers(change: ConfChange): Promise<LogIndex>;
+  /** @see Proposals.suspendDeadlines */
+  suspendDeadlines(nowMs: number): void;
+}
 
 export interface WriteGateOptions {
   readonly loop: EventLoop;
@@ -59,8 +111,7 @@ export interface WriteGateOptions {
 }
 
 /** One per node, which calls the `on` methods. */
-export class WriteGate {
-  /** How long a write without a `db_timeout` may run while this node is the leader. */
+export class WriteGate implements Writes {
   readonly maxWriteMs: number;
   readonly lock: WriteLock;
   readonly commitTurns: CommitTurns;
@@ -96,30 +147,20 @@ export class WriteGate {
     });
   }
 
-  /** The replicated time (T1). */
   get timeMs(): number {
     return this.#loop.timeMs;
   }
 
-  /** The last term in which a strong read went through the log; 0 for none. */
   get strongReadTerm(): number {
     return this.#strongReadTerm;
   }
 
-  /**
-   * Fails early, before work is spent on a write.
-   * @throws {OperatingError} if a write would be rejected.
-   */
   assertWritable(): void {
     if (!this.#status.isLeader) throw notLeader();
     if (!this.#loop.hasFreeSpace) throw fullDisk();
     if (!this.#loop.isTransferring) this.#status.assertNotStalled();
   }
 
-  /**
-   * Proposes an encoded command. `timeoutMs` is how long the client wants to wait for the result.
-   * @throws {OperatingError} a rejection, or `outcome_unknown`.
-   */
   write(payload: Uint8Array, format: ResultFormat, timeoutMs?: number): Promise<WriteOutcome> {
     // A quarantined leader is about to transfer leadership. Only a healthy successor can give the
     // right result.
@@ -133,11 +174,6 @@ export class WriteGate {
     return this.#checkSpace(payload).then(() => this.#proposeInTurn(proposal, waitMs));
   }
 
-  /**
-   * Proposes the entry of a transaction. With the write lock, it goes ahead of the writes that wait
-   * for the lock, and releases it.
-   * @throws as `write`.
-   */
   async commit(
     payload: Uint8Array,
     { format, ticket }: {
@@ -158,23 +194,16 @@ export class WriteGate {
     return await outcome;
   }
 
-  /** Writes a command of the leader's own, such as a change of settings. @throws as `write`. */
   async writeCommand(command: Command): Promise<void> {
     this.assertWritable();
     await this.write(encodeCommand(command), 0);
   }
 
-  /** Proposes a decision on a long write (A4), ahead of all queued writes. @throws as `write`. */
   writeDecision(decision: Decision): Promise<WriteOutcome> {
     const payload = encodeCommand({ kind: "decision", ...decision });
     return this.#propose({ payload, isUrgent: true });
   }
 
-  /**
-   * Waits for a strong-read barrier (A5): an empty entry shared by all reads that wait for it. While
-   * a transaction has or awaits the write lock, the equally consistent ReadIndex replaces it: an
-   * entry would make the holder start over, and keep the log from draining for the next holder.
-   */
   async barrier(): Promise<LogIndex> {
     if (this.lock.isClosed) {
       await this.#options.reads.confirm(BARRIER_WAIT_MS_MAX);
@@ -185,11 +214,6 @@ export class WriteGate {
     return index;
   }
 
-  /**
-   * Proposes a membership change, and resolves once this node has applied it.
-   * @throws {OperatingError} `not_leader`; `overloaded` while another change is in progress;
-   * `conflict` if the change is invalid; `outcome_unknown`.
-   */
   async changeMembers(change: ConfChange): Promise<LogIndex> {
     if (!this.#status.isLeader) throw notLeader();
     const deadlines = this.#deadlines(MEMBER_CHANGE_WAIT_MS_MAX);
@@ -205,7 +229,6 @@ export class WriteGate {
     return raftIndex;
   }
 
-  /** @see Proposals.suspendDeadlines */
   suspendDeadlines(nowMs: number): void {
     this.#loop.proposals.suspendDeadlines(nowMs);
   }

@@ -13,21 +13,27 @@ const NO_BYTES = new Uint8Array(0);
 
 interface LoadParts
   extends
-    Omit<LoadSwitchOptions, "files" | "endIndexOf" | "onSwitched" | "onMissing" | "onFull">,
+    Pick<LoadSwitchOptions, "status" | "writes" | "leadership" | "apply" | "runExclusive">,
+    Pick<LoadSwitchOptions, "isTrusted" | "log" | "onFatal">,
     Pick<LoadsOptions, "members" | "gauges" | "entropy"> {
   readonly stateMachine: StateMachine;
   readonly history: HistoryPort | undefined;
-  readonly quarantine: Pick<Quarantine, "begin">;
-  readonly calls: LeaderCalls;
   readonly logger: Logger;
 }
 
-export function makeLoads(parts: LoadParts): { loads: Loads; loadSwitch: LoadSwitch } {
-  const { status, stateMachine, history, quarantine, calls, logger } = parts;
+export function makeLoads(
+  parts: LoadParts,
+  { quarantine, calls, progress, dropLog }: Pick<LoadSwitchOptions, "progress" | "dropLog"> & {
+    readonly quarantine: Pick<Quarantine, "begin">;
+    readonly calls: LeaderCalls;
+  },
+): { loads: Loads; loadSwitch: LoadSwitch } {
+  const { status, members, writes, gauges, leadership, apply, runExclusive } = parts;
+  const { log, stateMachine, history, isTrusted, entropy, logger, onFatal } = parts;
   const files = stateMachine.loads;
   const call: CallMember = (member, call, { credentials, ...options }) =>
     calls.forward(member, { work: { kind: "load", call }, body: NO_BYTES, credentials }, options);
-  const loads = new Loads({ ...parts, files, call });
+  const loads = new Loads({ status, members, writes, gauges, entropy, progress, files, call });
   const endIndexOf = async (name: string, leader: NodeId): Promise<number> => {
     const question = { step: "status", name } as const;
     const { signal } = new AbortController();
@@ -38,7 +44,17 @@ export function makeLoads(parts: LoadParts): { loads: Loads; loadSwitch: LoadSwi
   };
   let isFull = false;
   const loadSwitch = new LoadSwitch({
-    ...parts,
+    status,
+    writes,
+    leadership,
+    apply,
+    runExclusive,
+    isTrusted,
+    log,
+    stateMachine,
+    progress,
+    dropLog,
+    onFatal,
     files,
     endIndexOf: (name) => endIndexOf(name, status.leaderId),
     onSwitched: (index) => {

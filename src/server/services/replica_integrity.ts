@@ -92,9 +92,22 @@ export class ReplicaIntegrity {
 
   constructor(options: ReplicaIntegrityOptions) {
     this.#options = options;
-    const { health, onFatal } = options;
+    const { status, members, writes, leadership, apply, runExclusive, onHealthChanged } = options;
+    const { health, store, log, stateMachine, peers, clock, onFatal } = options;
     this.quarantine = new Quarantine({
-      ...options,
+      status,
+      members,
+      leadership,
+      apply,
+      runExclusive,
+      health,
+      store,
+      log,
+      stateMachine,
+      peers,
+      clock,
+      onHealthChanged,
+      onFatal,
       isMemberQuarantined: (member) => this.#isOut(member),
       requestDatabaseCopy: (leader, indexMin) =>
         this.#call(leader, { kind: "send_state", indexMin }),
@@ -102,7 +115,13 @@ export class ReplicaIntegrity {
     });
     this.#builds = this.#makeBuilds();
     this.watch = new ReplicaWatch({
-      ...options,
+      status,
+      members,
+      writes,
+      stateMachine,
+      health,
+      clock,
+      onFatal,
       times: TIMES,
       builds: this.#builds,
       isAlive: (member) => options.port.isConnected(member),
