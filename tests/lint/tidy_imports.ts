@@ -48,10 +48,11 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
 /** Each folder of src/, and the folders that it may import. */
 const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
   ...PARTS,
-  ["console", ["base", "import", "sql_text"]],
+  ["console", ["base", "import", "hrana_client", "sql_text"]],
   ["server", PARTS.map(([name]) => name)],
   ["import", ["base"]],
-  ["cli", [...PARTS.map(([name]) => name), "server", "import"]],
+  ["hrana_client", ["base"]],
+  ["cli", [...PARTS.map(([name]) => name), "server", "import", "hrana_client"]],
 ]);
 
 /** Adapters depend only on the node's interfaces. */
@@ -74,6 +75,7 @@ const PURE: ReadonlySet<string> = new Set([
   "telemetry",
   "node",
   "import",
+  "hrana_client",
   "sql_text",
 ]);
 

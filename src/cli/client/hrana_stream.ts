@@ -1,5 +1,5 @@
 /** A Hrana stream through a command's connection. */
-import { HranaClient, PIPELINE_PATH } from "../../import/hrana_client.ts";
+import { HranaClient, PIPELINE_PATH } from "../../hrana_client/hrana_client.ts";
 import { ClientError } from "./client_error.ts";
 import { type Json, memberOf, plainText } from "./exact_json.ts";
 import type { NodeRequest } from "./node_client.ts";

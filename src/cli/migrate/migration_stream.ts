@@ -1,5 +1,5 @@
 /** A connection of its own for one migration, so that its pragmas reach no other client (F4). */
-import { type HranaClient, withoutErrorPrefix } from "../../import/hrana_client.ts";
+import { type HranaClient, withoutErrorPrefix } from "../../hrana_client/hrana_client.ts";
 import { ClientError } from "../client/client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
 import { openStream } from "../client/hrana_stream.ts";

@@ -7,7 +7,7 @@ import { EXPORT_FORMATS, type ExportFormat, tableWriter } from "../../import/tab
 import { CanceledError, ClientError } from "../client/client_error.ts";
 import { expandHome, firstArgument, singleArgument } from "./command_arguments.ts";
 import { download } from "./download.ts";
-import { withoutErrorPrefix } from "../../import/hrana_client.ts";
+import { withoutErrorPrefix } from "../../hrana_client/hrana_client.ts";
 import type { ShellSession } from "./shell_session.ts";
 import { ShellStatement } from "./shell_statement.ts";
 

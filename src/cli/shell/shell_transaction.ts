@@ -5,7 +5,7 @@
  * statement that would have ended it. Its remaining statements are not sent, so none of them
  * commits on its own.
  */
-import { HranaClient, withoutErrorPrefix } from "../../import/hrana_client.ts";
+import { HranaClient, withoutErrorPrefix } from "../../hrana_client/hrana_client.ts";
 import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
 import { ClientError } from "../client/client_error.ts";
 import { type Json, memberOf } from "../client/exact_json.ts";

@@ -11,7 +11,7 @@ import {
   PIPELINE_PATH,
   type PipelineResponse,
   withoutErrorPrefix,
-} from "../../import/hrana_client.ts";
+} from "../../hrana_client/hrana_client.ts";
 import { UNCOUNTED } from "../../sql_text/shape.ts";
 import type { Statement } from "../sql/statements.ts";
 import type { Rows, Value } from "../sql/values.ts";

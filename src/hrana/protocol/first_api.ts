@@ -41,7 +41,8 @@ export class FirstApiRequest {
     return new FirstApiRequest(stmts, controls);
   }
 
-  private constructor(stmts: readonly Stmt[], controls: readonly string[]) {
+  /** Use `parse`. */
+  constructor(stmts: readonly Stmt[], controls: readonly string[]) {
     if (controls.map(controlOf).reduce<Scope>(scopeAfter, undefined) !== undefined) {
       throw protocolError("Query error: `interactive transaction not allowed in HTTP queries`");
     }
