@@ -143,7 +143,7 @@ Deno.test("BodyReader.read() times out on a large body that arrives too slowly",
         else controller.enqueue(new Uint8Array(sizeBytes).fill(0x20));
       },
     }, { highWaterMark: 0 });
-    const reading = bodies.read(request(body));
+    const reading = bodies.read(request(body, { "transfer-encoding": "chunked" }));
     if (isRefused) await rejects(reading, withCode("canceled"));
     else bodies.release((await reading).sizeBytes);
     strictEqual(bodies.heldBytes, 0);
