@@ -122,7 +122,9 @@ Deno.test("A transaction through a follower, and an admin call, when a node is l
 
 // A cluster of its own: after several partitions, links count as lossy and the leadership may move (E7).
 Deno.test("A transaction through a follower that exits", async (test) => {
-  await using cluster = await ProxiedCluster.start(3, { flags });
+  // The leader then writes every second, which is no reason to end a transaction.
+  const retention = "--changes-retention=10s";
+  await using cluster = await ProxiedCluster.start(3, { flags: [...flags, retention] });
   await mustExecute(await cluster.leader(), ["CREATE TABLE t(a)"]);
 
   await test.step("the lock goes when the client's node is killed or stopped", async () => {

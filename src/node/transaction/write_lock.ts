@@ -47,6 +47,11 @@ interface Waiter {
   readonly reject: (error: OperatingError) => void;
 }
 
+interface WaitingWrite extends Waiter {
+  /** No client waits for it: it is the leader's own, such as a consistency check. */
+  readonly isBackground: boolean;
+}
+
 interface Contender extends Waiter {
   readonly onLost: () => void;
 }
@@ -58,7 +63,7 @@ export class WriteLock {
   readonly #options: WriteLockOptions;
   /** The first one has the lock, or gets it next. */
   #line: Contender[] = [];
-  #writes: Waiter[] = [];
+  #writes: WaitingWrite[] = [];
   #isGranted = false;
   #exclusive: Contender | undefined;
   /** Whether the waiting writes go before the first in line. */
@@ -100,6 +105,11 @@ export class WriteLock {
     return this.#line.length - (this.#isGranted ? 1 : 0) + this.#writes.length;
   }
 
+  get hasWaitingClient(): boolean {
+    return this.waitingCount > this.#writes.length ||
+      this.#writes.some(({ isBackground }) => !isBackground);
+  }
+
   /** `onLost` is called if this node stops leading after the lock was granted. */
   acquire(onLost: () => void): LockTicket {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
@@ -129,8 +139,12 @@ export class WriteLock {
   }
 
   /** Holds back a write while `holdsWrites`. `propose` must not throw. */
-  defer(propose: () => void, reject: (error: OperatingError) => void): void {
-    this.#writes.push({ untilMs: this.#untilMs, proceed: propose, reject });
+  defer(
+    propose: () => void,
+    reject: (error: OperatingError) => void,
+    { isBackground = false } = {},
+  ): void {
+    this.#writes.push({ untilMs: this.#untilMs, proceed: propose, reject, isBackground });
   }
 
   /** Call when the role has changed or entries were applied. */

@@ -252,7 +252,9 @@ export class WriteGate implements Writes {
     waitMs: number,
   ): Promise<WriteOutcome> {
     if (!this.lock.holdsWrites) return this.#proposePlain(proposal, waitMs);
-    return this.#defer(() => this.#proposePlain(proposal, waitMs));
+    const kind = kindByteOf(proposal.payload);
+    const isBackground = kind !== KIND.execute && kind !== KIND.openSession;
+    return this.#defer(() => this.#proposePlain(proposal, waitMs), { isBackground });
   }
 
   #proposePlain(
@@ -266,8 +268,13 @@ export class WriteGate implements Writes {
     );
   }
 
-  #defer(propose: () => Promise<WriteOutcome>): Promise<WriteOutcome> {
-    return new Promise((resolve, reject) => this.lock.defer(() => resolve(propose()), reject));
+  #defer(
+    propose: () => Promise<WriteOutcome>,
+    options?: { readonly isBackground: boolean },
+  ): Promise<WriteOutcome> {
+    return new Promise((resolve, reject) =>
+      this.lock.defer(() => resolve(propose()), reject, options)
+    );
   }
 
   #needsSpaceCheck(payload: Uint8Array): boolean {
