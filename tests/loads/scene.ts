@@ -67,6 +67,15 @@ export function newFile(): Version {
   return { number, content: Deno.readFileSync(path) };
 }
 
+/** The next version as SQL that is an ordinary write. */
+export function newWrite(): Version {
+  const number = ++lastVersion;
+  return {
+    number,
+    content: new TextEncoder().encode(tableSql("a", number) + tableSql("b", number)),
+  };
+}
+
 /** The next version as SQL that is too large for one entry. It counts to `steps` between the tables. */
 export function newScript(steps = 500_000): Version {
   const number = ++lastVersion;

@@ -30,6 +30,8 @@ export interface Activity {
   /** Somewhat more than it has, so that some cuts come right after its end. */
   readonly stepsMax: { readonly ram?: number; readonly disk?: number };
   readonly target?: "leader" | "follower";
+  /** It would undo other writes. */
+  readonly isAlone?: boolean;
   readonly prepare?: (scene: Scene) => Promise<unknown>;
   readonly run: (scene: Scene) => Promise<unknown>;
 }
@@ -56,6 +58,11 @@ const compact = (member: Member): Promise<void> => post(member, "/snapshot?trail
 async function untilApplied({ leader, target }: Scene, sql: string): Promise<void> {
   const index = await writeIndex(leader, sql);
   ok(await values(target, "SELECT 1", `none&min_index=${index}&timeout=60s`) === "[[1]]");
+}
+
+async function restore({ leader, promises: { versions: [number = 0] } }: Scene): Promise<void> {
+  const content = await (await fetch(`${leader.node.url}/db/backup`)).bytes();
+  await mustLoad(leader, { number, content });
 }
 
 export const ACTIVITIES: Readonly<Record<string, Activity>> = {
@@ -97,6 +104,27 @@ export const ACTIVITIES: Readonly<Record<string, Activity>> = {
       promises.versions.push(script.number);
       promises.versions = [await mustLoad(leader, script)];
     },
+  },
+  // The entry is committed, and nothing but staging has synced its file.
+  staged: {
+    pattern: "state/loads/*-journal",
+    stepsMax: { ram: 2, disk: 2 },
+    isAlone: true,
+    run: restore,
+  },
+  // The only copy of that file is changed in place.
+  restore: {
+    pattern: "state/loads/*/db*",
+    stepsMax: { ram: 30, disk: 30 },
+    isAlone: true,
+    run: restore,
+  },
+  // The log names the new database, and the files that it replaces go.
+  switch: {
+    pattern: "state/incoming/unused*",
+    stepsMax: { ram: 6, disk: 6 },
+    isAlone: true,
+    run: restore,
   },
   spill: {
     pattern: "state/live*",

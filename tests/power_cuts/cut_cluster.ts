@@ -9,7 +9,7 @@ import type { NodeMode } from "../crash/crash_node.ts";
 import { Ledger } from "../crash/ledger.ts";
 import { LoopDisk } from "../crash/loop_disk.ts";
 import { compareTables, makeTables, runWriters, USUAL_MIX } from "../crash/workload.ts";
-import { clearMemory, MISSED, MODES, mustLoad, versionOn } from "../loads/scene.ts";
+import { clearMemory, MISSED, MODES, mustLoad, newWrite, versionOn } from "../loads/scene.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";
 import type { SimChoice } from "../sim/sim_file_system.ts";
 import {
@@ -79,7 +79,8 @@ class Cuts {
 
   async fill(): Promise<void> {
     const leader = await this.#parts.cluster.leader();
-    this.#promises.versions = [await mustLoad(leader)];
+    // Not a file, so that a cut can meet the first one, which creates folders.
+    this.#promises.versions = [await mustLoad(leader, newWrite())];
     ok(await makeTables(leader.node.httpAddress, this.#ledger));
   }
 
@@ -97,7 +98,8 @@ class Cuts {
     await this.#write(leader, 5);
     await activity.prepare?.(scene);
     // The log's syncs for other writes could stand in for one that the activity lacks.
-    const writing = this.#write(leader, pick(this.#entropy, [name === "writes" ? 500 : 0, 500]));
+    const writeCount = pick(this.#entropy, [name === "writes" ? 500 : 0, 500]);
+    const writing = this.#write(leader, activity.isAlone ? 0 : writeCount);
     const pattern = join(target.name, activity.pattern);
     await Promise.all([
       writing,

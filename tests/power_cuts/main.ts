@@ -1,5 +1,6 @@
 /**
- * Cuts the power of real nodes (cut_cluster.ts), with a new cluster for each seed.
+ * Cuts the power of real nodes (cut_cluster.ts), with a new cluster for each seed. A seed
+ * has `--rounds` activities.
  *
  *   deno run -A tests/power_cuts/main.ts [--cuts 100] [--seed 1] [--nodes 3] [--mode ram|disk] [--only load,spill]
  *   deno run -A tests/power_cuts/main.ts --plant all|NAME,NAME [--cuts 100]
@@ -12,13 +13,13 @@ import { ACTIVITIES } from "./activities.ts";
 import { runCuts } from "./cut_cluster.ts";
 import { PLANTED_BUGS } from "./planted_bugs.ts";
 
-const ROUNDS_PER_SEED = 18;
 const COPIED = ["deno.json", "deno.lock", "package.json", "main.ts", "scripts", "src", "tests"];
 
-const { cuts = 100, seed: firstSeed = 1, nodes = 3, mode, only, plant } = readCampaignOptions(
-  Deno.args,
-  { numbers: ["cuts", "seed", "nodes"], texts: ["mode", "only", "plant"] },
-);
+const { cuts = 100, seed: firstSeed = 1, nodes = 3, rounds = 18, mode, only, plant } =
+  readCampaignOptions(
+    Deno.args,
+    { numbers: ["cuts", "seed", "nodes", "rounds"], texts: ["mode", "only", "plant"] },
+  );
 
 async function runCampaign(): Promise<void> {
   ok(mode === undefined || mode === "ram" || mode === "disk", "The modes are ram and disk");
@@ -29,7 +30,7 @@ async function runCampaign(): Promise<void> {
     await runCuts({
       ...options,
       activities: Array.from(
-        { length: ROUNDS_PER_SEED },
+        { length: rounds },
         (_, at) => `${names[(seed + at) % names.length]}`,
       ),
       onCut: (name, moment) => printRow(++count, `seed ${seed}`, options.mode, moment, name),

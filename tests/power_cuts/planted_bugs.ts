@@ -6,7 +6,9 @@ const LOAD_FILES = "src/state_machine/load/load_files.ts";
 const INSTALL = "src/state_machine/load/install_worker.ts";
 
 const SNAPSHOTS = "--nodes=1 --mode=ram --only=snapshot";
-const LOADS = "--nodes=1 --only=load";
+const STAGED = "--nodes=1 --only=staged";
+const SWITCHES = "--nodes=1 --only=switch";
+const RESTORES = "--nodes=1 --only=restore";
 const INSTALLS = "--mode=ram --only=install";
 
 const ROWS = [
@@ -47,7 +49,7 @@ const ROWS = [
   [
     "snapshot_record",
     "S2",
-    LOADS,
+    SWITCHES,
     "src/log/segmented_log.ts",
     "hardState }]);\n    await this.sync();",
     "hardState }]);",
@@ -68,14 +70,21 @@ const ROWS = [
     "isCopy) writeCopyChecksum(request);\n      syncGeneration(request);",
     "isCopy) writeCopyChecksum(request);",
   ],
-  ["staged_file", "S6", LOADS, LOAD_FILES, "await file.sync();", ""],
-  ["staged_folder", "S6", LOADS, LOAD_FILES, "await syncFolderAsync(from);", ""],
-  ["loads_folder", "S6", LOADS, LOAD_FILES, "await syncFolderAsync(folder);", ""],
-  ["loads_parent", "S6", LOADS, LOAD_FILES, 'await syncFolderAsync(joinPath(folder, ".."));', ""],
-  ["system_tables", "S6", LOADS, INSTALL, "main.synchronous=FULL", "main.synchronous=OFF"],
-  ["load_entry", "S6", LOADS, INSTALL, 'synchronous: "full"', 'synchronous: "off"'],
-  ["loaded_file", "S6", LOADS, INSTALL, '"PRAGMA synchronous=FULL"', '"PRAGMA synchronous=OFF"'],
-  ["loaded_generation", "S6", LOADS, INSTALL, "syncGeneration(job);", ""],
+  ["staged_file", "S6", STAGED, LOAD_FILES, "await file.sync();", ""],
+  ["staged_folder", "S6", STAGED, LOAD_FILES, "await syncFolderAsync(from);", ""],
+  ["loads_folder", "S6", STAGED, LOAD_FILES, "await syncFolderAsync(folder);", ""],
+  [
+    "loads_parent",
+    "S6",
+    `${STAGED} --rounds=1`,
+    LOAD_FILES,
+    'await syncFolderAsync(joinPath(folder, ".."));',
+    "",
+  ],
+  ["system_tables", "S6", RESTORES, INSTALL, "main.synchronous=FULL", "main.synchronous=OFF"],
+  ["load_entry", "S6", RESTORES, INSTALL, 'synchronous: "full"', 'synchronous: "off"'],
+  ["loaded_file", "S6", SWITCHES, INSTALL, '"PRAGMA synchronous=FULL"', '"PRAGMA synchronous=OFF"'],
+  ["loaded_generation", "S6", SWITCHES, INSTALL, "syncGeneration(job);", ""],
 ] as const;
 
 export const PLANTED_BUGS: readonly (PlantedBug & { readonly options: string })[] = ROWS.map(
