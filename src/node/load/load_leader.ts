@@ -5,12 +5,13 @@
  */
 import { formatDuration } from "../../base/duration.ts";
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { parseStagedName, stagedName } from "../../command/load_name.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
+import { allMembers } from "../../raft/membership/configuration.ts";
 import { jointVote } from "../../raft/membership/quorum.ts";
 import type { Node, NodeObserver } from "../node.ts";
 import { type CallMember, LONG_CALL_MS, type RunLoad } from "./load_calls.ts";
@@ -104,8 +105,9 @@ export class LoadLeader implements NodeObserver {
     signal.addEventListener("abort", ticket.release);
     this.#running.set(name, abort);
     try {
-      signal.throwIfAborted();
+      if (signal.aborted) ticket.release();
       await ticket.granted;
+      signal.throwIfAborted();
       const outcome = await this.#runScript(load, { upload, resultId, abort });
       if (outcome.kind === "failed") return { results: outcome.results, raftIndex: 0 };
       await this.#replicate({ name, source: status.id, sizeBytes: outcome.sizeBytes }, signal);
@@ -186,7 +188,7 @@ export class LoadLeader implements NodeObserver {
         giveUp,
       );
     };
-    const ids = members.table.members.map((row) => nodeId(row.nodeId));
+    const ids = allMembers(members.configuration);
     await progress.during("replicating", file.sizeBytes, () => Promise.all(ids.map(stageOn)));
     timer?.cancel();
     load.throwIfAborted();

@@ -4,6 +4,7 @@ import { decodeCommand } from "../../command/command_decoder.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { asNodeParts } from "../testing/exposed_node.ts";
 import { settle } from "../testing/fakes.ts";
+import { WriteLock } from "../transaction/write_lock.ts";
 import { LoadLeader, type LoadLeaderOptions } from "./load_leader.ts";
 import { LoadProgress } from "./load_progress.ts";
 
@@ -11,6 +12,16 @@ const UPLOAD_ID = "a".repeat(32);
 const NAME = `3-${UPLOAD_ID}`;
 const LAST_INDEX = 40;
 const DONE = { results: "[]", raftIndex: LAST_INDEX };
+const LOAD = {
+  step: "run",
+  content: "file",
+  source: 1,
+  uploadId: UPLOAD_ID,
+  sizeBytes: 1,
+  format: 0,
+  timeoutMs: 0,
+  idempotency: undefined,
+} as const;
 const FULL = new OperatingError("disk_full", "no space");
 
 /** Node 1 leads voters 1 to 3 and read replica 4, and has begun to replicate a file. */
@@ -25,8 +36,12 @@ class Scene {
     clock: this.clock,
     term: 3,
     lastIndex: LAST_INDEX,
-    configuration: { voters: [1, 2, 3], votersOutgoing: [] as number[] },
-    table: { members: [1, 2, 3, 4].map((nodeId) => ({ nodeId })) },
+    configuration: {
+      voters: [1, 2, 3],
+      votersOutgoing: [] as number[],
+      learners: [4],
+      learnersNext: [],
+    },
     row: (id: number): object => ({ name: `n${id}` }),
     assertWritable: (): void => {},
     write: (payload: Uint8Array): Promise<typeof DONE> => {
@@ -42,10 +57,7 @@ class Scene {
     stage: (_file, signal) => this.#copy(1, signal),
     call: (member, _call, { signal }) => this.#copy(member, signal).then(() => DONE),
   } as LoadLeaderOptions);
-  readonly outcome = this.leader.run({
-    ...{ step: "run", content: "file", source: 1, uploadId: UPLOAD_ID, sizeBytes: 1 },
-    ...{ format: 0, timeoutMs: 0, idempotency: undefined },
-  }, this.client.signal);
+  readonly outcome = this.leader.run(LOAD, this.client.signal);
 
   #copy(member: number, signal: AbortSignal): Promise<void> {
     const copy = Promise.withResolvers<void>();
@@ -122,6 +134,26 @@ Deno.test("LoadLeader proposes nothing after it is deposed or the client has gon
   abandoned.client.abort();
   await rejects(abandoned.outcome, { code: "canceled" });
   deepStrictEqual([...deposed.proposed, ...abandoned.proposed], []);
+});
+
+Deno.test("LoadLeader leaves nothing of SQL whose client goes before it has the lock (S6)", async () => {
+  const lock = new WriteLock({
+    isLeading: () => true,
+    isDrained: () => false,
+    isStalled: () => false,
+  });
+  const discarded: string[] = [];
+  const leader = new LoadLeader({
+    ...asNodeParts({ ...new Scene().node, lock }) as object,
+    entropy: { bytes: (count) => new Uint8Array(count) },
+    fetch: (_file, _signal) => Promise.resolve({ id: UPLOAD_ID, sizeBytes: 1 }),
+    files: { discard: (id): Promise<void> => Promise.resolve(void discarded.push(id)) },
+  } as LoadLeaderOptions);
+  const outcome = leader.run({ ...LOAD, content: "sql", source: 2 }, AbortSignal.abort());
+  await rejects(outcome, /The client has disconnected/);
+  // A rejection that nothing awaits would end the process here.
+  await settle();
+  deepStrictEqual([lock.isClosed, discarded.includes(UPLOAD_ID)], [false, true]);
 });
 
 Deno.test("LoadLeader.endIndexOf() answers only for its own term, and 0 while the load runs (S6)", async () => {
