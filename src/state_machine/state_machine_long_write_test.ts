@@ -6,7 +6,8 @@ import { DenoClock } from "../os/deno_clock.ts";
 import { TemporaryFolder, testLibrary } from "../sqlite/testing/fixtures.ts";
 import type { LiveState } from "./live_state.ts";
 import { findOutOfMemoryIndex } from "./runaway/crash_records.ts";
-import { StateMachine } from "./state_machine.ts";
+import type { StateMachine } from "./state_machine.ts";
+import { startStateMachine } from "./system_host.ts";
 import { copyState } from "./storage/state_file.ts";
 import { applyOnThread, contentOf, createTestState, entry, testState } from "./testing/fixtures.ts";
 import { counting, ENDLESS_WRITE, megabytes } from "./testing/long_writes.ts";
@@ -30,7 +31,7 @@ async function start(
   const path = live.path ?? folder.file("db.sqlite");
   createTestState(path);
   const state = await testState({ path, dataDirectory: folder.path, isSupervised: true });
-  const machine = await StateMachine.start({
+  const machine = await startStateMachine({
     ...state,
     live: { ...state.live, ...live },
     writer,

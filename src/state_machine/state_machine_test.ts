@@ -11,7 +11,8 @@ import type { ApplyEntry, QueryOutcome } from "../node/ports.ts";
 import { DenoClock } from "../os/deno_clock.ts";
 import { TemporaryFolder } from "../sqlite/testing/fixtures.ts";
 import { READERS_EXTRA_MAX, SHORT_READ_CHARACTERS_MAX } from "./limits.ts";
-import { StateMachine } from "./state_machine.ts";
+import type { StateMachine } from "./state_machine.ts";
+import { startStateMachine } from "./system_host.ts";
 import {
   applyOnThread,
   createTestState,
@@ -85,7 +86,7 @@ async function withMachine(
   const path = folder.file("db.sqlite");
   createTestState(path);
   const failures: unknown[] = [];
-  const machine = await StateMachine.start({
+  const machine = await startStateMachine({
     ...await testState({
       path,
       dataDirectory: folder.path,
@@ -449,7 +450,7 @@ Deno.test("A writer that fails reports it, and no request appears to succeed (Q1
   const path = folder.file("db.sqlite");
   createTestState(path);
   const failed = Promise.withResolvers<unknown>();
-  const machine = await StateMachine.start({
+  const machine = await startStateMachine({
     ...await testState({ path, dataDirectory: folder.path }),
     readers: 1,
     clock: new DenoClock(),

@@ -14,7 +14,8 @@ import { DenoClock } from "../os/deno_clock.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
 import { TemporaryFolder, testLibrary } from "../sqlite/testing/fixtures.ts";
 import type { LiveState } from "./live_state.ts";
-import { StateMachine } from "./state_machine.ts";
+import type { StateMachine } from "./state_machine.ts";
+import { startStateMachine } from "./system_host.ts";
 import { copyState } from "./storage/state_file.ts";
 import { applyOnThread, createTestState, entry, testState } from "./testing/fixtures.ts";
 import { megabytes } from "./testing/long_writes.ts";
@@ -38,7 +39,7 @@ class Setup implements AsyncDisposable {
     createTestState(path);
     const state = await testState({ path, dataDirectory: folder.path, isSupervised: true });
     const setup = new Setup(
-      await StateMachine.start({
+      await startStateMachine({
         ...{ ...state, live: { ...state.live, ...live }, writer, readers: 1 },
         clock: new DenoClock(),
         onFatal: (error) => {

@@ -10,7 +10,8 @@ import { DenoClock } from "../../src/os/deno_clock.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { digestState } from "../../src/state_machine/integrity/state_digest.ts";
-import { StateMachine } from "../../src/state_machine/state_machine.ts";
+import type { StateMachine } from "../../src/state_machine/state_machine.ts";
+import { startStateMachine } from "../../src/state_machine/system_host.ts";
 import { createTestState, entry, testState } from "../../src/state_machine/testing/fixtures.ts";
 
 const BATCH_COUNT = 64;
@@ -55,7 +56,7 @@ function digestAlone(path: string, label: string): void {
 }
 
 async function startMachine(path: string, folder: string): Promise<StateMachine> {
-  return await StateMachine.start({
+  return await startStateMachine({
     ...await testState({ path, dataDirectory: folder }),
     readers: 1,
     clock: new DenoClock(),

@@ -8,7 +8,8 @@ import type { ApplyEntry } from "../../src/node/ports.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import type { QueryRequest } from "../../src/command/request.ts";
-import { StateMachine } from "../../src/state_machine/state_machine.ts";
+import type { StateMachine } from "../../src/state_machine/state_machine.ts";
+import { startStateMachine } from "../../src/state_machine/system_host.ts";
 import { createTestState, entry, testState } from "../../src/state_machine/testing/fixtures.ts";
 
 const BATCH_COUNT = 64;
@@ -123,7 +124,7 @@ async function main(seconds: number): Promise<void> {
   const path = folder.file("db.sqlite");
   createTestState(path);
   print(`before        RSS ${rssMiB()} MiB`);
-  const machine = await StateMachine.start({
+  const machine = await startStateMachine({
     ...await testState({ path, dataDirectory: folder.path }),
     readers: 2,
     clock: new DenoClock(),

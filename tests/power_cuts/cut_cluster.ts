@@ -24,6 +24,7 @@ import {
 import { historiesAt, restoredValue, untilRestorable } from "../support/stored_history.ts";
 import { ACTIVITIES, NO_CHANGE, type Promises, type Scene } from "./activities.ts";
 import { PowerSupply } from "./power_supply.ts";
+import type { Loss } from "./recorded_disk.ts";
 
 const START_STEPS_MAX = 30;
 const CONTENT = `SELECT (SELECT count(*) FROM event) || ' ' || hex(md5(group_concat(hex(filler))))
@@ -166,8 +167,15 @@ class Cuts {
     const { power: { disk }, cluster, history } = this.#parts;
     const entropy = this.#fork();
     const drop: SimChoice = () => 0;
-    const choices: SimChoice[] = [drop, (count) => count - 1, (count) => entropy.below(count)];
-    const loss = pick(entropy, [() => drop, () => pick(entropy, choices)]);
+    const keep: SimChoice = (count) => count - 1;
+    const mix: SimChoice = (count) => entropy.below(count);
+    const loss = pick<Loss>(entropy, [
+      () => drop,
+      // A journal often saves the names before the content.
+      (part) => part === "names" ? keep : drop,
+      () => mix,
+      () => pick(entropy, [drop, keep, mix]),
+    ]);
     for (const victim of victims) {
       disk.losePower(victim.dataDirectory, loss);
       clearMemory(victim);

@@ -24,7 +24,7 @@ const ROWS = [
     "checkpoint",
     "D3",
     "--nodes=1 --mode=disk --only=checkpoint,snapshot",
-    "src/state_machine/open_database.ts",
+    "src/state_machine/system_host.ts",
     '? "normal" : "off"',
     '? "off" : "off"',
   ],

@@ -35,7 +35,7 @@ interface NameChange {
 }
 
 /** Gives the choices for one file, or for all names. */
-export type Loss = () => SimChoice;
+export type Loss = (part: "file" | "names") => SimChoice;
 
 export class RecordedDisk implements Disposable {
   readonly #rootPath: string;
@@ -59,7 +59,7 @@ export class RecordedDisk implements Disposable {
   losePower(path: string, loss: Loss): void {
     this.#readJournal();
     assertRecorded(path, this.#find(path));
-    const choose = loss();
+    const choose = loss("names");
     const changes = [...this.#unsynced].filter((each) => `${each.path}/`.startsWith(`${path}/`));
     for (const change of changes) if (choose(2) === 1) this.#persist(change);
     for (const change of changes) this.#unsynced.delete(change);
@@ -173,7 +173,7 @@ function writeSurvivor(
   if (twin !== undefined) return Deno.linkSync(twin, path);
   paths.set(inode, path);
   if (inode instanceof SimInode) {
-    inode.losePower(loss());
+    inode.losePower(loss("file"));
     // Clears the rest of the last sector, which would show if the file grew.
     const { size } = inode;
     inode.truncate(size + 1);

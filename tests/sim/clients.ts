@@ -67,6 +67,42 @@ export class Clients {
   begin(): void {
     for (let i = 0; i < this.#world.options.clients; i++) this.#later();
     if (this.#world.options.heavyShare > 0) this.#readDuringLongWrites();
+    if (this.#world.options.loadMs > 0) this.#loadLater();
+  }
+
+  #loadLater(): void {
+    const { timeline, options } = this.#world;
+    timeline.after(this.#chance.waitMs(options.loadMs), () => {
+      if (this.#isOver) return;
+      const process = this.#world.isLull
+        ? undefined
+        : this.#chance.pick(this.#world.running())?.process;
+      process?.enter(() => runInBackground(this.#load(process), (error) => process.failed(error)));
+      this.#loadLater();
+    });
+  }
+
+  /** A load (S6) is judged like a write. */
+  async #load(process: SimProcess): Promise<void> {
+    const { judge, trace, timeline } = this.#world;
+    const id = this.#nextId++;
+    trace.note("load", process.machine.id, [id]);
+    try {
+      const response = await process.calls?.loads.load({
+        kind: this.#chance.happens(0.5) ? "file" : "sql",
+        content: ReadableStream.from([new TextEncoder().encode(String(id))]),
+        expectedBytes: 0,
+        format: 0,
+        timeoutMs: 0,
+        signal: new AbortController().signal,
+      });
+      if (response === undefined || !process.isAlive) return;
+      this.#world.count("loadsAcked");
+      judge.history.ack({ id, index: response.raftIndex, atMs: timeline.nowMs });
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error;
+      if (process.isAlive) this.#refused(process, { id, weight: "light" }, error);
+    }
   }
 
   /** The clients soon all wait behind a long write, so these reads come in addition. */
@@ -228,7 +264,11 @@ export class Clients {
     };
   }
 
-  #refused(process: SimProcess, command: ModelCommand, error: OperatingError): void {
+  #refused(
+    process: SimProcess,
+    command: Pick<ModelCommand, "id" | "weight">,
+    error: OperatingError,
+  ): void {
     const { judge, trace } = this.#world;
     trace.note("refused", process.machine.id, [command.id], () => `${command.id} ${error.code}`);
     if (error.code === "outcome_unknown") {
@@ -268,10 +308,10 @@ export class Clients {
     if (options.doubling > 0) return;
     const floor = judge.history.ackedBefore(timeline.nowMs - FOLLOWED_MS_MAX);
     for (const { id, process } of this.#world.running()) {
-      const { node, stateMachine } = process ?? {};
+      const { node, database } = process ?? {};
       if (node?.status.isLeader !== true || !node.reads.mayReadWeakly()) continue;
       this.#world.count("weakReads");
-      const index = Math.max(stateMachine?.state.index ?? 0, node.reads.answeredIndex);
+      const index = Math.max(database?.state.index ?? 0, node.reads.answeredIndex);
       if (index < floor) judge.fail(`node ${id} answers a weak read with ${index}, not ${floor}`);
     }
   }
@@ -286,7 +326,7 @@ export class Clients {
     // the bound.
     const isJudged = options.faults.pause === 0 && options.raft.checkQuorum !== false &&
       !options.holdsMessages;
-    if (!isJudged || node.status.isLeader || process.stateMachine === undefined) return;
+    if (!isJudged || node.status.isLeader || process.database === undefined) return;
     try {
       node.reads.assertFresh({ freshnessMs: FRESHNESS_MS, freshnessStrict: true });
     } catch (error) {
@@ -294,7 +334,7 @@ export class Clients {
       return;
     }
     this.#world.count("freshReads");
-    const { index } = process.stateMachine.state;
+    const { index } = process.database.state;
     const floor = judge.history.ackedBefore(timeline.nowMs - FRESHNESS_MS - DEPOSED_MS_MAX);
     if (index < floor) {
       judge.fail(
@@ -336,11 +376,11 @@ export class Clients {
       if (!(error instanceof OperatingError)) throw error;
       return;
     }
-    if (!process.isAlive || process.stateMachine === undefined) return;
-    const index = seen ?? process.stateMachine.state.index;
+    if (!process.isAlive || process.database === undefined) return;
+    const index = seen ?? process.database.state.index;
     this.#world.trace.note("read", process.machine.id, [index, read.floor]);
     this.#world.count("reads");
-    if (process.stateMachine.longWrite !== undefined) this.#world.count("readsDuringLongWrites");
+    if (process.stateMachine?.longWrite !== undefined) this.#world.count("readsDuringLongWrites");
     this.#world.judge.history.read({ floor: read.floor, index });
   }
 }

@@ -35,6 +35,8 @@ export interface Counters {
   membershipChanges: number;
   snapshotsTaken: number;
   snapshotsInstalled: number;
+  loadsAcked: number;
+  loadsMissed: number;
   snapshotsRequested: number;
   snapshotsDeclined: number;
   /** Partitions of a cluster that had no voter to spare. */
@@ -123,6 +125,8 @@ export function noCounters(): Counters {
     membershipChanges: 0,
     snapshotsTaken: 0,
     snapshotsInstalled: 0,
+    loadsAcked: 0,
+    loadsMissed: 0,
     snapshotsRequested: 0,
     snapshotsDeclined: 0,
     bareMajorities: 0,

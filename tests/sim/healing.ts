@@ -11,7 +11,7 @@ import type { Clients } from "./clients.ts";
 import { isQuorum } from "./history.ts";
 import { DISK_BYTES } from "./machine.ts";
 import { doneTwice } from "./sql_commands.ts";
-import { SqliteStateMachine } from "./sqlite_state_machine.ts";
+import { SqliteDatabase } from "./sqlite_database.ts";
 import type { World } from "./world.ts";
 
 /** Liveness (G1): a healed majority commits within this much simulated time. */
@@ -151,7 +151,7 @@ function isTold(world: World): boolean {
   const taints = new Map<number, number>();
   for (const id of voters) {
     const machine = world.machines.get(id);
-    const state = machine?.process?.stateMachine?.state;
+    const state = machine?.process?.database?.state;
     if (isGone(world, id) || machine?.isQuarantined === true) continue;
     if (state === undefined || state.index + 1 < firstIndex) continue;
     taints.set(state.taint, (taints.get(state.taint) ?? 0) + 1);
@@ -173,7 +173,7 @@ function firstIndexOfLeader(world: World): number {
 function areTaintsGone(world: World): boolean {
   if (!isTold(world)) return true;
   const members = allMembers(world.configuration).filter((id) => !isGone(world, id));
-  const taints = members.map((id) => world.machines.get(id)?.process?.stateMachine?.state.taint);
+  const taints = members.map((id) => world.machines.get(id)?.process?.database?.state.taint);
   return new Set(taints).size === 1 &&
     members.every((id) => world.machines.get(id)?.isQuarantined === false);
 }
@@ -199,18 +199,18 @@ function compareDatabases(world: World): void {
   const texts = new Map<string, NodeId>();
   let first: number | undefined;
   for (const id of allMembers(world.configuration)) {
-    const { stateMachine } = world.machines.get(id)?.process ?? {};
-    if (!(stateMachine instanceof SqliteStateMachine) || isGone(world, id)) continue;
-    first ??= stateMachine.state.index;
-    if (stateMachine.state.index === first) texts.set(stateMachine.text, id);
-    const twice = doneTwice(stateMachine.text);
+    const { database } = world.machines.get(id)?.process ?? {};
+    if (!(database instanceof SqliteDatabase) || isGone(world, id)) continue;
+    first ??= database.state.index;
+    if (database.state.index === first) texts.set(database.text, id);
+    const twice = doneTwice(database.text);
     if (twice.length > 0) world.judge.fail(`node ${id} has done more than once: ${twice}`);
-    const hasAll = stateMachine.state.index === world.judge.history.commitMax;
+    const hasAll = database.state.index === world.judge.history.commitMax;
     if (!hasAll || !world.transactions.some(({ outcome }) => outcome === "done")) continue;
     world.count("serialRuns");
     const [anomaly] = checkSerialRun(
       world.transactions,
-      SERIAL_TABLES.map((sql) => stateMachine.rowsOf(sql)),
+      SERIAL_TABLES.map((sql) => database.rowsOf(sql)),
     );
     if (anomaly !== undefined) world.judge.fail(`node ${id}: ${anomaly}`);
   }
@@ -227,7 +227,7 @@ function describe(world: World): string {
       machine.isRetired ? "retired" : "",
       machine.isSuspect ? "suspect" : "",
       machine.isQuarantined ? "quarantined" : "",
-      `taint ${machine.process?.stateMachine?.state.taint}`,
+      `taint ${machine.process?.database?.state.taint}`,
     ].join(" ");
     if (raft === undefined) return `${machine.id}: down ${flags}`;
     const { log } = raft.state;

@@ -129,7 +129,7 @@ export class History {
       return;
     }
     this.#applied[index] = { term, chain, digest: state.digest };
-    this.#placeCommand(entry);
+    this.#placeCommand(entry, state);
     if (entry.kind === "conf_change") this.#configure(index, state.configuration);
   }
 
@@ -197,8 +197,11 @@ export class History {
     this.#readIndexMax = Math.max(this.#readIndexMax, read.index);
   }
 
-  #placeCommand(entry: Pick<ApplyEntry, "index" | "kind" | "payload">): void {
-    const command = decodeModelCommand(entry);
+  #placeCommand(
+    entry: Pick<ApplyEntry, "index" | "kind" | "payload">,
+    { loadId }: AppliedHere,
+  ): void {
+    const command = loadId === undefined ? decodeModelCommand(entry) : { id: loadId };
     const promised = this.#promised.get(entry.index);
     if (promised !== undefined && promised !== command?.id) {
       this.#fail(`write ${promised} acknowledged at ${entry.index}, but it is lost`);

@@ -14,14 +14,12 @@ import { DurableFacts } from "./durable_facts.ts";
 import { appliedOf, type ModelState } from "./model_state.ts";
 import type { SimFileSystem } from "./sim_file_system.ts";
 import type { SimProcess } from "./sim_process.ts";
-import { writeWhole } from "./state_host.ts";
+import { generationFile, LOADS_DIRECTORY, STATE_DIRECTORY, writeDurably } from "./state_host.ts";
 import { drainMicrotasks } from "./traps.ts";
 import { joinPath } from "../../src/os/files/file_system.ts";
 
 /** Paths on every simulated disk. */
 export const LOG_DIRECTORY = "/data/log";
-/** One file per generation. */
-export const STATE_DIRECTORY = "/data/state";
 /** Holds the node's record of its replica's health. */
 export const HEALTH_DIRECTORY = "/data/health";
 
@@ -118,8 +116,8 @@ export async function giveBirth(
 ): Promise<void> {
   const { id, state, content, segmentSizeBytes } = options;
   await disk.makeDirectory(STATE_DIRECTORY);
-  await writeWhole(disk, joinPath(STATE_DIRECTORY, "1"), content);
-  await disk.syncDirectory(STATE_DIRECTORY);
+  await disk.makeDirectory(LOADS_DIRECTORY);
+  await writeDurably(disk, generationFile(1), content);
   const log = await SegmentedLog.create({
     fileSystem: disk,
     directory: LOG_DIRECTORY,

@@ -4,7 +4,8 @@
  * transaction until it gets a signal.
  */
 import type { LogIndex } from "../../src/base/ids.ts";
-import type { LongWrite, Shortage } from "../../src/node/ports.ts";
+import type { Shortage } from "../../src/node/ports.ts";
+import type { PendingWrite } from "../../src/state_machine/runaway/pending_write.ts";
 import type { Weight } from "./model_state.ts";
 import type { StateHost } from "./state_host.ts";
 
@@ -62,68 +63,44 @@ export function timeoutMsOf(id: number): number {
   return id % 3 === 0 ? DB_TIMEOUT_MS : 0;
 }
 
-export interface ModelLongWriteOptions {
+/** One attempt at a long write. Unless it commits, it is rolled back. */
+export async function runLongWrite({ host, pending, index, run, timeoutMs, isDecided }: {
   readonly host: StateHost;
+  readonly pending: PendingWrite;
   readonly index: LogIndex;
   readonly run: LongRun;
   readonly timeoutMs: number;
   readonly isDecided: boolean;
-  readonly onReport: (report: LongWrite) => void;
-  /** Called once. Unless the write commits, it is rolled back. */
-  readonly onEnd: (end: "commit" | "stopped" | Shortage) => void;
-}
-
-/** One attempt at a long write. */
-export class ModelLongWrite {
-  readonly #options: ModelLongWriteOptions;
-  #report: LongWrite;
-  #isDecided: boolean;
-  #hasEnded = false;
-
-  constructor(options: ModelLongWriteOptions) {
-    const { host, index, run, timeoutMs, isDecided } = options;
-    this.#options = options;
-    this.#isDecided = isDecided;
-    const startedMs = host.monotonicMs();
-    this.#report = { index, state: "running", startedMs, timeoutMs, isAbortable: false };
-    this.#after(0, () => this.#change({}));
-    this.#after(run.abortableMs, () => {
-      if (!this.#isDecided) this.#change({ isAbortable: true });
+}): Promise<"commit" | "stopped" | Shortage> {
+  host.count("longWrites");
+  const startedMs = host.clock.monotonicMs();
+  let [elapsedMs, isAbortable, isFinished] = [0, false, false];
+  const report = () =>
+    pending.onReport({
+      index,
+      timeoutMs,
+      elapsedMs,
+      isAbortable,
+      state: isFinished ? "finished" : "running",
     });
-    this.#after(run.takesMs, () => this.#finish());
-  }
-
-  /** The writer notices a signal only after a while, and may finish or run short meanwhile. */
-  signal(signal: "run" | "stop"): void {
-    this.#after(this.#options.host.chance.within(0, 20), () => {
-      if (signal === "stop") return this.#end("stopped");
-      this.#isDecided = true;
-      if (this.#report.state === "finished") this.#end("commit");
-    });
-  }
-
-  #finish(): void {
-    const { host, index, run } = this.#options;
-    if (this.#isDecided) return this.#end("commit");
-    if (run.shortage !== undefined) return this.#end(run.shortage);
-    host.onFinished(index);
-    this.#change({ state: "finished" });
-  }
-
-  #change(change: Partial<LongWrite>): void {
-    this.#report = { ...this.#report, ...change };
-    this.#options.onReport(this.#report);
-  }
-
-  #end(end: "commit" | "stopped" | Shortage): void {
-    this.#hasEnded = true;
-    this.#options.onEnd(end);
-  }
-
-  #after(delayMs: number, work: () => void): void {
-    if (delayMs === Infinity) return;
-    this.#options.host.later(delayMs, () => {
-      if (!this.#hasEnded) work();
-    });
+  report();
+  while (true) {
+    // The writer notices a signal only after a while, and may finish or run short meanwhile.
+    await new Promise<void>((resolve) => host.later(host.chance.within(1, 30), resolve));
+    elapsedMs = host.clock.monotonicMs() - startedMs;
+    if (!isDecided && !isAbortable && elapsedMs >= run.abortableMs) {
+      isAbortable = true;
+      report();
+    }
+    if (!isDecided && !isFinished && elapsedMs >= run.takesMs) {
+      if (run.shortage !== undefined) return run.shortage;
+      host.onFinished(index);
+      isFinished = true;
+      report();
+    }
+    const signal = pending.signal.receive(index, { waitMs: 0 });
+    if (signal === "stop") return "stopped";
+    isDecided ||= signal === "run";
+    if (isDecided && elapsedMs >= run.takesMs) return "commit";
   }
 }

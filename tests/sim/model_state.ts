@@ -86,7 +86,7 @@ export function decodeModelCommand(
 ): ModelCommand | undefined {
   const { kind, payload } = entry;
   if (kind !== "normal" || payload.length < HEADER_BYTES + BODY_BYTES) return undefined;
-  if (payload[OFFSET.kind] !== KIND.execute) return undefined;
+  if (payload[OFFSET.kind] !== KIND.execute || loadOf(entry) !== undefined) return undefined;
   const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
   if (view.getUint32(OFFSET.statementCount, LITTLE_ENDIAN) > 0) {
     // Those of transactions.ts have a check of their own.
@@ -128,6 +128,27 @@ export function applyEntry(
   const featureLevel = Math.max(state.featureLevel, levelRaisedBy(entry));
   const position = { index, term, chain, featureLevel };
   return { ...position, configuration, digest: digest >>> 0, values, taint: state.taint };
+}
+
+/** The options of an entry that loads a file (S6); undefined for all other entries. */
+export function loadOf({ kind, payload }: Pick<LogEntry, "kind" | "payload">) {
+  if (kind !== "normal" || ((payload[OFFSET.flags] ?? 0) & FLAG.load) === 0) return undefined;
+  const command = decodeCommand(payload);
+  return command.kind === "execute" ? command.options : undefined;
+}
+
+/** A load replaces all registers with one that has its id. */
+export function applyLoad(state: ModelState, entry: ApplyEntry, id: number): ModelState {
+  const next = applyEntry(state, entry, { isAborted: false });
+  return {
+    ...next,
+    digest: (next.digest ^ id) >>> 0,
+    values: new Map([[0, { id, index: entry.index }]]),
+  };
+}
+
+export function lastWriteIndexOf({ values }: ModelState): number {
+  return Math.max(0, ...values.values().map(({ index }) => index));
 }
 
 /** The feature level that an entry raises the cluster to; 0 for all other entries. */
@@ -200,12 +221,6 @@ export function decodeState(
     featureLevel: view.getUint32(48),
   };
   return { state, sizeBytes };
-}
-
-/** Whether an entry requests a digest for the consistency check (V1). */
-export function isCompareEntry({ kind, payload }: Pick<LogEntry, "kind" | "payload">): boolean {
-  return kind === "normal" && payload.length >= HEADER_BYTES &&
-    payload[OFFSET.kind] === KIND.compare;
 }
 
 /** The state's applied position, in the form that the ports expect. */

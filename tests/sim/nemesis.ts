@@ -7,19 +7,13 @@ import { runInBackground } from "../../src/base/background.ts";
 import { OperatingError } from "../../src/base/errors.ts";
 import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import type { Chance } from "./chance.ts";
-import { ModelStateMachine } from "./model_state_machine.ts";
+import { ModelDatabase } from "./model_database.ts";
 import { DurableFacts } from "./durable_facts.ts";
-import {
-  DISK_BYTES,
-  filesIn,
-  LOG_DIRECTORY,
-  type Machine,
-  SICKNESSES,
-  STATE_DIRECTORY,
-} from "./machine.ts";
+import { DISK_BYTES, filesIn, LOG_DIRECTORY, type Machine, SICKNESSES } from "./machine.ts";
 import { isQuorum } from "./history.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { FaultRates } from "./swarm_options.ts";
+import { STATE_DIRECTORY } from "./state_host.ts";
 import type { World } from "./world.ts";
 
 /** Bits are flipped within this prefix of a log segment or state file, where they matter. */
@@ -79,12 +73,12 @@ export class Nemesis {
   #taint(): void {
     const { machines, configuration } = this.#world;
     const victim = this.#taints.pick(this.#world.running());
-    const machine = victim?.process?.stateMachine;
-    if (victim === undefined || !(machine instanceof ModelStateMachine)) return;
+    const machine = victim?.process?.database;
+    if (victim === undefined || !(machine instanceof ModelDatabase)) return;
     const isTainted = (id: NodeId): boolean => {
       const other = machines.get(id);
       if (other === undefined || other === victim) return true;
-      const state = other.process?.stateMachine?.state ?? other.ram;
+      const state = other.process?.database?.state ?? other.ram;
       return state === undefined || state.taint !== 0 || other.isQuarantined;
     };
     const sets = [configuration.voters, configuration.votersOutgoing];

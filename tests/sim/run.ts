@@ -46,7 +46,7 @@ export function runSeed(
 ): Promise<RunOutcome> {
   const usual = swarmOptions(seed);
   const options = settings.diverges === true ? withDivergence(usual) : usual;
-  if (options.isSqlite) testLibrary();
+  testLibrary();
   return onEmptyStack(() => withTraps(() => run(options, settings)));
 }
 

@@ -1,17 +1,26 @@
 /**
- * Simulated peer RPCs (transport/rpc/peer_calls.ts), used to test forwarded-write deduplication
- * (X1). If either process dies, or the request or response is lost, the outcome is unknown.
+ * Simulated peer RPCs (transport/rpc/peer_calls.ts), for forwarded writes (X1) and loads
+ * (S6). If either process dies, or the request or response is lost, the outcome is unknown.
  */
 import { notLeader, OperatingError } from "../../src/base/errors.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import type { DatabaseResponse } from "../../src/command/request.ts";
 import { Database } from "../../src/node/database.ts";
-import { type ForwardedWork, Forwarding } from "../../src/node/forwarding/forwarding.ts";
+import {
+  type ForwardedWork,
+  Forwarding,
+  type LeaderCalls,
+} from "../../src/node/forwarding/forwarding.ts";
+import { LoadProgress } from "../../src/node/load/load_progress.ts";
 import type { Loads } from "../../src/node/load/loads.ts";
-import type { QueryPort } from "../../src/node/ports.ts";
+import type { LogPort } from "../../src/node/ports.ts";
 import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
+import { makeLoads } from "../../src/server/services/loads.ts";
+import type { StateMachine } from "../../src/state_machine/state_machine.ts";
+import { testLogger } from "../../src/state_machine/testing/fixtures.ts";
 import type { Chance } from "./chance.ts";
 import type { SimProcess } from "./sim_process.ts";
+import { notSimulated } from "./state_host.ts";
 import type { World } from "./world.ts";
 
 /** A call without a response times out after this long, as a connection does. */
@@ -21,6 +30,7 @@ const CALL_MS_MAX = 3000;
 export class SimCalls {
   readonly forwarding: Forwarding;
   readonly database: Database;
+  readonly loads: Loads;
   readonly #world: World;
   readonly #process: SimProcess;
   readonly #chance: Chance;
@@ -29,28 +39,45 @@ export class SimCalls {
     readonly world: World;
     readonly process: SimProcess;
     readonly node: ExposedNode;
-    readonly stateMachine: QueryPort;
+    readonly stateMachine: StateMachine;
+    readonly log: LogPort;
   }) {
-    const { world, process, node, stateMachine } = options;
+    const { world, process, node, stateMachine, log } = options;
     this.#world = world;
     this.#process = process;
     this.#chance = world.stream(`calls${process.machine.id}`, process.boot);
-    this.forwarding = new Forwarding({
+    const calls: LeaderCalls = {
+      // Every other write takes the way of a large one, which is also that to a released node.
+      write: (leader, { payload, format }) =>
+        this.#chance.happens(0.5)
+          ? this.#call(leader, { kind: "execute", format }, payload.slice())
+          : undefined,
+      forward: (leader, { work, body }) => this.#call(leader, work, body.slice()),
+      silentMs: () => 0,
+    };
+    const bootNonce = this.#chance.bytes(8);
+    this.forwarding = new Forwarding({ ...node, clock: process.clock, calls, bootNonce });
+    const { loads, loadSwitch } = makeLoads({
       ...node,
-      clock: process.clock,
-      calls: {
-        // Every other write takes the way of a large one, which is also that to a released node.
-        write: (leader, { payload, format }) =>
-          this.#chance.happens(0.5)
-            ? this.#call(leader, { kind: "execute", format }, payload.slice())
-            : undefined,
-        forward: (leader, { work, body }) => this.#call(leader, work, body.slice()),
-        silentMs: () => 0,
+      log,
+      stateMachine,
+      history: undefined,
+      entropy: this.#chance,
+      logger: testLogger(),
+      isTrusted: () => node.health.mayRead,
+      onFatal: (error) => process.failed(error),
+    }, {
+      quarantine: process.replicas?.quarantine ?? { begin: notSimulated },
+      calls,
+      progress: new LoadProgress(),
+      dropLog: () => {
+        process.log?.cut();
+        return node.compaction.dropApplied();
       },
-      bootNonce: this.#chance.bytes(8),
     });
-    // The simulation has no loads.
-    const opened = { ...node, stateMachine, forwarding: this.forwarding, loads: {} as Loads };
+    this.loads = loads;
+    node.observers.push(loads, loadSwitch);
+    const opened = { ...node, stateMachine, forwarding: this.forwarding, loads };
     this.database = new Database(() => opened);
   }
 

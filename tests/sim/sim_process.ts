@@ -9,30 +9,29 @@ import { FatalError, notLeader, OperatingError } from "../../src/base/errors.ts"
 import { runInBackground } from "../../src/base/background.ts";
 import { encodeCommand } from "../../src/command/command_encoder.ts";
 import { SegmentedLog } from "../../src/log/segmented_log.ts";
-import type { Peers } from "../../src/node/peers.ts";
+import { Peers } from "../../src/node/peers.ts";
 import type { EntryStatus } from "../../src/node/ports.ts";
 import { assertMatchesLog, matchesLog } from "../../src/node/log/history_check.ts";
 import { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import { productionConfig } from "../../src/raft/config.ts";
 import type { Message, SnapshotMessage } from "../../src/raft/message.ts";
 import { NO_NODE } from "../../src/raft/types.ts";
+import type { StateMachine } from "../../src/state_machine/state_machine.ts";
 import type { Chance } from "./chance.ts";
 import { Judge, type Witness } from "./judge.ts";
 import { HealthFile } from "../../src/node/integrity/health_file.ts";
 import { ReplicaHealth } from "../../src/node/integrity/replica_health.ts";
 import { SimReplicas } from "./sim_replicas.ts";
-import { HEALTH_DIRECTORY, LOG_DIRECTORY, type Machine, STATE_DIRECTORY } from "./machine.ts";
-import { appliedOf, type ModelState } from "./model_state.ts";
+import { HEALTH_DIRECTORY, LOG_DIRECTORY, type Machine } from "./machine.ts";
+import { appliedOf } from "./model_state.ts";
 import { MAX_WRITE_MS } from "./model_long_write.ts";
-import { ModelStateMachine } from "./model_state_machine.ts";
 import { type Plan, SimClock } from "./sim_clock.ts";
 import { type SimOperation, type SimOutcome, SimulatedCrash } from "./sim_file_system.ts";
 import type { Parcel } from "./sim_network.ts";
 import { callProcess } from "./process_call.ts";
 import { SimCalls } from "./sim_calls.ts";
-import { type PeersHost, SimPeers } from "./sim_peers.ts";
-import { SqliteStateMachine } from "./sqlite_state_machine.ts";
-import type { SimStateMachine, StateHost } from "./state_host.ts";
+import { SimHost } from "./sim_host.ts";
+import type { SimDatabase, StateHost } from "./state_host.ts";
 import { WatchedLog } from "./watched_log.ts";
 import type { World } from "./world.ts";
 
@@ -77,12 +76,12 @@ export class SimProcess {
   /** Unanswered membership change requests. They may be waiting and not yet in any log. */
   changesAsked = 0;
   node: ExposedNode | undefined;
-  stateMachine: SimStateMachine | undefined;
-  peers: SimPeers | undefined;
+  stateMachine: StateMachine | undefined;
+  peers: Peers | undefined;
   log: SegmentedLog | undefined;
   replicas: SimReplicas | undefined;
-  /** In runs with real SQLite. */
   calls: SimCalls | undefined;
+  readonly #host: SimHost;
   readonly #blockedWork: (() => void)[] = [];
   #hasWriterWorked = false;
   #health: ReplicaHealth | undefined;
@@ -110,6 +109,16 @@ export class SimProcess {
       rate: CLOCK_RATE_MIN + this.#chance.below(60) / 1000,
       wallOffsetMs: this.#chance.within(-5000, 5000),
     });
+    this.#host = new SimHost(this.#stateHost());
+  }
+
+  get database(): SimDatabase | undefined {
+    return this.#host.database;
+  }
+
+  /** Frees what a dead process holds outside the simulation. */
+  release(): void {
+    if (this.#world.options.isSqlite) this.database?.close();
   }
 
   get isAlive(): boolean {
@@ -211,7 +220,7 @@ export class SimProcess {
     };
   }
 
-  /** Mirrors data_directory/data_directory.ts, with the model as the state machine. */
+  /** Mirrors data_directory/data_directory.ts. */
   async #open(): Promise<void> {
     const { machine } = this;
     const { judge } = this;
@@ -225,39 +234,31 @@ export class SimProcess {
     machine.facts.adopt(log, log.hardState);
     const { ram } = machine;
     const isOwn = ram !== undefined && await matchesLog(appliedOf(ram), log);
-    const stateMachine = await this.#openState(
+    const stateMachine = await this.#host.open(
       log.snapshotPoint.generation,
       isOwn ? ram : undefined,
     );
     this.stateMachine = stateMachine;
     await assertMatchesLog(stateMachine.applied, log);
-    judge.history.loaded(stateMachine.state, machine.id);
+    judge.history.loaded((this.database as SimDatabase).state, machine.id);
     this.log = log;
     const store = await this.#openHealth();
     const health = new ReplicaHealth(store?.record);
     this.#health = health;
-    this.peers = new SimPeers(this.#peersHost(stateMachine, log, health));
-    this.node = this.#makeNode({ log, stateMachine, peers: this.peers.port, health });
+    this.peers = this.#makePeers(stateMachine, log, health);
+    this.node = this.#makeNode({ log, stateMachine, peers: this.peers, health });
     this.node.observers.push({ onHandover: () => this.#world.count("handovers") });
     if (store !== undefined) this.#watchState(store, health);
-    if (this.#world.options.isSqlite) {
-      const { node } = this;
-      this.calls = new SimCalls({ world: this.#world, process: this, node, stateMachine });
-    }
+    const parts = { node: this.node, stateMachine, log: this.#watchedLog as WatchedLog };
+    this.calls = new SimCalls({ world: this.#world, process: this, ...parts });
     this.node.start();
     this.#world.onStarted(this);
   }
 
-  #openState(generation: number, kept: ModelState | undefined): Promise<SimStateMachine> {
-    const host = this.#stateHost();
-    return this.#world.options.isSqlite
-      ? SqliteStateMachine.open(host, generation, kept)
-      : ModelStateMachine.open(host, generation, kept);
-  }
-
-  /** In runs in which states diverge. */
+  /** In runs that can have a quarantine. */
   async #openHealth(): Promise<HealthFile | undefined> {
-    if (this.#world.options.divergenceMs === 0) return undefined;
+    const { divergenceMs, loadMs } = this.#world.options;
+    if (divergenceMs === 0 && loadMs === 0) return undefined;
     const { disk } = this.machine;
     await disk.makeDirectory(HEALTH_DIRECTORY);
     return await HealthFile.open({ fileSystem: disk, directory: HEALTH_DIRECTORY });
@@ -272,7 +273,7 @@ export class SimProcess {
       world: this.#world,
       process: this,
       node,
-      peers: peers.port,
+      peers,
       // The judge must also track the snapshot record written by a re-seed.
       log: watchedLog,
       stateMachine,
@@ -284,7 +285,7 @@ export class SimProcess {
 
   #makeNode(parts: {
     readonly log: SegmentedLog;
-    readonly stateMachine: SimStateMachine;
+    readonly stateMachine: StateMachine;
     readonly peers: Peers;
     readonly health: ReplicaHealth;
   }): ExposedNode {
@@ -342,17 +343,14 @@ export class SimProcess {
   #stateHost(): StateHost {
     const { machine, judge } = this;
     const world = this.#world;
-    const { trace, timeline } = world;
+    const { trace } = world;
     return {
       fileSystem: machine.disk,
-      directory: STATE_DIRECTORY,
+      isSqlite: world.options.isSqlite,
       realFolder: () => this.#world.folderOf(machine.id),
       mode: machine.mode,
       applyMs: () => this.#applyMs(),
       chance: this.#chance,
-      get nowMs(): number {
-        return timeline.nowMs;
-      },
       later: (delayMs, work) => {
         this.plan(delayMs, () => this.#runOnWriter(work));
       },
@@ -371,7 +369,8 @@ export class SimProcess {
         judge.applies(entry.index, machine.facts, machine.id);
         judge.history.apply(entry, state, machine.id);
       },
-      monotonicMs: () => this.clock.monotonicMs(),
+      clock: this.clock,
+      onFatal: (error) => this.#onFatal(error),
       isOld: this.isOld,
       get isCalm(): boolean {
         return world.isCalm;
@@ -386,28 +385,31 @@ export class SimProcess {
       },
       onFinished: (index) => void this.#world.finishedEntries.add(index),
       keepInMemory: (state) => {
-        if (this.isAlive) machine.ram = state;
+        if (this.isAlive && machine.mode === "ram") machine.ram = state;
       },
     };
   }
 
-  #peersHost(stateMachine: SimStateMachine, log: SegmentedLog, health: ReplicaHealth): PeersHost {
-    return {
+  #makePeers(stateMachine: StateMachine, log: SegmentedLog, health: ReplicaHealth): Peers {
+    return new Peers({
       stateMachine,
       log,
       clock: this.clock,
       health,
       onExportFailed: () => {},
       onFatal: (error) => this.#onFatal(error),
-      snapshotMs: () => this.#chance.within(1, 100),
-      send: (parcel) => this.#send(parcel),
-      links: {
+      carrier: {
+        send: (message) => this.#send({ message, content: undefined }),
+        sendSnapshot: (message, { path }) =>
+          this.#send({ message, content: this.#host.read(path) }),
+        // The content is already on its way, as if the cancellation had come too late.
+        cancelSnapshot: () => undefined,
         sendReport: (to, report) => {
           if (!this.isOld) this.#world.sendReport({ from: this.machine.id, to }, report);
         },
         isConnected: (to) => this.#world.isConnected({ from: this.machine.id, to }),
       },
-    };
+    });
   }
 
   #send(parcel: Parcel): void {
@@ -446,7 +448,7 @@ export class SimProcess {
 
   #take(message: Message, content: Uint8Array | undefined): void {
     if (message.kind === "snapshot" && content !== undefined) {
-      this.peers?.receive(message.snapshot, content);
+      this.peers?.onReceived(message.snapshot.index, this.#host.receive(content));
       this.#maybeCrashSoon();
     }
     this.#world.trace.note(

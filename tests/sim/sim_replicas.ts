@@ -8,7 +8,7 @@ import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex, NodeId } from "../../src/base/ids.ts";
 import type { HealthFile } from "../../src/node/integrity/health_file.ts";
 import type { Peers } from "../../src/node/peers.ts";
-import type { LogPort } from "../../src/node/ports.ts";
+import type { LogPort, StateMachinePort } from "../../src/node/ports.ts";
 import { Quarantine } from "../../src/node/integrity/quarantine.ts";
 import type { ReplicaHealth } from "../../src/node/integrity/replica_health.ts";
 import { ReplicaWatch } from "../../src/node/integrity/replica_watch.ts";
@@ -16,7 +16,6 @@ import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import { allMembers } from "../../src/raft/membership/configuration.ts";
 import { callProcess } from "./process_call.ts";
 import type { SimProcess } from "./sim_process.ts";
-import type { SimStateMachine } from "./state_host.ts";
 import type { World } from "./world.ts";
 
 const TIMES = { intervalMs: 2_000, waitMs: 1_000 };
@@ -28,13 +27,13 @@ export interface SimReplicasParts {
   readonly node: ExposedNode;
   readonly peers: Peers;
   readonly log: LogPort;
-  readonly stateMachine: SimStateMachine;
+  readonly stateMachine: StateMachinePort;
   readonly health: ReplicaHealth;
   readonly store: HealthFile;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** One per process, in runs with divergence. */
+/** One per process, in runs with divergence or loads. */
 export class SimReplicas {
   readonly watch: ReplicaWatch;
   readonly quarantine: Quarantine;
@@ -60,7 +59,8 @@ export class SimReplicas {
       },
       onChanged: ({ kind, index }) => {
         world.trace.note(`quarantine_${kind}`, own, [index]);
-        if (kind !== "stranded") world.count(kind === "entered" ? "quarantines" : "renewals");
+        if (kind === "missed_load") world.count("loadsMissed");
+        else if (kind !== "stranded") world.count(kind === "entered" ? "quarantines" : "renewals");
         if (kind === "entered") this.#inspectQuarantined();
       },
     });
@@ -88,7 +88,7 @@ export class SimReplicas {
       onUndecided: () => world.count("undecided"),
       onFatal,
     });
-    node.observers.push(this.watch);
+    if (world.options.divergenceMs > 0) node.observers.push(this.watch);
     node.observers.push(this.quarantine);
   }
 

@@ -86,6 +86,8 @@ export interface SwarmOptions {
    * Mean milliseconds between injected divergences, for the consistency check (V1); 0 for never.
    */
   readonly divergenceMs: number;
+  /** Mean milliseconds between loads (S6); 0 for never. Only the model supports them. */
+  readonly loadMs: number;
   readonly faults: FaultRates;
 }
 
@@ -139,6 +141,7 @@ export function swarmOptions(seed: number): SwarmOptions {
     restartMs: chance.pick([[50, 500], [100, 3000], [1000, 15_000]] as const) ?? [100, 3000],
     tellsDeath: chance.happens(0.6),
     divergenceMs: 0,
+    loadMs: isSqlite ? 0 : stream(seed, "loads").pick([0, 0, 0, 0, 2000, 8000]) ?? 0,
     faults: faultRates(chance),
   };
 }

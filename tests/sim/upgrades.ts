@@ -5,7 +5,7 @@
  *
  * An old node runs this build's node code. The simulator models what differs: it neither makes nor
  * answers the entry status call, has higher thresholds (model_long_write.ts), and stops at an entry
- * of level 2 (model_state_machine.ts).
+ * of level 2 (model_database.ts).
  */
 import { runInBackground } from "../../src/base/background.ts";
 import { OperatingError } from "../../src/base/errors.ts";
@@ -27,10 +27,10 @@ export class Upgrades {
     this.#chance = world.stream("upgrades");
   }
 
-  /** The level matters only for long writes and real SQLite, so other runs stay at the first. */
+  /** The level matters only for long writes, loads and real SQLite, so other runs stay at the first. */
   begin(): void {
-    const { heavyShare, isSqlite } = this.#world.options;
-    if (heavyShare > 0 || isSqlite) this.#next();
+    const { heavyShare, loadMs, isSqlite } = this.#world.options;
+    if (heavyShare > 0 || loadMs > 0 || isSqlite) this.#next();
   }
 
   /** The cluster may stay mixed, and must heal like that. */

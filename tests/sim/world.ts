@@ -21,7 +21,7 @@ import { RealFolders } from "./real_folders.ts";
 import { SimFileSystem } from "./sim_file_system.ts";
 import { type Parcel, SimNetwork } from "./sim_network.ts";
 import { SimProcess } from "./sim_process.ts";
-import { firstCopy } from "./sqlite_state_machine.ts";
+import { firstCopy } from "./sqlite_database.ts";
 import type { SwarmOptions } from "./swarm_options.ts";
 import { Timeline } from "./timeline.ts";
 import { Trace } from "./trace.ts";
@@ -100,7 +100,7 @@ export class World implements Disposable {
 
   /** Releases the resources held outside the simulation. */
   [Symbol.dispose](): void {
-    for (const { process } of this.machines.values()) process?.stateMachine?.abandon();
+    for (const { process } of this.machines.values()) process?.release();
     this.#folders[Symbol.dispose]();
   }
 
@@ -203,7 +203,7 @@ export class World implements Disposable {
     const { machine, death } = process;
     if (machine.process !== process || death === undefined) return;
     machine.process = undefined;
-    process.stateMachine?.abandon();
+    process.release();
     this.trace.note("ended", machine.id, [death === "power" ? 1 : 0]);
     this.count(death === "power" ? "powerCuts" : "exits");
     machine.crashAtOperation = undefined;

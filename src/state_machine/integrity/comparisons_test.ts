@@ -20,7 +20,8 @@ import { Comparisons } from "./comparisons.ts";
 import { WAL_GATE_BYTES } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { digestState } from "./state_digest.ts";
-import { StateMachine } from "../state_machine.ts";
+import type { StateMachine } from "../state_machine.ts";
+import { startStateMachine } from "../system_host.ts";
 import {
   applyAll,
   createTestState,
@@ -70,7 +71,7 @@ function logEntries(first: number, count: number): ApplyEntry[] {
 async function startMachine(folder: TemporaryFolder, mode: "ram" | "disk"): Promise<StateMachine> {
   const path = folder.file("db.sqlite");
   createTestState(path);
-  return await StateMachine.start({
+  return await startStateMachine({
     ...await testState({ path, dataDirectory: folder.path, mode }),
     readers: 1,
     clock: new DenoClock(),

@@ -8,7 +8,7 @@ import type { Decision, LongWrite } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { CommitHold } from "../writer/commit_hold.ts";
 import type { AppliedReply } from "../writer/writer_messages.ts";
-import type { WriterThread } from "../writer/writer_thread.ts";
+import type { WriterPort } from "../writer/writer_thread.ts";
 import { type LongWriteReport, SharedSignal } from "./supervisor.ts";
 
 /** One per state machine. */
@@ -79,7 +79,7 @@ export class PendingWrite {
   }
 
   /** Sends the decision, if there is one, to the writer. */
-  notify(writer: WriterThread): void {
+  notify(writer: WriterPort): void {
     if (this.#decision !== undefined) writer.notify({ kind: "decision", decision: this.#decision });
   }
 }

@@ -13,7 +13,8 @@ import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { firstStep } from "../testing/transactions.ts";
 import { Watchdog, WriterHeartbeat } from "./watchdog.ts";
 import { WATCHDOG_POLL_MS, WATCHDOG_POLLS_MAX } from "../limits.ts";
-import { StateMachine } from "../state_machine.ts";
+import type { StateMachine } from "../state_machine.ts";
+import { startStateMachine } from "../system_host.ts";
 import { applyOnThread, createTestState, entry, testState } from "../testing/fixtures.ts";
 
 /** Spends at least 100 ms in one VM step that cannot be interrupted. */
@@ -86,7 +87,7 @@ async function start(
   { path, dataDirectory, failures }: Place,
   watchdog?: { readonly pollMs: number; readonly pollsMax: number },
 ): Promise<StateMachine> {
-  return await StateMachine.start({
+  return await startStateMachine({
     ...await testState({ path, dataDirectory, isSupervised: true }),
     readers: 1,
     clock: watchdog === undefined ? new DenoClock() : new FastClock(),

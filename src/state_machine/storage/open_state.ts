@@ -54,7 +54,8 @@ import {
   writeLiveIdentity,
 } from "./state_folders.ts";
 import type { LiveState } from "../live_state.ts";
-import { StateMachine } from "../state_machine.ts";
+import type { StateMachine } from "../state_machine.ts";
+import { startStateMachine } from "../system_host.ts";
 import { appliedState, readState, type StateIdentity } from "../system_tables/state_record.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
 
@@ -146,7 +147,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     record,
     ...found,
   };
-  return await StateMachine.start({
+  return await startStateMachine({
     live,
     // Opened last, because a start that is refused must leave the data directory as it was.
     crashes: await CrashRecords.open(options),

@@ -258,7 +258,7 @@ function valueText(value: ReadValue): string {
 }
 
 /**
- * What `StateMachine.start` needs to run on the file at `path`. Unless `isSupervised`, its first
+ * What `startStateMachine` needs to run on the file at `path`. Unless `isSupervised`, its first
  * writer needs no decisions on long writes (A4).
  */
 export async function testState(

@@ -47,14 +47,17 @@ export class CommitHold {
     return DECODER.decode(this.#result.subarray(0, this.#cells[SIZE]));
   }
 
-  /** Writer: blocks until the hold is open. A result that is too long is not left. */
+  /** Writer. A result that is too long is not left. */
+  leave(result: string): void {
+    const { read, written } = ENCODER.encodeInto(result, this.#result);
+    this.#cells[SIZE] = written;
+    if (read === result.length) Atomics.compareExchange(this.#cells, STATE, CLOSED, HAS_RESULT);
+  }
+
+  /** Writer: blocks until the hold is open. */
   pass(result: string | undefined): void {
     const cells = this.#cells;
-    if (result !== undefined) {
-      const { read, written } = ENCODER.encodeInto(result, this.#result);
-      cells[SIZE] = written;
-      if (read === result.length) Atomics.compareExchange(cells, STATE, CLOSED, HAS_RESULT);
-    }
+    if (result !== undefined) this.leave(result);
     for (let state; (state = Atomics.load(cells, STATE)) !== OPEN;) {
       Atomics.wait(cells, STATE, state);
     }

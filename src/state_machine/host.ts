@@ -1,0 +1,55 @@
+/** The threads and the disk of a state machine: the system's (system_host.ts), or the simulator's. */
+import type { LoadPort } from "../node/load/load_port.ts";
+import type { LoadedExtensions } from "./extensions/extensions.ts";
+import type { Comparisons } from "./integrity/comparisons.ts";
+import type { StateScans } from "./integrity/state_scans.ts";
+import type { LiveState } from "./live_state.ts";
+import type { LoadFilesOptions } from "./load/load_files.ts";
+import type { ReadGate } from "./reader/read_gate.ts";
+import type { ReadSnapshots } from "./reader/read_snapshots.ts";
+import type { ReaderPool } from "./reader/reader_pool.ts";
+import type { OutsideReaders } from "./reader/shared_file.ts";
+import type { ShortReads } from "./reader/short_reads.ts";
+import type { PendingWrite } from "./runaway/pending_write.ts";
+import type { CopiedState } from "./storage/copied_state.ts";
+import type { CopyRequest } from "./storage/copy_worker.ts";
+import type { GenerationPlace } from "./storage/state_folders.ts";
+import type { WriterState } from "./writer/writer_messages.ts";
+import type { WriterPort } from "./writer/writer_thread.ts";
+
+/** The functions on files are those of storage/state_folders.ts. */
+export interface Host {
+  /** Waits only for the writer. */
+  startThreads(live: LiveState, pending: PendingWrite): Promise<Threads>;
+  copyOnThread(request: CopyRequest): Promise<CopiedState>;
+  openLoads(options: LoadFilesOptions): LoadPort;
+  liveFileBytes(path: string): number;
+  requireFile(path: string): number;
+  outgoingPath(dataDirectory: string, index: number): string;
+  adoptFile(from: string, place: GenerationPlace): Promise<string>;
+  removeUnused(path: string): Promise<void>;
+  removeOlderGenerations(place: GenerationPlace): Promise<void>;
+}
+
+/** The threads that have one live file open. */
+export interface Threads {
+  /** What the writer has found in the file. */
+  readonly opened: WriterState;
+  readonly extensions: LoadedExtensions;
+  readonly writer: WriterPort;
+  readonly pool:
+    & Pick<ReaderPool, "query" | "changes" | "encode">
+    & Pick<ReaderPool, "readers" | "inFlight" | "cancel" | "failAll" | "finish">;
+  /** Runs on the main thread, in front of the pool. */
+  readonly shortReads: Pick<ShortReads, "query" | "waiting" | "cancel" | "finish">;
+  readonly snapshots: Pick<ReadSnapshots, "open">;
+  /** Every read of the file must pass this gate first. */
+  readonly readGate: ReadGate;
+  /** Undefined if the SQLite library has no row digest. */
+  readonly comparisons: Pick<Comparisons, "begin" | "digest"> | undefined;
+  readonly scans: Pick<StateScans, "scan" | "cancel">;
+  /** Lets other threads read the file until it is closed. */
+  shareReads(readers: OutsideReaders | undefined): void;
+  /** Aborts all reads and ends the threads. A writer that may have failed is not asked to close. */
+  close(options: { readonly isClean: boolean }): Promise<void>;
+}

@@ -1,0 +1,170 @@
+/** Starts a state machine on real threads and files. */
+import { FatalError } from "../base/errors.ts";
+import { hasRowDigest } from "../sqlite/row_digest.ts";
+import type { Logger } from "../telemetry/logger.ts";
+import { STATEMENT_COUNTER_MEMORY } from "../telemetry/statement_counters.ts";
+import { loadExtensionsOf } from "./extensions/extensions.ts";
+import type { Threads } from "./host.ts";
+import { Comparisons } from "./integrity/comparisons.ts";
+import { StateScans } from "./integrity/state_scans.ts";
+import { LoadFiles } from "./load/load_files.ts";
+import { ReadGate } from "./reader/read_gate.ts";
+import { ReadSnapshots } from "./reader/read_snapshots.ts";
+import { ReaderPool } from "./reader/reader_pool.ts";
+import type { OutsideReaders } from "./reader/shared_file.ts";
+import { allowsShortReads, ShortReads } from "./reader/short_reads.ts";
+import type { CrashRecords } from "./runaway/crash_records.ts";
+import type { PendingWrite } from "./runaway/pending_write.ts";
+import type { LongWriteReport } from "./runaway/supervisor.ts";
+import { NO_ENTRY, Watchdog, WriterHeartbeat } from "./runaway/watchdog.ts";
+import { StateMachine, type StateMachineOptions } from "./state_machine.ts";
+import { copyOnThread } from "./storage/copy_thread.ts";
+import { liveFileBytes } from "./storage/spill.ts";
+import {
+  adoptFile,
+  outgoingPath,
+  removeOlderGenerations,
+  removeUnused,
+  requireFile,
+} from "./storage/state_folders.ts";
+import { WriterMailbox } from "./writer/writer_mailbox.ts";
+import type { WriterState } from "./writer/writer_messages.ts";
+import { startWriterWorker, WriterThread } from "./writer/writer_thread.ts";
+
+const QUOTED_STRING =
+  "A libSQL client's write has a name in double quotes that is no column, so it " +
+  "was used as a string; --strict-quotes makes that an error";
+
+export interface SystemOptions extends StateMachineOptions {
+  readonly crashes: CrashRecords;
+  /** The first writer thread, if it was started in advance (`startWriterWorker`). */
+  readonly writer?: Worker | undefined;
+  readonly readers: number;
+  readonly logger?: Logger;
+  /** Overrides the watchdog settings of limits.ts, for tests. */
+  readonly watchdog?: { readonly pollMs: number; readonly pollsMax: number } | undefined;
+}
+
+export function startStateMachine(options: SystemOptions): Promise<StateMachine> {
+  const unusedWriters = [options.writer];
+  return StateMachine.start(options, {
+    startThreads: (live, pending) =>
+      startThreads({ ...options, live, writer: unusedWriters.pop() }, pending),
+    openLoads: (parts) => new LoadFiles(parts),
+    copyOnThread,
+    liveFileBytes,
+    requireFile,
+    outgoingPath,
+    adoptFile,
+    removeUnused,
+    removeOlderGenerations,
+  });
+}
+
+async function startThreads(options: SystemOptions, pending: PendingWrite): Promise<Threads> {
+  const { live, crashes, readers, cacheBytes = 0, clock, onFatal } = options;
+  const { library, location, path } = live;
+  const worker = options.writer ?? startWriterWorker();
+  const extensions = await loadExtensionsOf(library, { ...live, library: location, crashes });
+  const gate = ReadGate.allocate();
+  const file = { location, path, gate };
+  const readGate = new ReadGate(gate);
+  const pool = new ReaderPool({ setup: { ...file, library }, readers, clock, onFatal });
+  const snapshots = new ReadSnapshots({ pool, gate: readGate, clock });
+  const comparisons = hasRowDigest(library) ? new Comparisons({ ...file, onFatal }) : undefined;
+  const scans = new StateScans({
+    library: location,
+    gate,
+    cacheBytes,
+    extensions: extensions.list,
+  });
+  const isPossible = allowsShortReads(library, extensions.list);
+  // Raft must not wait for a disk.
+  const isCachedOnly = !live.isRam;
+  const shortReads = new ShortReads({ ...options, isPossible, isCachedOnly, gate: readGate });
+  const onBlockedByReaders = (): void => {
+    snapshots.interrupt();
+    pool.interruptOldest();
+  };
+  const { writer, opened } = await openWriter(options, {
+    worker,
+    pending,
+    gate,
+    onBlockedByReaders,
+  });
+  let outsideReaders: OutsideReaders | undefined;
+  return {
+    opened,
+    extensions,
+    writer,
+    pool,
+    shortReads,
+    snapshots,
+    readGate,
+    comparisons,
+    scans,
+    shareReads: (readers) => {
+      outsideReaders = readers;
+      if (isPossible) readers?.open({ ...file, counters: STATEMENT_COUNTER_MEMORY }, onFatal);
+    },
+    close: async ({ isClean }) => {
+      shortReads.close();
+      await outsideReaders?.close();
+      snapshots.close();
+      await scans.close();
+      await comparisons?.close();
+      await pool.close();
+      if (isClean) await writer.ask("closed", (id) => ({ kind: "close", id }));
+      writer.end();
+    },
+  };
+}
+
+async function openWriter(
+  { live, crashes, cacheBytes = 0, clock, logger, onFatal, watchdog: settings }: SystemOptions,
+  { worker, pending, gate, onBlockedByReaders }: {
+    readonly worker: Worker;
+    readonly pending: PendingWrite;
+    readonly gate: SharedArrayBuffer;
+    readonly onBlockedByReaders: () => void;
+  },
+): Promise<{ readonly writer: WriterThread; readonly opened: WriterState }> {
+  const [watch, mailbox] = [WriterHeartbeat.allocate(), WriterMailbox.allocate()];
+  const onHung = (index: number): void => {
+    // The statement is not in the log, so there is nothing to record for the next start.
+    if (index === NO_ENTRY) {
+      const text = "A statement of an interactive transaction hung and cannot be interrupted";
+      return onFatal(new FatalError(74, text));
+    }
+    crashes.onWriterHung(index);
+    onFatal(new FatalError(74, `Entry ${index} hung the writer; restart the node to abort it`));
+  };
+  const timeLimitMs = (): number => pending.timeLimitMs;
+  const watchdog = new Watchdog({ memory: watch, clock, timeLimitMs, onHung, ...settings });
+  const listener = {
+    onBlockedByReaders,
+    onLongWrite: (report: LongWriteReport) => pending.onReport(report),
+    onQuotedString: (name: string) => logger?.warn(QUOTED_STRING, { name }),
+    onEntryAtFault: () => crashes.onWriterFailed(),
+    onFatal,
+  };
+  const writer = new WriterThread(worker, listener, { watchdog, mailbox, clock });
+  const { state } = await writer.ask("opened", (id) => ({
+    kind: "open",
+    id,
+    library: live.location,
+    path: live.path,
+    dataDirectory: live.dataDirectory,
+    synchronous: live.mode === "disk" ? "normal" : "off",
+    isRam: live.isRam,
+    cacheBytes,
+    gate,
+    watch,
+    mailbox,
+    counters: STATEMENT_COUNTER_MEMORY,
+    signal: pending.signal.memory,
+    hold: pending.hold.memory,
+    poisonIndexes: crashes.poisonIndexes,
+  }));
+  return { writer, opened: state };
+}
