@@ -28,7 +28,10 @@ const HIDDEN = "...";
 /** How long to wait for another node that is opening the same port. */
 const PORT_LOCK_MS_MAX = 30_000;
 
-interface ClientParts extends ProcessParts, Pick<HttpApiOptions, "admin" | "subscriptions"> {}
+interface ClientParts
+  extends
+    Pick<ProcessParts, "config" | "access" | "database" | "clock" | "entropy" | "logger">,
+    Pick<HttpApiOptions, "admin" | "subscriptions"> {}
 
 export interface HttpPort {
   readonly api: HttpApi;

@@ -132,9 +132,15 @@ export class NodeStart {
 
   /** @returns the node to join after quorum recovery (M3), which may make this one a read replica. */
   async #recover(): Promise<Winner | undefined> {
-    const { config, identity } = this.#parts;
+    const { config, identity, sqliteLibrary, fileSystem, clock, entropy, logger, stop } =
+      this.#parts;
     const winner = await maybeRecover({
-      ...this.#parts,
+      sqliteLibrary,
+      fileSystem,
+      clock,
+      entropy,
+      logger,
+      stop,
       ...identity,
       path: config.dataDirectory,
       isReadOnly: config.cluster.isReadOnly,
@@ -175,7 +181,7 @@ export class NodeStart {
 
   /** Creates, bootstraps or joins a cluster for an empty directory. @throws {FatalError} */
   async #initialize(incarnation: Uint8Array, winner: Winner | undefined): Promise<Initialization> {
-    const { config, registration, entropy } = this.#parts;
+    const { config, registration, fileSystem, clock, entropy, logger, stop } = this.#parts;
     const { bootstrapExpect, isReadOnly } = config.cluster;
     const others = winner === undefined ? this.#parts.discovery : fixedAddresses(winner.addresses);
     if (!others.isConfigured) {
@@ -189,7 +195,7 @@ export class NodeStart {
     // Retry forever: the node that creates the cluster may take long to prepare its database.
     const retriesForever = winner !== undefined || config.autoRestorePath !== undefined;
     const attemptsMax = retriesForever ? Infinity : config.cluster.joinAttempts;
-    const tools = { ...this.#parts, port, others, attemptsMax };
+    const tools = { config, port, others, attemptsMax, fileSystem, clock, entropy, logger, stop };
     // With DNS discovery even -bootstrap-expect 1 must look for others: the name may list members.
     const isBootstrapping = winner === undefined && registration === undefined &&
       bootstrapExpect > (config.cluster.discovery === undefined ? 1 : 0);
@@ -327,7 +333,8 @@ export class NodeStart {
     member: Pick<LocalIdentity, "clusterId" | "incarnation"> & { readonly nodeId: number },
     recovery?: RecoveryRound,
   ): PeerPort {
-    const { config, access, entropy, ownBuild, extensions } = this.#parts;
+    const { config, access, ownBuild, extensions, fileSystem, clock, entropy, logger } =
+      this.#parts;
     const identity: LocalIdentity = {
       bootNonce: entropy.bytes(BOOT_NONCE_BYTES),
       ...this.#parts.identity,
@@ -342,7 +349,11 @@ export class NodeStart {
     };
     const makeServices = (port: PeerPort): PeerHandlers =>
       new PeerHandlers({
-        ...this.#parts,
+        config,
+        access,
+        fileSystem,
+        clock,
+        logger,
         port,
         recovery,
         bootstrap: () => this.#bootstrap,
@@ -350,7 +361,7 @@ export class NodeStart {
         onRemoved: () => this.#removal.resolve(),
       });
     const { credentials } = access;
-    return new PeerPort({ ...this.#parts, identity, makeServices, credentials });
+    return new PeerPort({ config, identity, makeServices, credentials, clock, entropy, logger });
   }
 }
 

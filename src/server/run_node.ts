@@ -139,8 +139,13 @@ async function runUntilStopped(
   const subscriptions = new Subscriptions({ ...config.subscriptions, clock, opened });
   const background = new BackgroundServices(parts);
   const foreignNodes = new Map<string, string>();
+  const { database, identity, entropy } = parts;
   const admin = new DatabaseService({
-    ...parts,
+    config,
+    database,
+    identity,
+    discovery,
+    clock,
     cluster: () => cluster,
     foreignNodes,
     background,
@@ -149,9 +154,18 @@ async function runUntilStopped(
     httpTls: tls,
     fingerprint: parts.ownBuild.build.fingerprint,
   });
-  const port = await listenForClients({ ...parts, admin, subscriptions }, tls);
+  const port = await listenForClients({
+    config,
+    access,
+    database,
+    admin,
+    subscriptions,
+    clock,
+    entropy,
+    logger,
+  }, tls);
   if (port === undefined) return 1;
-  manager.starting(`Not ready yet; see ${parts.identity.apiUrl}/readyz`);
+  manager.starting(`Not ready yet; see ${identity.apiUrl}/readyz`);
   const stopExport = await readingSettings(() =>
     openOtlp(parts, { environment, variables: () => port.api.variables() })
   );
@@ -177,7 +191,7 @@ async function runUntilStopped(
     if (!stop.aborted) await deletePromise(parts.fileSystem, config.dataDirectory);
     if (autoBackup !== undefined) background.startBackups(autoBackup, admin);
     if (!running.isRemoved && !stop.aborted) {
-      manager.ready(`Serving ${parts.identity.apiUrl}`);
+      manager.ready(`Serving ${identity.apiUrl}`);
       const isJson = config.log.format === "json";
       // When change events go to stdout, their consumer expects nothing else there.
       const stream = changeFeed?.place === "stdout" ? "stderr" : "stdout";
@@ -228,14 +242,14 @@ async function openBackups(
 }
 
 async function prepareHistory(
-  { config, ...tools }: Pick<ProcessParts, "config" | "clock" | "logger"> & {
+  { config, library, clock, logger }: Pick<ProcessParts, "config" | "clock" | "logger"> & {
     readonly library: Library;
   },
 ): Promise<ProcessParts["openHistory"]> {
   if (config.history === undefined) return undefined;
   // Imported lazily: most nodes keep no history.
   const { historyOpener } = await import("./services/history.ts");
-  return await historyOpener({ ...config.history, ...tools, config });
+  return await historyOpener({ ...config.history, config, library, clock, logger });
 }
 
 /** @returns the function that writes the profiles, if any were asked for. */
@@ -287,15 +301,22 @@ async function openCdc(
  * @throws {FatalError} (1) if the settings are invalid.
  */
 async function openRegistration(
-  { config, ...tools }: Pick<ProcessParts, "config" | "clock" | "logger" | "stop">,
+  { config, clock, logger, stop }: Pick<ProcessParts, "config" | "clock" | "logger" | "stop">,
 ): Promise<Registration | undefined> {
   const { discovery } = config.cluster;
   if (discovery?.mode !== "etcd-kv" && discovery?.mode !== "consul-kv") return undefined;
   // Imported lazily: only these two modes need them.
   const { openSharedKey } = await import("../discovery/store_settings.ts");
   const { Registration } = await import("./bootstrap/registration.ts");
-  const key = await openSharedKey(discovery, tools.logger);
-  return new Registration({ ...tools, key, mode: discovery.mode, self: nodeIdentity(config) });
+  const key = await openSharedKey(discovery, logger);
+  return new Registration({
+    clock,
+    logger,
+    stop,
+    key,
+    mode: discovery.mode,
+    self: nodeIdentity(config),
+  });
 }
 
 /** Installs the SQLite extensions of `-extensions-path`. @returns their list. */

@@ -19,7 +19,7 @@ import { readSettingsSource } from "../../os/deno_settings_file.ts";
 /** @throws {FatalError} (1) if the file at `path` is unreadable or invalid. */
 export async function openAutoBackup(
   path: string,
-  { nodeId, dataDirectory, ...tools }: Pick<Config, "nodeId" | "dataDirectory"> & {
+  { nodeId, dataDirectory, clock, logger }: Pick<Config, "nodeId" | "dataDirectory"> & {
     readonly clock: Clock;
     readonly logger: Logger;
   },
@@ -30,7 +30,7 @@ export async function openAutoBackup(
       "Cannot use the URL of -auto-backup: it takes a settings file, with the bucket and an interval",
     );
   }
-  const source = await readSettingsSource(path, "-auto-backup", tools.logger);
+  const source = await readSettingsSource(path, "-auto-backup", logger);
   const settings = parseBackupSettings(source);
   await checkRecipients(settings.recipients, source.subject);
   // The backup directory may be on the disk whose free space the log and the database need.
@@ -39,9 +39,10 @@ export async function openAutoBackup(
     nodeId,
     assertFreeSpace,
     fileSystem: new DenoMount(),
-    ...tools,
+    clock,
+    logger,
   });
-  return new AutoBackup({ ...tools, settings, storage });
+  return new AutoBackup({ clock, logger, settings, storage });
 }
 
 /** @throws {FatalError} (1) that names the settings file `subject`, and the invalid recipient. */

@@ -24,12 +24,21 @@ const FLAG = "-cdc-config";
 /** `flag` is a URL, `stdout` or the path of a file. @throws {FatalError} (1) if it is invalid. */
 export async function openChangeFeed(
   flag: string,
-  { nodeId, ...tools }: Pick<Config, "nodeId"> & { readonly clock: Clock; readonly logger: Logger },
+  { nodeId, clock, logger }: Pick<Config, "nodeId"> & {
+    readonly clock: Clock;
+    readonly logger: Logger;
+  },
 ): Promise<ChangeFeed> {
   const settings = isEndpoint(flag)
     ? readFeedSettings({ endpoint: flag })
-    : parseFeedSettings(await readSettingsSource(flag, FLAG, tools.logger));
-  return new ChangeFeed({ ...tools, settings, nodeId, destination: await destinationOf(settings) });
+    : parseFeedSettings(await readSettingsSource(flag, FLAG, logger));
+  return new ChangeFeed({
+    clock,
+    logger,
+    settings,
+    nodeId,
+    destination: await destinationOf(settings),
+  });
 }
 
 async function destinationOf({ endpoint, timeoutMs, tls }: FeedSettings): Promise<Destination> {
