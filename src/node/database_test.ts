@@ -63,14 +63,16 @@ class Leader {
       },
     };
     const stateMachine = {
-      query: (): Promise<QueryOutcome> => {
-        this.asked.push("read");
-        this.#reads += 1;
-        return Promise.resolve({
-          kind: "answer",
-          results: `[${this.#reads}]`,
-          index: logIndex(7),
-        });
+      readers: {
+        query: (): Promise<QueryOutcome> => {
+          this.asked.push("read");
+          this.#reads += 1;
+          return Promise.resolve({
+            kind: "answer",
+            results: `[${this.#reads}]`,
+            index: logIndex(7),
+          });
+        },
       },
     } as unknown as QueryPort;
     this.database = databaseOn(node, { stateMachine });
@@ -128,7 +130,7 @@ Deno.test("Database.query() runs a linearizable read at once on a single node, b
     await settle();
     strictEqual(node.loop.raft.state.log.commit, 3);
     const read: number[] = [];
-    stateMachine.query = () => {
+    stateMachine.readers.query = () => {
       read.push(node.status.appliedIndex);
       return Promise.resolve({ kind: "answer", results: "[]", index: node.status.appliedIndex });
     };
@@ -144,7 +146,7 @@ Deno.test("Database.query() runs a linearizable read at once on a single node, b
 Deno.test("Database.cancel() ends a read that waits for an index that may never be reached", async () => {
   const waits = new AppliedWaiters(() => {});
   const node = { isLeader: true, untilApplied: waits.until.bind(waits) };
-  const stateMachine = { cancelQuery: () => {} } as unknown as QueryPort;
+  const stateMachine = { readers: { cancelQuery: () => {} } } as unknown as QueryPort;
   const database = databaseOn(node, { stateMachine });
   const read = database.query({ ...WEAK, minIndex: { index: 99, timeoutMs: 1e9 } });
   database.cancel(WEAK.id);
@@ -182,11 +184,13 @@ Deno.test("Database.query() retries a large request after a leader change, unles
     leaderWaiters: { untilKnown: () => Promise.resolve(2) },
   };
   const stateMachine = {
-    query: ({ body: { text } }: { body: TextBody }): Promise<QueryOutcome> => {
-      ok(typeof text !== "string");
-      const { length } = structuredClone(text, { transfer: [text.buffer] });
-      if (refusals.pop() === "behind") return Promise.reject(refusal);
-      return Promise.resolve({ kind: "answer", results: `[${length}]`, index: logIndex(7) });
+    readers: {
+      query: ({ body: { text } }: { body: TextBody }): Promise<QueryOutcome> => {
+        ok(typeof text !== "string");
+        const { length } = structuredClone(text, { transfer: [text.buffer] });
+        if (refusals.pop() === "behind") return Promise.reject(refusal);
+        return Promise.resolve({ kind: "answer", results: `[${length}]`, index: logIndex(7) });
+      },
     },
   } as unknown as QueryPort;
   const database = databaseOn(node, { stateMachine, forwarding: {} as Forwarding });
@@ -324,10 +328,12 @@ Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a
   const queries = new InFlightMap<string>();
   const node = { isLeader: true, assertFresh: () => undefined };
   const stateMachine = {
-    query: ({ id, body }: QueryRequest): Promise<QueryOutcome> => {
-      // The reader pool does the same.
-      queries.set(id, String((body as TextBody).text));
-      return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
+    readers: {
+      query: ({ id, body }: QueryRequest): Promise<QueryOutcome> => {
+        // The reader pool does the same.
+        queries.set(id, String((body as TextBody).text));
+        return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
+      },
     },
   } as unknown as QueryPort;
   const database = databaseOn(node, { stateMachine });
@@ -362,10 +368,12 @@ function quarantined(options: { readonly isLeader: boolean }): Database {
       Promise.resolve({ results: `${kind} of the leader`, raftIndex: 0 }),
   } as unknown as Forwarding;
   const stateMachine = {
-    query: (_: QueryRequest, { unified }: { readonly unified: boolean }) => {
-      // The statements are classified locally, but their results are discarded.
-      ok(unified, "the state was read");
-      return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
+    readers: {
+      query: (_: QueryRequest, { unified }: { readonly unified: boolean }) => {
+        // The statements are classified locally, but their results are discarded.
+        ok(unified, "the state was read");
+        return Promise.resolve({ kind: "answer", results: "[]", index: logIndex(7) });
+      },
     },
   } as unknown as QueryPort;
   const database = databaseOn(node, { stateMachine, forwarding });
@@ -397,7 +405,7 @@ Deno.test("A sole voter executes a write during its fsync, answers after it, and
   await node.status.untilReady();
   for (let count = 0; count < 10; count++) await node.writes.write(writePayload(), 0).then(settle);
   const events: string[] = [];
-  stateMachine.query = () => {
+  stateMachine.readers.query = () => {
     events.push(`read at ${node.status.appliedIndex}`);
     return Promise.resolve({ kind: "answer", results: "[]", index: node.status.appliedIndex });
   };
@@ -426,7 +434,7 @@ Deno.test("Database.query() runs a read while it is confirmed, and again if it h
     const node = { isLeader: true, isQuiet: true, confirm: () => confirmed.promise };
     const answer = (results: string, index: number) => () =>
       Promise.resolve({ kind: "answer", results, index });
-    const stateMachine = { queryShort: answer("early", 7), query: answer("again", 8) };
+    const stateMachine = { readers: { queryShort: answer("early", 7), query: answer("again", 8) } };
     const database = databaseOn(node, { stateMachine });
     let results: unknown;
     const read = database.query({ ...WEAK, level: "linearizable" }).then((response) => {

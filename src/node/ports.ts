@@ -399,6 +399,18 @@ export interface ApplyPort {
    * `APPLY_BATCHES_IN_FLIGHT_MAX` calls may be in flight.
    */
   apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome>;
+  readonly pending: PendingWritePort;
+  /**
+   * Delivers the decision on the long write or the blocked entry. On `run` a long write goes on and
+   * commits. On `abort` its batch returns unapplied. An entry that is sent again obeys.
+   */
+  decision(decision: Decision): void;
+  /** Lets a blocked poison entry run, as a long write, when it is sent again. */
+  retry(index: LogIndex): void;
+}
+
+/** Controls the batch that the writer is running. */
+export interface PendingWritePort {
   /** Lets the next batch run, but neither commit nor return, until `releaseCommit` (D1). */
   holdCommit(): void;
   /** @returns the result of the batch's one entry, if only the commit is left to do. */
@@ -407,23 +419,15 @@ export interface ApplyPort {
   /** Sets the one listener that is called whenever `longWrite` gets a new value. */
   onLongWrite(listener: () => void): void;
   setLongWriteLimits(limits: LongWriteLimits): void;
-  /**
-   * Delivers the decision on the long write or the blocked entry. On `run` a long write goes on and
-   * commits. On `abort` its batch returns unapplied. An entry that is sent again obeys.
-   */
-  decision(decision: Decision): void;
   /** Makes the long write's batch return unapplied, without a decision. */
   interruptLongWrite(): void;
-  /** Lets a blocked poison entry run, as a long write, when it is sent again. */
-  retry(index: LogIndex): void;
 }
 
 /** The read's outcome, the error that rejects it, or undefined if it needs a reader thread. */
 export type ShortReadOutcome = QueryOutcome | OperatingError | undefined;
 
-/** Serves requests that do not change the database. */
-export interface QueryPort {
-  readonly applied: AppliedState;
+/** The work of the reader threads. */
+export interface ReadersPort {
   /** Whether queries are running or queued. They need the main thread. */
   readonly isReading: boolean;
   /** Runs a read. On `/db/request` it may turn out to be a write. */
@@ -439,10 +443,6 @@ export interface QueryPort {
   failQueries(error: OperatingError): void;
   /** Sets the time that queries see; undefined for this node's clock. Called at every tick. */
   setQueryTimeMs(timeMs: number | undefined): void;
-  /** Continues an interactive transaction (state_machine/writer/open_transaction.ts). */
-  runStep(step: TransactionStep): Promise<StepOutcome>;
-  /** Rolls back an interactive transaction, and stops its running step. */
-  rollback(transactionId: number): void;
   /** Begins a read transaction. @throws {OperatingError} `overloaded`, `conflict`. */
   openSnapshot(): Promise<ReadSnapshot>;
   /**
@@ -456,6 +456,16 @@ export interface QueryPort {
    * @throws {OperatingError} on a parse error.
    */
   encodeExecute(options: LargeBody): Promise<Uint8Array | undefined>;
+}
+
+/** Serves requests that do not change the database. */
+export interface QueryPort {
+  readonly applied: AppliedState;
+  readonly readers: ReadersPort;
+  /** Continues an interactive transaction (state_machine/writer/open_transaction.ts). */
+  runStep(step: TransactionStep): Promise<StepOutcome>;
+  /** Rolls back an interactive transaction, and stops its running step. */
+  rollback(transactionId: number): void;
   /**
    * Makes a consistent backup of the user data, as of this call or later.
    * @throws {OperatingError} `disk_full`, `overloaded`, `bad_request`.

@@ -52,7 +52,7 @@ export async function replayBatch(
   options: BatchOptions,
 ): Promise<ApplyOutcome> {
   const { stateMachine, maxWriteMs } = options;
-  stateMachine.setLongWriteLimits({ othersMemoryBytes: Infinity, timeMs: maxWriteMs });
+  stateMachine.pending.setLongWriteLimits({ othersMemoryBytes: Infinity, timeMs: maxWriteMs });
   // Later entries wait for these, and one that is suspected of a crash runs alone.
   const cut = entries.findIndex((entry) =>
     isExtensionsEntry(entry) || isCompareEntry(entry) ||
@@ -92,7 +92,7 @@ async function applyBatch(
   for (;;) {
     const outcome = await Promise.race([applied, clock.sleep(POLL_MS)]);
     if (outcome !== undefined) return outcome;
-    const long = stateMachine.longWrite;
+    const long = stateMachine.pending.longWrite;
     if (long === undefined) continue;
     const logged = isSearched ? undefined : await options.findDecision(long.index);
     isSearched = true;

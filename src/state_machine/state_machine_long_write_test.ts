@@ -42,7 +42,7 @@ async function start(
     },
   });
   await applyOnThread(machine, [entry(2, ["CREATE TABLE t(a)"])]);
-  machine.onLongWrite(() => {});
+  machine.pending.onLongWrite(() => {});
   return machine;
 }
 
@@ -64,8 +64,8 @@ function reported(
   isWanted: (long: LongWrite) => boolean,
 ): Promise<LongWrite> {
   return new Promise((resolve) =>
-    machine.onLongWrite(() => {
-      const long = machine.longWrite;
+    machine.pending.onLongWrite(() => {
+      const long = machine.pending.longWrite;
       if (long !== undefined && isWanted(long)) resolve(long);
     })
   );
@@ -83,7 +83,7 @@ function abort(index: number): Decision {
 }
 
 async function rowCount(machine: StateMachine): Promise<number> {
-  const outcome = await machine.query({
+  const outcome = await machine.readers.query({
     id: 1,
     body: { kind: "sql", text: "SELECT count(*) FROM t" },
     transaction: false,
@@ -108,7 +108,7 @@ Deno.test("A long write is reported, is invisible to reads that go on meanwhile,
     strictEqual(machine.applied.index, 2);
     machine.decision(run(3));
     deepStrictEqual((await applied).results, [ONE_ROW]);
-    strictEqual(machine.longWrite, undefined);
+    strictEqual(machine.pending.longWrite, undefined);
     strictEqual(await rowCount(machine), 1);
   });
 });
@@ -120,7 +120,7 @@ Deno.test("An abort stops an endless write; later batches are returned unapplied
     await reported(machine, isAbortable);
     machine.decision(abort(3));
     deepStrictEqual(await outcomes, [UNAPPLIED, UNAPPLIED]);
-    strictEqual(machine.longWrite, undefined);
+    strictEqual(machine.pending.longWrite, undefined);
     deepStrictEqual((await applyOnThread(machine, entries)).results, [TIMED_OUT, ONE_ROW]);
   });
 });
@@ -136,7 +136,7 @@ Deno.test("A long write after small ones, which use the mailbox, gets its decisi
       const isAborted = round % 2 === 0;
       machine.decision(isAborted ? abort(item.index) : run(item.index));
       strictEqual((await applied).results.length, isAborted ? 0 : 1);
-      strictEqual(machine.longWrite, undefined);
+      strictEqual(machine.pending.longWrite, undefined);
       if (isAborted) deepStrictEqual((await machine.apply([item])).results, [TIMED_OUT]);
     }
     strictEqual(await rowCount(machine), 2);
@@ -148,10 +148,10 @@ Deno.test("interruptLongWrite() rolls a long write back, and does not affect its
     const item = entry(3, [LONG]);
     const applied = machine.apply([item]);
     await reported(machine, isFinished);
-    machine.interruptLongWrite();
+    machine.pending.interruptLongWrite();
     deepStrictEqual(await applied, UNAPPLIED);
     strictEqual(await rowCount(machine), 0);
-    machine.interruptLongWrite();
+    machine.pending.interruptLongWrite();
     deepStrictEqual((await applyOnThread(machine, [item])).results, [ONE_ROW]);
   });
 });
@@ -176,7 +176,7 @@ Deno.test("A crash during a decided write, which has no memory limit, counts as 
     await reported(machine, () => true);
     // What the next process would find if this one were killed now.
     strictEqual(findOutOfMemoryIndex(folder.path), 3);
-    machine.interruptLongWrite();
+    machine.pending.interruptLongWrite();
     deepStrictEqual(await applied, UNAPPLIED);
   });
 });
@@ -186,10 +186,10 @@ Deno.test("A long write may use no more memory than the smallest member has (A4)
     // Values of 360 MB in all, which is above the least limit of a long write.
     const values = [0, 1, 2].map((more) => `hex(zeroblob(${40_000_000 + more}))`);
     const item = entry(3, [`INSERT INTO t SELECT length(max(${values.join()}))`]);
-    machine.setLongWriteLimits({ othersMemoryBytes: 512 * 1024 ** 2, timeMs: 60_000 });
+    machine.pending.setLongWriteLimits({ othersMemoryBytes: 512 * 1024 ** 2, timeMs: 60_000 });
     const { blocked } = await applyOnThread(machine, [item]);
     deepStrictEqual(blocked, { state: "blocked", index: logIndex(3), shortage: "memory" });
-    machine.setLongWriteLimits({ othersMemoryBytes: 2 * 1024 ** 3, timeMs: 60_000 });
+    machine.pending.setLongWriteLimits({ othersMemoryBytes: 2 * 1024 ** 3, timeMs: 60_000 });
     deepStrictEqual((await applyOnThread(machine, [item])).results, [ONE_ROW]);
   });
 });
@@ -209,7 +209,7 @@ for (const decided of ["on disk", "before the spill"] as const) {
     try {
       const item = entry(3, [megabytes(60)]);
       deepStrictEqual(await machine.apply([item]), { ...UNAPPLIED, mustDrain: true });
-      strictEqual(machine.longWrite, undefined);
+      strictEqual(machine.pending.longWrite, undefined);
       const isAborted = decided === "before the spill";
       if (isAborted) machine.decision(abort(3));
       const { results } = await applyOnThread(machine, [item]);

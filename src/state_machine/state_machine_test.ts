@@ -67,7 +67,9 @@ class MachineTest {
   }
 
   async text(sql: string, options: Partial<QueryRequest> = {}): Promise<string> {
-    return await textOf(await this.machine.query(this.request(sql, options), { unified: false }));
+    return await textOf(
+      await this.machine.readers.query(this.request(sql, options), { unified: false }),
+    );
   }
 }
 
@@ -190,7 +192,7 @@ Deno.test("A raw request body is parsed by an idle reader, for reads and writes"
     const bytes = new TextEncoder().encode(text);
     const options = { transaction: false, rows: false, timeoutMs: 0 };
     const body = { kind: "json", text: bytes } as const;
-    const payload = await test.machine.encodeExecute({ body, ...options });
+    const payload = await test.machine.readers.encodeExecute({ body, ...options });
     deepStrictEqual(bytes.length, 0, "not copied");
     const command = decodeCommand(payload ?? new Uint8Array());
     ok(command.kind === "execute");
@@ -211,7 +213,7 @@ Deno.test("A malformed body fails its own request", async () => {
   await withMachine(async (test) => {
     const broken = test.request("", { body: { kind: "json", text: "[" } });
     const [failed, fine] = await Promise.allSettled([
-      test.machine.query(broken, { unified: false }),
+      test.machine.readers.query(broken, { unified: false }),
       test.text("SELECT 1 AS a"),
     ]);
     strictEqual(failed.status, "rejected");
@@ -222,14 +224,14 @@ Deno.test("A malformed body fails its own request", async () => {
 
 Deno.test("query() on /db/request returns the command for a write and the result for a read", async () => {
   await withMachine(async (test) => {
-    const read = await test.machine.query(test.request("SELECT 1 AS a"), { unified: true });
+    const read = await test.machine.readers.query(test.request("SELECT 1 AS a"), { unified: true });
     strictEqual(read.kind, "answer");
     const request = test.request("INSERT INTO t VALUES(?)", {
       body: { kind: "json", text: '["SELECT 1", ["INSERT INTO t VALUES(?)", 7]]' },
       transaction: true,
       timeoutMs: 5000,
     });
-    const write = await test.machine.query(request, { unified: true });
+    const write = await test.machine.readers.query(request, { unified: true });
     ok(write.kind === "write");
     const command = decodeCommand(write.payload);
     ok(command.kind === "execute");
@@ -245,15 +247,15 @@ Deno.test("encodeExecute() parses execute bodies on another thread", async () =>
   await withMachine(async (test) => {
     const options = { transaction: false, rows: false, timeoutMs: 0 };
     const body = { kind: "json", text: '[["INSERT INTO t VALUES(?)", 1.0]]' } as const;
-    const payload = await test.machine.encodeExecute({ body, ...options });
+    const payload = await test.machine.readers.encodeExecute({ body, ...options });
     ok(payload !== undefined);
     strictEqual(decodeCommand(payload).kind, "execute");
     strictEqual(
-      await test.machine.encodeExecute({ body: { kind: "sql", text: "" }, ...options }),
+      await test.machine.readers.encodeExecute({ body: { kind: "sql", text: "" }, ...options }),
       undefined,
     );
     await rejects(
-      test.machine.encodeExecute({ body: { kind: "json", text: "{}" }, ...options }),
+      test.machine.readers.encodeExecute({ body: { kind: "json", text: "{}" }, ...options }),
       { code: "bad_request", message: "invalid request" },
     );
   });
@@ -261,7 +263,7 @@ Deno.test("encodeExecute() parses execute bodies on another thread", async () =>
 
 Deno.test("A large result is streamed completely and in order", async () => {
   await withMachine(async (test) => {
-    const outcome = await test.machine.query(test.request(LARGE), { unified: false });
+    const outcome = await test.machine.readers.query(test.request(LARGE), { unified: false });
     ok(outcome.kind === "answer" && typeof outcome.results !== "string");
     const [result] = JSON.parse(await textOf(outcome));
     strictEqual(result.values.length, 300_000);
@@ -302,7 +304,7 @@ Deno.test("Column names too long for a string fail only their own statement", as
 
 Deno.test("An unread stream waits without blocking others, and closing it frees the thread", async () => {
   await withMachine(async (test) => {
-    const outcome = await test.machine.query(test.request(LARGE), { unified: false });
+    const outcome = await test.machine.readers.query(test.request(LARGE), { unified: false });
     ok(outcome.kind === "answer" && typeof outcome.results !== "string");
     match(await test.text("SELECT 1 AS a"), /\[\[1\]\]/);
     await outcome.results.cancel();
@@ -332,15 +334,17 @@ Deno.test("A streamed result that is cut off by its deadline is valid JSON with 
 Deno.test("A canceled query stops, whether running or waiting; unknown ids are ignored", async () => {
   await withMachine(async (test) => {
     const running = test.request(ENDLESS);
-    const query = test.machine.query(running, { unified: false });
+    const query = test.machine.readers.query(running, { unified: false });
     const outcome = rejects(query, { code: "canceled" });
     match(await test.text("SELECT 1 AS a"), /\[\[1\]\]/);
-    test.machine.cancelQuery(running.id);
-    test.machine.cancelQuery(123_456);
+    test.machine.readers.cancelQuery(running.id);
+    test.machine.readers.cancelQuery(123_456);
     await outcome;
     const waiting = test.request("SELECT 2");
-    const second = rejects(test.machine.query(waiting, { unified: false }), { code: "canceled" });
-    test.machine.cancelQuery(waiting.id);
+    const second = rejects(test.machine.readers.query(waiting, { unified: false }), {
+      code: "canceled",
+    });
+    test.machine.readers.cancelQuery(waiting.id);
     await second;
     match(await test.text("SELECT 3 AS a"), /\[\[3\]\]/);
   });
@@ -350,12 +354,12 @@ Deno.test("Long queries block no others: queries behind them move to other threa
   await withMachine(async (test) => {
     const long = [1, 2, 3].map(() => test.request(ENDLESS));
     const finished = long.map((request) =>
-      rejects(test.machine.query(request, { unified: false }), { code: "canceled" })
+      rejects(test.machine.readers.query(request, { unified: false }), { code: "canceled" })
     );
     const answers = await Promise.all([4, 5, 6, 7].map((at) => test.text(`SELECT ${at} AS a`)));
     deepStrictEqual(answers.map((text) => /\[\[(\d)\]\]/.exec(text)?.[1]), ["4", "5", "6", "7"]);
     ok((await test.machine.stats()).readers > 1);
-    for (const { id } of long) test.machine.cancelQuery(id);
+    for (const { id } of long) test.machine.readers.cancelQuery(id);
     await Promise.all(finished);
     strictEqual((await test.machine.stats()).queriesInFlight, 0);
   });
@@ -365,14 +369,19 @@ Deno.test("A deadline is enforced behind a long query when no other thread is fr
   await withMachine(async (test) => {
     const long = Array.from({ length: 1 + READERS_EXTRA_MAX }, () => test.request(ENDLESS));
     const finished = long.map((request) =>
-      rejects(test.machine.query(request, { unified: false }), { code: "canceled" })
+      rejects(test.machine.readers.query(request, { unified: false }), { code: "canceled" })
     );
-    const late = test.machine.query(test.request("SELECT 1", { timeoutMs: 1 }), { unified: false });
-    const limit = setTimeout(() => long.forEach(({ id }) => test.machine.cancelQuery(id)), 20_000);
+    const late = test.machine.readers.query(test.request("SELECT 1", { timeoutMs: 1 }), {
+      unified: false,
+    });
+    const limit = setTimeout(
+      () => long.forEach(({ id }) => test.machine.readers.cancelQuery(id)),
+      20_000,
+    );
     await rejects(late, { code: "timeout" });
     strictEqual((await test.machine.stats()).queriesInFlight, long.length);
     clearTimeout(limit);
-    for (const { id } of long) test.machine.cancelQuery(id);
+    for (const { id } of long) test.machine.readers.cancelQuery(id);
     await Promise.all(finished);
   });
 });
@@ -381,16 +390,19 @@ Deno.test("A large write is parsed while long queries occupy all threads", async
   await withMachine(async (test) => {
     const long = Array.from({ length: 2 + READERS_EXTRA_MAX }, () => test.request(ENDLESS));
     const finished = Promise.allSettled(
-      long.map((request) => test.machine.query(request, { unified: false })),
+      long.map((request) => test.machine.readers.query(request, { unified: false })),
     );
     while ((await test.machine.stats()).readers < 1 + READERS_EXTRA_MAX);
-    const limit = setTimeout(() => long.forEach(({ id }) => test.machine.cancelQuery(id)), 20_000);
+    const limit = setTimeout(
+      () => long.forEach(({ id }) => test.machine.readers.cancelQuery(id)),
+      20_000,
+    );
     const text = new TextEncoder().encode(JSON.stringify(["x".repeat(100_000)]));
     const options = { transaction: false, rows: false, timeoutMs: 0 };
-    await test.machine.encodeExecute({ body: { kind: "json", text }, ...options });
+    await test.machine.readers.encodeExecute({ body: { kind: "json", text }, ...options });
     strictEqual((await test.machine.stats()).queriesInFlight, long.length);
     clearTimeout(limit);
-    for (const { id } of long) test.machine.cancelQuery(id);
+    for (const { id } of long) test.machine.readers.cancelQuery(id);
     await finished;
   });
 });
@@ -401,7 +413,7 @@ Deno.test("Large writes still waiting to be parsed when the state machine closes
     for (let count = 0; count < 3; count++) {
       const text = new TextEncoder().encode(JSON.stringify(["x".repeat(100_000)]));
       const options = { transaction: false, rows: false, timeoutMs: 0 };
-      machine.encodeExecute({ body: { kind: "json", text }, ...options })
+      machine.readers.encodeExecute({ body: { kind: "json", text }, ...options })
         .then(() => codes.push("parsed"), ({ code }) => codes.push(code));
     }
     return Promise.resolve();
@@ -412,10 +424,12 @@ Deno.test("Large writes still waiting to be parsed when the state machine closes
 Deno.test("A stream continues when the blocked thread also reaches its query", async () => {
   await withMachine(async (test) => {
     const long = test.request(ENDLESS);
-    const finished = rejects(test.machine.query(long, { unified: false }), { code: "canceled" });
+    const finished = rejects(test.machine.readers.query(long, { unified: false }), {
+      code: "canceled",
+    });
     // It is assigned to the same thread and then withdrawn, so another thread streams it.
-    const outcome = await test.machine.query(test.request(LARGE), { unified: false });
-    test.machine.cancelQuery(long.id);
+    const outcome = await test.machine.readers.query(test.request(LARGE), { unified: false });
+    test.machine.readers.cancelQuery(long.id);
     await finished;
     match(await test.text("SELECT 1 AS a"), /\[\[1\]\]/);
     const [result] = JSON.parse(await textOf(outcome));
@@ -431,11 +445,11 @@ Deno.test("holdCommit() lets an entry run, but nothing of it is visible before r
     for (const sql of ["INSERT INTO t VALUES(1)", large, "VACUUM"]) {
       const before = await test.text("SELECT count(*) FROM t");
       let isDone = false;
-      test.machine.holdCommit();
+      test.machine.pending.holdCommit();
       const applied = test.apply([[sql], { rows: sql === large }]).finally(() => isDone = true);
       await new Promise((resolve) => setTimeout(resolve, 500));
       const whileHeld = [isDone, await test.text("SELECT count(*) FROM t")];
-      results.push(test.machine.releaseCommit());
+      results.push(test.machine.pending.releaseCommit());
       deepStrictEqual(whileHeld, [false, before]);
       strictEqual((await applied).results.length, 1);
     }

@@ -5,7 +5,7 @@ import type { QueryRequest, StreamRequest } from "../command/request.ts";
 import type { QueryOutcome, QueryPort, WrittenTables } from "../node/ports.ts";
 import { RUN_MS_MAX } from "./limits.ts";
 
-export type StatePort = Pick<QueryPort, "applied" | "query" | "changes"> & {
+export type StatePort = Pick<QueryPort, "applied" | "readers"> & {
   onWritten(listener: (tables: WrittenTables) => void): void;
 };
 
@@ -73,7 +73,10 @@ export class LocalDatabase {
   ): Promise<Reading> {
     const timeoutMs = Math.min(request.timeoutMs || Infinity, RUN_MS_MAX);
     const query = { ...request, ...LOCAL, timeoutMs };
-    return await readingOf(await this.#state.query(query, { unified: false }), sizeBytesMax);
+    return await readingOf(
+      await this.#state.readers.query(query, { unified: false }),
+      sizeBytesMax,
+    );
   }
 
   /** Runs internal statements on one state. @returns the rows or the error of each. */
@@ -84,7 +87,10 @@ export class LocalDatabase {
 
   /** @throws {OperatingError} */
   async changes(request: Omit<StreamRequest, "kind">): Promise<Reading> {
-    return await readingOf(await this.#state.changes({ ...request, kind: "stream" }), Infinity);
+    return await readingOf(
+      await this.#state.readers.changes({ ...request, kind: "stream" }),
+      Infinity,
+    );
   }
 
   #onWritten(tables: WrittenTables): void {

@@ -49,7 +49,7 @@ async function readAll(results: string | ReadableStream<Uint8Array>): Promise<nu
 }
 
 async function ask(machine: StateMachine, request: QueryRequest): Promise<number> {
-  const outcome = await machine.query(request, { unified: false });
+  const outcome = await machine.readers.query(request, { unified: false });
   if (outcome.kind !== "answer") throw new TypeError("a query turned into a write");
   return await readAll(outcome.results);
 }

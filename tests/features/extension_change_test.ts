@@ -125,7 +125,7 @@ Deno.test("a read that is running while extensions change completes", async () =
   const extensions = install(folder.path, "!");
   const count =
     "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 999999) SELECT max(i) AS i FROM c";
-  const read = machine.query({
+  const read = machine.readers.query({
     id: 1,
     body: { kind: "json", text: JSON.stringify([count]) },
     transaction: false,

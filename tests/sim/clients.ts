@@ -110,7 +110,7 @@ export class Clients {
     this.#world.timeline.after(this.#chance.waitMs(LONG_WRITE_READ_MS), () => {
       if (this.#isOver) return;
       for (const { process } of this.#world.running()) {
-        if (process?.stateMachine?.longWrite === undefined) continue;
+        if (process?.stateMachine?.pending.longWrite === undefined) continue;
         process.enter((node) => {
           const read = { isStrong: false, floor: this.#world.judge.history.readFloor };
           runInBackground(this.#readAt(process, node, read), (error) => process.failed(error));
@@ -380,7 +380,9 @@ export class Clients {
     const index = seen ?? process.database.state.index;
     this.#world.trace.note("read", process.machine.id, [index, read.floor]);
     this.#world.count("reads");
-    if (process.stateMachine?.longWrite !== undefined) this.#world.count("readsDuringLongWrites");
+    if (process.stateMachine?.pending.longWrite !== undefined) {
+      this.#world.count("readsDuringLongWrites");
+    }
     this.#world.judge.history.read({ floor: read.floor, index });
   }
 }

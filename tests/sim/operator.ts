@@ -49,7 +49,7 @@ export class Operator {
     world.timeline.after(this.#chance.waitMs(CANCEL_MS), () => {
       if (this.#isOver) return;
       const leader = world.leader();
-      const index = leader?.stateMachine?.longWrite?.index;
+      const index = leader?.stateMachine?.pending.longWrite?.index;
       if (index !== undefined) {
         leader?.enter((node) => {
           const canceled = node.decisions.cancel(index);

@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual, notStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { explore } from "../explore/explorer.ts";
+import { PLANTED_BUGS as MISSING_SYNCS } from "../power_cuts/planted_bugs.ts";
 import { ALL_BUGS, CANARY } from "./planted/all_bugs.ts";
 import { applyEdit } from "./planted/planted_bug.ts";
 import { trial } from "./planted/trial.ts";
@@ -59,7 +60,7 @@ Deno.test("The simulator detects the canary bug with a single seed", async () =>
 });
 
 Deno.test("Every planted bug matches the code exactly once", () => {
-  for (const { name, edits } of [...ALL_BUGS, CANARY]) {
+  for (const { name, edits } of [...ALL_BUGS, CANARY, ...MISSING_SYNCS]) {
     for (const edit of edits) {
       const text = Deno.readTextFileSync(new URL(edit.path, ROOT));
       notStrictEqual(applyEdit(text, edit), text, name);

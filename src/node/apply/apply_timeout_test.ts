@@ -70,10 +70,12 @@ function stateMachine(): StateMachinePort {
     hasFreeSpace: true,
     crashes: NO_CRASHES,
     pollWriter: () => "idle",
-    setQueryTimeMs: () => {},
-    onLongWrite: () => {},
-    interruptLongWrite: () => {},
-    setLongWriteLimits: () => {},
+    readers: { setQueryTimeMs: () => {} },
+    pending: {
+      onLongWrite: () => {},
+      interruptLongWrite: () => {},
+      setLongWriteLimits: () => {},
+    },
     apply: (entries: readonly ApplyEntry[]) =>
       Promise.resolve({
         appliedIndex: entries.at(-1)?.index,

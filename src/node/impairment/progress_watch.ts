@@ -45,7 +45,7 @@ const UNREAD_TICKS = 4;
 
 export interface ProgressWatchOptions {
   readonly loop: EventLoop;
-  readonly stateMachine: Pick<ApplyPort, "pollWriter" | "isCopying" | "longWrite">;
+  readonly stateMachine: Pick<ApplyPort, "pollWriter" | "isCopying" | "pending">;
   readonly peers: Pick<PeersPort, "sendReport" | "isConnected">;
   readonly clock: Clock;
   readonly electionTimeoutMs: number;
@@ -146,7 +146,7 @@ export class ProgressWatch {
     const writer = stateMachine.pollWriter();
     const writerMs = writer === "waiting" ? this.#database.currentMs + elapsedMs : 0;
     if (writer !== "waiting") {
-      const changeMs = stateMachine.longWrite === undefined ? -elapsedMs : elapsedMs;
+      const changeMs = stateMachine.pending.longWrite === undefined ? -elapsedMs : elapsedMs;
       this.#longWorkMs = Math.max(0, this.#longWorkMs + changeMs);
     }
     this.#database.record(nowMs, writer === "idle" ? undefined : writerMs, options);
@@ -226,7 +226,7 @@ export class ProgressWatch {
         wallMs: clock.wallMs(),
         logWaitMs: this.#log.highMs,
         databaseWaitMs: this.#database.highMs,
-        passedIndex: appliedIndex - (stateMachine.longWrite?.state === "running" ? 1 : 0),
+        passedIndex: appliedIndex - (stateMachine.pending.longWrite?.state === "running" ? 1 : 0),
         isFit: this.#finding === undefined && health.mayLead,
         isLinkStalled: link.stalledMs >= this.#stallMs,
         isLinkLossy: link.isLossy,

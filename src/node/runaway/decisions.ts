@@ -23,7 +23,7 @@ export const CANCEL_WAIT_MS_MAX = 10_000;
 
 export interface DecisionsOptions extends WaitingFollowerOptions, Pick<Node, "writes" | "members"> {
   readonly log: LogPort;
-  readonly stateMachine: Pick<ApplyPort, "crashes" | "setLongWriteLimits">;
+  readonly stateMachine: Pick<ApplyPort, "crashes" | "pending">;
   /** The smallest known memory limit among the other members; Infinity if there are none. */
   readonly othersMemoryBytes: () => number;
   /** Called with each decision that this node obeys. */
@@ -64,7 +64,7 @@ export class Decisions implements DecisionSource, NodeObserver {
   /** Tells the writer the limits of a long write, which depend on the other members. */
   onTick(): void {
     const { stateMachine, othersMemoryBytes, writes: { maxWriteMs: timeMs } } = this.#options;
-    stateMachine.setLongWriteLimits({ othersMemoryBytes: othersMemoryBytes(), timeMs });
+    stateMachine.pending.setLongWriteLimits({ othersMemoryBytes: othersMemoryBytes(), timeMs });
   }
 
   onMissing(entry: PendingEntry, searchedIndex: LogIndex): LocalAction {

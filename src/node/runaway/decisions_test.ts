@@ -100,7 +100,7 @@ class Cluster {
     const machine = new MemoryStateMachine(log);
     machine.applied = { ...machine.applied, configuration: encodeConfiguration(votersOnly(IDS)) };
     const stateMachine = machine.port;
-    stateMachine.query = () => {
+    stateMachine.readers.query = () => {
       const { index } = machine.applied;
       return Promise.resolve({ kind: "answer", results: `node ${id} at ${index}`, index });
     };

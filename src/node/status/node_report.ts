@@ -40,7 +40,7 @@ export type Readiness =
   | { readonly state: "database_failed"; readonly error: string };
 
 export interface NodeReportOptions extends StoreSources, Pick<Node, "reads"> {
-  readonly stateMachine: Pick<QueryPort, "stats" | "query">;
+  readonly stateMachine: Pick<QueryPort, "stats" | "readers">;
   readonly health: Pick<ReplicaHealth, "hasNoHealthyReplica" | "quarantineCause">;
   readonly database: { readonly hasQueried: boolean };
   readonly clock: Clock;
@@ -112,7 +112,7 @@ export class NodeReport {
     // No reader runs before the first query, and a probe would start one needlessly: being ready
     // already implies that the database has applied an entry of this term.
     if (!database.hasQueried) return { state: "ready" };
-    const error = await failureOf(stateMachine.query(PROBE, { unified: false }));
+    const error = await failureOf(stateMachine.readers.query(PROBE, { unified: false }));
     return error === undefined
       ? { state: "ready" }
       : { state: "database_failed", error: error.message };

@@ -262,6 +262,8 @@ export class MemoryStateMachine {
   limits: LongWriteLimits | undefined;
   /** The decisions received, as `run 3`. */
   readonly decisions: string[] = [];
+  readonly pending = this;
+  readonly readers = this;
   crashes = NO_CRASHES;
   extensions = NO_EXTENSIONS;
   isReading = false;

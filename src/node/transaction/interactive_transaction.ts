@@ -48,7 +48,7 @@ const CONCURRENT_MAX = 2_048;
 const COMMITTED: Results = { statements: [newResult()], connection: undefined };
 
 export interface TransactionHost extends Pick<Node, "status" | "writes"> {
-  readonly stateMachine: Pick<QueryPort, "applied" | "openSnapshot" | "runStep" | "rollback">;
+  readonly stateMachine: Pick<QueryPort, "applied" | "readers" | "runStep" | "rollback">;
   readonly clock: Clock;
   readonly contention: Contention;
   /** Whether all acknowledged writes are applied here, as far as a weak read (E4) can tell. */
@@ -216,7 +216,7 @@ export class InteractiveTransaction implements Transaction {
   async #read(request: TransactionRequest): Promise<Results | undefined> {
     if (this.#reads === undefined) {
       await this.#host.catchUp();
-      this.#reads = new SnapshotReads(await this.#host.stateMachine.openSnapshot());
+      this.#reads = new SnapshotReads(await this.#host.stateMachine.readers.openSnapshot());
       this.#assertAlive();
     }
     return await this.#reads.run(request);

@@ -43,7 +43,7 @@ export class BackgroundServices {
         retainAfter: (deliveredIndex) =>
           writes.writeCommand({ kind: "keep_changes", deliveredIndex }),
         read: async (request) => {
-          const outcome = await stateMachine.changes(request);
+          const outcome = await stateMachine.readers.changes(request);
           assert(outcome.kind === "answer", "BackgroundServices: changes turned into a write");
           return { payload: await new Response(outcome.results).text(), index: outcome.index };
         },

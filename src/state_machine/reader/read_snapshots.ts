@@ -65,7 +65,7 @@ export class ReadSnapshots {
     this.#options = options;
   }
 
-  /** @see QueryPort.openSnapshot */
+  /** @see ReadersPort.openSnapshot */
   async open(): Promise<ReadSnapshot> {
     const { pool, gate, clock } = this.#options;
     // Wait here and not on the thread, which must serve the snapshots that keep the gate closed.

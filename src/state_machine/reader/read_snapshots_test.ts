@@ -36,10 +36,10 @@ async function read(snapshot: ReadSnapshot, text = CONTENT): Promise<string> {
 
 Deno.test("A read snapshot shows the database as of its first query, also after a failed one (F2)", () =>
   withMachine(async (machine) => {
-    const early = await machine.openSnapshot();
+    const early = await machine.readers.openSnapshot();
     strictEqual(await read(early), "1");
     await write(machine, "INSERT INTO t VALUES(2)");
-    const late = await machine.openSnapshot();
+    const late = await machine.readers.openSnapshot();
     strictEqual(await read(late), "1,2");
     match(await read(early, "SELECT nothing FROM t"), /"error"/);
     match(await read(early, "DELETE FROM t"), /"error"/);
@@ -50,36 +50,39 @@ Deno.test("A read snapshot shows the database as of its first query, also after 
     early.close();
     await rejects(read(early), { code: "conflict" });
     // This one reuses the closed one's connection.
-    strictEqual(await read(await machine.openSnapshot()), "3");
+    strictEqual(await read(await machine.readers.openSnapshot()), "3");
   }));
 
 Deno.test("A node refuses read snapshots over its limit until one is closed", () =>
   withMachine(async (machine) => {
     const open: ReadSnapshot[] = [];
-    while (open.length < SNAPSHOTS_MAX) open.push(await machine.openSnapshot());
+    while (open.length < SNAPSHOTS_MAX) open.push(await machine.readers.openSnapshot());
     for (const snapshot of open) strictEqual(await read(snapshot), "1");
     const refusal = { code: "overloaded", message: /Too many read transactions: 256/ };
-    await rejects(machine.openSnapshot(), refusal);
+    await rejects(machine.readers.openSnapshot(), refusal);
     open[0]?.close();
     open[0]?.close();
-    strictEqual(await read(await machine.openSnapshot()), "1");
-    await rejects(machine.openSnapshot(), refusal);
+    strictEqual(await read(await machine.readers.openSnapshot()), "1");
+    await rejects(machine.readers.openSnapshot(), refusal);
   }));
 
 Deno.test("An endless query does not block a later read snapshot, and closing its snapshot stops it", () =>
   withMachine(async (machine) => {
-    const blocked = await machine.openSnapshot();
+    const blocked = await machine.readers.openSnapshot();
     await read(blocked);
     const endless = read(blocked, ENDLESS);
     await new Promise((resolve) => setTimeout(resolve, 8 * READER_BLOCKED_MS));
-    strictEqual(await read(await machine.openSnapshot()), "1");
+    strictEqual(await read(await machine.readers.openSnapshot()), "1");
     blocked.close();
     await rejects(endless, { code: "conflict" });
   }));
 
 Deno.test("A read snapshot ends when the database file is replaced, even during a query (S2)", () =>
   withMachine(async (machine, folder) => {
-    const [idle, busy] = [await machine.openSnapshot(), await machine.openSnapshot()];
+    const [idle, busy] = [
+      await machine.readers.openSnapshot(),
+      await machine.readers.openSnapshot(),
+    ];
     strictEqual(await read(idle), "1");
     await write(machine, "INSERT INTO t VALUES(2)");
     Deno.copyFileSync((await machine.exportState()).path, folder.file("incoming"));
@@ -90,5 +93,5 @@ Deno.test("A read snapshot ends when the database file is replaced, even during 
       machine.activateGeneration(generation),
     ]);
     await rejects(read(idle), replaced);
-    strictEqual(await read(await machine.openSnapshot()), "1,2");
+    strictEqual(await read(await machine.readers.openSnapshot()), "1,2");
   }));

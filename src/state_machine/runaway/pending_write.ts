@@ -4,7 +4,7 @@
  * the writer that replaces it after a spill.
  */
 import { logIndex } from "../../base/ids.ts";
-import type { Decision, LongWrite } from "../../node/ports.ts";
+import type { Decision, LongWrite, LongWriteLimits, PendingWritePort } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { CommitHold } from "../writer/commit_hold.ts";
 import type { AppliedReply } from "../writer/writer_messages.ts";
@@ -12,13 +12,12 @@ import type { WriterPort } from "../writer/writer_thread.ts";
 import { type LongWriteReport, SharedSignal } from "./supervisor.ts";
 
 /** One per state machine. */
-export class PendingWrite {
+export class PendingWrite implements PendingWritePort {
   readonly signal = new SharedSignal();
   readonly hold = new CommitHold();
   /** How long a write without a `db_timeout` may run. */
   timeLimitMs = 0;
-  /** Called whenever the writer reports on a long write. */
-  listener: () => void = () => {};
+  #listener: () => void = () => {};
   readonly #clock: Clock;
   #long: LongWrite | undefined;
   #decision: Decision | undefined;
@@ -28,8 +27,25 @@ export class PendingWrite {
     this.#clock = clock;
   }
 
-  get long(): LongWrite | undefined {
+  get longWrite(): LongWrite | undefined {
     return this.#long;
+  }
+
+  onLongWrite(listener: () => void): void {
+    this.#listener = listener;
+  }
+
+  setLongWriteLimits({ othersMemoryBytes, timeMs }: LongWriteLimits): void {
+    this.signal.othersMemoryBytes = othersMemoryBytes;
+    this.timeLimitMs = timeMs;
+  }
+
+  holdCommit(): void {
+    this.hold.close();
+  }
+
+  releaseCommit(): string | undefined {
+    return this.hold.open();
   }
 
   /** Whether the writer has nothing to do until the decision arrives. */
@@ -43,8 +59,8 @@ export class PendingWrite {
       ? this.#long.startedMs
       : this.#clock.monotonicMs() - elapsedMs;
     this.#long = { ...report, index: logIndex(index), startedMs };
-    this.listener();
-    if (this.#isClosed) this.interrupt();
+    this.#listener();
+    if (this.#isClosed) this.interruptLongWrite();
   }
 
   onReply({ wasLong, state, answers }: AppliedReply): void {
@@ -63,15 +79,14 @@ export class PendingWrite {
     this.signal.send(decision.index, decision.decision === "run" ? "run" : "stop");
   }
 
-  /** Rolls back the long write, if there is one. */
-  interrupt(): void {
+  interruptLongWrite(): void {
     if (this.#long !== undefined) this.signal.send(this.#long.index, "stop");
   }
 
   /** Rolls back the long write and any later one, which would keep the writer from closing. */
   close(): void {
     this.#isClosed = true;
-    this.interrupt();
+    this.interruptLongWrite();
   }
 
   clear(): void {

@@ -24,9 +24,9 @@ Deno.test("PendingWrite keeps the next long write when its report overtakes the 
   pending.onReport(finished(8));
   pending.onDecision({ index: 8, decision: "run", reason: "" });
   pending.onReply(committed(7));
-  deepStrictEqual([pending.long?.index, pending.signal.receive(8, NOW)], [8, "run"]);
+  deepStrictEqual([pending.longWrite?.index, pending.signal.receive(8, NOW)], [8, "run"]);
   pending.onReply(committed(8));
-  deepStrictEqual([pending.long, pending.signal.receive(8, NOW)], [undefined, "none"]);
+  deepStrictEqual([pending.longWrite, pending.signal.receive(8, NOW)], [undefined, "none"]);
 });
 
 Deno.test("PendingWrite counts a write's time from its first start (A4)", () => {
@@ -37,5 +37,5 @@ Deno.test("PendingWrite counts a write's time from its first start (A4)", () => 
   pending.onReport(finished(7, 300));
   clock.advance(1000);
   pending.onReport(finished(7, 10));
-  strictEqual(pending.long?.startedMs, startedMs);
+  strictEqual(pending.longWrite?.startedMs, startedMs);
 });

@@ -25,7 +25,7 @@ async function rowsOf(machine: StateMachine): Promise<string> {
     freshnessStrict: false,
     linearizableTimeoutMs: 0,
   };
-  const outcome = await machine.query(request, { unified: false });
+  const outcome = await machine.readers.query(request, { unified: false });
   ok(outcome.kind === "answer");
   return /"values":\[\[(.*?)\]\]/.exec(String(outcome.results))?.[1] ?? String(outcome.results);
 }

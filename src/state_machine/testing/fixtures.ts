@@ -289,8 +289,8 @@ export async function testState(
 
 /** Makes a state machine commit each long write once it finishes, as a leader does. */
 export function runLongWrites(machine: StateMachine): void {
-  machine.onLongWrite(() => {
-    const long = machine.longWrite;
+  machine.pending.onLongWrite(() => {
+    const long = machine.pending.longWrite;
     if (long?.state !== "finished") return;
     machine.decision({ index: long.index, decision: "run", reason: "" });
   });

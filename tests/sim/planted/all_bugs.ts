@@ -7,6 +7,7 @@ import { LONG_WRITE_BUGS } from "./long_write_bugs.ts";
 import { NODE_BUGS } from "./node_bugs.ts";
 import { bug, type PlantedBug } from "./planted_bug.ts";
 import { SQL_BUGS } from "./sql_bugs.ts";
+import { STATE_BUGS } from "./state_bugs.ts";
 import { ELECTION_BUGS, LOG_BUGS, READ_AND_MEMBER_BUGS } from "./raft_bugs.ts";
 
 /** Every one of them must be caught. */
@@ -18,6 +19,7 @@ export const ALL_BUGS: readonly PlantedBug[] = [
   ...LONG_WRITE_BUGS,
   ...DISK_BUGS,
   ...SQL_BUGS,
+  ...STATE_BUGS,
 ];
 
 /** Results are wrong from the first entry on. */

@@ -47,8 +47,9 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     "an entry that runs early waits for the disk (rule D1)",
     {
       in: "src/node/apply/apply_queue.ts",
-      find: "    this.#stateMachine.holdCommit();\n    this.#send();\n",
-      replace: "    this.#stateMachine.holdCommit();\n    this.#send();\n    this.onDurable();\n",
+      find: "    this.#stateMachine.pending.holdCommit();\n    this.#send();\n",
+      replace:
+        "    this.#stateMachine.pending.holdCommit();\n    this.#send();\n    this.onDurable();\n",
     },
   ),
   bug("acknowledged_before_fsync", "nothing is promised before it is on the disk", {

@@ -1,0 +1,87 @@
+/** Sends each read to the threads of the current database. During a switch, reads wait. */
+import { isCode, OperatingError } from "../base/errors.ts";
+import {
+  type ChangesRequest,
+  isTransferred,
+  type LargeBody,
+  type QueryRequest,
+} from "../command/request.ts";
+import type { QueryOutcome, ReadersPort, ReadSnapshot, ShortReadOutcome } from "../node/ports.ts";
+import type { Gate } from "./gate.ts";
+import type { OpenDatabase } from "./open_database.ts";
+
+export class Readers implements ReadersPort {
+  readonly #gate: Gate;
+  readonly #database: () => OpenDatabase;
+  readonly #isClosed: () => boolean;
+
+  constructor(options: {
+    readonly gate: Gate;
+    readonly database: () => OpenDatabase;
+    readonly isClosed: () => boolean;
+  }) {
+    this.#gate = options.gate;
+    this.#database = options.database;
+    this.#isClosed = options.isClosed;
+  }
+
+  get isReading(): boolean {
+    const { pool, shortReads } = this.#database().threads;
+    return pool.inFlight + shortReads.waiting > 0;
+  }
+
+  async query(
+    request: QueryRequest,
+    options: { readonly unified: boolean },
+  ): Promise<QueryOutcome> {
+    if (this.#gate.isClosed) await this.#gate.wait();
+    const { shortReads, pool } = this.#database().threads;
+    const short = shortReads.query(request, options);
+    const outcome = short === undefined ? undefined : await short;
+    if (outcome instanceof OperatingError) throw outcome;
+    try {
+      return outcome ?? await pool.query(request, options);
+    } catch (error) {
+      // A switch has aborted the query. It runs again, unless its body went to the old thread.
+      const isAborted = this.#gate.isClosed && !this.#isClosed() && isCode(error, "not_ready");
+      if (!isAborted || isTransferred(request.body)) throw error;
+      return await this.query(request, options);
+    }
+  }
+
+  queryShort(
+    request: QueryRequest,
+    options: { readonly unified: boolean },
+  ): Promise<ShortReadOutcome> | undefined {
+    if (this.#gate.isClosed) return undefined;
+    return this.#database().threads.shortReads.query(request, options);
+  }
+
+  async changes(request: ChangesRequest): Promise<QueryOutcome> {
+    if (this.#gate.isClosed) await this.#gate.wait();
+    return await this.#database().threads.pool.changes(request);
+  }
+
+  cancelQuery(id: number): void {
+    this.#database().threads.shortReads.cancel(id);
+    this.#database().threads.pool.cancel(id);
+  }
+
+  setQueryTimeMs(timeMs: number | undefined): void {
+    this.#database().threads.readGate.timeMs = timeMs;
+  }
+
+  failQueries(error: OperatingError): void {
+    if (!this.#database().live.isRam) this.#database().threads.pool.failAll(error);
+  }
+
+  async encodeExecute(options: LargeBody): Promise<Uint8Array | undefined> {
+    if (this.#gate.isClosed) await this.#gate.wait();
+    return await this.#database().threads.pool.encode(options);
+  }
+
+  async openSnapshot(): Promise<ReadSnapshot> {
+    if (this.#gate.isClosed) await this.#gate.wait();
+    return await this.#database().threads.snapshots.open();
+  }
+}

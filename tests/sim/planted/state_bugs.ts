@@ -1,0 +1,20 @@
+/** Planted bugs in the state machine and in loads. */
+import { bug, type PlantedBug } from "./planted_bug.ts";
+
+export const STATE_BUGS: readonly PlantedBug[] = [
+  bug("snapshot_without_sync", "durable applied index (D3)", {
+    in: "src/state_machine/state_machine.ts",
+    find: "await this.#threads.writer.sync()",
+    replace: "this.#applied.index",
+  }),
+  bug("switch_keeps_old_generation", "atomic snapshot install (S2)", {
+    in: "src/state_machine/state_machine.ts",
+    find: "this.#generation = generation;\n      this.#durableIndex = this.#applied.index;",
+    replace: "this.#durableIndex = this.#applied.index;",
+  }),
+  bug("staged_file_removed_early", "loads (S6)", {
+    in: "src/node/load/load_switch.ts",
+    find: "stateMachine.applied.term > term",
+    replace: "stateMachine.applied.term >= term",
+  }),
+];
