@@ -14,6 +14,7 @@ import type { Entropy } from "../../os/entropy.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
 import { jointVote } from "../../raft/membership/quorum.ts";
 import type { Node, NodeObserver } from "../node.ts";
+import type { Proposal } from "../write/proposals.ts";
 import { type CallMember, LONG_CALL_MS, type RunLoad } from "./load_calls.ts";
 import type { LoadPort, ScriptOutcome, Upload } from "./load_port.ts";
 import type { LoadProgress } from "./load_progress.ts";
@@ -84,8 +85,12 @@ export class LoadLeader implements NodeObserver {
     const file = { name, source: load.source, sizeBytes: load.sizeBytes };
     try {
       if (load.content === "sql") return await this.#loadSql(load, file, abort);
-      await this.#replicate(file, abort.signal);
-      return await writes.write(entryOf(load, { name }), load.format);
+      const refusal = await this.#replicate(file, abort.signal);
+      return await writes.commit(entryOf(load, { name }), {
+        format: load.format,
+        ticket: undefined,
+        refusal,
+      });
     } finally {
       client.removeEventListener("abort", onGone);
       this.#running.delete(name);
@@ -110,9 +115,13 @@ export class LoadLeader implements NodeObserver {
       signal.throwIfAborted();
       const outcome = await this.#runScript(load, { upload, resultId, abort });
       if (outcome.kind === "failed") return { results: outcome.results, raftIndex: 0 };
-      await this.#replicate({ name, source: status.id, sizeBytes: outcome.sizeBytes }, signal);
+      const refusal = await this.#replicate({
+        name,
+        source: status.id,
+        sizeBytes: outcome.sizeBytes,
+      }, signal);
       const entry = entryOf(load, { name, lastWriteIndexMax: outcome.lastWriteIndex });
-      const { raftIndex } = await writes.commit(entry, { format: load.format, ticket });
+      const { raftIndex } = await writes.commit(entry, { format: load.format, ticket, refusal });
       return { results: outcome.results, raftIndex };
     } catch (error) {
       throw isCode(error, "canceled") && signal.aborted ? signal.reason : error;
@@ -155,8 +164,9 @@ export class LoadLeader implements NodeObserver {
   /**
    * Resolves once this node and a majority of the voters have staged the file, and the other members
    * have either done so, failed or taken too long.
+   * @returns the check of that majority, because the voters may change while the entry waits.
    */
-  async #replicate(file: Source, load: AbortSignal): Promise<void> {
+  async #replicate(file: Source, load: AbortSignal): Promise<Proposal["refusal"]> {
     const { status, members, call, stage, progress } = this.#options;
     const { clock } = status;
     const startedMs = clock.monotonicMs();
@@ -193,6 +203,7 @@ export class LoadLeader implements NodeObserver {
     timer?.cancel();
     load.throwIfAborted();
     if (vote() !== "won" || !staged.has(status.id)) throw this.#refusal(failures);
+    return () => vote() === "won" ? undefined : this.#refusal(failures);
   }
 
   #refusal(failures: ReadonlyMap<NodeId, OperatingError>): OperatingError {

@@ -5,6 +5,7 @@ import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { asNodeParts } from "../testing/exposed_node.ts";
 import { settle } from "../testing/fakes.ts";
 import { WriteLock } from "../transaction/write_lock.ts";
+import { type Proposal, Proposals } from "../write/proposals.ts";
 import { LoadLeader, type LoadLeaderOptions } from "./load_leader.ts";
 import { LoadProgress } from "./load_progress.ts";
 
@@ -30,6 +31,7 @@ class Scene {
   readonly client = new AbortController();
   /** The files that the proposed entries name. */
   readonly proposed: (string | undefined)[] = [];
+  refusal: Proposal["refusal"];
   readonly node = {
     id: 1,
     isLeader: true,
@@ -44,7 +46,8 @@ class Scene {
     },
     row: (id: number): object => ({ name: `n${id}` }),
     assertWritable: (): void => {},
-    write: (payload: Uint8Array): Promise<typeof DONE> => {
+    commit: (payload: Uint8Array, { refusal }: Pick<Proposal, "refusal">): Promise<typeof DONE> => {
+      this.refusal = refusal;
       const command = decodeCommand(payload);
       this.proposed.push(command.kind === "execute" ? command.options.loadedFile : undefined);
       return Promise.resolve(DONE);
@@ -134,6 +137,29 @@ Deno.test("LoadLeader proposes nothing after it is deposed or the client has gon
   abandoned.client.abort();
   await rejects(abandoned.outcome, { code: "canceled" });
   deepStrictEqual([...deposed.proposed, ...abandoned.proposed], []);
+});
+
+Deno.test("A load's entry is refused if the voters that have the file become a minority (S6)", async () => {
+  const scene = new Scene();
+  scene.fail(3, 4);
+  await scene.staged(1, 2);
+  const [proposals, refused] = [new Proposals(), [] as string[]];
+  const proposal: Proposal = {
+    payload: new Uint8Array(1),
+    format: 0,
+    queueDeadlineMs: 1,
+    deadlineMs: 1,
+    refusal: scene.refusal,
+    resolve: () => {},
+    reject: ({ code }) => refused.push(code),
+  };
+  proposals.add(proposal);
+  proposals.onMembersChanged();
+  strictEqual(proposals.count, 1);
+  scene.node.configuration.voters.push(4);
+  proposals.onMembersChanged();
+  deepStrictEqual([proposals.count, proposals.queuedBytes, refused], [0, 0, ["disk_full"]]);
+  throws(() => proposals.add(proposal), /a majority must store the file/);
 });
 
 Deno.test("LoadLeader leaves nothing of SQL whose client goes before it has the lock (S6)", async () => {

@@ -41,6 +41,8 @@ export interface Proposal {
    * first, alone, and regardless of all limits.
    */
   readonly isUrgent?: boolean | undefined;
+  /** Why the write is invalid with the current members, if it is. */
+  readonly refusal?: (() => OperatingError | undefined) | undefined;
 }
 
 /** After a long write, the time in which those that waited behind it get their results. */
@@ -87,8 +89,10 @@ export class Proposals {
     return this.#queue[0]?.isUrgent === true;
   }
 
-  /** Queues a write. @throws {OperatingError} `overloaded` if a limit is reached. */
+  /** Queues a write. @throws {OperatingError} its refusal, or `overloaded` if a limit is reached. */
   add(proposal: Proposal): void {
+    const refusal = proposal.refusal?.();
+    if (refusal !== undefined) throw refusal;
     const full = this.count >= PROPOSALS_IN_FLIGHT_MAX ||
       (this.count > 0 && this.#sizeBytes + proposal.payload.length > PROPOSALS_IN_FLIGHT_BYTES_MAX);
     if (full && proposal.isUrgent !== true) {
@@ -154,6 +158,15 @@ export class Proposals {
       proposal.onProposed?.();
       proposal.reject(error);
     }
+  }
+
+  /** A membership change enters the log ahead of the queued writes. */
+  onMembersChanged(): void {
+    this.#queue = this.#queue.filter((proposal) => {
+      const refusal = proposal.refusal?.();
+      if (refusal !== undefined) this.refuse([proposal], refusal);
+      return refusal === undefined;
+    });
   }
 
   /** Rejects all queued writes except urgent ones. */

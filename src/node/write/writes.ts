@@ -44,6 +44,10 @@ const LARGE_WRITE_COPIES = 3;
 
 const NO_PAYLOAD = new Uint8Array(0);
 
+interface CommitOptions extends Pick<Proposal, "format" | "refusal"> {
+  readonly ticket: Pick<LockTicket, "release"> | undefined;
+}
+
 export interface Writes {
   /** How long a write without a `db_timeout` may run while this node is the leader. */
   readonly maxWriteMs: number;
@@ -67,17 +71,11 @@ export interface Writes {
    */
   write(payload: Uint8Array, format: ResultFormat, timeoutMs?: number): Promise<WriteOutcome>;
   /**
-   * Proposes the entry of a transaction. With the write lock, it goes ahead of the writes that wait
-   * for the lock, and releases it.
+   * Proposes the entry of a transaction or a load. With the write lock, it goes ahead of the writes
+   * that wait for the lock, and releases it.
    * @throws as `write`.
    */
-  commit(
-    payload: Uint8Array,
-    { format, ticket }: {
-      readonly format: ResultFormat;
-      readonly ticket: Pick<LockTicket, "release"> | undefined;
-    },
-  ): Promise<WriteOutcome>;
+  commit(payload: Uint8Array, options: CommitOptions): Promise<WriteOutcome>;
   /** Writes a command of the leader's own, such as a change of settings. @throws as `write`. */
   writeCommand(command: Command): Promise<void>;
   /** Proposes a decision on a long write (A4), ahead of all queued writes. @throws as `write`. */
@@ -176,14 +174,14 @@ export class WriteGate implements Writes {
 
   async commit(
     payload: Uint8Array,
-    { format, ticket }: {
-      readonly format: ResultFormat;
-      readonly ticket: Pick<LockTicket, "release"> | undefined;
-    },
+    { format, ticket, refusal }: CommitOptions,
   ): Promise<WriteOutcome> {
     const propose = (): Promise<WriteOutcome> =>
-      this.#propose({ payload, format, isPatient: true });
-    if (ticket === undefined) return await (this.lock.isClosed ? this.#defer(propose) : propose());
+      this.#propose({ payload, format, isPatient: true, refusal });
+    if (ticket === undefined) {
+      if (!this.#options.health.mayLead) throw notLeader();
+      return await (this.lock.isClosed ? this.#defer(propose) : propose());
+    }
     let outcome: Promise<WriteOutcome>;
     try {
       if (this.#needsSpaceCheck(payload)) await this.#checkSpace(payload);
@@ -293,10 +291,10 @@ export class WriteGate implements Writes {
   #propose(
     proposal:
       & Pick<Proposal, "payload">
-      & Partial<Pick<Proposal, "format" | "isUrgent" | "isPatient" | "onProposed">>,
+      & Partial<Pick<Proposal, "format" | "isUrgent" | "isPatient" | "onProposed" | "refusal">>,
     waitMsMax = WRITE_WAIT_MS_MAX,
   ): Promise<WriteOutcome> {
-    const { payload, format = 0, isUrgent, isPatient, onProposed } = proposal;
+    const { payload, format = 0, isUrgent, isPatient, onProposed, refusal } = proposal;
     const { queueDeadlineMs, deadlineMs } = this.#deadlines(waitMsMax);
     return new Promise((resolve, reject) => {
       // Spelled out, because spreading the two objects costs 2% of a write.
@@ -306,6 +304,7 @@ export class WriteGate implements Writes {
         isUrgent,
         isPatient,
         onProposed,
+        refusal,
         queueDeadlineMs,
         deadlineMs,
         resolve,

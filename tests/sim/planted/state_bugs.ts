@@ -12,6 +12,11 @@ export const STATE_BUGS: readonly PlantedBug[] = [
     find: "this.#generation = generation;\n      this.#durableIndex = this.#applied.index;",
     replace: "this.#durableIndex = this.#applied.index;",
   }),
+  bug("load_outwaits_its_majority", "loads (S6)", {
+    in: "src/node/load/load_leader.ts",
+    find: '() => vote() === "won" ? undefined : this.#refusal(failures)',
+    replace: "undefined",
+  }),
   bug("staged_file_removed_early", "loads (S6)", {
     in: "src/node/load/load_switch.ts",
     find: "stateMachine.applied.term > term",
