@@ -24,6 +24,8 @@ const AWAY_MS = 4000;
 const HAND_OVER_MS_MAX = 500;
 const FAILOVER_MS_MAX = 5000;
 const LOOK_MS = 10;
+/** An idle node remembers a slow disk for a minute, and passes the leadership on meanwhile. */
+const RECALL_MS = 70_000;
 
 /** Heartbeats and their responses make 20 per second; non-members also request votes. */
 const MESSAGES_PER_SECOND_MAX = 40;
@@ -52,12 +54,14 @@ export class Rest {
 
   /** Runs the checks. Returns on success or once a violation is recorded. */
   watch(): void {
-    const { options, hasDiverged } = this.#world;
+    const { options, hasDiverged, counters } = this.#world;
     // As in healing.ts: there is no guarantee without pre-vote, and re-seeding a diverged state has
     // no deadline.
     if (options.raft.preVote === false || hasDiverged) return;
     this.#settles();
-    this.#staysQuiet(REST_MS, "while nothing is wrong");
+    this.#staysQuiet(REST_MS, "while nothing is wrong", {
+      mayRecall: counters.slowDisks + counters.sicknesses > 0,
+    });
     this.#writesOnce();
     // Without leader leases, a returning node with an up-to-date log may win an election.
     if (options.raft.checkQuorum !== false) this.#sendAway();
@@ -139,11 +143,16 @@ export class Rest {
     this.#settles();
   }
 
-  #staysQuiet(durationMs: number, when: string): void {
-    const { judge, timeline, network, machines } = this.#world;
+  #staysQuiet(durationMs: number, when: string, { mayRecall = false } = {}): void {
+    const { judge, timeline, network, machines, counters } = this.#world;
+    const { handovers } = counters;
     const { maxTerm } = judge;
     const { delivered } = network;
     this.#advance(timeline.nowMs + durationMs);
+    if (mayRecall && counters.handovers > handovers) {
+      this.#advance(timeline.nowMs + RECALL_MS);
+      return this.#staysQuiet(durationMs, when);
+    }
     if (judge.maxTerm !== maxTerm) judge.fail(`somebody is elected ${when}`);
     const perSecond = (network.delivered - delivered) / durationMs * 1000;
     if (perSecond > MESSAGES_PER_SECOND_MAX * machines.size) {
@@ -191,8 +200,7 @@ export class Rest {
     const hasTakenOver = (): boolean => this.#leader()?.machine.id === heir && this.#isReady();
     if (this.#becomes(hasTakenOver, HAND_OVER_MS_MAX)) return;
     if (mayRecall && counters.handovers > handovers) {
-      // An idle node remembers a slow disk for a minute, and passes the leadership on meanwhile.
-      this.#advance(timeline.nowMs + 70_000);
+      this.#advance(timeline.nowMs + RECALL_MS);
       return this.#handOver({ mayRecall: false });
     }
     judge.fail(`leadership is not handed over to ${heir}: ${this.#describe()}`);

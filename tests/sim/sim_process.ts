@@ -247,7 +247,12 @@ export class SimProcess {
     this.#health = health;
     this.peers = this.#makePeers(stateMachine, log, health);
     this.node = this.#makeNode({ log, stateMachine, peers: this.peers, health });
-    this.node.observers.push({ onHandover: () => this.#world.count("handovers") });
+    this.node.observers.push({
+      onHandover: (successor, cause) => {
+        this.#world.count("handovers");
+        this.#world.trace.note("handover", machine.id, [successor], () => `${successor} ${cause}`);
+      },
+    });
     if (store !== undefined) this.#watchState(store, health);
     const parts = { node: this.node, stateMachine, log: this.#watchedLog as WatchedLog };
     this.calls = new SimCalls({ world: this.#world, process: this, ...parts });
