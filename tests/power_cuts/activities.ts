@@ -60,6 +60,11 @@ async function untilApplied({ leader, target }: Scene, sql: string): Promise<voi
   ok(await values(target, "SELECT 1", `none&min_index=${index}&timeout=60s`) === "[[1]]");
 }
 
+async function catchUp(scene: Scene): Promise<void> {
+  await scene.cluster.restart(scene.target);
+  await untilApplied(scene, NO_CHANGE);
+}
+
 async function restore({ leader, promises: { versions: [number = 0] } }: Scene): Promise<void> {
   const content = await (await fetch(`${leader.node.url}/db/backup`)).bytes();
   await mustLoad(leader, { number, content });
@@ -94,7 +99,16 @@ export const ACTIVITIES: Readonly<Record<string, Activity>> = {
       await growLog(scene);
       await compact(scene.leader);
     },
-    run: (scene) => scene.cluster.restart(scene.target).then(() => untilApplied(scene, NO_CHANGE)),
+    run: catchUp,
+  },
+  // No path matches, so the power fails when a node has just got the load that it had missed.
+  installed: {
+    pattern: "none",
+    stepsMax: { ram: 1, disk: 1 },
+    target: "follower",
+    isAlone: true,
+    prepare: (scene) => scene.target.node.stop("SIGTERM").then(() => restore(scene)),
+    run: catchUp,
   },
   load: {
     pattern: "state/[l0-9]*",

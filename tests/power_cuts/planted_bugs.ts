@@ -9,7 +9,7 @@ const SNAPSHOTS = "--nodes=1 --mode=ram --only=snapshot";
 const STAGED = "--nodes=1 --only=staged";
 const SWITCHES = "--nodes=1 --only=switch";
 const RESTORES = "--nodes=1 --only=restore";
-const INSTALLS = "--mode=ram --only=install";
+const INSTALLS = "--mode=ram --only=installed";
 
 const ROWS = [
   [
@@ -51,8 +51,12 @@ const ROWS = [
     "S2",
     SWITCHES,
     "src/log/segmented_log.ts",
-    "hardState }]);\n    await this.sync();",
-    "hardState }]);",
+    'this.#writeToReserve([record, { kind: "hard_state", hardState }]);\n    await this.sync();',
+    // Only a write that may block comes without a sync of its own.
+    `this.#write(() => this.#files.write(
+      this.#batch([record, { kind: "hard_state", hardState }], { mayUseReserve: true }),
+      { mayBlock: true },
+    ));`,
   ],
   [
     "received_file",
