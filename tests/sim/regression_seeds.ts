@@ -89,13 +89,17 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
   {
     seed: 1,
     isShort: true,
-    found: "planted: version_2_before_its_level, aborted_although_not_abortable, " +
-      "read_beside_any_long_write, readable_past_a_decision",
+    found: "planted: version_2_before_its_level, readable_past_a_decision",
   },
-  { seed: 17, isShort: true, found: "planted: decision_search_skips_one" },
-  { seed: 89, isShort: true, found: "planted: own_decision_is_obeyed" },
-  { seed: 48, isShort: true, found: "planted: leaving_behind_a_parked_entry" },
-  { seed: 74, isShort: true, found: "planted: lone_follower_gets_no_decision" },
-  { seed: 138, isShort: true, found: "planted: no_barriers_under_an_old_leader" },
+  {
+    seed: 37,
+    isShort: true,
+    found: "planted: aborted_although_not_abortable, read_beside_any_long_write",
+  },
+  { seed: 8, isShort: true, found: "planted: decision_search_skips_one" },
+  { seed: 108, isShort: true, found: "planted: own_decision_is_obeyed" },
+  { seed: 123, isShort: true, found: "planted: leaving_behind_a_parked_entry" },
+  { seed: 103, isShort: true, found: "planted: lone_follower_gets_no_decision" },
+  { seed: 443, isShort: true, found: "planted: no_barriers_under_an_old_leader" },
   { seed: 399, isShort: true, found: "planted: load_outwaits_its_majority" },
 ];
