@@ -8,7 +8,7 @@ import type { ConfState } from "../../src/raft/types.ts";
 import { FLAG, OFFSET } from "../../src/command/command_format.ts";
 import type { ApplyEntry } from "../../src/node/ports.ts";
 import type { NodeId } from "../../src/base/ids.ts";
-import { decodeModelCommand, type ModelState } from "./model_state.ts";
+import { decodeModelCommand, loadOf, type ModelState } from "./model_state.ts";
 import type { AppliedHere, Outcome } from "./state_host.ts";
 
 /** What is known of an index. */
@@ -38,6 +38,8 @@ export class History {
   /** The writes that were acknowledged before any node had applied them, by index. */
   readonly #promised = new Map<number, number>();
   readonly #refused = new Set<number>();
+  /** `NODE NAME` for each copy of a load's file. */
+  readonly #staged = new Set<string>();
   /** By index. */
   readonly #isAborted = new Map<number, boolean>();
   /** By index: configurations in the order of the log. */
@@ -131,6 +133,19 @@ export class History {
     this.#applied[index] = { term, chain, digest: state.digest };
     this.#placeCommand(entry, state);
     if (entry.kind === "conf_change") this.#configure(index, state.configuration);
+  }
+
+  stage(name: string, node: NodeId): void {
+    this.#staged.add(`${node} ${name}`);
+  }
+
+  /** Checks that a majority has stored the file of a load (S6). */
+  checkLoad(entry: ApplyEntry, state: AppliedHere): void {
+    const configuration = decodeConfiguration(state.configuration) as ConfState;
+    if (
+      isQuorum(configuration, (node) => this.#staged.has(`${node} ${loadOf(entry)?.loadedFile}`))
+    ) return;
+    this.#fail(`no majority has the file of the load at ${entry.index}`);
   }
 
   /** A node has run or aborted an entry, or has told the operator which of the two holds. */

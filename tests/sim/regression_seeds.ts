@@ -101,5 +101,5 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
   { seed: 123, isShort: true, found: "planted: leaving_behind_a_parked_entry" },
   { seed: 103, isShort: true, found: "planted: lone_follower_gets_no_decision" },
   { seed: 443, isShort: true, found: "planted: no_barriers_under_an_old_leader" },
-  { seed: 399, isShort: true, found: "planted: load_outwaits_its_majority" },
+  { seed: 685, isShort: true, found: "planted: load_outwaits_its_majority" },
 ];

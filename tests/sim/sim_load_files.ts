@@ -81,6 +81,7 @@ export class SimLoadFiles implements LoadPort {
     await writeWhole(this.#disk, pathOf(`${name}.part`), this.#upload(uploadIdOf(name)));
     await this.#disk.rename(pathOf(`${name}.part`), pathOf(name));
     await this.#disk.syncDirectory(LOADS_DIRECTORY);
+    this.#parts.host.onStaged(name);
     this.#uploads.delete(uploadIdOf(name));
     this.stagedNames = [...this.stagedNames, name];
   }

@@ -372,6 +372,7 @@ export class SimProcess {
       onApplied: (entry, state) => {
         trace.note("applied", machine.id, [entry.index, entry.term, state.digest ?? 0]);
         judge.applies(entry.index, machine.facts, machine.id);
+        if (state.loadId !== undefined) world.judge.history.checkLoad(entry, state);
         judge.history.apply(entry, state, machine.id);
       },
       clock: this.clock,
@@ -381,6 +382,7 @@ export class SimProcess {
         return world.isCalm;
       },
       count: (counter) => world.count(counter),
+      onStaged: (name) => world.judge.history.stage(name, machine.id),
       onOutcome: (outcome) => judge.history.outcome(outcome, machine.id),
       onDecision: ({ index, decision }) => {
         world.count("decisions");

@@ -67,6 +67,8 @@ export interface StateHost {
   onFinished(index: LogIndex): void;
   /** Called when an entry that may need a decision is applied. */
   onOutcome(outcome: Outcome): void;
+  /** The file of a load (S6) is durable. */
+  onStaged(name: string): void;
   count(counter: keyof Counters): void;
   /** In RAM mode, memory outlives the process. */
   keepInMemory(state: ModelState): void;
