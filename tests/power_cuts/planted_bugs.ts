@@ -86,7 +86,7 @@ const ROWS = [
     "",
   ],
   ["system_tables", "S6", RESTORES, INSTALL, "main.synchronous=FULL", "main.synchronous=OFF"],
-  ["load_entry", "S6", RESTORES, INSTALL, 'synchronous: "full"', 'synchronous: "off"'],
+  // The commit of the load's entry is not listed: this checkpoint syncs it again before it counts.
   ["loaded_file", "S6", SWITCHES, INSTALL, '"PRAGMA synchronous=FULL"', '"PRAGMA synchronous=OFF"'],
   ["loaded_generation", "S6", SWITCHES, INSTALL, "syncGeneration(job);", ""],
 ] as const;
