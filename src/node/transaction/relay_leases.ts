@@ -12,7 +12,7 @@ import type { WriteLock } from "./write_lock.ts";
 /** The longest gap between two heartbeat responses that a transaction survives. */
 export const RELAY_LEASE_MS = 1_500;
 
-/** The gap once the relay's process has exited, if other clients wait for the write lock. */
+/** The gap once the relay's process has exited, if others wait for the write lock. */
 const GONE_LEASE_MS = 600;
 
 /**
@@ -21,7 +21,7 @@ const GONE_LEASE_MS = 600;
  */
 export const RELAY_LEASE_ENDED_MS = 2 * RELAY_LEASE_MS + 100;
 
-/** How long the lock's holder may pause after the loss of a member, if other clients wait. */
+/** How long the lock's holder may pause after the loss of a member, if others wait. */
 export const PAUSE_MS_MAX = 2_000;
 
 /** How long proxies may send requests to a lost member. A longer outage limits no new pause. */
@@ -40,11 +40,11 @@ export class RelayLeases {
   readonly #heardMs = new Map<number, number>();
   readonly #leases = new Map<number, Set<() => void>>();
   readonly #gone = new Set<number>();
-  readonly #lock: Pick<WriteLock, "hasWaitingClient">;
+  readonly #lock: Pick<WriteLock, "waitingCount">;
   #leadingSinceMs = Infinity;
   #pause: Pause | undefined;
 
-  constructor(clock: Clock, lock: Pick<WriteLock, "hasWaitingClient">) {
+  constructor(clock: Clock, lock: Pick<WriteLock, "waitingCount">) {
     this.#clock = clock;
     this.#lock = lock;
   }
@@ -52,7 +52,7 @@ export class RelayLeases {
   /** Whether a lease of this member would end now. */
   isSilent(relay: number): boolean {
     const heardMs = Math.max(this.#heardMs.get(relay) ?? -Infinity, this.#leadingSinceMs);
-    const isUrgent = this.#gone.has(relay) && this.#lock.hasWaitingClient;
+    const isUrgent = this.#gone.has(relay) && this.#lock.waitingCount > 0;
     return this.#clock.monotonicMs() - heardMs > (isUrgent ? GONE_LEASE_MS : RELAY_LEASE_MS);
   }
 
@@ -116,7 +116,7 @@ export class RelayLeases {
       if (!isLost || nowMs - heardMs > RECENT_LOSS_MS) continue;
       pause.untilMs = Math.min(pause.untilMs, Math.max(pause.sinceMs, heardMs) + PAUSE_MS_MAX);
     }
-    if (nowMs <= pause.untilMs || !this.#lock.hasWaitingClient) return;
+    if (nowMs <= pause.untilMs || this.#lock.waitingCount === 0) return;
     this.#pause = undefined;
     pause.onEnd();
   }

@@ -4,7 +4,7 @@ import { PAUSE_MS_MAX, RECENT_LOSS_MS, RELAY_LEASE_MS, RelayLeases } from "./rel
 
 Deno.test("a lease ends early only if its relay has exited and others wait (F5)", () => {
   let [nowMs, endedCount] = [0, 0];
-  const lock = { hasWaitingClient: false };
+  const lock = { waitingCount: 0 };
   const leases = new RelayLeases({ monotonicMs: () => nowMs } as Clock, lock);
   leases.reset({ isLeader: true, peers: [2, 3, 4] });
   for (const relay of [2, 3, 4]) leases.grant(relay, () => endedCount++);
@@ -18,7 +18,7 @@ Deno.test("a lease ends early only if its relay has exited and others wait (F5)"
       3,
     ]] as const
   ) {
-    [nowMs, lock.hasWaitingClient] = [atMs, waitingCount > 0];
+    [nowMs, lock.waitingCount] = [atMs, waitingCount];
     leases.poll();
     strictEqual(endedCount, expected);
   }
@@ -37,7 +37,7 @@ function pauseLimitMs(
 ): number {
   let [nowMs, limitMs] = [0, Infinity];
   let resume = (): void => {};
-  const lock = { hasWaitingClient: false };
+  const lock = { waitingCount: 0 };
   const leases = new RelayLeases({ monotonicMs: () => nowMs } as Clock, lock);
   leases.reset({ isLeader: true, peers: [2] });
   for (; nowMs < 3 * RECENT_LOSS_MS; nowMs += 100) {
@@ -45,7 +45,7 @@ function pauseLimitMs(
     if (nowMs === lostMs && exits) leases.onGone(2);
     if (nowMs === sinceMs) resume = leases.watchPause(() => limitMs = nowMs - 100);
     if (nowMs === resumedMs) resume();
-    if (nowMs === waiterMs) lock.hasWaitingClient = true;
+    if (nowMs === waiterMs) lock.waitingCount = 1;
     leases.poll();
   }
   return limitMs;

@@ -100,14 +100,10 @@ export class WriteLock {
     return this.#isGranted;
   }
 
-  /** The number of transactions and writes that wait. */
+  /** The number of clients' transactions and writes that wait. */
   get waitingCount(): number {
-    return this.#line.length - (this.#isGranted ? 1 : 0) + this.#writes.length;
-  }
-
-  get hasWaitingClient(): boolean {
-    return this.waitingCount > this.#writes.length ||
-      this.#writes.some(({ isBackground }) => !isBackground);
+    const writes = this.#writes.filter(({ isBackground }) => !isBackground);
+    return this.#line.length - (this.#isGranted ? 1 : 0) + writes.length;
   }
 
   /** `onLost` is called if this node stops leading after the lock was granted. */
