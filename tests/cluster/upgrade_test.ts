@@ -16,7 +16,7 @@ import {
   TestCluster,
   values,
 } from "../support/cluster.ts";
-import { handOverTo, RENEWED } from "../support/diverging.ts";
+import { QUARANTINED, RENEWED } from "../support/diverging.ts";
 import { sleep, startNode } from "../support/process.ts";
 import { Rollout, WriteLoad } from "../support/rolling.ts";
 
@@ -119,7 +119,16 @@ Deno.test("replicas end equal after a rolling upgrade under load to a build whos
   await untilLogged(first.node.log, RENEWED);
   // As leader it is outvoted too, and gives up the leadership.
   const logged = first.node.log().length;
-  await handOverTo(leader, first);
+  await eventually(async () => {
+    if (first.node.log().includes(QUARANTINED, logged)) return true;
+    // With the backlog from its re-seed, it may pass the leadership on before any check (E7).
+    const { node } = await cluster.leader();
+    if (node === first.node) return false;
+    const body = JSON.stringify({ id: first.name });
+    const headers = { "content-type": "application/json" };
+    await (await fetch(`${node.url}/leader?wait`, { method: "POST", headers, body })).text();
+    return false;
+  }, "the quarantine of the new leader");
   await untilLogged(() => first.node.log().slice(logged), RENEWED);
   // From here on all three differ, because each changes its results at another log index.
   for (const member of [second, leader]) {
