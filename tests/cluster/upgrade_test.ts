@@ -16,7 +16,7 @@ import {
   TestCluster,
   values,
 } from "../support/cluster.ts";
-import { QUARANTINED, RENEWED } from "../support/diverging.ts";
+import { QUARANTINED, RENEWED, tryHandOver } from "../support/diverging.ts";
 import { sleep, startNode } from "../support/process.ts";
 import { Rollout, WriteLoad } from "../support/rolling.ts";
 
@@ -122,11 +122,8 @@ Deno.test("replicas end equal after a rolling upgrade under load to a build whos
   await eventually(async () => {
     if (first.node.log().includes(QUARANTINED, logged)) return true;
     // With the backlog from its re-seed, it may pass the leadership on before any check (E7).
-    const { node } = await cluster.leader();
-    if (node === first.node) return false;
-    const body = JSON.stringify({ id: first.name });
-    const headers = { "content-type": "application/json" };
-    await (await fetch(`${node.url}/leader?wait`, { method: "POST", headers, body })).text();
+    const current = await cluster.leader();
+    if (current !== first) await tryHandOver(current, first);
     return false;
   }, "the quarantine of the new leader");
   await untilLogged(() => first.node.log().slice(logged), RENEWED);

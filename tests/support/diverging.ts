@@ -141,17 +141,19 @@ export async function replicaFacts(member: Member): Promise<Readonly<Record<stri
 }
 
 /** Transfers leadership to `heir`. A new leader runs a consistency check immediately. */
-export async function handOverTo({ node }: Member, heir: Member): Promise<void> {
+export async function handOverTo(leader: Member, heir: Member): Promise<void> {
   // A transfer is abandoned if the target stalls for a second, as it may on a busy machine.
-  await eventually(async () => {
-    const response = await fetch(`${node.url}/leader?wait`, {
-      method: "POST",
-      headers: { "content-type": "application/json" },
-      body: JSON.stringify({ id: heir.name }),
-    });
-    await response.body?.cancel();
-    return response.ok;
-  }, `${heir.name} to lead`);
+  await eventually(() => tryHandOver(leader, heir), `${heir.name} to lead`);
+}
+
+export async function tryHandOver({ node }: Member, heir: Member): Promise<boolean> {
+  const response = await fetch(`${node.url}/leader?wait`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ id: heir.name }),
+  });
+  await response.body?.cancel();
+  return response.ok;
 }
 
 /**
