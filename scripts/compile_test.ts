@@ -23,8 +23,7 @@ Deno.test("findParts() has exactly the Workers that the program starts, under un
 });
 
 Deno.test("runtimeOptions() returns the memory-saving options of deno task start", () => {
-  const [cache, v8, ...others] = runtimeOptions(PROJECT);
-  strictEqual(cache, "--no-code-cache");
+  const [v8, ...others] = runtimeOptions(PROJECT);
   match(v8 ?? "", /^--v8-flags=\S*--max-semi-space-size=\d+/);
   deepStrictEqual(others, []);
 });

@@ -28,18 +28,19 @@ export function findParts(project: string): Parts {
     workers: workers.sort(),
     library: `lib/${libraryFileName()}`,
     unstable: readConfig(project).unstable,
-    runtimeOptions: runtimeOptions(project),
+    // An executable writes no cache to the user's disk.
+    runtimeOptions: ["--no-code-cache", ...runtimeOptions(project)],
   };
 }
 
 /**
  * Reads the memory-saving Deno options from `deno task start`, so that they are defined only once:
- * a small young generation; no code cache, which costs 6 MB and does not speed up startup; and
+ * a small young generation, which one thread collects; no full collection while modules load; and
  * garbage collection within seconds of startup or a load spike, instead of minutes.
  * @throws {Error} if the task has no such options.
  */
 export function runtimeOptions(project: string): readonly string[] {
-  const options = readConfig(project).tasks.start.command.match(/--(no-code-cache|v8-flags=\S+)/g);
+  const options = readConfig(project).tasks.start.command.match(/--v8-flags=\S+/g);
   if (options === null) {
     throw new Error("Cannot build: task start in deno.json sets no runtime options");
   }
