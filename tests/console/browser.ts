@@ -64,8 +64,11 @@ export function go(page: Page, name: string): Promise<void> {
 }
 
 export async function confirm(page: Page, verb: string): Promise<void> {
-  await button(page.getByRole("dialog"), verb).click();
-  await page.getByRole("dialog").waitFor({ state: "detached" });
+  const dialog = page.getByRole("dialog");
+  await button(dialog, verb).click();
+  await dialog.waitFor({ state: "detached" }).catch(async (cause) => {
+    throw new Error(`The dialog stays open: ${await dialog.innerText()}`, { cause });
+  });
 }
 
 export function editorOf(page: Page): Locator {

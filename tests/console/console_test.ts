@@ -13,6 +13,7 @@ import {
   mustExecute,
   STEADY_LEADER,
   TestCluster,
+  untilLongWrite,
   values,
 } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
@@ -282,6 +283,9 @@ async function checkCluster({ page, own, cluster }: Scene): Promise<void> {
   }, "figures of another node's traffic");
   await screenshot(page, "cluster");
   const endless = execute(leader, [`${series(-1)} UPDATE k SET a = (SELECT max(n) FROM c)`]);
+  // On a busy machine, one of the short writes above may still be shown.
+  await shown(page, /holds up all others: .*UPDATE k SET/);
+  await untilLongWrite(leader);
   await button(page, "Cancel write").click();
   await confirm(page, "Cancel write");
   match(await endless, /an operator canceled it/);

@@ -21,7 +21,7 @@ Deno.test("Real nodes that are restarted, killed and replaced hold the same data
   const lines: string[] = [];
   const print = (text: string): void => void lines.push(text);
   const isGood = await runProcesses({ ...SHORT, statementCount: 2400, perLog: 1200, print });
-  ok(isGood, lines.join("\n"));
+  ok(isGood, [...lines.filter((line) => line.startsWith("PROBLEM")), ...lines].join("\n"));
   match(lines.join("\n"), /, joinsByLog 1, joinsBySnapshot [1-9]/);
 });
 

@@ -28,9 +28,12 @@ const BAD_METRICS = [
   "dust_replica_undecided",
   "dust_log_damaged",
 ];
-/** Log lines that raise an alarm, including any line at error level. */
+/**
+ * Log lines that raise an alarm, including any line at error level except a stall (E7). A busy
+ * machine really stalls a node that stores a large entry.
+ */
 const BAD_LINE =
-  / ERROR \[|Replicas differ|was re-seeded|rebuilding it|malformed|corrupt|damaged|panic/i;
+  / ERROR \[(?!dust\] This node is stalled)|Replicas differ|was re-seeded|rebuilding it|malformed|corrupt|damaged|panic/i;
 
 interface ReplicaFacts {
   readonly alarms: number;

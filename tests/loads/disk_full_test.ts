@@ -1,5 +1,6 @@
 /** A disk fills during a load (S6, A3). Requires permission to mount. */
 import { match, ok, strictEqual } from "node:assert/strict";
+import { readdirSync } from "node:fs";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "../crash/loop_disk.ts";
 import {
@@ -47,18 +48,19 @@ async function moveTo(disk: LoopDisk, cluster: TestCluster, member: Member): Pro
 }
 
 /** Leaves a leader its reserve. Without that, it would refuse all writes and then hand over (E7). */
-async function fillToReserve(disk: LoopDisk, leader: Member): Promise<void> {
+async function fillToReserve(disk: LoopDisk, member: Member): Promise<void> {
   const insert = ["INSERT INTO w DEFAULT VALUES"];
-  await untilFacts(() => execute(leader, insert), (text) => text.includes('"rows_affected":1'));
-  // After a re-seed, the log's next segment grows in the background.
-  const next = `${leader.dataDirectory}/log/prepared.tmp`;
+  await untilFacts(() => execute(member, insert), (text) => text.includes('"rows_affected":1'));
+  // In the background, the log prepares its next segment and deletes those from before a load.
+  const log = `${member.dataDirectory}/log`;
   await untilFacts(
-    () => Promise.resolve(fileBytes(next)),
-    (sizeBytes) => sizeBytes % SEGMENT_SIZE_BYTES === 0,
+    () => Promise.resolve(readdirSync(log)),
+    (names) =>
+      names.filter((name) => name.endsWith(".log")).length === 1 &&
+      fileBytes(`${log}/prepared.tmp`) % SEGMENT_SIZE_BYTES === 0,
   );
   await disk.sync();
   disk.fill(availableBackupBytes(disk.path) - LEFT_BYTES);
-  await mustExecute(leader, insert);
 }
 
 for (const [mode, flags] of Object.entries(MODES)) {
@@ -121,8 +123,11 @@ for (const [mode, flags] of Object.entries(MODES)) {
       });
 
       await test.step("on the leader, for a file and for SQL", async () => {
-        await handOverTo(await cluster.leader(), small);
         await fillToReserve(disk, small);
+        // Only now, because a leader whose syncs the filling has delayed would hand over (E7).
+        await disk.sync();
+        await handOverTo(await cluster.leader(), small);
+        await mustExecute(small, ["INSERT INTO w DEFAULT VALUES"]);
         const { status, text } = await load(other, newFile().content);
         match(`${status} ${text}`, new RegExp(`^507 .*nothing was changed.*${small.name}: `));
         match((await load(other, newScript().content)).text, /disk space/);
