@@ -9,6 +9,8 @@ export interface Job {
   /** The arguments of `deno`. */
   readonly args: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
+  /** Leaves it little more than the processor time that other jobs do not use. */
+  readonly isBackground?: boolean;
 }
 
 export interface Outcome {
@@ -31,7 +33,6 @@ export interface JobOptions {
   readonly onOutput: (text: string) => void;
 }
 
-/** The summary repeats each failure, because a long log is often read only at its end. */
 const ERROR_CHARACTERS_SHOWN = 1_200;
 
 /** A process that has left the group may hold the pipe open for ever. */
@@ -40,12 +41,16 @@ const DRAIN_MS_MAX = 5_000;
 /** Deno cannot report a child's CPU time, so a shell prints it, as the only text on its stderr. */
 const MEASURED = '"$@" 2>&1; status=$?; times >&2; exit $status';
 
+/** Linux shares the processors among sessions first, so `nice` alone would have no effect there. */
+const LOW_PRIORITY = "{ echo 8 > /proc/$$/autogroup; } 2>/dev/null; nice -n 8 ";
+
 const groups = new Set<number>();
 
 export async function runJob(job: Job, { limitMs, onOutput }: JobOptions): Promise<Outcome> {
   const startedMs = performance.now();
+  const script = job.isBackground ? LOW_PRIORITY + MEASURED : MEASURED;
   const child = new Deno.Command("sh", {
-    args: ["-c", MEASURED, "sh", Deno.execPath(), ...job.args],
+    args: ["-c", script, "sh", Deno.execPath(), ...job.args],
     ...{ stdin: "null", stdout: "piped", stderr: "piped", detached: true },
     env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1", ...job.environment },
   }).spawn();

@@ -40,8 +40,6 @@ export const TEST_LISTS: TestLists = {
     "tests/lint/cluster_rules_test.ts",
   ],
   slow: [
-    "tests/features/gcs_backup_test.ts",
-    "tests/migrations/real_tools_test.ts",
     "tests/cluster/history_faults_test.ts",
     "tests/features/history_shipping_test.ts",
     "tests/cluster/impairment_test.ts",
@@ -56,7 +54,6 @@ export const TEST_LISTS: TestLists = {
     "tests/released/loads_upgrade_test.ts",
     "tests/loads",
     "tests/cluster/upgrade_test.ts",
-    "tests/api/clients_test.ts",
     "tests/orms/drizzle_test.ts",
     "tests/orms/prisma_test.ts",
     "tests/orms/astro_test.ts",
@@ -94,10 +91,22 @@ export const TEST_LISTS: TestLists = {
     "src/sqlite/build/pinned_build_test.ts",
     "src/log/large_entry_test.ts",
     "src/state_machine/load/prepare_worker_test.ts",
+    // Late, so that the Go programs are built by then.
+    "tests/api/clients_test.ts",
+    "tests/migrations/real_tools_test.ts",
+    "tests/features/gcs_backup_test.ts",
   ],
 };
 
-/** These run last and alone, because other jobs would prolong the pauses of their nodes. */
+/** These only compute, however slowly. They run one by one, while the other tests wait. */
+export const BACKGROUND_TESTS: readonly string[] = [
+  "tests/sim/sim_seeds_test.ts",
+  "tests/history/model_test.ts",
+  "tests/log/log_crash_test.ts",
+  "tests/log/log_damage_test.ts",
+];
+
+/** These run last and one by one, because other jobs would prolong the pauses of their nodes. */
 export const EXCLUSIVE_TESTS: readonly string[] = [
   // Relaying a value of 16 MiB takes a third of a relay lease (F5) on an idle machine.
   "tests/api/fuzz/fuzz_test.ts",

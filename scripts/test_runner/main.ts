@@ -9,14 +9,22 @@
  * against it. If TEST_EXECUTABLE names one, all tests with real processes use that one.
  */
 import { print } from "../../src/cli/print.ts";
-import { findTestFiles, select, splitTestFiles } from "./files.ts";
+import { estimateNodeCount, findTestFiles, select, splitTestFiles } from "./files.ts";
 import { type Job, killJobs, type Outcome, runJob } from "./job.ts";
-import { EXCLUSIVE_TESTS, EXECUTABLE_TESTS, TEST_LISTS, THREADED_TESTS } from "./lists.ts";
+import {
+  BACKGROUND_TESTS,
+  EXCLUSIVE_TESTS,
+  EXECUTABLE_TESTS,
+  TEST_LISTS,
+  THREADED_TESTS,
+} from "./lists.ts";
 import { runQueue } from "./queue.ts";
+import { summarize } from "./summary.ts";
 
 /** A job that starts once another has succeeded. */
 interface DependentJob extends Job {
   readonly needs?: Promise<Outcome>;
+  readonly nodeCount?: number;
 }
 
 const DENO_RUN = ["run", "-A", "--no-prompt"];
@@ -38,8 +46,15 @@ const CHECKS: readonly Job[] = [
 
 const SQLITE: Job = { name: "pinned SQLite", args: [...DENO_RUN, "scripts/sqlite.ts"] };
 
+const GO_PROGRAMS: Job = {
+  name: "Go programs",
+  args: [...DENO_RUN, "tests/support/go_programs.ts"],
+  isBackground: true,
+};
+
 /** Several times what the slowest file takes on two busy cores. */
 const FILE_MS_MAX = 15 * 60_000;
+const BACKGROUND_MS_MAX = 60 * 60_000;
 /** Arguments may name any number of files. */
 const CHOSEN_FILES_MS_MAX = 4 * 60 * 60_000;
 
@@ -65,19 +80,32 @@ async function runAll(jobs: readonly DependentJob[]): Promise<Outcome[]> {
     if (job.needs !== undefined && (await job.needs).failed > 0) return;
     let output = "";
     running.add(job.name);
-    outcomes.push(await runJob(job, { limitMs: FILE_MS_MAX, onOutput: (text) => output += text }));
+    const limitMs = job.isBackground ? BACKGROUND_MS_MAX : FILE_MS_MAX;
+    outcomes.push(await runJob(job, { limitMs, onOutput: (text) => output += text }));
     running.delete(job.name);
     show(output);
   };
-  const exclusive = jobs.filter(({ name }) => EXCLUSIVE_TESTS.includes(name));
-  await runQueue(jobs.filter((job) => !exclusive.includes(job)).map((job) => () => run(job)));
-  for (const job of exclusive) await run(job);
+  const runInTurn = async (some: readonly DependentJob[]): Promise<void> => {
+    for (const job of some) await run(job);
+  };
+  const { exclusive = [], background = [], queued = [] } = Object.groupBy(jobs, (job) => {
+    if (EXCLUSIVE_TESTS.includes(job.name)) return "exclusive";
+    return job.isBackground ? "background" : "queued";
+  });
+  const tasks = queued.map((job) => ({ nodeCount: job.nodeCount ?? 0, run: () => run(job) }));
+  await Promise.all([runQueue(tasks).then(() => runInTurn(exclusive)), runInTurn(background)]);
   clearInterval(progress);
   return outcomes;
 }
 
 function testJob(name: string, needs: Promise<Outcome>): DependentJob {
-  return { name, args: [...DENO_TEST, name], needs };
+  return {
+    name,
+    args: [...DENO_TEST, name],
+    needs,
+    nodeCount: estimateNodeCount(name),
+    isBackground: BACKGROUND_TESTS.includes(name),
+  };
 }
 
 /** The checks need no SQLite, so they run during its build. */
@@ -108,7 +136,7 @@ async function runWithExecutable(all: readonly string[]): Promise<Outcome[]> {
       name: `${name} with HTTP threads`,
       environment: { ...environment, DUST_HTTP_THREADS: "2" },
     }));
-    return [...await runAll([...tests, ...threaded]), await built];
+    return [...await runAll([GO_PROGRAMS, ...tests, ...threaded]), await built];
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
@@ -146,26 +174,17 @@ function showSlowest(outcomes: readonly Outcome[]): void {
 }
 
 async function main(args: readonly string[]): Promise<number> {
-  let [passed, failed, skipped] = [0, 0, 0];
   try {
     const outcomes = await runSuite(args.filter((argument) => argument !== "--"));
-    for (const { name, skipped: tests } of outcomes) {
-      if (tests.length > 0) show(`\nSKIPPED in ${name}\n  ${tests.join("\n  ")}\n`);
-    }
-    for (const outcome of outcomes) {
-      if (outcome.failed > 0) show(`\nFAILED ${outcome.name}\n${outcome.errors}\n`);
-      passed += outcome.passed;
-      failed += outcome.failed;
-      skipped += outcome.skipped.length;
-    }
-    if (args[0] === "check") return failed === 0 ? 0 : 1;
-    if (passed + failed === 0) throw new Error("No test ran");
+    if (args[0] === "check") return outcomes.some(({ failed }) => failed > 0) ? 1 : 0;
+    const expectedSkips = new RegExp(Deno.env.get("TEST_EXPECTED_SKIPS") ?? "");
+    const { text, isPassed } = summarize(outcomes, expectedSkips);
+    show(text);
+    return isPassed ? 0 : 1;
   } catch (error) {
-    show(`${error}\n`);
-    failed += 1;
+    show(`${error}\n\n0 passed, 1 failed, 0 skipped\n`);
+    return 1;
   }
-  show(`\n${passed} passed, ${failed} failed, ${skipped} skipped\n`);
-  return failed === 0 ? 0 : 1;
 }
 
 if (import.meta.main) {

@@ -4,47 +4,60 @@
  */
 import { cpus } from "node:os";
 
-const CORES = navigator.hardwareConcurrency;
+const CORES = Math.min(navigator.hardwareConcurrency, 8);
 
-/** This many always run. The extra one fills the short waits of the others. */
-const RUNNING_MIN = Math.min(CORES + 1, 8);
 /** Jobs that wait now may all compute later, and their clusters must then still elect in time. */
-const RUNNING_MAX = Math.min(2 * CORES + 1, 16);
+const NODES_PER_CORE_MAX = 4.5;
+const JOBS_PER_CORE_MAX = 2;
 
-const SAMPLE_MS = 1_000;
-/** A further job starts after each sample in which the machine had this many cores to spare. */
-const IDLE_CORES_MIN = 0.25;
+const SAMPLE_MS = 2_000;
+/** A further job may start after each sample in which the machine had this many cores to spare. */
+const IDLE_CORES_MIN = 0.4;
 
-/** Starts the tasks in their order. @returns their results, in the same order. */
-export async function runQueue<Result>(
-  tasks: readonly (() => Promise<Result>)[],
-): Promise<Result[]> {
-  const started: Promise<Result>[] = [];
-  let running = 0;
+export interface Task {
+  /** How many nodes it runs at a time. */
+  readonly nodeCount: number;
+  readonly run: () => Promise<void>;
+}
+
+/** Whether jobs with these numbers of nodes may run together. One job per core always may. */
+export function mayRunTogether(
+  nodeCounts: readonly number[],
+  { cores, hasIdleCore }: { readonly cores: number; readonly hasIdleCore: boolean },
+): boolean {
+  if (nodeCounts.length <= cores) return true;
+  return hasIdleCore && nodeCounts.length <= JOBS_PER_CORE_MAX * cores &&
+    nodeCounts.reduce((sum, count) => sum + count) <= NODES_PER_CORE_MAX * cores;
+}
+
+/** Starts the tasks in their order. */
+export async function runQueue(tasks: readonly Task[]): Promise<void> {
+  const started: Promise<void>[] = [];
+  const running = new Set<Task>();
+  const machine = { cores: CORES, hasIdleCore: false };
   let wake = Promise.withResolvers<void>();
-  let hasIdleCore = false;
   let idleMs = totalIdleMs();
   const sampler = setInterval(() => {
     const beforeMs = idleMs;
     idleMs = totalIdleMs();
-    hasIdleCore = idleMs - beforeMs >= IDLE_CORES_MIN * SAMPLE_MS;
+    machine.hasIdleCore = idleMs - beforeMs >= IDLE_CORES_MIN * SAMPLE_MS;
     wake.resolve();
   }, SAMPLE_MS);
   for (const task of tasks) {
-    while (running >= (hasIdleCore ? RUNNING_MAX : RUNNING_MIN)) {
+    while (!mayRunTogether([...running, task].map(({ nodeCount }) => nodeCount), machine)) {
       await (wake = Promise.withResolvers()).promise;
     }
-    hasIdleCore = false;
-    running += 1;
+    machine.hasIdleCore = false;
+    running.add(task);
     started.push(
-      task().finally(() => {
-        running -= 1;
+      task.run().finally(() => {
+        running.delete(task);
         wake.resolve();
       }),
     );
   }
   clearInterval(sampler);
-  return await Promise.all(started);
+  await Promise.all(started);
 }
 
 function totalIdleMs(): number {

@@ -10,11 +10,9 @@ import { FakeGcs } from "../support/fakes/fake_gcs.ts";
 import { installGoProgram } from "../support/go_programs.ts";
 import { dust, freePort, startNode, type TestNode } from "../support/process.ts";
 
-const EMULATOR = "github.com/fsouza/fake-gcs-server@v1.56.1";
-
 const PROGRAMS = new TemporaryFolder();
 addEventListener("unload", () => PROGRAMS[Symbol.dispose]());
-const SKIP_REASON = await installGoProgram(EMULATOR, { folder: PROGRAMS.path });
+const SKIP_REASON = await installGoProgram("fake-gcs-server", PROGRAMS.path);
 
 /** The emulator, with the bucket "backups". */
 class Emulator implements AsyncDisposable {

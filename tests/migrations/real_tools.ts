@@ -80,19 +80,11 @@ export const REAL_TOOLS = {
     script: WRANGLER,
   },
   "golang-migrate": {
-    install: (folder) =>
-      installGoProgram("github.com/golang-migrate/migrate/v4/cmd/migrate@v4.20.1", {
-        folder,
-        tags: "sqlite",
-      }),
+    install: (folder) => installGoProgram("migrate", folder),
     script: './migrate -path "$DIR" -database sqlite://db up',
   },
   "goose": {
-    install: (folder) =>
-      installGoProgram("github.com/pressly/goose/v3/cmd/goose@v3.30.2", {
-        folder,
-        tags: "no_mssql,no_clickhouse,no_mysql,no_postgres,no_libsql,no_vertica,no_ydb",
-      }),
+    install: (folder) => installGoProgram("goose", folder),
     script: './goose -dir "$DIR" sqlite3 db up',
   },
   "dbmate": {

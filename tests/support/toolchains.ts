@@ -8,6 +8,9 @@ export const TOOLCHAIN_CHECKS: Readonly<Record<string, string>> = {
   go: "go version",
 };
 
+/** Without optimization and debug data, a build takes half the time. Equal flags share Go's cache. */
+export const GO_FLAGS = "'-gcflags=all=-N -l -dwarf=false' '-ldflags=-s -w'";
+
 const COMMAND_MS_MAX = 300_000;
 
 /** Returns the reason to skip tests in `language`, or undefined if they can run. */
@@ -34,7 +37,8 @@ export async function runScript(script: string, directory: string): Promise<stri
       PIP_TARGET: directory,
       GOMODCACHE: `${directory}/.modules`,
       // Go's module cache is read-only by default, and could not be removed.
-      GOFLAGS: "-modcacherw",
+      GOFLAGS: `-modcacherw ${GO_FLAGS}`,
+      CGO_ENABLED: "0",
     },
     stdin: "null",
     signal: AbortSignal.timeout(COMMAND_MS_MAX),
