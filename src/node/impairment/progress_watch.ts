@@ -120,7 +120,7 @@ export class ProgressWatch {
     const nowMs = this.#options.clock.monotonicMs();
     const pauseMs = Math.max(0, nowMs - this.#tickMs - TICK_MS) +
       this.#lateness.sumOfLast(UNREAD_TICKS);
-    this.#options.loop.recordClock(from, report.wallMs);
+    this.#options.loop.stamps.recordClock(from, report.wallMs);
     this.#links.get(from)?.record(report, { nowMs, bulkBytes, pauseMs });
   }
 

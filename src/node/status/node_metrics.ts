@@ -38,7 +38,7 @@ export async function nodeMetricsText(
     gauge("dust_raft_snapshot_index", log.snapshotPoint.index, "Index of the newest snapshot"),
     gauge(
       "dust_time_ahead_seconds",
-      gauges.timeAheadMs / 1000,
+      gauges.stamps.aheadMs / 1000,
       "How far the replicated time is ahead of the voters' clocks",
     ),
     node.writes.transactionCounts.metricsText(),

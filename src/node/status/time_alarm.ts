@@ -28,9 +28,9 @@ export class TimeAlarm implements NodeObserver {
     const { status, gauges, warn } = this.#options;
     // Until the node is ready, its database may have the time of an old entry.
     if (nowMs < this.#nextMs || !status.isLeader || !status.isReady) return;
-    const { timeAheadMs } = gauges;
-    const isAhead = timeAheadMs > TIME_AHEAD_MS_MAX;
+    const { aheadMs } = gauges.stamps;
+    const isAhead = aheadMs > TIME_AHEAD_MS_MAX;
     this.#nextMs = nowMs + (isAhead ? REPEAT_MS : CHECK_MS);
-    if (isAhead) warn(timeAheadMs);
+    if (isAhead) warn(aheadMs);
   }
 }

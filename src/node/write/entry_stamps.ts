@@ -28,6 +28,7 @@ export interface TimeInputs {
 export class EntryStamps {
   readonly #clock: Clock;
   readonly #entropy: Entropy;
+  readonly #inputs: () => TimeInputs;
   readonly #time = new ProposedTime();
   /**
    * The database's time is ignored until this index is applied. An unapplied entry may set the time
@@ -37,7 +38,11 @@ export class EntryStamps {
   /** When the last batch was stamped, in whole milliseconds of the monotonic clock. */
   #stampedMs: number;
 
-  constructor(options: { readonly clock: Clock; readonly entropy: Entropy }) {
+  constructor(
+    options: { readonly clock: Clock; readonly entropy: Entropy },
+    inputs: () => TimeInputs,
+  ) {
+    this.#inputs = inputs;
     this.#clock = options.clock;
     this.#entropy = options.entropy;
     this.#stampedMs = Math.floor(options.clock.monotonicMs());
@@ -59,22 +64,24 @@ export class EntryStamps {
   }
 
   /** How far the replicated time is ahead of the voters' known clocks. */
-  aheadMs(inputs: TimeInputs): number {
-    return this.#time.aheadMs(this.#now(), inputs);
+  get aheadMs(): number {
+    return this.#time.aheadMs(this.#now(), this.#inputs());
   }
 
   /** @see ProposedTime.correctedMs */
-  correctedMs({ others }: TimeInputs): number | undefined {
-    return this.#time.correctedMs(this.#now(), others);
+  get correctedMs(): number | undefined {
+    return this.#time.correctedMs(this.#now(), this.#inputs().others);
   }
 
   /** The time that the next batch would get. */
-  peekMs(inputs: TimeInputs): number {
+  get nextMs(): number {
+    const inputs = this.#inputs();
     return Math.min(Math.floor(this.#time.peek(this.#now(), this.#known(inputs))), NOW_MS_END - 1);
   }
 
   /** Stamps the payloads of one batch in place. Their seeds differ by an odd constant. */
-  stamp(batch: readonly Proposal[], inputs: TimeInputs, applyVersion: number): void {
+  stamp(batch: readonly Proposal[], applyVersion: number): void {
+    const inputs = this.#inputs();
     const now = this.#now();
     const setBack = batch.findLastIndex(({ payload }) => kindByteOf(payload) === KIND.setTime);
     if (setBack >= 0) {

@@ -14,10 +14,16 @@ const ALONE: TimeInputs = {
   lastIndex: logIndex(0),
 };
 
-function makeStamps(): { readonly stamps: EntryStamps; readonly clock: FakeClock } {
+function makeStamps() {
   const clock = new FakeClock();
   const entropy = { bytes: (count: number) => new Uint8Array(count).fill(9), below: () => 0 };
-  return { stamps: new EntryStamps({ clock, entropy }), clock };
+  let inputs = ALONE;
+  const stamps = new EntryStamps({ clock, entropy }, () => inputs);
+  const stampsWith = (next: TimeInputs) => {
+    inputs = next;
+    return stamps;
+  };
+  return { stamps, stampsWith, clock };
 }
 
 function proposal(): Proposal {
@@ -49,7 +55,7 @@ Deno.test("EntryStamps gives a batch one time, the elapsed time to its first ent
   const { stamps, clock } = makeStamps();
   clock.advance(250);
   const batch = [proposal(), proposal(), proposal()];
-  stamps.stamp(batch, ALONE, 1);
+  stamps.stamp(batch, 1);
   const written = stampsOf(batch);
   deepStrictEqual(written.map(({ nowMs, elapsedMs }) => [nowMs, elapsedMs]), [
     [250, 250],
@@ -58,30 +64,30 @@ Deno.test("EntryStamps gives a batch one time, the elapsed time to its first ent
   ]);
   strictEqual(new Set(written.map(({ seed }) => seed)).size, 3);
   clock.advance(10 * ELAPSED_MS_MAX);
-  stamps.stamp(batch, ALONE, 1);
+  stamps.stamp(batch, 1);
   strictEqual(stampsOf(batch)[0]?.elapsedMs, ELAPSED_MS_MAX);
 });
 
 Deno.test("EntryStamps proposes the median of the reported clocks, until the node becomes a follower (T1)", () => {
-  const { stamps, clock } = makeStamps();
+  const { stamps, stampsWith, clock } = makeStamps();
   clock.advance(1000);
   const facts = { ...ALONE, others: [nodeId(2), nodeId(3)] };
   stamps.recordClock(nodeId(2), 900);
   stamps.recordClock(nodeId(3), 5_000_000);
   const batch = [proposal()];
-  stamps.stamp(batch, facts, 1);
+  stampsWith(facts).stamp(batch, 1);
   strictEqual(stampsOf(batch)[0]?.nowMs, 1000);
   stamps.recordClock(nodeId(3), 700);
-  strictEqual(stamps.aheadMs({ ...facts, stateMs: 1000 }), 100);
+  strictEqual(stampsWith({ ...facts, stateMs: 1000 }).aheadMs, 100);
   stamps.reset();
-  strictEqual(stamps.aheadMs({ ...facts, stateMs: 1000 }), 0);
+  strictEqual(stampsWith({ ...facts, stateMs: 1000 }).aheadMs, 0);
 });
 
 Deno.test("EntryStamps uses only the voters' clocks until an entry that sets the time is applied (T1)", () => {
-  const { stamps, clock } = makeStamps();
+  const { stampsWith, clock } = makeStamps();
   const ahead = { ...ALONE, stateMs: 9_000_000, appliedIndex: logIndex(5), lastIndex: logIndex(5) };
   const nowMsOf = (facts: TimeInputs, batch = [proposal()]): number | undefined => {
-    stamps.stamp(batch, facts, 1);
+    stampsWith(facts).stamp(batch, 1);
     return stampsOf(batch.slice(0, 1))[0]?.nowMs;
   };
   clock.advance(1000);
@@ -98,13 +104,13 @@ Deno.test("EntryStamps uses only the voters' clocks until an entry that sets the
 });
 
 Deno.test("EntryStamps on a new leader ignores a replicated time that its log may set back (T1)", () => {
-  const { stamps, clock } = makeStamps();
+  const { stamps, stampsWith, clock } = makeStamps();
   clock.advance(1000);
   const facts = { ...ALONE, stateMs: 9_000_000, appliedIndex: logIndex(5), lastIndex: logIndex(8) };
   stamps.lead(facts.lastIndex);
   const batch = [proposal()];
-  stamps.stamp(batch, facts, 1);
+  stampsWith(facts).stamp(batch, 1);
   strictEqual(stampsOf(batch)[0]?.nowMs, 1000);
-  stamps.stamp(batch, { ...facts, appliedIndex: logIndex(8) }, 1);
+  stampsWith({ ...facts, appliedIndex: logIndex(8) }).stamp(batch, 1);
   strictEqual(stampsOf(batch)[0]?.nowMs, 9_000_000);
 });

@@ -146,7 +146,7 @@ export class WriteGate implements Writes {
   }
 
   get timeMs(): number {
-    return this.#loop.timeMs;
+    return this.#loop.stamps.nextMs;
   }
 
   get strongReadTerm(): number {
