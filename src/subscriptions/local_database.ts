@@ -1,6 +1,9 @@
 /** This node's database, as subscriptions read it. */
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
+import type { Statement } from "../command/command.ts";
+import { ownRequest, type OwnResult, ownResults } from "../command/hrana/own_statements.ts";
+import { decodeRecords } from "../command/hrana/result_records.ts";
 import type { QueryRequest, StreamRequest } from "../command/request.ts";
 import type { QueryOutcome, QueryPort, WrittenTables } from "../node/ports.ts";
 import { RUN_MS_MAX } from "./limits.ts";
@@ -80,9 +83,9 @@ export class LocalDatabase {
   }
 
   /** Runs internal statements on one state. @returns the rows or the error of each. */
-  async rows(statements: readonly unknown[]): Promise<readonly Rows[]> {
-    const body = { kind: "json", text: JSON.stringify(statements) } as const;
-    return JSON.parse((await this.query({ body, format: 0, timeoutMs: 0 })).text);
+  async rows(statements: readonly (string | Statement)[]): Promise<readonly OwnResult[]> {
+    const { text } = await this.query({ ...ownRequest(statements), timeoutMs: 0 });
+    return ownResults(decodeRecords(text));
   }
 
   /** @throws {OperatingError} */
@@ -101,11 +104,6 @@ export class LocalDatabase {
     if (listeners.size > 0) this.wakeCount += 1;
     for (const listener of listeners) listener({ isSchema });
   }
-}
-
-export interface Rows {
-  readonly values?: readonly (readonly unknown[])[];
-  readonly error?: string;
 }
 
 async function readingOf(outcome: QueryOutcome, sizeBytesMax: number): Promise<Reading> {

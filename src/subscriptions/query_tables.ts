@@ -37,19 +37,17 @@ export async function tablesOf(
   { sql, positional, named }: Statement,
   database: Pick<LocalDatabase, "rows">,
 ): Promise<readonly string[] | undefined> {
-  const values = [...positional.map(() => null), ...named.map(({ name }) => ({ [name]: null }))];
-  const [schema, modules, program] = await database.rows([SCHEMA, MODULES, [
-    `EXPLAIN ${sql.slice(skipBlank(sql))}`,
-    ...values,
-  ]]);
+  const [schema, modules, program] = await database.rows([SCHEMA, MODULES, {
+    sql: `EXPLAIN ${sql.slice(skipBlank(sql))}`,
+    positional: positional.map(() => null),
+    named: named.map(({ name }) => ({ name, value: null })),
+  }]);
   if (schema?.error !== undefined || modules?.error !== undefined) return undefined;
   if (program?.error !== undefined) return /^no such /.test(program.error) ? [] : undefined;
   const objects = (schema?.values ?? []).map(([name, table, rootPage, text]): SchemaObject => ({
-    ...{
-      name: String(name).toLowerCase(),
-      table: String(table).toLowerCase(),
-      rootPage: Number(rootPage),
-    },
+    name: String(name).toLowerCase(),
+    table: String(table).toLowerCase(),
+    rootPage: Number(rootPage),
     sql: typeof text === "string" ? text : undefined,
   }));
   const steps = program?.values ?? [];
@@ -60,7 +58,7 @@ export async function tablesOf(
     objects.filter(({ rootPage }) => pages.has(rootPage)).map(({ table }) => table),
   );
   if (steps.some(([, opcode]) => opcode === "VOpen")) {
-    const sources = virtualSources(sql, objects, new Set(modules?.values?.flat()));
+    const sources = virtualSources(sql, objects, new Set(modules?.values.flat()));
     if (sources === undefined) return undefined;
     for (const name of sources) tables.add(name);
   }

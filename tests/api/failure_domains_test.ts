@@ -21,7 +21,7 @@ const HRANA_BUG = "SELECT 'hrana_bug'";
 Deno.test("a bug fails its request and is counted, unless it is in the code that applies the log", async () => {
   const plant = (condition: string): string => `if (${condition}) throw new RangeError("planted");`;
   const names = "columnNames(): readonly string[] {";
-  const decode = "function decodeResults(text: string): Results {";
+  const decode = "function decodeRecords(text: string): Results {";
   using build = OtherBuild.copy()
     .edit(
       "src/sqlite/statement.ts",
@@ -29,7 +29,7 @@ Deno.test("a bug fails its request and is counted, unless it is in the code that
       names + plant('this.columnCount && this.columnName(0) === "sql_bug"'),
     )
     .edit(
-      "src/command/hrana/released_forms.ts",
+      "src/command/hrana/result_records.ts",
       decode,
       decode + plant('text.includes("hrana_bug")'),
     );

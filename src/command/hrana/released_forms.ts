@@ -5,15 +5,13 @@
 import { connectionText, parseConnection } from "../connection_state.ts";
 import type { ParsedRequest } from "../request.ts";
 import { realJson, type Value } from "../value.ts";
-import { RecordReader, type Results, type StatementResult } from "./result_records.ts";
+import {
+  decodeRecords,
+  type JsonValue,
+  type Results,
+  type StatementResult,
+} from "./result_records.ts";
 import { readStatements } from "./statements.ts";
-
-/** A value in a row. It comes from this cluster, so it is not validated. */
-export type JsonValue =
-  | { readonly type: "null" }
-  | { readonly type: "integer" | "text"; readonly value: string }
-  | { readonly type: "float"; readonly value: number }
-  | { readonly type: "blob"; readonly base64: string };
 
 /** The body of a forwarded read. */
 export function encodeReleasedRequest({ statements: parsed, connection }: ParsedRequest): string {
@@ -47,9 +45,12 @@ export function argumentOf(value: Value): unknown {
   return { type: "float", value: Number.isFinite(real) ? real : String(real) };
 }
 
-/** Decodes complete results in either form. */
+/**
+ * Decodes the complete results of a request that may have been forwarded. Only the text tells their
+ * form: a released leader ignores the request for records, and does not say so.
+ */
 export function decodeResults(text: string): Results {
-  if (text.endsWith("\n")) return new RecordReader().read(text);
+  if (text.endsWith("\n")) return decodeRecords(text);
   return releasedResults(JSON.parse(text));
 }
 

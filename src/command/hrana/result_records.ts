@@ -23,6 +23,13 @@ export const RECORD = {
 
 export const RECORDS_FORMAT: ResultFormat = FORMAT.hrana | FORMAT.errorCodes | FORMAT.records;
 
+/** A value in a row. It comes from this cluster, so it is not validated. */
+export type JsonValue =
+  | { readonly type: "null" }
+  | { readonly type: "integer" | "text"; readonly value: string }
+  | { readonly type: "float"; readonly value: number }
+  | { readonly type: "blob"; readonly base64: string };
+
 export interface SqlError {
   readonly message: string;
   /** Absent if the error is not SQLite's. */
@@ -59,6 +66,15 @@ export function newResult(columns = "[]"): StatementResult {
     error: undefined,
     isComplete: true,
   };
+}
+
+export function decodeRow(row: string): readonly JsonValue[] {
+  return JSON.parse(row);
+}
+
+/** Decodes the complete results of a request that this node has run. */
+export function decodeRecords(text: string): Results {
+  return new RecordReader().read(text);
 }
 
 /** Decodes the records of one request. */

@@ -3,7 +3,7 @@
  * batch, and the batch's result to its response.
  */
 import { assert } from "../../base/assert.ts";
-import type { JsonValue } from "../../command/hrana/released_forms.ts";
+import { decodeRow, type JsonValue } from "../../command/hrana/result_records.ts";
 import { joinInSlices, mapInSlices } from "../../os/deno_time_slices.ts";
 import { isScript } from "../../sql_text/statements.ts";
 import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
@@ -141,7 +141,7 @@ async function resultText(result: StepOutcome): Promise<string> {
   const names = JSON.stringify(columns.map(({ name }) => name));
   const rows = await joinInSlices(
     result.rows,
-    (row) => `[${JSON.parse(row).map(valueText).join()}]`,
+    (row) => `[${decodeRow(row).map(valueText).join()}]`,
   );
   return `{"results":{"columns":${names},"rows":[${rows}],${costMembers(result)}}}`;
 }

@@ -5,7 +5,8 @@
 import { Buffer } from "node:buffer";
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as wire from "./generated/hrana.ts";
-import { argumentOf, type JsonValue } from "../../command/hrana/released_forms.ts";
+import { decodeRow, type JsonValue } from "../../command/hrana/result_records.ts";
+import { argumentOf } from "../../command/hrana/released_forms.ts";
 import { Real } from "../../command/value.ts";
 import { mapInSlices, whileInSlices } from "../../os/deno_time_slices.ts";
 import { type Pipeline, protocolError } from "./request.ts";
@@ -251,7 +252,7 @@ function entryOf(entry: CursorEntry): wire.CursorEntry {
 }
 
 function rowOf(row: string): wire.Row {
-  return { values: JSON.parse(row).map(valueOf) };
+  return { values: decodeRow(row).map(valueOf) };
 }
 
 function valueOf(value: JsonValue): wire.Value {

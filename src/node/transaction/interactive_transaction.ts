@@ -15,7 +15,12 @@ import {
   FEATURE_LEVEL_CONNECTIONS,
 } from "../../command/feature_level.ts";
 import { decodeResults } from "../../command/hrana/released_forms.ts";
-import { newResult, RECORDS_FORMAT, type Results } from "../../command/hrana/result_records.ts";
+import {
+  decodeRecords,
+  newResult,
+  RECORDS_FORMAT,
+  type Results,
+} from "../../command/hrana/result_records.ts";
 import { TRANSACTION_BUDGET } from "../../command/limits.ts";
 import type {
   DatabaseResponse,
@@ -255,7 +260,7 @@ export class InteractiveTransaction implements Transaction {
     else if (!writes.isCheap) this.#lock.makeExclusive();
     const failure = end && await this.#commit(end.entry, request);
     return failure ??
-      { statements: decodeResults(`${results.join("\n")}\n`).statements, connection };
+      { statements: decodeRecords(`${results.join("\n")}\n`).statements, connection };
   }
 
   async #step(

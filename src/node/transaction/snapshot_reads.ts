@@ -5,8 +5,7 @@
 import { assert } from "../../base/assert.ts";
 import { entryChainText, nextEntryChain } from "../../base/entry_chain.ts";
 import type { Statement } from "../../command/command.ts";
-import { decodeResults } from "../../command/hrana/released_forms.ts";
-import { RECORDS_FORMAT, type Results } from "../../command/hrana/result_records.ts";
+import { decodeRecords, RECORDS_FORMAT, type Results } from "../../command/hrana/result_records.ts";
 import { FORMAT, type ResultFormat, type TransactionRequest } from "../../command/request.ts";
 import type { ReadSnapshot } from "../ports.ts";
 import { sizeOf } from "./write_transaction.ts";
@@ -36,7 +35,7 @@ export class SnapshotReads {
     });
     if (answer.kind === "write") return undefined;
     assert(typeof answer.results === "string", "SnapshotReads: a streamed result");
-    const results = decodeResults(answer.results);
+    const results = decodeRecords(answer.results);
     const [statement] = body.statements;
     if (statement === undefined || describes) return results;
     this.index ??= answer.index;

@@ -3,32 +3,24 @@
  * leader. Reads are local; writes are replicated like a client's.
  */
 import { OperatingError } from "../../base/errors.ts";
-import type { DatabaseResponse, ExecuteRequest, QueryRequest } from "../../command/request.ts";
+import { ownRequest, type OwnResult, ownResults } from "../../command/hrana/own_statements.ts";
+import { decodeResults } from "../../command/hrana/released_forms.ts";
+import type { DatabaseResponse, QueryRequest } from "../../command/request.ts";
 import type { Database } from "../../node/database.ts";
 import type { MaintenanceSource } from "../../maintenance/scheduler.ts";
 
 /** Cannot collide with a client's request: their ids start at 1. */
 const REQUEST_ID = 0;
 
-const WRITE = { transaction: false, format: 0, timeoutMs: 0 } as const satisfies Partial<
-  ExecuteRequest
->;
-
 const READ = {
   id: REQUEST_ID,
   transaction: false,
-  format: 0,
   // A weak read fails without a quorum, so no job starts whose write could not commit.
   level: "weak",
   freshnessMs: 0,
   freshnessStrict: false,
   linearizableTimeoutMs: 0,
 } as const satisfies Partial<QueryRequest>;
-
-interface Result {
-  readonly values?: readonly (readonly unknown[])[];
-  readonly error?: string;
-}
 
 export class MaintainedDatabase implements MaintenanceSource {
   readonly #database: Database;
@@ -51,27 +43,23 @@ export class MaintainedDatabase implements MaintenanceSource {
     { timeoutMs }: { readonly timeoutMs: number },
   ): ReturnType<MaintenanceSource["read"]> {
     const results = await resultsOf(
-      this.#database.query({ ...READ, timeoutMs, body: bodyOf(statements) }),
+      this.#database.query({ ...READ, ...ownRequest(statements), timeoutMs }),
     );
-    return results.map(({ error, values = [] }) => error === undefined ? values : undefined);
+    return results.map(({ error, values }) => error === undefined ? values : undefined);
   }
 
   async write(statements: readonly string[]): Promise<void> {
     // Do not forward the write: a new leader runs its own maintenance.
     this.#database.require().writes.assertWritable();
     const results = await resultsOf(
-      this.#database.execute({ ...WRITE, body: bodyOf(statements) }),
+      this.#database.execute({ ...ownRequest(statements), transaction: false, timeoutMs: 0 }),
     );
     const error = results.find((result) => result.error !== undefined)?.error;
     if (error !== undefined) throw new OperatingError("conflict", error);
   }
 }
 
-function bodyOf(statements: readonly string[]): QueryRequest["body"] {
-  return { kind: "json", text: JSON.stringify(statements) };
-}
-
-async function resultsOf(answer: Promise<DatabaseResponse>): Promise<readonly Result[]> {
+async function resultsOf(answer: Promise<DatabaseResponse>): Promise<readonly OwnResult[]> {
   const { results } = await answer;
-  return JSON.parse(await new Response(results).text());
+  return ownResults(decodeResults(await new Response(results).text()));
 }

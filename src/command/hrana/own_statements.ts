@@ -1,0 +1,35 @@
+/** Statements that the node runs for itself. They travel as a libSQL client's do: parsed, with typed results. */
+import type { Statement } from "../command.ts";
+import type { ParsedRequest } from "../request.ts";
+import { decodeRow, type JsonValue, RECORDS_FORMAT, type Results } from "./result_records.ts";
+
+/** Integers are numbers, because these statements read only the schema and counts. */
+export type OwnValue = string | number | Uint8Array | null;
+
+export interface OwnResult {
+  readonly values: readonly (readonly OwnValue[])[];
+  readonly error: string | undefined;
+}
+
+/** The body and the result format of their request. */
+export function ownRequest(
+  list: readonly (string | Statement)[],
+): { readonly body: ParsedRequest; readonly format: number } {
+  const statements = list.map((sql) =>
+    typeof sql === "string" ? { sql, positional: [], named: [] } : sql
+  );
+  return { body: { kind: "parsed", statements, connection: undefined }, format: RECORDS_FORMAT };
+}
+
+export function ownResults({ statements }: Results): readonly OwnResult[] {
+  return statements.map(({ rows, error }) => ({
+    values: rows.map((row) => decodeRow(row).map(valueOf)),
+    error: error?.message,
+  }));
+}
+
+function valueOf(value: JsonValue): OwnValue {
+  if (value.type === "null") return null;
+  if (value.type === "blob") return Uint8Array.fromBase64(value.base64);
+  return value.type === "integer" ? Number(value.value) : value.value;
+}
