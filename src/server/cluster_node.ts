@@ -60,7 +60,10 @@ const STATUS_TIMEOUT_MS = 2_000;
 /** Log entries kept after a snapshot, as a multiple of `--raft-snap` (1.25, as in rqlite). */
 const TRAILING_FACTOR = 1.25;
 
-export interface ClusterNodeOptions extends ProcessParts {
+export interface ClusterNodeOptions
+  extends
+    Pick<ProcessParts, "config" | "identity" | "database" | "extensions" | "openHistory">,
+    Pick<ProcessParts, "clock" | "entropy" | "logger" | "stop"> {
   readonly data: OpenedData;
   readonly port: PeerPort;
   readonly traffic: () => Traffic;
@@ -153,8 +156,8 @@ export class ClusterNode {
   readonly #parts: Parts;
 
   constructor(node: Node, parts: Parts) {
-    const { config, port, log, stateMachine, history, clock, isTrusted } = parts;
-    const { status, writes, reads, members } = node;
+    const { config, port, log, stateMachine, history, clock, entropy, isTrusted } = parts;
+    const { status, writes, reads, members, leadership } = node;
     this.node = node;
     this.parts = this.#parts = parts;
     const policy = compactionPolicy(config);
@@ -170,7 +173,7 @@ export class ClusterNode {
     this.longWrites = makeLongWrites(parts);
     this.decisions = makeDecisions(parts, forwarding, this.longWrites);
     this.membership = makeMembership(parts);
-    this.leaderWatch = new LeaderWatch(parts);
+    this.leaderWatch = new LeaderWatch({ status, members, leadership, clock, entropy });
     this.view = makeView(parts, this.membership, this.decisions);
 
     this.replicas = makeReplicaIntegrity(parts);
@@ -369,7 +372,7 @@ function makeChangeCapture(parts: Parts): readonly NodeObserver[] {
   const { status, writes, onFatal } = parts;
   const lastWriteMs = (): number => parts.stateMachine.applied.timeMs ?? 0;
   return [
-    ...(changeEndpoint === undefined ? [] : [new CdcActivation(parts)]),
+    ...(changeEndpoint === undefined ? [] : [new CdcActivation({ status, writes, onFatal })]),
     ...(retentionMs > 0
       ? [new ChangeRetention({ status, writes, onFatal, retentionMs, lastWriteMs })]
       : []),

@@ -96,7 +96,7 @@ export class NodeStart {
 
   /** @returns the node, which is ready unless stopped; undefined if stopped before it was open. */
   async run(): Promise<RunningNode | undefined> {
-    const { config, fileSystem, logger, stop } = this.#parts;
+    const { config, fileSystem, clock, entropy, logger, stop } = this.#parts;
     const path = config.dataDirectory;
     const opening = this.#recover().then((winner) => stop.aborted ? undefined : this.#open(winner));
     const data = await Promise.race([opening, untilStopped(stop)]);
@@ -108,8 +108,20 @@ export class NodeStart {
     const votersMin = await this.#settlePromise(data.log.identity);
     const openedMs = data.stateMachine.applied.timeMs ?? 0;
 
+    const { identity, database, extensions, openHistory, traffic, backupStatus } = this.#parts;
     const cluster = await openClusterNode({
-      ...this.#parts,
+      // Recovery may have changed it.
+      config: this.#parts.config,
+      identity,
+      database,
+      extensions,
+      openHistory,
+      traffic,
+      backupStatus,
+      clock,
+      entropy,
+      logger,
+      stop,
       data,
       port: this.#earlyPort ?? this.#makePort(data.log.identity),
       votersMin,

@@ -40,13 +40,14 @@ export type OpenHistory = (node: OpenedNode) => Promise<HistoryService>;
 
 /** @throws {FatalError} (1) if the settings are unreadable or invalid. */
 export async function historyOpener(
-  { path, config, library, clock, ...options }: NonNullable<Config["history"]> & {
+  options: NonNullable<Config["history"]> & {
     readonly config: Pick<Config, "nodeId" | "dataDirectory">;
     readonly library: Library;
     readonly clock: Clock;
     readonly logger: Logger;
   },
 ): Promise<OpenHistory> {
+  const { path, retentionMs, logBytesMax, config, library, clock } = options;
   const logger = options.logger.forComponent("history");
   const settings = await readHistorySettings(path, { flag: "-history", logger });
   await checkRecipients(settings.recipients, `${path} of -history`);
@@ -59,16 +60,26 @@ export async function historyOpener(
     const source = sourceOf(node, { clusterId, ancestors, build: buildOf(library) });
     const stop = new AbortController();
     const store = await openHistoryStore(settings, {
-      ...{ clock, logger, signal: stop.signal, identities: [] },
+      clock,
+      logger,
+      signal: stop.signal,
+      identities: [],
       writer: `${source.clusterId}-${config.nodeId}`,
       fileSystem: new DenoMount(),
       // The directory may be on the disk whose free space the log and the database need.
       assertFreeSpace: (sizeBytes) => assertBackupSpace(config.dataDirectory, sizeBytes),
     });
-    const { intervalMs } = settings;
-    const isBucket = settings.storage.type !== "file";
-    const tools = { source, store, stop, clock, logger };
-    const service = new HistoryService({ ...options, ...tools, intervalMs, isBucket });
+    const service = new HistoryService({
+      source,
+      store,
+      stop,
+      clock,
+      logger,
+      retentionMs,
+      logBytesMax,
+      intervalMs: settings.intervalMs,
+      isBucket: settings.storage.type !== "file",
+    });
     if (node.data.health.record.quarantine === undefined) await service.open();
     return service;
   };

@@ -80,11 +80,17 @@ export async function listHistory(
 /** Opens no connection. */
 export async function openHistoryStore(
   { storage: location, recipients }: Pick<HistorySettings, "storage" | "recipients">,
-  { writer, ...options }: StoreOptions,
+  { writer: nodeId, assertFreeSpace, fileSystem, identities, clock, logger, signal }: StoreOptions,
 ): Promise<HistoryStore> {
   const open = (name: string): ReturnType<typeof storageFor> =>
-    storageFor(storageInside(location, name), { ...options, nodeId: writer });
+    storageFor(storageInside(location, name), {
+      nodeId,
+      assertFreeSpace,
+      fileSystem,
+      clock,
+      logger,
+    });
   const [storage, baseStorage] = [await open("segment"), await open("base")];
   const place = storage.place.slice(0, -"/segment".length);
-  return new HistoryStore({ ...options, storage, baseStorage, place, recipients });
+  return new HistoryStore({ storage, baseStorage, place, recipients, identities, clock, signal });
 }

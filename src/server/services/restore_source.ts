@@ -93,12 +93,13 @@ async function replayLatest(
   { store, histories }: ListedHistory,
   options: SourceOptions,
 ): Promise<RestoreSource> {
-  const { settings: { cluster }, logger } = options;
+  const { settings: { cluster }, sqliteLibrary, extensionPaths, folder, clock, logger } = options;
   options.onFound();
   const plan = planRestore(histories, { target: { kind: "latest" }, cluster });
   const { clusterId, name } = plan.base;
   logger.warn("Replaying a history", { base: name, segments: plan.segments.length });
-  const { content, index, timeMs, isChecked } = await replayHistory({ ...options, store, plan });
+  const replay = { store, plan, sqliteLibrary, extensionPaths, folder, clock, logger };
+  const { content, index, timeMs, isChecked } = await replayHistory(replay);
   logger.warn("Replayed the history", { index, time: momentText(timeMs), checked: isChecked });
   return { name, database: content, clusterId };
 }
