@@ -100,7 +100,7 @@ export class ChaosNode {
     Deno.mkdirSync(ramDirectory, { recursive: true, mode: 0o700 });
     const [command = "", ...args] = [
       ...(options.tracer ?? []),
-      ...[...dustCommand(), "serve"],
+      ...[...dustCommand(undefined, { isTraced: options.tracer !== undefined }), "serve"],
       ...["--node-id", name, "--http-addr", this.httpAddress, "--raft-addr", this.raftAddress],
       ...["--http-adv-addr", this.advertisedHttpAddress],
       ...["--raft-adv-addr", this.advertisedRaftAddress],

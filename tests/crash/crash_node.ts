@@ -87,7 +87,7 @@ export class CrashNode {
   static start(site: CrashSite, options: { readonly tracer?: readonly string[] } = {}): CrashNode {
     const [command = "", ...args] = [
       ...(options.tracer ?? []),
-      ...[...dustCommand(), "serve"],
+      ...[...dustCommand(undefined, { isTraced: options.tracer !== undefined }), "serve"],
       ...["-http-addr", site.address, "-raft-addr", site.raftAddress, "-node-id", "1"],
       ...["--ram-dir", site.ramDirectory, ...(site.mode === "disk" ? ["--on-disk"] : [])],
       ...site.flags,

@@ -121,23 +121,26 @@ class KillPoints {
     await this.#count({ isHuge: false });
     const points: RunPoint[] = [];
     for (const isHuge of [false, true]) {
-      const counts = await this.#count({ isHuge });
       const share = (number: number): number => {
         const huge = Math.floor(number / HUGE_SHARE);
         return isHuge ? huge : number - huge;
       };
-      const common = { counts, isHuge, entropy: this.#entropy };
+      if (share(rounds) + share(errors) === 0) continue;
+      const common = { counts: await this.#count({ isHuge }), isHuge, entropy: this.#entropy };
       points.push(
         ...spread({ ...common, calls, number: share(rounds), fault: "SIGKILL" }),
         ...spread({ ...common, calls: FAILING_CALLS, number: share(errors), fault: "EIO" }),
       );
     }
     shuffle(points, this.#entropy);
-    for (const point of points) {
+    for (let point of points) {
       if (this.#counters.rounds % ROUNDS_PER_SITE === 0) await this.#newSite();
       this.#counters.rounds += 1;
       try {
-        await this.#round(point);
+        // strace counts for each thread, and each run spreads its calls differently over them.
+        while (!await this.#round(point) && point.number > 1) {
+          point = { ...point, number: Math.floor(point.number / 2) };
+        }
       } catch (error) {
         const { dataDirectory, mode } = this.#site ?? { dataDirectory: "", mode: "" };
         const where = `${mode} mode, seed ${seed}, round ${this.#counters.rounds}`;
@@ -176,7 +179,9 @@ class KillPoints {
     return this.#site;
   }
 
-  async #round(point: RunPoint): Promise<void> {
+  /** @returns whether the node has reached the point. */
+  async #round(point: RunPoint): Promise<boolean> {
+    const metBefore = this.#counters.byCall[point.call];
     const site = this.#site;
     if (site === undefined) throw new Error("There is no site");
     const output = `${site.dataDirectory.slice(0, -"/data".length)}/trace`;
@@ -198,6 +203,7 @@ class KillPoints {
       this.#counters.memoryLosses += 1;
     }
     await this.#restartAndCompare(site);
+    return this.#counters.byCall[point.call] !== metBefore;
   }
 
   async #tally(point: FaultPoint, end: {

@@ -249,8 +249,11 @@ function collect(stream: ReadableStream<Uint8Array>): {
   return { text: () => text, done: read() };
 }
 
-/** Below the ephemeral port range, where an outgoing connection could take a reserved port. */
-const PORTS = { min: 10_000, count: 22_000 } as const;
+/**
+ * Above 10,080, the highest port that `fetch` and browsers refuse. Below the ephemeral port range,
+ * where an outgoing connection could take a reserved port.
+ */
+const PORTS = { min: 10_081, count: 22_000 } as const;
 const PORT_TRIES_MAX = 1000;
 
 /**
@@ -286,12 +289,17 @@ export function sleep(durationMs: number): Promise<void> {
 
 /**
  * The command line that starts Dust: the executable that TEST_EXECUTABLE names, or else this
- * project's source. `program` is the main.ts of another build.
+ * project's source. `program` is the main.ts of another build. With `isTraced`, Deno writes no
+ * code cache, whose system calls would be counted or made to fail.
  */
-export function dustCommand(program?: string): readonly [string, ...string[]] {
+export function dustCommand(
+  program?: string,
+  { isTraced } = { isTraced: false },
+): readonly [string, ...string[]] {
   const executable = Deno.env.get("TEST_EXECUTABLE");
   if (program === undefined && executable) return [resolve(executable)];
   const options = ["-A", "--no-prompt", "--quiet", ...runtimeOptions(projectPath())];
+  if (isTraced) options.push("--no-code-cache");
   return [Deno.execPath(), "run", ...options, program ?? mainPath()];
 }
 
