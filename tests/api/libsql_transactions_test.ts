@@ -2,6 +2,7 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { openHttp } from "@libsql/hrana-client";
 import { startNode } from "../support/process.ts";
+import { shareNode } from "../support/shared_cluster.ts";
 import { assertWaits, connect, pipeline, summaryOf, valueOf } from "./libsql_clients.ts";
 
 const TABLE = "CREATE TABLE t(a)";
@@ -14,8 +15,10 @@ const LOCK_AND_WRITE = ["BEGIN IMMEDIATE", "INSERT INTO t VALUES('lost')"];
 /** With this, a write that waits for a leaked lock fails before the idle limit releases it. */
 const NEVER_IDLE = { flags: ["--transaction-idle-timeout=10m"] };
 
+const sharedNode = shareNode();
+
 Deno.test("a plain write waits for a write transaction, and reads of every level do not (F2, A5)", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   const client = connect(node);
   await client.execute(TABLE);
   const transaction = await client.transaction("write");
@@ -34,7 +37,7 @@ Deno.test("a plain write waits for a write transaction, and reads of every level
 });
 
 Deno.test("a read transaction keeps its snapshot, and may go on to write only if its results still hold (F2)", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   const client = connect(node);
   await client.batch([TABLE, "CREATE TABLE u(a)", "INSERT INTO t VALUES(1)"], "write");
   const reading = await client.transaction("read");
@@ -56,7 +59,7 @@ Deno.test("a read transaction keeps its snapshot, and may go on to write only if
 });
 
 Deno.test("a transaction takes thousands of statements and large values, and describes its own tables", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   const client = openHttp(node.url);
   const stream = client.openStream();
   await stream.run("BEGIN");

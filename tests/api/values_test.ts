@@ -7,6 +7,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { execute, post, query } from "../limits/client.ts";
 import { startNode } from "../support/process.ts";
+import { shareNode } from "../support/shared_cluster.ts";
 
 interface ValueCase {
   /** The value as an SQL literal. */
@@ -123,6 +124,8 @@ async function readAll(url: string, written: ReadonlyMap<number, ValueCase>): Pr
   }
 }
 
+const sharedNode = shareNode();
+
 for (const flags of [[], ["--on-disk"]]) {
   const mode = flags.length === 0 ? "in memory" : "on disk";
   Deno.test(`boundary values survive a round trip and a restart, ${mode}`, async () => {
@@ -136,7 +139,7 @@ for (const flags of [[], ["--on-disk"]]) {
 }
 
 Deno.test("a literal has the same value in a query without a table", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   for (const path of ["/db/query", "/db/request"]) {
     for (const { literal, parameter, kind, wire } of CASES) {
       // Without a declared type, a blob is returned as text.
@@ -154,7 +157,7 @@ Deno.test("a literal has the same value in a query without a table", async () =>
 });
 
 Deno.test("infinity, which JSON lacks, is refused as a parameter but is a valid result of arithmetic", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   for (const number of ["1e999", "-1e999", "9.0e+999"]) {
     const { status, text } = await post(node.url, "/db/query", `[["SELECT ?", ${number}]]`);
     deepStrictEqual([status, text], [400, `invalid number ${number}\n`]);
@@ -170,7 +173,7 @@ Deno.test("infinity, which JSON lacks, is refused as a parameter but is a valid 
 });
 
 Deno.test("32,000 parameters and named parameters are bound correctly; one more than SQLite's limit fails", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   const values = Array.from({ length: 32_000 }, (_, at) => at + 1);
   // Names are found by linear search, also in SQLite's parser, so their cost is quadratic.
   const few = values.slice(0, 2000);
@@ -196,7 +199,7 @@ Deno.test("32,000 parameters and named parameters are bound correctly; one more 
 });
 
 Deno.test("positional values fill the parameters that no name fills, including those after a named one", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   const rows = [
     ["INSERT INTO p VALUES(?, :a, ?)", 1, { a: 2 }, 3],
     ["INSERT INTO p VALUES(:a, @a, ?)", { a: 4, b: 5 }, 6],
@@ -233,7 +236,7 @@ Deno.test("after ALTER TABLE every reader sees the new column immediately", asyn
 });
 
 Deno.test("an unknown consistency level is refused with the list of valid levels", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   for (const path of ["/db/query", "/db/request"]) {
     const { status, text } = await post(node.url, `${path}?level=strnog`, '["SELECT 1"]');
     strictEqual(status, 400);

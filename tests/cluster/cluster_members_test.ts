@@ -15,6 +15,7 @@ import {
 } from "../support/cluster.ts";
 import { appliedIndex } from "../figures/failover.ts";
 import { freePort, startNode, type TestNode, waitUntilReady } from "../support/process.ts";
+import { shareCluster } from "../support/shared_cluster.ts";
 
 const JSON_TYPE = { "content-type": "application/json" };
 
@@ -35,6 +36,8 @@ async function names(member: Member): Promise<string[]> {
 async function count(member: Member): Promise<number> {
   return Number(/\[\[(\d+)\]\]/.exec(await values(member, "SELECT count(*) FROM t"))?.[1]);
 }
+
+const sharedCluster = shareCluster(3);
 
 Deno.test("a read-only node has all data and no vote", async () => {
   await using cluster = await TestCluster.start(1);
@@ -129,7 +132,7 @@ Deno.test("joining with a live member's name or address is refused without distu
 });
 
 Deno.test("a node that is given a client port to join or bootstrap with reports the mistake", async () => {
-  await using cluster = await TestCluster.start(1);
+  const cluster = await sharedCluster();
   const [first] = cluster.members;
   ok(first !== undefined);
   const join = ["--join", first.node.httpAddress];
@@ -226,7 +229,7 @@ Deno.test("a single node configured as read-only remains a voter until there is 
 });
 
 Deno.test("POST /leader transfers leadership to the named node", async () => {
-  await using cluster = await TestCluster.start(3);
+  const cluster = await sharedCluster();
   const leader = await cluster.leader();
   const [target, witness] = cluster.others(leader);
   ok(target !== undefined && witness !== undefined);
@@ -239,7 +242,7 @@ Deno.test("POST /leader transfers leadership to the named node", async () => {
 });
 
 Deno.test("POST /time on any node makes the leader set the replicated time from the nodes' clocks (T1)", async () => {
-  await using cluster = await TestCluster.start(3);
+  const cluster = await sharedCluster();
   const leader = await cluster.leader();
   const indexes = new Set([await appliedIndex(leader)]);
   for (const { node } of cluster.members) {

@@ -2,8 +2,8 @@
 import { strictEqual } from "node:assert";
 import { mustExecute, values } from "../support/cluster.ts";
 import { startNode } from "../support/process.ts";
+import { dropTables } from "../support/shared_cluster.ts";
 import {
-  dropTables,
   FAMILY,
   type Files,
   journal,

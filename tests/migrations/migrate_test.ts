@@ -14,6 +14,7 @@ import {
 import { dustWith, startNode } from "../support/process.ts";
 import { RoundRobinProxy } from "../support/round_robin_proxy.ts";
 import { restoredValue, untilRestorable } from "../support/stored_history.ts";
+import { shareNode } from "../support/shared_cluster.ts";
 import { TestFolder } from "./test_folder.ts";
 
 const TABLES = `CREATE TABLE a(id INTEGER PRIMARY KEY, name);
@@ -27,6 +28,8 @@ BEGIN; CREATE TABLE b(id INTEGER PRIMARY KEY, colour);
 INSERT INTO b ${select};
 DROP TABLE a; ALTER TABLE b RENAME TO a; COMMIT;
 PRAGMA foreign_keys=ON`;
+
+const sharedNode = shareNode();
 
 Deno.test("A migration applies once, in order, completely or not at all", async () => {
   using history = new TemporaryFolder();
@@ -74,7 +77,7 @@ Deno.test("A migration applies once, in order, completely or not at all", async 
 });
 
 Deno.test("A baseline adopts a database, whose old violations block no migration", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   using folder = new TestFolder(node);
   await mustExecute({ node }, [
     TABLES,
@@ -112,7 +115,7 @@ Deno.test("A migration checks the foreign keys of only the tables that it can af
 });
 
 Deno.test("A long migration takes few requests, and its errors name their line", async () => {
-  await using node = await startNode();
+  const node = await sharedNode();
   await using proxy = new RoundRobinProxy([node.url]);
   using folder = new TestFolder(node);
   const lines = Array.from({ length: 1100 }, (_, at) => `INSERT INTO t VALUES(${at});`)

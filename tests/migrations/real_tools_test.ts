@@ -6,8 +6,9 @@ import { deepStrictEqual, match, strictEqual } from "node:assert";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { type Member, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
+import { type Member, STEADY_LEADER, values } from "../support/cluster.ts";
 import { runScript } from "../support/toolchains.ts";
+import { shareCluster } from "../support/shared_cluster.ts";
 import { REAL_TOOLS } from "./real_tools.ts";
 import {
   FAMILY,
@@ -161,6 +162,8 @@ const SCENARIOS: readonly Scenario[] = [{
   },
 }];
 
+const sharedCluster = shareCluster(3, { flags: STEADY_LEADER });
+
 for (const { layout, needsFlag, first, later } of SCENARIOS) {
   const home = new TemporaryFolder();
   addEventListener("unload", () => home[Symbol.dispose]());
@@ -169,7 +172,7 @@ for (const { layout, needsFlag, first, later } of SCENARIOS) {
   Deno.test(
     testUnless(await install(home.path), `dust migrate gives the result of ${layout}`),
     async () => {
-      await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER });
+      const cluster = await sharedCluster();
       const [leader, follower] = cluster.members as [Member, Member];
       using folder = new TestFolder(follower.node);
       const runTool = async (files: Files, queries: readonly string[]) => {

@@ -5,16 +5,9 @@ import { testUnless } from "../../src/base/testing/skip.ts";
 import { NodeProject } from "../orms/node_project.ts";
 import { hasCommit, OtherBuild } from "../support/builds.ts";
 import { dustCommand, startNode, type TestNode } from "../support/process.ts";
+import { dropTables } from "../support/shared_cluster.ts";
 import { findMissingToolchain, runScript } from "../support/toolchains.ts";
-import {
-  dropTables,
-  FAMILY,
-  type Files,
-  journal,
-  logged,
-  REBUILD,
-  TestFolder,
-} from "./test_folder.ts";
+import { FAMILY, type Files, journal, logged, REBUILD, TestFolder } from "./test_folder.ts";
 
 const RELEASE = "7558e998";
 const NO_RELEASE = hasCommit(RELEASE) ? undefined : `the Git history lacks ${RELEASE}`;

@@ -2,7 +2,6 @@
 import { match, strictEqual } from "node:assert";
 import { dirname } from "node:path";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { mustExecute, values } from "../support/cluster.ts";
 import { dustWith, type Outcome, type TestNode } from "../support/process.ts";
 
 /** Texts by relative path. */
@@ -40,15 +39,6 @@ export function logged(step: string): string {
 export function journal(...tags: readonly string[]): Files {
   const entries = tags.map((tag, idx) => ({ idx, tag, when: 1767225600123 + idx * 1000 }));
   return { "meta/_journal.json": JSON.stringify({ version: "7", dialect: "sqlite", entries }) };
-}
-
-export async function dropTables(node: TestNode): Promise<void> {
-  const sql = "SELECT json_group_array(format('DROP TABLE [%s]', name)) FROM sqlite_schema " +
-    "WHERE type = 'table' AND name NOT GLOB 'sqlite_*'";
-  await mustExecute({ node }, [
-    "SELECT 1",
-    ...JSON.parse(JSON.parse(await values({ node }, sql))[0][0]),
-  ]);
 }
 
 export class TestFolder extends TemporaryFolder {
