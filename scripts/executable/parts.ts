@@ -35,8 +35,8 @@ export function findParts(project: string): Parts {
 
 /**
  * Reads the memory-saving Deno options from `deno task start`, so that they are defined only once:
- * a small young generation, which one thread collects; no full collection while modules load; and
- * garbage collection within seconds of startup or a load spike, instead of minutes.
+ * a small young generation, and garbage collection within seconds of startup or a load spike,
+ * instead of minutes.
  * @throws {Error} if the task has no such options.
  */
 export function runtimeOptions(project: string): readonly string[] {

@@ -15,6 +15,7 @@ import {
   BACKGROUND_TESTS,
   EXCLUSIVE_TESTS,
   EXECUTABLE_TESTS,
+  PRODUCTION_FLAGS_TESTS,
   TEST_LISTS,
   THREADED_TESTS,
 } from "./lists.ts";
@@ -29,6 +30,17 @@ interface DependentJob extends Job {
 
 const DENO_RUN = ["run", "-A", "--no-prompt"];
 const DENO_TEST = ["test", "-A", "--no-prompt", "--no-check"];
+
+/** They save a node that lives for seconds a fifth of its processor time, and cost memory. */
+const SHORT_LIVED_FLAGS = [
+  "--invocation-count-for-maglev=2000",
+  "--minimum-invocations-after-ic-update=500",
+  "--gc-memory-reducer-start-delay-ms=8000",
+  "--memory-reducer-delay-ms=8000",
+  "--initial-old-space-size=40",
+  "--no-parallel-scavenge",
+  "--min-semi-space-size=4",
+].join();
 
 /** Source has type annotations. Tests need none. */
 const RETURN_TYPES = [
@@ -103,6 +115,7 @@ function testJob(name: string, needs: Promise<Outcome>): DependentJob {
     name,
     args: [...DENO_TEST, name],
     needs,
+    environment: PRODUCTION_FLAGS_TESTS.test(name) ? {} : { TEST_V8_FLAGS: SHORT_LIVED_FLAGS },
     nodeCount: estimateNodeCount(name),
     isBackground: BACKGROUND_TESTS.includes(name),
   };

@@ -10,7 +10,7 @@ const CORES = Math.min(navigator.hardwareConcurrency, 8);
 const NODES_PER_CORE_MAX = 4.5;
 const JOBS_PER_CORE_MAX = 2;
 
-const SAMPLE_MS = 2_000;
+const SAMPLE_MS = 1_000;
 /** A further job may start after each sample in which the machine had this many cores to spare. */
 const IDLE_CORES_MIN = 0.4;
 

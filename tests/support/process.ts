@@ -298,7 +298,9 @@ export function dustCommand(
 ): readonly [string, ...string[]] {
   const executable = Deno.env.get("TEST_EXECUTABLE");
   if (program === undefined && executable) return [resolve(executable)];
-  const options = ["-A", "--no-prompt", "--quiet", ...runtimeOptions(projectPath())];
+  const overrides = Deno.env.get("TEST_V8_FLAGS");
+  const v8 = runtimeOptions(projectPath()).map((own) => overrides ? `${own},${overrides}` : own);
+  const options = ["-A", "--no-prompt", "--quiet", ...v8];
   if (isTraced) options.push("--no-code-cache");
   return [Deno.execPath(), "run", ...options, program ?? mainPath()];
 }
