@@ -103,7 +103,7 @@ export const TEST_LISTS: TestLists = {
  * those of the executable do. Other nodes live for seconds, and optimize and shrink their heap later.
  */
 export const PRODUCTION_FLAGS_TESTS =
-  /^tests\/(limits\/|chaos\/|cli\/shell_import_test|api\/(fuzz\/|streaming_test|libsql_protocol_test))/;
+  /^tests\/(limits\/|chaos\/|api\/(fuzz\/|streaming_test|libsql_protocol_test))/;
 
 /** These only compute, however slowly. They run one by one, while the other tests wait. */
 export const BACKGROUND_TESTS: readonly string[] = [
