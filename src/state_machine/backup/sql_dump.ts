@@ -12,39 +12,27 @@ import { quoteName } from "../../base/quote_name.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
-import { firstTokens } from "../../sql_text/statements.ts";
-import { allTokensOf, nextToken, type Token, tokensOf, unquote } from "../../sql_text/tokenizer.ts";
+import { allTokensOf, tokensOf, unquote } from "../../sql_text/tokenizer.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT, SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { rowidName } from "./rowid_name.ts";
 import { literalOf, textLiteral } from "./sql_literal.ts";
-
-/** Values of the `hidden` column of `PRAGMA table_xinfo`. */
-const HIDDEN = { no: 0, virtual: 1 } as const;
-
-/**
- * The built-in virtual table modules that store rows. The others only expose data held elsewhere.
- */
-const FULL_TEXT = /^fts[345]$/;
-const SPATIAL = /^(?:rtree|rtree_i32|geopoly)$/;
-
-/** For each module, the suffixes that it appends to the table name to name its shadow tables. */
-const SHADOWS: readonly (readonly [module: RegExp, suffixes: readonly string[]])[] = [
-  [/^fts3$/, ["content", "segdir", "segments"]],
-  [/^fts4$/, ["content", "docsize", "segdir", "segments", "stat"]],
-  [/^fts5$/, ["config", "content", "data", "docsize", "idx"]],
-  [SPATIAL, ["node", "parent", "rowid"]],
-];
-
-/**
- * Modules with a `content=` option, which names an external content table or, if empty, makes the
- * index contentless. FTS3 always stores its own content.
- */
-const HAS_OPTIONS = /^fts[45]$/;
-const CONTENT = /^content\s*=\s*(.*)$/is;
-
-/** Options with which a full-text index does not store document sizes. */
-const NO_SIZES = /^(?:matchinfo\s*=|columnsize\s*=\s*["'`[]?0)/i;
+import {
+  allTables,
+  columnsOf,
+  contentOption,
+  declaredColumns,
+  extensionShadows,
+  FULL_TEXT,
+  hasTable,
+  HIDDEN,
+  isInTable,
+  moduleOf,
+  SHADOWS,
+  shadowsOf,
+  SPATIAL,
+  type Table,
+} from "./table_schema.ts";
 
 /**
  * VM step budget for comparing full-text indexes with the views that they index, which may be
@@ -61,11 +49,6 @@ const MISSING_FUNCTION = /^(?:no such|unknown) (?:function|collation)/;
 
 /** The default of `application_id` and `user_version`, which need not be dumped. */
 const NOT_SET = 0;
-
-interface Table {
-  readonly name: string;
-  readonly sql: string;
-}
 
 export interface DumpOptions {
   /** Names of tables; empty for all. */
@@ -145,7 +128,7 @@ function storedName(connection: Connection, name: string): string {
  * Terminates a schema statement. SQLite stores a trailing comment with the statement, and that
  * comment would swallow the semicolon.
  */
-function terminated(sql: string): string {
+export function terminated(sql: string): string {
   let last = "";
   for (const { text } of allTokensOf(`${sql};`)) last = text;
   if (last.startsWith("--")) return `${sql}\n;\n`;
@@ -160,41 +143,6 @@ function* versions(connection: Connection): Generator<string> {
   }
 }
 
-/** Tables ordered by name, excluding SQLite's internal tables. */
-function allTables(connection: Connection): readonly Table[] {
-  return connection.query(
-    `SELECT name, sql FROM sqlite_schema
-      WHERE type='table' AND sql NOT NULL AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY name`,
-  ).map(([name, sql]) => ({ name: String(name), sql: String(sql) }));
-}
-
-function shadowsOf(connection: Connection, table: Table): readonly string[] {
-  const module = moduleOf(table);
-  if (module === undefined) return [];
-  const [, suffixes] = SHADOWS.find(([pattern]) => pattern.test(module)) ?? [];
-  if (suffixes === undefined) return extensionShadows(connection, table);
-  // If the index does not use one of these shadow tables, a user table may have that name.
-  const missing = new Set<string>();
-  if (contentOption(table) !== undefined) missing.add("content");
-  if (HAS_OPTIONS.test(module) && argumentsOf(table).some((each) => NO_SIZES.test(each))) {
-    missing.add("docsize");
-  }
-  return suffixes.filter((each) => !missing.has(each)).map((suffix) => `${table.name}_${suffix}`);
-}
-
-/** Finds the shadow tables of an extension's module by creating the table in an empty database. */
-function extensionShadows(connection: Connection, { name, sql }: Table): readonly string[] {
-  using empty = Connection.open(connection.library, { path: ":memory:", mode: "create" });
-  try {
-    empty.exec(sql);
-  } catch (error) {
-    // The table depends on other objects, so it exposes their data and stores none.
-    if (!(error instanceof SqliteError) || error.class !== "result") throw error;
-  }
-  return empty.query("SELECT name FROM sqlite_schema WHERE type='table' AND name<>?", name)
-    .map(([shadow]) => String(shadow));
-}
-
 function* dumpTable(connection: Connection, table: Table): Generator<string> {
   yield terminated(table.sql);
   const module = moduleOf(table);
@@ -206,7 +154,7 @@ function* dumpTable(connection: Connection, table: Table): Generator<string> {
     if (isUnchecked) yield "PRAGMA ignore_check_constraints=OFF;\n";
   } else if (SPATIAL.test(module)) {
     yield* dumpRows(connection, spatialRows(connection, { name: table.name, module }));
-  } else if (FULL_TEXT.test(module)) yield* dumpFullText(connection, { ...table, module });
+  } else if (FULL_TEXT.test(module)) yield* dumpFullText(connection, table);
   // A virtual table without shadow tables only exposes data held elsewhere.
   else if (extensionShadows(connection, table).length > 0) {
     yield* dumpRows(
@@ -234,54 +182,10 @@ function failsCheck(connection: Connection, { name, sql }: Table): boolean {
   });
 }
 
-/** The module of a virtual table in lower case; undefined for an ordinary table. */
-function moduleOf({ sql }: Table): string | undefined {
-  const module = findModule(sql);
-  return module && unquote(module.text).toLowerCase();
-}
-
-function findModule(sql: string): Token | undefined {
-  if (firstTokens(sql, 2)[1]?.key !== "VIRTUAL") return undefined;
-  const using = tokensOf(sql).find(({ key }) => key === "USING");
-  return using && nextToken(sql, using.to);
-}
-
-/** The comma-separated module arguments of a virtual table, without the comments around them. */
-function argumentsOf({ sql }: Table): readonly string[] {
-  const found: string[] = [];
-  let own: Token[] = [];
-  let depth = 0;
-  for (const token of tokensOf(sql, findModule(sql)?.to)) {
-    if (depth === 1 && (token.key === "," || token.key === ")")) {
-      found.push(sql.slice(own[0]?.from ?? 0, own.at(-1)?.to ?? 0));
-      own = [];
-    } else if (depth > 0) own.push(token);
-    if (token.key === "(") depth++;
-    else if (token.key === ")") depth--;
-  }
-  return found;
-}
-
 /** The query that reads the rows, and the INSERT prefix to put before their values. */
 interface Rows {
   readonly select: string;
   readonly insert: string;
-}
-
-interface Column {
-  readonly name: string;
-  readonly isKey: boolean;
-  readonly hidden: number;
-}
-
-/** Uses the PRAGMA statement, because a user table can shadow the table-valued pragma function. */
-function columnsOf(connection: Connection, table: string): readonly Column[] {
-  return connection.query(`PRAGMA main.table_xinfo(${quoteName(table)})`)
-    .map(([, name, , , , key, hidden]) => ({
-      name: String(name),
-      isKey: key !== 0,
-      hidden: Number(hidden),
-    }));
 }
 
 /** A name for the table's rowid, unless inserting the rows in order gives them the same ones. */
@@ -348,41 +252,22 @@ function* dumpRows(connection: Connection, { select, insert }: Rows): Generator<
   }
 }
 
-function* dumpFullText(
-  connection: Connection,
-  { name, sql, module }: Table & { readonly module: string },
-): Generator<string> {
-  const text = contentOption({ name, sql });
-  const quoted = quoteName(name);
-  if (module === "fts5") {
-    yield* dumpRows(connection, {
-      select: `SELECT k, v FROM ${quoteName(`${name}_config`)} WHERE k<>'version'`,
-      insert: `INSERT INTO ${quoted}(${quoted},"rank") VALUES(`,
-    });
-  }
+/** The statements that restore the options of an FTS5 index, such as its ranking function. */
+export function* dumpSettings(connection: Connection, table: Table): Generator<string> {
+  if (moduleOf(table) !== "fts5") return;
+  const quoted = quoteName(table.name);
+  yield* dumpRows(connection, {
+    select: `SELECT k, v FROM ${quoteName(`${table.name}_config`)} WHERE k<>'version'`,
+    insert: `INSERT INTO ${quoted}(${quoted},"rank") VALUES(`,
+  });
+}
+
+function* dumpFullText(connection: Connection, table: Table): Generator<string> {
+  const { name } = table;
+  yield* dumpSettings(connection, table);
   // External content: `externalContentIndexes` fills the index.
-  if (text !== undefined) return;
+  if (contentOption(table) !== undefined) return;
   yield* dumpRows(connection, namedRows(name, ["rowid", ...declaredColumns(connection, name)]));
-}
-
-/** The user-declared columns of a full-text index. */
-function declaredColumns(connection: Connection, name: string): readonly string[] {
-  const others = new Set([name, "docid", "rank", "__langid"]);
-  return columnsOf(connection, name)
-    .filter((column) => column.hidden === HIDDEN.no || !others.has(column.name))
-    .map((column) => column.name);
-}
-
-/**
- * The `content=` option of a full-text index: the name of its external content, "" if it is
- * contentless, and undefined for any other table. If the option is repeated, FTS4 uses the last.
- */
-function contentOption(table: Table): string | undefined {
-  if (!HAS_OPTIONS.test(moduleOf(table) ?? "")) return undefined;
-  const value = argumentsOf(table).map((each) => CONTENT.exec(each)?.[1]).findLast((found) =>
-    found !== undefined
-  );
-  return value === undefined ? undefined : unquote(value);
 }
 
 /**
@@ -402,15 +287,20 @@ function verbatimTables(connection: Connection, tables: readonly Table[]): reado
     const content = contentOption(table);
     if (content === undefined) return needsMissingCode(connection, table);
     if (content === "") return true;
-    const name = quoteName(table.name);
-    const check = moduleOf(table) === "fts5"
-      ? `INSERT INTO ${name}(${name},"rank") VALUES('integrity-check',1)`
-      : `INSERT INTO ${name}(${name}) VALUES('integrity-check')`;
     isCounting = !isInTable(connection, table);
-    const isInSync = succeeds(() => connection.query(check).length === 0);
+    const isVerbatim = !isInSync(connection, table);
     isCounting = false;
-    return !isInSync;
+    return isVerbatim;
   });
+}
+
+/** Whether a full-text index agrees with its external content. */
+export function isInSync(connection: Connection, table: Table): boolean {
+  const name = quoteName(table.name);
+  const check = moduleOf(table) === "fts5"
+    ? `INSERT INTO ${name}(${name},"rank") VALUES('integrity-check',1)`
+    : `INSERT INTO ${name}(${name}) VALUES('integrity-check')`;
+  return succeeds(() => connection.query(check).length === 0);
 }
 
 function needsMissingCode({ library }: Connection, { sql }: Table): boolean {
@@ -458,17 +348,11 @@ function* externalContentIndexes(
   for (const table of indexes) yield fillStatement(connection, table);
 }
 
-/** Whether an index's external content is an ordinary table, not a view or a virtual table. */
-function isInTable(connection: Connection, table: Table): boolean {
-  const sql = "SELECT 1 FROM sqlite_schema WHERE name=? COLLATE NOCASE AND rootpage>0";
-  return connection.query(sql, contentOption(table) ?? "").length > 0;
-}
-
 /**
  * The statement that fills an external-content index. FTS5 refuses to 'rebuild' from a view or a
  * virtual table, which might read another virtual table, so those rows are inserted explicitly.
  */
-function fillStatement(connection: Connection, table: Table): string {
+export function fillStatement(connection: Connection, table: Table): string {
   const name = quoteName(table.name);
   if (isInTable(connection, table) || moduleOf(table) !== "fts5") {
     return `INSERT INTO ${name}(${name}) VALUES('rebuild');\n`;
@@ -486,11 +370,6 @@ function succeeds(test: () => boolean): boolean {
     if (error.class === "interrupted" || error.class === "result") return false;
     throw error;
   }
-}
-
-function hasTable(connection: Connection, name: string): boolean {
-  const sql = "SELECT 1 FROM sqlite_schema WHERE name=? COLLATE NOCASE";
-  return connection.query(sql, name).length > 0;
 }
 
 /**
