@@ -68,18 +68,25 @@ interface ReplayOptions extends HistoryReplayOptions {
 /** Another base may still lead to the target. */
 class UnusableBaseError extends Error {}
 
+/** The result is readable until `folder` is deleted. @throws {Error} as `withReplay`. */
+export function replayHistory(options: HistoryReplayOptions): Promise<RestoredState> {
+  return withReplay(options, (replay) => replay.restore());
+}
+
 /**
- * A damaged base is replaced by an older one, with a warning. The result is readable until
- * `folder` is deleted.
+ * Opens the plan's base for `use`. A damaged base is replaced by an older one, with a warning.
  * @throws {Error} that names the cause, such as a damaged file or a missing extension.
  */
-export async function replayHistory(options: HistoryReplayOptions): Promise<RestoredState> {
+export async function withReplay<Result>(
+  options: HistoryReplayOptions,
+  use: (replay: HistoryReplay) => Promise<Result>,
+): Promise<Result> {
   const includedIndex = await findIncludedIndex(options);
   let failedResultCount = 0;
   for (let { plan } = options;;) {
     const folder = await Deno.makeTempDir({ dir: options.folder });
     try {
-      return await replayFromBase({ ...options, plan, folder, includedIndex });
+      return await replayFromBase({ ...options, plan, folder, includedIndex }, use);
     } catch (error) {
       if (!(error instanceof UnusableBaseError)) throw error;
       const older = planFromOlderBase(plan);
@@ -111,7 +118,10 @@ async function findIncludedIndex(
   return base.index;
 }
 
-async function replayFromBase(options: ReplayOptions): Promise<RestoredState> {
+async function replayFromBase<Result>(
+  options: ReplayOptions,
+  use: (replay: HistoryReplay) => Promise<Result>,
+): Promise<Result> {
   const { store, plan: { base }, folder: dataDirectory, extensionPaths, sqliteLibrary } = options;
   const { library } = findLibrary({ path: sqliteLibrary });
   const path = prepareGeneration({ dataDirectory, generation: 1 });
@@ -141,10 +151,15 @@ async function replayFromBase(options: ReplayOptions): Promise<RestoredState> {
     throw new UnusableBaseError(error.message.replace(path, base.name), { cause: error });
   });
   try {
+    if (machine.applied.index !== base.index) {
+      throw new UnusableBaseError(
+        `${base.name} holds index ${machine.applied.index}, not the one in its name`,
+      );
+    }
     const replay = new HistoryReplay({ ...options, machine, library });
-    const state = await Promise.race([replay.run(), failure.promise]);
+    const result = await Promise.race([use(replay), failure.promise]);
     await machine.close();
-    return state;
+    return result;
   } catch (error) {
     // Only a writer that was closed lets this process open another, for an older base or a retry.
     const isStuck = error instanceof FatalError || error instanceof AssertionError ||
@@ -156,7 +171,7 @@ async function replayFromBase(options: ReplayOptions): Promise<RestoredState> {
   }
 }
 
-class HistoryReplay {
+export class HistoryReplay {
   readonly #options: ReplayOptions & { machine: StateMachine; library: Library };
   #copy: Pick<RestoredState, "index" | "timeMs" | "next"> & Pick<Backup, "content"> | undefined;
   /** Whether a write before the target has been applied since the last check. */
@@ -166,13 +181,25 @@ class HistoryReplay {
     this.#options = options;
   }
 
-  async run(): Promise<RestoredState> {
-    const { store, plan: { base, segments, target }, machine } = this.#options;
-    if (machine.applied.index !== base.index) {
-      throw new UnusableBaseError(
-        `${base.name} holds index ${machine.applied.index}, not the one in its name`,
-      );
+  get machine(): Pick<StateMachine, "exportState" | "takeWritten" | "stats"> {
+    return this.#options.machine;
+  }
+
+  /** Applies the entries up to `last`, whatever the plan's target. */
+  async advance(last: number, onWrite: (entry: TimedEntry) => void = () => {}): Promise<void> {
+    const { store, plan, machine } = this.#options;
+    for (const file of plan.segments) {
+      const end = Math.min(file.last, last);
+      if (machine.applied.index >= end) continue;
+      const applyBatch = this.#batchesOf(await store.readSegment(file), last + 1);
+      while (machine.applied.index < end) (await applyBatch()).filter(isWrite).forEach(onWrite);
+      if (end === file.last) this.#assertEntries(file.entryChain);
     }
+  }
+
+  /** Copies the state at the plan's target. */
+  async restore(): Promise<RestoredState> {
+    const { store, plan: { base, segments, target }, machine } = this.#options;
     const isAtBase = target.kind === "before" && target.index === base.index + 1;
     for (const file of isAtBase ? [] : segments) {
       if (file.last > machine.applied.index) await this.#replay(await store.readSegment(file));
@@ -184,20 +211,31 @@ class HistoryReplay {
   }
 
   async #replay(segment: Segment): Promise<void> {
-    const { machine, plan: { target }, includedIndex, onProgress } = this.#options;
+    const { machine, plan: { target }, includedIndex } = this.#options;
     const { entries, first } = segment;
     const included = entries.findLastIndex((entry) =>
       entry.index <= includedIndex || !isPast(target, entry)
     );
     const excluded = entries[included + 1]?.index;
-    const checks = new Map(segment.checks.map((check) => [check.index, check]));
-    const aborts = new Map(segment.aborts.map(({ index, reason }) => [index, reason]));
+    const applyBatch = this.#batchesOf(segment, excluded);
     while (machine.applied.index < segment.last) {
       const at = machine.applied.index + 1 - first;
       if (this.#copy === undefined && excluded !== undefined && first + at >= excluded) {
         this.#copy = await this.#takeCopy(entries.slice(at).find(isWrite));
       }
       if (this.#copy !== undefined && !this.#isUnchecked) return;
+      await applyBatch();
+    }
+  }
+
+  /** @returns a function that applies the segment's next entries, and stops before `excluded`. */
+  #batchesOf(segment: Segment, excluded: number | undefined): () => Promise<readonly TimedEntry[]> {
+    const { machine, onProgress } = this.#options;
+    const { entries, first } = segment;
+    const checks = new Map(segment.checks.map((check) => [check.index, check]));
+    const aborts = new Map(segment.aborts.map(({ index, reason }) => [index, reason]));
+    return async () => {
+      const at = machine.applied.index + 1 - first;
       this.#assertBuild(segment);
       const batch = entries.slice(at, at + APPLY_BATCH_ENTRIES_MAX);
       // The state is needed after a check and before the target, and an abort concerns a first entry.
@@ -210,7 +248,8 @@ class HistoryReplay {
       this.#isUnchecked ||= applied.some(isWrite);
       this.#check(checks.get(machine.applied.index));
       onProgress?.(machine.applied.index);
-    }
+      return applied;
+    };
   }
 
   /** @returns the prefix of `entries` that was applied. Only the last may change the members. */
