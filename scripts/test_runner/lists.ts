@@ -32,6 +32,7 @@ export const TEST_LISTS: TestLists = {
     "tests/api/rqlite_js_test.ts",
     "scripts",
     "src",
+    "tests/undo/cases_test.ts",
     "tests/log/log_model_test.ts",
     "tests/log/log_recovery_table_test.ts",
     "tests/raft_chaos/raft_chaos_test.ts",
@@ -146,6 +147,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/features/extension_change_test.ts",
   "tests/integrity/divergence_test.ts",
   "tests/integrity/state_scrubbing_test.ts",
+  "tests/undo/command_test.ts",
 ];
 
 /** What `deno task test:long` runs once more, against the executable with two HTTP threads. */

@@ -62,6 +62,12 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
       load: async () => (await import("./history/history.ts")).history,
       unlessDirectory: "history/log",
     },
+    undo: {
+      usage: "undo INDEX --from SOURCE",
+      summary: "Reverse one write of a history, and keep the later ones",
+      load: async () => (await import("./undo/undo.ts")).undo,
+      unlessDirectory: "undo",
+    },
     migrate: {
       usage: "migrate [options] DIR",
       summary: "Apply the pending SQL migrations of a folder",

@@ -25,8 +25,8 @@ export interface Flag<Value> {
   readonly commandLineOnly: boolean;
   /** Describes valid values; completes "must be ..." in error messages. */
   readonly expected: string;
-  /** Returns undefined for an invalid value. */
-  readonly parse: (text: string) => Value | undefined;
+  /** Returns undefined for an invalid value. A flag that may be repeated adds to `earlier`. */
+  readonly parse: (text: string, earlier?: unknown) => Value | undefined;
 }
 
 /** Options common to all flag constructors below. */

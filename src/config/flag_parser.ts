@@ -150,7 +150,7 @@ class FlagReader {
     input: { readonly text: string; readonly shownName: string },
   ): ParseError | undefined {
     const flag = this.#table[name];
-    const value = flag?.parse(input.text);
+    const value = flag?.parse(input.text, this.#values.get(name));
     if (flag === undefined || value === undefined) {
       const expected = flag?.expected ?? "known";
       return {

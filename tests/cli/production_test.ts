@@ -4,7 +4,7 @@ import { testUnless } from "../../src/base/testing/skip.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { PROJECT, readPage } from "../lint/readme_examples.ts";
-import { eventually } from "../support/cluster.ts";
+import { eventually, untilFacts } from "../support/cluster.ts";
 import { dust, freePort, isReady } from "../support/process.ts";
 import { installPromtool, promtool } from "../support/promtool.ts";
 import { missingProxy, startProxy } from "../support/proxies.ts";
@@ -59,6 +59,11 @@ Deno.test(testUnless(reason, "docs/production.md leads to a restored migration")
     mode: "readonly",
   });
   deepStrictEqual(trial.query("SELECT * FROM pet"), [["Rex"]]);
+  // The queries below find the row only if this undo works.
+  await site.run(`${environment}dust shell`, "DELETE FROM pet;\n");
+  const deletes = () => dust("history", `${folder}/history`, "--grep", "DELETE FROM pet");
+  const { stdout } = await untilFacts(deletes, (each) => each.stdout.includes("pet"));
+  await site.run(`${environment}dust undo ${/\d+/.exec(stdout)} --from ${folder}/history --yes`);
   const [, scraper] = /scrape `\/metrics`.* user `(\w+)`/.exec(readPage("docs/production.md")) ??
     [];
   const scrape = `curl -fsS --noproxy '*' --cacert certs/ca.pem -u ${scraper}:PASSWORD`;

@@ -11,6 +11,8 @@ import { createClient, type NodeClient } from "./node_client.ts";
 import { ProgressLine } from "./progress_line.ts";
 import { exitOnSignals } from "./scratch_file.ts";
 
+const NOUNS = { FILE: "file", DIR: "folder", INDEX: "index" } as const;
+
 export interface ClientRun<Flags extends FlagTable> {
   readonly client: NodeClient;
   /** False if `client` has the default address. */
@@ -24,8 +26,8 @@ export interface ClientRun<Flags extends FlagTable> {
 export interface ClientCommand<Flags extends FlagTable> {
   readonly name: string;
   readonly takesFile: boolean;
-  /** FILE is a folder, and options may follow it. */
-  readonly takesFolder?: boolean;
+  /** What it takes in place of FILE. Options may follow that. */
+  readonly operand?: "DIR" | "INDEX";
   /** A flag that takes the place of FILE, and the flags that are valid only with it. */
   readonly instead?: { readonly flag: string; readonly usage: string; readonly flags: string[] };
   readonly help: string;
@@ -45,9 +47,9 @@ export async function runClientCommand<Flags extends FlagTable>(
   argv: readonly string[],
   environment: Readonly<Record<string, string>>,
 ): Promise<number> {
-  const { name, instead, takesFolder = false } = command;
-  const operand = takesFolder ? " DIR" : " FILE";
-  const usage = `Usage: dust ${name} [options]${command.takesFile ? operand : ""}` +
+  const { name, instead, operand = "FILE" } = command;
+  const isInterleaved = operand !== "FILE";
+  const usage = `Usage: dust ${name} [options]${command.takesFile ? ` ${operand}` : ""}` +
     (instead === undefined ? "" : `\n       dust ${name} ${instead.usage}`);
   const refuse = (message: string): number =>
     print(Deno.stderr, `${message}\n${usage}; see dust ${name} --help\n`, 2);
@@ -56,7 +58,7 @@ export async function runClientCommand<Flags extends FlagTable>(
     argv,
     environment,
     environmentPrefix: undefined,
-    isInterleaved: takesFolder,
+    isInterleaved,
   });
   if (parsed.kind === "help") {
     const host = "If no option selects the node, DUST_HOST does, for example https://db1:4001.";
@@ -74,10 +76,13 @@ export async function runClientCommand<Flags extends FlagTable>(
   const excess = operands[takesFile ? 1 : 0];
   if (excess !== undefined) {
     return refuse(
-      `Unexpected argument: ${excess}${takesFile && !takesFolder ? "; FILE must come last" : ""}`,
+      `Unexpected argument: ${excess}${takesFile && !isInterleaved ? "; FILE must come last" : ""}`,
     );
   }
-  if (takesFile && file === "") return refuse(`No ${takesFolder ? "folder" : "file"} given`);
+  if (takesFile && file === "") return refuse(`No ${NOUNS[operand]} given`);
+  if (operand === "INDEX" && !/^[1-9]\d{0,14}$/.test(file)) {
+    return refuse(`Not an index: ${file}; dust history lists them`);
+  }
   const options = connectionOptions({ values, given, environment });
   if (typeof options === "string") return refuse(options);
   const client = createClient(options);

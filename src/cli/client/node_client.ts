@@ -21,6 +21,7 @@ export interface NodeRequest {
   /** The length of that stream, for the Content-Length of a POST. Without it the body is chunked. */
   readonly streamBytes?: number | undefined;
   readonly contentType?: string;
+  readonly idempotencyKey?: string | undefined;
   /** Sends to this node only, without failover. Example: `http://127.0.0.1:4001`. */
   readonly origin?: string;
   /** Disables the timeout, for backup, boot and restore. */
@@ -178,10 +179,12 @@ export class NodeClient {
 
   #headers(request: NodeRequest): Record<string, string> {
     const { authorization } = this.#options;
+    const { idempotencyKey: key } = request;
     const isJson = typeof request.body === "string";
     const type = request.contentType ?? (isJson ? "application/json" : undefined);
     return {
       ...(type === undefined ? {} : { "content-type": type }),
+      ...(key === undefined ? {} : { "idempotency-key": key }),
       ...(authorization === undefined ? {} : { authorization }),
     };
   }

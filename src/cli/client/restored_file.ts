@@ -10,7 +10,7 @@ import { isCompressed } from "../../os/unpacked_stream.ts";
 import { ClientError, fileError, withFile } from "./client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "./exact_json.ts";
 import { LoadWatch } from "./load_watch.ts";
-import type { NodeResponse } from "./node_client.ts";
+import type { NodeRequest, NodeResponse } from "./node_client.ts";
 import type { ProgressLine } from "./progress_line.ts";
 import { fetchOk, type NodeConnection, parseResponse } from "./responses.ts";
 import { readHead } from "./scratch_file.ts";
@@ -169,7 +169,9 @@ export async function loadFile(
 export async function upload(
   client: NodeConnection,
   file: RestoredFile,
-  { path, progress }: { readonly path: string; readonly progress: ProgressLine | undefined },
+  { path, progress, idempotencyKey }: Pick<NodeRequest, "path" | "idempotencyKey"> & {
+    readonly progress: ProgressLine | undefined;
+  },
 ): Promise<NodeResponse> {
   if (file.kind === "encrypted") {
     throw new ClientError(
@@ -202,7 +204,7 @@ export async function upload(
   try {
     const streamBytes = file.sizeBytes > CHUNKED_BYTES_MAX ? file.sizeBytes : undefined;
     const request = { method: "POST", path, body, streamBytes, contentType } as const;
-    return await fetchOk(client, { ...request, unlimited: true });
+    return await fetchOk(client, { ...request, idempotencyKey, unlimited: true });
   } catch (error) {
     throw readError ?? error;
   }

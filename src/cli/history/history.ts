@@ -13,6 +13,7 @@ import { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { print } from "../print.ts";
 import { historyError, openSource, timeOf } from "./history_access.ts";
 import { HISTORY_FLAGS } from "./history_flags.ts";
+import { LastPage } from "./last_page.ts";
 import { type ListedWrite, listedWrite, statementTexts, writeJson } from "./listed_write.ts";
 
 const FLAGS = { ...HISTORY_FLAGS, ...IDENTITY_FLAGS } as const;
@@ -64,7 +65,7 @@ export async function history(argv: readonly string[]): Promise<number> {
 
 async function list(
   source: string,
-  { grep, since, until, json, cluster, identity }: FlagValues<typeof FLAGS>,
+  { grep, since, until, json, all: isAll, cluster, identity }: FlagValues<typeof FLAGS>,
   report: Listing["onDamage"],
 ): Promise<void> {
   const sinceMs = since === "" ? -Infinity : timeOf(since, Date.now());
@@ -88,7 +89,9 @@ async function list(
   }
   const listing = { store, histories, wanted: grep.toLowerCase(), sinceMs, untilMs, onDamage };
   if (isWhole && !json) print(Deno.stdout, histories.map(rangesText).join(""));
-  await (json ? printJson(listing) : printTable(listing));
+  await (json
+    ? printJson(listing)
+    : printTable(listing, { isPaged: !isAll && Deno.stdout.isTerminal() }));
   if (keyError !== undefined) throw keyError;
   const newest = histories.at(-1);
   if (newest?.ranges.length === 0) {
@@ -131,7 +134,10 @@ function rangesText(history: ClusterHistory): string {
   return `Cluster ${history.clusterId} can be restored:\n${text}\n\n`;
 }
 
-async function printTable(listing: Listing): Promise<void> {
+async function printTable(
+  listing: Listing,
+  { isPaged }: { readonly isPaged: boolean },
+): Promise<void> {
   const { histories, wanted } = listing;
   const last = Math.max(...histories.map(({ segments }) => segments.at(-1)?.last ?? 0));
   const width = Math.max(INDEX_WIDTH_MIN, String(last).length);
@@ -140,14 +146,17 @@ async function printTable(listing: Listing): Promise<void> {
   for (const history of histories) {
     if (histories.length > 1) print(Deno.stdout, `Cluster ${history.clusterId}\n`);
     print(Deno.stdout, row("INDEX", "TIME", "SQL"));
+    const page = isPaged ? new LastPage() : undefined;
     for await (const writes of writesOf(history, listing)) {
       const rows = writes.flatMap((write) =>
         statementTexts(write, wanted).map((sql) =>
           row(String(write.index), momentText(write.timeMs).replace(/\.\d+/, ""), sql)
         )
       );
-      print(Deno.stdout, rows.join(""));
+      if (page === undefined) print(Deno.stdout, rows.join(""));
+      else page.add(rows);
     }
+    if (page !== undefined) print(Deno.stdout, page.text());
   }
 }
 

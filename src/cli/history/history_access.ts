@@ -1,4 +1,4 @@
-/** What `dust history` and `dust restore --from` share: opening a history, moments, and errors. */
+/** What the commands that read a history share: opening it, moments, errors and confirmation. */
 import { IdentityError } from "../../backup/encryption.ts";
 import { assertDefined, AssertionError } from "../../base/assert.ts";
 import { FatalError } from "../../base/errors.ts";
@@ -55,4 +55,12 @@ export function historyError(source: string, error: unknown): unknown {
     ? "; pass the secret key with --identity KEY_FILE"
     : "";
   return new ClientError(escapeControls(`${source}: ${error.message}${hint}`), { cause: error });
+}
+
+/** Unlike `confirm`, this lets Ctrl-C end the process. */
+export async function confirms(question: string): Promise<boolean> {
+  print(Deno.stderr, `${question} [y/N] `);
+  const answer = new Uint8Array(64);
+  const count = await Deno.stdin.read(answer) ?? 0;
+  return /^y(es)?$/i.test(new TextDecoder().decode(answer.subarray(0, count)).trim());
 }

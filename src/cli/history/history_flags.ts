@@ -1,4 +1,4 @@
-/** The flags of `dust history` and `dust restore --from`. */
+/** The flags of `dust history`, `dust restore --from` and `dust undo`. */
 import { countFlag, type Flag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { MOMENT_FORMS, parseMoment } from "../../history/moment.ts";
 
@@ -18,6 +18,10 @@ export const HISTORY_FLAGS = {
   }),
   "since": momentFlag("Only writes at or after this time"),
   "until": momentFlag("Only writes at or before this time"),
+  "all": switchFlag({
+    group: HISTORY,
+    description: "At a terminal, list all writes and not only a page of the newest",
+  }),
   "json": switchFlag({ group: HISTORY, description: "Print JSON, with nothing shortened" }),
   "cluster": CLUSTER_FLAG,
 } as const;
@@ -57,6 +61,37 @@ export const RESTORE_FROM_FLAGS = {
     placeholder: "PATH,...",
     description: "The SQLite extensions that the cluster had",
   }),
+} as const;
+
+export const UNDO_FLAGS = {
+  "from": {
+    ...RESTORE_FROM_FLAGS.from,
+    description: "Directory, URL or settings file of the cluster's history",
+  },
+  "table": {
+    ...listFlag({
+      group: HISTORY,
+      placeholder: "NAME,...",
+      description: "Undo only the changes to these tables",
+    }),
+    // An unset variable in a script must not widen the undo to all tables.
+    parse: (text: string, earlier?: unknown): readonly string[] | undefined => {
+      const names = text.split(",").map((name) => name.trim());
+      return names.includes("") ? undefined : [...Array.isArray(earlier) ? earlier : [], ...names];
+    },
+  },
+  "skip-conflicts": switchFlag({
+    group: HISTORY,
+    description: "Undo the rows without a conflict, and save the others to a file",
+  }),
+  "dry-run": switchFlag({ group: HISTORY, description: "Only show what would change" }),
+  "output": {
+    ...RESTORE_FROM_FLAGS.output,
+    description: "Save the undo as this new SQL file, and leave the cluster as it is",
+  },
+  "yes": switchFlag({ group: HISTORY, description: "Undo without asking" }),
+  "cluster": CLUSTER_FLAG,
+  "extensions-path": RESTORE_FROM_FLAGS["extensions-path"],
 } as const;
 
 /** The value is the text; "" if the flag is not given. */

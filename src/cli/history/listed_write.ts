@@ -6,6 +6,7 @@ import { Real, type Value } from "../../command/value.ts";
 import { momentText } from "../../history/moment.ts";
 import type { TimedEntry } from "../../history/segment.ts";
 import { escapeControls, sanitizeText } from "../../telemetry/log_text.ts";
+import { undoComment, undoneIndexOf } from "./undo_mark.ts";
 
 export const LOAD_TEXT = "-- load of a database file";
 
@@ -15,6 +16,8 @@ export interface ListedWrite {
   /** Empty for the load of a database file. */
   readonly statements: readonly Statement[];
   readonly isLoad: boolean;
+  /** Set if it is an undo. */
+  readonly undoneIndex: number | undefined;
   /** Why the cluster aborted it, if it did. */
   readonly abortReason: string | undefined;
 }
@@ -24,13 +27,16 @@ export function listedWrite(entry: TimedEntry, abortReason: string | undefined):
   assert(command.kind === "execute", "listedWrite: not a write");
   const isLoad = command.options.loadedFile !== undefined;
   const statements = isLoad ? [] : command.statements;
-  return { index: entry.index, timeMs: entry.timeMs, statements, isLoad, abortReason };
+  const key = command.retry?.kind === "key" ? command.retry.key : "";
+  const undoneIndex = undoneIndexOf(statements.length === 1 ? statements[0]?.sql ?? "" : key);
+  return { index: entry.index, timeMs: entry.timeMs, statements, isLoad, undoneIndex, abortReason };
 }
 
 /** One text per statement that contains `wanted`, which is in lower case. */
 export function statementTexts(write: ListedWrite, wanted: string): readonly string[] {
   const has = (text: string): boolean => text.toLowerCase().includes(wanted);
-  if (write.isLoad) return has(LOAD_TEXT) ? [LOAD_TEXT] : [];
+  const undo = write.undoneIndex === undefined ? undefined : undoComment(write.undoneIndex);
+  if (write.isLoad) return [undo === undefined ? LOAD_TEXT : `${undo}  ${LOAD_TEXT}`].filter(has);
   const end = write.abortReason === undefined
     ? ""
     : sanitizeText(`  -- aborted: ${write.abortReason}`);
@@ -45,7 +51,7 @@ export function statementTexts(write: ListedWrite, wanted: string): readonly str
       ...named.map(({ name, value }) => `${name}=${literalOf(value)}`),
     ];
     const parameters = values.length === 0 ? "" : `  -- ${sanitizeText(values.join(", "))}`;
-    return sanitizeText(sql.trim()) + parameters + end;
+    return sanitizeText(undo ?? sql.trim()) + parameters + end;
   });
 }
 

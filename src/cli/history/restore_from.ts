@@ -19,7 +19,7 @@ import { saveFile } from "../client/saved_file.ts";
 import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
 import { type ClusterFlush, flushCluster, tryFlushCluster } from "./cluster_flush.ts";
-import { historyError, openSource, timeOf, TOOLS } from "./history_access.ts";
+import { confirms, historyError, openSource, timeOf, TOOLS } from "./history_access.ts";
 import type { RESTORE_FROM_FLAGS } from "./history_flags.ts";
 import { listedWrite, LOAD_TEXT, statementTexts } from "./listed_write.ts";
 
@@ -183,12 +183,4 @@ function stateText({ index, timeMs, next, isChecked }: RestoredState): string {
     lines.push(`The first write that it leaves out is ${next.index}: ${shown}`);
   }
   return `${lines.join("\n")}\n`;
-}
-
-/** Unlike `confirm`, this lets Ctrl-C end the process. */
-async function confirms(question: string): Promise<boolean> {
-  print(Deno.stderr, `${question} [y/N] `);
-  const answer = new Uint8Array(64);
-  const count = await Deno.stdin.read(answer) ?? 0;
-  return /^y(es)?$/i.test(new TextDecoder().decode(answer.subarray(0, count)).trim());
 }

@@ -74,7 +74,7 @@ export function migrate(
   environment: Readonly<Record<string, string>>,
 ): Promise<number> {
   const command = {
-    ...{ name: "migrate", takesFile: true, takesFolder: true, help: HELP, flags: FLAGS, run },
+    ...{ name: "migrate", takesFile: true, operand: "DIR" as const, help: HELP, flags: FLAGS, run },
     needs: 'the "query" and "execute" permissions',
     interrupted: "interrupted; it is safe to run this again",
   };

@@ -1,0 +1,116 @@
+/** Checks that a history is the cluster's and is complete, replays it, and has the undo planned. */
+import { assertDefined } from "../../base/assert.ts";
+import { isCode } from "../../base/errors.ts";
+import { shellWord } from "../../base/shell_word.ts";
+import { planRestore, type RestorePlan } from "../../history/restore_plan.ts";
+import { runOnThread } from "../../os/deno_worker_thread.ts";
+import { withReplay } from "../../recovery/history_replay.ts";
+import { findLibrary, prepareLibrary } from "../../sqlite/loader.ts";
+import { escapeControls } from "../../telemetry/log_text.ts";
+import type { ClientRun } from "../client/client_command.ts";
+import { ClientError } from "../client/client_error.ts";
+import type { IDENTITY_FLAGS } from "../client/restored_file.ts";
+import { type ClusterFlush, flushCluster, tryFlushCluster } from "../history/cluster_flush.ts";
+import { historyError, openSource, TOOLS } from "../history/history_access.ts";
+import type { UNDO_FLAGS } from "../history/history_flags.ts";
+import type { ListedWrite } from "../history/listed_write.ts";
+import { print } from "../print.ts";
+import type { plan as planOnThread } from "./plan/plan_worker.ts";
+import type { UndoJob, UndoPlan } from "./plan/undo_plan.ts";
+import { type ReplayedStates, spansFrom, StateReplay } from "./state_replay.ts";
+
+type Run = ClientRun<typeof UNDO_FLAGS & typeof IDENTITY_FLAGS>;
+
+export interface PreparedUndo extends Pick<UndoJob, "scriptPath" | "skippedPath"> {
+  readonly write: ListedWrite;
+  readonly plan: UndoPlan;
+}
+
+/** @throws {ClientError} */
+export async function prepareUndo(
+  run: Run,
+  { folder, isApplied }: { readonly folder: string; readonly isApplied: boolean },
+): Promise<PreparedUndo> {
+  const { client, values, progress } = run;
+  const index = Number(run.file);
+  let step = "the cluster is storing its last writes";
+  progress.start((seconds) => `${step}, ${seconds.toFixed(0)} s`);
+  const flush = await (isApplied ? flushCluster(client) : tryFlushCluster(client));
+  try {
+    step = "reading the base copy";
+    const { store, histories } = await openSource(values.from, values.identity);
+    const start = planRestore(histories, {
+      target: { kind: "before", index },
+      cluster: values.cluster,
+    });
+    const spans = await spansFrom(start, store);
+    const end = spans.at(-1)?.plan ?? start;
+    const [first, last] = [start.base.index, end.range.last];
+    if (index > last) throw new Error(`it ends at index ${last}`);
+    const doubt = doubtOf(end, flush);
+    if (doubt !== undefined && isApplied) throw new ClientError(`${doubt}; nothing was changed`);
+    await prepareLibrary({ path: undefined, signal: new AbortController().signal });
+    const options = {
+      ...{ ...TOOLS, store, folder, sqliteLibrary: undefined },
+      extensionPaths: values["extensions-path"],
+      onProgress: (at: number) => step = `replayed ${at - first} of ${last - first} entries`,
+    };
+    const states = new StateReplay(index);
+    let prepared: PreparedUndo | undefined;
+    for (const span of spans) {
+      await withReplay({ ...options, plan: span.plan }, async (replay) => {
+        await states.run(replay, span);
+        if (span.load !== undefined) return;
+        step = "comparing rows";
+        prepared = await planFrom(await states.result(replay), { tables: values.table, folder });
+      });
+    }
+    progress.stop();
+    if (doubt !== undefined) print(Deno.stderr, `Warning: ${doubt}. Conflicts may be missing.\n`);
+    return assertDefined(prepared, "prepareUndo: no last span");
+  } catch (error) {
+    throw isCode(error, "conflict")
+      ? refused(run, error.message)
+      : historyError(values.from, error);
+  }
+}
+
+/** Why the end of the history may not be the cluster's current state. */
+function doubtOf(
+  { history, range }: RestorePlan,
+  { failure, last }: ClusterFlush,
+): string | undefined {
+  if (failure !== undefined) return `the history may lack the cluster's last writes (${failure})`;
+  if (last === undefined) return "a node before 0.4.0 cannot confirm that this is its history";
+  if (last.clusterId !== history.clusterId) {
+    return "the write is from another cluster than the node";
+  }
+  if (last.index <= range.last) return undefined;
+  return `the history ends at index ${range.last}, but the cluster has writes up to ${last.index}`;
+}
+
+function refused({ file: index, values }: Run, reason: string): ClientError {
+  const options = (["from", "cluster", "identity", "extensions-path"] as const)
+    .filter((name) => values[name].length > 0)
+    .map((name) => `--${name} ${shellWord(String(values[name]))}`);
+  return new ClientError(
+    `cannot undo ${index}: ${escapeControls(reason)}. To save the database as it was before:\n` +
+      `  dust restore ${options.join(" ")} --before ${index} --output before.sqlite\n` +
+      "Without --output, that takes the cluster back, and discards all later writes.",
+  );
+}
+
+async function planFrom(
+  { write, states, written, later }: ReplayedStates,
+  { tables, folder }: Pick<UndoJob, "tables"> & { readonly folder: string },
+): Promise<PreparedUndo> {
+  const files = { scriptPath: `${folder}/undo.sql`, skippedPath: `${folder}/skipped.sql` };
+  const isUndo = write.undoneIndex !== undefined;
+  const job = { index: write.index, states, written, isUndo, later, tables, ...files };
+  const worker = new URL("./plan/plan_worker.ts", import.meta.url);
+  const plan = await runOnThread<typeof planOnThread>(worker, {
+    library: findLibrary().location,
+    job,
+  });
+  return { write, plan, ...files };
+}

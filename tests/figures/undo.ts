@@ -1,0 +1,116 @@
+/**
+ * Prints the time and peak memory of undoing a DELETE on three nodes, beside `dust restore --output`
+ * plus loading those rows as SQL, and the longest wait of another client's writes. Needs GNU time.
+ *
+ *   deno run -A tests/figures/undo.ts [MEGABYTES [DELETED_ROWS...]]
+ */
+import { strictEqual } from "node:assert/strict";
+import { Connection } from "../../src/sqlite/connection.ts";
+import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { execute, type Member, STEADY_LEADER, TestCluster, values } from "../support/cluster.ts";
+import { sleep } from "../support/process.ts";
+import { historiesAt, historyStatusOf, writeIndex } from "../support/stored_history.ts";
+import { timeCommand } from "./process_memory.ts";
+import { until } from "./sized_cluster.ts";
+import { printRow } from "./table.ts";
+
+const ROWS_PER_MB = 5_000;
+const ROWS_PER_INSERT = 500;
+const SUM = "SELECT count(*), sum(customer), sum(unicode(note)) FROM orders";
+
+const [megabytes = 1000, ...given] = Deno.args.map(Number);
+const counts = given.length > 0 ? given : [1_000, 100_000, 1_000_000];
+
+/** Writes the database, and for each count the SQL that inserts its first rows. */
+function makeFiles(folder: TemporaryFolder): void {
+  using file = Connection.open(testLibrary(), { path: folder.file("db"), mode: "create" });
+  file.exec(
+    `CREATE TABLE other(a); CREATE TABLE orders(id INTEGER PRIMARY KEY, customer INT, total REAL, note TEXT);
+    INSERT INTO orders SELECT value, value / 7, value % 1000 / 4.0, hex(randomblob(16)) || printf('%.136c', 'x')
+      FROM generate_series(1, ${megabytes * ROWS_PER_MB});
+    CREATE INDEX orders_customer ON orders(customer)`,
+  );
+  for (const count of counts) {
+    const statements = file.query(
+      `SELECT 'INSERT INTO orders VALUES' || group_concat(printf('(%d,%d,%s,%Q)', id, customer, total, note))
+      FROM orders WHERE id <= ${count} GROUP BY id / ${ROWS_PER_INSERT}`,
+    );
+    Deno.writeTextFileSync(folder.file(`${count}.sql`), `${statements.join(";\n")};\n`);
+  }
+}
+
+/** A load is followed by a new base copy, which would slow the next measurement. */
+async function untilStored(leader: Member, source: string): Promise<void> {
+  const index = await writeIndex(leader, "DELETE FROM other");
+  await until(async () =>
+    (await historyStatusOf(leader)).stored_index >= index &&
+    ((await historiesAt(source)).at(-1)?.ranges.at(-1)?.last ?? 0) >= index, "a base copy");
+}
+
+async function longestWait(leader: Member, work: Promise<unknown>): Promise<number> {
+  let [longestMs, isDone] = [0, false];
+  const ended = Promise.allSettled([work]).then(() => isDone = true);
+  while (!isDone) {
+    const startedMs = performance.now();
+    // A write gives up after a while behind a load's lock.
+    while (
+      (await execute(leader, ["INSERT INTO other VALUES(1)"])).includes("rows_affected") ===
+        false && !isDone
+    );
+    longestMs = Math.max(longestMs, performance.now() - startedMs);
+    await Promise.race([ended, sleep(20)]);
+  }
+  return longestMs / 1000;
+}
+
+using folder = new TemporaryFolder();
+makeFiles(folder);
+const source = folder.file("history");
+await using cluster = await TestCluster.start(3, {
+  flags: ["--on-disk", "--history", source, ...STEADY_LEADER],
+});
+const leader = await cluster.leader();
+const dust = (name: string, ...words: readonly string[]) =>
+  timeCommand([name, "-H", leader.node.url, ...words]);
+await dust("restore", folder.file("db"));
+const sum = await values(leader, SUM);
+printRow(
+  "Rows",
+  "Restore, s",
+  "Insert, s",
+  "Undo, s",
+  "Ratio",
+  "Peak memory, MB",
+  "Longest wait, s",
+);
+for (const count of counts) {
+  const remove = async (): Promise<string> => {
+    await untilStored(leader, source);
+    return `${await writeIndex(leader, `DELETE FROM orders WHERE id <= ${count}`)}`;
+  };
+  const restore = await dust(
+    "restore",
+    "--from",
+    source,
+    "--before",
+    await remove(),
+    "--output",
+    folder.file("old"),
+  );
+  Deno.removeSync(folder.file("old"));
+  const insert = await dust("restore", folder.file(`${count}.sql`));
+  const undoing = dust("undo", await remove(), "--from", source, "--yes");
+  const wait = await longestWait(leader, undoing);
+  const { seconds, peakMb } = await undoing;
+  strictEqual(await values(leader, SUM), sum);
+  const ratio = seconds / (restore.seconds + insert.seconds);
+  printRow(
+    count,
+    restore.seconds,
+    insert.seconds,
+    seconds,
+    ratio.toFixed(2),
+    peakMb.toFixed(0),
+    wait.toFixed(2),
+  );
+}
