@@ -13,6 +13,7 @@ import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, mustExecute, values } from "../support/cluster.ts";
 import { dustCommand, type Outcome, sleep, startNode, type TestNode } from "../support/process.ts";
+import { writeIndex } from "../support/stored_history.ts";
 import { compileExtension } from "../support/test_extension.ts";
 import { findMissingProgram } from "../support/toolchains.ts";
 
@@ -317,4 +318,10 @@ Deno.test("an encrypted history needs its key, and a restore the cluster's exten
   await scene.fails(`${restore} --identity key`, /shout.*-extensions-path/);
   match((await scene.run("dust history h.json --identity key")).stdout, /shout\('apple'\)/);
   strictEqual(await scene.saved("h.json --identity key --extensions-path shout.so"), orders);
+  await scene.write("CREATE INDEX i ON orders(shout('a'))");
+  const index = await writeIndex(scene, "DELETE FROM orders");
+  await scene.run(
+    `dust undo ${index} --from h.json --identity key --extensions-path shout.so --yes`,
+  );
+  strictEqual(await values(scene, ORDERS), orders);
 });

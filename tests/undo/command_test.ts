@@ -251,7 +251,10 @@ Deno.test("dust undo", async (t) => {
   await t.step("refuses wrong arguments, and the node of another cluster", async () => {
     match(await scene.undo("4x", "--yes", 2), /Not an index/);
     match(await scene.undo(5, "--table ''", 2), /-table must be/);
-    match(await scene.undo(999_999, "--yes", 1), /after the end of the history/);
+    match(
+      await scene.undo(999_999, "--yes", 1),
+      /after the end .* dust restore --from history --before/,
+    );
     const index = await scene.write("DELETE FROM doc");
     await untilRestorable(leader, { source, index });
     await using other = await TestCluster.start(1);

@@ -2,6 +2,7 @@
 import { assertDefined } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
 import { shellWord } from "../../base/shell_word.ts";
+import type { ClusterHistory } from "../../history/cluster_history.ts";
 import { planRestore, type RestorePlan } from "../../history/restore_plan.ts";
 import { runOnThread } from "../../os/deno_worker_thread.ts";
 import { withReplay } from "../../recovery/history_replay.ts";
@@ -39,10 +40,7 @@ export async function prepareUndo(
   try {
     step = "reading the base copy";
     const { store, histories } = await openSource(values.from, values.identity);
-    const start = planRestore(histories, {
-      target: { kind: "before", index },
-      cluster: values.cluster,
-    });
+    const start = planBefore(run, histories);
     const spans = await spansFrom(start, store);
     const end = spans.at(-1)?.plan ?? start;
     const [first, last] = [start.base.index, end.range.last];
@@ -89,13 +87,32 @@ function doubtOf(
   return `the history ends at index ${range.last}, but the cluster has writes up to ${last.index}`;
 }
 
-function refused({ file: index, values }: Run, reason: string): ClientError {
+/** An error names the nearest moments, which only a restore can reach. */
+function planBefore({ file, values }: Run, histories: readonly ClusterHistory[]): RestorePlan {
+  try {
+    return planRestore(histories, {
+      target: { kind: "before", index: Number(file) },
+      cluster: values.cluster,
+    });
+  } catch (error) {
+    if (error instanceof Error) {
+      error.message = error.message.replace("--before", () => `${restoreCommand(values)} --before`);
+    }
+    throw error;
+  }
+}
+
+function restoreCommand(values: Run["values"]): string {
   const options = (["from", "cluster", "identity", "extensions-path"] as const)
     .filter((name) => values[name].length > 0)
     .map((name) => `--${name} ${shellWord(String(values[name]))}`);
+  return `dust restore ${options.join(" ")}`;
+}
+
+function refused({ file: index, values }: Run, reason: string): ClientError {
   return new ClientError(
     `cannot undo ${index}: ${escapeControls(reason)}. To save the database as it was before:\n` +
-      `  dust restore ${options.join(" ")} --before ${index} --output before.sqlite\n` +
+      `  ${restoreCommand(values)} --before ${index} --output before.sqlite\n` +
       "Without --output, that takes the cluster back, and discards all later writes.",
   );
 }

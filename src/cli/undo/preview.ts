@@ -6,6 +6,7 @@ import type { TablePlan, UndoPlan } from "./plan/undo_plan.ts";
 import type { PreparedUndo } from "./preparation.ts";
 
 const LINE_CHARACTERS_MAX = 200;
+const SHOWN_STATEMENTS_MAX = 3;
 
 export interface Totals {
   /** Rows, and objects of the schema. */
@@ -28,7 +29,8 @@ export function totalsOf({ tables, created, dropped }: UndoPlan): Totals {
 
 export function previewText({ write, plan }: PreparedUndo): string {
   const { created, dropped, tables, leftOut } = plan;
-  const [sql = ""] = statementTexts({ ...write, statements: write.statements.slice(0, 1) }, "");
+  const first = write.statements.slice(0, SHOWN_STATEMENTS_MAX);
+  const sql = statementTexts({ ...write, statements: first }, "").join("; ");
   const size = write.statements.length > 1 ? `, of ${write.statements.length} statements` : "";
   const lines = [
     `Write ${write.index}${size}: ${sql}`,
