@@ -43,6 +43,8 @@ export interface HistoryReplayOptions {
   readonly sqliteLibrary: string | undefined;
   /** As for `-extensions-path`. */
   readonly extensionPaths: readonly string[];
+  /** As for `--cache-size`. */
+  readonly cacheBytes?: number;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly onProgress?: (index: number) => void;

@@ -3,6 +3,8 @@
  * plus loading those rows as SQL, and the longest wait of another client's writes. Needs GNU time.
  *
  *   deno run -A tests/figures/undo.ts [MEGABYTES [DELETED_ROWS...]]
+ *
+ * UNDO_TMPDIR keeps the copies of the undo off the disk of the nodes.
  */
 import { strictEqual } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
@@ -16,10 +18,13 @@ import { printRow } from "./table.ts";
 
 const ROWS_PER_MB = 5_000;
 const ROWS_PER_INSERT = 500;
+const NEIGHBORS = 10;
+const PROBE = "INSERT INTO other SELECT count(*) FROM orders WHERE id = 1 RETURNING a";
 const SUM = "SELECT count(*), sum(customer), sum(unicode(note)) FROM orders";
 
 const [megabytes = 1000, ...given] = Deno.args.map(Number);
-const counts = given.length > 0 ? given : [1_000, 100_000, 1_000_000];
+// In this order, no undo replays the large entries of an earlier count.
+const counts = given.length > 0 ? given : [1_000, 1_000_000, 100_000];
 
 /** Writes the database, and for each count the SQL that inserts its first rows. */
 function makeFiles(folder: TemporaryFolder): void {
@@ -47,20 +52,26 @@ async function untilStored(leader: Member, source: string): Promise<void> {
     ((await historiesAt(source)).at(-1)?.ranges.at(-1)?.last ?? 0) >= index, "a base copy");
 }
 
-async function longestWait(leader: Member, work: Promise<unknown>): Promise<number> {
-  let [longestMs, isDone] = [0, false];
+/**
+ * @returns the longest wait among the writes around the undo, and among all. The command shares the
+ * nodes' disk and cores here.
+ */
+async function longestWaits(leader: Member, work: Promise<unknown>): Promise<readonly string[]> {
+  const waits: number[] = [];
+  let [undoAt, isDone] = [Infinity, false];
   const ended = Promise.allSettled([work]).then(() => isDone = true);
-  while (!isDone) {
+  for (let isLast = false; !isLast; await Promise.race([ended, sleep(20)])) {
+    isLast = isDone;
     const startedMs = performance.now();
+    let text = await execute(leader, [PROBE]);
     // A write gives up after a while behind a load's lock.
-    while (
-      (await execute(leader, ["INSERT INTO other VALUES(1)"])).includes("rows_affected") ===
-        false && !isDone
-    );
-    longestMs = Math.max(longestMs, performance.now() - startedMs);
-    await Promise.race([ended, sleep(20)]);
+    while (!text.includes('"values"') && !isDone) text = await execute(leader, [PROBE]);
+    if (text.includes("[[1]]")) undoAt = Math.min(undoAt, waits.length);
+    waits.push((performance.now() - startedMs) / 1000);
   }
-  return longestMs / 1000;
+  return [waits.slice(undoAt - NEIGHBORS, undoAt + NEIGHBORS), waits].map((some) =>
+    Math.max(...some).toFixed(2)
+  );
 }
 
 using folder = new TemporaryFolder();
@@ -73,6 +84,7 @@ const leader = await cluster.leader();
 const dust = (name: string, ...words: readonly string[]) =>
   timeCommand([name, "-H", leader.node.url, ...words]);
 await dust("restore", folder.file("db"));
+Deno.env.set("TMPDIR", Deno.env.get("UNDO_TMPDIR") ?? folder.path);
 const sum = await values(leader, SUM);
 printRow(
   "Rows",
@@ -81,6 +93,7 @@ printRow(
   "Undo, s",
   "Ratio",
   "Peak memory, MB",
+  "Wait at the undo, s",
   "Longest wait, s",
 );
 for (const count of counts) {
@@ -88,21 +101,24 @@ for (const count of counts) {
     await untilStored(leader, source);
     return `${await writeIndex(leader, `DELETE FROM orders WHERE id <= ${count}`)}`;
   };
+  const index = await remove();
+  const undoing = dust("undo", index, "--from", source, "--yes");
+  const waits = await longestWaits(leader, undoing);
+  const { seconds, peakMb } = await undoing;
+  strictEqual(await values(leader, SUM), sum);
+  await untilStored(leader, source);
   const restore = await dust(
     "restore",
     "--from",
     source,
     "--before",
-    await remove(),
+    index,
     "--output",
     folder.file("old"),
   );
   Deno.removeSync(folder.file("old"));
+  await remove();
   const insert = await dust("restore", folder.file(`${count}.sql`));
-  const undoing = dust("undo", await remove(), "--from", source, "--yes");
-  const wait = await longestWait(leader, undoing);
-  const { seconds, peakMb } = await undoing;
-  strictEqual(await values(leader, SUM), sum);
   const ratio = seconds / (restore.seconds + insert.seconds);
   printRow(
     count,
@@ -111,6 +127,6 @@ for (const count of counts) {
     seconds,
     ratio.toFixed(2),
     peakMb.toFixed(0),
-    wait.toFixed(2),
+    ...waits,
   );
 }

@@ -22,6 +22,9 @@ import { type ReplayedStates, spansFrom, StateReplay } from "./state_replay.ts";
 
 type Run = ClientRun<typeof UNDO_FLAGS & typeof IDENTITY_FLAGS>;
 
+/** The replay keeps its cache while the undo is planned. */
+const CACHE_BYTES = 16 * 1024 * 1024;
+
 export interface PreparedUndo extends Pick<UndoJob, "scriptPath" | "skippedPath"> {
   readonly write: ListedWrite;
   readonly plan: UndoPlan;
@@ -49,7 +52,7 @@ export async function prepareUndo(
     if (doubt !== undefined && isApplied) throw new ClientError(`${doubt}; nothing was changed`);
     await prepareLibrary({ path: undefined, signal: new AbortController().signal });
     const options = {
-      ...{ ...TOOLS, store, folder, sqliteLibrary: undefined },
+      ...{ ...TOOLS, store, folder, sqliteLibrary: undefined, cacheBytes: CACHE_BYTES },
       extensionPaths: values["extensions-path"],
       onProgress: (at: number) => step = `replayed ${at - first} of ${last - first} entries`,
     };
