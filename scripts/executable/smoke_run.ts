@@ -107,6 +107,8 @@ async function useCluster(site: SmokeSite): Promise<void> {
   for (const node of [first, second]) await useRoutes(site, node);
   await site.untilServed(/MetricsService/);
   await site.until(() => site.run(["history", "history.json", "--grep=CREATE"], /dust_bench/));
+  // The base copy after the load may come late.
+  await site.until(() => useUndo(site, first));
   await site.untilResponse(`${second.url}/metrics`, /^dust_state_scans_total [1-9]/m);
   await site.untilResponse(`${first.url}/metrics`, /^dust_replica_compared_index [1-9]/m);
   await Promise.all([first.stop(), second.stop()]);
@@ -127,6 +129,16 @@ async function useClientCommands(site: SmokeSite, { url }: SmokeNode): Promise<v
     ...["bench", "--scheme=https", "--addr", new URL(url).host, ...LOGIN],
     ...["--mode=read", "--rows=1", "--clients=1", "--seconds=1", "--warm-up=0", "--limits=."],
   ], /bare/i);
+}
+
+async function useUndo(site: SmokeSite, { url }: SmokeNode): Promise<void> {
+  const init = { method: "POST", body: "INSERT INTO u VALUES(7)" };
+  const text = await site.request(`${url}/db/load?raft_index`, /raft_index/, init);
+  const index = String(JSON.parse(text).raft_index);
+  await site.run(
+    ["undo", index, "--from=history.json", "--yes", "--host", url, ...LOGIN],
+    /Undone/,
+  );
 }
 
 async function useRoutes(site: SmokeSite, { url }: SmokeNode): Promise<void> {

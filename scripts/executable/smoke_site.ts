@@ -96,7 +96,7 @@ export class SmokeSite implements AsyncDisposable {
   }
 
   /** Sends a request, which must succeed with a body that matches. */
-  async request(url: string, expected: RegExp, init: RequestInit = {}): Promise<void> {
+  async request(url: string, expected: RegExp, init: RequestInit = {}): Promise<string> {
     const response = await fetch(url, {
       ...init,
       ...this.#client && { client: this.#client },
@@ -104,7 +104,7 @@ export class SmokeSite implements AsyncDisposable {
       signal: this.#failure.signal,
     });
     const text = await response.text();
-    if (response.ok && expected.test(text)) return;
+    if (response.ok && expected.test(text)) return text;
     throw new Error(`${url} returned ${response.status} ${text.slice(0, 200)}, not ${expected}`);
   }
 

@@ -84,7 +84,7 @@ Deno.test({
     using place = install();
     const examples = parseExamples(
       Deno.readTextFileSync(new URL("../../README.md", import.meta.url)),
-    );
+    ).filter(({ hasHistory }) => !hasHistory);
     ok(examples.length >= 2);
     const script = `ip link set lo up
       env -i HOME="$PWD/home" PATH= ./dust --ram-dir ram data >&2 &
