@@ -32,6 +32,7 @@ export const TEST_LISTS: TestLists = {
     "tests/api/rqlite_js_test.ts",
     "scripts",
     "src",
+    "tests/sim/timeouts_test.ts",
     "tests/undo/cases_test.ts",
     "tests/log/log_model_test.ts",
     "tests/log/log_recovery_table_test.ts",

@@ -3,7 +3,6 @@
  * reads and status until then.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { LEADER_WAIT_MS_MAX } from "../../src/node/limits.ts";
 import {
   eventually,
   execute,
@@ -12,7 +11,7 @@ import {
   ramDirectoryOf,
   values,
 } from "../support/cluster.ts";
-import { newDustCommand, sleep, startNode, waitUntilReady } from "../support/process.ts";
+import { newDustCommand, startNode, waitUntilReady } from "../support/process.ts";
 import { assertReplicas, cancel, ENDLESS, Scene, shownOn, untilRunning } from "./scene.ts";
 
 const CANCELED = '{"results":[{"error":"statement aborted: an operator canceled it"}]}';
@@ -174,7 +173,6 @@ Deno.test("an endless write outlives its leader, and the next leader aborts it",
     });
     deepStrictEqual([response.status, await response.text()], [200, ""]);
     await untilLeads([heir]);
-    await sleep(LEADER_WAIT_MS_MAX + 1_000);
     await assertCanceled(heir, index);
     strictEqual(await answer, CANCELED);
     await assertReplicas(members, ["first"], "second");

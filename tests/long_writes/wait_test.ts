@@ -1,12 +1,12 @@
-/** Clients outwait a long write (A4) that lasts longer than any default timeout. */
+/** Clients outwait a long write (A4) that lasts longer than the default `timeout`. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { CANCEL_WAIT_MS_MAX } from "../../src/node/runaway/decisions.ts";
 import { eventually, execute, type Member, values } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
 import { cancel, Scene, untilRunning } from "./scene.ts";
 
-/** More than the leader's own wait of 60 s. */
-const WRITE_MS = 65_000;
+/** More than the 30 s of a call between nodes. tests/sim/timeouts_test.ts has the longer waits. */
+const WRITE_MS = 33_000;
 
 const INSERT = "INSERT INTO t VALUES('behind')";
 
@@ -29,7 +29,7 @@ function writesThrough(member: Member): Promise<string>[] {
   ];
 }
 
-Deno.test("a write of 65 s and the writes behind it return their results, through the leader and a follower", async () => {
+Deno.test("a write of 33 s and the writes behind it return their results, through the leader and a follower", async () => {
   await using scene = await Scene.start(3);
   const { members } = scene.cluster;
   const [leader, follower, other] = await scene.roles();

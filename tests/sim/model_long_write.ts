@@ -9,9 +9,6 @@ import type { PendingWrite } from "../../src/state_machine/runaway/pending_write
 import type { Weight } from "./model_state.ts";
 import type { StateHost } from "./state_host.ts";
 
-/** The simulated `--max-write-time`. About a third of the finite long writes exceed it. */
-export const MAX_WRITE_MS = 1000;
-
 const RUN_MS_MAX = 1500;
 const DB_TIMEOUT_MS = 200;
 

@@ -23,9 +23,6 @@ import type { SimProcess } from "./sim_process.ts";
 import { notSimulated } from "./state_host.ts";
 import type { World } from "./world.ts";
 
-/** A call without a response times out after this long, as a connection does. */
-const CALL_MS_MAX = 3000;
-
 /** One per process, for both outgoing and incoming calls. */
 export class SimCalls {
   readonly forwarding: Forwarding;
@@ -48,11 +45,16 @@ export class SimCalls {
     this.#chance = world.stream(`calls${process.machine.id}`, process.boot);
     const calls: LeaderCalls = {
       // Every other write takes the way of a large one, which is also that to a released node.
-      write: (leader, { payload, format }) =>
+      write: (leader, { payload, format }, timeoutMs) =>
         this.#chance.happens(0.5)
-          ? this.#call(leader, { kind: "execute", format }, payload.slice())
+          ? this.#call(
+            leader,
+            { work: { kind: "execute", format }, body: payload.slice() },
+            timeoutMs,
+          )
           : undefined,
-      forward: (leader, { work, body }) => this.#call(leader, work, body.slice()),
+      forward: (leader, { work, body }, { timeoutMs }) =>
+        this.#call(leader, { work, body: body.slice() }, timeoutMs),
       silentMs: () => 0,
     };
     const bootNonce = this.#chance.bytes(8);
@@ -81,13 +83,17 @@ export class SimCalls {
     this.database = new Database(() => opened);
   }
 
-  #call(to: NodeId, work: ForwardedWork, body: Uint8Array<ArrayBuffer>): Promise<DatabaseResponse> {
+  #call(
+    to: NodeId,
+    { work, body }: { work: ForwardedWork; body: Uint8Array<ArrayBuffer> },
+    timeoutMs: number,
+  ): Promise<DatabaseResponse> {
     const { promise, resolve, reject } = Promise.withResolvers<DatabaseResponse>();
     const back = (end: () => void): void => void this.#process.plan(this.#passes(to) ?? 0, end);
     const lost = (): void =>
       reject(new OperatingError("outcome_unknown", "the connection is lost"));
     const delayMs = this.#passes(to);
-    this.#process.plan(CALL_MS_MAX, lost);
+    this.#process.plan(this.#world.options.lostCallMs ?? timeoutMs, lost);
     if (delayMs === undefined) return promise;
     this.#world.timeline.after(delayMs, () => {
       const process = this.#world.machines.get(to)?.process;

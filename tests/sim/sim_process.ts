@@ -24,7 +24,6 @@ import { ReplicaHealth } from "../../src/node/integrity/replica_health.ts";
 import { SimReplicas } from "./sim_replicas.ts";
 import { HEALTH_DIRECTORY, LOG_DIRECTORY, type Machine } from "./machine.ts";
 import { appliedOf } from "./model_state.ts";
-import { MAX_WRITE_MS } from "./model_long_write.ts";
 import { type Plan, SimClock } from "./sim_clock.ts";
 import { type SimOperation, type SimOutcome, SimulatedCrash } from "./sim_file_system.ts";
 import type { Parcel } from "./sim_network.ts";
@@ -315,7 +314,7 @@ export class SimProcess {
         trailingEntries: options.trailingEntries,
       },
       applyTimeoutMs: 10_000,
-      maxWriteMs: MAX_WRITE_MS,
+      maxWriteMs: options.maxWriteMs,
       ...(this.isOld ? {} : {
         askEntryStatus: (member, index) => this.#askEntryStatus(member, index),
         leaderBarrier: () => this.#leaderBarrier(),

@@ -73,6 +73,10 @@ export interface SwarmOptions {
   readonly readShare: number;
   /** Probability that a write may need a decision: long writes (A4). */
   readonly heavyShare: number;
+  /** `--max-write-time`. */
+  readonly maxWriteMs: number;
+  /** After how long a call without a response fails, as a connection does; undefined for its timeout. */
+  readonly lostCallMs: number | undefined;
   /** Mean milliseconds between restarts with another build; 0 if all nodes start as this build. */
   readonly upgradeMs: number;
   /** In a mixed run, how many nodes are never upgraded. */
@@ -135,6 +139,9 @@ export function swarmOptions(seed: number): SwarmOptions {
     payloadBytesMax: chance.pick([16, 100, 1000, 3000]) ?? 100,
     readShare: chance.pick([0.1, 0.4, 0.7]) ?? 0.4,
     heavyShare: isSqlite ? 0 : heavyShare,
+    // About a third of the finite long writes exceed it.
+    maxWriteMs: 1000,
+    lostCallMs: 3000,
     upgradeMs: isSqlite || heavyShare === 0 ? 0 : upgradeMs,
     oldNodesMin: stream(seed, "old nodes").happens(0.4) ? Math.ceil(voters / 2) : 0,
     bootCrash: chance.pick([0, 0, 0.01, 0.05]) ?? 0,
@@ -144,6 +151,12 @@ export function swarmOptions(seed: number): SwarmOptions {
     loadMs: isSqlite ? 0 : stream(seed, "loads").pick([0, 0, 0, 0, 2000, 8000]) ?? 0,
     faults: faultRates(chance),
   };
+}
+
+/** Three nodes of this build with the production Raft settings, for scenario.ts. */
+export function calmOptions(): SwarmOptions {
+  const cluster = { voters: 3, isSqlite: false, raft: {}, upgradeMs: 0, lostCallMs: undefined };
+  return { ...swarmOptions(1), ...cluster, networkMs: [0, 1], faults: NEVER };
 }
 
 /** Enables divergence. Only the model supports injecting it. */

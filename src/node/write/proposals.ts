@@ -222,20 +222,33 @@ export class Proposals {
    */
   expire(nowMs: number, { hasLongWrite } = { hasLongWrite: false }): void {
     if (hasLongWrite) this.suspendDeadlines(nowMs);
-    const due = this.#queue.findIndex((proposal) => proposal.queueDeadlineMs > nowMs);
-    const late = this.#queue.splice(0, due < 0 ? this.#queue.length : due);
-    if (late.length > 0) {
-      this.refuse(late, new OperatingError("timeout", "timed out enqueuing operation"));
-    }
+    this.#expireQueued(nowMs);
     if (nowMs < this.#dueMs) return;
     this.#dueMs = Infinity;
     const last = this.#waiting.newest?.number ?? 0;
     for (let index = this.#waiting.oldest?.number ?? 1; index <= last; index++) {
-      const { deadlineMs: ownMs = Infinity, isPatient } = this.#waiting.get(index) ?? {};
-      const deadlineMs = isPatient === true ? Math.max(ownMs, this.#patientUntilMs) : ownMs;
+      const proposal = this.#waiting.get(index);
+      const deadlineMs = proposal === undefined ? Infinity : this.#deadlineOf(proposal);
       if (deadlineMs > nowMs) this.#dueMs = Math.min(this.#dueMs, deadlineMs);
       else this.#remove(index)?.reject(new ReasonError("write_timed_out"));
     }
+  }
+
+  /** A leader that was elected during a long write proposes nothing until that is applied. */
+  #expireQueued(nowMs: number): void {
+    if ((this.#queue[0]?.queueDeadlineMs ?? Infinity) > nowMs) return;
+    const { late = [], waiting = [] } = Object.groupBy(this.#queue, (proposal) => {
+      const dueMs = nowMs < this.#patientUntilMs
+        ? this.#deadlineOf(proposal)
+        : proposal.queueDeadlineMs;
+      return dueMs > nowMs ? "waiting" : "late";
+    });
+    this.#queue = waiting;
+    this.refuse(late, new OperatingError("timeout", "timed out enqueuing operation"));
+  }
+
+  #deadlineOf({ deadlineMs, isPatient }: Proposal): number {
+    return isPatient === true ? Math.max(deadlineMs, this.#patientUntilMs) : deadlineMs;
   }
 
   /** Fails the write at `index` with an unknown outcome. */
