@@ -178,6 +178,8 @@ export class HistoryReplay {
   #copy: Pick<RestoredState, "index" | "timeMs" | "next"> & Pick<Backup, "content"> | undefined;
   /** Whether a write before the target has been applied since the last check. */
   #isUnchecked = false;
+  /** The one that `advance` has stopped in. */
+  #segment: Segment | undefined;
 
   constructor(options: ReplayOptions & { machine: StateMachine; library: Library }) {
     this.#options = options;
@@ -187,15 +189,23 @@ export class HistoryReplay {
     return this.#options.machine;
   }
 
+  /** Whether a hash of the cluster covers all writes so far. */
+  get isChecked(): boolean {
+    return !this.#isUnchecked;
+  }
+
   /** Applies the entries up to `last`, whatever the plan's target. */
   async advance(last: number, onWrite: (entry: TimedEntry) => void = () => {}): Promise<void> {
     const { store, plan, machine } = this.#options;
     for (const file of plan.segments) {
       const end = Math.min(file.last, last);
       if (machine.applied.index >= end) continue;
-      const applyBatch = this.#batchesOf(await store.readSegment(file), last + 1);
+      this.#segment ??= await store.readSegment(file);
+      const applyBatch = this.#batchesOf(this.#segment, last + 1);
       while (machine.applied.index < end) (await applyBatch()).filter(isWrite).forEach(onWrite);
-      if (end === file.last) this.#assertEntries(file.entryChain);
+      if (end < file.last) return;
+      this.#segment = undefined;
+      this.#assertEntries(file.entryChain);
     }
   }
 
@@ -209,7 +219,7 @@ export class HistoryReplay {
       if (machine.applied.index === file.last) this.#assertEntries(file.entryChain);
       if (this.#copy !== undefined && !this.#isUnchecked) break;
     }
-    return { ...this.#copy ?? await this.#takeCopy(undefined), isChecked: !this.#isUnchecked };
+    return { ...this.#copy ?? await this.#takeCopy(undefined), isChecked: this.isChecked };
   }
 
   async #replay(segment: Segment): Promise<void> {

@@ -3,6 +3,8 @@
  * plus loading those rows as SQL, and the longest wait of another client's writes. Needs GNU time.
  *
  *   deno run -A tests/figures/undo.ts [MEGABYTES [DELETED_ROWS...]]
+ *
+ * UNDO_TMPDIR keeps the copies of the undo off the disk of the nodes.
  */
 import { strictEqual } from "node:assert/strict";
 import { Connection } from "../../src/sqlite/connection.ts";
@@ -21,7 +23,8 @@ const PROBE = "INSERT INTO other SELECT count(*) FROM orders WHERE id = 1 RETURN
 const SUM = "SELECT count(*), sum(customer), sum(unicode(note)) FROM orders";
 
 const [megabytes = 1000, ...given] = Deno.args.map(Number);
-const counts = given.length > 0 ? given : [1_000, 100_000, 1_000_000];
+// In this order, no undo replays the large entries of an earlier count.
+const counts = given.length > 0 ? given : [1_000, 1_000_000, 100_000];
 
 /** Writes the database, and for each count the SQL that inserts its first rows. */
 function makeFiles(folder: TemporaryFolder): void {
@@ -51,7 +54,7 @@ async function untilStored(leader: Member, source: string): Promise<void> {
 
 /**
  * @returns the longest wait among the writes around the undo, and among all. The command shares the
- * nodes' disk and cores here.
+ * nodes' cores here.
  */
 async function longestWaits(leader: Member, work: Promise<unknown>): Promise<readonly string[]> {
   const waits: number[] = [];
@@ -81,6 +84,7 @@ const leader = await cluster.leader();
 const dust = (name: string, ...words: readonly string[]) =>
   timeCommand([name, "-H", leader.node.url, ...words]);
 await dust("restore", folder.file("db"));
+Deno.env.set("TMPDIR", Deno.env.get("UNDO_TMPDIR") ?? folder.path);
 const sum = await values(leader, SUM);
 printRow(
   "Rows",
@@ -97,21 +101,24 @@ for (const count of counts) {
     await untilStored(leader, source);
     return `${await writeIndex(leader, `DELETE FROM orders WHERE id <= ${count}`)}`;
   };
+  const index = await remove();
+  const undoing = dust("undo", index, "--from", source, "--yes");
+  const waits = await longestWaits(leader, undoing);
+  const { seconds, peakMb } = await undoing;
+  strictEqual(await values(leader, SUM), sum);
+  await untilStored(leader, source);
   const restore = await dust(
     "restore",
     "--from",
     source,
     "--before",
-    await remove(),
+    index,
     "--output",
     folder.file("old"),
   );
   Deno.removeSync(folder.file("old"));
+  await remove();
   const insert = await dust("restore", folder.file(`${count}.sql`));
-  const undoing = dust("undo", await remove(), "--from", source, "--yes");
-  const waits = await longestWaits(leader, undoing);
-  const { seconds, peakMb } = await undoing;
-  strictEqual(await values(leader, SUM), sum);
   const ratio = seconds / (restore.seconds + insert.seconds);
   printRow(
     count,

@@ -206,9 +206,10 @@ async function becomesALoad(scene: Scene): Promise<void> {
   await scene.undo(earlier);
   strictEqual(await values(scene.member, "SELECT count(*) FROM item"), "[[2]]");
   match(
-    await scene.undo(load, "--dry-run"),
+    await scene.undo(load),
     new RegExp(`dust undo ${index} .*\\nbig: delete 1000 rows`),
   );
+  strictEqual(await values(scene.member, "SELECT count(*) FROM big"), "[[0]]");
   await scene.run("restore before.sqlite");
   match(
     await scene.undo(index, "--yes", 1),

@@ -64,3 +64,6 @@ export async function confirms(question: string): Promise<boolean> {
   const count = await Deno.stdin.read(answer) ?? 0;
   return /^y(es)?$/i.test(new TextDecoder().decode(answer.subarray(0, count)).trim());
 }
+
+export const UNCHECKED =
+  "Warning: the history ends before a hash of the cluster that covers the last writes.";

@@ -19,7 +19,7 @@ import { saveFile } from "../client/saved_file.ts";
 import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
 import { type ClusterFlush, flushCluster, tryFlushCluster } from "./cluster_flush.ts";
-import { confirms, historyError, openSource, timeOf, TOOLS } from "./history_access.ts";
+import { confirms, historyError, openSource, timeOf, TOOLS, UNCHECKED } from "./history_access.ts";
 import type { RESTORE_FROM_FLAGS } from "./history_flags.ts";
 import { listedWrite, LOAD_TEXT, statementTexts } from "./listed_write.ts";
 
@@ -173,9 +173,7 @@ async function rebuild(
 }
 
 function stateText({ index, timeMs, next, isChecked }: RestoredState): string {
-  const proof = isChecked
-    ? "The results of the replay match the cluster's hashes."
-    : "Warning: the history ends before a hash of the cluster that covers the last writes.";
+  const proof = isChecked ? "The results of the replay match the cluster's hashes." : UNCHECKED;
   const lines = [`Rebuilt the state after index ${index} (${momentText(timeMs)}). ${proof}`];
   if (next !== undefined) {
     const [sql = ""] = statementTexts(listedWrite(next, undefined), "");

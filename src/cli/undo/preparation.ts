@@ -12,7 +12,7 @@ import type { ClientRun } from "../client/client_command.ts";
 import { ClientError } from "../client/client_error.ts";
 import type { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { type ClusterFlush, flushCluster, tryFlushCluster } from "../history/cluster_flush.ts";
-import { historyError, openSource, TOOLS } from "../history/history_access.ts";
+import { historyError, openSource, TOOLS, UNCHECKED } from "../history/history_access.ts";
 import type { UNDO_FLAGS } from "../history/history_flags.ts";
 import type { ListedWrite } from "../history/listed_write.ts";
 import { print } from "../print.ts";
@@ -58,16 +58,19 @@ export async function prepareUndo(
     };
     const states = new StateReplay(index);
     let prepared: PreparedUndo | undefined;
+    let isChecked = false;
     for (const span of spans) {
       await withReplay({ ...options, plan: span.plan }, async (replay) => {
         await states.run(replay, span);
         if (span.load !== undefined) return;
+        isChecked = replay.isChecked;
         step = "comparing rows";
         prepared = await planFrom(await states.result(replay), { tables: values.table, folder });
       });
     }
     progress.stop();
     if (doubt !== undefined) print(Deno.stderr, `Warning: ${doubt}. Conflicts may be missing.\n`);
+    if (!isChecked) print(Deno.stderr, `${UNCHECKED}\n`);
     return assertDefined(prepared, "prepareUndo: no last span");
   } catch (error) {
     throw isCode(error, "conflict")
