@@ -39,6 +39,9 @@ export const FEATURE_LEVEL_LARGE = 4;
 /** The first level at which a connection may have the switch `strict_quotes`. */
 export const FEATURE_LEVEL_QUOTES = 4;
 
+/** The first level at which every leader answers a forwarded read with records. */
+export const FEATURE_LEVEL_RECORDS = 4;
+
 /** The first level at which a baton may have `STRICT_QUOTES_DECLINED`. */
 export const FEATURE_LEVEL_DECLINED_QUOTES = 5;
 

@@ -384,7 +384,10 @@ function summarizeStatements(text: string): typeof NO_STATEMENTS {
   };
 }
 
-/** Whether the entry was aborted, which yields a single error instead of a result per statement. */
+/**
+ * Whether the entry was aborted, which yields a single error instead of a result per statement. The
+ * stored result of a forwarded write (X1) has no other mark.
+ */
 function isAborted(batch: readonly QueuedWrite[], { results }: DatabaseResponse): boolean {
   const resultCount = batch.reduce((count, queued) => count + queued.resultCount, 0);
   if (resultCount < 2 || typeof results !== "string") return false;

@@ -546,6 +546,8 @@ export type QueryOutcome =
     readonly kind: "answer";
     readonly results: DatabaseResponse["results"];
     readonly index: LogIndex;
+    /** The error of the first statement that failed. For streamed results, it is set at their end. */
+    error?: string;
   }
   /** At least one statement writes. `payload` is the encoded command to propose. */
   | { readonly kind: "write"; readonly payload: Uint8Array };

@@ -1,5 +1,6 @@
 /** Names, at the start of a node with `--strict-quotes`, the objects that the flag breaks. */
 import { OperatingError } from "../base/errors.ts";
+import { OWN_READ, ownRequest, ownResults } from "../command/hrana/own_statements.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 import type { Library } from "../sqlite/library.ts";
 import { quotedObjects, SCHEMA_ROWS, type SchemaRow } from "../state_machine/sql/quoted_objects.ts";
@@ -24,19 +25,10 @@ export async function checkQuotes(
 }
 
 async function readSchema(database: ProcessParts["database"]): Promise<readonly SchemaRow[]> {
-  const { results } = await database.query({
-    id: 0,
-    body: { kind: "json", text: JSON.stringify([SCHEMA_ROWS]) },
-    transaction: false,
-    format: 0,
-    timeoutMs: 0,
-    // The node may not have applied its whole log yet.
-    level: "weak",
-    freshnessMs: 0,
-    freshnessStrict: false,
-    linearizableTimeoutMs: 0,
-  });
-  const [{ values = [], error }] = await new Response(results).json();
-  if (error !== undefined) throw new OperatingError("internal", error);
-  return values;
+  // A weak read, because the node may not have applied its whole log yet.
+  const [result] = await ownResults(
+    await database.query({ ...OWN_READ, ...ownRequest([SCHEMA_ROWS]) }),
+  );
+  if (result?.error !== undefined) throw new OperatingError("internal", result.error);
+  return result?.values as readonly SchemaRow[];
 }

@@ -88,12 +88,15 @@ export class LiveQuery implements Job {
     if (this.#needsTables) await this.#findTables();
     this.#isStale = this.#needsTables;
     const startIndex = database.appliedIndex;
-    const { text, index } = await database.query(request, RESULT_BYTES_MAX);
+    const { text, index, error } = await database.query(request, RESULT_BYTES_MAX);
     if (this.#failure !== undefined) return;
     const isFirst = this.#message === undefined;
     const isChanged = text !== this.#results;
     this.#index = Math.max(this.#index, startIndex, index);
-    if (isFirst) assertNoError(text);
+    // A later error is sent as a result, because a table may be missing only during a migration.
+    if (isFirst && error !== undefined) {
+      throw new OperatingError("bad_request", `Cannot run the live query: ${error}`);
+    }
     if (isChanged) {
       reserve(text.length - this.#results.length);
       this.#results = text;
@@ -137,11 +140,4 @@ export class LiveQuery implements Job {
 
 function messageOf(results: string, index: number): Message {
   return { lines: `{"index":${index},"results":${results}}` };
-}
-
-/** A later error is sent as a result, because a table may be missing only during a migration. */
-function assertNoError(results: string): void {
-  const [{ error }] = JSON.parse(results);
-  if (error === undefined) return;
-  throw new OperatingError("bad_request", `Cannot run the live query: ${error.message ?? error}`);
 }

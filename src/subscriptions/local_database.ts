@@ -2,8 +2,12 @@
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
 import type { Statement } from "../command/command.ts";
-import { ownRequest, type OwnResult, ownResults } from "../command/hrana/own_statements.ts";
-import { decodeRecords } from "../command/hrana/result_records.ts";
+import {
+  OWN_READ,
+  ownRequest,
+  type OwnResult,
+  ownResults,
+} from "../command/hrana/own_statements.ts";
 import type { QueryRequest, StreamRequest } from "../command/request.ts";
 import type { QueryOutcome, QueryPort, WrittenTables } from "../node/ports.ts";
 import { RUN_MS_MAX } from "./limits.ts";
@@ -16,6 +20,7 @@ export type StatePort = Pick<QueryPort, "applied" | "readers"> & {
 export interface Reading {
   readonly text: string;
   readonly index: number;
+  readonly error: string | undefined;
 }
 
 /** `isSchema`: the schema may have changed. */
@@ -25,16 +30,6 @@ type Listener = (written: { readonly isSchema: boolean }) => void;
 const ALL = "ALL";
 /** The key of the listeners for no table, which hear only of schema changes. */
 const NONE = "NONE";
-
-/** A read that needs no other node, and that no client can cancel. */
-const LOCAL = {
-  id: 0,
-  transaction: false,
-  level: "none",
-  freshnessMs: 0,
-  freshnessStrict: false,
-  linearizableTimeoutMs: 0,
-} as const;
 
 export class LocalDatabase {
   readonly #state: StatePort;
@@ -75,7 +70,7 @@ export class LocalDatabase {
     sizeBytesMax = Infinity,
   ): Promise<Reading> {
     const timeoutMs = Math.min(request.timeoutMs || Infinity, RUN_MS_MAX);
-    const query = { ...request, ...LOCAL, timeoutMs };
+    const query = { ...request, ...OWN_READ, timeoutMs };
     return await readingOf(
       await this.#state.readers.query(query, { unified: false }),
       sizeBytesMax,
@@ -85,7 +80,7 @@ export class LocalDatabase {
   /** Runs internal statements on one state. @returns the rows or the error of each. */
   async rows(statements: readonly (string | Statement)[]): Promise<readonly OwnResult[]> {
     const { text } = await this.query({ ...ownRequest(statements), timeoutMs: 0 });
-    return ownResults(decodeRecords(text));
+    return await ownResults({ results: text });
   }
 
   /** @throws {OperatingError} */
@@ -109,7 +104,7 @@ export class LocalDatabase {
 async function readingOf(outcome: QueryOutcome, sizeBytesMax: number): Promise<Reading> {
   assert(outcome.kind === "answer", "LocalDatabase: a read turned into a write");
   const { results, index } = outcome;
-  if (typeof results === "string") return { text: results, index };
+  if (typeof results === "string") return { text: results, index, error: outcome.error };
   const decoder = new TextDecoder();
   let [text, sizeBytes] = ["", 0];
   for await (const chunk of results) {
@@ -120,5 +115,5 @@ async function readingOf(outcome: QueryOutcome, sizeBytesMax: number): Promise<R
     }
     text += decoder.decode(chunk, { stream: true });
   }
-  return { text, index };
+  return { text, index, error: outcome.error };
 }

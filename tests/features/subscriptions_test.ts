@@ -270,6 +270,12 @@ Deno.test("live queries", async (t) => {
     await rejects(live("SELECT 1; SELECT 2"), /400 .*several statements/);
     await rejects(live(""), /400 /);
     await rejects(live("SELECT * FROM nope"), /400 .*no such table: nope/);
+    // On the main thread, on a reader thread, and after the start of a streamed result.
+    for (const count of [1, 20_000, 300_000]) {
+      const sql =
+        `SELECT iif(value < ${count}, value, json('x' || value)) FROM generate_series(1, ${count})`;
+      await rejects(live(sql), /400 .*malformed JSON/);
+    }
     await rejects(live("SELECT zeroblob(5000000)"), /413 .*at most 4 MiB/);
     await rejects(Subscriber.open(`${node.url}/db/changes`), /409 .*-changes-retention/);
     using stack = new DisposableStack();

@@ -7,8 +7,11 @@ import { hasReason } from "../../src/base/error_reasons.ts";
 import { OperatingError } from "../../src/base/errors.ts";
 import { NEW_CONNECTION } from "../../src/command/connection_state.ts";
 import { FEATURE_LEVEL_CONCURRENT } from "../../src/command/feature_level.ts";
-import { decodeResults } from "../../src/command/hrana/released_forms.ts";
-import { RECORDS_FORMAT, type Results } from "../../src/command/hrana/result_records.ts";
+import {
+  decodeRecords,
+  RECORDS_FORMAT,
+  type Results,
+} from "../../src/command/hrana/result_records.ts";
 import type { Database } from "../../src/node/database.ts";
 import { type RandomTransaction, randomTransaction, SERIAL_SCHEMA } from "../support/serial_run.ts";
 import type { Chance } from "./chance.ts";
@@ -114,7 +117,7 @@ function bodyOf(texts: readonly string[]) {
 async function execute(database: Database, texts: readonly string[]): Promise<readonly string[]> {
   const options = { transaction: true, format: RECORDS_FORMAT, timeoutMs: 0, rows: true };
   const { results } = await database.execute({ body: bodyOf(texts), ...options });
-  return valuesOf(decodeResults(results as string));
+  return valuesOf(decodeRecords(results as string));
 }
 
 function valuesOf({ statements }: Results): readonly string[] {

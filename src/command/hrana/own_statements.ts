@@ -1,7 +1,7 @@
 /** Statements that the node runs for itself. They travel as a libSQL client's do: parsed, with typed results. */
 import type { Statement } from "../command.ts";
-import type { ParsedRequest } from "../request.ts";
-import { decodeRow, type JsonValue, RECORDS_FORMAT, type Results } from "./result_records.ts";
+import type { DatabaseResponse, ParsedRequest } from "../request.ts";
+import { decodeRecords, decodeRow, type JsonValue, RECORDS_FORMAT } from "./result_records.ts";
 
 /** Integers are numbers, because these statements read only the schema and counts. */
 export type OwnValue = string | number | Uint8Array | null;
@@ -10,6 +10,17 @@ export interface OwnResult {
   readonly values: readonly (readonly OwnValue[])[];
   readonly error: string | undefined;
 }
+
+/** The other fields of a read. No client can cancel it, because their ids start at 1. */
+export const OWN_READ = {
+  id: 0,
+  transaction: false,
+  timeoutMs: 0,
+  level: "weak",
+  freshnessMs: 0,
+  freshnessStrict: false,
+  linearizableTimeoutMs: 0,
+} as const;
 
 /** The body and the result format of their request. */
 export function ownRequest(
@@ -21,7 +32,10 @@ export function ownRequest(
   return { body: { kind: "parsed", statements, connection: undefined }, format: RECORDS_FORMAT };
 }
 
-export function ownResults({ statements }: Results): readonly OwnResult[] {
+export async function ownResults(
+  { results }: Pick<DatabaseResponse, "results">,
+): Promise<readonly OwnResult[]> {
+  const { statements } = decodeRecords(await new Response(results).text());
   return statements.map(({ rows, error }) => ({
     values: rows.map((row) => decodeRow(row).map(valueOf)),
     error: error?.message,

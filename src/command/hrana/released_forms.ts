@@ -5,12 +5,7 @@
 import { connectionText, parseConnection } from "../connection_state.ts";
 import type { ParsedRequest } from "../request.ts";
 import { realJson, type Value } from "../value.ts";
-import {
-  decodeRecords,
-  type JsonValue,
-  type Results,
-  type StatementResult,
-} from "./result_records.ts";
+import { type JsonValue, RECORD } from "./result_records.ts";
 import { readStatements } from "./statements.ts";
 
 /** The body of a forwarded read. */
@@ -45,32 +40,15 @@ export function argumentOf(value: Value): unknown {
   return { type: "float", value: Number.isFinite(real) ? real : String(real) };
 }
 
-/**
- * Decodes the complete results of a request that may have been forwarded. Only the text tells their
- * form: a released leader ignores the request for records, and does not say so.
- */
-export function decodeResults(text: string): Results {
-  if (text.endsWith("\n")) return decodeRecords(text);
-  return releasedResults(JSON.parse(text));
-}
-
-/** Converts some or all elements of the released form. */
-export function releasedResults(elements: readonly ReturnType<typeof JSON.parse>[]): Results {
-  const statements: StatementResult[] = [];
-  for (const element of elements) {
-    const { connection, cols = [], rows = [] } = element;
-    if (connection !== undefined) return { statements, connection: parseConnection(connection) };
-    statements.push({
-      columns: JSON.stringify(cols),
-      rows: rows.map(encodeRow),
-      changeCount: element.affected_row_count ?? 0,
-      lastInsertRowid: element.last_insert_rowid ?? "0",
-      description: element.params && JSON.stringify(element),
-      error: element.error_v2,
-      isComplete: true,
-    });
-  }
-  return { statements, connection: undefined };
+/** Converts one element of the released results. */
+export function recordsOf(element: ReturnType<typeof JSON.parse>): string {
+  const { connection, params, cols = [], rows = [], error_v2: error } = element;
+  if (connection !== undefined) return `${RECORD.connection}${connection}\n`;
+  if (params !== undefined) return `${RECORD.description}${JSON.stringify(element)}\n`;
+  const end = error === undefined
+    ? `${RECORD.done}${element.affected_row_count ?? 0} ${element.last_insert_rowid ?? 0}`
+    : RECORD.error + JSON.stringify(error);
+  return `${RECORD.columns}${JSON.stringify(cols)}\n${rows.map(encodeRow).join("\n")}\n${end}\n`;
 }
 
 /** Undoes `JSON.parse`. */

@@ -1,8 +1,8 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { parseConnection } from "../connection_state.ts";
 import { Real } from "../value.ts";
-import { decodeReleasedRequest, decodeResults, encodeReleasedRequest } from "./released_forms.ts";
-import { newResult, RecordReader } from "./result_records.ts";
+import { decodeReleasedRequest, encodeReleasedRequest, recordsOf } from "./released_forms.ts";
+import { decodeRecords, newResult, RecordReader } from "./result_records.ts";
 
 const TEXT = JSON.stringify([{ type: "text", value: '\ufeff"]},\n[{é😀$&\\' }, { type: "null" }]);
 const FLOATS = `[${
@@ -40,8 +40,8 @@ const EXPECTED = {
 };
 
 Deno.test("records and the released JSON decode to the same results, wherever their chunks end", () => {
-  for (const text of [RECORDS, RELEASED]) {
-    deepStrictEqual(decodeResults(text), EXPECTED);
+  for (const text of [RECORDS, JSON.parse(RELEASED).map(recordsOf).join("")]) {
+    deepStrictEqual(decodeRecords(text), EXPECTED);
     const bytes = new TextEncoder().encode(text);
     for (const size of [1, 2, 3, 7, 50, bytes.length]) {
       const [reader, decoder] = [new RecordReader(), new TextDecoder("utf-8", { ignoreBOM: true })];
@@ -50,7 +50,6 @@ Deno.test("records and the released JSON decode to the same results, wherever th
         (_, at) =>
           reader.read(decoder.decode(bytes.slice(at * size, (at + 1) * size), { stream: true })),
       );
-      if (text === RELEASED) parts.push(decodeResults(reader.pending));
       const rows: string[] = [];
       const statements = parts.flatMap((part) => part.statements).flatMap((result) => {
         rows.push(...result.rows);

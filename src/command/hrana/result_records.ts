@@ -30,6 +30,18 @@ export type JsonValue =
   | { readonly type: "float"; readonly value: number }
   | { readonly type: "blob"; readonly base64: string };
 
+interface Column {
+  readonly name: string;
+  readonly decltype?: string;
+}
+
+interface Description {
+  readonly params: readonly { readonly name?: string }[];
+  readonly cols: readonly Column[];
+  readonly is_explain: boolean;
+  readonly is_readonly: boolean;
+}
+
 export interface SqlError {
   readonly message: string;
   /** Absent if the error is not SQLite's. */
@@ -72,7 +84,19 @@ export function decodeRow(row: string): readonly JsonValue[] {
   return JSON.parse(row);
 }
 
-/** Decodes the complete results of a request that this node has run. */
+export function decodeColumns(columns: string): Column[] {
+  return JSON.parse(columns, omitNull);
+}
+
+export function decodeDescription(description: string): Description {
+  return JSON.parse(description, omitNull);
+}
+
+function omitNull(_: string, value: unknown): unknown {
+  return value ?? undefined;
+}
+
+/** Decodes the complete results of a request. */
 export function decodeRecords(text: string): Results {
   return new RecordReader().read(text);
 }

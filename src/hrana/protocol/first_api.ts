@@ -3,7 +3,7 @@
  * batch, and the batch's result to its response.
  */
 import { assert } from "../../base/assert.ts";
-import { decodeRow, type JsonValue } from "../../command/hrana/result_records.ts";
+import { decodeColumns, decodeRow, type JsonValue } from "../../command/hrana/result_records.ts";
 import { joinInSlices, mapInSlices } from "../../os/deno_time_slices.ts";
 import { isScript } from "../../sql_text/statements.ts";
 import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
@@ -137,8 +137,7 @@ function failure(error: HranaError): { readonly status: number; readonly text: s
 async function resultText(result: StepOutcome): Promise<string> {
   if (result === undefined) return "null";
   if (result.kind === "error") return JSON.stringify({ error: plainMessage(result.error) });
-  const columns: readonly { readonly name: string }[] = JSON.parse(result.columns);
-  const names = JSON.stringify(columns.map(({ name }) => name));
+  const names = JSON.stringify(decodeColumns(result.columns).map(({ name }) => name));
   const rows = await joinInSlices(
     result.rows,
     (row) => `[${decodeRow(row).map(valueText).join()}]`,

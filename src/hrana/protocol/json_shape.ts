@@ -13,7 +13,7 @@ import {
   endOfString,
   PIECE_CHARACTERS,
   QUOTE,
-} from "./large_json.ts";
+} from "../../os/deno_large_json.ts";
 
 /** Shorter texts parse quickly, whatever they contain. */
 const CHECKED_LENGTH_MIN = 256 * 1024;

@@ -5,7 +5,12 @@
 import { Buffer } from "node:buffer";
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as wire from "./generated/hrana.ts";
-import { decodeRow, type JsonValue } from "../../command/hrana/result_records.ts";
+import {
+  decodeColumns,
+  decodeDescription,
+  decodeRow,
+  type JsonValue,
+} from "../../command/hrana/result_records.ts";
 import { argumentOf } from "../../command/hrana/released_forms.ts";
 import { Real } from "../../command/value.ts";
 import { mapInSlices, whileInSlices } from "../../os/deno_time_slices.ts";
@@ -176,11 +181,6 @@ function wireArgument({ kind }: wire.Value = {}): unknown {
   return argumentOf(Number.isNaN(kind.value) ? null : new Real(kind.value));
 }
 
-/** Parses JSON, and leaves out what is null, as Protobuf does. */
-function parse(text: string): ReturnType<typeof JSON.parse> {
-  return JSON.parse(text, (_, value) => value ?? undefined);
-}
-
 async function responseOf(result: StreamResult): Promise<{ readonly kind: unknown }> {
   const as = (value: unknown): { kind: unknown } => ({ kind: { $case: result.kind, value } });
   switch (result.kind) {
@@ -189,7 +189,7 @@ async function responseOf(result: StreamResult): Promise<{ readonly kind: unknow
     case "batch":
       return as({ result: await encodeInGroups(result.outcomes, encodeSteps) });
     case "describe":
-      return as({ result: parse(result.description) });
+      return as({ result: decodeDescription(result.description) });
     case "get_autocommit":
       return as({ is_autocommit: result.isAutocommit });
     case "fetch_cursor":
@@ -220,7 +220,7 @@ function encodeResult(result: Success): Promise<Uint8Array> {
 
 function headOf(result: Success): Omit<wire.StmtResult, "rows"> {
   return {
-    cols: parse(result.columns),
+    cols: decodeColumns(result.columns),
     affected_row_count: String(result.changeCount),
     last_insert_rowid: result.rowid,
     rows_read: String(result.readCount),
@@ -233,7 +233,10 @@ function entryOf(entry: CursorEntry): wire.CursorEntry {
   switch (entry.kind) {
     case "step_begin":
       return {
-        kind: { $case: entry.kind, value: { step: entry.step, cols: parse(entry.columns) } },
+        kind: {
+          $case: entry.kind,
+          value: { step: entry.step, cols: decodeColumns(entry.columns) },
+        },
       };
     case "step_end": {
       const value = {

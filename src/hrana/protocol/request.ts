@@ -8,7 +8,7 @@ import { utf8Length } from "../../base/text_encoding.ts";
 import { type Eventual, whenKnown } from "../../base/when_known.ts";
 import { joinInSlices, mapInSlices } from "../../os/deno_time_slices.ts";
 import { assertShape } from "./json_shape.ts";
-import { parseInSlices, PIECE_CHARACTERS } from "./large_json.ts";
+import { parseInSlices, PIECE_CHARACTERS } from "../../os/deno_large_json.ts";
 
 /** Maximum requests in a pipeline, and steps in a batch. */
 const ITEMS_MAX = 100_000;

@@ -5,7 +5,7 @@
 import { encodeRow } from "../../command/hrana/released_forms.ts";
 import { joinInSlices, mapInSlices } from "../../os/deno_time_slices.ts";
 import type { HranaError } from "../protocol/errors.ts";
-import { parseInSlices } from "../protocol/large_json.ts";
+import { parseInSlices } from "../../os/deno_large_json.ts";
 import {
   type CursorEntry,
   failure,

@@ -10,8 +10,8 @@ import {
   FEATURE_LEVEL_DECLINED_QUOTES,
   FEATURE_LEVEL_QUOTES,
 } from "../../command/feature_level.ts";
-import { decodeResults, releasedResults } from "../../command/hrana/released_forms.ts";
 import {
+  decodeRecords,
   RecordReader,
   RECORDS_FORMAT,
   type Results,
@@ -30,7 +30,7 @@ import type { Entropy } from "../../os/entropy.ts";
 import { inSlice, mapInSlices } from "../../os/deno_time_slices.ts";
 import { mainKeyword } from "../../sql_text/statements.ts";
 import { isStatementFailure, requestError } from "../protocol/errors.ts";
-import { parseInSlices, PIECE_CHARACTERS } from "../protocol/large_json.ts";
+import { PIECE_CHARACTERS } from "../../os/deno_large_json.ts";
 import { assertBatchSize, type Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult } from "../protocol/response.ts";
 import type { Caller, CallerOptions } from "./caller.ts";
@@ -130,7 +130,7 @@ export class HranaConnection {
       outcomes.isWritten = raftIndex > 0;
       const isLarge = typeof results !== "string" || results.length > PIECE_CHARACTERS;
       if (isLarge) await this.#readLarge(results, outcomes, options);
-      else for (const result of this.adopt(decodeResults(results))) outcomes.add(result);
+      else for (const result of this.adopt(decodeRecords(results))) outcomes.add(result);
       return outcomes.list;
     } catch (error) {
       if (!isStatementFailure(error)) throw error;
@@ -144,7 +144,7 @@ export class HranaConnection {
       const query = this.#queryOf(id, await this.bodyOf([{ sql }]), { caller });
       const format = query.format | FORMAT.description;
       const { results } = await this.#options.database.query({ ...query, format });
-      return descriptionOf(decodeResults(await new Response(results).text()), caller);
+      return descriptionOf(decodeRecords(await new Response(results).text()), caller);
     } catch (error) {
       if (!isStatementFailure(error)) throw error;
       return failure(requestError(error));
@@ -198,11 +198,6 @@ export class HranaConnection {
     for await (const piece of piecesOf(results)) {
       await inSlice(() => mapInSlices(this.adopt(reader.read(piece)), add));
       if (typeof results !== "string") caller.assertSpace(reader.pending.length, outcomes);
-    }
-    // The released form has no line break.
-    if (reader.pending === "") return;
-    for (const element of await parseInSlices(reader.pending)) {
-      await mapInSlices(this.adopt(releasedResults([element])), add);
     }
   }
 }

@@ -14,7 +14,6 @@ import {
   FEATURE_LEVEL_CONCURRENT,
   FEATURE_LEVEL_CONNECTIONS,
 } from "../../command/feature_level.ts";
-import { decodeResults } from "../../command/hrana/released_forms.ts";
 import {
   decodeRecords,
   newResult,
@@ -385,7 +384,7 @@ export class InteractiveTransaction implements Transaction {
         : writes.commit(entry, { format, ticket: this.#lock.take() }));
       assert(typeof results === "string", "InteractiveTransaction: a commit returned rows");
       this.commitIndex = raftIndex;
-      return decodeResults(results);
+      return decodeRecords(results);
     } catch (error) {
       const isConflict = hasReason(error, "precondition_failed") ||
         hasReason(error, "transaction_conflict");

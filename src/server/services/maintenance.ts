@@ -3,24 +3,9 @@
  * leader. Reads are local; writes are replicated like a client's.
  */
 import { OperatingError } from "../../base/errors.ts";
-import { ownRequest, type OwnResult, ownResults } from "../../command/hrana/own_statements.ts";
-import { decodeResults } from "../../command/hrana/released_forms.ts";
-import type { DatabaseResponse, QueryRequest } from "../../command/request.ts";
+import { OWN_READ, ownRequest, ownResults } from "../../command/hrana/own_statements.ts";
 import type { Database } from "../../node/database.ts";
 import type { MaintenanceSource } from "../../maintenance/scheduler.ts";
-
-/** Cannot collide with a client's request: their ids start at 1. */
-const REQUEST_ID = 0;
-
-const READ = {
-  id: REQUEST_ID,
-  transaction: false,
-  // A weak read fails without a quorum, so no job starts whose write could not commit.
-  level: "weak",
-  freshnessMs: 0,
-  freshnessStrict: false,
-  linearizableTimeoutMs: 0,
-} as const satisfies Partial<QueryRequest>;
 
 export class MaintainedDatabase implements MaintenanceSource {
   readonly #database: Database;
@@ -42,8 +27,9 @@ export class MaintainedDatabase implements MaintenanceSource {
     statements: readonly string[],
     { timeoutMs }: { readonly timeoutMs: number },
   ): ReturnType<MaintenanceSource["read"]> {
-    const results = await resultsOf(
-      this.#database.query({ ...READ, ...ownRequest(statements), timeoutMs }),
+    // A weak read fails without a quorum, so no job starts whose write could not commit.
+    const results = await ownResults(
+      await this.#database.query({ ...OWN_READ, ...ownRequest(statements), timeoutMs }),
     );
     return results.map(({ error, values }) => error === undefined ? values : undefined);
   }
@@ -51,15 +37,10 @@ export class MaintainedDatabase implements MaintenanceSource {
   async write(statements: readonly string[]): Promise<void> {
     // Do not forward the write: a new leader runs its own maintenance.
     this.#database.require().writes.assertWritable();
-    const results = await resultsOf(
-      this.#database.execute({ ...ownRequest(statements), transaction: false, timeoutMs: 0 }),
+    const results = await ownResults(
+      await this.#database.execute({ ...ownRequest(statements), transaction: false, timeoutMs: 0 }),
     );
     const error = results.find((result) => result.error !== undefined)?.error;
     if (error !== undefined) throw new OperatingError("conflict", error);
   }
-}
-
-async function resultsOf(answer: Promise<DatabaseResponse>): Promise<readonly OwnResult[]> {
-  const { results } = await answer;
-  return ownResults(decodeResults(await new Response(results).text()));
 }

@@ -38,6 +38,8 @@ export class PendingQuery {
     readonly reject: (error: Error) => void;
   };
   #isSettled = false;
+  /** Becomes the answer, which a streamed result gives out before its error is known. */
+  readonly #answer: { readonly kind: "answer"; error?: string } = { kind: "answer" };
   #pieceBytes = 0;
   #stream: PieceQueue | undefined;
 
@@ -82,9 +84,13 @@ export class PendingQuery {
     return this.#stream?.bufferedBytes ?? 0;
   }
 
+  setError(message: string): void {
+    this.#answer.error = message;
+  }
+
   /** Settles the query with its complete result. */
   answer(results: string, index: number): void {
-    this.#resolve({ kind: "answer", results, index: logIndex(index) });
+    this.#resolve(Object.assign(this.#answer, { results, index: logIndex(index) }));
   }
 
   /** Settles the query as a write, with the payload to propose. */
@@ -109,7 +115,7 @@ export class PendingQuery {
     if (this.#stream === undefined) {
       this.#stream = new PieceQueue(options.host);
       const index = logIndex(options.index);
-      this.#resolve({ kind: "answer", results: this.#stream.readable, index });
+      this.#resolve(Object.assign(this.#answer, { results: this.#stream.readable, index }));
     }
     this.#stream.push(bytes, options);
   }

@@ -113,6 +113,7 @@ export class QueryRunner {
   /** The statements of the current request that have run, and those of them that failed. */
   #runCount = 0;
   #errorCount = 0;
+  firstError: string | undefined;
   #uncounted: StatementRun[] = [];
   /** Created lazily, because few nodes deliver change events. */
   #changes: CdcReader | undefined;
@@ -182,6 +183,7 @@ export class QueryRunner {
     this.#isTransaction = options.isTransaction === true;
     this.#runCount = 0;
     this.#errorCount = 0;
+    this.firstError = undefined;
     this.#uncounted = [];
     this.#useSettings(connection);
     const { open, separator, close } = framingOf(options.format);
@@ -325,6 +327,7 @@ export class QueryRunner {
       } catch (error) {
         const message = this.#messageOf(error, request.sql);
         if (message !== undefined) this.#errorCount += 1;
+        this.firstError ??= message;
         // If the message was replaced, SQLite's error code no longer applies.
         const code = error instanceof Error && error.message === message
           ? codeOf(error)

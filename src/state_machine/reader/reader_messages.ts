@@ -89,6 +89,8 @@ export interface ResultPiece {
 export interface ReaderListener {
   onResults(results: ReaderResults): void;
   onPiece(piece: ResultPiece): void;
+  /** A statement has failed. Precedes the end of its query's results. */
+  onError(error: { readonly ticket: number; readonly message: string }): void;
   onFailure(failure: { readonly ticket: number; readonly error: PackedError }): void;
   /** `payload` is empty when there is nothing to run. */
   onWrite(write: { readonly ticket: number; readonly payload: Uint8Array<ArrayBuffer> }): void;

@@ -348,6 +348,7 @@ export class ReaderPool {
       onResults: (results) => this.#onResults(thread, results),
       onPiece: (piece) => this.#onPiece(thread, piece),
       onWrite: ({ ticket, payload }) => this.#takeFrom(thread, ticket)?.write(payload),
+      onError: ({ ticket, message }) => this.#byTicket.get(ticket)?.setError(message),
       onFailure: ({ ticket, error }) => {
         const failure = requestFailure(unpackError(error));
         this.#takeFrom(thread, ticket)?.fail(failure);

@@ -287,6 +287,9 @@ function handleQuery(query: {
   Atomics.store(cells, CELL.current, ticket);
   runner.run(parsed, { format: flags >> FORMAT_SHIFT, isTransaction: transaction });
   if (snapshot === 0) runner.countRun(body, isUnified);
+  if (runner.firstError !== undefined) {
+    main.notify("onError", { ticket, message: runner.firstError });
+  }
   replyResult(runner);
 }
 

@@ -199,7 +199,12 @@ export class ShortReader {
     // Index 0 means that the file was locked. A reader thread can wait for the lock.
     if (runner.stateIndex === 0) return undefined;
     runner.countRun(body, isUnified);
-    return { kind: "answer", results: this.#json.text(), index: logIndex(runner.stateIndex) };
+    const answer = {
+      kind: "answer",
+      results: this.#json.text(),
+      index: logIndex(runner.stateIndex),
+    } as const;
+    return runner.firstError === undefined ? answer : { ...answer, error: runner.firstError };
   }
 
   #takeCacheMiss(): number {

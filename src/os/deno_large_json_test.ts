@@ -1,7 +1,7 @@
 import { deepStrictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { assertProperty } from "../../base/testing/property.ts";
-import { parseInSlices } from "./large_json.ts";
+import { parseInSlices } from "./deno_large_json.ts";
 
 async function assertAsWhole(text: string, pieceCharacters: number) {
   const nameOf = (error: Error) => error.name;

@@ -2,7 +2,7 @@
  * Parses large JSON without blocking the thread. It cuts long arrays and objects at their commas, and
  * gives each piece to `JSON.parse`, which therefore sees every character and decides what is valid.
  */
-import { whileInSlices } from "../../os/deno_time_slices.ts";
+import { whileInSlices } from "./deno_time_slices.ts";
 
 /** About how much is scanned or parsed at once. */
 export const PIECE_CHARACTERS = 64 * 1024;
