@@ -33,6 +33,8 @@ export const TEST_LISTS: TestLists = {
     "scripts",
     "src",
     "tests/sim/timeouts_test.ts",
+    "tests/databases/writer_test.ts",
+    "tests/databases/replay_test.ts",
     "tests/undo/cases_test.ts",
     "tests/log/log_model_test.ts",
     "tests/log/log_recovery_table_test.ts",

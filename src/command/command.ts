@@ -178,7 +178,25 @@ export interface UseExtensionsCommand {
   readonly extensions: string;
 }
 
+/** Creates an empty named database, which gets the next id. Needs feature level 5. */
+export interface CreateDatabaseCommand {
+  readonly kind: "create_database";
+  readonly name: string;
+  /** A random value. A retry has the same, and succeeds although the name is taken. */
+  readonly nonce: string;
+  /** As `--fk` for the default database. */
+  readonly foreignKeys: boolean;
+}
+
+/** Later commands for this database fail. Needs feature level 5. */
+export interface DropDatabaseCommand {
+  readonly kind: "drop_database";
+  readonly id: number;
+}
+
 export type Command =
+  | CreateDatabaseCommand
+  | DropDatabaseCommand
   | ExecuteCommand
   | BarrierCommand
   | DecisionCommand

@@ -55,16 +55,24 @@ export function decodeCommand(payload: Uint8Array): Command {
       return { kind: "keep_changes", deliveredIndex: reader.deliveredIndex };
     case KIND.useExtensions:
       return { kind: "use_extensions", extensions: decodeText(reader) };
+    case KIND.createDatabase:
+      return { ...parseJson(decodeText(reader), "body"), kind: "create_database" };
+    case KIND.dropDatabase:
+      return { kind: "drop_database", id: reader.droppedId };
     default:
       return decodeExecute(reader);
   }
 }
 
 function decodeCompare(plan: string): CompareCommand {
+  return plan === "" ? { kind: "compare" } : { kind: "compare", plan: parseJson(plan, "plan") };
+}
+
+function parseJson(text: string, part: string): ReturnType<typeof JSON.parse> {
   try {
-    return plan === "" ? { kind: "compare" } : { kind: "compare", plan: JSON.parse(plan) };
+    return JSON.parse(text);
   } catch (error) {
-    throw error instanceof SyntaxError ? undecodable("its plan is not JSON") : error;
+    throw error instanceof SyntaxError ? undecodable(`its ${part} is not JSON`) : error;
   }
 }
 

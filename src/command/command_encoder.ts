@@ -103,6 +103,14 @@ export class CommandEncoder {
         this.#header({ kind: KIND.useExtensions, flags: 0 });
         this.#text(command.extensions);
         break;
+      case "create_database":
+        this.#header({ kind: KIND.createDatabase, flags: 0 });
+        this.#text(JSON.stringify(command, ["name", "nonce", "foreignKeys"]));
+        break;
+      case "drop_database":
+        this.#header({ kind: KIND.dropDatabase, flags: 0 });
+        this.#uint32(command.id);
+        break;
       default:
         unreachable(command);
     }
@@ -121,7 +129,7 @@ export class CommandEncoder {
   #finish(): Uint8Array<ArrayBuffer> {
     const size = this.#at - this.#from;
     assert(size >= HEADER_BYTES, "CommandEncoder: no header");
-    if (size > ENTRY_SIZE_BYTES_MAX) throw tooLarge();
+    if (size > ENTRY_SIZE_BYTES_MAX) throw entryTooLarge();
     if (this.#bytes.length <= ENCODER_SLAB_BYTES) return this.#bytes.subarray(this.#from, this.#at);
     // A large command moved to its own buffer, which is not reused. ASCII fills it exactly.
     const bytes = size === this.#bytes.length
@@ -141,7 +149,7 @@ export class CommandEncoder {
   #reserve(size: number): void {
     if (this.#at + size <= this.#bytes.length) return;
     const written = this.#at - this.#from;
-    if (written > ENTRY_SIZE_BYTES_MAX) throw tooLarge();
+    if (written > ENTRY_SIZE_BYTES_MAX) throw entryTooLarge();
     const leavesSlab = this.#bytes.length <= ENCODER_SLAB_BYTES;
     const capacity = leavesSlab
       ? Math.max(ENCODER_SLAB_BYTES + 1, written + size, sizeOfAscii(this.#command))
@@ -380,19 +388,8 @@ export function stampCommand(
 
 /** How many bytes `command` takes if all its text is ASCII. */
 function sizeOfAscii(command: Command): number {
-  if (command.kind === "barrier") return HEADER_BYTES;
-  if (command.kind === "decision") return HEADER_BYTES + 13 + command.reason.length;
-  if (command.kind === "open_session") return HEADER_BYTES + 24;
-  if (command.kind === "raise_level") return HEADER_BYTES + 4;
-  if (command.kind === "keep_changes" || command.kind === "retain_changes") return HEADER_BYTES + 8;
-  if (command.kind === "use_extensions") return HEADER_BYTES + 4 + command.extensions.length;
-  if (command.kind === "compare" || command.kind === "set_time") return HEADER_BYTES;
-  if (command.kind === "check_result") {
-    return command.digests.reduce(
-      (size, { digest }) => size + 12 + digest.length,
-      HEADER_BYTES + 12,
-    );
-  }
+  // The others are small, or grow by doubling.
+  if (command.kind !== "execute") return HEADER_BYTES;
   const { retry } = command;
   let size = HEADER_BYTES + (command.options.lastWriteIndexMax === undefined ? 0 : 8);
   if (command.options.replay !== undefined) size += REPLAY_BYTES;
@@ -434,7 +431,7 @@ function setUint64(view: DataView, at: number, value: number): void {
   view.setUint32(at + 4, Math.floor(value / TWO_TO_32), LITTLE_ENDIAN);
 }
 
-function tooLarge(): OperatingError {
+export function entryTooLarge(): OperatingError {
   return new OperatingError(
     "too_large",
     `Request too large: its log entry would exceed ${ENTRY_SIZE_BYTES_MAX} bytes`,

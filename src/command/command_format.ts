@@ -8,6 +8,7 @@
  *    3  u8   flags               24  u32  timeout, milliseconds
  *    4  u32  count of rowid runs 28  u32  count of statements
  *                                32  optional sections, in the order of their flag bits; the body;
+ *                                    in format 3, the u32 id of a named database (database_id.ts);
  *                                    from feature level 4 on, the rowid runs (rowid_runs.ts)
  *
  *   execute   per statement: u8 flags | u32 length, SQL | u32 count of positional values |
@@ -23,6 +24,8 @@
  *   keep_changes   u64 delivered index
  *   use_extensions   u32 length, extension list
  *   retain_changes   u64 time of the oldest events to keep
+ *   create_database   u32 length, JSON of its fields
+ *   drop_database   u32 id
  *
  * A command with an unknown flag comes from a newer build and is rejected.
  */
@@ -32,6 +35,10 @@ export const LITTLE_ENDIAN = true;
 
 /** Increment when the position or meaning of a byte changes. */
 export const FORMAT_VERSION = 2;
+
+/** That of an `execute` command for a named database. All other commands keep the earlier one. */
+export const FORMAT_VERSION_NAMED = 3;
+export const DATABASE_ID_BYTES = 4;
 
 /** The oldest readable format. Fields added since then were zero in it. */
 export const FORMAT_VERSION_MIN = 1;
@@ -56,6 +63,8 @@ export const KIND = {
   keepChanges: 9,
   useExtensions: 10,
   retainChanges: 11,
+  createDatabase: 12,
+  dropDatabase: 13,
 } as const;
 
 /**

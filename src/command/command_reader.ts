@@ -14,11 +14,13 @@ import type { Replay } from "./command.ts";
 import {
   APPLY_VERSION,
   APPLY_VERSION_FIRST,
+  DATABASE_ID_BYTES,
   DECISION,
   FLAG,
   FLAGS_KNOWN,
   FORMAT_VERSION,
   FORMAT_VERSION_MIN,
+  FORMAT_VERSION_NAMED,
   HEADER_BYTES,
   KIND,
   LITTLE_ENDIAN,
@@ -96,6 +98,8 @@ export class CommandReader {
   seenIndex = 0;
   /** raise_level: the new level. */
   featureLevel = 0;
+  /** drop_database: the database. */
+  droppedId = 0;
   /** keep_changes: the index up to which change events were delivered. */
   deliveredIndex = 0;
   /** retain_changes: the time of the oldest change events to keep. */
@@ -150,7 +154,10 @@ export class CommandReader {
     const view = this.#view;
     const formatVersion = view.getUint8(from + OFFSET.formatVersion);
     const applyVersion = view.getUint8(from + OFFSET.applyVersion);
-    const isKnown = formatVersion >= FORMAT_VERSION_MIN && formatVersion <= FORMAT_VERSION;
+    const isNamed = formatVersion === FORMAT_VERSION_NAMED &&
+      bytes[from + OFFSET.kind] === KIND.execute;
+    const isKnown = isNamed ||
+      formatVersion >= FORMAT_VERSION_MIN && formatVersion <= FORMAT_VERSION;
     if (!isKnown || applyVersion < APPLY_VERSION_FIRST || applyVersion > APPLY_VERSION) {
       throw undecodable(`format ${formatVersion}, apply version ${applyVersion} are not known`);
     }
@@ -162,12 +169,16 @@ export class CommandReader {
     this.flags = view.getUint8(from + OFFSET.flags);
     this.elapsedMs = view.getUint16(from + OFFSET.elapsedMs, LITTLE_ENDIAN);
     this.#at = from + HEADER_BYTES;
-    this.#to = runsFrom;
+    this.#to = isNamed ? runsFrom - DATABASE_ID_BYTES : runsFrom;
     this.#statementsLeft =
       this.#positionalLeft =
       this.#namedLeft =
       this.#digestsLeft =
         0;
+    this.#openBody(from);
+  }
+
+  #openBody(from: number): void {
     switch (this.kind) {
       case KIND.execute:
         return this.#openExecute(from);
@@ -200,6 +211,11 @@ export class CommandReader {
         this.#expectNoFlags();
         this.sinceMs = this.#safe(this.#take(8));
         return this.#expectEnd();
+      case KIND.dropDatabase:
+        this.#expectNoFlags();
+        this.droppedId = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
+        return this.#expectEnd();
+      case KIND.createDatabase:
       case KIND.useExtensions:
         this.#expectNoFlags();
         this.#takeRange();

@@ -11,7 +11,7 @@
  *   3   Dust 0.3.0: apply version 3; change events that are kept for subscribers
  *   4   Dust 0.4.0: apply version 4; concurrent transactions and their rowids (F6); consistency
  *       checks by ranges (V1); caches of any size; strict quotes
- *   5   Dust 0.5.0: apply version 5
+ *   5   Dust 0.5.0: apply version 5; named databases (D9)
  */
 import { FatalError } from "../base/errors.ts";
 

@@ -88,6 +88,8 @@ export type ResultFormat = number;
 
 /** A write: `POST /db/execute`. One log entry. */
 export interface ExecuteRequest {
+  /** The id of a named database; absent for the default one. */
+  readonly database?: number | undefined;
   /** The client's idempotency key (X2), already validated by `checkIdempotencyKey`. */
   readonly idempotencyKey?: string | undefined;
   /** The user that the key belongs to, as sent; absent without credentials. */
@@ -143,7 +145,7 @@ export interface StreamCall {
 export type ReadLevel = "none" | "weak" | "linearizable" | "strong" | "auto";
 
 /** A read: `/db/query`. */
-export interface QueryRequest {
+export interface QueryRequest extends Pick<ExecuteRequest, "database"> {
   /** Chosen by the caller, unique among requests in flight; identifies the request to `cancel`. */
   readonly id: number;
   readonly body: RequestBody;

@@ -59,7 +59,7 @@ export interface StreamsPort {
   onCall(serve: (call: StreamCall, from: number) => Promise<string>): void;
 }
 
-export interface TransactionOptions {
+export interface TransactionOptions extends Pick<ExecuteRequest, "database"> {
   /** Whether it should do without the write lock (F6). It takes it while the cluster cannot. */
   readonly isConcurrent: boolean;
   /** Whether the first statement opens the transaction, so that no BEGIN must be added. */

@@ -214,6 +214,14 @@ export interface AppliedState {
  */
 export type WrittenTables = readonly string[] | "schema";
 
+/** A database besides the default one. */
+export interface NamedDatabase {
+  readonly id: number;
+  readonly name: string;
+  /** The entry that has made its file. */
+  readonly fileIndex: number;
+}
+
 /** A query in a read transaction. With `isUnified`, it may turn out to be a write. */
 export interface SnapshotQuery {
   readonly body: RequestBody;
@@ -444,7 +452,7 @@ export interface ReadersPort {
   /** Sets the time that queries see; undefined for this node's clock. Called at every tick. */
   setQueryTimeMs(timeMs: number | undefined): void;
   /** Begins a read transaction. @throws {OperatingError} `overloaded`, `conflict`. */
-  openSnapshot(): Promise<ReadSnapshot>;
+  openSnapshot(database?: number): Promise<ReadSnapshot>;
   /**
    * Reads change events, as system_tables/cdc_reader.ts describes. The result's `index` is the last
    * entry that they cover.

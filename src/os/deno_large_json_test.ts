@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
 import fc from "fast-check";
-import { assertProperty } from "../../base/testing/property.ts";
+import { assertProperty } from "../base/testing/property.ts";
 import { parseInSlices } from "./deno_large_json.ts";
 
 async function assertAsWhole(text: string, pieceCharacters: number) {

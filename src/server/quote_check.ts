@@ -26,9 +26,8 @@ export async function checkQuotes(
 
 async function readSchema(database: ProcessParts["database"]): Promise<readonly SchemaRow[]> {
   // A weak read, because the node may not have applied its whole log yet.
-  const [result] = await ownResults(
-    await database.query({ ...OWN_READ, ...ownRequest([SCHEMA_ROWS]) }),
-  );
+  const response = await database.query({ ...OWN_READ, ...ownRequest([SCHEMA_ROWS]) });
+  const [result] = ownResults(await new Response(response.results).text());
   if (result?.error !== undefined) throw new OperatingError("internal", result.error);
   return result?.values as readonly SchemaRow[];
 }

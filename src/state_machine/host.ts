@@ -1,5 +1,6 @@
 /** The threads and the disk of a state machine: the system's (system_host.ts), or the simulator's. */
 import type { LoadPort } from "../node/load/load_port.ts";
+import type { CatalogRecord } from "./catalog/catalog.ts";
 import type { LoadedExtensions } from "./extensions/extensions.ts";
 import type { Comparisons } from "./integrity/comparisons.ts";
 import type { StateScans } from "./integrity/state_scans.ts";
@@ -31,7 +32,7 @@ export interface Host {
   removeOlderGenerations(place: GenerationPlace): Promise<void>;
 }
 
-/** The threads that have one live file open. */
+/** The threads that have one live file open, and serve the named databases too. */
 export interface Threads {
   /** What the writer has found in the file. */
   readonly opened: WriterState;
@@ -50,6 +51,11 @@ export interface Threads {
   readonly scans: Pick<StateScans, "scan" | "cancel">;
   /** Lets other threads read the file until it is closed. */
   shareReads(readers: OutsideReaders | undefined): void;
-  /** Aborts all reads and ends the threads. A writer that may have failed is not asked to close. */
-  close(options: { readonly isClean: boolean }): Promise<void>;
+  /** Ends the reads of a database that was dropped. */
+  forget(database: number): void;
+  /**
+   * Aborts all reads and ends the threads. A writer that may have failed is not asked to close.
+   * @returns the writer's catalog, for the next one.
+   */
+  close(options: { readonly isClean: boolean }): Promise<CatalogRecord | undefined>;
 }

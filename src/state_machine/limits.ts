@@ -281,3 +281,9 @@ export const SNAPSHOT_THREADS_MAX = 4;
 
 /** Connections that each of those threads keeps for later transactions. */
 export const SNAPSHOT_CONNECTIONS_IDLE_MAX = 8;
+
+/** The named databases that the writer keeps open, with three descriptors each, and a reader, with two. */
+export const WRITER_FILES_MAX = 128;
+export const READER_FILES_MAX = 32;
+/** Less than `READER_CACHE_KIB`, because a reader has many of them. */
+export const NAMED_READER_CACHE_KIB = 512;

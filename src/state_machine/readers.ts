@@ -1,5 +1,6 @@
 /** Sends each read to the threads of the current database. During a switch, reads wait. */
 import { isCode, OperatingError } from "../base/errors.ts";
+import type { LogIndex } from "../base/ids.ts";
 import {
   type ChangesRequest,
   isTransferred,
@@ -7,6 +8,7 @@ import {
   type QueryRequest,
 } from "../command/request.ts";
 import type { QueryOutcome, ReadersPort, ReadSnapshot, ShortReadOutcome } from "../node/ports.ts";
+import type { NamedDatabases } from "./catalog/named_databases.ts";
 import type { Gate } from "./gate.ts";
 import type { OpenDatabase } from "./open_database.ts";
 
@@ -14,12 +16,18 @@ export class Readers implements ReadersPort {
   readonly #gate: Gate;
   readonly #database: () => OpenDatabase;
   readonly #isClosed: () => boolean;
+  readonly #named: NamedDatabases;
+  readonly #appliedIndex: () => LogIndex;
 
   constructor(options: {
     readonly gate: Gate;
     readonly database: () => OpenDatabase;
     readonly isClosed: () => boolean;
+    readonly named: NamedDatabases;
+    readonly appliedIndex: () => LogIndex;
   }) {
+    this.#named = options.named;
+    this.#appliedIndex = options.appliedIndex;
     this.#gate = options.gate;
     this.#database = options.database;
     this.#isClosed = options.isClosed;
@@ -36,11 +44,16 @@ export class Readers implements ReadersPort {
   ): Promise<QueryOutcome> {
     if (this.#gate.isClosed) await this.#gate.wait();
     const { shortReads, pool } = this.#database().threads;
+    const appliedIndex = this.#appliedIndex();
     const short = shortReads.query(request, options);
     const outcome = short === undefined ? undefined : await short;
     if (outcome instanceof OperatingError) throw outcome;
     try {
-      return outcome ?? await pool.query(request, options);
+      const done = outcome ??
+        await pool.query(request, options, this.#named.fileOf(request.database));
+      // A file's own index stands still while other databases are written.
+      const isOld = this.#named.hasCatalog && done.kind === "answer" && done.index < appliedIndex;
+      return isOld ? Object.assign(done, { index: appliedIndex }) : done;
     } catch (error) {
       // A switch has aborted the query. It runs again, unless its body went to the old thread.
       const isAborted = this.#gate.isClosed && !this.#isClosed() && isCode(error, "not_ready");
@@ -80,8 +93,8 @@ export class Readers implements ReadersPort {
     return await this.#database().threads.pool.encode(options);
   }
 
-  async openSnapshot(): Promise<ReadSnapshot> {
+  async openSnapshot(database?: number): Promise<ReadSnapshot> {
     if (this.#gate.isClosed) await this.#gate.wait();
-    return await this.#database().threads.snapshots.open();
+    return await this.#database().threads.snapshots.open(this.#named.fileOf(database));
   }
 }

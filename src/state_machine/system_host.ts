@@ -82,9 +82,9 @@ async function startThreads(options: SystemOptions, pending: PendingWrite): Prom
   // Raft must not wait for a disk.
   const isCachedOnly = !live.isRam;
   const shortReads = new ShortReads({ ...options, isPossible, isCachedOnly, gate: readGate });
-  const onBlockedByReaders = (): void => {
-    snapshots.interrupt();
-    pool.interruptOldest();
+  const onBlockedByReaders = (database: number): void => {
+    snapshots.end(database, "it held up the write-ahead log");
+    pool.interruptOldest(database);
   };
   const { writer, opened } = await openWriter(options, {
     worker,
@@ -107,6 +107,10 @@ async function startThreads(options: SystemOptions, pending: PendingWrite): Prom
       outsideReaders = readers;
       if (isPossible) readers?.open({ ...file, counters: STATEMENT_COUNTER_MEMORY }, onFatal);
     },
+    forget: (database) => {
+      snapshots.end(database, "its database was dropped");
+      pool.forget(database);
+    },
     close: async ({ isClean }) => {
       shortReads.close();
       await outsideReaders?.close();
@@ -114,8 +118,11 @@ async function startThreads(options: SystemOptions, pending: PendingWrite): Prom
       await scans.close();
       await comparisons?.close();
       await pool.close();
-      if (isClean) await writer.ask("closed", (id) => ({ kind: "close", id }));
+      const closed = isClean
+        ? await writer.ask("closed", (id) => ({ kind: "close", id }))
+        : undefined;
       writer.end();
+      return closed?.catalog;
     },
   };
 }
@@ -126,7 +133,7 @@ async function openWriter(
     readonly worker: Worker;
     readonly pending: PendingWrite;
     readonly gate: SharedArrayBuffer;
-    readonly onBlockedByReaders: () => void;
+    readonly onBlockedByReaders: (database: number) => void;
   },
 ): Promise<{ readonly writer: WriterThread; readonly opened: WriterState }> {
   const [watch, mailbox] = [WriterHeartbeat.allocate(), WriterMailbox.allocate()];
@@ -154,6 +161,7 @@ async function openWriter(
     id,
     library: live.location,
     path: live.path,
+    catalog: live.catalog,
     dataDirectory: live.dataDirectory,
     synchronous: live.mode === "disk" ? "normal" : "off",
     isRam: live.isRam,

@@ -80,7 +80,7 @@ export class LocalDatabase {
   /** Runs internal statements on one state. @returns the rows or the error of each. */
   async rows(statements: readonly (string | Statement)[]): Promise<readonly OwnResult[]> {
     const { text } = await this.query({ ...ownRequest(statements), timeoutMs: 0 });
-    return await ownResults({ results: text });
+    return ownResults(text);
   }
 
   /** @throws {OperatingError} */

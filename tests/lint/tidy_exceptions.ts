@@ -23,6 +23,12 @@ export const EXCEPTIONS: readonly Exception[] = [
   },
   {
     rule: "package",
+    path: "tests/databases/replay_test.ts",
+    count: 1,
+    reason: "An independent reference, which opens no file",
+  },
+  {
+    rule: "package",
     path: "tests/figures/minimal_server.ts",
     count: 1,
     reason: "A process of its own, which never loads Dust's SQLite",

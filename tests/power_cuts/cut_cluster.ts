@@ -165,17 +165,7 @@ class Cuts {
   /** The history is on another machine, which loses power together with the whole cluster. */
   async #loseUnsynced(victims: readonly Member[]): Promise<void> {
     const { power: { disk }, cluster, history } = this.#parts;
-    const entropy = this.#fork();
-    const drop: SimChoice = () => 0;
-    const keep: SimChoice = (count) => count - 1;
-    const mix: SimChoice = (count) => entropy.below(count);
-    const loss = pick<Loss>(entropy, [
-      () => drop,
-      // A journal often saves the names before the content.
-      (part) => part === "names" ? keep : drop,
-      () => mix,
-      () => pick(entropy, [drop, keep, mix]),
-    ]);
+    const loss = chooseLoss(this.#fork());
     for (const victim of victims) {
       disk.losePower(victim.dataDirectory, loss);
       clearMemory(victim);
@@ -223,7 +213,20 @@ class Cuts {
   }
 }
 
-function pick<Item>(entropy: SimEntropy, items: readonly Item[]): Item {
+export function chooseLoss(entropy: SimEntropy): Loss {
+  const drop: SimChoice = () => 0;
+  const keep: SimChoice = (count) => count - 1;
+  const mix: SimChoice = (count) => entropy.below(count);
+  return pick<Loss>(entropy, [
+    () => drop,
+    // A journal often saves the names before the content.
+    (part) => part === "names" ? keep : drop,
+    () => mix,
+    () => pick(entropy, [drop, keep, mix]),
+  ]);
+}
+
+export function pick<Item>(entropy: SimEntropy, items: readonly Item[]): Item {
   return items[entropy.below(items.length)] as Item;
 }
 

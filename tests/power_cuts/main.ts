@@ -1,6 +1,6 @@
 /**
  * Cuts the power of real nodes (cut_cluster.ts), with a new cluster for each seed. A seed
- * has `--rounds` activities.
+ * has `--rounds` activities. `--only databases` runs named_cuts.ts instead.
  *
  *   deno run -A tests/power_cuts/main.ts [--cuts 100] [--seed 1] [--nodes 3] [--mode ram|disk] [--only load,spill]
  *   deno run -A tests/power_cuts/main.ts --plant all|NAME,NAME [--cuts 100]
@@ -11,6 +11,7 @@ import { runPlanted } from "../sim/planted/planted_bug.ts";
 import { readCampaignOptions } from "../support/campaign_options.ts";
 import { ACTIVITIES } from "./activities.ts";
 import { runCuts } from "./cut_cluster.ts";
+import { runNamedCuts } from "./named_cuts.ts";
 import { PLANTED_BUGS } from "./planted_bugs.ts";
 
 const COPIED = ["deno.json", "deno.lock", "package.json", "main.ts", "scripts", "src", "tests"];
@@ -27,7 +28,7 @@ async function runCampaign(): Promise<void> {
   for (let seed = firstSeed, count = 0; count < cuts; seed++) {
     ok(count > 0 || seed < firstSeed + 2, "Such a cluster has none of these activities");
     const options = { seed, nodes, mode: mode ?? (seed % 2 === 0 ? "ram" : "disk") } as const;
-    await runCuts({
+    await (only === "databases" ? runNamedCuts : runCuts)({
       ...options,
       activities: Array.from(
         { length: rounds },

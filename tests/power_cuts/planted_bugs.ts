@@ -3,6 +3,8 @@ import { bug, type PlantedBug } from "../sim/planted/planted_bug.ts";
 
 const STORAGE = "src/state_machine/storage";
 const LOAD_FILES = "src/state_machine/load/load_files.ts";
+const CATALOGS = "src/state_machine/catalog/saved_catalogs.ts";
+const NAMED = "--only=databases";
 const INSTALL = "src/state_machine/load/install_worker.ts";
 
 const SNAPSHOTS = "--nodes=1 --mode=ram --only=snapshot";
@@ -75,20 +77,30 @@ const ROWS = [
     "isCopy) writeCopyChecksum(request);",
   ],
   ["staged_file", "S6", STAGED, LOAD_FILES, "await file.sync();", ""],
-  ["staged_folder", "S6", STAGED, LOAD_FILES, "await syncFolderAsync(from);", ""],
-  ["loads_folder", "S6", STAGED, LOAD_FILES, "await syncFolderAsync(folder);", ""],
+  ["staged_folder", "S6", STAGED, LOAD_FILES, "await syncPathAsync(from);", ""],
+  ["loads_folder", "S6", STAGED, LOAD_FILES, "await syncPathAsync(folder);", ""],
   [
     "loads_parent",
     "S6",
     `${STAGED} --rounds=1`,
     LOAD_FILES,
-    'await syncFolderAsync(joinPath(folder, ".."));',
+    'await syncPathAsync(joinPath(folder, ".."));',
     "",
   ],
   ["system_tables", "S6", RESTORES, INSTALL, "main.synchronous=FULL", "main.synchronous=OFF"],
   // The commit of the load's entry is not listed: this checkpoint syncs it again before it counts.
   ["loaded_file", "S6", SWITCHES, INSTALL, '"PRAGMA synchronous=FULL"', '"PRAGMA synchronous=OFF"'],
   ["loaded_generation", "S6", SWITCHES, INSTALL, "syncGeneration(job);", ""],
+  ["named_wal", "D9", NAMED, CATALOGS, "await syncPathAsync(`${path}-wal`);", ""],
+  ["named_file", "D9", NAMED, "src/os/files/deno_published_file.ts", "syncPath(unfinished);", ""],
+  [
+    "named_folder",
+    "D9",
+    `${NAMED} --rounds=1 --mode=disk`,
+    "src/os/files/deno_published_file.ts",
+    "0o700 });\n  syncPath(parentPath(path));",
+    "0o700 });",
+  ],
 ] as const;
 
 export const PLANTED_BUGS: readonly (PlantedBug & { readonly options: string })[] = ROWS.map(

@@ -3,6 +3,7 @@ import { deepStrictEqual } from "node:assert/strict";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { LoopDisk } from "../crash/loop_disk.ts";
 import { runCuts } from "./cut_cluster.ts";
+import { runNamedCuts } from "./named_cuts.ts";
 
 const ACTIVITIES = {
   ram: ["snapshot", "switch", "history"],
@@ -20,5 +21,11 @@ for (const mode of ["ram", "disk"] as const) {
     const [activities, cuts] = [ACTIVITIES[mode], [] as string[]];
     await runCuts({ seed: 1, nodes: 1, mode, activities, onCut: (name) => cuts.push(name) });
     deepStrictEqual(cuts.filter((name) => name !== "start"), activities);
+  });
+
+  Deno.test(`A node in ${mode} mode has its named databases after power cuts (D9)`, async () => {
+    const [activities, cuts] = [["first", "second"], [] as string[]];
+    await runNamedCuts({ seed: 1, nodes: 1, mode, activities, onCut: (name) => cuts.push(name) });
+    deepStrictEqual(cuts, activities);
   });
 }

@@ -74,7 +74,7 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
       const copy = { ...step, payload: step.payload.slice() };
       return send(() => database.runStep?.(copy) ?? notSimulated(), workMs());
     },
-    sync: () => send(() => database.sync?.() ?? notSimulated(), workMs()),
+    sync: () => send(async () => ({ index: await database.sync?.() ?? notSimulated() }), workMs()),
     stats: () => send(() => STATS),
     notify: (request) => {
       if (request.kind === "decision") host.onDecision(request.decision);
@@ -108,9 +108,10 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
       },
     },
     scans: { scan: notSimulated, cancel: () => {} },
+    forget: notSimulated,
     shareReads: () => {},
     close: () => {
-      const closed = send(() => database.close());
+      const closed = send(() => void database.close());
       isClosed = true;
       return closed;
     },

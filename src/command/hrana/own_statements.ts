@@ -1,6 +1,6 @@
 /** Statements that the node runs for itself. They travel as a libSQL client's do: parsed, with typed results. */
 import type { Statement } from "../command.ts";
-import type { DatabaseResponse, ParsedRequest } from "../request.ts";
+import type { ParsedRequest } from "../request.ts";
 import { decodeRecords, decodeRow, type JsonValue, RECORDS_FORMAT } from "./result_records.ts";
 
 /** Integers are numbers, because these statements read only the schema and counts. */
@@ -32,11 +32,8 @@ export function ownRequest(
   return { body: { kind: "parsed", statements, connection: undefined }, format: RECORDS_FORMAT };
 }
 
-export async function ownResults(
-  { results }: Pick<DatabaseResponse, "results">,
-): Promise<readonly OwnResult[]> {
-  const { statements } = decodeRecords(await new Response(results).text());
-  return statements.map(({ rows, error }) => ({
+export function ownResults(records: string): readonly OwnResult[] {
+  return decodeRecords(records).statements.map(({ rows, error }) => ({
     values: rows.map((row) => decodeRow(row).map(valueOf)),
     error: error?.message,
   }));

@@ -20,7 +20,7 @@ interface Waiter extends Omit<TurnMember<void>, "propose"> {
   reject(error: unknown): void;
 }
 
-/** One per node. */
+/** One per database. */
 export class CommitTurns {
   readonly #lock: Pick<WriteLock, "acquire">;
   /** Those that have a ticket for the next turn. */

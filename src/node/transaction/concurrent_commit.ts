@@ -8,6 +8,7 @@ import { RECORDS_FORMAT } from "../../command/hrana/result_records.ts";
 import type { WriteOutcome } from "../write/proposals.ts";
 import type { Writes } from "../write/writes.ts";
 import type { TurnMember } from "./commit_turns.ts";
+import type { DatabaseLock } from "./database_locks.ts";
 import type { LockTicket } from "./write_lock.ts";
 import type { WriteTransaction } from "./write_transaction.ts";
 
@@ -18,7 +19,8 @@ const ENTRIES_MAX = 3;
 const IN_TURN = { release: (): void => {} };
 
 export interface ConcurrentCommitOptions {
-  readonly writes: Pick<Writes, "lock" | "heldRowids" | "commitTurns" | "commit">;
+  readonly writes: Pick<Writes, "commit">;
+  readonly shared: DatabaseLock;
   readonly transaction: WriteTransaction;
   readonly entry: Uint8Array;
   /** Throws unless this node still leads in the transaction's term. */
@@ -37,7 +39,7 @@ export class ConcurrentCommit {
 
   /** @param ticket set if it has the lock, which is released. @throws as `Writes.commit`. */
   async run(ticket?: LockTicket): Promise<WriteOutcome> {
-    const { writes: { lock, heldRowids, commitTurns }, transaction } = this.#options;
+    const { shared: { lock, heldRowids, commitTurns }, transaction } = this.#options;
     const rank = heldRowids.rankOf(transaction.id);
     const member: TurnMember<WriteOutcome> = {
       rank,
@@ -58,7 +60,7 @@ export class ConcurrentCommit {
   }
 
   get #isInDoubt(): boolean {
-    const { writes: { heldRowids }, transaction } = this.#options;
+    const { shared: { heldRowids }, transaction } = this.#options;
     return this.#failedCount > 0 || transaction.isOvertaken ||
       heldRowids.mayBeOvertaken(transaction.id);
   }
@@ -78,10 +80,10 @@ export class ConcurrentCommit {
   }
 
   async #propose(ticket: Pick<LockTicket, "release"> | undefined): Promise<WriteOutcome> {
-    const { writes, transaction, assertLeading } = this.#options;
+    const { writes, shared, transaction, assertLeading } = this.#options;
     try {
       assertLeading();
-      writes.heldRowids.onProposed(transaction.id);
+      shared.heldRowids.onProposed(transaction.id);
       return await writes.commit(this.#entry, { format: RECORDS_FORMAT, ticket });
     } catch (error) {
       ticket?.release();

@@ -23,7 +23,7 @@ interface HeldTable {
   proposedMax: number;
 }
 
-/** One per node. */
+/** One per database. */
 export class HeldRowids {
   /** @see TransactionStep.rowidEpoch */
   epoch = 1;

@@ -10,6 +10,7 @@ import { assert, assertDefined } from "../../base/assert.ts";
 import { hasReason, ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Statement } from "../../command/command.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import {
   FEATURE_LEVEL_CONCURRENT,
   FEATURE_LEVEL_CONNECTIONS,
@@ -38,6 +39,7 @@ import type { Node } from "../node.ts";
 import type { QueryPort } from "../ports.ts";
 import { ConcurrentCommit } from "./concurrent_commit.ts";
 import type { Attempt, Contention } from "./contention.ts";
+import type { DatabaseLock } from "./database_locks.ts";
 import { formatOf, resultHash, SnapshotReads } from "./snapshot_reads.ts";
 import { TransactionLock } from "./transaction_lock.ts";
 import { leaderChanged } from "./write_lock.ts";
@@ -74,6 +76,7 @@ export class InteractiveTransaction implements Transaction {
   /** It can write only in the term in which it began. Other nodes rely on that (stream_host.ts). */
   readonly #term: number;
   readonly #level: number;
+  readonly #shared: DatabaseLock;
   readonly #lock: TransactionLock;
   #reads: SnapshotReads | undefined;
   #writes: WriteTransaction | undefined;
@@ -100,7 +103,8 @@ export class InteractiveTransaction implements Transaction {
     this.#term = host.status.term;
     this.#level = host.status.featureLevel;
     this.#isConcurrent = options.isConcurrent && this.#level >= FEATURE_LEVEL_CONCURRENT;
-    this.#lock = new TransactionLock(host, (cause) => this.rollback(cause));
+    this.#shared = host.writes.locks.of(options.database ?? DEFAULT_DATABASE);
+    this.#lock = new TransactionLock(host, this.#shared.lock, (cause) => this.rollback(cause));
   }
 
   get isOpen(): boolean {
@@ -147,7 +151,7 @@ export class InteractiveTransaction implements Transaction {
   rollback(cause?: OperatingError): void {
     const { heldMs } = this.#lock;
     if (cause?.code === "timeout" && heldMs !== undefined) {
-      const { waitingCount } = this.#host.writes.lock;
+      const { waitingCount } = this.#shared.lock;
       this.#options.onLockExpired({ cause, heldMs, waitingCount, lastSql: this.#lastSql });
     }
     // Once it commits, the log decides, so neither a rollback nor a new leader is a reason to fail.
@@ -220,7 +224,9 @@ export class InteractiveTransaction implements Transaction {
   async #read(request: TransactionRequest): Promise<Results | undefined> {
     if (this.#reads === undefined) {
       await this.#host.catchUp();
-      this.#reads = new SnapshotReads(await this.#host.stateMachine.readers.openSnapshot());
+      this.#reads = new SnapshotReads(
+        await this.#host.stateMachine.readers.openSnapshot(this.#options.database),
+      );
       this.#assertAlive();
     }
     return await this.#reads.run(request);
@@ -267,7 +273,7 @@ export class InteractiveTransaction implements Transaction {
     statements: readonly Statement[],
     format: ResultFormat,
   ): Promise<StepResult> {
-    const { lock } = this.#host.writes;
+    const { lock } = this.#shared;
     let mayTakeRowids = this.#isConcurrent &&
       statements.some(({ sql }) => firstKeyword(sql) === "INSERT");
     const run = (): ReturnType<WriteTransaction["run"]> =>
@@ -292,7 +298,8 @@ export class InteractiveTransaction implements Transaction {
 
   /** Begins on the writer, where the queries on the snapshot must give the same results. */
   async #takeOverReads(request: ParsedRequest): Promise<WriteTransaction> {
-    const { stateMachine, writes: { timeMs: nowMs, heldRowids } } = this.#host;
+    const { stateMachine, writes: { timeMs: nowMs } } = this.#host;
+    const { heldRowids } = this.#shared;
     const { entropy, beginsItself, sizeBytesMax } = this.#options;
     const mayLock = this.#level >= FEATURE_LEVEL_CONNECTIONS;
     const hasLock = mayLock && !this.#isConcurrent;
@@ -300,6 +307,7 @@ export class InteractiveTransaction implements Transaction {
       // The writer interrupts whatever has the id of a transaction that was rolled back.
       id: this.#newId(),
       stateMachine,
+      database: this.#options.database,
       hasLock,
       rowids: this.#level >= FEATURE_LEVEL_CONCURRENT ? heldRowids : undefined,
       needsBegin: !beginsItself,
@@ -380,7 +388,8 @@ export class InteractiveTransaction implements Transaction {
       const { results, raftIndex } = await (this.#level < FEATURE_LEVEL_CONNECTIONS
         ? propose(entry, { format, credentials })
         : transaction?.isConcurrent
-        ? new ConcurrentCommit({ writes, transaction, entry, assertLeading }).run(this.#lock.take())
+        ? new ConcurrentCommit({ writes, shared: this.#shared, transaction, entry, assertLeading })
+          .run(this.#lock.take())
         : writes.commit(entry, { format, ticket: this.#lock.take() }));
       assert(typeof results === "string", "InteractiveTransaction: a commit returned rows");
       this.commitIndex = raftIndex;

@@ -42,7 +42,7 @@ export class RelayLeases {
   readonly #gone = new Set<number>();
   readonly #lock: Pick<WriteLock, "waitingCount">;
   #leadingSinceMs = Infinity;
-  #pause: Pause | undefined;
+  readonly #pauses = new Set<Pause>();
 
   constructor(clock: Clock, lock: Pick<WriteLock, "waitingCount">) {
     this.#clock = clock;
@@ -67,15 +67,13 @@ export class RelayLeases {
   }
 
   /**
-   * The lock's holder now waits for its client. Calls `onEnd` once, if it must give way.
+   * A lock's holder now waits for its client. Calls `onEnd` once, if it must give way.
    * @returns a function to call when the client is back.
    */
   watchPause(onEnd: () => void): () => void {
     const pause = { sinceMs: this.#clock.monotonicMs(), onEnd, untilMs: Infinity };
-    this.#pause = pause;
-    return () => {
-      if (this.#pause === pause) this.#pause = undefined;
-    };
+    this.#pauses.add(pause);
+    return () => void this.#pauses.delete(pause);
   }
 
   /** Ends leases first: after a pause of this node, responses are handled before the next tick. */
@@ -88,13 +86,13 @@ export class RelayLeases {
   /** The transport has evidence that a member's process has exited (E2). */
   onGone(member: number): void {
     this.#gone.add(member);
-    this.#limitPause();
+    for (const pause of this.#pauses) this.#limitPause(pause);
   }
 
   /** Call on each tick, and before a transaction continues. */
   poll(): void {
     for (const relay of this.#leases.keys()) this.#expire(relay);
-    this.#limitPause();
+    for (const pause of this.#pauses) this.#limitPause(pause);
   }
 
   /** Call when this node begins or ends to lead. */
@@ -107,9 +105,7 @@ export class RelayLeases {
     for (const peer of peers) this.#heardMs.set(peer, this.#leadingSinceMs);
   }
 
-  #limitPause(): void {
-    const pause = this.#pause;
-    if (pause === undefined) return;
+  #limitPause(pause: Pause): void {
     const nowMs = this.#clock.monotonicMs();
     for (const [member, heardMs] of this.#heardMs) {
       const isLost = this.#gone.has(member) || this.isSilent(member);
@@ -117,7 +113,7 @@ export class RelayLeases {
       pause.untilMs = Math.min(pause.untilMs, Math.max(pause.sinceMs, heardMs) + PAUSE_MS_MAX);
     }
     if (nowMs <= pause.untilMs || this.#lock.waitingCount === 0) return;
-    this.#pause = undefined;
+    this.#pauses.delete(pause);
     pause.onEnd();
   }
 

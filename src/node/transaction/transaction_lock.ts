@@ -3,10 +3,11 @@ import { formatDuration } from "../../base/duration.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Writes } from "../write/writes.ts";
-import { leaderChanged, type LockTicket } from "./write_lock.ts";
+import { leaderChanged, type LockTicket, type WriteLock } from "./write_lock.ts";
 
 export class TransactionLock {
-  readonly #writes: Pick<Writes, "lock" | "maxWriteMs" | "transactionCounts">;
+  readonly #writes: Pick<Writes, "maxWriteMs" | "transactionCounts">;
+  readonly #lock: WriteLock;
   readonly #clock: Clock;
   readonly #abort: (cause: OperatingError) => void;
   #ticket: LockTicket | undefined;
@@ -17,8 +18,10 @@ export class TransactionLock {
   /** `abort` must end the transaction. */
   constructor(
     { writes, clock }: { readonly writes: Writes; readonly clock: Clock },
+    lock: WriteLock,
     abort: (cause: OperatingError) => void,
   ) {
+    this.#lock = lock;
     this.#writes = writes;
     this.#clock = clock;
     this.#abort = abort;
@@ -32,9 +35,9 @@ export class TransactionLock {
   /** Does nothing if it has the lock. @throws as `LockTicket.granted`. */
   async acquire(): Promise<void> {
     if (this.#ticket !== undefined) return;
-    const { lock, maxWriteMs, transactionCounts } = this.#writes;
+    const { maxWriteMs, transactionCounts } = this.#writes;
     const startedMs = this.#clock.monotonicMs();
-    this.#ticket = lock.acquire(() => this.#abort(leaderChanged()));
+    this.#ticket = this.#lock.acquire(() => this.#abort(leaderChanged()));
     try {
       await this.#ticket.granted;
     } finally {

@@ -1,7 +1,7 @@
 /**
- * The cluster's write lock (F2), which only the leader has. While an interactive transaction has it
- * or is next in line, other writes wait before they enter the log. It is granted once the log is
- * fully applied, so its holder sees the latest data, and nothing changes that data.
+ * A database's write lock (F2), which only the leader has. While an interactive transaction has it
+ * or is next in line, other writes wait before they enter the log. It is granted once the database's
+ * entries are applied, so its holder sees the latest data, and nothing changes that data.
  *
  * Transactions get it in order of arrival. All waiting writes go between any two of them, so
  * neither kind starves the other. A commit is verified when it is applied, so only the place of an
@@ -38,6 +38,8 @@ export interface WriteLockOptions {
   readonly isDrained: () => boolean;
   /** Whether a long write (A4) is running. It has a time limit of its own, and waiters outwait it. */
   readonly isStalled: () => boolean;
+  /** Called before it stops being idle. It needs `poll` and `tick` from then on. */
+  readonly onUse?: () => void;
 }
 
 interface Waiter {
@@ -56,10 +58,10 @@ interface Contender extends Waiter {
   readonly onLost: () => void;
 }
 
-/** One per node. */
+/** One per database. */
 export class WriteLock {
   /** The latest plain write that was proposed, unless the log has been drained since. */
-  lastWrite: Promise<unknown> | undefined;
+  #lastWrite: Promise<unknown> | undefined;
   readonly #options: WriteLockOptions;
   /** The first one has the lock, or gets it next. */
   #line: Contender[] = [];
@@ -88,6 +90,10 @@ export class WriteLock {
     return this.#line.length + this.#sharerCount > 0;
   }
 
+  get isIdle(): boolean {
+    return !this.holdsWrites && this.#writes.length === 0 && this.#lastWrite === undefined;
+  }
+
   get isExclusive(): boolean {
     return this.#isGranted && this.#exclusive === this.#line[0];
   }
@@ -108,6 +114,7 @@ export class WriteLock {
 
   /** `onLost` is called if this node stops leading after the lock was granted. */
   acquire(onLost: () => void): LockTicket {
+    this.#options.onUse?.();
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const contender = { untilMs: this.#untilMs, proceed: resolve, reject, onLost };
     this.#line.push(contender);
@@ -122,16 +129,22 @@ export class WriteLock {
 
   /** Runs `work` while no plain write is on its way into the database. */
   async share<Result>(work: () => Promise<Result>): Promise<Result> {
+    this.#options.onUse?.();
     if (this.#sharerCount > 0 && this.#areWritesNext) {
       await new Promise<void>((resolve) => this.#nextSharers.push(resolve));
     } else this.#sharerCount += 1;
     try {
-      if (this.lastWrite !== undefined) await Promise.allSettled([this.lastWrite]);
+      if (this.#lastWrite !== undefined) await Promise.allSettled([this.#lastWrite]);
       return await work();
     } finally {
       this.#sharerCount -= 1;
       this.poll();
     }
+  }
+
+  onPlainWrite(outcome: Promise<unknown>): void {
+    this.#options.onUse?.();
+    this.#lastWrite = outcome;
   }
 
   /** Holds back a write while `holdsWrites`. `propose` must not throw. */
@@ -167,7 +180,7 @@ export class WriteLock {
     this.#expire(this.#writes, 0);
     this.#expire(this.#line, this.#isGranted ? 1 : 0);
     this.poll();
-    if (this.#options.isDrained()) this.lastWrite = undefined;
+    if (this.#options.isDrained()) this.#lastWrite = undefined;
   }
 
   get #areWritesNext(): boolean {

@@ -14,6 +14,7 @@ import type { ExecuteOptions, Replay, Statement } from "../../command/command.ts
 import { CommandEncoder } from "../../command/command_encoder.ts";
 import { STATEMENT_BYTES_MIN, TIME_OF_ENTRY } from "../../command/command_format.ts";
 import { type ConnectionState, parseConnection } from "../../command/connection_state.ts";
+import { withDatabase } from "../../command/database_id.ts";
 import { STATEMENTS_MAX, TRANSACTION_BUDGET } from "../../command/limits.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import { asLowerLimits, NO_RUNS, withRowidRuns } from "../../command/rowid_runs.ts";
@@ -31,6 +32,7 @@ const PLAIN_COMMIT = /^COMMIT;?$/i;
 
 export interface WriteTransactionOptions {
   readonly id: number;
+  readonly database?: number | undefined;
   readonly stateMachine: Pick<QueryPort, "runStep" | "rollback">;
   readonly hasLock: boolean;
   /** Without the lock, this makes it concurrent (F6). Absent if entries cannot carry rowids. */
@@ -229,7 +231,7 @@ export class WriteTransaction {
       connection,
       lastWriteIndexMax: this.#lastWriteIndexMax,
     };
-    return ENCODER.encode({
+    const command = ENCODER.encode({
       kind: "execute",
       options,
       nowMs: 0,
@@ -237,6 +239,7 @@ export class WriteTransaction {
       seed: 0n,
       statements,
     });
+    return withDatabase(command, this.#options.database);
   }
 }
 

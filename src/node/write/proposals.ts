@@ -11,6 +11,7 @@ import { OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX } from "../../base/limits.ts";
+import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { EntryResult } from "../ports.ts";
 
@@ -52,6 +53,8 @@ const CATCH_UP_MS = 30_000;
 export class Proposals {
   #queue: Proposal[] = [];
   readonly #waiting = new InFlightMap<Proposal>();
+  /** By database, its last entry. A write that has timed out is still in the log. */
+  readonly #lastIndexes = new Map<number, number>();
   #sizeBytes = 0;
   /** The size of the writes that are in the log. */
   #placedBytes = 0;
@@ -89,6 +92,16 @@ export class Proposals {
     return this.#queue[0]?.isUrgent === true;
   }
 
+  /** Whether a write of the database is queued. */
+  hasQueuedFor(database: number): boolean {
+    return this.#queue.some(({ payload }) => databaseOf(payload) === database);
+  }
+
+  /** The last entry that this node has proposed for the database; 0 for none. */
+  lastIndexOf(database: number): number {
+    return this.#lastIndexes.get(database) ?? 0;
+  }
+
   /** Queues a write. @throws {OperatingError} its refusal, or `overloaded` if a limit is reached. */
   add(proposal: Proposal): void {
     const refusal = proposal.refusal?.();
@@ -119,16 +132,17 @@ export class Proposals {
       count += 1;
       if (proposal.isUrgent === true) break;
     }
-    if (count < this.#queue.length) return this.#queue.splice(0, count);
+    if (count < this.#queue.length) return byDatabase(this.#queue.splice(0, count));
     const all = this.#queue;
     this.#queue = [];
-    return all;
+    return byDatabase(all);
   }
 
   /** Records that `proposal` entered the log at `index`. */
   place(index: LogIndex, proposal: Proposal): void {
     assert(!this.#waiting.has(index), "Proposals.place: index is taken");
     this.#waiting.set(index, proposal);
+    this.#lastIndexes.set(databaseOf(proposal.payload), index);
     this.#placedBytes += proposal.payload.length;
     this.#dueMs = Math.min(this.#dueMs, proposal.deadlineMs);
   }
@@ -264,4 +278,10 @@ export class Proposals {
     this.#placedBytes -= proposal.payload.length;
     return proposal;
   }
+}
+
+/** Consecutive entries of one database share a commit. Those of each keep their order. */
+function byDatabase(batch: readonly Proposal[]): readonly Proposal[] {
+  if (batch.every(({ payload }) => databaseOf(payload) === DEFAULT_DATABASE)) return batch;
+  return [...Map.groupBy(batch, ({ payload }) => databaseOf(payload)).values()].flat();
 }

@@ -8,6 +8,7 @@ import { LARGE_ENTRY_BYTES } from "../../base/limits.ts";
 import type { Command } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
+import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { ConfChange } from "../../raft/membership/conf_change.ts";
@@ -17,11 +18,10 @@ import type { Decision, LogPort } from "../ports.ts";
 import type { Reads } from "../read/reads.ts";
 import { SharedBarrier } from "../read/shared_barrier.ts";
 import type { NodeStatus } from "../status/node_status.ts";
-import { CommitTurns } from "../transaction/commit_turns.ts";
-import { HeldRowids } from "../transaction/held_rowids.ts";
+import { DatabaseLocks } from "../transaction/database_locks.ts";
 import { RelayLeases } from "../transaction/relay_leases.ts";
 import { TransactionCounts } from "../transaction/transaction_counts.ts";
-import { type LockTicket, WriteLock } from "../transaction/write_lock.ts";
+import type { LockTicket, WriteLock } from "../transaction/write_lock.ts";
 import type { Proposal, WriteOutcome } from "./proposals.ts";
 
 /**
@@ -51,9 +51,9 @@ interface CommitOptions extends Pick<Proposal, "format" | "refusal"> {
 export interface Writes {
   /** How long a write without a `db_timeout` may run while this node is the leader. */
   readonly maxWriteMs: number;
+  /** That of the default database. The cluster's own entries wait for it too. */
   readonly lock: WriteLock;
-  readonly commitTurns: CommitTurns;
-  readonly heldRowids: HeldRowids;
+  readonly locks: Pick<DatabaseLocks, "of">;
   readonly transactionCounts: TransactionCounts;
   readonly relayLeases: RelayLeases;
   /** The replicated time (T1). */
@@ -112,8 +112,7 @@ export interface WriteGateOptions {
 export class WriteGate implements Writes {
   readonly maxWriteMs: number;
   readonly lock: WriteLock;
-  readonly commitTurns: CommitTurns;
-  readonly heldRowids = new HeldRowids();
+  readonly locks: DatabaseLocks;
   readonly transactionCounts = new TransactionCounts();
   readonly relayLeases: RelayLeases;
   readonly #options: WriteGateOptions;
@@ -129,15 +128,16 @@ export class WriteGate implements Writes {
     this.#loop = loop;
     this.#status = status;
     this.maxWriteMs = options.maxWriteMs;
-    this.lock = new WriteLock({
+    this.locks = new DatabaseLocks({
+      clock: options.clock,
       isLeading: () =>
         status.isLeader && !loop.isTransferring && health.mayLead &&
         !this.#isStopping && status.stall === undefined,
-      isDrained: () => !loop.proposals.hasQueued && status.isQuiet,
+      isDrained: (database) => this.#isDrained(database),
       isStalled: () => loop.applyQueue.isStalled,
     });
-    this.commitTurns = new CommitTurns(this.lock);
-    this.relayLeases = new RelayLeases(options.clock, this.lock);
+    this.lock = this.locks.of(DEFAULT_DATABASE).lock;
+    this.relayLeases = new RelayLeases(options.clock, this.locks);
     this.#barrier = new SharedBarrier({
       propose: (entry) => this.#propose(entry, BARRIER_WAIT_MS_MAX),
       isLeader: () => status.isLeader,
@@ -180,7 +180,8 @@ export class WriteGate implements Writes {
       this.#propose({ payload, format, isPatient: true, refusal });
     if (ticket === undefined) {
       if (!this.#options.health.mayLead) throw notLeader();
-      return await (this.lock.isClosed ? this.#defer(propose) : propose());
+      const { lock } = this.locks.of(databaseOf(payload));
+      return await (lock.isClosed ? defer(lock, propose) : propose());
     }
     let outcome: Promise<WriteOutcome>;
     try {
@@ -238,41 +239,48 @@ export class WriteGate implements Writes {
 
   onStopping(): void {
     this.#isStopping = true;
-    this.lock.poll();
+    this.locks.poll();
   }
 
   onStopped(error: OperatingError): void {
     this.#loop.proposals.abandon({ refused: error, unknown: error.message, committed: 0 });
   }
 
+  #isDrained(database: number): boolean {
+    const [{ proposals }, status] = [this.#loop, this.#status];
+    // The entries of earlier leaders may be for any database.
+    const isApplied = status.isQuiet ||
+      proposals.lastIndexOf(database) <= status.appliedIndex &&
+        status.isOfOwnTerm(status.appliedIndex);
+    return isApplied && !proposals.hasQueuedFor(database);
+  }
+
   #proposeInTurn(
     proposal: Pick<Proposal, "payload" | "format" | "isPatient">,
     waitMs: number,
   ): Promise<WriteOutcome> {
-    if (!this.lock.holdsWrites) return this.#proposePlain(proposal, waitMs);
+    const { lock } = this.locks.of(databaseOf(proposal.payload));
+    if (!lock.holdsWrites) return this.#proposePlain(proposal, waitMs);
     const kind = kindByteOf(proposal.payload);
+    if (kind === KIND.createDatabase || kind === KIND.dropDatabase) {
+      return this.#propose(proposal, waitMs);
+    }
     const isBackground = kind !== KIND.execute && kind !== KIND.openSession;
-    return this.#defer(() => this.#proposePlain(proposal, waitMs), { isBackground });
+    return defer(lock, () => this.#proposePlain(proposal, waitMs), { isBackground });
   }
 
   #proposePlain(
     proposal: Pick<Proposal, "payload" | "format" | "isPatient">,
     waitMs: number,
   ): Promise<WriteOutcome> {
-    const payload = this.heldRowids.addTo(proposal.payload);
-    return this.lock.lastWrite = this.#propose(
+    const { lock, heldRowids } = this.locks.of(databaseOf(proposal.payload));
+    const payload = heldRowids.addTo(proposal.payload);
+    const outcome = this.#propose(
       payload === proposal.payload ? proposal : { ...proposal, payload },
       waitMs,
     );
-  }
-
-  #defer(
-    propose: () => Promise<WriteOutcome>,
-    options?: { readonly isBackground: boolean },
-  ): Promise<WriteOutcome> {
-    return new Promise((resolve, reject) =>
-      this.lock.defer(() => resolve(propose()), reject, options)
-    );
+    lock.onPlainWrite(outcome);
+    return outcome;
   }
 
   #needsSpaceCheck(payload: Uint8Array): boolean {
@@ -324,6 +332,14 @@ export class WriteGate implements Writes {
       deadlineMs: nowMs + Math.max(waitMsMax, applyTimeoutMs),
     };
   }
+}
+
+function defer(
+  lock: WriteLock,
+  propose: () => Promise<WriteOutcome>,
+  options?: { readonly isBackground: boolean },
+): Promise<WriteOutcome> {
+  return new Promise((resolve, reject) => lock.defer(() => resolve(propose()), reject, options));
 }
 
 function fullDisk(): OperatingError {

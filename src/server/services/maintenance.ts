@@ -28,18 +28,24 @@ export class MaintainedDatabase implements MaintenanceSource {
     { timeoutMs }: { readonly timeoutMs: number },
   ): ReturnType<MaintenanceSource["read"]> {
     // A weak read fails without a quorum, so no job starts whose write could not commit.
-    const results = await ownResults(
-      await this.#database.query({ ...OWN_READ, ...ownRequest(statements), timeoutMs }),
-    );
+    const response = await this.#database.query({
+      ...OWN_READ,
+      ...ownRequest(statements),
+      timeoutMs,
+    });
+    const results = ownResults(await new Response(response.results).text());
     return results.map(({ error, values }) => error === undefined ? values : undefined);
   }
 
   async write(statements: readonly string[]): Promise<void> {
     // Do not forward the write: a new leader runs its own maintenance.
     this.#database.require().writes.assertWritable();
-    const results = await ownResults(
-      await this.#database.execute({ ...ownRequest(statements), transaction: false, timeoutMs: 0 }),
-    );
+    const response = await this.#database.execute({
+      ...ownRequest(statements),
+      transaction: false,
+      timeoutMs: 0,
+    });
+    const results = ownResults(await new Response(response.results).text());
     const error = results.find((result) => result.error !== undefined)?.error;
     if (error !== undefined) throw new OperatingError("conflict", error);
   }

@@ -99,6 +99,8 @@ function computeDigest(
   if (shouldCancel()) return undefined;
   connection.exec("BEGIN");
   const [[appliedIndex, resultChain] = []] = connection.query(STATE);
+  // A file that is ahead of the catalog (D9) abstains.
+  if (Number(appliedIndex) > index) return undefined;
   assert(appliedIndex === index, "digest_worker: the state is not at the requested index");
   main.notify("onPinned", index);
   using slices = range === undefined ? digestWhole(connection) : digestRange(connection, range);

@@ -23,7 +23,7 @@ import {
   makeFolder,
   makeIncomingFolder,
   removeUnused,
-  syncFolderAsync,
+  syncPathAsync,
 } from "../storage/state_folders.ts";
 import type { InstallJob } from "./install_worker.ts";
 import { installOnThread, prepareOnThread } from "./load_threads.ts";
@@ -166,12 +166,12 @@ export class LoadFiles implements LoadPort {
     } finally {
       file.close();
     }
-    await syncFolderAsync(from);
+    await syncPathAsync(from);
     makeFolder(folder);
     renameSync(from, joinPath(folder, name));
     try {
-      await syncFolderAsync(folder);
-      await syncFolderAsync(joinPath(folder, ".."));
+      await syncPathAsync(folder);
+      await syncPathAsync(joinPath(folder, ".."));
     } catch (error) {
       renameSync(joinPath(folder, name), from);
       throw error;

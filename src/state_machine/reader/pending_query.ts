@@ -7,6 +7,7 @@ import type { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
 import { isTransferred, type RequestBody } from "../../command/request.ts";
 import type { QueryOutcome } from "../../node/ports.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import { STREAM_PART_BYTES } from "../limits.ts";
 import { creditsOf } from "./reader_messages.ts";
 
@@ -29,6 +30,8 @@ export class PendingQuery {
   readonly timeoutMs: number;
   /** The read transaction that it belongs to; 0 for none. */
   readonly snapshot: number;
+  /** Undefined for the default database. */
+  readonly file: DatabaseFile | undefined;
   /** Arrival time on the monotonic clock. */
   readonly addedMs: number;
   readonly body: RequestBody;
@@ -49,6 +52,7 @@ export class PendingQuery {
     readonly flags: number;
     readonly timeoutMs: number;
     readonly snapshot?: number;
+    readonly file?: DatabaseFile | undefined;
     readonly addedMs: number;
     readonly body: RequestBody;
   }) {
@@ -57,6 +61,7 @@ export class PendingQuery {
     this.flags = options.flags;
     this.timeoutMs = options.timeoutMs;
     this.snapshot = options.snapshot ?? 0;
+    this.file = options.file;
     this.addedMs = options.addedMs;
     this.body = options.body;
     const { promise, resolve, reject } = Promise.withResolvers<QueryOutcome>();

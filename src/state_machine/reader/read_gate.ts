@@ -7,28 +7,35 @@
  * must be able to finish, so the WAL may grow further meanwhile. Copies of the database cannot be
  * interrupted, so reads are not made to wait for them. It also holds the time for queries.
  */
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 
 const OPEN = 0;
 const CLOSED = 1;
 
-/** A view of the gate. Each thread creates its own over the same shared memory. */
+const STATE_CELLS = 6;
+const STATES_AT = 8;
+/** Named databases share this many gates. A shared gate at worst delays a read or a checkpoint. */
+const NAMED_GATES = 4096;
+
+/** A view of one database's gate. Each thread creates its own over the same shared memory. */
 export class ReadGate {
   /** Gate closed; the numbers of checks, copies and read transactions; WAL held; scanning. */
   readonly #state: Int32Array<SharedArrayBuffer>;
   readonly #timeMs: Float64Array<SharedArrayBuffer>;
 
-  constructor(memory: SharedArrayBuffer) {
-    this.#state = new Int32Array(memory, 0, 6);
-    this.#timeMs = new Float64Array(memory, 24, 1);
+  constructor(memory: SharedArrayBuffer, database = DEFAULT_DATABASE) {
+    const gate = database === DEFAULT_DATABASE ? 0 : 1 + database % NAMED_GATES;
+    this.#state = new Int32Array(memory, STATES_AT + 4 * STATE_CELLS * gate, STATE_CELLS);
+    this.#timeMs = new Float64Array(memory, 0, 1);
   }
 
   get memory(): SharedArrayBuffer {
     return this.#state.buffer;
   }
 
-  /** Allocates the shared memory for an open gate. */
+  /** Allocates the shared memory for open gates. */
   static allocate(): SharedArrayBuffer {
-    return new SharedArrayBuffer(32);
+    return new SharedArrayBuffer(STATES_AT + 4 * STATE_CELLS * (1 + NAMED_GATES));
   }
 
   /** Makes new reads wait. */
@@ -89,8 +96,8 @@ export class ReadGate {
     return Atomics.load(this.#state, 2) > 0;
   }
 
-  setSnapshotCount(count: number): void {
-    Atomics.store(this.#state, 3, count);
+  countSnapshots(change: number): void {
+    Atomics.add(this.#state, 3, change);
   }
 
   get hasSnapshots(): boolean {

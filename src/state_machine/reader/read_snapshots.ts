@@ -1,12 +1,14 @@
 /**
- * The snapshots of read transactions (F2) on one live file. Each is a connection on a reader thread,
+ * The snapshots of read transactions (F2). Each is a connection on a reader thread,
  * whose SQLite read transaction stays open between its queries.
  */
 import { OperatingError } from "../../base/errors.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { QueryOutcome, ReadSnapshot, SnapshotQuery } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import { READ_GATE_MS_MAX, SNAPSHOTS_MAX, WAL_GATE_RETRY_MS } from "../limits.ts";
-import type { ReadGate } from "./read_gate.ts";
+import { ReadGate } from "./read_gate.ts";
 import type { ReaderPool } from "./reader_pool.ts";
 import type { ReaderThread } from "./reader_thread.ts";
 
@@ -18,12 +20,18 @@ export interface ReadSnapshotsOptions {
 
 class Snapshot implements ReadSnapshot {
   readonly #id: number;
+  readonly file: DatabaseFile | undefined;
   readonly #pool: ReaderPool;
   readonly #holder: ReaderThread;
   readonly #onEnd: () => void;
   #endReason: string | undefined;
 
-  constructor(id: number, pool: ReaderPool, onEnd: () => void) {
+  constructor(
+    { id, file }: { id: number; file: DatabaseFile | undefined },
+    pool: ReaderPool,
+    onEnd: () => void,
+  ) {
+    this.file = file;
     this.#id = id;
     this.#pool = pool;
     this.#holder = pool.chooseHolder();
@@ -33,7 +41,11 @@ class Snapshot implements ReadSnapshot {
   async query(query: SnapshotQuery): Promise<QueryOutcome> {
     this.#assertOpen();
     try {
-      return await this.#pool.querySnapshot(query, { snapshot: this.#id, holder: this.#holder });
+      return await this.#pool.querySnapshot(query, {
+        snapshot: this.#id,
+        holder: this.#holder,
+        file: this.file,
+      });
     } catch (error) {
       this.#assertOpen();
       throw error;
@@ -66,8 +78,9 @@ export class ReadSnapshots {
   }
 
   /** @see ReadersPort.openSnapshot */
-  async open(): Promise<ReadSnapshot> {
-    const { pool, gate, clock } = this.#options;
+  async open(file?: DatabaseFile): Promise<ReadSnapshot> {
+    const { pool, clock } = this.#options;
+    const gate = new ReadGate(this.#options.gate.memory, file?.id);
     // Wait here and not on the thread, which must serve the snapshots that keep the gate closed.
     const untilMs = clock.monotonicMs() + READ_GATE_MS_MAX;
     while (gate.isClosed && clock.monotonicMs() < untilMs) await clock.sleep(WAL_GATE_RETRY_MS);
@@ -76,18 +89,20 @@ export class ReadSnapshots {
       const message = `Too many read transactions: ${SNAPSHOTS_MAX} are open on this node`;
       throw new OperatingError("overloaded", message);
     }
-    const snapshot: Snapshot = new Snapshot(++this.#lastId, pool, () => {
+    const snapshot: Snapshot = new Snapshot({ id: ++this.#lastId, file }, pool, () => {
       this.#open.delete(snapshot);
-      gate.setSnapshotCount(this.#open.size);
+      gate.countSnapshots(-1);
     });
     this.#open.add(snapshot);
-    gate.setSnapshotCount(this.#open.size);
+    gate.countSnapshots(1);
     return snapshot;
   }
 
-  /** Ends all snapshots, because they keep the WAL from being truncated. */
-  interrupt(): void {
-    for (const snapshot of this.#open) snapshot.close("it held up the write-ahead log");
+  /** Ends the snapshots of one database. */
+  end(database: number, reason: string): void {
+    for (const snapshot of this.#open) {
+      if ((snapshot.file?.id ?? DEFAULT_DATABASE) === database) snapshot.close(reason);
+    }
   }
 
   close(): void {

@@ -28,6 +28,7 @@ const ENTROPY = new DenoEntropy();
 
 interface ReaderOptions {
   readonly path: string;
+  readonly cacheKib?: number | undefined;
   readonly gate?: Pick<ReadGate, "timeMs">;
   /** Reads only what the kernel has cached (sqlite/build/cached_vfs.c). */
   readonly isCachedOnly?: boolean | undefined;
@@ -72,12 +73,12 @@ export function limitQueryMemory(library: Library): number {
 }
 
 function setUp(connection: Connection, options: ReaderOptions): SqlSession {
-  const { shouldContinue } = options;
+  const { shouldContinue, cacheKib = READER_CACHE_KIB } = options;
   if (shouldContinue !== undefined) {
     setProgressHandler(connection, SHORT_READ_STEPS, shouldContinue);
   }
   connection.setBusyTimeoutMs(shouldContinue === undefined ? BUSY_TIMEOUT_MS : 0);
-  connection.exec(`PRAGMA cache_size=-${READER_CACHE_KIB}; PRAGMA temp_store=MEMORY`);
+  connection.exec(`PRAGMA cache_size=-${cacheKib}; PRAGMA temp_store=MEMORY`);
   connection.exec("PRAGMA query_only=ON");
   setLimits(connection, { ...SQL_LIMITS, attachedCount: 0 });
   const [[extensions] = []] = connection.query("SELECT extensions FROM sqlite_dust_state");

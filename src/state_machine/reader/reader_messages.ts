@@ -10,6 +10,7 @@ import { OperatingError } from "../../base/errors.ts";
 import type { PackedError } from "../../base/packed_error.ts";
 import type { BodyText, ParsedRequest } from "../../command/request.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import { STREAM_CHUNK_BYTES } from "../limits.ts";
 
 /** Cells of the shared memory, one Int32 each. */
@@ -48,8 +49,16 @@ export const QUERY_FLAG = {
 } as const;
 export const FORMAT_SHIFT = 8;
 
-/** Number of elements per query in the flat list. */
-export const QUERY_FIELDS = 5;
+/** The elements of one query in the flat list. A body of bytes is transferred. */
+export type QueryFields = readonly [
+  ticket: number,
+  flags: number,
+  timeoutMs: number,
+  snapshot: number,
+  file: DatabaseFile | undefined,
+  body: BodyText | ParsedRequest,
+];
+export const QUERY_FIELDS = 6;
 
 export interface ReaderService {
   /** @returns the address of its connection, for `interruptConnection`. Valid until `close`. */
@@ -61,8 +70,9 @@ export interface ReaderService {
     /** The counters of /debug/vars (telemetry/statement_counters.ts). */
     readonly counters: SharedArrayBuffer;
   }): bigint;
-  /** For each query: ticket, flags, timeout in milliseconds, snapshot, and body (transferred if bytes). */
-  run(list: readonly (number | BodyText | ParsedRequest)[]): void;
+  run(list: readonly QueryFields[number][]): void;
+  /** Closes the connections to a database that was dropped. */
+  forget(database: number): void;
   /** Ends the snapshot that the first query with this number has taken. */
   release(snapshot: number): void;
   close(_: undefined): void;

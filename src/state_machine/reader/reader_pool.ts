@@ -17,6 +17,7 @@ import { OperatingError } from "../../base/errors.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { unpackError } from "../../base/packed_error.ts";
+import { DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
 import {
   bodyLength,
   type ChangesRequest,
@@ -26,6 +27,7 @@ import {
 } from "../../command/request.ts";
 import type { QueryOutcome, SnapshotQuery } from "../../node/ports.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import {
   EXPRESS_ALL_MS_MAX,
   EXPRESS_MS_MAX,
@@ -122,12 +124,13 @@ export class ReaderPool {
   query(
     request: QueryRequest,
     options: { readonly unified: boolean },
+    file?: DatabaseFile,
   ): Promise<QueryOutcome> {
     let flags = request.format << FORMAT_SHIFT;
     if (request.transaction) flags |= QUERY_FLAG.transaction;
     if (options.unified) flags |= QUERY_FLAG.unified;
     const { id, timeoutMs, body } = request;
-    return this.#add({ id, flags, timeoutMs, body });
+    return this.#add({ id, flags, timeoutMs, file, body });
   }
 
   /** A thread for a new snapshot. Another one starts if long queries occupy those that exist. */
@@ -142,11 +145,15 @@ export class ReaderPool {
   /** The result is never streamed. */
   querySnapshot(
     { body, format, isUnified }: SnapshotQuery,
-    { snapshot, holder }: { readonly snapshot: number; readonly holder: ReaderThread },
+    { snapshot, holder, file }: {
+      readonly file: DatabaseFile | undefined;
+      readonly snapshot: number;
+      readonly holder: ReaderThread;
+    },
   ): Promise<QueryOutcome> {
     const flags = format << FORMAT_SHIFT | QUERY_FLAG.transaction |
       (isUnified ? QUERY_FLAG.unified : 0);
-    return this.#add({ id: undefined, flags, timeoutMs: 0, snapshot, body }, holder);
+    return this.#add({ id: undefined, flags, timeoutMs: 0, snapshot, file, body }, holder);
   }
 
   /** Also stops the snapshot's running query. */
@@ -183,13 +190,23 @@ export class ReaderPool {
   }
 
   /** Interrupts the reads that have blocked a WAL checkpoint for too long (WAL size limit, D3). */
-  interruptOldest(): void {
+  interruptOldest(database: number): void {
     for (const thread of this.#threads) {
       const query = this.#byTicket.get(thread.currentTicket);
-      if (query !== undefined && thread.blockedMs >= WAL_GATE_MS_MAX) {
+      if (query === undefined || (query.file?.id ?? DEFAULT_DATABASE) !== database) continue;
+      if (thread.blockedMs >= WAL_GATE_MS_MAX) {
         this.#stop(query, STOP.blocksCheckpoint);
       }
     }
+  }
+
+  /** Fails the queries of a database that was dropped, and closes its connections. */
+  forget(database: number): void {
+    this.#fail(
+      this.#byTicket.items().filter(({ file }) => file?.id === database),
+      unknownDatabase(),
+    );
+    for (const thread of [...this.#threads, ...this.#holders]) thread.forget(database);
   }
 
   /** Waits up to READS_FINISH_MS_MAX for all queries to finish. The caller must add no new ones. */
@@ -203,7 +220,11 @@ export class ReaderPool {
 
   /** Fails the queries in flight without waiting for their threads. */
   failAll(error: OperatingError): void {
-    for (const query of this.#byTicket.items()) {
+    this.#fail(this.#byTicket.items(), error);
+  }
+
+  #fail(queries: Iterable<PendingQuery>, error: OperatingError): void {
+    for (const query of queries) {
       // Fail it before stopping it, so that the client gets a retryable error, not `canceled`.
       query.fail(error);
       this.#stop(query, STOP.canceled);
@@ -230,6 +251,7 @@ export class ReaderPool {
     readonly flags: number;
     readonly timeoutMs: number;
     readonly snapshot?: number;
+    readonly file?: DatabaseFile | undefined;
     readonly body: RequestBody;
   }, holder?: ReaderThread): Promise<QueryOutcome> {
     this.#assertOpen();

@@ -3,7 +3,7 @@
  * batches, and the connection address that is used to interrupt its query (Q12).
  */
 import { runInBackground } from "../../base/background.ts";
-import { type BodyText, isTransferred, type ParsedRequest } from "../../command/request.ts";
+import { isTransferred } from "../../command/request.ts";
 import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import { interruptConnection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
@@ -13,6 +13,7 @@ import {
   CELL,
   CELL_COUNT,
   QUERY_FLAG,
+  type QueryFields,
   type ReaderListener,
   type ReaderService,
 } from "./reader_messages.ts";
@@ -83,20 +84,25 @@ export class ReaderThread {
   post(queries: readonly PendingQuery[]): void {
     this.batches.push(queries);
     this.idleSinceMs = undefined;
-    const list: (number | BodyText | ParsedRequest)[] = [];
+    const list: QueryFields[number][] = [];
     const transfer: Transferable[] = [];
-    for (const { ticket, flags, timeoutMs, snapshot, body } of queries) {
+    for (const { ticket, flags, timeoutMs, snapshot, file, body } of queries) {
       const content = body.kind === "parsed" ? body : body.text;
       list.push(
         ticket,
         flags | (body.kind === "sql" ? QUERY_FLAG.isSql : 0),
         timeoutMs,
         snapshot,
+        file,
         content,
       );
       if (isTransferred(body)) transfer.push(body.text.buffer);
     }
     this.#thread.notify("run", list, transfer);
+  }
+
+  forget(database: number): void {
+    this.#thread.notify("forget", database);
   }
 
   release(snapshot: number): void {

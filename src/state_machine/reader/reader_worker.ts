@@ -7,11 +7,12 @@
  * query alone. The main thread stops a query by writing its ticket to shared memory and then
  * calling `sqlite3_interrupt`, so that stale interrupts (Q12) can be recognized.
  */
-import { assert, AssertionError } from "../../base/assert.ts";
+import { AssertionError } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { TRANSACTION_RESULT_BYTES_MAX } from "../../base/limits.ts";
 import { packError } from "../../base/packed_error.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import {
   type BodyText,
   type ChangesRequest,
@@ -25,16 +26,20 @@ import { serveThread } from "../../os/deno_worker_thread.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
+  NAMED_READER_CACHE_KIB,
   PROGRESS_STEPS,
   READ_GATE_MS_MAX,
+  READER_FILES_MAX,
   SNAPSHOT_CONNECTIONS_IDLE_MAX,
   STREAM_BYTES_MIN,
   STREAM_CHUNKS_IN_FLIGHT_MAX,
   STREAM_STALL_MS_MAX,
 } from "../limits.ts";
 import { asFatal, readFailure } from "../thread_errors.ts";
+import { IdleReaders, type Reader } from "./idle_readers.ts";
 import { type QueryHost, QueryRunner, QueryStopped } from "./query_runner.ts";
 import { ReadGate } from "./read_gate.ts";
 import { limitQueryMemory, openReader } from "./reader.ts";
@@ -45,23 +50,18 @@ import {
   FORMAT_SHIFT,
   QUERY_FIELDS,
   QUERY_FLAG,
+  type QueryFields,
   type ReaderListener,
   type ReaderService,
   STOP,
 } from "./reader_messages.ts";
-import type { SqlSession } from "../sql/sql_session.ts";
 import { shareStatementCounters } from "../../telemetry/statement_counters.ts";
 
 const CREDIT_POLL_MS = 1000;
 
-interface Reader {
-  readonly session: SqlSession;
-  readonly runner: QueryRunner;
-}
-
 /** The thread's state after the `open` request. */
 interface Opened extends Reader {
-  readonly connect: () => Reader;
+  readonly connect: (file?: DatabaseFile) => Reader;
   readonly cells: Int32Array<SharedArrayBuffer>;
   readonly gate: ReadGate;
   /** SQLite's memory limit for one request. */
@@ -102,11 +102,14 @@ class ResultBatch {
 const json = new JsonWriter();
 const results = new ResultBatch();
 let opened: Opened | undefined;
-/** The connections of read transactions, by snapshot, and those that are kept for later ones. */
+/** The connections of read transactions, by snapshot. */
 const held = new Map<number, Reader>();
-const idle: Reader[] = [];
+const idle = new IdleReaders();
 let ticket = 0;
 let snapshot = 0;
+let file: DatabaseFile | undefined;
+/** That of the current query. */
+let current: Reader | undefined;
 /** Number of chunks sent for the current query. */
 let sentCount = 0;
 /**
@@ -127,7 +130,10 @@ const host: QueryHost = {
     return sentCount;
   },
   stopMessage,
-  onInternalInterrupted: () => void (snapshot !== 0 && stopMessage()),
+  onInternalInterrupted: () => {
+    // A progress handler would interrupt every retry too.
+    if (current !== opened && stopMessage() !== undefined) throw deadlineExceeded();
+  },
   get memoryBytes(): number {
     return require().memoryBytes;
   },
@@ -156,7 +162,8 @@ function stopMessage(): string | undefined {
  * @throws {QueryStopped}
  */
 function sendPiece(options: { readonly isLast: boolean }): void {
-  const { cells, runner } = require();
+  const { cells } = require();
+  const { runner } = current ?? require();
   if (sentCount === 0) results.flush();
   sentCount++;
   let credits = Atomics.load(cells, CELL.credits);
@@ -181,13 +188,22 @@ function open(request: Parameters<ReaderService["open"]>[0]): bigint {
   shareStatementCounters(request.counters);
   const library = openLibrary(request.library);
   const gate = new ReadGate(request.gate);
-  const connect = (): Reader => {
-    const session = openReader(library, { path: request.path, gate });
-    return { session, runner: new QueryRunner(session, json, host) };
+  const connect = (named?: DatabaseFile): Reader => {
+    const { id: database, path } = named ?? { id: DEFAULT_DATABASE, path: request.path };
+    const session = openReader(library, { path, gate, cacheKib: named && NAMED_READER_CACHE_KIB });
+    return { database, session, runner: new QueryRunner(session, json, host) };
   };
   const cells = new Int32Array(request.cells);
   opened = { ...connect(), connect, cells, gate, memoryBytes: limitQueryMemory(library) };
   return opened.session.connection.address;
+}
+
+function readerOfQuery(): Reader {
+  if (snapshot !== 0) return heldReader();
+  if (file === undefined) return require();
+  const reader = idle.take(file.id) ?? connectStoppable();
+  idle.put(reader, READER_FILES_MAX);
+  return reader;
 }
 
 /** The connection of the current query's read transaction. */
@@ -197,7 +213,7 @@ function heldReader(): Reader {
     throw new OperatingError("conflict", "an earlier error has ended its snapshot");
   }
   if (known !== undefined) return known;
-  const reader = idle.pop() ?? connectStoppable();
+  const reader = idle.take(file?.id ?? DEFAULT_DATABASE) ?? connectStoppable();
   held.set(snapshot, reader);
   reader.runner.holdSnapshot();
   return reader;
@@ -206,7 +222,7 @@ function heldReader(): Reader {
 /** The main thread can interrupt only the first connection, so the others watch the shared memory. */
 function connectStoppable(): Reader {
   const { cells, connect } = require();
-  const reader = connect();
+  const reader = connect(file);
   const shouldContinue = (): boolean =>
     cells[CELL.current] === 0 || Atomics.load(cells, CELL.stopped) !== ticket;
   setProgressHandler(reader.session.connection, PROGRESS_STEPS, shouldContinue);
@@ -218,22 +234,22 @@ function release(number: number): void {
   if (reader === undefined) return;
   held.delete(number);
   reader.runner.releaseSnapshot();
-  if (idle.length < SNAPSHOT_CONNECTIONS_IDLE_MAX) idle.push(reader);
-  else reader.session.connection.close();
+  idle.put(reader, SNAPSHOT_CONNECTIONS_IDLE_MAX);
 }
 
 function close(): void {
-  for (const reader of [opened, ...held.values(), ...idle]) reader?.session.connection.close();
+  for (const reader of [opened, ...held.values()]) reader?.session.connection.close();
+  idle.close();
 }
 
-function run(list: readonly (number | BodyText | ParsedRequest)[]): void {
+function run(list: readonly QueryFields[number][]): void {
   const { cells } = require();
   const startedMs = performance.now();
   for (let at = 0; at < list.length; at += QUERY_FIELDS) {
-    const [number, flags, timeoutMs, within, body] = list.slice(at, at + QUERY_FIELDS);
-    assert(typeof number === "number" && typeof flags === "number", "reader_worker: bad query");
-    assert(typeof timeoutMs === "number" && typeof within === "number", "reader_worker: bad query");
-    assert(body !== undefined && typeof body !== "number", "reader_worker: bad query");
+    const [number, flags, timeoutMs, within, named, body] = list.slice(at, at + QUERY_FIELDS) as [
+      ...QueryFields,
+    ];
+    file = named;
     ticket = number;
     snapshot = within;
     sentCount = 0;
@@ -260,8 +276,9 @@ function handleQuery(query: {
   readonly startedMs: number;
 }): void {
   const { flags, timeoutMs, body, startedMs } = query;
-  const { cells, gate } = require();
-  const { runner } = snapshot === 0 ? require() : heldReader();
+  const { cells, gate: first } = require();
+  const gate = file === undefined ? first : new ReadGate(first.memory, file.id);
+  const { runner } = current = readerOfQuery();
   if ((flags & QUERY_FLAG.changes) !== 0 && body.kind === "json") {
     const request: ChangesRequest = JSON.parse(decodeBody(body.text));
     const isWanted = tablePredicate(request.kind === "stream" ? "" : request.tableFilter);
@@ -336,7 +353,8 @@ function fail(caught: unknown): void {
   const error = caught instanceof QueryStopped
     ? new OperatingError("canceled", caught.message)
     // Opening a connection fails when the process is out of descriptors.
-    : snapshot !== 0 && caught instanceof SqliteError && !caught.isCorruption
+    : (snapshot !== 0 || file !== undefined) && caught instanceof SqliteError &&
+        !caught.isCorruption
     ? new OperatingError("overloaded", `Cannot read: ${caught.message}`)
     : readFailure(caught);
   main.notify("onFailure", { ticket, error: packError(error) });
@@ -347,5 +365,11 @@ function require(): Opened {
   return opened;
 }
 
-const service: ReaderService = { open, run, release, close };
+const service: ReaderService = {
+  open,
+  run,
+  release,
+  forget: (database) => idle.close(database),
+  close,
+};
 const main = serveThread<ReaderListener>({ service, explain: asFatal });

@@ -41,12 +41,14 @@ export const UNSUPERVISED: Supervisor = {
 
 const SIGNALS: readonly Signal[] = ["none", "run", "stop"];
 const SIGNAL_COUNT = 4n;
-const SIZE_BYTES = 24;
+/** Many transactions may be stopped before the writer looks at one of them. */
+const STOPPED_SLOTS = 1024;
+const SIZE_BYTES = 8 * (2 + STOPPED_SLOTS);
 
 /**
- * The shared memory, as three 64-bit integers: an entry's index together with its signal, the
- * memory limit of the smallest other member (0 if there is none), and the id of the interactive
- * transaction that was aborted most recently.
+ * The shared memory, as 64-bit integers: an entry's index together with its signal, the
+ * memory limit of the smallest other member (0 if there is none), and the ids of the interactive
+ * transactions that were stopped recently.
  */
 export class SharedSignal {
   readonly memory: SharedArrayBuffer;
@@ -73,12 +75,12 @@ export class SharedSignal {
   }
 
   stopTransaction(id: number): void {
-    Atomics.store(this.#slots, 2, BigInt(id));
+    Atomics.store(this.#slots, 2 + id % STOPPED_SLOTS, BigInt(id));
   }
 
   /** @see Supervisor.transactionSignal */
   transactionSignal(id: number): Signal {
-    return Number(Atomics.load(this.#slots, 2)) === id ? "stop" : "none";
+    return Number(Atomics.load(this.#slots, 2 + id % STOPPED_SLOTS)) === id ? "stop" : "none";
   }
 
   get othersMemoryBytes(): number {

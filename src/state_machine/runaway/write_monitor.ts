@@ -174,7 +174,7 @@ export class WriteMonitor {
     else this.#limitMemory(this.#entryMemoryBytes, stackBytes);
   }
 
-  /** Watches an interactive transaction until `end`. Call `unwatch` while it waits for its client. */
+  /** Watches an interactive transaction until `end`. Call `endStep` when it waits for its client. */
   beginTransaction(id: number, { isConcurrent }: { readonly isConcurrent: boolean }): void {
     this.#transactionId = id;
     this.begin(isConcurrent ? CONCURRENT : TRANSACTION);
@@ -183,6 +183,14 @@ export class WriteMonitor {
   /** Call when the interactive transaction goes on. */
   beginStep(): void {
     this.#options.watch?.enter(NO_ENTRY, 0);
+    this.#limitMemory(this.#limits.memoryBytes, ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR);
+  }
+
+  /** The memory limit is the thread's, which may serve other databases meanwhile. */
+  endStep(): void {
+    this.unwatch();
+    if (hasHitMemoryLimit(this.#connection.library)) this.#stop ??= "oversized";
+    setMemoryLimit(this.#connection.library, Infinity);
   }
 
   /** Stops the watchdog for the rest of the write, which is known to end but may show no progress. */

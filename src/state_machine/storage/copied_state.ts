@@ -2,9 +2,9 @@
 import type { AppliedState } from "../../node/ports.ts";
 import { appliedState, type readState } from "../system_tables/state_record.ts";
 
-export type CopiedState = AppliedState & { readonly timeMs: number };
+export type CopiedState = AppliedState & { readonly timeMs: number; readonly needsCatalog?: true };
 
 export function copiedState(state: ReturnType<typeof readState>): CopiedState {
-  const { featureLevel, lastTimeMs: timeMs } = state.record;
-  return { ...appliedState(state), featureLevel, timeMs };
+  const { featureLevel, lastTimeMs: timeMs, needsCatalog } = state.record;
+  return { ...appliedState(state), featureLevel, timeMs, ...needsCatalog && { needsCatalog } };
 }

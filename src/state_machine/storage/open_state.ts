@@ -21,6 +21,8 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { Logger } from "../../telemetry/logger.ts";
+import { databasesFolder } from "../catalog/catalog_paths.ts";
+import { findCatalog } from "../catalog/saved_catalogs.ts";
 import { isDiskFull } from "../disk_full.ts";
 import { BALLAST_BYTES, FREE_BYTES_MIN, RAM_GROWTH_FACTOR, SWEEP_MS_MAX } from "../limits.ts";
 import {
@@ -145,6 +147,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     generation,
     genesis: identity.genesis,
     record,
+    catalog: findCatalog(databasesFolder(dataDirectory), record),
     ...found,
   };
   return await startStateMachine({

@@ -8,17 +8,16 @@
 import { assert } from "../../base/assert.ts";
 import { type EntryChain, nextEntryChain, startEntryChain } from "../../base/entry_chain.ts";
 import { OperatingError } from "../../base/errors.ts";
-import { NO_EXTENSIONS } from "../../command/extension_list.ts";
-import { FEATURE_LEVEL_CONNECTIONS, FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
+import { FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
 import { spaceOf } from "../../os/files/deno_disk_space.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Backup } from "../../sqlite/backup.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { BUSY_TIMEOUT_MS } from "../limits.ts";
-import { SOFT_LIMIT_STEPS_DEFAULT } from "../determinism/replicated_limits.ts";
 import {
   createState,
+  firstRecord,
   type InitialIdentity,
   readState,
   type StateIdentity,
@@ -44,28 +43,17 @@ export function createStateFile(
     readonly featureLevel?: number | undefined;
   },
 ): StateRecord {
-  const { identity, featureLevel = FEATURE_LEVEL_FIRST } = options;
+  const { identity, foreignKeys, softLimitSteps, featureLevel = FEATURE_LEVEL_FIRST } = options;
   using connection = Connection.open(library, { path: options.path, mode: "create" });
   connection.exec("PRAGMA synchronous=FULL");
-  const record: StateRecord = {
+  const record = firstRecord({
     appliedIndex: GENESIS,
     appliedTerm: GENESIS,
     entryChain: genesisChain(identity),
-    resultChain: startEntryChain(identity.clusterId),
     lastTimeMs: 0,
-    lastInsertId: 0,
-    rowsAffected: 0,
-    lastWriteIndex: 0,
-    foreignKeys: options.foreignKeys,
-    connectionForeignKeys: featureLevel >= FEATURE_LEVEL_CONNECTIONS,
-    softLimitSteps: options.softLimitSteps ?? SOFT_LIMIT_STEPS_DEFAULT,
     logClockMs: 0,
     featureLevel,
-    changesUntilMs: 0,
-    extensions: NO_EXTENSIONS,
-    nextExtensions: null,
-    extensionsReplacedAt: 0,
-  };
+  }, { clusterId: identity.clusterId, foreignKeys, softLimitSteps });
   createState(connection, { record, identity });
   return record;
 }

@@ -18,6 +18,7 @@
  *   DATA_DIR/state/outgoing/INDEX.sqlite  a snapshot being sent to another node
  *   DATA_DIR/state/outgoing/backup-N/     a backup being sent to a client
  *   DATA_DIR/state/incoming/              an incomplete incoming snapshot, restore or load
+ *   DATA_DIR/state/databases/             named databases (catalog/catalog_paths.ts)
  *   DATA_DIR/state/loads/                 files that log entries may load (load/load_files.ts)
  *   DATA_DIR/state/incoming/recorded      marks DATA_DIR/state/sqlite as current
  *                                         (data_directory/build_record.ts)
@@ -199,15 +200,15 @@ export function syncFolder(path: string): void {
   }
 }
 
-/** `syncFolder` for the main thread of a serving node. */
-export async function syncFolderAsync(path: string): Promise<void> {
-  const folder = await open(path, "r");
+/** Syncs a folder or a file, for the main thread of a serving node. */
+export async function syncPathAsync(path: string): Promise<void> {
+  const file = await open(path, "r");
   try {
-    await folder.sync();
+    await file.sync();
   } catch (error) {
     throw syncError(path, error);
   } finally {
-    await folder.close();
+    await file.close();
   }
 }
 

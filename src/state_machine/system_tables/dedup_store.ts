@@ -51,10 +51,15 @@ interface KeyRange {
   readonly totalBytes: number;
 }
 
-/** The stored session of a forwarding process. */
-interface Session {
+/** The session of a forwarding process, which is the same for all databases. */
+export interface OpenSession {
+  readonly nodeId: number;
   readonly bootNonce: string;
   readonly openedIndex: number;
+}
+
+/** What this database has stored of it. */
+interface Session extends Omit<OpenSession, "nodeId"> {
   lowest: number;
   /** The highest sequence number with a stored result; -1 for none. */
   highest: number;
@@ -76,6 +81,7 @@ export class DedupStore {
   #range: KeyRange | undefined;
   /** Cached sessions that have written since the last rollback, by node id. */
   readonly #sessions = new Map<number, Session>();
+  #adopted: readonly OpenSession[] | undefined;
 
   constructor(context: WriterContext) {
     this.#context = context;
@@ -84,7 +90,7 @@ export class DedupStore {
 
   /** Clears the caches. Must be called after a rollback. */
   forget(): void {
-    this.#range = undefined;
+    this.#range = this.#adopted = undefined;
     this.#sessions.clear();
   }
 
@@ -135,6 +141,25 @@ export class DedupStore {
     this.#sessions.delete(nodeId);
     this.#statements.dropAnswers.run(nodeId, Number.MAX_SAFE_INTEGER);
     this.#statements.dropSession.run(nodeId);
+  }
+
+  sessions(): readonly OpenSession[] {
+    return this.#statements.sessions.rows().map(([nodeId, bootNonce, openedIndex]) => (
+      { nodeId: Number(nodeId), bootNonce: String(bootNonce), openedIndex: Number(openedIndex) }
+    ));
+  }
+
+  /** Makes the sessions of a named database those of the catalog. */
+  adopt(sessions: readonly OpenSession[]): void {
+    if (sessions === this.#adopted) return;
+    for (const { nodeId, openedIndex } of this.sessions()) {
+      if (sessions.every((each) => each.openedIndex !== openedIndex)) this.dropSession(nodeId);
+    }
+    for (const { nodeId, bootNonce, openedIndex } of sessions) {
+      if (this.#session(nodeId) !== undefined) continue;
+      this.#statements.addSession.run(nodeId, bootNonce, openedIndex, openedIndex);
+    }
+    this.#adopted = sessions;
   }
 
   #findKey(reader: CommandReader): EntryResult | undefined {
@@ -296,6 +321,7 @@ class Statements {
   readonly dropKey: InternalStatement;
   readonly dropKeyAge: InternalStatement;
   readonly session: InternalStatement;
+  readonly sessions: InternalStatement;
   readonly sessionCount: InternalStatement;
   readonly idlestSession: InternalStatement;
   readonly addSession: InternalStatement;
@@ -322,6 +348,7 @@ class Statements {
     this.session = own(`SELECT boot_nonce, opened_index, lowest,
         ifnull((SELECT max(sequence) FROM sqlite_dust_answer a WHERE a.node_id=s.node_id), -1)
       FROM sqlite_dust_session s WHERE node_id=?`);
+    this.sessions = own("SELECT node_id, boot_nonce, opened_index FROM sqlite_dust_session");
     this.sessionCount = own("SELECT count(*) FROM sqlite_dust_session");
     this.idlestSession = own(`SELECT node_id FROM sqlite_dust_session
       ORDER BY used_index, node_id LIMIT 1`);
@@ -342,7 +369,7 @@ function names(reader: CommandReader): [user: string, key: string] {
   return [user, UTF8.decode(bytes.subarray(keyFrom, keyTo))];
 }
 
-function nonceText(reader: CommandReader): string {
+export function nonceText(reader: CommandReader): string {
   return reader.bootNonce().toString(16).padStart(16, "0");
 }
 

@@ -7,18 +7,28 @@
  * It is written with UPDATE, never REPLACE (system table protection, Q7).
  */
 import { assert } from "../../base/assert.ts";
-import { type EntryChain, entryChainText, parseEntryChain } from "../../base/entry_chain.ts";
+import {
+  type EntryChain,
+  entryChainText,
+  parseEntryChain,
+  startEntryChain,
+} from "../../base/entry_chain.ts";
 import { FatalError } from "../../base/errors.ts";
 import { logIndex, term } from "../../base/ids.ts";
+import { NO_EXTENSIONS } from "../../command/extension_list.ts";
+import { FEATURE_LEVEL_CONNECTIONS } from "../../command/feature_level.ts";
 import { encodeMemberTable, type MemberTable, NO_MEMBERS } from "../../command/member_table.ts";
 import type { AppliedState } from "../../node/ports.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
+import { SOFT_LIMIT_STEPS_DEFAULT } from "../determinism/replicated_limits.ts";
 import { createMembers, MEMBER_TABLE, MemberWriter, readMembers } from "./member_record.ts";
 import type { ForeignKeyDefaults } from "../sql/connection_settings.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
 const FORMAT_VERSION = 5;
+/** The same tables, in a file that has only some of the log's entries (D9). */
+const FORMAT_VERSION_CATALOG = 6;
 const NOTHING = new Uint8Array(0);
 
 /** In the same order as the fields of `StateRecord`. */
@@ -70,6 +80,41 @@ export interface StateRecord {
   nextExtensions: string | null;
   /** Index of the last entry that replaced extensions or whose change was rejected; 0 for none. */
   extensionsReplacedAt: number;
+  /** Set once the file has passed over the entries of another database. */
+  needsCatalog?: true;
+}
+
+/** The fields that follow from the log without running SQL. */
+export type Position = Pick<
+  StateRecord,
+  "appliedIndex" | "appliedTerm" | "entryChain" | "lastTimeMs" | "logClockMs" | "featureLevel"
+>;
+
+export function positionOf(record: StateRecord): Position {
+  const { appliedIndex, appliedTerm, entryChain, lastTimeMs, logClockMs, featureLevel } = record;
+  return { appliedIndex, appliedTerm, entryChain, lastTimeMs, logClockMs, featureLevel };
+}
+
+/** The record of an empty database. */
+export function firstRecord(position: Position, settings: {
+  readonly clusterId: Uint8Array;
+  readonly foreignKeys: boolean;
+  readonly softLimitSteps?: number | undefined;
+}): StateRecord {
+  return {
+    ...position,
+    resultChain: startEntryChain(settings.clusterId),
+    lastInsertId: 0,
+    rowsAffected: 0,
+    lastWriteIndex: 0,
+    foreignKeys: settings.foreignKeys,
+    connectionForeignKeys: position.featureLevel >= FEATURE_LEVEL_CONNECTIONS,
+    softLimitSteps: settings.softLimitSteps ?? SOFT_LIMIT_STEPS_DEFAULT,
+    changesUntilMs: 0,
+    extensions: NO_EXTENSIONS,
+    nextExtensions: null,
+    extensionsReplacedAt: 0,
+  };
 }
 
 /** The fields that rarely or never change. */
@@ -132,16 +177,7 @@ export function createState(
 export function readState(
   connection: Connection,
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
-  const [[format] = []] = connection.query("SELECT format FROM sqlite_dust_state WHERE id=1");
-  if (format === undefined) {
-    throw new FatalError(65, `Cannot use ${connection.path}: Dust's state row is missing`);
-  }
-  if (format !== FORMAT_VERSION) {
-    throw new FatalError(
-      65,
-      `Cannot use ${connection.path}: it has database format ${format}, and this build reads ${FORMAT_VERSION}`,
-    );
-  }
+  const format = readFormat(connection);
   const [row = []] = connection.query(
     `SELECT cluster_id, genesis, configuration, next_node_id, ${COLUMNS} FROM sqlite_dust_state`,
   );
@@ -187,8 +223,23 @@ export function readState(
       extensions: String(extensions),
       nextExtensions: typeof nextExtensions === "string" ? nextExtensions : null,
       extensionsReplacedAt: Number(replacedAt),
+      ...format === FORMAT_VERSION_CATALOG && { needsCatalog: true },
     },
   };
+}
+
+function readFormat(connection: Connection): number {
+  const [[format] = []] = connection.query("SELECT format FROM sqlite_dust_state WHERE id=1");
+  if (format === undefined) {
+    throw new FatalError(65, `Cannot use ${connection.path}: Dust's state row is missing`);
+  }
+  if (format !== FORMAT_VERSION && format !== FORMAT_VERSION_CATALOG) {
+    throw new FatalError(
+      65,
+      `Cannot use ${connection.path}: it has database format ${format}, and this build reads ${FORMAT_VERSION} and ${FORMAT_VERSION_CATALOG}`,
+    );
+  }
+  return format;
 }
 
 /** Decodes the column `foreign_keys`. Bit 2 is set only in clusters founded at feature level 2. */
@@ -200,18 +251,28 @@ export function foreignKeyDefaults(column: number): ForeignKeyDefaults {
 export class StateWriter {
   readonly #update: InternalStatement;
   readonly #configure: InternalStatement;
+  readonly #markCatalog: InternalStatement;
   readonly #members: MemberWriter;
 
   constructor(session: SqlSession) {
     const names = COLUMNS.split(",").map((name) => `${name.trim()}=?`).join(",");
     this.#update = session.own(`UPDATE sqlite_dust_state SET ${names} WHERE id=1`);
     this.#configure = session.own("UPDATE sqlite_dust_state SET configuration=? WHERE id=1");
+    this.#markCatalog = session.own(
+      `UPDATE sqlite_dust_state SET format=${FORMAT_VERSION_CATALOG}`,
+    );
     this.#members = new MemberWriter(session);
   }
 
   /** @throws {SqliteError} like any write. */
   write(record: StateRecord): void {
     this.#update.run(...columnValues(record));
+  }
+
+  /** Moves `record` over the entries of other databases. @throws {SqliteError} like any write. */
+  adopt(record: StateRecord, position: Position): void {
+    if (record.needsCatalog !== true) this.#markCatalog.run();
+    Object.assign(record, position).needsCatalog = true;
   }
 
   /** @throws {SqliteError} like any write. */

@@ -12,7 +12,11 @@
  */
 import { assert } from "../../base/assert.ts";
 import { type EntryChain, nextEntryChain } from "../../base/entry_chain.ts";
+import { FatalError, messageOf } from "../../base/errors.ts";
 import { APPLY_BATCH_BYTES_MAX, LARGE_PIECE_BYTES } from "../../base/limits.ts";
+import { KIND, OFFSET } from "../../command/command_format.ts";
+import type { CommandReader } from "../../command/command_reader.ts";
+import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ApplyEntry } from "../../node/ports.ts";
 
 const FIELDS = 10;
@@ -125,6 +129,27 @@ export class ApplyBatch {
     return this.#field(entry, FIELD.isCommand) === 1;
   }
 
+  /** One of `KIND`; undefined unless it is a command. */
+  kind(entry: number): number | undefined {
+    return this.isCommand(entry) ? this.bytes[this.from(entry) + OFFSET.kind] : undefined;
+  }
+
+  /** The cluster's own entries count as the default database's. */
+  database(entry: number): number {
+    if (this.kind(entry) !== KIND.execute) return DEFAULT_DATABASE;
+    return databaseOf(this.bytes, this.from(entry), this.to(entry));
+  }
+
+  /** Positions `reader` at the start of a command. @throws {FatalError} if this build cannot decode it. */
+  open(entry: number, reader: CommandReader): CommandReader {
+    try {
+      reader.open(this.bytes, { from: this.from(entry), to: this.to(entry) });
+    } catch (error) {
+      throw undecodable(this.index(entry), error);
+    }
+    return reader;
+  }
+
   /** The result format; undefined when no client waits for the result. */
   format(entry: number): number | undefined {
     const format = this.#field(entry, FIELD.format);
@@ -168,4 +193,10 @@ export class ApplyBatch {
     assert(value !== undefined, "ApplyBatch: no such entry");
     return value;
   }
+}
+
+/** The fatal error for an entry that this build cannot decode. It must not guess. */
+export function undecodable(index: number, cause: unknown): FatalError {
+  const reason = messageOf(cause);
+  return new FatalError(65, `Cannot apply entry ${index}: ${reason}`, { cause });
 }

@@ -23,6 +23,10 @@ export function cacheBytesFor({ limitBytes, databaseBytes, freeBytes }: {
 }): number {
   const wantedBytes = Math.min(databaseBytes * DATABASE_SHARE, freeBytes * FREE_SPACE_SHARE);
   if (wantedBytes <= BASE_CACHE_BYTES) return BASE_CACHE_BYTES;
-  defaultLimitBytes ??= memoryBytesMax() * MEMORY_SHARE;
-  return Math.max(BASE_CACHE_BYTES, Math.min(wantedBytes, limitBytes || defaultLimitBytes));
+  return Math.max(BASE_CACHE_BYTES, Math.min(wantedBytes, cacheBudgetBytes(limitBytes)));
+}
+
+/** The limit for the default database, and again for all named ones together. */
+export function cacheBudgetBytes(limitBytes: number): number {
+  return limitBytes || (defaultLimitBytes ??= memoryBytesMax() * MEMORY_SHARE);
 }

@@ -7,12 +7,13 @@
  * statement is known to fail. entry_runner.ts runs the statements; batch_runner.ts manages
  * transactions and rollbacks.
  */
-import { FatalError, isCode, messageOf } from "../../base/errors.ts";
+import { isCode } from "../../base/errors.ts";
 import type { CommandReader } from "../../command/command_reader.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import type { Decision, EntryResult } from "../../node/ports.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { CdcStore } from "../system_tables/cdc_store.ts";
+import { undecodable } from "./apply_batch.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import { Interruption, type KnownFailure, WHOLE_ENTRY } from "./interruption.ts";
 import { errorResult, joinResults } from "../results/result_encoder.ts";
@@ -306,10 +307,4 @@ export class ClientWrite {
       this.#host.reloadSchema();
     }
   }
-}
-
-/** The fatal error for an entry that this build cannot decode. It must not guess. */
-export function undecodable(index: number, cause: unknown): FatalError {
-  const reason = messageOf(cause);
-  return new FatalError(65, `Cannot apply entry ${index}: ${reason}`, { cause });
 }

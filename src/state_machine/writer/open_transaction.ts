@@ -3,7 +3,7 @@
  * Nothing commits here. When the client commits, the transaction is rolled back, and its statements
  * become a log entry that takes effect only if it gives the same results.
  *
- * Any other work for the writer suspends the transaction, which also rolls it back. Its owner
+ * Any other work on its database suspends the transaction, which also rolls it back. Its owner
  * (node/transaction/write_transaction.ts) then sends all its statements again. A concurrent
  * transaction (F6) is suspended after each step. Each time it runs as the latest write, with a new
  * time and new rowids, unless its client has seen the old ones. It is then overtaken, and needs an
@@ -160,7 +160,7 @@ export class OpenTransaction {
       }
     }
     const ran = this.#newStatements(step);
-    monitor.unwatch();
+    monitor.endStep();
     this.#spentMs += nowMs() - startedMs;
     if (position.isOvertaken && rowids.hasCollided) return CHANGED;
     return "kind" in ran ? ran : this.#outcomeOf(step, ran, position);
@@ -227,7 +227,8 @@ export class OpenTransaction {
     if (step.isConcurrent && rowids.hasTakenNew && !step.mayTakeRowids) {
       return { kind: "needs_rowids" };
     }
-    const { appliedIndex, lastWriteIndex } = this.#batches.committed;
+    const { lastWriteIndex } = this.#batches.committed;
+    const { appliedIndex } = this.#context.record;
     if (!step.isConcurrent) {
       order.onLockedStep(this.#command, { hasOtherReads: step.hasOtherReads || marks.includes(0) });
     }

@@ -101,7 +101,7 @@ export class WalCheckpointer {
 
   constructor(options: WalCheckpointerOptions) {
     this.#options = options;
-    this.#fitCache();
+    this.fitCache();
   }
 
   /** True while work is pending. Call `maintain` again soon, even if no batch arrives. */
@@ -159,7 +159,7 @@ export class WalCheckpointer {
     this.#wasFull = outcome === "full";
   }
 
-  #fitCache(): void {
+  fitCache(): void {
     const sizeBytes = Math.min(this.#options.fitCache(), CHECKPOINT_BYTES_MAX);
     this.#checkpointPages = Math.max(WAL_CHECKPOINT_PAGES, sizeBytes / PAGE_BYTES);
   }
@@ -187,7 +187,7 @@ export class WalCheckpointer {
   ): void {
     const { connection, gate, nowMs, walBytes, startInBackground } = this.#options;
     this.#checkpointMs = nowMs();
-    this.#fitCache();
+    this.fitCache();
     const pages = countPages(connection, "backlog");
     // A small database has few distinct pages to copy, however long its WAL is.
     const isLarge = pages > FOREGROUND_PAGES_MAX && this.#checkpointPages > WAL_CHECKPOINT_PAGES;
@@ -208,7 +208,7 @@ export class WalCheckpointer {
     gate.isWalHeld = outcome === "blocked";
     this.#wasFull = false;
     this.#pagesBefore = this.#pagesAtLastCall;
-    if (isCalm && this.#isWalLarge) this.#tryTruncating(0);
+    if (isCalm && this.#isWalLarge) this.tryTruncating(0);
     this.#isWalLarge = walBytes() >= WAL_GATE_BYTES;
     if (mustFreeSpace || this.#isTooLarge()) this.#truncate();
   }
@@ -249,14 +249,14 @@ export class WalCheckpointer {
   #truncate(): void {
     const { gate } = this.#options;
     this.#closeGate();
-    if (!this.#tryTruncating(gate.isCopying ? 0 : TURN_MS)) return this.#reportReaders();
+    if (!this.tryTruncating(gate.isCopying ? 0 : TURN_MS)) return this.#reportReaders();
     this.#closedAtMs = undefined;
     this.#isWalLarge = false;
     gate.open();
   }
 
   /** @returns false if readers are in the way for `durationMs`. */
-  #tryTruncating(durationMs: number): boolean {
+  tryTruncating(durationMs: number): boolean {
     const { connection, nowMs, sleepMs } = this.#options;
     const untilMs = nowMs() + durationMs;
     // SQLite's busy handler would block this thread for seconds while it waits for readers.

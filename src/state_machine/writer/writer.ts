@@ -1,5 +1,5 @@
 /**
- * The only read-write connection, and everything that makes it deterministic: a clock that is fixed
+ * A file's read-write connection, and everything that makes it deterministic: a clock that is fixed
  * during an entry, randomness seeded from the entry, the authorizer's allow-list, and fixed limits.
  *
  * It is independent of threads and messages, so tests can use it directly. Other modules decide
@@ -26,6 +26,7 @@ import {
   type BatchHost,
   type BatchOutcome,
   BatchRunner,
+  type SharedState,
   type UntilDurable,
 } from "./batch_runner.ts";
 import type { WriterHeartbeat } from "../runaway/watchdog.ts";
@@ -45,7 +46,7 @@ import {
 } from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
-import { DedupStore } from "../system_tables/dedup_store.ts";
+import { DedupStore, type OpenSession } from "../system_tables/dedup_store.ts";
 import { QuoteWatch } from "./quote_watch.ts";
 import { Savepoints } from "./savepoints.ts";
 import { SerialOrder } from "./serial_order.ts";
@@ -104,6 +105,7 @@ export class Writer implements Disposable {
   readonly #random = new RandomSource();
   readonly #session: SqlSession;
   readonly #context: WriterContext;
+  readonly #dedup: DedupStore;
   readonly #batches: BatchRunner;
   readonly #transaction: OpenTransaction;
   readonly #sleepMs: (durationMs: number) => void;
@@ -118,16 +120,13 @@ export class Writer implements Disposable {
   constructor(options: WriterOptions) {
     this.#sleepMs = options.sleepMs;
     this.#synchronous = options.synchronous;
-    this.#clock = new ClockVfs(
-      options.library,
-      `dust-clock-${++clockCount}${options.loadedFile ?? ""}`,
+    const { library, path } = options;
+    const vfs = `dust-clock-${++clockCount}${options.loadedFile ?? ""}`;
+    using opening = new DisposableStack();
+    this.#clock = opening.use(new ClockVfs(library, vfs));
+    this.connection = opening.use(
+      Connection.open(library, { path, mode: "readwrite", vfs, noFollow: true }),
     );
-    this.connection = Connection.open(options.library, {
-      path: options.path,
-      mode: "readwrite",
-      vfs: this.#clock.name,
-      noFollow: true,
-    });
     this.#clock.reportTo(this.connection);
     this.#clock.setTimeMs(0);
     configureWriter(this.connection, options);
@@ -157,10 +156,11 @@ export class Writer implements Disposable {
     });
     const statements = new StatementRunner(this.#context, new QuoteWatch(options.onQuotedString));
     const entries = new EntryRunner(this.#context, statements);
+    this.#dedup = new DedupStore(this.#context);
     this.#batches = new BatchRunner({
       context: this.#context,
       entries,
-      dedup: new DedupStore(this.#context),
+      dedup: this.#dedup,
       changes: new CdcStore(this.#context),
       host: this.#host(options.loadedFile),
       vacuum: new Vacuum(this.#session, { freeBytes, temporary }),
@@ -172,6 +172,7 @@ export class Writer implements Disposable {
       poisonIndexes,
     });
     this.#transaction = new OpenTransaction(this.#context, entries, this.#batches);
+    opening.move();
   }
 
   /** The committed Raft configuration. A new array whenever it changes. */
@@ -189,10 +190,24 @@ export class Writer implements Disposable {
     return this.#batches.committed;
   }
 
-  /** Applies a batch that starts right after the applied index. @throws {FatalError} */
-  apply(batch: ApplyBatch): BatchOutcome {
+  /** Call before the first entry that follows one of another database. */
+  follow(shared: SharedState): void {
+    this.#batches.shared = shared;
+  }
+
+  sessions(): readonly OpenSession[] {
+    return this.#dedup.sessions();
+  }
+
+  /** @see BatchRunner.apply */
+  apply(batch: ApplyBatch, earlier: BatchOutcome["answers"] = [], to = batch.count): BatchOutcome {
     this.#transaction.rollback();
-    return this.#batches.apply(batch);
+    return this.#batches.apply(batch, earlier, to);
+  }
+
+  /** Whether the entry has been a long write (A4) here. */
+  isLong(index: number): boolean {
+    return this.#batches.isLong(index);
   }
 
   /** The tables that may have been written since the last call. */
@@ -210,8 +225,8 @@ export class Writer implements Disposable {
     return this.#transaction.run(step);
   }
 
-  /** Rolls back the interactive transaction `id`, if it is open. */
-  rollback(id: number): void {
+  /** Rolls back the interactive transaction `id`, or by default whichever is open. */
+  rollback(id?: number): void {
     this.#transaction.rollback(id);
   }
 

@@ -14,8 +14,10 @@ import type {
 } from "../../node/ports.ts";
 import type { StepOutcome } from "../../node/transaction/step.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
+import type { CatalogRecord } from "../catalog/catalog.ts";
 import type { LongWriteReport } from "../runaway/supervisor.ts";
 import type { WriterFailure } from "../runaway/writer_failure.ts";
+import type { CatalogChange } from "./database_set.ts";
 import type { Synchronous } from "./writer.ts";
 
 /** Entries (apply_batch.ts) or steps (step_batch.ts). The buffer is transferred. */
@@ -33,6 +35,7 @@ export type WriterRequest =
     readonly library: LibraryLocation;
     readonly path: string;
     readonly dataDirectory: string;
+    readonly catalog: CatalogRecord | undefined;
     readonly synchronous: Synchronous;
     /** Whether the file is on tmpfs. */
     readonly isRam: boolean;
@@ -90,7 +93,9 @@ export type WriterReply =
     readonly id: number;
     readonly state: WriterState;
     readonly answers: PackedResults;
+    /** Of the default database. */
     readonly written: WrittenTables;
+    readonly changes?: readonly CatalogChange[] | undefined;
     readonly blocked: Blocked | undefined;
     readonly awaitedFile?: string | undefined;
     /** Whether a `long` message was sent during the batch. */
@@ -102,14 +107,19 @@ export type WriterReply =
   }
   | { readonly kind: "long"; readonly report: LongWriteReport }
   | { readonly kind: "stepped"; readonly id: number; readonly outcomes: readonly StepOutcome[] }
-  /** The durable index; undefined when the disk is full. */
-  | { readonly kind: "synced"; readonly id: number; readonly index: number | undefined }
+  | { readonly kind: "synced"; readonly id: number } & Synced
   | { readonly kind: "stats"; readonly id: number; readonly stats: WriterStats }
-  | { readonly kind: "closed"; readonly id: number }
+  | { readonly kind: "closed"; readonly id: number; readonly catalog: CatalogRecord | undefined }
   /** Reads have blocked WAL truncation for too long. The oldest should be interrupted. */
-  | { readonly kind: "blocked_by_readers" }
+  | { readonly kind: "blocked_by_readers"; readonly database: number }
   | { readonly kind: "quoted_string"; readonly quoted: string }
   | WriterFailure;
+
+export interface Synced {
+  /** The durable index of the default database; undefined when the disk is full. */
+  readonly index: number | undefined;
+  readonly catalog?: CatalogRecord | undefined;
+}
 
 /** The reply to a batch. */
 export type AppliedReply = WriterReply & { readonly kind: "applied" };
@@ -201,7 +211,7 @@ export function writePlainReply(reply: BatchReply): string | undefined {
   const isPlain = configuration === undefined && members === undefined &&
     featureLevel === undefined && hasFreeSpace &&
     answers.others.length === 0 && blocked === undefined && reply.awaitedFile === undefined &&
-    !wasLong && !isDiskFull;
+    !wasLong && !isDiskFull && reply.changes === undefined;
   if (!isPlain) return undefined;
   const { text, lengths } = answers;
   const head: PlainHead = [

@@ -66,6 +66,7 @@ function queryWork<Kind extends "query" | "request">(
     bodyKind: oneOf("json", "sql", "hrana"),
     request: object<QueryWork["request"]>({
       id: count,
+      database: optional(count),
       transaction: flag,
       format: count,
       timeoutMs: duration,

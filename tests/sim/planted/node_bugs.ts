@@ -202,7 +202,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
   }),
   bug("writes_pass_the_lock", "nothing is written while a transaction has the lock (F2)", {
     in: "src/node/write/writes.ts",
-    find: "if (!this.lock.holdsWrites) return this.#proposePlain(proposal, waitMs);",
+    find: "if (!lock.holdsWrites) return this.#proposePlain(proposal, waitMs);",
     replace: "if (waitMs > 0) return this.#propose(proposal, waitMs);",
   }),
   bug("weak_reads_ask_nobody", "a leader must be followed to answer weak reads alone (rule E4)", {

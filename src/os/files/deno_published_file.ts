@@ -1,0 +1,28 @@
+/** Makes new files durable, on a thread that may wait for the disk. */
+import { removeFile } from "./deno_plain_file.ts";
+import { parentPath } from "./file_system.ts";
+
+/** Has `write` make the file under another name, so that `path` never shows a part of it. */
+export function publishFile(path: string, write: (unfinished: string) => void): void {
+  const unfinished = `${path}.new`;
+  removeFile(unfinished);
+  write(unfinished);
+  syncPath(unfinished);
+  Deno.renameSync(unfinished, path);
+  syncPath(parentPath(path));
+}
+
+export function writeBytes(path: string, bytes: Uint8Array): void {
+  Deno.writeFileSync(path, bytes, { mode: 0o600 });
+}
+
+/** Its parent must exist. */
+export function makeFolderDurably(path: string): void {
+  Deno.mkdirSync(path, { recursive: true, mode: 0o700 });
+  syncPath(parentPath(path));
+}
+
+export function syncPath(path: string): void {
+  using file = Deno.openSync(path);
+  file.syncSync();
+}

@@ -1,0 +1,134 @@
+/**
+ * The catalog (D9): what follows from the log without running SQL. It has the node's position, what
+ * each database's file adopts before it applies an entry, and the list of named databases.
+ */
+import { assertDefined } from "../../base/assert.ts";
+import type { CreateDatabaseCommand } from "../../command/command.ts";
+import { ELAPSED_MS_MAX, KIND } from "../../command/command_format.ts";
+import { CommandReader } from "../../command/command_reader.ts";
+import { decodeMemberTable } from "../../command/member_table.ts";
+import type { NamedDatabase } from "../../node/ports.ts";
+import { nonceText, type OpenSession } from "../system_tables/dedup_store.ts";
+import type { Position } from "../system_tables/state_record.ts";
+import type { ApplyBatch } from "../writer/apply_batch.ts";
+import { UNIX_MS_MAX } from "../writer/client_write.ts";
+
+export interface CatalogDatabase extends NamedDatabase {
+  /** That of its create command. */
+  readonly nonce: string;
+  /** The last entry that its file must have. */
+  lastIndex: number;
+}
+
+/** A catalog as plain data. The names are the keys on disk. */
+export interface CatalogRecord {
+  readonly position: Position;
+  readonly configuration: Uint8Array;
+  readonly members: Uint8Array;
+  readonly sessions: readonly OpenSession[];
+  readonly lastId: number;
+  readonly databases: readonly CatalogDatabase[];
+}
+
+export class Catalog {
+  readonly position: Position;
+  /** Each of these three is replaced when it changes. */
+  configuration: Uint8Array;
+  members: Uint8Array;
+  sessions: readonly OpenSession[];
+  #lastId: number;
+  readonly #byId = new Map<number, CatalogDatabase>();
+  readonly #byName = new Map<string, CatalogDatabase>();
+  readonly #reader = new CommandReader();
+
+  constructor(record: CatalogRecord) {
+    this.position = { ...record.position };
+    this.configuration = record.configuration;
+    this.members = record.members;
+    this.sessions = record.sessions;
+    this.#lastId = record.lastId;
+    for (const database of record.databases) this.add({ ...database });
+  }
+
+  /** A copy, which later entries do not change. */
+  capture(): CatalogRecord {
+    const { configuration, members, sessions } = this;
+    const databases = Array.from(this.#byId.values(), (database) => ({ ...database }));
+    const position = { ...this.position };
+    return { position, configuration, members, sessions, lastId: this.#lastId, databases };
+  }
+
+  get(id: number): CatalogDatabase | undefined {
+    return this.#byId.get(id);
+  }
+
+  named(name: string): CatalogDatabase | undefined {
+    return this.#byName.get(name);
+  }
+
+  /** The database that the next entry would create. */
+  plan({ name, nonce }: CreateDatabaseCommand): CatalogDatabase {
+    const index = this.position.appliedIndex + 1;
+    return { id: this.#lastId + 1, name, nonce, fileIndex: index, lastIndex: index };
+  }
+
+  add(database: CatalogDatabase): void {
+    this.#byId.set(database.id, database);
+    this.#byName.set(database.name, database);
+    this.#lastId = Math.max(this.#lastId, database.id);
+  }
+
+  remove({ id, name }: CatalogDatabase): void {
+    this.#byId.delete(id);
+    this.#byName.delete(name);
+  }
+
+  /** The position after the next entry. */
+  positionAfter(batch: ApplyBatch, at: number): Position {
+    const next = {
+      ...this.position,
+      appliedIndex: batch.index(at),
+      appliedTerm: batch.term(at),
+      entryChain: batch.chain(at, this.position.entryChain),
+    };
+    if (!batch.isCommand(at)) return next;
+    const { kind, elapsedMs, nowMs, featureLevel } = batch.open(at, this.#reader);
+    const timeMs = Math.min(nowMs, UNIX_MS_MAX);
+    next.logClockMs += Math.min(elapsedMs, ELAPSED_MS_MAX);
+    if (kind === KIND.execute) next.lastTimeMs = Math.max(next.lastTimeMs, timeMs);
+    if (kind === KIND.setTime) next.lastTimeMs = timeMs;
+    if (kind === KIND.raiseLevel) next.featureLevel = Math.max(next.featureLevel, featureLevel);
+    return next;
+  }
+
+  /** Passes the next entry, whether its file has just applied it or had it already. */
+  advance(batch: ApplyBatch, at: number): void {
+    Object.assign(this.position, this.positionAfter(batch, at));
+    const database = this.#byId.get(batch.database(at));
+    if (database !== undefined) database.lastIndex = batch.index(at);
+    if (batch.kind(at) === KIND.openSession) this.#openSession(batch.open(at, this.#reader));
+    this.configuration = batch.configuration(at)?.slice() ?? this.configuration;
+    const members = batch.members(at);
+    if (members !== undefined) this.#setMembers(members.slice());
+  }
+
+  /** By the rule of `DedupStore.openSession`, which gives the entry's result. */
+  #openSession(command: CommandReader): void {
+    const [nodeId, bootNonce] = [command.sessionNodeId, nonceText(command)];
+    const present = this.sessions.find((session) => session.nodeId === nodeId);
+    if (present?.bootNonce === bootNonce || command.seenIndex < (present?.openedIndex ?? 0)) return;
+    const others = this.sessions.filter((session) => session !== present);
+    this.sessions = [...others, { nodeId, bootNonce, openedIndex: this.position.appliedIndex }];
+  }
+
+  #setMembers(members: Uint8Array): void {
+    const gone = nodeIdsOf(this.members).difference(nodeIdsOf(members));
+    this.members = members;
+    this.sessions = this.sessions.filter(({ nodeId }) => !gone.has(nodeId));
+  }
+}
+
+function nodeIdsOf(table: Uint8Array): Set<number> {
+  const { members } = assertDefined(decodeMemberTable(table), "Catalog: no member table");
+  return new Set(members.map(({ nodeId }) => nodeId));
+}
