@@ -64,6 +64,7 @@ class Setup implements AsyncDisposable {
       ...asNodeParts({
         timeMs: Date.now(),
         term: 1,
+        locks: { of: () => ({}) },
         featureLevel: 1,
         transactionCounts: new TransactionCounts(),
       }),

@@ -33,7 +33,7 @@ class Setup {
   });
 
   constructor() {
-    this.database.answer = { results: `[${RESULT}]`, raftIndex: 0 };
+    this.database.answer = { results: "c[]\nd0 0\n", raftIndex: 0 };
   }
 
   post(body: unknown, init: RequestInit = {}): Promise<Response> {
@@ -156,11 +156,8 @@ Deno.test("after a transaction is aborted, no statement autocommits until the cl
 
 Deno.test("many large results, or one stored text in many statements, are rejected without crashing the node", async () => {
   const setup = new Setup();
-  const large = RESULT.replace(
-    '"rows":[',
-    `$&[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]`,
-  );
-  setup.database.answer = { results: `[${large}]`, raftIndex: 7 };
+  const row = `[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]`;
+  setup.database.answer = { results: `c[]\n${row}\nd0 0\n`, raftIndex: 7 };
   const { results } = await (await setup.post({ requests: [SELECT, SELECT] })).json();
   deepStrictEqual([results[0].type, results[1].error], ["ok", {
     message: "The response exceeds 16777216 bytes, but the write was applied",

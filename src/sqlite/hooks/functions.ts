@@ -45,8 +45,9 @@ export type ScalarFunction = (args: FunctionArguments) => BindValue;
 export class FunctionArguments {
   readonly #library: Library;
   readonly #symbols: Symbols;
-  readonly #addresses = allocate(ARGUMENT_COUNT_MAX * POINTER_SIZE_BYTES);
-  readonly #view = new DataView(this.#addresses.buffer);
+  /** Allocated at the first call, which most functions never get. */
+  #addresses = EMPTY;
+  #view = new DataView(this.#addresses.buffer);
   /** Number of arguments; 0 outside a call. */
   count = 0;
 
@@ -59,6 +60,10 @@ export class FunctionArguments {
   begin(count: number, values: Deno.PointerValue): void {
     assert(count <= ARGUMENT_COUNT_MAX, "FunctionArguments: more than SQLite allows");
     if (count > 0) {
+      if (this.#addresses === EMPTY) {
+        this.#addresses = allocate(ARGUMENT_COUNT_MAX * POINTER_SIZE_BYTES);
+        this.#view = new DataView(this.#addresses.buffer);
+      }
       this.#symbols.memcpy_out(this.#addresses, values, count * POINTER_SIZE_BYTES);
     }
     this.count = count;

@@ -115,7 +115,12 @@ Deno.test("ShortReads.query() serves the reads of one turn from one snapshot and
   bench.writer.run(["UPDATE t SET a=2"]);
   deepStrictEqual(await outcomes, [
     { kind: "answer", results: '[{"columns":["a"],"types":["integer"],"values":[[2]]}]', index: 3 },
-    { kind: "answer", results: '[{"error":"no such column: nope"}]', index: 3 },
+    {
+      kind: "answer",
+      results: '[{"error":"no such column: nope"}]',
+      index: 3,
+      error: "no such column: nope",
+    },
   ]);
   bench.writer.run(["UPDATE t SET a=3"]);
   strictEqual(await bench.value("SELECT a FROM t"), 3);

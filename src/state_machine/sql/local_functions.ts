@@ -6,13 +6,33 @@
 import { Connection } from "../../sqlite/connection.ts";
 import { SqlFunctionError } from "../../sqlite/errors.ts";
 import { createFunction, type ScalarFunction } from "../../sqlite/hooks/functions.ts";
+import type { Library } from "../../sqlite/library.ts";
 import { ValueType } from "../../sqlite/values.ts";
 import { sqliteVersionAt } from "./sql_policy.ts";
 import type { SqlSession } from "./sql_session.ts";
 
+interface BuildValues {
+  /** The results of the functions without arguments, by name. */
+  readonly constants: ReadonlyMap<string, string>;
+  readonly options: readonly string[];
+}
+
+const valuesOf = new WeakMap<Library, BuildValues>();
+
+/** An override hides the built-in function for good, so another connection provides the values. */
+function readValues(library: Library): BuildValues {
+  using plain = Connection.open(library, { path: ":memory:", mode: "create" });
+  const texts = (sql: string): string[] => plain.query(sql).map(([value]) => String(value));
+  const hasFts5 = texts("PRAGMA module_list").includes("fts5");
+  const names = ["sqlite_version", "sqlite_source_id", ...hasFts5 ? ["fts5_source_id"] : []];
+  const constants = new Map(names.map((name) => [name, texts(`SELECT ${name}()`).join()]));
+  const values = { constants, options: texts("PRAGMA compile_options") };
+  valuesOf.set(library, values);
+  return values;
+}
+
 export function installLocalFunctions({ connection, authorizer }: SqlSession): void {
-  // An override hides the built-in function for good, so another connection provides the values.
-  using plain = Connection.open(connection.library, { path: ":memory:", mode: "create" });
+  const { constants, options } = valuesOf.get(connection.library) ?? readValues(connection.library);
   const define = (name: string, argumentCount: number, local: ScalarFunction): void => {
     createFunction(connection, { name, argumentCount, innocuous: true }, (args) => {
       if (authorizer.allowsLocal) return local(args);
@@ -23,13 +43,7 @@ export function installLocalFunctions({ connection, authorizer }: SqlSession): v
       throw new SqlFunctionError(`not authorized to use function: ${name}`);
     });
   };
-  const texts = (sql: string): string[] => plain.query(sql).map(([value]) => String(value));
-  const hasFts5 = texts("PRAGMA module_list").includes("fts5");
-  for (const name of ["sqlite_version", "sqlite_source_id", ...hasFts5 ? ["fts5_source_id"] : []]) {
-    const [value = null] = texts(`SELECT ${name}()`);
-    define(name, 0, () => value);
-  }
-  const options = texts("PRAGMA compile_options");
+  for (const [name, value] of constants) define(name, 0, () => value);
   define("sqlite_compileoption_get", 1, (args) => options[Number(args.integer(0))] ?? null);
   define("sqlite_compileoption_used", 1, (args) => {
     if (args.type(0) === ValueType.NULL) return null;

@@ -90,12 +90,17 @@ const infoOf = new WeakMap<Statement, StatementInfo>();
  * the statement, and so consult the authorizer, on any run.
  */
 export class InternalStatement {
-  readonly #statement: Statement;
+  readonly #prepare: () => Statement;
   readonly #authorizer: SqlAuthorizer;
+  #prepared: Statement | undefined;
 
-  constructor(statement: Statement, authorizer: SqlAuthorizer) {
-    this.#statement = statement;
+  constructor(prepare: () => Statement, authorizer: SqlAuthorizer) {
+    this.#prepare = prepare;
     this.#authorizer = authorizer;
+  }
+
+  get #statement(): Statement {
+    return this.#prepared ??= this.#prepare();
   }
 
   /** Binds, runs to the end, resets. @throws {SqliteError} */
@@ -116,7 +121,7 @@ export class InternalStatement {
       assert(this.#statement.step(), "InternalStatement: no row");
       return this.#statement.columnReal(0);
     } finally {
-      this.#statement.reset();
+      this.#prepared?.reset();
       this.#authorizer.isTrusted = false;
     }
   }
@@ -183,7 +188,13 @@ export class SqlSession {
 
   /** Prepares an internal statement for reuse. */
   own(sql: string): InternalStatement {
-    return new InternalStatement(this.trusted(() => this.connection.prepare(sql)), this.authorizer);
+    const statement = this.trusted(() => this.connection.prepare(sql));
+    return new InternalStatement(() => statement, this.authorizer);
+  }
+
+  /** Like `own`, for a statement that many connections never run. Its first run prepares it. */
+  ownLazily(sql: string): InternalStatement {
+    return new InternalStatement(() => this.connection.prepare(sql), this.authorizer);
   }
 
   /** Runs `work` with the authorizer bypassed, for internal statements. */

@@ -18,17 +18,17 @@ export interface Retention {
 
 /** Its methods throw `SqliteError`. */
 export class RetentionRow {
-  readonly #session: SqlSession;
   readonly #read: InternalStatement;
-  /** Prepared at the first use, which a reader never has. */
-  #write: InternalStatement | undefined;
-  #delete: InternalStatement | undefined;
+  readonly #write: InternalStatement;
+  readonly #delete: InternalStatement;
 
   constructor(session: SqlSession) {
-    this.#session = session;
-    this.#read = session.own(
+    this.#read = session.ownLazily(
       "SELECT CAST(content AS TEXT) FROM sqlite_dust_change WHERE raft_index = 0",
     );
+    this.#write = session.ownLazily(`INSERT INTO sqlite_dust_change
+      VALUES(0, 0, 0, 0, 0, CAST(? AS BLOB)) ON CONFLICT DO UPDATE SET content = excluded.content`);
+    this.#delete = session.ownLazily("DELETE FROM sqlite_dust_change WHERE raft_index = 0");
   }
 
   read(): Retention | undefined {
@@ -37,13 +37,10 @@ export class RetentionRow {
   }
 
   write({ keptAfter, untilMs, deliveredIndex, deliveryUntilMs }: Retention): void {
-    this.#write ??= this.#session.own(`INSERT INTO sqlite_dust_change
-      VALUES(0, 0, 0, 0, 0, CAST(? AS BLOB)) ON CONFLICT DO UPDATE SET content = excluded.content`);
     this.#write.run(JSON.stringify({ keptAfter, untilMs, deliveredIndex, deliveryUntilMs }));
   }
 
   delete(): void {
-    this.#delete ??= this.#session.own("DELETE FROM sqlite_dust_change WHERE raft_index = 0");
     this.#delete.run();
   }
 }

@@ -69,20 +69,22 @@ export class CdcStore {
     this.#capture = new ChangeCapture(session.connection, {
       sizeBytesMax: ENTRY_CHANGES_BYTES_MAX,
     });
-    this.#add = session.own("INSERT INTO sqlite_dust_change VALUES(?, ?, ?, ?, ?, ?)");
-    this.#ends = session.own(`SELECT
+    this.#add = session.ownLazily("INSERT INTO sqlite_dust_change VALUES(?, ?, ?, ?, ?, ?)");
+    this.#ends = session.ownLazily(`SELECT
       ifnull((SELECT total_bytes - size_bytes FROM ${EVENTS} ORDER BY raft_index LIMIT 1), 0),
       ifnull((SELECT total_bytes FROM ${EVENTS} ORDER BY raft_index DESC LIMIT 1), 0)`);
-    this.#first = session.own(`SELECT min(raft_index) FROM ${EVENTS}`);
-    this.#firstKept = session.own(
+    this.#first = session.ownLazily(`SELECT min(raft_index) FROM ${EVENTS}`);
+    this.#firstKept = session.ownLazily(
       `SELECT raft_index FROM ${EVENTS} AND total_bytes - size_bytes >= ? ORDER BY raft_index LIMIT 1`,
     );
-    this.#drop = session.own(`DELETE FROM ${EVENTS} AND raft_index <= ?`);
+    this.#drop = session.ownLazily(`DELETE FROM ${EVENTS} AND raft_index <= ?`);
     const events = `${EVENTS} AND kind <> ${CHANGE_KIND.dropped}`;
-    this.#lastAged = session.own(`SELECT max(raft_index) FROM ${events} AND raft_index < ifnull(
+    this.#lastAged = session.ownLazily(
+      `SELECT max(raft_index) FROM ${events} AND raft_index < ifnull(
       (SELECT raft_index FROM ${events} AND raft_index <= ?1 AND time_ms >= ?2
-        ORDER BY raft_index LIMIT 1), ?1 + 1)`);
-    this.#readSchemaVersion = session.own("PRAGMA main.schema_version");
+        ORDER BY raft_index LIMIT 1), ?1 + 1)`,
+    );
+    this.#readSchemaVersion = session.ownLazily("PRAGMA main.schema_version");
     this.#retention = new RetentionRow(session);
     this.follow();
   }

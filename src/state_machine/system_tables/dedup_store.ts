@@ -332,7 +332,7 @@ class Statements {
   readonly dropAnswers: InternalStatement;
 
   constructor({ session }: WriterContext) {
-    const own = (sql: string): InternalStatement => session.own(sql);
+    const own = (sql: string): InternalStatement => session.ownLazily(sql);
     this.key = own(`SELECT request, raft_index, outcome, answer FROM sqlite_dust_key
       WHERE user=? AND key=?`);
     this.keyEnds = own(`SELECT a.number, a.clock_ms, a.total_bytes - a.size_bytes, b.number,

@@ -34,10 +34,10 @@ export class MemberWriter {
   readonly #count: InternalStatement;
 
   constructor(session: SqlSession) {
-    this.#ids = session.own("SELECT node_id FROM sqlite_dust_member ORDER BY node_id");
-    this.#clear = session.own("DELETE FROM sqlite_dust_member");
-    this.#insert = session.own(INSERT);
-    this.#count = session.own("UPDATE sqlite_dust_state SET next_node_id=? WHERE id=1");
+    this.#ids = session.ownLazily("SELECT node_id FROM sqlite_dust_member ORDER BY node_id");
+    this.#clear = session.ownLazily("DELETE FROM sqlite_dust_member");
+    this.#insert = session.ownLazily(INSERT);
+    this.#count = session.ownLazily("UPDATE sqlite_dust_state SET next_node_id=? WHERE id=1");
   }
 
   /** @returns the ids of removed members. @throws {SqliteError} like any write. */

@@ -257,8 +257,8 @@ export class StateWriter {
   constructor(session: SqlSession) {
     const names = COLUMNS.split(",").map((name) => `${name.trim()}=?`).join(",");
     this.#update = session.own(`UPDATE sqlite_dust_state SET ${names} WHERE id=1`);
-    this.#configure = session.own("UPDATE sqlite_dust_state SET configuration=? WHERE id=1");
-    this.#markCatalog = session.own(
+    this.#configure = session.ownLazily("UPDATE sqlite_dust_state SET configuration=? WHERE id=1");
+    this.#markCatalog = session.ownLazily(
       `UPDATE sqlite_dust_state SET format=${FORMAT_VERSION_CATALOG}`,
     );
     this.#members = new MemberWriter(session);

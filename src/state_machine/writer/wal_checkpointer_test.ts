@@ -86,7 +86,7 @@ class KeptWal implements Disposable {
   }
 
   get isGateOpen(): boolean {
-    return new Int32Array(this.gateMemory)[0] === 0;
+    return !new ReadGate(this.gateMemory).isClosed;
   }
 
   /** Calls `maintain` as the idle writer does. */
