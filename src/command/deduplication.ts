@@ -11,7 +11,14 @@
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
-import { FLAG, FORMAT_VERSION_MIN, HEADER_BYTES, LITTLE_ENDIAN, OFFSET } from "./command_format.ts";
+import {
+  FLAG,
+  FORMAT_VERSION,
+  FORMAT_VERSION_NAMED,
+  HEADER_BYTES,
+  LITTLE_ENDIAN,
+  OFFSET,
+} from "./command_format.ts";
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from "./limits.ts";
 
 /** A client's `Idempotency-Key` header, scoped to the user who sent it. */
@@ -107,7 +114,11 @@ function encodeSession(name: ForwardingSession): Uint8Array<ArrayBuffer> {
  */
 export function attachDedupId(payload: Uint8Array, name: DedupId): Uint8Array<ArrayBuffer> {
   const flags = payload[OFFSET.flags] ?? 0;
-  assert(payload[OFFSET.formatVersion] !== FORMAT_VERSION_MIN, "attachDedupId: another format");
+  const version = payload[OFFSET.formatVersion];
+  assert(
+    version === FORMAT_VERSION || version === FORMAT_VERSION_NAMED,
+    "attachDedupId: another format",
+  );
   assert((flags & (FLAG.key | FLAG.session)) === 0, "attachDedupId: already has an id");
   const section = encodeDedupId(name);
   const size = payload.length + section.length;

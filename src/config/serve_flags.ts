@@ -242,7 +242,8 @@ const RAFT_FLAGS = {
     group: RAFT,
     initial: "10s",
     minMs: 1,
-    description: "Maximum time that a write waits to be appended to the Raft log",
+    description:
+      "Maximum time that a write waits to enter the Raft log, unless a long write or a load delays it",
   }),
   "max-write-time": durationFlag({
     group: RAFT,
