@@ -5,6 +5,7 @@
 import { FatalError } from "../base/errors.ts";
 import { type FlagOutcome, type FlagTable, parseFlags } from "../config/flag_parser.ts";
 import { tryLockFolder } from "../os/files/deno_folder_lock.ts";
+import { syncPath } from "../os/files/deno_published_file.ts";
 import { parentPath } from "../os/files/file_system.ts";
 import { print } from "./print.ts";
 
@@ -111,12 +112,6 @@ export function writeAtomically(path: string, text: string, mode: number): void 
       Deno.removeSync(unfinished);
       throw error;
     }
-    syncFolder(parentPath(target));
+    syncPath(parentPath(target));
   });
-}
-
-/** Makes the names in a folder durable. @throws {Error} from the OS. */
-export function syncFolder(path: string): void {
-  using folder = Deno.openSync(path, { read: true });
-  folder.syncSync();
 }

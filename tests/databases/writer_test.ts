@@ -14,9 +14,9 @@ function nodeWithThree(options?: TestWriterOptions): WriterNode {
   return node;
 }
 
-/** The transaction has the id of its database. */
+/** Each database has one transaction. */
 function step(node: WriterNode, id: number, sql: string): string {
-  const first = firstStep(id, write(id, sql, { rows: true })(0).payload);
+  const first = firstStep(id + 1, write(id, sql, { rows: true })(0).payload);
   const outcome = node.databases.runStep({ ...first, isWhole: sql.startsWith("BEGIN") });
   return outcome.kind === "ran"
     ? outcome.results.join()
@@ -44,6 +44,17 @@ Deno.test("a transaction keeps its memory limit after an entry of another databa
     step(node, 1, "INSERT INTO t SELECT length(randomblob(15000000))"),
     "it needs too much memory",
   );
+});
+
+Deno.test("the memory limit of a transaction in the only database covers all its steps", () => {
+  using node = new WriterNode({ entryMemoryBytes: 2 ** 20 });
+  step(node, 0, "BEGIN; CREATE TABLE t(a)");
+  // The schema stays in memory.
+  const outcomes = Array.from(
+    { length: 80 },
+    (_, at) => step(node, 0, `CREATE VIEW v${at} AS SELECT '${"s".repeat(2e5)}' AS a`),
+  );
+  ok(outcomes.indexOf("it needs too much memory") > 1, outcomes.join());
 });
 
 Deno.test("a long or poison write has its own batch, and its decision outlasts the closing of its file (A4, A4b)", () => {

@@ -27,8 +27,8 @@ const CHANCE_AND_TIME: readonly PlantedBug[] = [
   }),
   bug("clock_not_frozen", "the clock stands still within an entry (rule Q9)", {
     in: WRITER,
-    find: "      vfs: this.#clock.name,\n",
-    replace: "",
+    find: '"readwrite", vfs,',
+    replace: '"readwrite",',
   }),
   bug("clock_of_the_batch", "the clock is the entry's (rule Q9)", {
     in: WRITER,

@@ -2,6 +2,7 @@
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { readdirSync } from "node:fs";
+import { gunzipSync, gzipSync } from "node:zlib";
 import { shellWord } from "../../src/base/shell_word.ts";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -85,6 +86,22 @@ class Scene {
   async assertShop(...expected: readonly unknown[]): Promise<void> {
     strictEqual(await values(this.member, SHOP), JSON.stringify([expected]));
   }
+}
+
+async function warnsWithoutAHash(scene: Scene): Promise<void> {
+  const index = await scene.write("UPDATE orders SET paid = paid");
+  doesNotMatch(await scene.undo(index, "--dry-run"), /before a hash/);
+  Deno.mkdirSync(scene.folder.file("unchecked"));
+  for (
+    const name of readdirSync(scene.folder.file("history")).filter((each) => each.endsWith(".gz"))
+  ) {
+    const text = gunzipSync(Deno.readFileSync(scene.folder.file(`history/${name}`))).toString(
+      "latin1",
+    );
+    const bytes = Buffer.from(text.replace(/"checks":\[.*?\]/, '"checks":[]'), "latin1");
+    Deno.writeFileSync(scene.folder.file(`unchecked/${name}`), gzipSync(bytes));
+  }
+  match(await scene.run(`undo ${index} --from unchecked --dry-run`), /ends before a hash/);
 }
 
 async function isAnOrdinaryWrite(scene: Scene): Promise<void> {
@@ -241,6 +258,7 @@ Deno.test("dust undo", async (t) => {
     ...testUnless(noTerminal, "keeps a write that follows its preview"),
     fn: () => keepsALateWrite(scene),
   });
+  await t.step("warns if no hash covers the replay", () => warnsWithoutAHash(scene));
   await t.step(
     "reverses DROP TABLE, and no other change of the schema",
     () => followsTheSchema(scene),

@@ -14,9 +14,10 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { extractPem, InvalidPemError, type PemKind } from "../../base/pem.ts";
 import { FatalError } from "../../base/errors.ts";
 import { CERTIFICATE_FILES } from "../../config/certificate_folder.ts";
+import { syncPath } from "../../os/files/deno_published_file.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { certificatesIn, namesOf } from "../../transport/tls/certificate_content.ts";
-import { attempt, exists, PRIVATE_MODE, syncFolder, writeAtomically } from "../setup_command.ts";
+import { attempt, exists, PRIVATE_MODE, writeAtomically } from "../setup_command.ts";
 import { canonicalName, type Names } from "./host_names.ts";
 import type { KeyPair } from "./signing_worker.ts";
 
@@ -94,7 +95,7 @@ export function createNode(folder: string, { certificate, key }: KeyPair, truste
     writeAtomically(`${unfinished}/${CERTIFICATE_FILES.key}`, key, PRIVATE_MODE);
     writeCertificates(unfinished, certificate, trusted);
     Deno.renameSync(unfinished, folder);
-    syncFolder(directory);
+    syncPath(directory);
   });
 }
 

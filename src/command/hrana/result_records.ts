@@ -8,6 +8,9 @@
  *   e{"message":...}      a statement has failed, possibly after some rows
  *   p{"params":...}       a statement's description, in Hrana's JSON
  *   s0_0_42_1_1           the connection's new state (F4), after the last statement
+ *
+ * JSON clients get the rows as they are, and Protobuf decodes them. A second encoding could not replace
+ * that: the result of a forwarded write is hashed and stored as JSON (X1).
  */
 import { type ConnectionState, parseConnection } from "../connection_state.ts";
 import { FORMAT, type ResultFormat } from "../request.ts";

@@ -106,6 +106,11 @@ interface Long {
 
 /** One per writer. */
 export class WriteMonitor {
+  /**
+   * The memory limit is the thread's. Once that serves other databases between a transaction's steps,
+   * each step gets the limit anew.
+   */
+  sharesThread = false;
   readonly #connection: Connection;
   readonly #options: WriteMonitorOptions;
   readonly #entryMemoryBytes: number;
@@ -183,12 +188,13 @@ export class WriteMonitor {
   /** Call when the interactive transaction goes on. */
   beginStep(): void {
     this.#options.watch?.enter(NO_ENTRY, 0);
+    if (!this.sharesThread) return;
     this.#limitMemory(this.#limits.memoryBytes, ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR);
   }
 
-  /** The memory limit is the thread's, which may serve other databases meanwhile. */
   endStep(): void {
     this.unwatch();
+    if (!this.sharesThread) return;
     if (hasHitMemoryLimit(this.#connection.library)) this.#stop ??= "oversized";
     setMemoryLimit(this.#connection.library, Infinity);
   }

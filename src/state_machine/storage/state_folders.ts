@@ -24,12 +24,9 @@
  *                                         (data_directory/build_record.ts)
  */
 import {
-  closeSync,
   existsSync,
-  fsyncSync,
   lstatSync,
   mkdirSync,
-  openSync,
   readdirSync,
   readFileSync,
   renameSync,
@@ -41,6 +38,7 @@ import { open, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { getuid } from "node:process";
 import { FatalError, isDiskFailure, OperatingError } from "../../base/errors.ts";
+import { syncPath } from "../../os/files/deno_published_file.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { isDiskFull } from "../disk_full.ts";
 
@@ -190,13 +188,10 @@ export function syncGeneration(place: GenerationPlace): void {
  * @throws {FatalError} on a disk failure.
  */
 export function syncFolder(path: string): void {
-  const folder = openSync(path, "r");
   try {
-    fsyncSync(folder);
+    syncPath(path);
   } catch (error) {
     throw syncError(path, error);
-  } finally {
-    closeSync(folder);
   }
 }
 

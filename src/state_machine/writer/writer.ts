@@ -192,7 +192,11 @@ export class Writer implements Disposable {
 
   /** Call before the first entry that follows one of another database. */
   follow(shared: SharedState): void {
+    const { monitor } = this.#context;
     this.#batches.shared = shared;
+    if (monitor.sharesThread) return;
+    monitor.sharesThread = true;
+    if (this.isInTransaction) monitor.endStep();
   }
 
   sessions(): readonly OpenSession[] {
