@@ -3,8 +3,13 @@
  * content of a `compare` entry, as JSON, so that any member can continue as the next leader.
  */
 
-/** A place in the order of tables by name, and of their rows by key. */
+/** A range covers at most this many named databases. All members must use the same number. */
+export const CHECKED_DATABASES_MAX = 32;
+
+/** A place in the order of databases by id, of their tables by name, and of their rows by key. */
 export interface RowCursor {
+  /** Absent for the default database. */
+  readonly database?: number;
   readonly table: string;
   /** The key of the last row before it, as SQL literals; empty at the table's start. */
   readonly after: readonly string[];
@@ -18,6 +23,8 @@ export type CheckRange =
   | {
     readonly kind: "recent";
     readonly tables?: readonly string[] | undefined;
+    /** Named databases, all of whose tables count too. */
+    readonly databases?: readonly number[];
     readonly sizeBytes: number;
   };
 
@@ -31,7 +38,7 @@ export interface CheckPass {
 }
 
 export interface CheckPlan {
-  /** Absent for the whole database. */
+  /** Absent for all rows of all databases. */
   readonly range?: CheckRange | undefined;
   readonly pass?: CheckPass | undefined;
   /** By node id: when the last pass began in which the member agreed throughout. */

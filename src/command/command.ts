@@ -178,7 +178,7 @@ export interface UseExtensionsCommand {
   readonly extensions: string;
 }
 
-/** Creates an empty named database, which gets the next id. Needs feature level 5. */
+/** Creates a named database, which gets the next id. Needs feature level 5. */
 export interface CreateDatabaseCommand {
   readonly kind: "create_database";
   readonly name: string;
@@ -186,6 +186,8 @@ export interface CreateDatabaseCommand {
   readonly nonce: string;
   /** As `--fk` for the default database. */
   readonly foreignKeys: boolean;
+  /** For a fork: the name of the file with its content (loads, S6). */
+  readonly loadedFile?: string;
 }
 
 /** Later commands for this database fail. Needs feature level 5. */

@@ -105,7 +105,7 @@ export class CommandEncoder {
         break;
       case "create_database":
         this.#header({ kind: KIND.createDatabase, flags: 0 });
-        this.#text(JSON.stringify(command, ["name", "nonce", "foreignKeys"]));
+        this.#text(JSON.stringify(command, ["name", "nonce", "foreignKeys", "loadedFile"]));
         break;
       case "drop_database":
         this.#header({ kind: KIND.dropDatabase, flags: 0 });

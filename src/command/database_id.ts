@@ -7,6 +7,7 @@ import {
   DATABASE_ID_BYTES,
   FORMAT_VERSION,
   FORMAT_VERSION_NAMED,
+  KIND,
   LITTLE_ENDIAN,
   OFFSET,
 } from "./command_format.ts";
@@ -37,6 +38,11 @@ export function withDatabase(payload: Uint8Array, database = DEFAULT_DATABASE): 
   bytes.set(payload.subarray(at), at + DATABASE_ID_BYTES);
   bytes[OFFSET.formatVersion] = FORMAT_VERSION_NAMED;
   return bytes;
+}
+
+/** Whether a command writes or creates a named database. */
+export function isForNamedDatabase(payload: Uint8Array): boolean {
+  return databaseOf(payload) !== DEFAULT_DATABASE || payload[OFFSET.kind] === KIND.createDatabase;
 }
 
 export function unknownDatabase(): OperatingError {

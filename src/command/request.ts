@@ -209,7 +209,7 @@ export interface AdminRequestOptions {
 export type ForwardedQuery = Omit<QueryRequest, "body" | "credentials">;
 
 /** The options of `GET /db/backup`. */
-export interface BackupRequest {
+export interface BackupRequest extends Pick<ExecuteRequest, "database"> {
   /** A database file in WAL mode, a database file in rollback journal mode, or a SQL dump. */
   readonly format: "binary" | "delete" | "sql";
   /** For `binary`: omit free pages. The file is then in rollback journal mode. */
@@ -228,7 +228,7 @@ export interface BackupRequest {
 export interface LoadRequest extends
   Pick<
     ExecuteRequest,
-    "format" | "timeoutMs" | "credentials" | "idempotencyKey" | "idempotencyUser"
+    "database" | "format" | "timeoutMs" | "credentials" | "idempotencyKey" | "idempotencyUser"
   > {
   /** A database file, which replaces the database, or SQL in UTF-8, which runs on it. */
   readonly kind: "file" | "sql";
@@ -238,6 +238,11 @@ export interface LoadRequest extends
   readonly expectedBytes: number;
   /** Aborted, with an `OperatingError`, when the client disconnects. */
   readonly signal: AbortSignal;
+}
+
+/** Creates the database `name` as a copy of `database`. */
+export interface ForkRequest extends Pick<LoadRequest, "database" | "credentials" | "signal"> {
+  readonly name: string;
 }
 
 /** A backup file as a stream. The receiver must read the stream to its end or cancel it. */

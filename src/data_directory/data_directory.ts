@@ -14,6 +14,7 @@
  *     DATA_DIR/ANCESTRY  the clusters that this one continues (ancestry.ts)
  *     DATA_DIR/raft/     the operator's peers.json, for quorum recovery
  */
+import { existsSync } from "node:fs";
 import { runInBackground } from "../base/background.ts";
 import { FatalError } from "../base/errors.ts";
 import { logIndex, type NodeId, nodeId, term } from "../base/ids.ts";
@@ -37,6 +38,7 @@ import { OverlayFileSystem } from "../os/files/overlay_file_system.ts";
 import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
 import { type Library, writeAndSyncOf } from "../sqlite/library.ts";
 import { findLibrary } from "../sqlite/loader.ts";
+import { databasesFolder } from "../state_machine/catalog/catalog_paths.ts";
 import { createInitialState } from "../state_machine/storage/initial_state.ts";
 import { FEATURE_LEVEL } from "../command/feature_level.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../state_machine/determinism/replicated_limits.ts";
@@ -49,6 +51,7 @@ import { generationPath } from "../state_machine/storage/state_folders.ts";
 import type { StateMachine } from "../state_machine/state_machine.ts";
 import { startWriterWorker } from "../state_machine/writer/writer_thread.ts";
 import type { Logger } from "../telemetry/logger.ts";
+import { recoverCommitIndex } from "./commit_recovery.ts";
 import { ReplayGuard } from "./replay_guard.ts";
 import { rewriteWal } from "./wal_rewrite.ts";
 import { membersByLog } from "./members_in_log.ts";
@@ -160,6 +163,10 @@ async function openLocked(
   }
   const onFatal = (error: unknown): void => quarantineThenCrash(error, { ...options, health });
   const stateMachine = await openState({ ...options, writer, onFatal }, { log, health });
+  if (await fileSystem.exists(databasesFolder(path)) && !isQuarantined()) {
+    const defaultPath = (await stateMachine.stats()).path;
+    await recoverCommitIndex(log, { library, dataDirectory: path, defaultPath });
+  }
   await replay.onStarted({ log, state: stateMachine, isQuarantined: isQuarantined() });
   return { log, stateMachine, health, replay };
 }
@@ -396,16 +403,16 @@ export function singleNodeInitialization(
 /**
  * Handles a fatal error of the state machine. A corrupt on-disk database has no other local copy,
  * so the next start begins in quarantine (V2) and is re-seeded from the leader. An in-memory
- * database is simply rebuilt.
+ * database is simply rebuilt, but named ones are always on disk.
  */
 function quarantineThenCrash(
   error: unknown,
-  { health, mode, onFatal, mayQuarantine, logger }:
-    & Pick<OpenDataOptions, "mode" | "onFatal" | "mayQuarantine" | "logger">
+  { health, path, mode, onFatal, mayQuarantine, logger }:
+    & Pick<OpenDataOptions, "path" | "mode" | "onFatal" | "mayQuarantine" | "logger">
     & { readonly health: HealthFile },
 ): void {
   const isDamaged = error instanceof FatalError && error.isStateDamaged;
-  if (!isDamaged || mode !== "disk") return onFatal(error);
+  if (!isDamaged || mode !== "disk" && !existsSync(databasesFolder(path))) return onFatal(error);
   const marked = mayQuarantine().then((isAllowed) =>
     isAllowed ? quarantine(health) : logger.error(NO_HEALTHY_REPLICA)
   );

@@ -72,7 +72,7 @@ export interface SnapshotSendRequest {
 
 export type SnapshotFiles = Pick<
   SnapshotPort,
-  "applied" | "exportState" | "dropExport" | "stageFile" | "costs"
+  "applied" | "exportState" | "dropExport" | "stageFile" | "costs" | "hasNamedDatabases"
 >;
 
 interface HeldExport {
@@ -105,6 +105,8 @@ export interface PeersOptions {
 
 /** One per node. */
 export class Peers implements PeersPort {
+  /** @see SnapshotOutcome.keepsOwnFiles, of the snapshot that was staged last. */
+  keptOwnFiles = false;
   readonly #options: PeersOptions;
   readonly #stateMachine: SnapshotFiles;
   readonly #log: LogPort;
@@ -190,6 +192,8 @@ export class Peers implements PeersPort {
       clock.monotonicMs() < this.#notBeforeMs + EXPORT_IDLE_MS_MAX;
     if (costs === undefined || !health.maySendSnapshot || hasFailed) return false;
     if (this.#offered.has(member) || index >= (this.#exportIndex ?? Infinity)) return false;
+    // Their size is unknown. A new member could not apply the entries of their loads.
+    if (this.#stateMachine.hasNamedDatabases === true) return index <= 1;
     // After a restart the cost of old entries is unknown, but all of them cost more than a copy.
     return costs.replayMs(index) > costs.copyMs || (index <= 1 && costs.copyMs >= LARGE_COPY_MS);
   }
@@ -245,6 +249,11 @@ export class Peers implements PeersPort {
    */
   #cancelAll(): void {
     for (const to of [...this.#held?.receivers ?? []]) this.#options.carrier.cancelSnapshot(to);
+  }
+
+  /** A named database whose last entry is at most this need not be received (D10). */
+  get trustedIndex(): number {
+    return this.#options.health.mayKeepFiles ? this.#stateMachine.applied.index : 0;
   }
 
   acceptOffer(index: LogIndex): boolean {
@@ -320,6 +329,7 @@ export class Peers implements PeersPort {
     this.#received.delete(wanted);
     const staged = await this.#stateMachine.stageFile(path);
     assert(staged.index === wanted, "Peers.stage: the snapshot has another index");
+    this.keptOwnFiles = staged.keepsOwnFiles === true;
     return staged;
   }
 

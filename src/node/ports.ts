@@ -493,7 +493,9 @@ export interface CatchUpCosts {
 
 /** Manages the database's files: creates, exports and installs snapshots. */
 export interface SnapshotPort {
+  /** `copyMs` covers only the default database. */
   readonly costs?: CatchUpCosts;
+  readonly hasNamedDatabases?: boolean;
   readonly applied: AppliedState;
   /**
    * The database survives a power failure up to here without the log (durable applied index, D3).
@@ -535,6 +537,8 @@ export interface IntegrityPort {
   comparison?(index: LogIndex): Promise<StateDigest | undefined>;
   /** The tables that may have been written since the last call. */
   takeWritten?(): WrittenTables;
+  /** The named databases that were written last, since the last call. One check can cover them. */
+  takeWrittenDatabases?(): readonly number[];
   /**
    * Slowly rereads the database file on disk (in RAM mode, the durable copy) to find corruption.
    * Resolves to undefined if the file was replaced meanwhile. Wrong but well-formed rows are found
@@ -562,12 +566,23 @@ export type QueryOutcome =
 
 export interface SnapshotOutcome extends AppliedState {
   readonly generation: number;
+  /** Whether a snapshot from a peer has left out named databases that this node has. */
+  readonly keepsOwnFiles?: boolean;
 }
 
-/** A self-contained, consistent copy of the database in a file. */
+/** A self-contained, consistent copy of all databases in one file. */
 export interface StateExport extends AppliedState {
   readonly path: string;
   readonly sizeBytes: number;
+  /** In ascending order; absent without named databases. */
+  readonly skipPoints?: readonly SkipPoint[];
+}
+
+/** A receiver that has applied `index` needs only what follows `offset`. `checksum` is the CRC-32C before that. */
+export interface SkipPoint {
+  readonly index: number;
+  readonly offset: number;
+  readonly checksum: number;
 }
 
 /** The result of scanning the database file for corruption. */

@@ -39,10 +39,11 @@ import {
   type ReportedState,
 } from "./inspection_report.ts";
 import { membersByLog } from "../data_directory/members_in_log.ts";
+import { inspectNamed, type NamedInspection } from "./named_inspection.ts";
 import { hasUnfinishedRecovery, readPeersFile } from "./quorum_recovery.ts";
 
-/** The files in `state/` that every node has. */
-const PERMANENT_NAMES = [...HEALTH_NAMES, ...BUILD_RECORD_NAMES, PROGRESS_FILE_NAME];
+/** The files in `state/` that a node keeps. */
+const PERMANENT_NAMES = [...HEALTH_NAMES, ...BUILD_RECORD_NAMES, PROGRESS_FILE_NAME, "databases"];
 
 export interface InspectionOptions {
   readonly directory: string;
@@ -207,7 +208,8 @@ class Inspection {
     const { generations, others } = listStates(dataDirectory);
     const generation = log?.snapshotPoint.generation ?? generations.at(-1);
     if (generation === undefined) return null;
-    const found = inspectState(library, { dataDirectory, generation, onLongStep, onProgress });
+    const place = { dataDirectory, generation, onLongStep, onProgress };
+    const found = inspectState(library, place);
     for (const { file, offset, reason } of found.damages) {
       this.#add("damaged", "state", reason, { file, offset: offset ?? null });
     }
@@ -231,11 +233,28 @@ class Inspection {
       );
     }
     if (found.state === undefined) return null;
+    const named = await inspectNamed(library, place, { state: found.state, log });
+    if (named !== undefined) this.#addNamed(named, log);
     const { identity, record: { appliedIndex } } = found.state;
     // If the log does not match the database, its membership changes cannot be applied to it.
     const known = problem === undefined ? log : undefined;
     const members = await membersByLog(known, { identity, appliedIndex });
     return { cluster: identity.clusterId.toHex(), appliedIndex, ...members };
+  }
+
+  #addNamed(
+    { fileCount, damages, notes, lastIndex }: NamedInspection,
+    log: SegmentedLog | undefined,
+  ): void {
+    for (const { file, offset, reason } of damages) {
+      this.#add("damaged", "state", reason, { file, offset: offset ?? null });
+    }
+    if (damages.length === 0) {
+      this.#add("ok", "state", `the catalog and ${fileCount} files of named databases are intact`);
+    }
+    for (const note of notes) this.#add("note", "state", note);
+    this.#isLegible &&= damages.length === 0;
+    this.#isAmnesic ||= lastIndex > (log?.lastIndex ?? Infinity);
   }
 
   /** Applies the startup check (D4), atomic snapshot install (S2) and hash chain (S3) rules. */

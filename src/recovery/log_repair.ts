@@ -24,6 +24,7 @@ import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import { joinPath } from "../os/files/file_system.ts";
 import { replaceSmallFile } from "../os/files/small_file.ts";
 import type { Library } from "../sqlite/library.ts";
+import { databasesFolder } from "../state_machine/catalog/catalog_paths.ts";
 import { loadExtensionList } from "../state_machine/extensions/extensions.ts";
 import { findMemoryState, rescueMemoryState } from "../state_machine/storage/memory_rescue.ts";
 import {
@@ -68,6 +69,8 @@ const RESCUED_GENERATION = 1;
 const UNFINISHED = "an earlier recovery was interrupted: start the node to finish it";
 const UNINITIALIZED = "its initialization was interrupted: start the node to initialize it again";
 const WHOLE = "its log is intact, so there is nothing to cut";
+const WITH_NAMED =
+  "it has named databases, whose files only its log brings to one position: restore a backup";
 const WITH_OTHERS =
   "its cluster has other members, which have all the data: start it with an empty directory and -join";
 
@@ -89,6 +92,9 @@ export async function repairLog(options: LogRepairOptions): Promise<LogRepairOut
       if (isUninitialized) return { kind: "refused", text: UNINITIALIZED };
       const found = await inspectDatabase(options, prefix);
       if (found === undefined) return { kind: "refused", text: WITH_OTHERS };
+      if (await fileSystem.exists(databasesFolder(directory))) {
+        return { kind: "refused", text: WITH_NAMED };
+      }
       const phrase = `lose what was written behind entry ${found.keptIndex}`;
       if (phrase !== accepted) {
         const text = `${prefix.damage.message}; later entries cannot be read. To proceed ` +

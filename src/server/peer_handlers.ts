@@ -153,6 +153,7 @@ export class PeerHandlers implements PeerServices {
       fileSystem: this.#options.fileSystem,
       directory: makeIncomingFolder(this.#options.config.dataDirectory),
       offer,
+      trustedIndex: cluster.parts.peers.trustedIndex,
       onProgress: (receivedBytes) =>
         cluster.catchUp.onSnapshotBytes({ index, receivedBytes, sizeBytes: offer.sizeBytes }),
       onComplete: (path) => cluster.parts.peers.onReceived(index, path),

@@ -5,7 +5,7 @@ import type { LoadedExtensions } from "./extensions/extensions.ts";
 import type { Comparisons } from "./integrity/comparisons.ts";
 import type { StateScans } from "./integrity/state_scans.ts";
 import type { LiveState } from "./live_state.ts";
-import type { LoadFilesOptions } from "./load/load_files.ts";
+import type { LoadFiles, LoadFilesOptions } from "./load/load_files.ts";
 import type { ReadGate } from "./reader/read_gate.ts";
 import type { ReadSnapshots } from "./reader/read_snapshots.ts";
 import type { ReaderPool } from "./reader/reader_pool.ts";
@@ -15,6 +15,7 @@ import type { PendingWrite } from "./runaway/pending_write.ts";
 import type { CopiedState } from "./storage/copied_state.ts";
 import type { CopyRequest } from "./storage/copy_worker.ts";
 import type { GenerationPlace } from "./storage/state_folders.ts";
+import type { CatalogChange } from "./writer/database_set.ts";
 import type { WriterState } from "./writer/writer_messages.ts";
 import type { WriterPort } from "./writer/writer_thread.ts";
 
@@ -23,7 +24,7 @@ export interface Host {
   /** Waits only for the writer. */
   startThreads(live: LiveState, pending: PendingWrite): Promise<Threads>;
   copyOnThread(request: CopyRequest): Promise<CopiedState>;
-  openLoads(options: LoadFilesOptions): LoadPort;
+  openLoads(options: LoadFilesOptions): LoadPort & Pick<LoadFiles, "claim" | "close">;
   liveFileBytes(path: string): number;
   requireFile(path: string): number;
   outgoingPath(dataDirectory: string, index: number): string;
@@ -48,11 +49,11 @@ export interface Threads {
   readonly readGate: ReadGate;
   /** Undefined if the SQLite library has no row digest. */
   readonly comparisons: Pick<Comparisons, "begin" | "digest"> | undefined;
-  readonly scans: Pick<StateScans, "scan" | "cancel">;
+  readonly scans: Pick<StateScans, "scan" | "scanNamed" | "cancel">;
   /** Lets other threads read the file until it is closed. */
   shareReads(readers: OutsideReaders | undefined): void;
-  /** Ends the reads of a database that was dropped. */
-  forget(database: number): void;
+  /** Ends the reads of a database that was dropped or loaded. */
+  forget(change: CatalogChange): void;
   /**
    * Aborts all reads and ends the threads. A writer that may have failed is not asked to close.
    * @returns the writer's catalog, for the next one.

@@ -4,23 +4,35 @@
  *
  * Not here: the position in the log, and when the database is replaced (state_machine.ts).
  */
+import { assertDefined } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
-import { FatalError } from "../base/errors.ts";
-import type { ApplyEntry, ApplyOutcome } from "../node/ports.ts";
+import { FatalError, OperatingError } from "../base/errors.ts";
+import { DEFAULT_DATABASE } from "../command/database_id.ts";
+import type { ApplyEntry, ApplyOutcome, SkipPoint, StateExport } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
+import type { CatalogRecord } from "./catalog/catalog.ts";
+import { appliedStateOf, type NamedDatabases } from "./catalog/named_databases.ts";
+import { Cut, Cuts } from "./cut/cuts.ts";
+import type { ExportJob } from "./cut/exported_cut.ts";
 import { Gate } from "./gate.ts";
 import type { Host, Threads } from "./host.ts";
 import { isCompareEntry } from "./integrity/comparisons.ts";
 import type { LiveState } from "./live_state.ts";
+import { ReadGate } from "./reader/read_gate.ts";
+import type { PendingWrite } from "./runaway/pending_write.ts";
 import type { CopiedState } from "./storage/copied_state.ts";
+import { COPY_WORKER } from "./storage/copy_thread.ts";
 import type { CopyTarget } from "./storage/copy_worker.ts";
 import { isLarge, packBatch, packLargeEntry } from "./writer/apply_batch.ts";
 import type { AppliedReply } from "./writer/writer_messages.ts";
 
+const LONG_WRITE_WAIT_MS = 5_000;
+
 interface DatabaseOptions {
   readonly live: LiveState;
   readonly threads: Threads;
-  readonly host: Pick<Host, "copyOnThread">;
+  readonly named: NamedDatabases;
+  readonly host: Pick<Host, "copyOnThread" | "removeUnused">;
   readonly clock: Clock;
   readonly onFatal: (error: unknown) => void;
 }
@@ -36,6 +48,7 @@ export class OpenDatabase {
   readonly #batchGate = new Gate();
   /** Copies of the file that are in progress. */
   readonly #copies = new Set<Promise<unknown>>();
+  readonly #cuts = new Cuts();
 
   constructor(options: DatabaseOptions) {
     this.#options = options;
@@ -49,7 +62,9 @@ export class OpenDatabase {
 
   /** Sends a batch to the writer, after all earlier ones. */
   async apply(entries: readonly ApplyEntry[], outcomeOf: OutcomeOf): Promise<ApplyOutcome> {
-    if (isLarge(entries) || entries.some(isCompareEntry)) {
+    const mayMeetCut = this.#cuts.running.size > 0 ||
+      this.#batchGate.isClosed && this.#options.named.hasCatalog;
+    if (mayMeetCut || isLarge(entries) || entries.some(isCompareEntry)) {
       return await this.#applyAlone(entries, outcomeOf);
     }
     if (this.#batchGate.isClosed) await this.#batchGate.wait();
@@ -72,7 +87,10 @@ export class OpenDatabase {
       if (first.appliedIndex !== entries[compareAt]?.index) return resolve(first);
       const rest = entries.slice(compareAt + 1);
       if (rest.length === 0) resolve(first);
-      await this.threads.comparisons.begin(entries[compareAt]);
+      await this.threads.comparisons.begin(entries[compareAt], {
+        files: this.#options.named.files(),
+        cuts: this.#cuts,
+      });
       if (rest.length === 0) return;
       const second = await send(await this.#pack(rest));
       resolve({ ...second, results: [...first.results, ...second.results] });
@@ -82,24 +100,102 @@ export class OpenDatabase {
   }
 
   async #pack(entries: readonly ApplyEntry[]): Promise<ArrayBuffer> {
+    if (this.#cuts.running.size > 0) await this.#cuts.pin(entries);
     const [first] = entries;
     return isLarge(entries) && entries.length === 1 && first !== undefined
       ? await packLargeEntry(first, () => this.#options.clock.sleep(0))
       : packBatch(entries);
   }
 
-  async copy(target: CopyTarget): Promise<CopiedState> {
-    const { location: library, path: from } = this.live;
-    this.threads.readGate.beginCopy();
+  copy(target: CopyTarget, database?: number): Promise<CopiedState> {
+    const library = this.live.location;
+    return this.whileCopying(
+      database,
+      (from) => this.#options.host.copyOnThread({ library, from, ...target }),
+    );
+  }
+
+  /** Runs `work`, which reads a whole database from the given path. */
+  async whileCopying<Result>(
+    database: number | undefined,
+    work: (path: string) => Promise<Result>,
+  ): Promise<Result> {
+    const { path } = this.#options.named.fileOf(database) ?? this.live;
+    const gate = new ReadGate(this.threads.readGate.memory, database);
+    gate.beginCopy();
     try {
-      return await this.keepFileFor(this.#options.host.copyOnThread({ library, from, ...target }));
+      return await this.keepFileFor(work(path));
     } catch (error) {
-      // Corruption is fatal here as in any other thread: the next start must not use this file.
-      if (error instanceof FatalError && error.isStateDamaged) this.#options.onFatal(error);
-      throw error;
+      throw this.#reported(error);
     } finally {
-      this.threads.readGate.endCopy();
+      gate.endCopy();
     }
+  }
+
+  /** Corruption is fatal here as in any other thread: the next start must not use this file. */
+  #reported(error: unknown): unknown {
+    if (error instanceof FatalError && error.isStateDamaged) this.#options.onFatal(error);
+    return error;
+  }
+
+  /** Copies all databases as of one entry into an archive (D10). @throws {OperatingError} */
+  async exportCut(path: string, pending: PendingWrite): Promise<Omit<StateExport, "sizeBytes">> {
+    const { named, host } = this.#options;
+    const folder = `${path}.parts`;
+    try {
+      await using cut = new Cut<ExportJob, readonly SkipPoint[]>(COPY_WORKER, this.#cuts);
+      await cut.untilStarted();
+      const catalog = await this.#betweenBatches(async () => {
+        const catalog = await this.captureCatalog(pending);
+        const files = [
+          { id: DEFAULT_DATABASE, path: this.live.path },
+          ...named.files(catalog.databases),
+        ];
+        const shared = { library: this.live.location, gate: this.threads.readGate.memory };
+        await cut.begin({
+          ...shared,
+          index: catalog.position.appliedIndex,
+          files,
+          catalog,
+          path,
+          folder,
+        });
+        return catalog;
+      });
+      return { ...appliedStateOf(catalog), path, skipPoints: await cut.finish() };
+    } catch (error) {
+      await host.removeUnused(path);
+      throw this.#reported(error);
+    } finally {
+      await host.removeUnused(folder);
+    }
+  }
+
+  /**
+   * Also moves the default database to the catalog's position. A long write that is in the way starts
+   * over: its decision may need the member that waits for this catalog.
+   * @throws {OperatingError} `disk_full`
+   */
+  async captureCatalog(pending: PendingWrite): Promise<CatalogRecord> {
+    const { clock } = this.#options;
+    const interrupt = (): void => {
+      pending.interruptLongWrite();
+      timer = clock.startTimer(LONG_WRITE_WAIT_MS, interrupt);
+    };
+    let timer = clock.startTimer(LONG_WRITE_WAIT_MS, interrupt);
+    const { index, catalog } = await this.threads.writer.sync();
+    timer.cancel();
+    if (index === undefined) {
+      throw new OperatingError("disk_full", "Cannot sync the database: the disk is full");
+    }
+    return assertDefined(catalog, "OpenDatabase: no catalog");
+  }
+
+  /** A failure of `work` does not concern the batches. */
+  #betweenBatches<Result>(work: () => Promise<Result>): Promise<Result> {
+    const { promise, resolve, reject } = Promise.withResolvers<Result>();
+    runInBackground(this.#batchGate.closeFor(() => work().then(resolve, reject)), reject);
+    return promise;
   }
 
   /** The file is not replaced until `copy` settles. */

@@ -48,6 +48,7 @@ export class Readers implements ReadersPort {
     const short = shortReads.query(request, options);
     const outcome = short === undefined ? undefined : await short;
     if (outcome instanceof OperatingError) throw outcome;
+    const named = this.#named.find(request.database);
     try {
       const done = outcome ??
         await pool.query(request, options, this.#named.fileOf(request.database));
@@ -56,7 +57,8 @@ export class Readers implements ReadersPort {
       return isOld ? Object.assign(done, { index: appliedIndex }) : done;
     } catch (error) {
       // A switch has aborted the query. It runs again, unless its body went to the old thread.
-      const isAborted = this.#gate.isClosed && !this.#isClosed() && isCode(error, "not_ready");
+      const isSwitch = this.#gate.isClosed || named !== this.#named.find(request.database);
+      const isAborted = isSwitch && !this.#isClosed() && isCode(error, "not_ready");
       if (!isAborted || isTransferred(request.body)) throw error;
       return await this.query(request, options);
     }

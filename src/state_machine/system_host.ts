@@ -1,5 +1,6 @@
 /** Starts a state machine on real threads and files. */
-import { FatalError } from "../base/errors.ts";
+import { FatalError, OperatingError } from "../base/errors.ts";
+import { unknownDatabase } from "../command/database_id.ts";
 import { hasRowDigest } from "../sqlite/row_digest.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { STATEMENT_COUNTER_MEMORY } from "../telemetry/statement_counters.ts";
@@ -107,9 +108,15 @@ async function startThreads(options: SystemOptions, pending: PendingWrite): Prom
       outsideReaders = readers;
       if (isPossible) readers?.open({ ...file, counters: STATEMENT_COUNTER_MEMORY }, onFatal);
     },
-    forget: (database) => {
-      snapshots.end(database, "its database was dropped");
-      pool.forget(database);
+    forget: ({ kind, database: { id } }) => {
+      const isDropped = kind === "dropped";
+      snapshots.end(id, `its database was ${isDropped ? "dropped" : "replaced"}`);
+      pool.forget(
+        id,
+        isDropped
+          ? unknownDatabase()
+          : new OperatingError("not_ready", "The database was replaced"),
+      );
     },
     close: async ({ isClean }) => {
       shortReads.close();

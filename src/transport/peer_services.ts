@@ -6,7 +6,7 @@
  */
 import type { NodeId } from "../base/ids.ts";
 import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
-import type { ProgressReport } from "../node/ports.ts";
+import type { ProgressReport, SkipPoint } from "../node/ports.ts";
 import type { WriteOutcome } from "../node/write/proposals.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { PeerRequest, PeerResponses } from "./rpc/peer_calls.ts";
@@ -37,6 +37,7 @@ export interface SnapshotOffer {
   readonly checksum: number;
   /** Opaque metadata from the sender, such as the entry chain at the snapshot's index. */
   readonly note: Uint8Array;
+  readonly skipPoints?: readonly SkipPoint[] | undefined;
 }
 
 /** Receives the content of one snapshot, in order and without gaps. Calls never overlap. */

@@ -1,5 +1,5 @@
 /** The client of named_main.ts. */
-import type { Member } from "../support/cluster.ts";
+import { type Member, untilFacts } from "../support/cluster.ts";
 import type { Call } from "./named_main.ts";
 
 export const PROGRAM = `${import.meta.dirname}/named_main.ts`;
@@ -31,4 +31,17 @@ export function list(member: Member): Promise<Record<string, number>> {
 export async function create(leader: Member, name: string): Promise<number> {
   await call(leader, { kind: "create", name });
   return Number((await list(leader))[name]);
+}
+
+/** @returns its id. */
+export async function fork(member: Member, database: number, name: string): Promise<number> {
+  await call(member, { kind: "fork", database, name });
+  return Number((await list(member))[name]);
+}
+
+/** Like `list`, for a member that may have to be re-seeded first. */
+export async function untilCaughtUp(member: Member): Promise<Record<string, number>> {
+  const look = () =>
+    list(member).catch((error) => error instanceof TypeError ? Promise.reject(error) : error);
+  return await untilFacts(look, (found) => !(found instanceof Error));
 }

@@ -16,12 +16,15 @@ export interface Call {
   readonly kind: keyof typeof CALLS;
   readonly name?: string;
   readonly database?: number;
+  readonly source?: number;
   readonly sql?: string;
   readonly timeoutMs?: number;
 }
 
 const INSERT = "INSERT INTO t VALUES(1)";
 const RATE_MS = 4_000;
+
+const LOAD = { format: 0, timeoutMs: 0, expectedBytes: 0, signal: new AbortController().signal };
 
 const transactions = new Map<string, Transaction>();
 
@@ -35,6 +38,21 @@ const CALLS = {
     }),
   drop: (node: Database, { database: id = 0 }) =>
     node.require().writes.writeCommand({ kind: "drop_database", id }),
+  fork: (node: Database, { database = 0, name = "" }) => node.fork({ ...LOAD, database, name }),
+  /** Loads a backup of `source`. */
+  restore: async (node: Database, { database = 0, source = 0 }) => {
+    const request = {
+      database: source,
+      format: "binary",
+      vacuum: false,
+      compress: false,
+      tables: [],
+    } as const;
+    const { content } = await node.backup(request, { isStale: false, timeoutMs: 30_000 });
+    return await node.load({ ...LOAD, database, kind: "file", content });
+  },
+  script: (node: Database, { database = 0, sql = "" }) =>
+    node.load({ ...LOAD, database, kind: "sql", content: new Blob([sql]).stream() }),
   list: async (node: Database) => {
     await node.catchUp(30_000);
     const all = (node.require().stateMachine as StateMachine).named.list();

@@ -9,7 +9,7 @@ import { databaseFile, databasesFolder } from "../../src/state_machine/catalog/c
 import {
   findCatalog,
   removeOutdated,
-  saveCatalog,
+  writeCatalog,
 } from "../../src/state_machine/catalog/saved_catalogs.ts";
 import { ReadGate } from "../../src/state_machine/reader/read_gate.ts";
 import {
@@ -79,7 +79,7 @@ export class WriterNode implements Disposable {
     this.#opened.defaultFile.writer.sync();
     const catalog = this.databases.capture();
     if (catalog === undefined) return;
-    await saveCatalog(this.folder, catalog, 0);
+    await writeCatalog(this.folder, catalog);
     await removeOutdated(this.folder, catalog);
   }
 

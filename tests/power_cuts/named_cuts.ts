@@ -1,8 +1,12 @@
-/** A node that loses power while it creates, writes and drops named databases, and takes snapshots (D9). */
+/**
+ * A node that loses power while it creates, forks, loads, writes and drops named databases, and takes
+ * snapshots (D9). With the activity `transfers` it is a replica, which receives them from its leader (D10).
+ */
 import { deepStrictEqual, doesNotMatch, ok } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { call, create, list, PROGRAM, run } from "../databases/named_client.ts";
+import { call, list, PROGRAM, run, untilCaughtUp } from "../databases/named_client.ts";
+import type { Call } from "../databases/named_main.ts";
 import { clearMemory, MODES } from "../loads/scene.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";
 import { eventually, type Member, TestCluster } from "../support/cluster.ts";
@@ -16,6 +20,14 @@ const STEPS_MAX = {
   "state/databases": 12,
   "state/databases/*.new": 40,
   "state/databases/catalog*": 8,
+  "state/loads/*": 120,
+  "state/*/databases*": 20,
+};
+const TRANSFER_STEPS_MAX = {
+  "state/*": 200,
+  "state/databases*": 40,
+  "state/*/databases*": 60,
+  never: 1,
 };
 const INSERT = "CREATE TABLE IF NOT EXISTS t(a); INSERT INTO t VALUES(randomblob(3000))";
 
@@ -31,30 +43,39 @@ class Client {
     this.#member = member;
   }
 
-  async work(entropy: SimEntropy): Promise<void> {
-    for (let count = 0; count < OPERATIONS_MAX; count++) {
+  async work(entropy: SimEntropy, operations = OPERATIONS_MAX): Promise<void> {
+    for (let count = 0; count < operations; count++) {
       const [before = {}] = this.states;
-      const name = pick(entropy, ["default", "a", "b", "c", "d"]);
+      const [name, from] = [
+        pick(entropy, ["default", "a", "b", "c", "d"]),
+        pick(entropy, Object.keys(before)),
+      ];
       const { [name]: rows, ...others } = before;
-      const [database = 0, choice] = [(await list(this.#member))[name], entropy.below(10)];
-      if (choice === 0) await post(this.#member, "/snapshot");
+      const { [name]: database = 0, [from]: source = 0 } = await list(this.#member);
+      const choice = entropy.below(20);
+      const change = (count = 0, request: Call) =>
+        this.#change({ ...others, [name]: count }, request);
+      if (choice < 2) await post(this.#member, "/snapshot");
+      else if (rows === undefined && choice < 10) await change(0, { kind: "create", name });
       else if (rows === undefined) {
-        await this.#change({ ...others, [name]: 0 }, create(this.#member, name));
-      } else if (choice === 1 && database > 0) {
-        await this.#change(others, call(this.#member, { kind: "drop", database }));
-      } else {await this.#change(
-          { ...others, [name]: rows + 1 },
-          run(this.#member, database, INSERT),
-        );}
+        await change(before[from], { kind: "fork", database: source, name });
+      } else if (choice < 4 && database > 0) await this.#change(others, { kind: "drop", database });
+      else await change(rows + 1, { kind: choice === 4 ? "script" : "sql", database, sql: INSERT });
     }
   }
 
-  async check(): Promise<void> {
+  /** An absent replica then needs a transfer: it lacks the file, or for the default database the log too. */
+  async load(entropy: SimEntropy): Promise<void> {
+    const database = pick(entropy, [0, ...Object.values(await list(this.#member)).slice(0, 1)]);
+    await call(this.#member, { kind: "script", database, sql: "PRAGMA user_version = 1" });
+  }
+
+  async check(member: Member): Promise<void> {
     const found: Record<string, number> = {};
-    for (const [name, id] of Object.entries({ default: 0, ...await list(this.#member) })) {
-      const rows = await run(this.#member, id, "SELECT count(*) FROM t");
+    for (const [name, id] of Object.entries({ default: 0, ...await untilCaughtUp(member) })) {
+      const rows = await run(member, id, "SELECT count(*) FROM t");
       found[name] = rows === "no such table: t" ? 0 : rows[0][0];
-      deepStrictEqual(await run(this.#member, id, "PRAGMA integrity_check"), [["ok"]]);
+      deepStrictEqual(await run(member, id, "PRAGMA integrity_check"), [["ok"]]);
     }
     ok(
       this.states.some((state) => isDeepStrictEqual(state, found)),
@@ -63,11 +84,21 @@ class Client {
     this.states = [found];
   }
 
-  async #change(after: Counts, request: Promise<unknown>): Promise<void> {
+  async #change(after: Counts, request: Call): Promise<void> {
     this.states = [...this.states, after];
-    await request;
+    await call(this.#member, request);
     this.states = [after];
   }
+}
+
+/** The replica has unsynced writes, also in files that the next transfer leaves out. */
+async function leaveBehind(replica: Member, client: Client, entropy: SimEntropy): Promise<void> {
+  await client.work(entropy, 8);
+  await untilCaughtUp(replica);
+  await replica.node.stop("SIGKILL");
+  doesNotMatch(replica.node.log(), /\bERROR\b/);
+  await client.work(entropy, 3);
+  await client.load(entropy);
 }
 
 /** Like `runCuts`, on one node. */
@@ -81,19 +112,31 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
     flags,
     program: PROGRAM,
   });
-  const member = await cluster.add("n0", [], power.environmentOf(0));
-  const [client, entropy] = [new Client(member), new SimEntropy(seed)];
+  const leader = activities.includes("transfers") ? await cluster.add("leader") : undefined;
+  const member = await cluster.add(
+    "n0",
+    leader ? ["--raft-non-voter"] : [],
+    power.environmentOf(0),
+  );
+  const [client, entropy] = [new Client(leader ?? member), new SimEntropy(seed)];
   const fork = () => new SimEntropy(entropy.below(2 ** 30));
   try {
     for (const name of activities) {
-      const [pattern, stepsMax] = pick(entropy, Object.entries(STEPS_MAX));
+      if (leader) await leaveBehind(member, client, fork());
+      const [pattern, stepsMax] = pick(
+        entropy,
+        Object.entries(leader ? TRANSFER_STEPS_MAX : STEPS_MAX),
+      );
       power.arm({
         nodes: [0],
         pattern: `n0/${pattern}`,
         step: 1 + entropy.below(stepsMax),
         stallMs: 0,
       });
-      await client.work(fork()).catch((error) => ok(power.isOff, error));
+      const work = leader
+        ? cluster.restart(member).then(() => untilCaughtUp(member))
+        : client.work(fork());
+      await work.catch((error) => ok(power.isOff, error));
       onCut(name, power.isOff ? "during" : "after");
       power.switchOff();
       await eventually(
@@ -108,7 +151,7 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
       }
       power.switchOn();
       await cluster.restart(member);
-      await client.check();
+      await client.check(member);
     }
   } catch (cause) {
     throw new Error(`Failed at databases: ${cause}\n${member.node.log().slice(-3000)}`, { cause });

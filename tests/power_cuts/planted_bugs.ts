@@ -7,6 +7,7 @@ const CATALOGS = "src/state_machine/catalog/saved_catalogs.ts";
 const NAMED = "--only=databases";
 const INSTALL = "src/state_machine/load/install_worker.ts";
 
+const TRANSFERS = "--only=transfers";
 const SNAPSHOTS = "--nodes=1 --mode=ram --only=snapshot";
 const STAGED = "--nodes=1 --only=staged";
 const SWITCHES = "--nodes=1 --only=switch";
@@ -87,7 +88,14 @@ const ROWS = [
     'await syncPathAsync(joinPath(folder, ".."));',
     "",
   ],
-  ["system_tables", "S6", RESTORES, INSTALL, "main.synchronous=FULL", "main.synchronous=OFF"],
+  [
+    "system_tables",
+    "S6",
+    RESTORES,
+    "src/state_machine/load/staged_file.ts",
+    "main.synchronous=FULL",
+    "main.synchronous=OFF",
+  ],
   // The commit of the load's entry is not listed: this checkpoint syncs it again before it counts.
   ["loaded_file", "S6", SWITCHES, INSTALL, '"PRAGMA synchronous=FULL"', '"PRAGMA synchronous=OFF"'],
   ["loaded_generation", "S6", SWITCHES, INSTALL, "syncGeneration(job);", ""],
@@ -100,6 +108,30 @@ const ROWS = [
     "src/os/files/deno_published_file.ts",
     "0o700 });\n  syncPath(parentPath(path));",
     "0o700 });",
+  ],
+  [
+    "kept_wal",
+    "D10",
+    TRANSFERS,
+    "src/state_machine/catalog/named_databases.ts",
+    "await syncDatabases(this.#folder, kept, this.#savedIndex);",
+    "",
+  ],
+  [
+    "unpacked_files",
+    "D10",
+    TRANSFERS,
+    "src/state_machine/cut/exported_cut.ts",
+    "[path, ...paths]",
+    "[path]",
+  ],
+  [
+    "stale_wal",
+    "D10",
+    TRANSFERS,
+    "src/state_machine/catalog/staged_catalog.ts",
+    "files.has(name.slice(0, -4))",
+    "false",
   ],
 ] as const;
 

@@ -24,7 +24,10 @@ for (const mode of ["ram", "disk"] as const) {
   });
 
   Deno.test(`A node in ${mode} mode has its named databases after power cuts (D9)`, async () => {
-    const [activities, cuts] = [["first", "second"], [] as string[]];
+    const [activities, cuts] = [
+      Array(2).fill(mode === "ram" ? "databases" : "transfers"),
+      [] as string[],
+    ];
     await runNamedCuts({ seed: 1, nodes: 1, mode, activities, onCut: (name) => cuts.push(name) });
     deepStrictEqual(cuts, activities);
   });

@@ -20,6 +20,7 @@ import {
   writeDurably,
   writeWhole,
 } from "./state_host.ts";
+import { notSimulated } from "./state_host.ts";
 
 interface Parts extends Pick<LoadFilesOptions, "withGeneration"> {
   readonly host: StateHost;
@@ -31,6 +32,9 @@ const uploadIdOf = (name: string) => parseStagedName(name)?.uploadId ?? "";
 
 export class SimLoadFiles implements LoadPort {
   stagedNames: readonly string[];
+  readonly close = () => {};
+  readonly claim = notSimulated;
+  readonly copyDatabase = notSimulated;
   readonly #parts: Parts;
   readonly #disk: FileSystem;
   readonly #uploads = new Map<string, Uint8Array>();
@@ -94,7 +98,7 @@ export class SimLoadFiles implements LoadPort {
 
   install(entry: ApplyEntry, name: string): ReturnType<LoadPort["install"]> {
     const { host, withGeneration } = this.#parts;
-    return withGeneration(async (generation) => {
+    return withGeneration(entry, async (generation) => {
       await this.#work();
       const loadId = Number(new TextDecoder().decode(readWhole(this.#disk, pathOf(name))));
       const state = applyLoad(this.#parts.state(), entry, loadId);

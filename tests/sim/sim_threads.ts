@@ -107,7 +107,7 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
         return digest?.index === index && !isClosed ? digest : undefined;
       },
     },
-    scans: { scan: notSimulated, cancel: () => {} },
+    scans: { scan: notSimulated, scanNamed: notSimulated, cancel: () => {} },
     forget: notSimulated,
     shareReads: () => {},
     close: () => {

@@ -1,5 +1,5 @@
 /**
- * Chooses what each consistency check (V1) covers. A pass goes through the database in bounded
+ * Chooses what each consistency check (V1) covers. A pass goes through the databases in bounded
  * ranges, each at its own log index; a small database is one range. Once per interval, a long pass
  * makes way for the newest rows of the tables that were just written. A range is repeated until a
  * majority has confirmed it and no member differs.
@@ -18,12 +18,18 @@ const RECENT_BYTES = RANGE_BYTES / 4;
 export class CheckPlanner {
   readonly #intervalMs: number;
   readonly #takeWritten: () => WrittenTables;
+  readonly #takeDatabases: () => readonly number[];
   /** That of the last check, updated by its outcome. */
   #plan: CheckPlan = { verifiedMs: {} };
   #appliedMs = 0;
   #recentMs = -Infinity;
 
-  constructor(intervalMs: number, takeWritten: () => WrittenTables) {
+  constructor(
+    intervalMs: number,
+    takeWritten: () => WrittenTables,
+    takeDatabases = (): readonly number[] => [],
+  ) {
+    this.#takeDatabases = takeDatabases;
     this.#intervalMs = intervalMs;
     this.#takeWritten = takeWritten;
   }
@@ -47,6 +53,8 @@ export class CheckPlanner {
       const written = this.#takeWritten();
       const tables = written === "schema" ? undefined : written;
       const range = { kind: "recent", tables, sizeBytes: RECENT_BYTES } as const;
+      const databases = this.#takeDatabases();
+      if (databases.length > 0) return { range: { ...range, databases }, pass, verifiedMs };
       if (tables?.length !== 0) return { range, pass, verifiedMs };
     }
     return { range: { kind: "next", from: pass?.next, sizeBytes: RANGE_BYTES }, pass, verifiedMs };

@@ -56,7 +56,7 @@ export interface QuarantineOptions
   readonly store: HealthStore;
   readonly log: LogPort;
   readonly stateMachine: SwitchPort & Pick<StateMachinePort, "applied">;
-  readonly peers: Pick<Peers, "receivedState" | "stageReceived">;
+  readonly peers: Pick<Peers, "receivedState" | "stageReceived" | "keptOwnFiles">;
   readonly clock: Clock;
   /**
    * Requests a copy of the leader's database at or after `indexMin`.
@@ -180,7 +180,9 @@ export class Quarantine implements NodeObserver {
 
   /** The database was replaced by another node's copy, by any mechanism. That ends a quarantine. */
   onStateReplaced(index: LogIndex): void {
-    const { health, onChanged } = this.#options;
+    const { health, peers, onChanged } = this.#options;
+    // The transfer began before the quarantine, and may have left the wrong file in place.
+    if (peers.keptOwnFiles && !health.mayKeepFiles) return;
     const record = health.replacedAt(index);
     if (!health.isQuarantined) return this.#setRecord(record);
     this.#end(record);

@@ -92,6 +92,7 @@ class Follower {
       log,
       stateMachine,
       peers: {
+        keptOwnFiles: false,
         receivedState: (index) => this.#receivedState(index),
         stageReceived: () => Promise.resolve(this.received),
       },

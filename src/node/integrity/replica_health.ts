@@ -87,6 +87,11 @@ export class ReplicaHealth {
     return !this.isQuarantined;
   }
 
+  /** Whether a snapshot need replace only the databases that are out of date. */
+  get mayKeepFiles(): boolean {
+    return !this.isQuarantined || this.quarantineCause === "missed_load";
+  }
+
   /** Undefined outside quarantine. */
   get quarantineCause(): QuarantineCause | undefined {
     const { quarantine } = this.#record;

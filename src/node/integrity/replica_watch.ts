@@ -62,7 +62,10 @@ export type ReplicaAlarm =
   | { readonly kind: "undecided"; readonly index: LogIndex };
 
 export interface ReplicaWatchOptions extends Pick<Node, "status" | "writes" | "members"> {
-  readonly stateMachine: Pick<StateMachinePort, "comparison" | "takeWritten">;
+  readonly stateMachine: Pick<
+    StateMachinePort,
+    "comparison" | "takeWritten" | "takeWrittenDatabases"
+  >;
   readonly health: ReplicaHealth;
   readonly clock: Clock;
   readonly times: ComparisonTimes;
@@ -124,7 +127,11 @@ export class ReplicaWatch implements NodeObserver {
     this.#options = options;
     this.#comparison = new Comparison(options.times);
     const takeWritten = (): WrittenTables => options.stateMachine.takeWritten?.() ?? [];
-    this.#planner = new CheckPlanner(options.times.intervalMs, takeWritten);
+    this.#planner = new CheckPlanner(
+      options.times.intervalMs,
+      takeWritten,
+      () => options.stateMachine.takeWrittenDatabases?.() ?? [],
+    );
     this.#replayedIndex = options.status.commitIndex;
   }
 

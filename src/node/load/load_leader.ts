@@ -7,6 +7,7 @@ import { formatDuration } from "../../base/duration.ts";
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
+import { DEFAULT_DATABASE, withDatabase } from "../../command/database_id.ts";
 import { parseStagedName, stagedName } from "../../command/load_name.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { Timer } from "../../os/clock.ts";
@@ -106,7 +107,9 @@ export class LoadLeader implements NodeObserver {
     // The result has an id of its own, so that the source keeps its SQL for another attempt.
     const resultId = entropy.bytes(16).toHex();
     const name = stagedName(status.term, resultId);
-    const ticket = writes.lock.acquire(() => abort.abort(deposed()));
+    const ticket = writes.locks.of(load.database ?? DEFAULT_DATABASE).lock.acquire(() =>
+      abort.abort(deposed())
+    );
     signal.addEventListener("abort", ticket.release);
     this.#running.set(name, abort);
     try {
@@ -134,7 +137,7 @@ export class LoadLeader implements NodeObserver {
   }
 
   async #runScript(
-    { format, timeoutMs }: RunLoad,
+    { database, format, timeoutMs }: RunLoad,
     { upload, resultId, abort }: {
       readonly upload: Upload;
       readonly resultId: string;
@@ -150,7 +153,7 @@ export class LoadLeader implements NodeObserver {
       abort.abort(new OperatingError("timeout", text));
     });
     try {
-      const options = { resultId, format, signal: abort.signal };
+      const options = { database, resultId, format, signal: abort.signal };
       return await progress.during(
         "running",
         upload.sizeBytes,
@@ -229,11 +232,19 @@ function deposed(): OperatingError {
 }
 
 function entryOf(
-  { idempotency, format }: RunLoad,
+  { idempotency, format, database, creates, uploadId }: RunLoad,
   { name, ...precondition }: { readonly name: string; readonly lastWriteIndexMax?: number },
 ): Uint8Array {
+  if (creates !== undefined) {
+    return encodeCommand({
+      kind: "create_database",
+      ...creates,
+      nonce: uploadId,
+      loadedFile: name,
+    });
+  }
   const { user = "", key, checksum } = idempotency ?? {};
-  return encodeCommand({
+  const payload = encodeCommand({
     kind: "execute",
     options: { transaction: false, rows: false, timeoutMs: 0, loadedFile: name, ...precondition },
     ...{ nowMs: 0, elapsedMs: 0, seed: 0n },
@@ -243,4 +254,5 @@ function entryOf(
       : [{ sql: `-- ${checksum}`, positional: [], named: [] }],
     ...(key === undefined ? {} : { retry: { kind: "key", user, key, format } }),
   });
+  return withDatabase(payload, database);
 }

@@ -36,8 +36,13 @@ export interface LoadPort {
    */
   runScript(
     upload: Upload,
-    options: LoadControl & { readonly format: ResultFormat; readonly resultId: string },
+    options: ScriptOptions,
   ): Promise<ScriptOutcome>;
+  /** Makes a prepared upload of a database's user data, which the caller must discard in any case. */
+  copyDatabase(
+    id: string,
+    options: LoadControl & { readonly database: number | undefined },
+  ): Promise<Upload & { readonly foreignKeys: boolean }>;
   /** Deletes an upload, if it exists. */
   discard(id: string): Promise<void>;
   /** The content of a staged file, or of the upload that is to get this name. */
@@ -48,13 +53,24 @@ export interface LoadPort {
   /** Deletes a staged file, if it exists. */
   remove(name: string): Promise<void>;
   /**
-   * Applies the next entry to its staged file, which becomes a new generation: durable, but not yet
+   * Applies a load of the default database to its staged file, which becomes a new generation: durable, but not yet
    * in use (atomic snapshot install, S2). It may be repeated, also after a crash.
    */
   install(
     entry: ApplyEntry,
     name: string,
-  ): Promise<{ readonly snapshot: SnapshotOutcome; readonly result: EntryResult | undefined }>;
+  ): Promise<Installed>;
+}
+
+export interface Installed {
+  readonly snapshot: SnapshotOutcome;
+  readonly result: EntryResult | undefined;
+}
+
+export interface ScriptOptions extends LoadControl {
+  readonly database?: number | undefined;
+  readonly format: ResultFormat;
+  readonly resultId: string;
 }
 
 /** `results` is a JSON array with the result of the script's last statement, or with its error. */

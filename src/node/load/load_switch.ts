@@ -8,6 +8,7 @@
 import { runInBackground } from "../../base/background.ts";
 import { isCode, unlessFailed } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
+import { isForNamedDatabase } from "../../command/database_id.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import type { AwaitedLoad } from "../apply/apply_queue.ts";
@@ -83,7 +84,10 @@ export class LoadSwitch implements NodeObserver {
     }
     // A quarantined node's own tables may be wrong, and it is getting a newer database anyway.
     if (!this.#options.isTrusted() || nowMs < this.#retryMs) return;
-    if (!files.stagedNames.includes(load.name)) return onMissing(load.entry.index);
+    // Apply waits for the file of a named database only if that did not arrive in time.
+    const isMissing = isForNamedDatabase(load.entry.payload) ||
+      !files.stagedNames.includes(load.name);
+    if (isMissing) return onMissing(load.entry.index);
     this.#isSwitching = true;
     // Retries on a full disk could go on for ever.
     this.#patientUntilMs = load.entry.index === this.#begunIndex ? 0 : nowMs + SWITCH_WAIT_MS_MAX;

@@ -12,7 +12,7 @@ import { isCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { FEATURE_LEVEL_LOADS } from "../../command/feature_level.ts";
 import { parseStagedName } from "../../command/load_name.ts";
-import type { DatabaseResponse, LoadRequest } from "../../command/request.ts";
+import type { DatabaseResponse, ForkRequest, LoadRequest } from "../../command/request.ts";
 import { callLeader } from "../forwarding/leader_call.ts";
 import type { NodeObserver } from "../node.ts";
 import { type LoadCall, LONG_CALL_MS, type RunLoad, SILENCE_MS_MAX } from "./load_calls.ts";
@@ -69,12 +69,45 @@ export class Loads implements NodeObserver {
       const idempotency = key === undefined
         ? undefined
         : { user, key, checksum: `${received.sizeBytes} ${checksum.value}` };
-      const { format, timeoutMs } = request;
+      const { database, format, timeoutMs } = request;
       const run = { source: status.id, uploadId: id, sizeBytes, format, timeoutMs, idempotency };
-      return await this.#runOnLeader({ step: "run", content: kind, ...run }, request);
+      return await this.#runOnLeader({ step: "run", content: kind, database, ...run }, request);
     } finally {
       this.#count--;
       await files.discard(id);
+    }
+  }
+
+  /** A fork is a load that creates its database, from this node's copy of another. */
+  async fork(request: ForkRequest): Promise<DatabaseResponse> {
+    const { status, files, entropy, progress } = this.#options;
+    const { database, name, signal } = request;
+    this.#assertPossible();
+    const uploadId = entropy.bytes(16).toHex();
+    this.#count++;
+    try {
+      const { sizeBytes, foreignKeys } = await progress.during(
+        "checking",
+        0,
+        (onProgress) => files.copyDatabase(uploadId, { database, signal, onProgress }),
+      );
+      const run = {
+        source: status.id,
+        uploadId,
+        sizeBytes,
+        format: 0,
+        timeoutMs: 0,
+        idempotency: undefined,
+      };
+      return await this.#runOnLeader({
+        step: "run",
+        content: "file",
+        creates: { name, foreignKeys },
+        ...run,
+      }, request);
+    } finally {
+      this.#count--;
+      await files.discard(uploadId);
     }
   }
 
@@ -91,7 +124,7 @@ export class Loads implements NodeObserver {
 
   async #runOnLeader(
     run: RunLoad,
-    { signal, credentials }: LoadRequest,
+    { signal, credentials }: Pick<LoadRequest, "signal" | "credentials">,
   ): Promise<DatabaseResponse> {
     const { status, call, progress } = this.#options;
     try {

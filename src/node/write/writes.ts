@@ -181,7 +181,8 @@ export class WriteGate implements Writes {
     if (ticket === undefined) {
       if (!this.#options.health.mayLead) throw notLeader();
       const { lock } = this.locks.of(databaseOf(payload));
-      return await (lock.isClosed ? defer(lock, propose) : propose());
+      const mustWait = lock.isClosed && kindByteOf(payload) !== KIND.createDatabase;
+      return await (mustWait ? defer(lock, propose) : propose());
     }
     let outcome: Promise<WriteOutcome>;
     try {

@@ -23,3 +23,8 @@ export function removeFile(path: string): void {
     if (!(error instanceof Deno.errors.NotFound)) throw error;
   }
 }
+
+/** Resolves symbolic links. */
+export function realPath(path: string): string {
+  return Deno.realPathSync(path);
+}

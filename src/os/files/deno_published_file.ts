@@ -26,3 +26,13 @@ export function syncPath(path: string): void {
   using file = Deno.openSync(path);
   file.syncSync();
 }
+
+export function linkOrCopy(from: string, to: string): void {
+  try {
+    Deno.linkSync(from, to);
+  } catch {
+    // Some file systems have no hard links. Any other cause fails the copy too.
+    Deno.copyFileSync(from, to);
+    syncPath(to);
+  }
+}

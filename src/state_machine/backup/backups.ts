@@ -29,7 +29,7 @@ const FILE_NAME = "db.sqlite";
 
 /** One instance per state machine. */
 export class Backups {
-  readonly #copy: (path: string) => Promise<CopiedState>;
+  readonly #copy: (path: string, database?: number) => Promise<CopiedState>;
   readonly #downloads: BackupDownloads;
   #lastNumber = 0;
   #inFlight = 0;
@@ -37,7 +37,7 @@ export class Backups {
   constructor(options: {
     readonly clock: Clock;
     /** Copies the current state of the live file to `path`, which must not exist. */
-    readonly copy: (path: string) => Promise<CopiedState>;
+    readonly copy: (path: string, database?: number) => Promise<CopiedState>;
   }) {
     this.#copy = options.copy;
     this.#downloads = new BackupDownloads(options.clock);
@@ -59,7 +59,7 @@ export class Backups {
       const isPlain = request.format !== "sql" && !request.vacuum && !request.compress;
       assertBackupSpace(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
       const path = joinPath(folder, FILE_NAME);
-      const state = await this.#copy(path);
+      const state = await this.#copy(path, request.database);
       onCopied?.(state);
       const worker = new URL("./backup_worker.ts", import.meta.url);
       const job = { library: live.location, path, request };

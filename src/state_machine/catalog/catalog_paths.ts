@@ -17,8 +17,16 @@ export function databasesFolder(dataDirectory: string): string {
   return joinPath(dataDirectory, "state/databases");
 }
 
-export function databaseFile(folder: string, { id, fileIndex }: NamedDatabase): DatabaseFile {
-  return { id, path: joinPath(folder, `${id}-${fileIndex}.sqlite`) };
+export function databaseFile(folder: string, database: NamedDatabase): DatabaseFile {
+  return { id: database.id, path: joinPath(folder, fileNameOf(database)) };
+}
+
+export function fileNameOf({ id, fileIndex }: NamedDatabase): string {
+  return `${id}-${fileIndex}.sqlite`;
+}
+
+export function isCatalogName(name: string): boolean {
+  return /^catalog-\d+$/.test(name);
 }
 
 export function catalogPath(folder: string, index: number): string {

@@ -1,5 +1,6 @@
 /** The files that the writer makes for a new database. A power cut leaves each whole or absent. */
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
+import { removeFile } from "../../os/files/deno_plain_file.ts";
 import {
   makeFolderDurably,
   publishFile,
@@ -9,6 +10,7 @@ import {
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
+import { publishStaged } from "../load/staged_file.ts";
 import { createState } from "../system_tables/state_record.ts";
 import type { CatalogRecord } from "./catalog.ts";
 import { encodeCatalog } from "./catalog_format.ts";
@@ -21,19 +23,31 @@ export function saveFirstCatalog(folder: string, catalog: CatalogRecord): void {
   publishFile(path, (unfinished) => writeBytes(unfinished, encodeCatalog(catalog)));
 }
 
-/** Keeps the file if an earlier process has made it. */
+/** Whether an earlier process has made the file. */
+export function isPublished(path: string): boolean {
+  if (fileBytes(path) === 0) return false;
+  // That process may have ended just after the rename.
+  syncPath(parentPath(path));
+  return true;
+}
+
+/** The database is empty, or has the content of a staged file (S6). */
 export function createDatabaseFile(
   library: Library,
-  path: string,
+  { path, staged }: { readonly path: string; readonly staged: string | undefined },
   state: Parameters<typeof createState>[1],
 ): void {
-  // That process may have ended just after the rename.
-  if (fileBytes(path) > 0) return syncPath(parentPath(path));
-  publishFile(path, (unfinished) => {
+  const write = (unfinished: string): void => {
     using connection = Connection.open(library, { path: unfinished, mode: "create" });
     connection.exec("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF");
     createState(connection, state);
     // A later change of the mode would have to wait for readers.
-    connection.exec("PRAGMA journal_mode=WAL");
-  });
+    if (staged === undefined) connection.exec("PRAGMA journal_mode=WAL");
+  };
+  if (staged === undefined) return publishFile(path, write);
+  const statePath = `${path}.state`;
+  removeFile(statePath);
+  write(statePath);
+  publishStaged(library, { staged, statePath, path });
+  removeFile(statePath);
 }

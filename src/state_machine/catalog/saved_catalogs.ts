@@ -7,9 +7,15 @@ import { joinPath } from "../../os/files/file_system.ts";
 import { replaceFile } from "../../os/files/small_file.ts";
 import { removeUnused, syncPathAsync } from "../storage/state_folders.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
-import type { CatalogRecord } from "./catalog.ts";
+import type { CatalogDatabase, CatalogRecord } from "./catalog.ts";
 import { decodeCatalog, encodeCatalog } from "./catalog_format.ts";
-import { catalogPath, databaseFile, indexInName } from "./catalog_paths.ts";
+import {
+  catalogPath,
+  databaseFile,
+  fileNameOf,
+  indexInName,
+  isCatalogName,
+} from "./catalog_paths.ts";
 
 /** Syncs that overlap share the file system's commits. */
 const SYNCS_AT_ONCE = 16;
@@ -21,48 +27,61 @@ const SYNCS_AT_ONCE = 16;
  * @throws {FatalError} if a file is missing or corrupt.
  */
 export function findCatalog(folder: string, state: StateRecord): CatalogRecord | undefined {
-  const names = existsSync(folder) ? readdirSync(folder) : [];
-  const paths = new Set(names.map((name) => joinPath(folder, name)));
-  const reached = names.map(indexInName)
-    .filter((index) => index <= state.appliedIndex && paths.has(catalogPath(folder, index)));
-  if (reached.length === 0) {
+  const names = new Set(existsSync(folder) ? readdirSync(folder) : []);
+  const index = newestCatalogIndex([...names], state);
+  if (index === undefined) {
     if (state.needsCatalog !== true) return undefined;
     throw new FatalError(65, `Cannot start: the catalog of databases in ${folder} is missing`);
   }
-  const path = catalogPath(folder, Math.max(...reached));
-  const catalog = decodeCatalog(readFileSync(path, "utf8"), path);
-  for (const database of catalog.databases) {
-    const { path } = databaseFile(folder, database);
-    if (paths.has(path)) continue;
-    throw new FatalError(
-      65,
-      `Cannot start: ${path}, the file of the database ${database.name}, is missing`,
-    );
-  }
-  return catalog;
+  const catalog = readCatalog(catalogPath(folder, index));
+  const missing = catalog.databases.find((database) => !names.has(fileNameOf(database)));
+  if (missing === undefined) return catalog;
+  const { path } = databaseFile(folder, missing);
+  throw new FatalError(
+    65,
+    `Cannot start: ${path}, the file of the database ${missing.name}, is missing`,
+  );
+}
+
+export function newestCatalogIndex(
+  names: readonly string[],
+  { appliedIndex }: StateRecord,
+): number | undefined {
+  const reached = names.filter(isCatalogName).map(indexInName).filter((index) =>
+    index <= appliedIndex
+  );
+  return reached.length === 0 ? undefined : Math.max(...reached);
+}
+
+/** @throws {FatalError} */
+export function readCatalog(path: string): CatalogRecord {
+  return decodeCatalog(readFileSync(path, "utf8"), path);
+}
+
+/** @throws {OperatingError} `disk_full` */
+export function writeCatalog(folder: string, catalog: CatalogRecord): Promise<void> {
+  const path = catalogPath(folder, catalog.position.appliedIndex);
+  return replaceFile(new DenoFileSystem(), { path, bytes: encodeCatalog(catalog) });
 }
 
 /**
- * First makes the named databases durable up to the catalog. SQLite syncs what a checkpoint takes out of
+ * Makes named databases durable, which must precede their catalog. SQLite syncs what a checkpoint takes out of
  * a WAL, and holds no lock on a WAL (S1), so this may run while the writer goes on.
  * @param savedIndex that of the catalog that was saved last.
  * @throws {OperatingError} `disk_full`
  */
-export async function saveCatalog(
+export async function syncDatabases(
   folder: string,
-  catalog: CatalogRecord,
+  databases: readonly CatalogDatabase[],
   savedIndex: number,
 ): Promise<void> {
-  const written = catalog.databases
+  const written = databases
     .filter(({ lastIndex, fileIndex }) => lastIndex > Math.max(savedIndex, fileIndex)).values();
-  const fileSystem = new DenoFileSystem();
   await Promise.all(Array.from({ length: SYNCS_AT_ONCE }, async () => {
     for (const database of written) await syncWal(databaseFile(folder, database).path);
   }));
   // Files and WALs may be new.
-  await fileSystem.syncDirectory(folder);
-  const path = catalogPath(folder, catalog.position.appliedIndex);
-  await replaceFile(fileSystem, { path, bytes: encodeCatalog(catalog) });
+  await new DenoFileSystem().syncDirectory(folder);
 }
 
 async function syncWal(path: string): Promise<void> {
@@ -78,7 +97,7 @@ async function syncWal(path: string): Promise<void> {
   }
 }
 
-/** Deletes earlier catalogs and dropped databases. Call it once the catalog's snapshot is recorded. */
+/** Deletes earlier catalogs, and dropped or replaced files. Call it once the catalog's snapshot is recorded. */
 export async function removeOutdated(
   folder: string,
   { position, databases }: CatalogRecord,

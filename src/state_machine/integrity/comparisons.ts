@@ -5,14 +5,28 @@
  * until `close`.
  */
 import { runInBackground } from "../../base/background.ts";
+import { FatalError, OperatingError } from "../../base/errors.ts";
+import { CHECKED_DATABASES_MAX, type CheckRange } from "../../command/check_plan.ts";
 import type { CompareCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry, StateDigest } from "../../node/ports.ts";
 import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import type { CutJob } from "../cut/cut_reader.ts";
+import { Cut, type Cuts } from "../cut/cuts.ts";
+import { combineDigests, type Digest, unreadableDigest } from "./combined_digest.ts";
 import type { DigestListener, DigestService } from "./digest_worker.ts";
 import { WantedDigest } from "./wanted_digest.ts";
+
+const DIGEST_WORKER = new URL("./digest_worker.ts", import.meta.url);
+
+/** The named databases at a compare entry. */
+interface Named {
+  readonly files: readonly DatabaseFile[];
+  readonly cuts: Cuts;
+}
 
 export interface ComparisonsOptions {
   readonly location: LibraryLocation;
@@ -34,6 +48,8 @@ export class Comparisons {
   readonly #wanted = new WantedDigest();
   #thread: WorkerThread<DigestService, DigestListener> | undefined;
   #newest: Running | undefined;
+  /** The cuts for checks of all rows, and their ends. */
+  readonly #cuts = new Map<Cut<CutJob, Digest>, Promise<unknown>>();
 
   constructor(options: ComparisonsOptions) {
     this.#options = options;
@@ -43,7 +59,7 @@ export class Comparisons {
    * Starts a digest of the current state, whose last applied entry is this one.
    * @returns a promise that resolves when entries may be applied again.
    */
-  begin({ index, payload }: Pick<LogEntry, "index" | "payload">): Promise<void> {
+  begin({ index, payload }: Pick<LogEntry, "index" | "payload">, named: Named): Promise<void> {
     if (this.#wanted.isStopped) return Promise.resolve();
     this.#thread ??= this.#start();
     this.#wanted.set(index);
@@ -54,8 +70,14 @@ export class Comparisons {
     };
     this.#newest = running;
     const range = (decodeCommand(payload) as CompareCommand).plan?.range;
-    const compared = this.#thread.call("compare", { index, range }).then((digest) => {
-      running.pinned.resolve();
+    this.#abortCuts();
+    const whole = range === undefined && named.files.length > 0
+      ? this.#beginCut(index, named)
+      : undefined;
+    const own = this.#thread.call("compare", { index, range, ...filesIn(range, named.files) })
+      .finally(running.pinned.resolve);
+    const compared = Promise.all([own, whole]).then(([first, rest]) => {
+      const digest = whole === undefined ? first : first && rest && combineDigests([first, rest]);
       running.digest.resolve(digest && { index, ...digest });
     });
     runInBackground(compared, this.#options.onFatal);
@@ -72,7 +94,24 @@ export class Comparisons {
     this.#wanted.set(undefined);
     using thread = this.#thread;
     this.#thread = undefined;
-    await thread?.call("close", undefined);
+    this.#abortCuts();
+    await Promise.all([thread?.call("close", undefined), ...this.#cuts.values()]);
+  }
+
+  #beginCut(index: number, { files, cuts }: Named): Promise<Digest | undefined> {
+    const { location: library, gate } = this.#options;
+    const cut = new Cut<CutJob, Digest>(DIGEST_WORKER, cuts);
+    const digest = digestOfCut(cut, { library, gate, index, files }).finally(() =>
+      this.#cuts.delete(cut)
+    );
+    this.#cuts.set(cut, digest);
+    return digest;
+  }
+
+  #abortCuts(): void {
+    for (const cut of this.#cuts.keys()) {
+      cut.abort(new OperatingError("canceled", "The digest is not needed"));
+    }
   }
 
   #start(): WorkerThread<DigestService, DigestListener> {
@@ -82,11 +121,38 @@ export class Comparisons {
         if (index === this.#newest?.index) this.#newest.pinned.resolve();
       },
     };
-    const source = new URL("./digest_worker.ts", import.meta.url);
-    const thread = new WorkerThread<DigestService, DigestListener>(source, { service, onFatal });
+    const thread = new WorkerThread<DigestService, DigestListener>(DIGEST_WORKER, {
+      service,
+      onFatal,
+    });
     thread.notify("open", { library, path, gate, wanted: this.#wanted.memory });
     return thread;
   }
+}
+
+/** As for the default database, a digest that cannot be made is missed, unless a file is corrupt. */
+async function digestOfCut(started: Cut<CutJob, Digest>, job: CutJob): Promise<Digest | undefined> {
+  await using cut = started;
+  try {
+    await cut.begin(job);
+    return await cut.finish();
+  } catch (error) {
+    if (error instanceof FatalError) {
+      return error.isStateDamaged ? unreadableDigest(error) : undefined;
+    }
+    if (error instanceof OperatingError) return undefined;
+    throw error;
+  }
+}
+
+function filesIn(
+  range: CheckRange | undefined,
+  all: readonly DatabaseFile[],
+): { readonly files: readonly DatabaseFile[]; readonly nextId: number | undefined } {
+  const files = all.filter(({ id }) =>
+    range?.kind === "next" ? id >= (range.from?.database ?? 0) : range?.databases?.includes(id)
+  );
+  return { files: files.slice(0, CHECKED_DATABASES_MAX), nextId: files[CHECKED_DATABASES_MAX]?.id };
 }
 
 /** Whether an entry requests a digest of the state at its index. */

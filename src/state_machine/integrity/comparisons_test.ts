@@ -16,6 +16,7 @@ import {
   testLibrary,
   testLibraryLocation,
 } from "../../sqlite/testing/fixtures.ts";
+import { Cuts } from "../cut/cuts.ts";
 import { Comparisons } from "./comparisons.ts";
 import { WAL_GATE_BYTES } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
@@ -96,6 +97,8 @@ function expectedAt(index: number): { readonly content: string; readonly resultC
   while (slice.done !== true) slice = slices.next();
   return { content: slice.value, resultChain: String(resultChain) };
 }
+
+const NO_NAMED = { files: [], cuts: new Cuts() };
 
 async function comparison(machine: StateMachine, index: number): Promise<StateDigest | undefined> {
   ok(machine.comparison !== undefined);
@@ -223,10 +226,10 @@ Deno.test({
     using test = new ComparisonsTest();
     const { comparisons, gate } = test;
     gate.close();
-    await comparisons.begin(ownEntry(5, { kind: "compare" }));
+    await comparisons.begin(ownEntry(5, { kind: "compare" }), NO_NAMED);
     strictEqual(await comparisons.digest(5), undefined);
     gate.open();
-    await comparisons.begin(ownEntry(5, { kind: "compare" }));
+    await comparisons.begin(ownEntry(5, { kind: "compare" }), NO_NAMED);
     deepStrictEqual(await comparisons.digest(5), { index: 5, ...expectedAt(5) });
     await comparisons.close();
   },
@@ -237,19 +240,19 @@ Deno.test({
   async fn(): Promise<void> {
     using test = new ComparisonsTest();
     const { comparisons } = test;
-    const older = comparisons.begin(ownEntry(4, { kind: "compare" }));
+    const older = comparisons.begin(ownEntry(4, { kind: "compare" }), NO_NAMED);
     const olderDigest = comparisons.digest(4);
-    const newer = comparisons.begin(ownEntry(5, { kind: "compare" }));
+    const newer = comparisons.begin(ownEntry(5, { kind: "compare" }), NO_NAMED);
     const newerDigest = comparisons.digest(5);
     await Promise.all([older, newer]);
     strictEqual(await olderDigest, undefined);
     match((await newerDigest)?.content ?? "", /^[0-9a-f]{32}$/);
-    const last = comparisons.begin(ownEntry(5, { kind: "compare" }));
+    const last = comparisons.begin(ownEntry(5, { kind: "compare" }), NO_NAMED);
     const lastDigest = comparisons.digest(5);
     await comparisons.close();
     await last;
     assertCanceledOrCorrect(await lastDigest);
-    await comparisons.begin(ownEntry(6, { kind: "compare" }));
+    await comparisons.begin(ownEntry(6, { kind: "compare" }), NO_NAMED);
     strictEqual(await comparisons.digest(6), undefined, "closed");
   },
 });

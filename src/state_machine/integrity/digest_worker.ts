@@ -8,6 +8,7 @@
  * waiting for readers to finish.
  */
 import { assert } from "../../base/assert.ts";
+import { isCode } from "../../base/errors.ts";
 import type { CheckRange } from "../../command/check_plan.ts";
 import type { StateDigest } from "../../node/ports.ts";
 import { SystemClock } from "../../os/deno_system_clock.ts";
@@ -16,6 +17,8 @@ import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import { cutService, pinFile, type PinnedFile } from "../cut/cut_reader.ts";
 import {
   BUSY_TIMEOUT_MS,
   DIGEST_PAUSE_FACTOR,
@@ -24,7 +27,9 @@ import {
 } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { asFatal } from "../thread_errors.ts";
-import { digestRange, type RangeDigest } from "./range_digest.ts";
+import { combineDigests, type Digest, unreadableDigest } from "./combined_digest.ts";
+import { digestNamedRange, WHOLE_DIGEST } from "./named_digests.ts";
+import { digestRange } from "./range_digest.ts";
 import { digestState } from "./state_digest.ts";
 import { WantedDigest } from "./wanted_digest.ts";
 
@@ -72,6 +77,9 @@ interface DigestRequest {
   /** The last applied entry. */
   readonly index: number;
   readonly range: CheckRange | undefined;
+  /** The named databases that the range may reach, and the one after them. */
+  readonly files: readonly DatabaseFile[];
+  readonly nextId: number | undefined;
 }
 
 /** Apply pauses until `onPinned`. @returns undefined if the digest was canceled. */
@@ -82,8 +90,9 @@ function compare(request: DigestRequest): Omit<StateDigest, "index"> | undefined
   try {
     return computeDigest(opened, request);
   } catch (error) {
+    if (isCode(error, "not_ready")) return undefined;
     if (!(error instanceof SqliteError)) throw error;
-    return failed(error);
+    return error.isUnreadable ? unreadableDigest(error) : undefined;
   } finally {
     if (!connection.isAutocommit) connection.exec("ROLLBACK");
   }
@@ -91,7 +100,7 @@ function compare(request: DigestRequest): Omit<StateDigest, "index"> | undefined
 
 function computeDigest(
   { connection, gate, wanted }: Opened,
-  { index, range }: DigestRequest,
+  { index, range, files, nextId }: DigestRequest,
 ): ReturnType<typeof compare> {
   using cpuClock = new SystemClock("thread_cpu");
   const cpuBeforeMs = cpuClock.nowMs();
@@ -102,14 +111,22 @@ function computeDigest(
   // A file that is ahead of the catalog (D9) abstains.
   if (Number(appliedIndex) > index) return undefined;
   assert(appliedIndex === index, "digest_worker: the state is not at the requested index");
+  using held = new DisposableStack();
+  const named = files.map((file) => {
+    held.use(new ReadGate(gate.memory, file.id).beginCheck());
+    return held.use(pinFile(connection.library, file, index));
+  });
   main.notify("onPinned", index);
-  using slices = range === undefined ? digestWhole(connection) : digestRange(connection, range);
+  using slices = digestAll({ connection, resultChain: String(resultChain) }, range, {
+    named,
+    nextId,
+  });
   for (;;) {
     const startMs = performance.now();
     const slice = slices.next();
     if (slice.done === true) {
       const cpuMs = cpuClock.nowMs() - cpuBeforeMs;
-      return { resultChain: String(resultChain), ...slice.value, ...range && { cpuMs } };
+      return { ...slice.value, ...range && { cpuMs } };
     }
     if (shouldCancel()) return undefined;
     const pauseMs = (performance.now() - startMs) * DIGEST_PAUSE_FACTOR;
@@ -117,19 +134,33 @@ function computeDigest(
   }
 }
 
-function* digestWhole(connection: Connection): Generator<void, RangeDigest, void> {
-  return { content: yield* digestState(connection, { sliceBytes: DIGEST_SLICE_BYTES }) };
+function* digestAll(
+  { connection, resultChain }: { readonly connection: Connection; readonly resultChain: string },
+  range: CheckRange | undefined,
+  { named, nextId }: { readonly named: readonly PinnedFile[]; readonly nextId: number | undefined },
+): Generator<void, Digest, void> {
+  if (range === undefined) {
+    return {
+      resultChain,
+      content: yield* digestState(connection, { sliceBytes: DIGEST_SLICE_BYTES }),
+    };
+  }
+  if (range.kind === "next" && range.from?.database !== undefined) {
+    return yield* digestNamedRange(named, range, { leftBytes: range.sizeBytes, nextId });
+  }
+  const { leftBytes = 0, ...rows } = yield* digestRange(connection, range);
+  const own = { resultChain, ...rows };
+  if (named.length === 0 || own.next !== undefined) return own;
+  const others = yield* digestNamedRange(named, range, { leftBytes, nextId });
+  return { ...combineDigests([own, others]), next: others.next };
 }
 
-/**
- * An unreadable file gets a unique digest, so that it matches no replica, even an unreadable one.
- */
-function failed(error: SqliteError): ReturnType<typeof computeDigest> {
-  if (!error.isUnreadable) return undefined;
-  return { resultChain: "", content: `unreadable ${crypto.randomUUID()}: ${error.message}` };
-}
-
-const service = { open, compare, close: (_: undefined): void => opened?.connection.close() };
+const service = {
+  open,
+  compare,
+  close: (_: undefined): void => opened?.connection.close(),
+  ...cutService(WHOLE_DIGEST, () => performance.now()),
+};
 export type DigestService = typeof service;
 
 const main = serveThread<DigestListener>({ service, explain: asFatal });

@@ -30,6 +30,8 @@ export interface RangeDigest {
   readonly content: string;
   /** Where the next range begins; undefined at the end of the database. */
   readonly next?: RowCursor | undefined;
+  /** At that end, how much more the range may cover. */
+  readonly leftBytes?: number;
 }
 
 /** Like `digestState`. */
@@ -60,7 +62,7 @@ export function* digestRange(
       : start;
     if (next !== undefined) return { content: digest.end(), next };
   }
-  return { content: digest.end() };
+  return { content: digest.end(), leftBytes: reader.leftBytes };
 }
 
 class RangeReader {

@@ -37,7 +37,12 @@ import { checkStateFile } from "./database_check.ts";
 import { loadExtensionList } from "../extensions/extensions.ts";
 import { ramFolder } from "../storage/ram_folders.ts";
 import { checkDedupTables } from "../system_tables/dedup_check.ts";
-import { generationPath, inspectFolder, livePath } from "../storage/state_folders.ts";
+import {
+  generationPath,
+  type GenerationPlace,
+  inspectFolder,
+  livePath,
+} from "../storage/state_folders.ts";
 import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
 
 /** The result of inspecting one generation. */
@@ -105,22 +110,22 @@ export function findRamState(
   return sizeBytes === undefined ? undefined : { path, sizeBytes };
 }
 
+export interface InspectedPlace extends GenerationPlace {
+  /** Called before the inspection of a large file begins. */
+  readonly onLongStep: (text: string) => void;
+  /** Called frequently while the inspection runs. */
+  readonly onProgress: (text: string) => void;
+}
+
 /**
- * Inspects the state of one generation.
+ * Inspects the default database of one generation, or the named one at `path`.
  * @throws {FatalError} (74) if there is no space for a temporary copy, or on a disk error.
  */
 export function inspectState(
   library: Library,
-  place: {
-    readonly dataDirectory: string;
-    readonly generation: number;
-    /** Called before the inspection of a large file begins. */
-    readonly onLongStep: (text: string) => void;
-    /** Called frequently while the inspection runs. */
-    readonly onProgress: (text: string) => void;
-  },
+  place: InspectedPlace,
+  path: string = generationPath(place),
 ): StateInspection {
-  const path = generationPath(place);
   const sizeBytes = sizeOf(path);
   if (sizeBytes === undefined) {
     const damage = { file: path, offset: undefined, reason: "the file is missing" };
@@ -143,7 +148,9 @@ export function inspectState(
       shown: path,
       reportProgress,
     });
-    const changed = findCopyDamage(place, reportProgress);
+    const changed = path === generationPath(place)
+      ? findCopyDamage(place, reportProgress)
+      : undefined;
     const more = changed === undefined ? [] : [{ file: path, offset: undefined, reason: changed }];
     const isLegible = damages.length === 0;
     return { ...base, state, damages: [...damages, ...more], notes, isLegible };

@@ -1,15 +1,18 @@
 /**
- * Worker thread for one integrity scan. It reads all tables and indexes of a state file, then
+ * Worker thread for one integrity scan. It reads all tables and indexes of some state files, then
  * exits. The scan is throttled and uses one read transaction per table. If the writer is waiting
  * for readers because of the WAL size limit (D3), the scan abandons the current table and retries
  * it later. For a durable copy, the file checksum is verified first.
  */
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { serveJob } from "../../os/deno_worker_thread.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
+import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import { asFatal } from "../thread_errors.ts";
 import { configureForChecks, scanTable, setCheckCache, tablesToScan } from "./database_check.ts";
 import {
@@ -27,7 +30,8 @@ import type { GenerationPlace } from "../storage/state_folders.ts";
 
 export interface ScanRequest {
   readonly library: LibraryLocation;
-  readonly path: string;
+  /** The default database, or the named ones. */
+  readonly files: readonly DatabaseFile[];
   /** The generation, if the file is its durable copy; undefined for a live file. */
   readonly copy: GenerationPlace | undefined;
   /** Shared memory of the read gate (reader/read_gate.ts). */
@@ -43,6 +47,8 @@ export interface ScanRequest {
 export interface ScannedFile {
   /** Description of the first corruption found. */
   readonly damage: string | undefined;
+  /** The named database that has it. */
+  readonly path?: string;
   /** Whether the whole file was read. */
   readonly isComplete: boolean;
   /** @see StateScan.owedMs */
@@ -52,9 +58,28 @@ export interface ScannedFile {
 const RUNNING = 0;
 
 export async function scan(request: ScanRequest): Promise<ScannedFile> {
-  const gate = request.copy === undefined ? new ReadGate(request.gate) : undefined;
+  const library = openLibrary(request.library);
+  let isComplete = true;
+  for (const file of request.files) {
+    const scanned = await scanFile(library, { ...request, ...file });
+    if (file.id === DEFAULT_DATABASE) return scanned;
+    if (scanned.damage !== undefined) return { ...scanned, path: file.path };
+    if (Atomics.load(new Int32Array(request.stop), 0) !== RUNNING) {
+      return { ...scanned, isComplete: false };
+    }
+    // It may have been dropped since.
+    isComplete &&= scanned.isComplete || fileBytes(file.path) === 0;
+  }
+  return { damage: undefined, isComplete };
+}
+
+async function scanFile(
+  library: Library,
+  request: ScanRequest & DatabaseFile,
+): Promise<ScannedFile> {
+  const gate = request.copy === undefined ? new ReadGate(request.gate, request.id) : undefined;
   const stop = new Int32Array(request.stop);
-  const isLarge = fileBytes(request.path) > SCAN_LARGE_BYTES;
+  const isLarge = request.id !== DEFAULT_DATABASE || fileBytes(request.path) > SCAN_LARGE_BYTES;
   const throttle = new ScanThrottle({
     gate,
     pauseFactor: isLarge ? SCAN_LARGE_PAUSE_FACTOR : SCAN_PAUSE_FACTOR,
@@ -65,7 +90,7 @@ export async function scan(request: ScanRequest): Promise<ScannedFile> {
   const changed = await checksumMismatch(request, throttle);
   if (changed !== undefined) return { damage: changed, isComplete: false };
   try {
-    using connection = Connection.open(openLibrary(request.library), {
+    using connection = Connection.open(library, {
       path: request.path,
       mode: "readonly",
       noFollow: true,

@@ -2,13 +2,15 @@
  * Runs integrity scans of state files, one at a time, each on its own thread
  * (state_scan_worker.ts).
  */
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { runOnThread } from "../../os/deno_worker_thread.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
 import type { scan, ScannedFile, ScanRequest } from "./state_scan_worker.ts";
 
 const STOPPED = 1;
 
-export type StateScansOptions = Omit<ScanRequest, "path" | "copy" | "stop">;
+export type StateScansOptions = Omit<ScanRequest, "files" | "copy" | "stop">;
 
 /** One instance per live file, on the main thread. */
 export class StateScans {
@@ -16,6 +18,7 @@ export class StateScans {
   readonly #stop = new Int32Array(new SharedArrayBuffer(4));
   #running: Promise<unknown> = Promise.resolve();
   #isClosed = false;
+  #isNamed = false;
 
   constructor(options: StateScansOptions) {
     this.#options = options;
@@ -26,19 +29,33 @@ export class StateScans {
    * @returns undefined after `close`.
    * @throws {FatalError} if the thread fails.
    */
-  async scan(path: string, copy: GenerationPlace | undefined): Promise<ScannedFile | undefined> {
+  scan(path: string, copy: GenerationPlace | undefined): Promise<ScannedFile | undefined> {
+    return this.#scan([{ id: DEFAULT_DATABASE, path }], copy);
+  }
+
+  /** Like `scan`, up to the first that is corrupt. */
+  scanNamed(files: readonly DatabaseFile[]): Promise<ScannedFile | undefined> {
+    return this.#scan(files, undefined);
+  }
+
+  async #scan(
+    files: readonly DatabaseFile[],
+    copy: GenerationPlace | undefined,
+  ): Promise<ScannedFile | undefined> {
     await this.#running;
     if (this.#isClosed) return undefined;
     Atomics.store(this.#stop, 0, 0);
-    const request = { ...this.#options, path, copy, stop: this.#stop.buffer };
+    this.#isNamed = files[0]?.id !== DEFAULT_DATABASE;
+    const request = { ...this.#options, files, copy, stop: this.#stop.buffer };
     const source = new URL("./state_scan_worker.ts", import.meta.url);
     const scanned = runOnThread<typeof scan>(source, request);
     this.#running = Promise.allSettled([scanned]);
     return await scanned;
   }
 
-  /** Stops the running scan, which would keep the space of a deleted file in use. */
+  /** Stops a scan of the default database, which would keep the space of a deleted file in use. */
   cancel(): void {
+    if (this.#isNamed && !this.#isClosed) return;
     Atomics.store(this.#stop, 0, STOPPED);
     Atomics.notify(this.#stop, 0);
   }

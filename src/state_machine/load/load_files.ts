@@ -10,7 +10,14 @@ import { existsSync, readdirSync, renameSync } from "node:fs";
 import { assertDefined } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { parseStagedName } from "../../command/load_name.ts";
-import type { LoadControl, LoadPort, ScriptOutcome, Upload } from "../../node/load/load_port.ts";
+import type {
+  Installed,
+  LoadControl,
+  LoadPort,
+  ScriptOptions,
+  ScriptOutcome,
+  Upload,
+} from "../../node/load/load_port.ts";
 import type { ApplyEntry } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
@@ -26,7 +33,7 @@ import {
   syncPathAsync,
 } from "../storage/state_folders.ts";
 import type { InstallJob } from "./install_worker.ts";
-import { installOnThread, prepareOnThread } from "./load_threads.ts";
+import { installOnThread, PrepareThreads } from "./load_threads.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
 import { assertLoadSpace, writeUpload } from "./upload_file.ts";
 
@@ -38,18 +45,23 @@ const PROGRESS_POLL_MS = 200;
 export interface LoadFilesOptions {
   readonly clock: Clock;
   readonly live: () => LiveState;
-  /** Copies the current state of the live file to `path`, which must not exist. */
-  readonly copy: (path: string) => Promise<unknown>;
-  /** Runs `work` with a new generation's number, while the live file stays in place. */
-  readonly withGeneration: <Result>(
-    work: (generation: number, live: LiveState) => Promise<Result>,
+  /** @see OpenDatabase.whileCopying */
+  readonly whileCopying: <Result>(
+    database: number | undefined,
+    work: (path: string) => Promise<Result>,
   ) => Promise<Result>;
+  /** Runs `work` with the number of a new generation for `entry`, while the live file stays in place. */
+  readonly withGeneration: (
+    entry: ApplyEntry,
+    work: (generation: number, live: LiveState) => Promise<Installed>,
+  ) => Promise<Installed>;
 }
 
 /** One per state machine. */
 export class LoadFiles implements LoadPort {
   readonly #options: LoadFilesOptions;
   readonly #dataDirectory: string;
+  readonly #threads: PrepareThreads;
   readonly #staged: Set<string>;
   /** Staged files that `install` has begun to change. */
   readonly #changed = new Set<string>();
@@ -58,6 +70,7 @@ export class LoadFiles implements LoadPort {
 
   constructor(options: LoadFilesOptions) {
     this.#options = options;
+    this.#threads = new PrepareThreads(options.clock);
     this.#dataDirectory = options.live().dataDirectory;
     const folder = loadsFolder(this.#dataDirectory);
     this.#staged = new Set(existsSync(folder) ? readdirSync(folder) : []);
@@ -90,17 +103,35 @@ export class LoadFiles implements LoadPort {
 
   async runScript(
     upload: Upload,
-    options: LoadControl & { readonly format: number; readonly resultId: string },
+    options: ScriptOptions,
   ): Promise<ScriptOutcome> {
-    const { live, copy } = this.#options;
     const path = this.#newUpload(options.resultId);
-    assertLoadSpace(this.#dataDirectory, fileBytes(live().path));
-    await copy(path);
+    await this.#copyTo(path, options.database);
     const script = { path: this.#uploadPath(upload.id), format: options.format };
     const reply = await this.#prepare({ path, script }, options);
     const { results, lastWriteIndex } = reply;
     if (reply.kind === "script_failed") return { kind: "failed", results };
     return { kind: "ran", results, lastWriteIndex, sizeBytes: fileBytes(path) };
+  }
+
+  async copyDatabase(
+    id: string,
+    options: LoadControl & { readonly database: number | undefined },
+  ): ReturnType<LoadPort["copyDatabase"]> {
+    const path = this.#newUpload(id);
+    const { foreignKeys } = await this.#copyTo(path, options.database);
+    await this.#prepare({ path, script: undefined }, options);
+    return { id, sizeBytes: fileBytes(path), foreignKeys };
+  }
+
+  #copyTo(to: string, database: number | undefined): Promise<{ readonly foreignKeys: boolean }> {
+    const { live, whileCopying } = this.#options;
+    return whileCopying(database, (from) => {
+      assertLoadSpace(this.#dataDirectory, fileBytes(from));
+      return this.#threads.use((thread) =>
+        thread.call("copy", { library: live().location, from, to })
+      );
+    });
   }
 
   async #prepare(
@@ -117,7 +148,8 @@ export class LoadFiles implements LoadPort {
     };
     let timer = clock.startTimer(PROGRESS_POLL_MS, poll);
     try {
-      return await prepareOnThread({ ...job, library: live().location, control: control.memory });
+      const whole = { ...job, library: live().location, control: control.memory };
+      return await this.#threads.use((thread) => thread.call("run", whole));
     } catch (error) {
       signal.throwIfAborted();
       throw error;
@@ -189,15 +221,24 @@ export class LoadFiles implements LoadPort {
     await removeUnused(unused);
   }
 
-  async install(entry: ApplyEntry, name: string): ReturnType<LoadPort["install"]> {
-    // The file is about to change, and only SQLite may have it open then (S1).
+  /** Ends all reads of a staged file, which only SQLite may have open while it changes (S1). @returns its path. */
+  async claim(name: string): Promise<string> {
     this.#changed.add(name);
     await Promise.all([...this.#readers].map(([end, each]) => each === name ? end() : undefined));
-    return await this.#options.withGeneration(async (generation, live) => {
+    return this.#stagedPath(name);
+  }
+
+  close(): void {
+    this.#threads.endIdle();
+  }
+
+  async install(entry: ApplyEntry, name: string): Promise<Installed> {
+    const path = await this.claim(name);
+    return await this.#options.withGeneration(entry, async (generation, live) => {
       const { location: library, dataDirectory, path: statePath } = live;
       const job: InstallJob = {
         ...{ library, dataDirectory, generation, statePath, name },
-        path: this.#stagedPath(name),
+        path,
         entry: { ...entry, payload: entry.payload.slice() },
         isCopy: live.reseed !== undefined,
       };

@@ -1,13 +1,15 @@
 /**
  * Worker thread that makes an untrusted database file (fault S32) fit to become the replicated
- * database, after running a script on it if the job has one. It handles one job and exits.
+ * database, after running a script on it if the job has one.
  */
 import { OperatingError } from "../../base/errors.ts";
-import { serveJob } from "../../os/deno_worker_thread.ts";
+import { serveThread } from "../../os/deno_worker_thread.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
-import { openLibrary } from "../../sqlite/library_location.ts";
+import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { RandomSource } from "../determinism/random_source.ts";
 import { isDiskFull } from "../disk_full.ts";
+import { copyState } from "../storage/state_file.ts";
 import { asRefusal } from "../thread_errors.ts";
 import { prepareFile } from "./prepare_file.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
@@ -41,4 +43,17 @@ function failure(error: unknown): OperatingError {
   return new OperatingError("bad_request", `Cannot load: ${error.message}`);
 }
 
-serveJob(prepare, failure);
+/** Copies a replicated database, for a script or a fork. */
+function copy(
+  job: { readonly library: LibraryLocation; readonly from: string; readonly to: string },
+): { readonly foreignKeys: boolean } {
+  const library = openLibrary(job.library);
+  // An earlier job may have left a limit.
+  setMemoryLimit(library, Infinity);
+  return { foreignKeys: copyState(library, { ...job, isDurable: false }).record.foreignKeys };
+}
+
+const service = { run: prepare, copy };
+export type PrepareService = typeof service;
+
+serveThread({ service, explain: failure });

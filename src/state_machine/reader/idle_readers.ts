@@ -5,6 +5,8 @@ import type { QueryRunner } from "./query_runner.ts";
 export interface Reader {
   /** The id of its database. */
   readonly database: number;
+  /** That of a named database, which a load changes. */
+  readonly path: string | undefined;
   readonly session: SqlSession;
   readonly runner: QueryRunner;
 }
@@ -13,8 +15,8 @@ export class IdleReaders {
   /** In the order of their last use. */
   #readers: Reader[] = [];
 
-  take(database: number): Reader | undefined {
-    const at = this.#readers.findLastIndex((reader) => reader.database === database);
+  take(path: string | undefined): Reader | undefined {
+    const at = this.#readers.findLastIndex((reader) => reader.path === path);
     return at < 0 ? undefined : this.#readers.splice(at, 1)[0];
   }
 

@@ -17,7 +17,7 @@ import { OperatingError } from "../../base/errors.ts";
 import { InFlightMap } from "../../base/in_flight_map.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { unpackError } from "../../base/packed_error.ts";
-import { DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import {
   bodyLength,
   type ChangesRequest,
@@ -201,10 +201,10 @@ export class ReaderPool {
   }
 
   /** Fails the queries of a database that was dropped, and closes its connections. */
-  forget(database: number): void {
+  forget(database: number, error: OperatingError): void {
     this.#fail(
       this.#byTicket.items().filter(({ file }) => file?.id === database),
-      unknownDatabase(),
+      error,
     );
     for (const thread of [...this.#threads, ...this.#holders]) thread.forget(database);
   }

@@ -191,7 +191,7 @@ function open(request: Parameters<ReaderService["open"]>[0]): bigint {
   const connect = (named?: DatabaseFile): Reader => {
     const { id: database, path } = named ?? { id: DEFAULT_DATABASE, path: request.path };
     const session = openReader(library, { path, gate, cacheKib: named && NAMED_READER_CACHE_KIB });
-    return { database, session, runner: new QueryRunner(session, json, host) };
+    return { database, path: named?.path, session, runner: new QueryRunner(session, json, host) };
   };
   const cells = new Int32Array(request.cells);
   opened = { ...connect(), connect, cells, gate, memoryBytes: limitQueryMemory(library) };
@@ -201,7 +201,7 @@ function open(request: Parameters<ReaderService["open"]>[0]): bigint {
 function readerOfQuery(): Reader {
   if (snapshot !== 0) return heldReader();
   if (file === undefined) return require();
-  const reader = idle.take(file.id) ?? connectStoppable();
+  const reader = idle.take(file.path) ?? connectStoppable();
   idle.put(reader, READER_FILES_MAX);
   return reader;
 }
@@ -213,7 +213,7 @@ function heldReader(): Reader {
     throw new OperatingError("conflict", "an earlier error has ended its snapshot");
   }
   if (known !== undefined) return known;
-  const reader = idle.take(file?.id ?? DEFAULT_DATABASE) ?? connectStoppable();
+  const reader = idle.take(file?.path) ?? connectStoppable();
   held.set(snapshot, reader);
   reader.runner.holdSnapshot();
   return reader;

@@ -1,17 +1,20 @@
 /**
  * Worker thread that makes one copy of the replicated database with SQLite's backup API (Q15;
  * SQLite owns its files, S1), or verifies one copy received from another node. Copies, checks and
- * their fsyncs must not block the writer or a reader. The thread handles one request and exits.
+ * their fsyncs must not block the writer or a reader. The thread handles one request or one cut, and exits.
  */
 import { rmSync } from "node:fs";
 import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
-import { serveJob } from "../../os/deno_worker_thread.ts";
+import { serveThread } from "../../os/deno_worker_thread.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { cutService } from "../cut/cut_reader.ts";
+import { EXPORT, unpackGeneration } from "../cut/exported_cut.ts";
 import { SCAN_LARGE_BYTES } from "../limits.ts";
+import { asFatal, asRefusal } from "../thread_errors.ts";
 import { type CopiedState, copiedState } from "./copied_state.ts";
 import { writeCopyChecksum } from "./copy_checksum.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
@@ -44,7 +47,11 @@ export type CopyTarget =
 
 export function copy(request: CopyRequest): CopiedState {
   try {
-    return copiedState(run(openLibrary(request.library), request));
+    const library = openLibrary(request.library);
+    const catalog = request.to === "nowhere"
+      ? unpackGeneration(request, (path) => checkReceived(library, path, request))
+      : undefined;
+    return { ...copiedState(run(library, request)), ...catalog && { catalog } };
   } catch (error) {
     throw failure(request, error);
   }
@@ -68,16 +75,25 @@ function run(library: Library, request: CopyRequest): ReturnType<typeof readStat
       return copyState(library, { from, to: request.path, isDurable: false, isSelfContained });
     }
     case "nowhere": {
-      const state = stateOf(library, from);
-      // Other extensions give other index keys. In a large file, the scan compares them later.
-      const skipsIndexes = state.record.extensions !== request.extensions ||
-        fileBytes(from) > SCAN_LARGE_BYTES;
-      checkDatabase(library, { path: from, skipsIndexes });
+      const state = checkReceived(library, from, request);
       if (request.isCopy) writeCopyChecksum(request);
       syncGeneration(request);
       return state;
     }
   }
+}
+
+function checkReceived(
+  library: Library,
+  path: string,
+  request: { readonly extensions: string },
+): ReturnType<typeof readState> {
+  const state = stateOf(library, path);
+  // Other extensions give other index keys. In a large file, the scan compares them later.
+  const skipsIndexes = state.record.extensions !== request.extensions ||
+    fileBytes(path) > SCAN_LARGE_BYTES;
+  checkDatabase(library, { path, skipsIndexes });
+  return state;
 }
 
 function stateOf(library: Library, path: string): ReturnType<typeof readState> {
@@ -100,4 +116,7 @@ function isCorruption(error: unknown): boolean {
   return error instanceof SqliteError ? error.isCorruption : error instanceof OperatingError;
 }
 
-serveJob(copy);
+serveThread({
+  service: { run: copy, ...cutService(EXPORT, () => performance.now()) },
+  explain: (error) => isDiskFull(error) ? asRefusal(error) : asFatal(error),
+});

@@ -23,6 +23,7 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { databasesFolder } from "../catalog/catalog_paths.ts";
 import { findCatalog } from "../catalog/saved_catalogs.ts";
+import { moveStaged } from "../catalog/staged_catalog.ts";
 import { isDiskFull } from "../disk_full.ts";
 import { BALLAST_BYTES, FREE_BYTES_MIN, RAM_GROWTH_FACTOR, SWEEP_MS_MAX } from "../limits.ts";
 import {
@@ -138,6 +139,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   }
   assertLevelIsKnown(record.featureLevel, `Cannot start on ${found.path}`);
   if (options.mode === "disk") await sweep(options);
+  await moveStaged({ dataDirectory, generation });
   const { mode } = options;
   const live: LiveState = {
     library,
@@ -460,7 +462,7 @@ function peek(library: Library, path: string): ReturnType<typeof readState> {
 }
 
 /** Like `peek`, but returns undefined if the file is not a readable state file. */
-function tryPeek(library: Library, path: string): AppliedState | undefined {
+export function tryPeek(library: Library, path: string): AppliedState | undefined {
   try {
     return appliedState(peek(library, path));
   } catch (error) {

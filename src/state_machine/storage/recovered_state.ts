@@ -4,15 +4,19 @@
  * not be open elsewhere.
  */
 import { encodeGenesis, type Genesis } from "../../command/genesis.ts";
+import { encodeMemberTable } from "../../command/member_table.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
+import { checkpoint } from "../../sqlite/wal.ts";
+import { stageCatalog } from "../catalog/staged_catalog.ts";
+import { unpackGeneration } from "../cut/exported_cut.ts";
 import { writeCopyChecksum } from "./copy_checksum.ts";
 import { createMembers } from "../system_tables/member_record.ts";
 import { adoptFile, syncGeneration } from "./state_folders.ts";
 
 export interface RecoveredStateOptions {
   /**
-   * A durable, single-file copy of the old state. It is moved, as there may be no space for two.
+   * An export of the old state. It is moved, as there may be no space for two.
    */
   readonly from: string;
   /** The data directory in which to create generation 1. */
@@ -33,6 +37,16 @@ export async function createRecoveredState(options: RecoveredStateOptions): Prom
   const place = { dataDirectory, generation: 1 };
   const { library } = findLibrary({ path: options.sqliteLibrary });
   const path = await adoptFile(from, place);
+  const catalog = unpackGeneration(place, (named) => {
+    using connection = Connection.open(library, { path: named, mode: "readwrite", noFollow: true });
+    connection.exec("PRAGMA synchronous=OFF");
+    connection.query("UPDATE sqlite_dust_state SET cluster_id=?", clusterId);
+    checkpoint(connection, "truncate");
+  });
+  if (catalog !== undefined) {
+    const { configuration, members } = genesis;
+    await stageCatalog(place, { ...catalog, configuration, members: encodeMemberTable(members) });
+  }
   {
     using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
     connection.exec("PRAGMA synchronous=FULL; BEGIN IMMEDIATE; DELETE FROM sqlite_dust_member");

@@ -14,6 +14,7 @@ import { parentPath } from "../../os/files/file_system.ts";
 import { Backup } from "../../sqlite/backup.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
+import { setSwitches } from "../../sqlite/settings.ts";
 import { BUSY_TIMEOUT_MS } from "../limits.ts";
 import {
   createState,
@@ -84,9 +85,10 @@ export function copyState(
   },
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
   using source = Connection.open(library, { path: options.from, mode: "readwrite" });
+  setSwitches(source, { noCheckpointOnClose: true });
   source.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
   source.exec("PRAGMA query_only=ON");
-  assertFreeSpace(source, options.to);
+  assertCopySpace(source, options.to);
   using target = Connection.open(library, { path: options.to, mode: "create" });
   target.exec(`PRAGMA synchronous=${options.isDurable ? "FULL" : "OFF"}`);
   source.exec("BEGIN");
@@ -105,7 +107,7 @@ export function copyState(
 }
 
 /** Refuses a copy that cannot fit. It would fill the disk for other writers, such as the log. */
-function assertFreeSpace(source: Connection, to: string): void {
+export function assertCopySpace(source: Connection, to: string): void {
   const [[pageCount] = []] = source.query("PRAGMA main.page_count");
   const [[pageSize] = []] = source.query("PRAGMA main.page_size");
   const sizeBytes = Number(pageCount) * Number(pageSize);

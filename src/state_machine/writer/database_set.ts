@@ -3,8 +3,9 @@
  * database, in log order, and passes over those that a file already has (D9). The cluster's own entries go
  * to the default database, whose state row stands for the catalog until a second one is created.
  */
+import { assertDefined } from "../../base/assert.ts";
 import { isSameEntryChain } from "../../base/entry_chain.ts";
-import { FatalError } from "../../base/errors.ts";
+import type { FatalError } from "../../base/errors.ts";
 import type { CreateDatabaseCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { KIND } from "../../command/command_format.ts";
@@ -13,9 +14,11 @@ import type { Decision, EntryResult, NamedDatabase } from "../../node/ports.ts";
 import type { StepOutcome, TransactionStep } from "../../node/transaction/step.ts";
 import { Catalog, type CatalogRecord } from "../catalog/catalog.ts";
 import { databaseFile } from "../catalog/catalog_paths.ts";
-import { createDatabaseFile, saveFirstCatalog } from "../catalog/new_files.ts";
+import { createDatabaseFile, isPublished, saveFirstCatalog } from "../catalog/new_files.ts";
 import { isDiskFull } from "../disk_full.ts";
+import { applyLoadEntry, publishStaged } from "../load/staged_file.ts";
 import { firstRecord, positionOf } from "../system_tables/state_record.ts";
+import { damagedFile } from "../thread_errors.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
 import type { BatchOutcome, UntilDurable } from "./batch_runner.ts";
 import type { FileCache } from "./file_cache.ts";
@@ -23,7 +26,7 @@ import type { OpenFile } from "./open_file.ts";
 import type { Writer } from "./writer.ts";
 
 export interface CatalogChange {
-  readonly kind: "created" | "dropped";
+  readonly kind: "created" | "loaded" | "dropped";
   readonly database: NamedDatabase;
 }
 
@@ -34,6 +37,12 @@ export interface DatabaseSetOptions {
   readonly folder: string;
   readonly catalog: CatalogRecord | undefined;
   readonly untilDurable: UntilDurable | undefined;
+}
+
+/** The file of a load or a fork (S6), which the main thread has handed over. */
+export interface StagedFile {
+  readonly name: string;
+  readonly path: string;
 }
 
 type Answers = BatchOutcome["answers"];
@@ -50,6 +59,7 @@ export class DatabaseSet implements Disposable {
   /** Kept here, because the entry's file may not be open. */
   #decision: Decision | undefined;
   #retriedIndex = 0;
+  #staged: StagedFile | undefined;
 
   constructor(options: DatabaseSetOptions) {
     this.#options = options;
@@ -88,6 +98,11 @@ export class DatabaseSet implements Disposable {
   /** @see BatchRunner.retry */
   retry(index: number): void {
     this.#retriedIndex = index;
+  }
+
+  /** Lets the entry that has awaited this file be applied. */
+  onStaged(file: StagedFile): void {
+    this.#staged = file;
   }
 
   /** Applies all entries of a batch, or a prefix. @throws {FatalError} */
@@ -141,6 +156,9 @@ export class DatabaseSet implements Disposable {
     try {
       if (changesCatalog(batch, at)) {
         const result = this.#change(batch, at);
+        if (typeof result === "object" && "awaitedFile" in result) {
+          return { ...outcomeOf(answers), ...result };
+        }
         return outcomeOf(this.#pass(batch, answers, { to, result }));
       }
       file = this.#use(batch.database(at));
@@ -167,7 +185,36 @@ export class DatabaseSet implements Disposable {
     if (outcome.isDiskFull) spaceGuard.releaseBallast();
     if (this.#catalog === undefined) return outcome;
     for (let at = run.answers.length; at < outcome.answers.length; at++) this.#advance(batch, at);
-    return outcome;
+    if (outcome.awaitedFile === undefined || writer === this.#default) return outcome;
+    try {
+      return this.#load(batch, outcome.answers, outcome.awaitedFile) ?? outcome;
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+      return { ...outcomeOf(outcome.answers), isDiskFull: true };
+    }
+  }
+
+  /** Gives the current database a new file. @returns undefined if that is not here. */
+  #load(batch: ApplyBatch, answers: Answers, name: string): BatchOutcome | undefined {
+    const [catalog, at] = [this.#requireCatalog(), answers.length];
+    const old = assertDefined(catalog.get(batch.database(at)), "DatabaseSet: no database to load");
+    const database = { ...old, fileIndex: batch.index(at) };
+    const { path } = databaseFile(this.#options.folder, database);
+    const { library, path: statePath } = this.current.connection;
+    const staged = this.#staged;
+    if (!isPublished(path)) {
+      if (staged?.name !== name) return undefined;
+      publishStaged(
+        library,
+        { staged: staged.path, statePath, path },
+        () => applyLoadEntry(library, staged, { batch, answers, shared: catalog }),
+      );
+    }
+    this.current = this.#default;
+    this.#options.files.close(database.id);
+    catalog.add(database);
+    (this.#changes ??= []).push({ kind: "loaded", database });
+    return outcomeOf(this.#pass(batch, answers, { to: at + 1, result: "[]" }));
   }
 
   /** Moves the catalog over entries for which no SQL runs. */
@@ -227,7 +274,7 @@ export class DatabaseSet implements Disposable {
     return file;
   }
 
-  #change(batch: ApplyBatch, at: number): EntryResult {
+  #change(batch: ApplyBatch, at: number): EntryResult | { readonly awaitedFile: string } {
     const command = decodeCommand(batch.bytes.subarray(batch.from(at), batch.to(at)));
     const catalog = this.#requireCatalog();
     this.current = this.#default;
@@ -240,7 +287,11 @@ export class DatabaseSet implements Disposable {
     return "[]";
   }
 
-  #create(command: CreateDatabaseCommand, batch: ApplyBatch, at: number): EntryResult {
+  #create(
+    command: CreateDatabaseCommand,
+    batch: ApplyBatch,
+    at: number,
+  ): EntryResult | { readonly awaitedFile: string } {
     const catalog = this.#requireCatalog();
     const present = catalog.named(command.name);
     if (present?.nonce === command.nonce) return "[]";
@@ -248,15 +299,19 @@ export class DatabaseSet implements Disposable {
       return { error: `The database ${command.name} exists already`, code: "conflict" };
     }
     const database = catalog.plan(command);
-    const { clusterId, connection: { library }, record: { extensions } } = this.#default;
-    const first = firstRecord(catalog.positionAfter(batch, at), {
-      clusterId,
-      foreignKeys: command.foreignKeys,
-    });
-    createDatabaseFile(library, databaseFile(this.#options.folder, database).path, {
-      record: { ...first, extensions },
-      identity: { clusterId, configuration: catalog.configuration },
-    });
+    const { path } = databaseFile(this.#options.folder, database);
+    if (!isPublished(path)) {
+      const { foreignKeys, loadedFile } = command;
+      if (loadedFile !== undefined && this.#staged?.name !== loadedFile) {
+        return { awaitedFile: loadedFile };
+      }
+      const { clusterId, connection: { library }, record: { extensions } } = this.#default;
+      const first = firstRecord(catalog.positionAfter(batch, at), { clusterId, foreignKeys });
+      createDatabaseFile(library, { path, staged: loadedFile && this.#staged?.path }, {
+        record: { ...first, extensions },
+        identity: { clusterId, configuration: catalog.configuration },
+      });
+    }
     catalog.add(database);
     (this.#changes ??= []).push({ kind: "created", database });
     return "[]";
@@ -305,5 +360,5 @@ function outcomeOf(answers: Answers): BatchOutcome {
 }
 
 function damaged({ connection }: Writer, cause: string): FatalError {
-  return new FatalError(65, `Cannot use ${connection.path}: ${cause}`);
+  return damagedFile(connection.path, cause);
 }

@@ -1,6 +1,8 @@
 /** The named databases that the writer thread has open. It closes the one that was used least recently. */
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
+import { SqliteError } from "../../sqlite/errors.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import { damagedFile } from "../thread_errors.ts";
 import type { OpenFile } from "./open_file.ts";
 
 /** The next connection reads the whole WAL, and does not know when a checkpoint is due. */
@@ -62,7 +64,14 @@ export class FileCache implements Disposable {
       this.shareCount *= 2;
       for (const { checkpointer } of this.#files.values()) checkpointer.fitCache();
     }
-    return this.#open(file);
+    try {
+      return this.#open(file);
+    } catch (error) {
+      // The entry that needs it is not to blame (A4b).
+      throw error instanceof SqliteError && error.isCorruption
+        ? damagedFile(file.path, error.message)
+        : error;
+    }
   }
 
   /** If all are busy, the oldest transaction is suspended, and its owner sends it again. */

@@ -95,7 +95,6 @@ export interface WriterOptions {
   readonly statementsCachedMax?: number;
 }
 
-/** The name of the clock's VFS must be unique in the process. A load's writer is on another thread. */
 let clockCount = 0;
 
 export class Writer implements Disposable {
@@ -121,7 +120,8 @@ export class Writer implements Disposable {
     this.#sleepMs = options.sleepMs;
     this.#synchronous = options.synchronous;
     const { library, path } = options;
-    const vfs = `dust-clock-${++clockCount}${options.loadedFile ?? ""}`;
+    // The name must be unique in the process, which may have writers on other threads.
+    const vfs = `dust-clock-${++clockCount}-${path}`;
     using opening = new DisposableStack();
     this.#clock = opening.use(new ClockVfs(library, vfs));
     this.connection = opening.use(

@@ -17,7 +17,7 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { CatalogRecord } from "../catalog/catalog.ts";
 import type { LongWriteReport } from "../runaway/supervisor.ts";
 import type { WriterFailure } from "../runaway/writer_failure.ts";
-import type { CatalogChange } from "./database_set.ts";
+import type { CatalogChange, StagedFile } from "./database_set.ts";
 import type { Synchronous } from "./writer.ts";
 
 /** Entries (apply_batch.ts) or steps (step_batch.ts). The buffer is transferred. */
@@ -58,6 +58,7 @@ export type WriterRequest =
   }
   | BatchRequest
   | { readonly kind: "rollback"; readonly transactionId: number }
+  | { readonly kind: "staged"; readonly file: StagedFile }
   | { readonly kind: "retry"; readonly index: number }
   | { readonly kind: "decision"; readonly decision: Decision }
   | { readonly kind: "sync"; readonly id: number }

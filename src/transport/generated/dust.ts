@@ -266,6 +266,16 @@ export interface SnapshotOffer {
   sizeBytes: number;
   contentChecksum: number;
   note: Uint8Array;
+  /** Places at which a receiver may begin, in ascending order. */
+  skipPoints: SkipPoint[];
+}
+
+/** A receiver that has applied the entry at `index` has the named databases before `offset`. */
+export interface SkipPoint {
+  index: number;
+  offset: number;
+  /** Of the content before `offset`. */
+  checksum: number;
 }
 
 export interface ChunkAnswer {
@@ -2465,7 +2475,7 @@ export const Chunk: MessageFns<Chunk> = {
 };
 
 function createBaseSnapshotOffer(): SnapshotOffer {
-  return { message: undefined, sizeBytes: 0, contentChecksum: 0, note: new Uint8Array(0) };
+  return { message: undefined, sizeBytes: 0, contentChecksum: 0, note: new Uint8Array(0), skipPoints: [] };
 }
 
 export const SnapshotOffer: MessageFns<SnapshotOffer> = {
@@ -2481,6 +2491,9 @@ export const SnapshotOffer: MessageFns<SnapshotOffer> = {
     }
     if (message.note.length !== 0) {
       writer.uint32(34).bytes(message.note);
+    }
+    for (const v of message.skipPoints) {
+      SkipPoint.encode(v!, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -2528,6 +2541,82 @@ export const SnapshotOffer: MessageFns<SnapshotOffer> = {
             }
 
             message.note = reader.bytes();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.skipPoints.push(SkipPoint.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseSkipPoint(): SkipPoint {
+  return { index: 0, offset: 0, checksum: 0 };
+}
+
+export const SkipPoint: MessageFns<SkipPoint> = {
+  encode(message: SkipPoint, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.index !== 0) {
+      writer.uint32(8).uint64(message.index);
+    }
+    if (message.offset !== 0) {
+      writer.uint32(16).uint64(message.offset);
+    }
+    if (message.checksum !== 0) {
+      writer.uint32(29).fixed32(message.checksum);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SkipPoint {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSkipPoint();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.index = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.offset = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 29) {
+              break;
+            }
+
+            message.checksum = reader.fixed32();
             continue;
           }
         }

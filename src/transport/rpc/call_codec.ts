@@ -94,6 +94,8 @@ const LOAD_CALLS: { readonly [Step in LoadCall["step"]]: Reader<LoadStep<Step>> 
     uploadId: (value) => fileName(`0-${text(value)}`).slice(2),
     sizeBytes: count,
     content: oneOf("file", "sql"),
+    database: optional(count),
+    creates: optional(object({ name: text, foreignKeys: flag })),
     format: count,
     timeoutMs: duration,
     idempotency: optional(object({ user: text, key: text, checksum: text })),

@@ -23,6 +23,8 @@ export interface SnapshotFileOptions {
   /** Must exist, contain no unrelated files with such names, and serve one transfer at a time. */
   readonly directory: string;
   readonly offer: SnapshotOffer;
+  /** The file begins at the last of the offer's skip points that is not past this index. */
+  readonly trustedIndex?: number;
   readonly onProgress?: (receivedBytes: number) => void;
   /** Called by `commit` with the complete file. */
   readonly onComplete: (path: string) => void;
@@ -38,8 +40,10 @@ export interface SnapshotFileOptions {
  * @throws {OperatingError} `disk_full`
  */
 export async function openSnapshotFile(options: SnapshotFileOptions): Promise<SnapshotSink> {
-  const { fileSystem, directory, offer } = options;
-  const name = nameOf(offer);
+  const { fileSystem, directory, offer, trustedIndex = 0 } = options;
+  const skipped = offer.skipPoints?.findLast(({ index }) => index <= trustedIndex);
+  const startOffset = skipped?.offset ?? 0;
+  const name = nameOf(offer, startOffset);
   const names = await fileSystem.listFiles(directory);
   for (const other of names) {
     const isOurs = other.startsWith(PREFIX) && other.endsWith(PART);
@@ -49,11 +53,11 @@ export async function openSnapshotFile(options: SnapshotFileOptions): Promise<Sn
   const isThere = names.includes(name + PART);
   const file = isThere ? fileSystem.openSync(path, "write") : fileSystem.createSync(path);
   try {
-    const size = file.sizeSync();
-    const resumeOffset = size > offer.sizeBytes ? 0 : size;
+    const end = startOffset + file.sizeSync();
+    const resumeOffset = end > offer.sizeBytes ? startOffset : end;
     assertFreeSpace(offer.sizeBytes - resumeOffset, await fileSystem.freeBytes(directory));
-    const crc = await checksumOf(file, resumeOffset);
-    return new SnapshotFile({ ...options, file, name, resumeOffset, crc });
+    const crc = await checksumOf(file, resumeOffset - startOffset, skipped?.checksum);
+    return new SnapshotFile({ ...options, file, name, startOffset, resumeOffset, crc });
   } catch (error) {
     file.close();
     if (error instanceof OperatingError) await fileSystem.remove(path);
@@ -70,16 +74,20 @@ function assertFreeSpace(neededBytes: number, freeBytes: number): void {
   );
 }
 
-function nameOf({ message, sizeBytes, checksum }: SnapshotOffer): string {
+function nameOf({ message, sizeBytes, checksum }: SnapshotOffer, startOffset: number): string {
   const { index, term } = message.snapshot;
-  return `${PREFIX}${index}-${term}-${sizeBytes}-${checksum.toString(16).padStart(8, "0")}`;
+  return `${PREFIX}${index}-${term}-${sizeBytes - startOffset}-${
+    checksum.toString(16).padStart(8, "0")
+  }`;
 }
 
 interface OpenFile extends SnapshotFileOptions {
   readonly file: File;
   readonly name: string;
+  /** Where the file begins in the content. */
+  readonly startOffset: number;
   readonly resumeOffset: number;
-  /** CRC-32C of the bytes already in the file. */
+  /** CRC-32C of the content before `resumeOffset`. */
   readonly crc: number;
 }
 
@@ -101,7 +109,7 @@ class SnapshotFile implements SnapshotSink {
   async write(chunk: Uint8Array, position: number): Promise<void> {
     const { file } = this.#open;
     this.#hasSpace = false;
-    await file.write(chunk, position);
+    await file.write(chunk, position - this.#open.startOffset);
     this.#hasSpace = true;
     this.#crc = crc32c(chunk, this.#crc);
     this.#open.onProgress?.(position + chunk.length);
@@ -124,7 +132,8 @@ class SnapshotFile implements SnapshotSink {
     const part = joinPath(directory, name + PART);
     const whole = joinPath(directory, name);
     await this.#untilSynced();
-    if (file.sizeSync() > offer.sizeBytes) file.truncateSync(offer.sizeBytes);
+    const sizeBytes = offer.sizeBytes - this.#open.startOffset;
+    if (file.sizeSync() > sizeBytes) file.truncateSync(sizeBytes);
     await file.sync();
     file.close();
     if (this.#crc !== offer.checksum) {

@@ -128,6 +128,7 @@ export class SnapshotReceiver {
       sizeBytes: offer.sizeBytes,
       checksum: offer.contentChecksum,
       note: offer.note.slice(),
+      skipPoints: offer.skipPoints,
     };
     const sink = await this.#options.receiveSnapshot(this.#offer);
     this.#sink = sink;

@@ -54,9 +54,9 @@ const EMPTY_CHUNK: Chunk = {
  * Computes the CRC-32C of a file, in pieces so as not to block the event loop.
  * @throws {FatalError}
  */
-export async function checksumOf(file: File, sizeBytes: number): Promise<number> {
+export async function checksumOf(file: File, sizeBytes: number, before = 0): Promise<number> {
   const piece = new Uint8Array(PIECE_BYTES);
-  let crc = 0;
+  let crc = before;
   for (let at = 0; at < sizeBytes;) {
     const size = await file.read(piece, at);
     if (size === 0) break;
@@ -121,8 +121,14 @@ export class SnapshotSender {
 
   async #send(): Promise<void> {
     const { offer, hello, file } = this.#options;
-    const { message, sizeBytes, checksum, note } = offer;
-    const wire = { message: toWire(message), sizeBytes, contentChecksum: checksum, note };
+    const { message, sizeBytes, checksum, note, skipPoints = [] } = offer;
+    const wire = {
+      message: toWire(message),
+      sizeBytes,
+      contentChecksum: checksum,
+      note,
+      skipPoints: [...skipPoints],
+    };
     this.#write({ ...EMPTY_CHUNK, hello: hello(), offer: wire });
     await this.#until(() => this.#received !== undefined);
     let at = this.#received ?? 0;

@@ -19,12 +19,12 @@ import { makeHello, refusalOf } from "../handshake.ts";
 import type { Admission } from "../raft_stream/inbound_stream.ts";
 import { REDIAL_MS_MAX, REDIAL_MS_MIN, SNAPSHOT_STREAMS_MAX } from "../limits.ts";
 import type { LocalIdentity, Peer } from "../peer_identity.ts";
-import type { PeerServices } from "../peer_services.ts";
+import type { PeerServices, SnapshotOffer } from "../peer_services.ts";
 import { SnapshotReceiver } from "./snapshot_receiver.ts";
 import { checksumOf, SnapshotSender } from "./snapshot_sender.ts";
 
 /** The file that is sent with a snapshot message. */
-export interface SnapshotContent {
+export interface SnapshotContent extends Pick<SnapshotOffer, "skipPoints"> {
   /** The file must remain unchanged until `onSnapshotReport`. */
   readonly path: string;
   readonly sizeBytes: number;
@@ -152,10 +152,10 @@ export class SnapshotTraffic {
       this.#end(transfer, "failed");
       return;
     }
-    const { sizeBytes, entryChain } = content;
+    const { sizeBytes, entryChain, skipPoints } = content;
     transfer.sender = new SnapshotSender({
       clock,
-      offer: { message, sizeBytes, checksum, note: UTF8.encode(entryChain) },
+      offer: { message, sizeBytes, checksum, note: UTF8.encode(entryChain), skipPoints },
       file: this.#options.fileSystem.openSync(content.path, "read"),
       dial: (events) => dial(peer.address, events),
       hello: () => makeHello(identity(), { to: peer }),

@@ -1,0 +1,126 @@
+/**
+ * Reads all databases as of one entry while the writer goes on, on a thread of its own. Each file is read
+ * in a transaction that begins before its next write (cuts.ts), so only a few are open at a time.
+ */
+import { assertDefined } from "../../base/assert.ts";
+import { OperatingError } from "../../base/errors.ts";
+import { Connection } from "../../sqlite/connection.ts";
+import type { Library } from "../../sqlite/library.ts";
+import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { setSwitches } from "../../sqlite/settings.ts";
+import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import { BUSY_TIMEOUT_MS, NAMED_READER_CACHE_KIB } from "../limits.ts";
+import { ReadGate } from "../reader/read_gate.ts";
+import { readState, type StateRecord } from "../system_tables/state_record.ts";
+
+/** With more files open, the write that needs another waits until one is finished. */
+const OPEN_FILES_MAX = 16;
+
+/** A write that needs a file to be opened waits for about this long. */
+const STEP_MS = 2;
+
+export interface CutJob {
+  readonly library: LibraryLocation;
+  /** Shared memory of the read gates. */
+  readonly gate: SharedArrayBuffer;
+  readonly index: number;
+  readonly files: readonly DatabaseFile[];
+}
+
+/** What a cut is made for. */
+export interface CutWork<Job, Part, Result> {
+  /** Yields after each slice of work. */
+  read(pinned: PinnedFile, job: Job): Generator<void, Part, void>;
+  finish(parts: ReadonlyMap<number, Part>, job: Job): Result;
+}
+
+export interface CutService<Job, Result> {
+  beginCut(job: Job): void;
+  /** Afterward these databases may be written. */
+  pin(ids: readonly number[]): void;
+  /** @returns whether all files are read. */
+  stepCut(_: undefined): boolean;
+  finishCut(_: undefined): Result;
+  /** Closes the files that are still open. */
+  endCut(_: undefined): void;
+}
+
+export interface PinnedFile extends DatabaseFile, Disposable {
+  /** It has a read transaction open. */
+  readonly connection: Connection;
+  readonly record: StateRecord;
+}
+
+/** @throws {OperatingError} `not_ready` if the file has entries after `index`, as after a restart (D9). */
+export function pinFile(library: Library, file: DatabaseFile, index: number): PinnedFile {
+  using opening = new DisposableStack();
+  const { id, path } = file;
+  const connection = opening.use(
+    Connection.open(library, { path, mode: "readonly", noFollow: true }),
+  );
+  setSwitches(connection, { noCheckpointOnClose: true });
+  connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
+  connection.exec(`PRAGMA cache_size=-${NAMED_READER_CACHE_KIB}; PRAGMA temp_store=MEMORY; BEGIN`);
+  const { record } = readState(connection);
+  if (record.appliedIndex > index) {
+    throw new OperatingError("not_ready", "This node is still replaying its log");
+  }
+  opening.move();
+  return { id, path, connection, record, [Symbol.dispose]: () => connection.close() };
+}
+
+/** A thread makes one cut. */
+export function cutService<Job extends CutJob, Part, Result>(
+  work: CutWork<Job, Part, Result>,
+  nowMs: () => number,
+): CutService<Job, Result> {
+  const waiting = new Map<number, Generator<void, void, void>>();
+  const begun = new Set<Generator<void, void, void>>();
+  const parts = new Map<number, Part>();
+  let current: Job | undefined;
+
+  function* read(library: Library, file: DatabaseFile, job: Job): Generator<void, void, void> {
+    using pinned = pinFile(library, file, job.index);
+    const gate = new ReadGate(job.gate, file.id);
+    gate.beginCopy();
+    try {
+      parts.set(file.id, yield* work.read(pinned, job));
+    } finally {
+      gate.endCopy();
+    }
+  }
+
+  /** The open files take turns, so that small ones finish beside a large one. */
+  function advance(reading = begun.values().next().value): void {
+    if (reading === undefined) return;
+    begun.delete(reading);
+    if (reading.next().done !== true) begun.add(reading);
+  }
+
+  function pin(ids: Iterable<number>): void {
+    for (const id of ids) {
+      if (!waiting.has(id)) continue;
+      while (begun.size >= OPEN_FILES_MAX) advance();
+      advance(waiting.get(id));
+      waiting.delete(id);
+    }
+  }
+
+  return {
+    beginCut: (job) => {
+      const library = openLibrary((current = job).library);
+      for (const file of job.files) waiting.set(file.id, read(library, file, job));
+    },
+    pin,
+    stepCut: () => {
+      for (const endMs = nowMs() + STEP_MS; nowMs() < endMs;) {
+        if (begun.size > 0) advance();
+        else if (waiting.size > 0) pin(waiting.keys().take(1));
+        else return true;
+      }
+      return false;
+    },
+    finishCut: () => work.finish(parts, assertDefined(current, "finishCut: no cut")),
+    endCut: () => begun.forEach((reading) => reading.return()),
+  };
+}
