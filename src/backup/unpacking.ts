@@ -1,8 +1,8 @@
 /**
- * Extracts the database file from a backup, which may be gzipped. Content that is not an SQLite
- * database is rejected before the consumer receives any of it.
+ * Extracts the database file, or the archive of several, from a backup, which may be gzipped. Other
+ * content is rejected before the consumer receives any of it.
  */
-import { isDatabaseFile } from "../command/parsing/file_head.ts";
+import { isArchiveHead, isDatabaseFile } from "../command/parsing/file_head.ts";
 import { unpack } from "../os/unpacked_stream.ts";
 
 /** The returned stream fails if `content` fails, is truncated gzip, or is not a database. */
@@ -14,7 +14,9 @@ async function* extract(backup: ReadableStream<Uint8Array>): AsyncGenerator<Uint
   const chunks = backup.values();
   try {
     const { head, content } = await unpack(chunks);
-    if (!isDatabaseFile(head)) throw new Error("it is not an SQLite database");
+    if (!isDatabaseFile(head) && !isArchiveHead(head)) {
+      throw new Error("it is not an SQLite database");
+    }
     yield* content;
   } finally {
     await chunks.return?.();

@@ -12,6 +12,7 @@ import { reasonText } from "../base/error_reasons.ts";
 import type { CheckPlan } from "./check_plan.ts";
 import type { ConnectionState } from "./connection_state.ts";
 import type { DedupId } from "./deduplication.ts";
+import type { DatabaseSettings } from "./named_database.ts";
 import type { NamedValue, Value } from "./value.ts";
 
 /** One SQL string, which may contain several statements, and its bound parameters. */
@@ -186,11 +187,19 @@ export interface CreateDatabaseCommand {
   readonly nonce: string;
   /** As `--fk` for the default database. */
   readonly foreignKeys: boolean;
+  /** Without them: the initial ones, with the nonce as the epoch. */
+  readonly settings?: DatabaseSettings;
   /** For a fork: the name of the file with its content (loads, S6). */
   readonly loadedFile?: string;
 }
 
-/** Later commands for this database fail. Needs feature level 5. */
+export interface ConfigureDatabaseCommand {
+  readonly kind: "configure_database";
+  readonly id: number;
+  readonly settings: Partial<DatabaseSettings>;
+}
+
+/** Later commands for this database fail, except a repeat of this one. Needs feature level 5. */
 export interface DropDatabaseCommand {
   readonly kind: "drop_database";
   readonly id: number;
@@ -198,6 +207,7 @@ export interface DropDatabaseCommand {
 
 export type Command =
   | CreateDatabaseCommand
+  | ConfigureDatabaseCommand
   | DropDatabaseCommand
   | ExecuteCommand
   | BarrierCommand

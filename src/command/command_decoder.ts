@@ -57,6 +57,8 @@ export function decodeCommand(payload: Uint8Array): Command {
       return { kind: "use_extensions", extensions: decodeText(reader) };
     case KIND.createDatabase:
       return { ...parseJson(decodeText(reader), "body"), kind: "create_database" };
+    case KIND.configureDatabase:
+      return { ...parseJson(decodeText(reader), "body"), kind: "configure_database" };
     case KIND.dropDatabase:
       return { kind: "drop_database", id: reader.droppedId };
     default:

@@ -104,8 +104,12 @@ export class CommandEncoder {
         this.#text(command.extensions);
         break;
       case "create_database":
-        this.#header({ kind: KIND.createDatabase, flags: 0 });
-        this.#text(JSON.stringify(command, ["name", "nonce", "foreignKeys", "loadedFile"]));
+      case "configure_database":
+        this.#header({
+          kind: "id" in command ? KIND.configureDatabase : KIND.createDatabase,
+          flags: 0,
+        });
+        this.#text(JSON.stringify({ ...command, kind: undefined }));
         break;
       case "drop_database":
         this.#header({ kind: KIND.dropDatabase, flags: 0 });

@@ -24,7 +24,7 @@
  *   keep_changes   u64 delivered index
  *   use_extensions   u32 length, extension list
  *   retain_changes   u64 time of the oldest events to keep
- *   create_database   u32 length, JSON of its fields
+ *   create_database, configure_database   u32 length, JSON of its fields
  *   drop_database   u32 id
  *
  * A command with an unknown flag comes from a newer build and is rejected.
@@ -65,6 +65,7 @@ export const KIND = {
   retainChanges: 11,
   createDatabase: 12,
   dropDatabase: 13,
+  configureDatabase: 14,
 } as const;
 
 /**
@@ -134,3 +135,13 @@ export const REPLAY_BYTES = 24;
 
 /** Bytes of a statement without its SQL and values. */
 export const STATEMENT_BYTES_MIN = 13;
+
+export function changesCatalog(kind: number | undefined): boolean {
+  return kind === KIND.createDatabase || kind === KIND.dropDatabase ||
+    kind === KIND.configureDatabase;
+}
+
+/** Whether a command moves the replicated time (T1) forward. */
+export function advancesTime(kind: number | undefined): boolean {
+  return kind === KIND.execute || changesCatalog(kind);
+}

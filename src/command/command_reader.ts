@@ -14,6 +14,7 @@ import type { Replay } from "./command.ts";
 import {
   APPLY_VERSION,
   APPLY_VERSION_FIRST,
+  changesCatalog,
   DATABASE_ID_BYTES,
   DECISION,
   FLAG,
@@ -213,10 +214,13 @@ export class CommandReader {
         return this.#expectEnd();
       case KIND.dropDatabase:
         this.#expectNoFlags();
+        this.#readTime(from);
         this.droppedId = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
         return this.#expectEnd();
       case KIND.createDatabase:
+      case KIND.configureDatabase:
       case KIND.useExtensions:
+        if (changesCatalog(this.kind)) this.#readTime(from);
         this.#expectNoFlags();
         this.#takeRange();
         return this.#expectEnd();

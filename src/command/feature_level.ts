@@ -45,6 +45,8 @@ export const FEATURE_LEVEL_RECORDS = 4;
 /** The first level at which a baton may have `STRICT_QUOTES_DECLINED`. */
 export const FEATURE_LEVEL_DECLINED_QUOTES = 5;
 
+export const FEATURE_LEVEL_DATABASES = 5;
+
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {
   return Math.min(level, 5);

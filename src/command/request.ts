@@ -4,6 +4,7 @@
  */
 import type { Statement } from "./command.ts";
 import type { ConnectionState } from "./connection_state.ts";
+import type { DatabaseSettings } from "./named_database.ts";
 import type { Value } from "./value.ts";
 
 /**
@@ -130,7 +131,7 @@ export interface TransactionRequest {
 }
 
 /** A request of a libSQL stream that another node must serve. */
-export interface StreamCall {
+export interface StreamCall extends Pick<ExecuteRequest, "database"> {
   /** A pipeline request in JSON. */
   readonly body: string;
   /** The client's `Authorization` header. */
@@ -171,11 +172,13 @@ export interface QueryRequest extends Pick<ExecuteRequest, "database"> {
 export type ChangesRequest = DeliveryRequest | StreamRequest;
 
 /** For subscribers. */
-export interface StreamRequest {
+export interface StreamRequest extends Pick<ExecuteRequest, "database"> {
   readonly kind: "stream";
   /** Only events of entries after `afterIndex`, up to `untilIndex`. */
   readonly afterIndex: number;
   readonly untilIndex: number;
+  /** Whether the node has applied `untilIndex`, which may be the entry of another database. */
+  readonly isApplied?: boolean;
   /** In lower case; empty for all tables. */
   readonly tables: readonly string[];
 }
@@ -222,6 +225,8 @@ export interface BackupRequest extends Pick<ExecuteRequest, "database"> {
   readonly isChecked?: boolean;
   /** For `binary`: keep the system tables, so that a replay can continue from the copy. */
   readonly isReplica?: boolean;
+  /** If the cluster has named databases: a checked archive of all, with their system tables. */
+  readonly isWhole?: boolean;
 }
 
 /** A load that does not fit one log entry (S6). */
@@ -240,10 +245,13 @@ export interface LoadRequest extends
   readonly signal: AbortSignal;
 }
 
-/** Creates the database `name` as a copy of `database`. */
-export interface ForkRequest extends Pick<LoadRequest, "database" | "credentials" | "signal"> {
+export interface CreateRequest extends Pick<ExecuteRequest, "credentials"> {
   readonly name: string;
+  readonly settings: DatabaseSettings;
 }
+
+/** The new database is a copy of `database`. */
+export type ForkRequest = CreateRequest & Pick<LoadRequest, "database" | "signal">;
 
 /** A backup file as a stream. The receiver must read the stream to its end or cancel it. */
 export interface Backup {

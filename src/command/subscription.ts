@@ -1,8 +1,8 @@
 /** What the HTTP API and src/subscriptions exchange. */
 import { OperatingError } from "../base/errors.ts";
-import type { ResultFormat, TextBody } from "./request.ts";
+import type { ExecuteRequest, ResultFormat, TextBody } from "./request.ts";
 
-export interface ChangesSubscription {
+export interface ChangesSubscription extends Pick<ExecuteRequest, "database"> {
   /** Undefined to start now. */
   readonly since: number | undefined;
   /** The id of the cluster that `since` comes from, if the client has kept it. */
@@ -11,7 +11,7 @@ export interface ChangesSubscription {
   readonly tables: readonly string[];
 }
 
-export interface LiveSubscription {
+export interface LiveSubscription extends Pick<ExecuteRequest, "database"> {
   readonly body: TextBody & { readonly text: string };
   readonly format: ResultFormat;
   /** `db_timeout` in milliseconds; 0 for the default. */

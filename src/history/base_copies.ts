@@ -3,8 +3,9 @@
  * of a node or a load, before it is known to be needed: writes that follow at once are then
  * restorable too, however slow the storage is.
  */
+import type { NamedDatabase } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
-import type { HistoryFile } from "./history_file.ts";
+import type { BaseFile, CatalogFile, DatabaseCopy, HistoryFile, NewFile } from "./history_file.ts";
 import {
   type HistorySource,
   nextWriteMs,
@@ -12,6 +13,7 @@ import {
   type StateCopy,
 } from "./history_source.ts";
 import type { HistoryStore } from "./history_store.ts";
+import type { StoredFiles } from "./stored_files.ts";
 
 /**
  * By then a copy has normally begun its read transaction, so it has no later write even if it is not
@@ -28,6 +30,8 @@ interface Prepared {
 }
 
 export class BaseCopies {
+  /** Set by the leader. A base leaves out the named databases that are stored already. */
+  files: Pick<StoredFiles, "databases" | "onStored"> | undefined;
   readonly #source: HistorySource;
   readonly #store: HistoryStore;
   readonly #clock: Clock;
@@ -56,7 +60,7 @@ export class BaseCopies {
     const { promise: copied, resolve } = Promise.withResolvers<unknown>();
     const position = this.#currentPosition();
     const begunMs = this.#clock.monotonicMs();
-    const copy = Promise.allSettled([this.#source.copyState(() => resolve(undefined))])
+    const copy = Promise.allSettled([this.#copyState(() => resolve(undefined))])
       .then(([outcome]) => outcome.status === "fulfilled" ? outcome.value : undefined);
     this.#prepared = { position, begunMs, copy };
     const timer = this.#clock.startTimer(COPY_WAIT_MS_MAX, () => resolve(undefined));
@@ -79,15 +83,75 @@ export class BaseCopies {
     this.#prepared = undefined;
     const ready = await prepared?.copy;
     const begunMs = (ready && prepared?.begunMs) ?? this.#clock.monotonicMs();
-    const copy = ready ?? await this.#source.copyState(() => undefined);
+    const copy = ready ?? await this.#copyState(() => undefined);
     const { content, index } = copy;
-    const timeMs = await this.#timeOf(copy, begunMs).catch(async (error) => {
-      await content.cancel();
-      throw error;
+    const timeMs = await this.#saveNamed(copy).then(() => this.#timeOf(copy, begunMs)).catch(
+      async (error) => {
+        await content.cancel();
+        throw error;
+      },
+    );
+    return await this.#store.saveBase({ kind: "base", ...this.#owner, index, timeMs }, content);
+  }
+
+  /** Stores one named database as it is now, unless it is dropped or loaded meanwhile. */
+  async saveDatabase({ id, fileIndex }: NamedDatabase): Promise<void> {
+    const isSame = (): boolean => this.#source.named?.find(id)?.fileIndex === fileIndex;
+    const copy = await this.#source.copyDatabase?.(id).catch((error) => {
+      if (isSame()) throw error;
+      return undefined;
     });
-    const { clusterId, build } = this.#source;
-    const file = { clusterId, index, timeMs, build: this.#store.baseTag(build) };
-    return await this.#store.saveBase({ kind: "base", ...file }, content);
+    if (copy === undefined || !isSame()) return await copy?.content.cancel();
+    await this.#save(
+      { kind: "database", ...this.#owner, id, fileIndex, index: copy.index },
+      copy.content,
+    );
+  }
+
+  /** They precede their base, which then needs nothing that is not stored. */
+  async #saveNamed({ named, index }: StateCopy): Promise<void> {
+    if (named === undefined) return;
+    for (const database of named.databases) {
+      const { id, fileIndex, lastIndex } = database;
+      await this.#save(
+        { kind: "database", ...this.#owner, id, fileIndex, index: lastIndex },
+        named.open(database),
+      );
+    }
+    const catalog = new Blob([named.catalog.slice()]).stream().pipeThrough(
+      new CompressionStream("gzip"),
+    );
+    await this.#save({ kind: "catalog", ...this.#owner, index }, catalog);
+    for (const id of this.files?.databases.undroppedIds ?? []) {
+      if (named.ids.has(id) || id > named.lastId) continue;
+      const note = await this.#store.saveNote({
+        kind: "dropped",
+        clusterId: this.#source.clusterId,
+        index,
+        id,
+      });
+      this.files?.onStored(note);
+    }
+  }
+
+  async #save(
+    file: NewFile<CatalogFile | DatabaseCopy>,
+    content: StateCopy["content"],
+  ): Promise<void> {
+    const saved = await this.#store.saveBase(file, content);
+    this.files?.onStored(saved);
+  }
+
+  #copyState(onCopied: () => void): Promise<StateCopy> {
+    const { build } = this.#owner;
+    return this.#source.copyState(
+      onCopied,
+      (database) => this.files?.databases.copyAt(database, build) !== undefined,
+    );
+  }
+
+  get #owner(): Pick<BaseFile, "clusterId" | "build"> {
+    return { clusterId: this.#source.clusterId, build: this.#store.baseTag(this.#source.build) };
   }
 
   /** A database has no time before its first write, so it gets that at which it was copied. */

@@ -5,6 +5,7 @@
  * Segments may overlap, because a deposed leader may finish an upload and small segments are merged.
  * All hold committed entries, so overlapping segments agree.
  */
+import { DatabaseFiles } from "./database_files.ts";
 import type { BaseFile, HistoryFile, RekeyFile, SegmentFile } from "./history_file.ts";
 
 /** The states after the entries `first` to `last`, each of which can be restored. */
@@ -28,6 +29,7 @@ export class ClusterHistory {
   readonly segments: readonly SegmentFile[];
   readonly ranges: readonly Range[];
   readonly rekeys: readonly RekeyFile[];
+  readonly databases: DatabaseFiles;
   readonly #contained: readonly SegmentFile[];
 
   /** Ignores the files of other clusters. */
@@ -37,6 +39,7 @@ export class ClusterHistory {
     this.predecessor = files.find((file) => file.kind === "continues")?.predecessor;
     this.bases = files.filter((file) => file.kind === "base").sort((a, b) => a.index - b.index);
     this.rekeys = files.filter((file) => file.kind === "rekey");
+    this.databases = new DatabaseFiles(files);
     const sorted = files.filter((file): file is SegmentFile => "first" in file)
       .sort((a, b) => a.first - b.first || b.last - a.last || (a.name < b.name ? -1 : 1));
     const [segments, contained]: [SegmentFile[], SegmentFile[]] = [[], []];
@@ -69,6 +72,7 @@ export class ClusterHistory {
       ...this.bases.filter(({ index }) => index < oldest),
       ...this.segments.filter(({ last }) => last <= oldest),
       ...this.#contained,
+      ...this.databases.unneeded(oldest),
       ...this.rekeys.filter(({ index }) => index <= (this.bases.at(-1)?.index ?? 0)),
     ];
   }

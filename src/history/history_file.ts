@@ -8,11 +8,19 @@
  *   dust1_CLUSTER_continues_CLUSTER                    the first cluster began with the second's data
  *   dust1_CLUSTER_INDEX_rekey                          a note among leaders; no restore reads it
  *
+ * Format 2 adds these for named databases (database_files.ts). Other files keep format 1.
+ *
+ *   dust2_CLUSTER_INDEX_catalog_BUILD.gz               the catalog of the base at INDEX
+ *   dust2_CLUSTER_INDEX_database_ID_FILE_BUILD.gz      one database after its entry INDEX; entry FILE made its file
+ *   dust2_CLUSTER_INDEX_dropped_ID                     a note that the base at INDEX no longer has it
+ *
  * TIME is the replicated time (T1) after the last entry, in Unix milliseconds. An encrypted file also
  * ends in `.age`.
  */
+import type { NamedDatabase } from "../node/ports.ts";
 
 export const HISTORY_FORMAT = 1;
+const FORMAT_NAMED = 2;
 
 export interface BaseFile {
   readonly kind: "base";
@@ -56,7 +64,27 @@ export interface RekeyFile {
   readonly index: number;
 }
 
-export type HistoryFile = BaseFile | SegmentFile | LinkFile | RekeyFile;
+export interface CatalogFile extends Omit<BaseFile, "kind" | "timeMs"> {
+  readonly kind: "catalog";
+}
+
+export interface DatabaseCopy
+  extends Omit<CatalogFile, "kind">, Pick<NamedDatabase, "id" | "fileIndex"> {
+  readonly kind: "database";
+}
+
+export interface DropFile extends Omit<RekeyFile, "kind">, Pick<NamedDatabase, "id"> {
+  readonly kind: "dropped";
+}
+
+export type HistoryFile =
+  | BaseFile
+  | SegmentFile
+  | LinkFile
+  | RekeyFile
+  | CatalogFile
+  | DatabaseCopy
+  | DropFile;
 
 /** A file that has no name yet. */
 export type NewFile<File> = File extends HistoryFile ? Omit<File, "name"> : never;
@@ -67,6 +95,8 @@ const INDEX_DIGITS = 12;
 const START = /^dust(\d+)_([0-9a-f]{32})_(.+)$/;
 const BASE = /^(\d+)_base_(\d+)_([0-9a-f]{8})\.gz(?:\.age)?$/;
 const SEGMENT = /^(\d+)_(log|load)_(\d+)_(\d+)_(\d+)_([0-9a-f]{16})\.gz(?:\.age)?$/;
+const NAMED =
+  /^(\d+)_(?:(?:catalog|database_(\d+)_(\d+))_([0-9a-f]{8})\.gz(?:\.age)?|dropped_(\d+))$/;
 const REKEY = /^(\d+)_rekey$/;
 const LINK = /^continues_([0-9a-f]{32})$/;
 
@@ -77,10 +107,17 @@ export function fileName(
   const start = `dust${HISTORY_FORMAT}_${file.clusterId}`;
   if (file.kind === "continues") return `${start}_continues_${file.predecessor}`;
   if (file.kind === "rekey") return `${start}_${file.index}_rekey`;
+  const ending = isEncrypted ? ".gz.age" : ".gz";
+  if (file.kind === "catalog" || file.kind === "database" || file.kind === "dropped") {
+    const named = `dust${FORMAT_NAMED}_${file.clusterId}_${file.index}_${file.kind}`;
+    if (file.kind === "dropped") return `${named}_${file.id}`;
+    return `${named}_${
+      file.kind === "database" ? `${file.id}_${file.fileIndex}_` : ""
+    }${file.build}${ending}`;
+  }
   const [index, ...fields] = file.kind === "base"
     ? [file.index, file.kind, file.timeMs, file.build]
     : [file.first, file.kind, file.last, file.timeMs, file.sizeBytes, file.entryChain];
-  const ending = isEncrypted ? ".gz.age" : ".gz";
   return `${start}_${String(index).padStart(INDEX_DIGITS, "0")}_${fields.join("_")}${ending}`;
 }
 
@@ -91,6 +128,7 @@ export function fileName(
 export function parseFileName(name: string): HistoryFile | undefined {
   const [, format, clusterId, rest = ""] = START.exec(name) ?? [];
   if (clusterId === undefined) return undefined;
+  if (Number(format) === FORMAT_NAMED) return parseNamed({ name, clusterId }, rest);
   if (Number(format) !== HISTORY_FORMAT) {
     throw new Error(`${name} has history format ${format}, which needs a later release of Dust`);
   }
@@ -114,4 +152,16 @@ export function parseFileName(name: string): HistoryFile | undefined {
     timeMs: Number(time),
     sizeBytes: Number(size),
   };
+}
+
+function parseNamed(
+  file: Pick<HistoryFile, "name" | "clusterId">,
+  rest: string,
+): HistoryFile | undefined {
+  const [, index, id, fileIndex, build, droppedId] = NAMED.exec(rest) ?? [];
+  if (index === undefined) return undefined;
+  const common = { ...file, index: Number(index) };
+  if (build === undefined) return { kind: "dropped", ...common, id: Number(droppedId) };
+  if (id === undefined) return { kind: "catalog", ...common, build };
+  return { kind: "database", ...common, build, id: Number(id), fileIndex: Number(fileIndex) };
 }

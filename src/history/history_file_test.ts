@@ -23,5 +23,5 @@ Deno.test("parseFileName() ignores unfinished and foreign files, and rejects a l
   for (const other of ["", "db.gz", `${name}.n1.unfinished`, `._${name}`, name.slice(0, -3)]) {
     strictEqual(parseFileName(other), undefined, other);
   }
-  throws(() => parseFileName(`dust2_${A}_x`), /history format 2, which needs a later release/);
+  throws(() => parseFileName(`dust3_${A}_x`), /history format 3, which needs a later release/);
 });

@@ -6,9 +6,11 @@
  * content, and deletes only files that others make unnecessary. A follower may therefore `ship` too.
  */
 import { logIndex } from "../base/ids.ts";
+import type { NamedDatabase } from "../node/ports.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import type { BaseCopies } from "./base_copies.ts";
 import { ClusterHistory } from "./cluster_history.ts";
+import type { DatabaseFiles } from "./database_files.ts";
 import type { HistoryFile } from "./history_file.ts";
 import { type HistorySource, nextWriteMs, type Position } from "./history_source.ts";
 import type { HistoryStore } from "./history_store.ts";
@@ -51,6 +53,14 @@ export class HistoryLeader {
   #position: Position;
   /** The newest base must be at this index or later. */
   #wantedBase = { index: 0, reason: "" };
+  /** The named databases that need a copy, and what that follows from. Finding them takes a pass over all. */
+  #uncopied: {
+    readonly version: number;
+    readonly files: DatabaseFiles;
+    readonly list: NamedDatabase[];
+  } | undefined;
+  /** The base that may have lost one of its named databases. */
+  #incompleteIndex = 0;
 
   /** Use `HistoryLeader.begin`. */
   constructor(options: HistoryLeaderOptions, files: readonly HistoryFile[], position: Position) {
@@ -58,6 +68,7 @@ export class HistoryLeader {
     this.#files = new StoredFiles(files, { ...options, clusterId: options.source.clusterId });
     this.#baseTag = options.store.baseTag(options.source.build);
     this.#position = position;
+    if (options.isLeader) options.bases.files = this.#files;
   }
 
   static async begin(options: HistoryLeaderOptions): Promise<HistoryLeader> {
@@ -94,6 +105,10 @@ export class HistoryLeader {
 
   /** Whether the state at `position`, or a later one, can be restored. */
   get isRestorable(): boolean {
+    return this.#hasRange && this.#uncopiedDatabases().length === 0;
+  }
+
+  get #hasRange(): boolean {
     return (this.#files.ranges.at(-1)?.last ?? -1) >= this.#position.index;
   }
 
@@ -102,7 +117,7 @@ export class HistoryLeader {
   }
 
   get needsBase(): boolean {
-    return this.#baseReason() !== undefined;
+    return this.#baseReason() !== undefined || this.#uncopiedDatabases().length > 0;
   }
 
   get needsMaintenance(): boolean {
@@ -140,12 +155,18 @@ export class HistoryLeader {
     if (reason !== undefined) {
       await listings.saveLink();
       // A copy from before the wanted index is of use only if it makes more moments restorable.
-      const isCovered = this.isRestorable && this.#files.rekeyIndex === 0 &&
+      const isCovered = this.#hasRange && this.#files.rekeyIndex === 0 &&
         this.#files.bases.at(-1)?.build === this.#baseTag;
       if (isCovered) await bases.discard(this.#wantedBase.index - 1);
       const base = await bases.save(this.baseIndex);
       this.#files.onStored(base);
       return logger.info("Stored a base copy in the history", { name: base.name, reason });
+    }
+    const uncopied = this.#uncopiedDatabases();
+    if (uncopied[0] !== undefined) {
+      await bases.saveDatabase(uncopied[0]);
+      this.#uncopied = undefined;
+      return;
     }
     const [merged, unneeded] = [this.#merger.take(), this.#files.unneeded];
     if (merged !== undefined) {
@@ -161,6 +182,9 @@ export class HistoryLeader {
   async check(): Promise<void> {
     const lost = await this.#files.refresh(() => this.#options.listings.list());
     for (const file of lost) if ("index" in file) this.#wantBase(file.index, "a file was lost");
+    if (lost.some(({ kind }) => kind === "catalog" || kind === "database")) {
+      this.#incompleteIndex = this.baseIndex;
+    }
     const [first] = lost;
     if (first === undefined) return await this.#options.listings.saveLink();
     const subject = lost.length === 1
@@ -182,6 +206,23 @@ export class HistoryLeader {
     this.#files.onStored(await store.saveNote({ kind: "rekey", clusterId, index }));
   }
 
+  #uncopiedDatabases(): readonly NamedDatabase[] {
+    const [{ named }, files, base] = [
+      this.#options.source,
+      this.#files.databases,
+      this.#files.bases.at(-1),
+    ];
+    if (named?.hasCatalog !== true || base === undefined) return [];
+    if (this.#uncopied?.version !== named.version || this.#uncopied.files !== files) {
+      this.#uncopied = {
+        version: named.version,
+        files,
+        list: named.list().filter((each) => files.lacks(each, base)),
+      };
+    }
+    return this.#uncopied.list;
+  }
+
   #wantBase(index: number, reason: string): void {
     const isApplied = index <= this.#options.source.applied().index;
     if (isApplied && index > this.#wantedBase.index) this.#wantedBase = { index, reason };
@@ -193,9 +234,10 @@ export class HistoryLeader {
     const base = this.#files.bases.at(-1);
     if (this.#wantedBase.index > this.baseIndex) return this.#wantedBase.reason;
     if (base === undefined) return "the history is new";
-    if (!this.isRestorable) return "the history has a gap";
+    if (!this.#hasRange) return "the history has a gap";
     // A second base at one index would be no better than the first.
     if (source.applied().index <= base.index) return undefined;
+    if (this.#incompleteIndex === base.index) return "a file was lost";
     if (this.#files.rekeyIndex > 0 || base.build !== this.#baseTag) {
       return "the recipients or the build of SQLite have changed";
     }

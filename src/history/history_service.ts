@@ -12,7 +12,7 @@ import { formatDuration } from "../base/duration.ts";
 import { OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import { requestFailure } from "../base/internal_errors.ts";
-import type { HistoryPort } from "../node/ports.ts";
+import type { DatabaseWrite, HistoryPort } from "../node/ports.ts";
 import type { HistoryHealth } from "../node/status/member_health.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
@@ -86,6 +86,8 @@ export class HistoryService implements HistoryPort {
   /** One for each tick in which a write was applied, until that write is stored. */
   #checks: (Check & { readonly atMs: number })[] = [];
   #resultChain: string | undefined;
+  /** The named databases that have changed since the last check. */
+  readonly #written = new Map<number, DatabaseWrite>();
   /** The term in which this node leads, as of the last tick. */
   #term: number | undefined;
   /** Undefined on a follower, and until the leader has listed the files. */
@@ -106,6 +108,11 @@ export class HistoryService implements HistoryPort {
     this.#options = options;
     this.#bases = new BaseCopies(options);
     this.#listings = new Listings(options);
+    options.source.named?.watch((write) => {
+      if (write.resultChain !== undefined || !this.#written.has(write.id)) {
+        this.#written.set(write.id, write);
+      }
+    });
     const { clock, logger, store: { place } } = options;
     const task = (
       message: string,
@@ -135,7 +142,10 @@ export class HistoryService implements HistoryPort {
 
   /** Call before the node starts. */
   async open(): Promise<void> {
-    if (this.#options.source.databaseBytes() <= PREPARED_BYTES_MAX) await this.#bases.prepare();
+    const { source } = this.#options;
+    if (source.databaseBytes() <= PREPARED_BYTES_MAX && source.named?.hasCatalog !== true) {
+      await this.#bases.prepare();
+    }
   }
 
   /** On the leader, stores the applied writes now. Waits for at most `timeoutMs`. */
@@ -240,7 +250,7 @@ export class HistoryService implements HistoryPort {
 
   #changeRole(term: number | undefined): void {
     this.#term = term;
-    this.#leader = undefined;
+    this.#leader = this.#bases.files = undefined;
     this.#unrestorableMs = Infinity;
     for (const task of Object.values(this.#tasks)) task.error = "";
   }
@@ -267,13 +277,25 @@ export class HistoryService implements HistoryPort {
   #sample(): void {
     const { source, clock } = this.#options;
     const { index, entryChain, resultChain } = source.applied();
-    if (resultChain === undefined || resultChain === this.#resultChain) return;
+    if (
+      resultChain === undefined || resultChain === this.#resultChain && this.#written.size === 0
+    ) return;
+    const databases = [...this.#written.values()].flatMap(({ id, index, resultChain }) =>
+      resultChain === undefined ? [] : [[id, index, resultChain] as const]
+    );
+    this.#written.clear();
     this.#resultChain = resultChain;
     if (index <= this.#stored.storedIndex) return;
     if (this.#checks.length >= CHECKS_MAX) {
       this.#checks = this.#checks.filter((_, at) => at % 2 < 1);
     }
-    this.#checks.push({ index, entryChain, resultChain, atMs: clock.monotonicMs() });
+    this.#checks.push({
+      index,
+      entryChain,
+      resultChain,
+      ...databases.length > 0 && { databases },
+      atMs: clock.monotonicMs(),
+    });
   }
 
   #maybeAskLeader(nowMs: number): void {
@@ -378,18 +400,23 @@ export class HistoryService implements HistoryPort {
       await this.#until(() => isStored() || entries.failureCount > failureCount, CONFIRM_MS_MAX);
       if (!isStored()) throw new Error(entries.error || "the node has stopped storing entries");
     }
-    while (!await this.#isListed(({ last }) => last >= index)) {
+    while (!await this.#isListed(({ last }) => last >= index, index)) {
       // The leader stores a base once it knows of a loss.
       check.startedMs = -Infinity;
       await clock.sleep(ASK_MS, signal);
     }
   }
 
-  async #isListed(isWanted: (range: Range) => boolean): Promise<boolean> {
-    const { clusterId } = this.#options.source;
+  /** @param loadedIndex the named databases that were loaded up to here must have their copies too. */
+  async #isListed(isWanted: (range: Range) => boolean, loadedIndex = 0): Promise<boolean> {
+    const { clusterId, named } = this.#options.source;
     const files = await this.#listings.list();
     await this.#listings.saveLink();
-    return new ClusterHistory(clusterId, files).ranges.some(isWanted);
+    const { ranges, bases, databases } = new ClusterHistory(clusterId, files);
+    const base = bases.at(-1);
+    const isLacking = base &&
+      named?.list().some((each) => each.fileIndex <= loadedIndex && databases.lacks(each, base));
+    return ranges.some(isWanted) && isLacking !== true;
   }
 
   #report(): void {

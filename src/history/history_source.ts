@@ -1,9 +1,15 @@
 /** What the history needs from the node whose entries it stores. */
 import { logIndex } from "../base/ids.ts";
-import type { AppliedState, CatchUpCosts, LogPort } from "../node/ports.ts";
+import type {
+  AppliedState,
+  CatchUpCosts,
+  LogPort,
+  NamedDatabase,
+  NamedList,
+} from "../node/ports.ts";
 import type { DecisionScan } from "../node/runaway/decision_scan.ts";
 import type { MemberHealth } from "../node/status/member_health.ts";
-import { type Build, isWrite, timeAfter } from "./segment.ts";
+import { type Build, isTimed, timeAfter } from "./segment.ts";
 
 /** Thousands of entries without SQL. */
 const SEARCHED_BYTES_MAX = 1024 * 1024;
@@ -18,6 +24,16 @@ export interface Position {
 /** A gzipped copy of the replicated database, with its system tables. */
 export interface StateCopy extends Position {
   readonly content: ReadableStream<Uint8Array>;
+  /** In a cluster with named databases. They can be opened until `content` has ended. */
+  readonly named?: {
+    readonly catalog: Uint8Array;
+    /** The ids of all in the catalog, and the highest that was ever given. */
+    readonly ids: ReadonlySet<number>;
+    readonly lastId: number;
+    /** Those that were copied. */
+    readonly databases: readonly NamedDatabase[];
+    open(database: NamedDatabase): ReadableStream<Uint8Array>;
+  };
 }
 
 export interface HistorySource {
@@ -42,7 +58,13 @@ export interface HistorySource {
   /** The current replicated time (T1). */
   nowMs(): number;
   /** @param onCopied called once later writes can no longer get into the copy. */
-  copyState(onCopied: () => void): Promise<StateCopy>;
+  copyState(
+    onCopied: () => void,
+    isStored: (database: NamedDatabase) => boolean,
+  ): Promise<StateCopy>;
+  readonly named?: NamedList;
+  /** Copies one named database. */
+  copyDatabase?(id: number): Promise<Omit<StateCopy, "timeMs">>;
   /** The leader's report, if it has one. @throws {OperatingError} */
   askLeader(): Promise<Pick<MemberHealth, "appliedIndex" | "history"> | undefined>;
 }
@@ -55,7 +77,7 @@ export async function nextWriteMs(
   const [from, to] = [logIndex(index + 1), logIndex(source.applied().index + 1)];
   if (from >= to) return undefined;
   const write = (await source.log.read({ from, to, sizeBytesMax: SEARCHED_BYTES_MAX })).find(
-    isWrite,
+    isTimed,
   );
   return write && timeAfter(0, write);
 }

@@ -10,6 +10,9 @@ import { unpack } from "../os/unpacked_stream.ts";
 import { ClusterHistory } from "./cluster_history.ts";
 import {
   type BaseFile,
+  type CatalogFile,
+  type DatabaseCopy,
+  type DropFile,
   fileName,
   type HistoryFile,
   type LinkFile,
@@ -90,8 +93,11 @@ export class HistoryStore {
     return files;
   }
 
-  /** @param content a gzipped database. */
-  saveBase(file: NewFile<BaseFile>, content: ReadableStream<Uint8Array>): Promise<HistoryFile> {
+  /** @param content a gzipped database or catalog. */
+  saveBase(
+    file: NewFile<BaseFile | CatalogFile | DatabaseCopy>,
+    content: ReadableStream<Uint8Array>,
+  ): Promise<HistoryFile> {
     return this.#save(file, content, this.#options.baseStorage);
   }
 
@@ -106,7 +112,7 @@ export class HistoryStore {
   }
 
   /** Stores a file of which only the name matters. */
-  saveNote(file: NewFile<LinkFile | RekeyFile>): Promise<HistoryFile> {
+  saveNote(file: NewFile<LinkFile | RekeyFile | DropFile>): Promise<HistoryFile> {
     return this.#save(file, new Blob(["\n"]).stream(), this.#options.storage);
   }
 
@@ -117,7 +123,7 @@ export class HistoryStore {
 
   /** Passes the database of a base to `consume`. @throws {Error} that names the file. */
   async readBase(
-    file: BaseFile,
+    file: BaseFile | DatabaseCopy,
     consume: (database: ReadableStream<Uint8Array>) => Promise<unknown>,
   ): Promise<void> {
     await this.#read(file, (content) => consume(extractDatabase(content)));
@@ -140,16 +146,13 @@ export class HistoryStore {
     }
   }
 
+  /** @throws {Error} that names the file. */
+  readCatalog(file: CatalogFile): Promise<Uint8Array> {
+    return this.#read(file, unpackedBytes);
+  }
+
   #readExactly(file: SegmentFile): Promise<Segment> {
-    return this.#read(file, async (packed) => {
-      const chunks = packed.values();
-      try {
-        const { content } = await unpack(chunks);
-        return decodeSegment(await new Response(ReadableStream.from(content)).bytes(), file);
-      } finally {
-        await chunks.return?.();
-      }
-    });
+    return this.#read(file, async (packed) => decodeSegment(await unpackedBytes(packed), file));
   }
 
   async #read<Result>(
@@ -199,5 +202,14 @@ export class HistoryStore {
         await this.#options.clock.sleep(0);
       }
     }
+  }
+}
+
+async function unpackedBytes(packed: ReadableStream<Uint8Array>): Promise<Uint8Array> {
+  const chunks = packed.values();
+  try {
+    return await new Response(ReadableStream.from((await unpack(chunks)).content)).bytes();
+  } finally {
+    await chunks.return?.();
   }
 }

@@ -9,8 +9,9 @@
  */
 import { entryChainText, nextEntryChain, parseEntryChain } from "../base/entry_chain.ts";
 import { logIndex, term } from "../base/ids.ts";
-import { KIND, kindByteOf, LITTLE_ENDIAN } from "../command/command_format.ts";
+import { advancesTime, KIND, kindByteOf, LITTLE_ENDIAN } from "../command/command_format.ts";
 import { CommandReader } from "../command/command_reader.ts";
+import { isForNamedDatabase } from "../command/database_id.ts";
 import type { LogEntry } from "../node/ports.ts";
 import type { SegmentFile } from "./history_file.ts";
 
@@ -18,7 +19,10 @@ import type { SegmentFile } from "./history_file.ts";
 export interface Check {
   readonly index: number;
   readonly entryChain: string;
+  /** That of the default database. */
   readonly resultChain: string;
+  /** The named databases that were written since the last check, each as of its last entry. */
+  readonly databases?: readonly (readonly [id: number, index: number, resultChain: string])[];
 }
 
 /** A long write (A4) that the cluster aborted. */
@@ -68,16 +72,22 @@ export function isWrite({ kind, payload }: LogEntry): boolean {
   return kind === "normal" && kindByteOf(payload) === KIND.execute;
 }
 
+/** Only that of the default database, which ends a range. */
 export function isLoad(entry: LogEntry): boolean {
-  if (!isWrite(entry)) return false;
+  if (!isWrite(entry) || isForNamedDatabase(entry.payload)) return false;
   READER.open(entry.payload);
   return READER.loadedFile !== undefined;
+}
+
+/** Whether the entry is a write, or changes the list of databases. */
+export function isTimed({ kind, payload }: LogEntry): boolean {
+  return kind === "normal" && advancesTime(kindByteOf(payload));
 }
 
 /** The replicated time (T1) after `entry`, as the writer computes it. */
 export function timeAfter(beforeMs: number, entry: LogEntry): number {
   const isReset = entry.kind === "normal" && kindByteOf(entry.payload) === KIND.setTime;
-  if (!isReset && !isWrite(entry)) return beforeMs;
+  if (!isReset && !isTimed(entry)) return beforeMs;
   READER.open(entry.payload);
   return isReset ? READER.nowMs : Math.max(beforeMs, READER.nowMs);
 }

@@ -59,7 +59,12 @@ export class SegmentPacker {
     const records = encodeEntries(entries);
     const aborts = this.#decisions.take({ first, last });
     const checks = allChecks.filter((check) => check.index >= first && check.index <= last)
-      .map(({ index, entryChain, resultChain }) => ({ index, entryChain, resultChain }));
+      .map(({ index, entryChain, resultChain, databases }) => ({
+        index,
+        entryChain,
+        resultChain,
+        ...databases && { databases },
+      }));
     const kind = entries.length === 1 && entries.some(isLoad) ? "load" : "log";
     const timeMs = entries.reduce(timeAfter, startMs);
     return {

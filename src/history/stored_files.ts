@@ -7,12 +7,15 @@
  */
 import { retentionCutoff } from "../backup/retention_cutoff.ts";
 import { ClusterHistory, lastMs, type Range } from "./cluster_history.ts";
+import { DatabaseFiles } from "./database_files.ts";
 import type { BaseFile, HistoryFile, SegmentFile } from "./history_file.ts";
 
 /** More than a merged segment usually replaces. The next pass finds any others. */
 const RECENT_MAX = 500;
 
 export class StoredFiles {
+  /** Replaced whenever a file may have gone. */
+  databases = new DatabaseFiles([]);
   readonly #clusterId: string;
   readonly #retentionMs: number;
   #files: Map<string, HistoryFile>;
@@ -61,6 +64,7 @@ export class StoredFiles {
 
   onStored(file: HistoryFile): void {
     this.#record(file);
+    if (this.databases.add(file)) return;
     const range = this.#ranges.at(-1);
     if (file.kind !== "log" || file.first <= (range?.last ?? 0)) return this.#recompute();
     if (range?.last !== file.first - 1) return;
@@ -120,6 +124,7 @@ export class StoredFiles {
       : new ClusterHistory(this.#clusterId, files.filter(({ name }) => !this.#unneeded.has(name)));
     this.#ranges = [...kept.ranges];
     this.#bases = kept.bases;
+    this.databases = kept.databases;
     this.#rekeyIndex = Math.max(0, ...kept.rekeys.map(({ index }) => index));
     // A segment that began before the base does not count: most of a merged one may be older.
     const baseIndex = kept.bases.at(-1)?.index ?? 0;

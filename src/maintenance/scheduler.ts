@@ -7,7 +7,7 @@
  * period, and restarts do not postpone it. A job can become due twice if leadership changes at that
  * moment, or if old entries are reapplied after a reboot; the second run then finds little to do.
  */
-import { OperatingError } from "../base/errors.ts";
+import { failureOf, OperatingError } from "../base/errors.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { type MaintainedDatabase, optimize, type Task, vacuum } from "./tasks.ts";
@@ -27,6 +27,10 @@ export interface MaintenanceSource extends MaintainedDatabase {
   writtenMs(): number;
   /** Whether this node is the leader, and so runs the jobs. */
   isLeading(): boolean;
+  /** The named databases that were written after `index`, and the index to pass next time. */
+  writtenAfter?(
+    index: number,
+  ): { readonly databases: readonly MaintainedDatabase[]; readonly index: number };
 }
 
 interface Job {
@@ -39,6 +43,8 @@ interface Job {
   dueMs: number | undefined;
   /** When this node last completed the job, in Unix milliseconds; 0 if never. */
   lastMs: number;
+  /** The named databases are done up to this entry. */
+  index: number;
   readonly counts: { done: number; needless: number; failed: number };
 }
 
@@ -64,6 +70,7 @@ export class MaintenanceScheduler {
       period: 0,
       dueMs: undefined,
       lastMs: 0,
+      index: 0,
       counts: { done: 0, needless: 0, failed: 0 },
     }));
     this.#clock = options.clock;
@@ -123,11 +130,11 @@ export class MaintenanceScheduler {
   }
 
   async #runJob(job: Job, source: MaintenanceSource, stop: AbortSignal): Promise<void> {
-    const { name, task, periodMs, counts } = job;
+    const { name, periodMs, counts } = job;
     const startedMs = this.#clock.monotonicMs();
     job.dueMs = undefined;
     try {
-      const isDone = await task(source, stop);
+      const isDone = await runOnAll(job, source, stop);
       counts[isDone ? "done" : "needless"] += 1;
       if (!isDone) return;
       job.lastMs = this.#clock.wallMs();
@@ -153,4 +160,21 @@ export class MaintenanceScheduler {
       if (!stop.aborted) throw error;
     }
   }
+}
+
+/** A failure in one database is reported after the others are done. */
+async function runOnAll(job: Job, source: MaintenanceSource, stop: AbortSignal): Promise<boolean> {
+  const { databases = [], index = 0 } = source.writtenAfter?.(job.index) ?? {};
+  let isDone = false;
+  let failure: OperatingError | undefined;
+  for (const database of [source, ...databases]) {
+    const failed = await failureOf(
+      job.task(database, stop).then((hasWorked) => isDone ||= hasWorked),
+    );
+    failure ??= failed;
+    if (stop.aborted || !source.isLeading()) break;
+  }
+  if (failure !== undefined) throw failure;
+  job.index = index;
+  return isDone;
 }

@@ -1,15 +1,20 @@
 /** The interfaces through which both protocols run SQL. Expected failures are `OperatingError`s. */
 import type { OperatingError } from "../base/errors.ts";
+import type { Eventual } from "../base/when_known.ts";
+import type { ConfigureDatabaseCommand, DropDatabaseCommand } from "../command/command.ts";
 import type { Results } from "../command/hrana/result_records.ts";
 import type {
+  CreateRequest,
   DatabaseResponse,
   ExecuteRequest,
+  ForkRequest,
   MixedRequest,
   QueryRequest,
   StreamCall,
   TransactionRequest,
 } from "../command/request.ts";
 import type { Entropy } from "../os/entropy.ts";
+import type { NamedDatabase } from "./ports.ts";
 import type { RelayLeases } from "./transaction/relay_leases.ts";
 
 /** Implemented by the node's `Database`, and on each HTTP thread. */
@@ -25,6 +30,28 @@ export interface DataPort {
    * request may just have finished.
    */
   cancel(id: number): void;
+}
+
+/** The named databases. Its members throw `not_ready` during startup. */
+export interface DatabasesPort {
+  /** Whether one has ever been created. */
+  readonly isInUse: boolean;
+  /** By name or by id. Asks the leader only if this node does not know it. */
+  find(key: string | number): Eventual<NamedDatabase | undefined>;
+  /** Like `find`, with all acknowledged changes. */
+  latest(key: string | number): Promise<NamedDatabase | undefined>;
+  /** Undefined for the default database. @throws {OperatingError} for an unknown one. */
+  require(id: number | undefined): Promise<NamedDatabase | undefined>;
+  /** @throws {OperatingError} if a client that was admitted to `database` may no longer use it. */
+  assertOpen(database: NamedDatabase): void;
+  list(): Promise<readonly NamedDatabase[]>;
+  usedBytes(id: number | undefined): Promise<number>;
+  create(request: CreateRequest): Promise<void>;
+  fork(request: ForkRequest): Promise<void>;
+  change(
+    command: ConfigureDatabaseCommand | DropDatabaseCommand,
+    credentials: string | undefined,
+  ): Promise<void>;
 }
 
 /** What the streams of libSQL clients need. Its members throw `not_ready` during startup. */

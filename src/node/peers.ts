@@ -72,7 +72,7 @@ export interface SnapshotSendRequest {
 
 export type SnapshotFiles = Pick<
   SnapshotPort,
-  "applied" | "exportState" | "dropExport" | "stageFile" | "costs" | "hasNamedDatabases"
+  "applied" | "exportState" | "dropExport" | "stageFile" | "costs" | "named"
 >;
 
 interface HeldExport {
@@ -193,7 +193,7 @@ export class Peers implements PeersPort {
     if (costs === undefined || !health.maySendSnapshot || hasFailed) return false;
     if (this.#offered.has(member) || index >= (this.#exportIndex ?? Infinity)) return false;
     // Their size is unknown. A new member could not apply the entries of their loads.
-    if (this.#stateMachine.hasNamedDatabases === true) return index <= 1;
+    if (this.#stateMachine.named?.hasCatalog === true) return index <= 1;
     // After a restart the cost of old entries is unknown, but all of them cost more than a copy.
     return costs.replayMs(index) > costs.copyMs || (index <= 1 && costs.copyMs >= LARGE_COPY_MS);
   }

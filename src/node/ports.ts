@@ -6,6 +6,7 @@
 import type { ErrorCode, OperatingError } from "../base/errors.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
 import type { RowCursor } from "../command/check_plan.ts";
+import type { DatabaseSettings } from "../command/named_database.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { MemberStatus } from "../raft/status.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";
@@ -214,12 +215,50 @@ export interface AppliedState {
  */
 export type WrittenTables = readonly string[] | "schema";
 
+/** Hears of the default database. A switch concerns the named ones too. */
+export type WrittenListener = (tables: WrittenTables, cause?: { readonly isSwitch: true }) => void;
+
 /** A database besides the default one. */
 export interface NamedDatabase {
   readonly id: number;
   readonly name: string;
   /** The entry that has made its file. */
   readonly fileIndex: number;
+  /** Whether that was a load or a fork. */
+  readonly isLoaded: boolean;
+  readonly settings: DatabaseSettings;
+  /** The last entry that its file must have. */
+  lastIndex: number;
+  /** Of the pages in use after that entry; 0 unless it had a quota then. It differs between nodes. */
+  sizeBytes: number;
+}
+
+/** What a run of entries has done to one database, in a cluster with named ones. */
+export interface DatabaseWrite {
+  readonly id: number;
+  readonly index: number;
+  /** Undefined if the file had the entries already. */
+  readonly resultChain?: string | undefined;
+  readonly tables: WrittenTables;
+  readonly sizeBytes: number;
+}
+
+/** The named databases as of the applied index. */
+export interface NamedList {
+  /** Whether the node has ever applied the creation of one. */
+  readonly hasCatalog: boolean;
+  /** No later entry has written one, or changed the list. */
+  readonly lastIndex: number;
+  /** Increases whenever one is created, loaded, configured or dropped. */
+  readonly version: number;
+  /** By name or by id. */
+  find(key: string | number | undefined): NamedDatabase | undefined;
+  /** In the order of their creation. */
+  list(): readonly NamedDatabase[];
+  /** The last entry of any database, also the default one; undefined without a catalog. */
+  lastIndexOf(id: number | undefined): number | undefined;
+  /** A change of the list counts as a write of the schema, without a result. */
+  watch(listener: (write: DatabaseWrite) => void): void;
 }
 
 /** A query in a read transaction. With `isUnified`, it may turn out to be a write. */
@@ -469,6 +508,7 @@ export interface ReadersPort {
 /** Serves requests that do not change the database. */
 export interface QueryPort {
   readonly applied: AppliedState;
+  readonly named: NamedList;
   readonly readers: ReadersPort;
   /** Continues an interactive transaction (state_machine/writer/open_transaction.ts). */
   runStep(step: TransactionStep): Promise<StepOutcome>;
@@ -495,7 +535,7 @@ export interface CatchUpCosts {
 export interface SnapshotPort {
   /** `copyMs` covers only the default database. */
   readonly costs?: CatchUpCosts;
-  readonly hasNamedDatabases?: boolean;
+  readonly named?: NamedList;
   readonly applied: AppliedState;
   /**
    * The database survives a power failure up to here without the log (durable applied index, D3).

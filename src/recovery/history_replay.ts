@@ -8,12 +8,14 @@ import { assert, AssertionError } from "../base/assert.ts";
 import { FatalError, isCode, OperatingError } from "../base/errors.ts";
 import type { LogIndex } from "../base/ids.ts";
 import { APPLY_BATCH_ENTRIES_MAX } from "../base/limits.ts";
+import { databaseOf, DEFAULT_DATABASE, isForNamedDatabase } from "../command/database_id.ts";
+import { DEFAULT_NAME } from "../command/named_database.ts";
 import type { Backup } from "../command/request.ts";
 import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
 import { planFromOlderBase, type RestorePlan, type Target } from "../history/restore_plan.ts";
 import { isWrite, type Segment, type TimedEntry } from "../history/segment.ts";
 import { AppliedMembers } from "../node/membership/applied_members.ts";
-import type { ApplyEntry, Decision } from "../node/ports.ts";
+import type { ApplyEntry, Decision, WrittenTables } from "../node/ports.ts";
 import { abortOf, runOf } from "../node/runaway/decision_rule.ts";
 import type { Clock } from "../os/clock.ts";
 import { DenoFileSystem } from "../os/files/deno_file_system.ts";
@@ -25,19 +27,26 @@ import { findLibrary } from "../sqlite/loader.ts";
 import type { StateMachine } from "../state_machine/state_machine.ts";
 import { openStateMachine } from "../state_machine/storage/open_state.ts";
 import { prepareGeneration } from "../state_machine/storage/state_folders.ts";
+import { WrittenTableSet } from "../state_machine/writer/written_tables.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { buildOf, buildText, mayReplay } from "../data_directory/build_record.ts";
 import { installExtensions } from "../data_directory/extension_files.ts";
 import { replayBatch } from "./replay.ts";
+import { ReplayedDatabases } from "./replayed_databases.ts";
 
 /** The cluster has finished each of these writes, so none is taken for hung before this. */
 const WRITE_MS_MAX = 24 * 3_600_000;
+
+const LOST_LOAD =
+  "The history lacks the file of a load or a fork; that database is restored as it was before";
 
 const RESULT = { format: "delete", vacuum: false, compress: false, tables: [] } as const;
 
 export interface HistoryReplayOptions {
   readonly store: HistoryStore;
   readonly plan: RestorePlan;
+  /** The name of the one database to restore. Without it, several make an archive. */
+  readonly database?: string | undefined;
   /** A directory for the work, which the caller deletes. */
   readonly folder: string;
   readonly sqliteLibrary: string | undefined;
@@ -51,7 +60,7 @@ export interface HistoryReplayOptions {
 }
 
 export interface RestoredState {
-  /** An ordinary SQLite file. */
+  /** An ordinary SQLite file, or an archive. */
   readonly content: ReadableStream<Uint8Array>;
   /** The last entry that it contains, and the time of its last write. */
   readonly index: number;
@@ -65,6 +74,12 @@ export interface RestoredState {
 interface ReplayOptions extends HistoryReplayOptions {
   /** The entries up to here are before the target, whatever their time. */
   readonly includedIndex: number;
+}
+
+interface OpenReplay extends ReplayOptions {
+  readonly machine: StateMachine;
+  readonly library: Library;
+  readonly named: ReplayedDatabases;
 }
 
 /** Another base may still lead to the target. */
@@ -127,7 +142,10 @@ async function replayFromBase<Result>(
   const { store, plan: { base }, folder: dataDirectory, extensionPaths, sqliteLibrary } = options;
   const { library } = findLibrary({ path: sqliteLibrary });
   const path = prepareGeneration({ dataDirectory, generation: 1 });
-  await store.readBase(base, (database) => Deno.writeFile(path, database)).catch((cause) => {
+  const named = new ReplayedDatabases(options);
+  await store.readBase(base, (database) => Deno.writeFile(path, database)).then(() =>
+    named.fetchBase()
+  ).catch((cause) => {
     const isUnusable = cause instanceof DamagedFileError || cause instanceof NotFoundError;
     throw isUnusable ? new UnusableBaseError(cause.message, { cause }) : cause;
   });
@@ -142,6 +160,7 @@ async function replayFromBase<Result>(
     ramDirectory: joinPath(dataDirectory, "memory"),
     identity: { clusterId: Uint8Array.fromHex(base.clusterId), incarnation: new Uint8Array(0) },
     lastIndex: base.index,
+    replay: { database: options.database },
     verifyHistory: () => Promise.resolve(false),
     onDamagedCopy: () => Promise.resolve(),
     onFatal: failure.reject,
@@ -158,7 +177,7 @@ async function replayFromBase<Result>(
         `${base.name} holds index ${machine.applied.index}, not the one in its name`,
       );
     }
-    const replay = new HistoryReplay({ ...options, machine, library });
+    const replay = new HistoryReplay({ ...options, machine, library, named });
     const result = await Promise.race([use(replay), failure.promise]);
     await machine.close();
     return result;
@@ -174,24 +193,66 @@ async function replayFromBase<Result>(
 }
 
 export class HistoryReplay {
-  readonly #options: ReplayOptions & { machine: StateMachine; library: Library };
+  readonly #options: OpenReplay;
   #copy: Pick<RestoredState, "index" | "timeMs" | "next"> & Pick<Backup, "content"> | undefined;
   /** Whether a write before the target has been applied since the last check. */
   #isUnchecked = false;
   /** The one that `advance` has stopped in. */
   #segment: Segment | undefined;
+  /** Of the named database. */
+  readonly #written = new WrittenTableSet();
 
-  constructor(options: ReplayOptions & { machine: StateMachine; library: Library }) {
-    this.#options = options;
-  }
-
-  get machine(): Pick<StateMachine, "exportState" | "takeWritten" | "stats"> {
-    return this.#options.machine;
+  constructor(options: OpenReplay) {
+    const { machine, named } = this.#options = options;
+    machine.named.watch((write) => {
+      const database = machine.named.find(write.id);
+      // Once the copy is taken, only a check can vouch for the writes in it.
+      if (this.#copy === undefined && (database?.fileIndex ?? Infinity) >= write.index) {
+        named.forget(write.id);
+      } else named.onWritten(write);
+      if (database?.name !== options.database) return;
+      if (write.tables === "schema") this.#written.addSchema();
+      else this.#written.add(write.tables);
+    });
   }
 
   /** Whether a hash of the cluster covers all writes so far. */
   get isChecked(): boolean {
-    return !this.#isUnchecked;
+    return !this.#isUnchecked && this.#options.named.isChecked;
+  }
+
+  /** The id of the chosen database. @throws {Error} if its current state is not known. */
+  get databaseId(): number {
+    const { machine: { named, applied: { index } }, database: name = DEFAULT_NAME } = this.#options;
+    if (name === DEFAULT_NAME) return DEFAULT_DATABASE;
+    const database = named.find(name);
+    if (database === undefined) {
+      throw new Error(
+        `the database ${name} did not exist at index ${index}; dust history --db ${name} shows when it did`,
+      );
+    }
+    if (database.lost === undefined) return database.id;
+    throw new Error(`it lacks the file that entry ${database.lost.index} loaded into ${name}`);
+  }
+
+  /** The path of the chosen database's live file. */
+  async livePath(): Promise<string> {
+    const { machine } = this.#options;
+    return (machine.named.fileOf(this.databaseId) ?? await machine.stats()).path;
+  }
+
+  /** @returns the path of a copy of the chosen database. */
+  async exportFile(): Promise<string> {
+    const { path, index } = await this.#options.machine.exportDatabase(this.databaseId);
+    this.#assertReached(index);
+    return path;
+  }
+
+  /** Its tables that may have been written since the last call. */
+  takeWritten(): WrittenTables {
+    return this.databaseId === DEFAULT_DATABASE
+      ? this.#options.machine.takeWritten()
+      : this.#written.take();
   }
 
   /** Applies the entries up to `last`, whatever the plan's target. */
@@ -202,7 +263,9 @@ export class HistoryReplay {
       if (machine.applied.index >= end) continue;
       this.#segment ??= await store.readSegment(file);
       const applyBatch = this.#batchesOf(this.#segment, last + 1);
-      while (machine.applied.index < end) (await applyBatch()).filter(isWrite).forEach(onWrite);
+      while (machine.applied.index < end) {
+        (await applyBatch()).filter(this.#isOwnWrite).forEach(onWrite);
+      }
       if (end < file.last) return;
       this.#segment = undefined;
       this.#assertEntries(file.entryChain);
@@ -217,7 +280,7 @@ export class HistoryReplay {
       if (file.last > machine.applied.index) await this.#replay(await store.readSegment(file));
       // The name covers the entries even if the segment has no check.
       if (machine.applied.index === file.last) this.#assertEntries(file.entryChain);
-      if (this.#copy !== undefined && !this.#isUnchecked) break;
+      if (this.#copy !== undefined && this.isChecked) break;
     }
     return { ...this.#copy ?? await this.#takeCopy(undefined), isChecked: this.isChecked };
   }
@@ -233,16 +296,16 @@ export class HistoryReplay {
     while (machine.applied.index < segment.last) {
       const at = machine.applied.index + 1 - first;
       if (this.#copy === undefined && excluded !== undefined && first + at >= excluded) {
-        this.#copy = await this.#takeCopy(entries.slice(at).find(isWrite));
+        this.#copy = await this.#takeCopy(entries.slice(at).find(this.#isOwnWrite));
       }
-      if (this.#copy !== undefined && !this.#isUnchecked) return;
+      if (this.#copy !== undefined && this.isChecked) return;
       await applyBatch();
     }
   }
 
   /** @returns a function that applies the segment's next entries, and stops before `excluded`. */
   #batchesOf(segment: Segment, excluded: number | undefined): () => Promise<readonly TimedEntry[]> {
-    const { machine, onProgress } = this.#options;
+    const { machine, named, onProgress } = this.#options;
     const { entries, first } = segment;
     const checks = new Map(segment.checks.map((check) => [check.index, check]));
     const aborts = new Map(segment.aborts.map(({ index, reason }) => [index, reason]));
@@ -252,12 +315,15 @@ export class HistoryReplay {
       const batch = entries.slice(at, at + APPLY_BATCH_ENTRIES_MAX);
       // The state is needed after a check and before the target, and an abort concerns a first entry.
       const end = batch.findIndex(({ index, kind }) =>
-        checks.has(index) || index + 1 === excluded || aborts.has(index + 1) || kind !== "normal"
+        checks.has(index) || index + 1 === excluded || aborts.has(index + 1) || kind !== "normal" ||
+        named.needsFile(index + 1)
       );
       const reason = aborts.get(first + at);
       if (reason !== undefined) machine.decision(abortOf(first + at, reason));
+      if (batch[0] !== undefined) await named.fetchFor(batch[0], machine.named);
       const applied = await this.#apply(end < 0 ? batch : batch.slice(0, end + 1));
-      this.#isUnchecked ||= applied.some(isWrite);
+      this.#isUnchecked ||= named.isWanted(DEFAULT_NAME) &&
+        applied.some((entry) => isWrite(entry) && !isForNamedDatabase(entry.payload));
       this.#check(checks.get(machine.applied.index));
       onProgress?.(machine.applied.index);
       return applied;
@@ -284,10 +350,26 @@ export class HistoryReplay {
     if (check === undefined) return;
     const { index, resultChain } = this.#options.machine.applied;
     this.#assertEntries(check.entryChain);
-    if (resultChain !== check.resultChain) {
+    const { named } = this.#options;
+    if (named.isWanted(DEFAULT_NAME) && resultChain !== check.resultChain || !named.check(check)) {
       throw new Error(`the replay up to entry ${index} gives other results than the cluster had`);
     }
     this.#isUnchecked = false;
+  }
+
+  readonly #isOwnWrite = (entry: TimedEntry): boolean => {
+    const { machine, database: name = DEFAULT_NAME } = this.#options;
+    const id = name === DEFAULT_NAME ? DEFAULT_DATABASE : machine.named.find(name)?.id;
+    return isWrite(entry) && databaseOf(entry.payload) === id;
+  };
+
+  /** The copy that follows a load may have later writes too. */
+  #assertReached(fileIndex: number): void {
+    const { machine, database } = this.#options;
+    if (fileIndex <= machine.applied.index) return;
+    throw new Error(
+      `${database} had just been loaded; the nearest that works is --before ${fileIndex + 1}`,
+    );
   }
 
   #assertEntries(expectedChain: string): void {
@@ -311,9 +393,20 @@ export class HistoryReplay {
   }
 
   async #takeCopy(next: TimedEntry | undefined): Promise<Omit<RestoredState, "isChecked">> {
-    const { machine, plan } = this.#options;
+    const { machine, plan, logger } = this.#options;
     const { index, timeMs } = machine.applied;
-    const { content } = await machine.backup({ ...RESULT, isChecked: true });
+    const [database, isWhole] = [this.databaseId, this.#options.database === undefined];
+    for (const { name, lost } of isWhole ? machine.named.list() : []) {
+      if (lost !== undefined) logger.error(LOST_LOAD, { database: name, index: lost.index });
+    }
+    const { content, stateIndex } = await machine.backup({
+      ...RESULT,
+      isChecked: true,
+      database,
+      isWhole,
+    });
+    if (stateIndex > index) await content.cancel();
+    this.#assertReached(stateIndex);
     return { content, index, timeMs: timeMs || plan.base.timeMs, next };
   }
 }

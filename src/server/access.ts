@@ -67,7 +67,8 @@ export class Access {
     this.#admitsByCertificate = admitsByCertificate;
     this.users = users;
     this.credentials = joinAs === undefined ? undefined : users?.authorizationOf(joinAs);
-    this.authorizeWrite = users === undefined ? undefined : async (credentials, { hasRows }) => {
+    this.authorizeWrite = users === undefined ? undefined : async (credentials, write) => {
+      const hasRows = write === "catalog" || write.hasRows;
       // /db/load is forwarded as an ordinary write, and a user who may load can write anything.
       if (
         !hasRows && (await this.#adminUsers(credentials)?.allows(credentials, ["load"]) ?? true)

@@ -15,9 +15,9 @@ import type { PendingWrite } from "./runaway/pending_write.ts";
 import type { CopiedState } from "./storage/copied_state.ts";
 import type { CopyRequest } from "./storage/copy_worker.ts";
 import type { GenerationPlace } from "./storage/state_folders.ts";
-import type { CatalogChange } from "./writer/database_set.ts";
 import type { WriterState } from "./writer/writer_messages.ts";
 import type { WriterPort } from "./writer/writer_thread.ts";
+import type { CatalogChange } from "./catalog/catalog.ts";
 
 /** The functions on files are those of storage/state_folders.ts. */
 export interface Host {
@@ -47,7 +47,7 @@ export interface Threads {
   readonly snapshots: Pick<ReadSnapshots, "open">;
   /** Every read of the file must pass this gate first. */
   readonly readGate: ReadGate;
-  /** Undefined if the SQLite library has no row digest. */
+  /** Undefined if the SQLite library has no row digest, and in a replay. */
   readonly comparisons: Pick<Comparisons, "begin" | "digest"> | undefined;
   readonly scans: Pick<StateScans, "scan" | "scanNamed" | "cancel">;
   /** Lets other threads read the file until it is closed. */

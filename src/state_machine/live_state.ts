@@ -5,7 +5,7 @@
 import type { FolderLock } from "../os/files/deno_folder_lock.ts";
 import type { Library } from "../sqlite/library.ts";
 import type { LibraryLocation } from "../sqlite/library_location.ts";
-import type { CatalogRecord } from "./catalog/catalog.ts";
+import type { CatalogRecord, ReplayScope } from "./catalog/catalog.ts";
 import type { StateRecord } from "./system_tables/state_record.ts";
 
 /** A live file that is ready to be opened by the threads. */
@@ -27,6 +27,7 @@ export interface LiveState {
   readonly record?: StateRecord | undefined;
   /** The catalog at which the writer starts, if there is one. */
   readonly catalog?: CatalogRecord | undefined;
+  readonly replay?: ReplayScope | undefined;
   /** The cluster's genesis record (command/genesis.ts). */
   readonly genesis?: Uint8Array | undefined;
   /**

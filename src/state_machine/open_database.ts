@@ -8,10 +8,11 @@ import { assertDefined } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
 import { FatalError, OperatingError } from "../base/errors.ts";
 import { DEFAULT_DATABASE } from "../command/database_id.ts";
-import type { ApplyEntry, ApplyOutcome, SkipPoint, StateExport } from "../node/ports.ts";
+import type { ApplyEntry, ApplyOutcome, SkipPoint } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { CatalogRecord } from "./catalog/catalog.ts";
-import { appliedStateOf, type NamedDatabases } from "./catalog/named_databases.ts";
+import type { NamedDatabases } from "./catalog/named_databases.ts";
+import type { CutTarget, ExportedCut } from "./cut/cut_target.ts";
 import { Cut, Cuts } from "./cut/cuts.ts";
 import type { ExportJob } from "./cut/exported_cut.ts";
 import { Gate } from "./gate.ts";
@@ -32,7 +33,7 @@ interface DatabaseOptions {
   readonly live: LiveState;
   readonly threads: Threads;
   readonly named: NamedDatabases;
-  readonly host: Pick<Host, "copyOnThread" | "removeUnused">;
+  readonly host: Pick<Host, "copyOnThread">;
   readonly clock: Clock;
   readonly onFatal: (error: unknown) => void;
 }
@@ -138,36 +139,35 @@ export class OpenDatabase {
     return error;
   }
 
-  /** Copies all databases as of one entry into an archive (D10). @throws {OperatingError} */
-  async exportCut(path: string, pending: PendingWrite): Promise<Omit<StateExport, "sizeBytes">> {
-    const { named, host } = this.#options;
-    const folder = `${path}.parts`;
+  /** Copies the databases as of one entry (D10). @throws {OperatingError} */
+  async exportCut(
+    { omits, onCut, ...target }: CutTarget,
+    pending: PendingWrite,
+  ): Promise<ExportedCut> {
     try {
       await using cut = new Cut<ExportJob, readonly SkipPoint[]>(COPY_WORKER, this.#cuts);
       await cut.untilStarted();
-      const catalog = await this.#betweenBatches(async () => {
+      const job = await this.#betweenBatches(async () => {
         const catalog = await this.captureCatalog(pending);
+        const databases = catalog.databases.filter((database) => omits?.(database) !== true);
         const files = [
           { id: DEFAULT_DATABASE, path: this.live.path },
-          ...named.files(catalog.databases),
+          ...this.#options.named.files(databases),
         ];
         const shared = { library: this.live.location, gate: this.threads.readGate.memory };
         await cut.begin({
           ...shared,
+          ...target,
           index: catalog.position.appliedIndex,
           files,
           catalog,
-          path,
-          folder,
         });
-        return catalog;
+        return { catalog, databases };
       });
-      return { ...appliedStateOf(catalog), path, skipPoints: await cut.finish() };
+      onCut?.();
+      return { ...job, skipPoints: await cut.finish() };
     } catch (error) {
-      await host.removeUnused(path);
       throw this.#reported(error);
-    } finally {
-      await host.removeUnused(folder);
     }
   }
 

@@ -74,7 +74,10 @@ export class Readers implements ReadersPort {
 
   async changes(request: ChangesRequest): Promise<QueryOutcome> {
     if (this.#gate.isClosed) await this.#gate.wait();
-    return await this.#database().threads.pool.changes(request);
+    const { pool } = this.#database().threads;
+    if (request.kind !== "stream") return await pool.changes(request);
+    const isApplied = request.untilIndex <= this.#appliedIndex();
+    return await pool.changes({ ...request, isApplied }, this.#named.fileOf(request.database));
   }
 
   cancelQuery(id: number): void {

@@ -72,7 +72,9 @@ async function startThreads(options: SystemOptions, pending: PendingWrite): Prom
   const readGate = new ReadGate(gate);
   const pool = new ReaderPool({ setup: { ...file, library }, readers, clock, onFatal });
   const snapshots = new ReadSnapshots({ pool, gate: readGate, clock });
-  const comparisons = hasRowDigest(library) ? new Comparisons({ ...file, onFatal }) : undefined;
+  const comparisons = hasRowDigest(library) && live.replay === undefined
+    ? new Comparisons({ ...file, onFatal })
+    : undefined;
   const scans = new StateScans({
     library: location,
     gate,
@@ -169,6 +171,7 @@ async function openWriter(
     library: live.location,
     path: live.path,
     catalog: live.catalog,
+    replay: live.replay,
     dataDirectory: live.dataDirectory,
     synchronous: live.mode === "disk" ? "normal" : "off",
     isRam: live.isRam,

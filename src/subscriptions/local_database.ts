@@ -9,11 +9,18 @@ import {
   ownResults,
 } from "../command/hrana/own_statements.ts";
 import type { QueryRequest, StreamRequest } from "../command/request.ts";
-import type { QueryOutcome, QueryPort, WrittenTables } from "../node/ports.ts";
+import type {
+  NamedList,
+  QueryOutcome,
+  QueryPort,
+  WrittenListener,
+  WrittenTables,
+} from "../node/ports.ts";
 import { RUN_MS_MAX } from "./limits.ts";
 
 export type StatePort = Pick<QueryPort, "applied" | "readers"> & {
-  onWritten(listener: (tables: WrittenTables) => void): void;
+  readonly named?: Pick<NamedList, "watch">;
+  onWritten(listener: WrittenListener): void;
 };
 
 /** A result, and the last entry that it reflects. */
@@ -33,13 +40,27 @@ const NONE = "NONE";
 
 export class LocalDatabase {
   readonly #state: StatePort;
-  readonly #listeners = new Map<string, Set<Listener>>();
+  readonly #id: number | undefined;
+  /** By database, and then by table. All views share it. */
+  readonly #listeners: Map<number | undefined, Map<string, Set<Listener>>>;
   /** The number of batches that have concerned a listener. */
   wakeCount = 0;
 
-  constructor(state: StatePort) {
+  /** The default database. `of` gives the others. */
+  constructor(state: StatePort, view?: { readonly of: LocalDatabase; readonly id: number }) {
     this.#state = state;
-    state.onWritten((tables) => this.#onWritten(tables));
+    this.#id = view?.id;
+    this.#listeners = view === undefined ? new Map() : view.of.#listeners;
+    if (view !== undefined) return;
+    state.named?.watch(({ id, tables }) => this.#onWritten(id, tables));
+    state.onWritten((tables, cause) => {
+      if (cause === undefined) return this.#onWritten(undefined, tables);
+      for (const id of [...this.#listeners.keys()]) this.#onWritten(id, tables);
+    });
+  }
+
+  of(id: number | undefined): LocalDatabase {
+    return id === undefined ? this : new LocalDatabase(this.#state, { of: this, id });
   }
 
   get appliedIndex(): number {
@@ -53,14 +74,15 @@ export class LocalDatabase {
    */
   watch(tables: readonly string[] | undefined, listener: Listener): () => void {
     const keys = tables === undefined ? [ALL] : tables.length === 0 ? [NONE] : tables;
-    for (const key of keys) {
-      this.#listeners.set(key, (this.#listeners.get(key) ?? new Set()).add(listener));
-    }
+    const byTable = this.#listeners.get(this.#id) ?? new Map<string, Set<Listener>>();
+    this.#listeners.set(this.#id, byTable);
+    for (const key of keys) byTable.set(key, (byTable.get(key) ?? new Set()).add(listener));
     return () => {
       for (const key of keys) {
-        const listeners = this.#listeners.get(key);
-        if (listeners?.delete(listener) && listeners.size === 0) this.#listeners.delete(key);
+        const listeners = byTable.get(key);
+        if (listeners?.delete(listener) && listeners.size === 0) byTable.delete(key);
       }
+      if (this.#listeners.get(this.#id)?.size === 0) this.#listeners.delete(this.#id);
     };
   }
 
@@ -70,7 +92,7 @@ export class LocalDatabase {
     sizeBytesMax = Infinity,
   ): Promise<Reading> {
     const timeoutMs = Math.min(request.timeoutMs || Infinity, RUN_MS_MAX);
-    const query = { ...request, ...OWN_READ, timeoutMs };
+    const query = { ...request, ...OWN_READ, database: this.#id, timeoutMs };
     return await readingOf(
       await this.#state.readers.query(query, { unified: false }),
       sizeBytesMax,
@@ -86,16 +108,17 @@ export class LocalDatabase {
   /** @throws {OperatingError} */
   async changes(request: Omit<StreamRequest, "kind">): Promise<Reading> {
     return await readingOf(
-      await this.#state.readers.changes({ ...request, kind: "stream" }),
+      await this.#state.readers.changes({ ...request, database: this.#id, kind: "stream" }),
       Infinity,
     );
   }
 
-  #onWritten(tables: WrittenTables): void {
-    if (this.#listeners.size === 0) return;
+  #onWritten(id: number | undefined, tables: WrittenTables): void {
+    const byTable = this.#listeners.get(id);
+    if (byTable === undefined) return;
     const isSchema = tables === "schema";
-    const keys = isSchema ? [...this.#listeners.keys()] : [ALL, ...tables];
-    const listeners = new Set(keys.flatMap((key) => [...this.#listeners.get(key) ?? []]));
+    const keys = isSchema ? [...byTable.keys()] : [ALL, ...tables];
+    const listeners = new Set(keys.flatMap((key) => [...byTable.get(key) ?? []]));
     if (listeners.size > 0) this.wakeCount += 1;
     for (const listener of listeners) listener({ isSchema });
   }

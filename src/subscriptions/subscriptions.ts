@@ -78,16 +78,19 @@ export class Subscriptions {
 
   /** @see SubscriptionsPort */
   async changes(request: ChangesSubscription): Promise<Subscription> {
-    const { status, reads, database } = await this.#admit();
+    const { status, reads, database: root } = await this.#admit();
+    const database = root.of(request.database);
     const cluster = status.clusterId.toHex();
     if (request.cluster !== undefined && request.cluster.toLowerCase() !== cluster) {
       throw refusal(`the index is from another cluster; this one is ${cluster}`);
     }
     const tables = [...new Set(request.tables.map((name) => name.toLowerCase()))].sort();
+    // Only the default database knows whether the cluster keeps events.
+    if (database !== root) await this.#startIndex(undefined, root);
     const since = await this.#startIndex(request.since, database);
     await assertCaptured(request.tables, database);
     this.#assertRoom();
-    const key = JSON.stringify(tables);
+    const key = JSON.stringify([request.database, tables]);
     const onUnused = (): void => void this.#tails.delete(key);
     const tail = this.#tails.get(key) ??
       new ChangeTail({ ...this.#options, database, tables, onUnused });
@@ -102,9 +105,10 @@ export class Subscriptions {
     const statement = liveStatement(asked);
     // A result with its duration would differ after every run.
     const request = { ...asked, format: asked.format & ~FORMAT.timings };
-    const { database } = await this.#admit();
+    const database = (await this.#admit()).database.of(request.database);
     this.#assertRoom();
-    const key = `${request.format} ${request.timeoutMs} ${request.body.kind} ${request.body.text}`;
+    const key =
+      `${request.database} ${request.format} ${request.timeoutMs} ${request.body.kind} ${request.body.text}`;
     const query = this.#queries.get(key) ?? new LiveQuery({
       ...{ request, statement, database, queue: this.#queue },
       reserve: (length) => this.#reserve(length),

@@ -79,7 +79,7 @@ Deno.test("named databases", async (t) => {
       ]]);
       deepStrictEqual(await run(other, id, ROWS), [[`${id}`]]);
     }
-    await rejects(create(leader, "a"), /a exists already/);
+    await rejects(create(leader, "a"), /`a` already exists/);
     await rejects(call(leader, { kind: "drop", database: 0 }), /does not exist/);
   });
 

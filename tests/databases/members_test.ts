@@ -61,7 +61,7 @@ async function forksAndLoads(leader: Member, follower: Member): Promise<void> {
   await fork(leader, 0, "c");
   for (const id of [0, 2]) await step(`open ${id}`, id, "ROLLBACK");
   Object.assign(expected, { b: "a", c: "default" });
-  await rejects(fork(follower, 1, "b"), /b exists already/);
+  await rejects(fork(follower, 1, "b"), /`b` already exists/);
   await rejects(fork(follower, 99, "x"), /does not exist/);
   await insert(follower, "b", "own");
   await assertAll(follower);

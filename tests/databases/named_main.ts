@@ -11,6 +11,7 @@ import type { Transaction } from "../../src/node/client_ports.ts";
 import { Database } from "../../src/node/database.ts";
 import { DenoEntropy } from "../../src/os/deno_entropy.ts";
 import type { StateMachine } from "../../src/state_machine/state_machine.ts";
+import { INITIAL_SETTINGS } from "../../src/command/named_database.ts";
 
 export interface Call {
   readonly kind: keyof typeof CALLS;
@@ -38,7 +39,8 @@ const CALLS = {
     }),
   drop: (node: Database, { database: id = 0 }) =>
     node.require().writes.writeCommand({ kind: "drop_database", id }),
-  fork: (node: Database, { database = 0, name = "" }) => node.fork({ ...LOAD, database, name }),
+  fork: (node: Database, { database = 0, name = "" }) =>
+    node.named.fork({ ...LOAD, database, name, settings: { ...INITIAL_SETTINGS, epoch: name } }),
   /** Loads a backup of `source`. */
   restore: async (node: Database, { database = 0, source = 0 }) => {
     const request = {

@@ -3,6 +3,7 @@
  * shell. `RQLITE_HOST` is supported too, but `DUST_HOST` takes precedence.
  */
 import { formatAuthorization } from "../../auth/credentials.ts";
+import { DEFAULT_NAME, nameProblem } from "../../command/named_database.ts";
 import { durationFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import type { FlagValues } from "../../config/flag_parser.ts";
 
@@ -14,6 +15,8 @@ const TOKEN_VARIABLE = "DUST_TOKEN";
 
 /** `URL` would not tell port 80 or 443 from no port, which means `--port`. */
 const NODE_URL = /^(?:(?:([a-z]+):)?\/\/)?(\[[^\]/]+\]|[^:/@?#]+)(?::([^:/]+))?(\/[^?#]*)?$/i;
+
+const DATABASE_PATH = /\/d\/([^/]+)\/$/;
 
 const CONNECTION = "Connection";
 
@@ -46,6 +49,17 @@ export const CONNECTION_FLAGS = {
     description: "URL path prefix of the API, if it is behind a proxy",
     aliases: ["P"],
   }),
+  "db": {
+    ...textFlag({
+      group: CONNECTION,
+      placeholder: "NAME",
+      description: "A database other than the default one",
+    }),
+    // An unset variable in a script must not select the default database.
+    expected: "the name of a database",
+    parse: (text: string): string | undefined =>
+      text === DEFAULT_NAME || nameProblem(text) === undefined ? text : undefined,
+  },
   "alternatives": listFlag({
     group: CONNECTION,
     placeholder: "HOST:PORT,...",
@@ -122,10 +136,14 @@ export function connectionOptions(source: Source): ConnectionOptions | string {
   if (typeof sender === "string") return sender;
   const target = targetOf(source);
   if (typeof target === "string") return target;
+  const prefix = `/${target.prefix.replace(/^\/+|\/+$/g, "")}/`.replace("//", "/");
+  if (values.db !== "" && (databaseIn(prefix) ?? values.db) !== values.db) {
+    return `Flag --db contradicts the path ${prefix}`;
+  }
   return {
     origins: [`${target.host}:${target.port}`, ...values.alternatives]
       .map((address) => `${target.scheme}://${address}`),
-    prefix: `/${target.prefix.replace(/^\/+|\/+$/g, "")}/`.replace("//", "/"),
+    prefix: values.db === "" ? prefix : prefixOf(prefix, values.db),
     ...sender,
     timeoutMs: values["http-timeout"],
     isUnverified: values.insecure,
@@ -133,6 +151,16 @@ export function connectionOptions(source: Source): ConnectionOptions | string {
     certificateFile: values["client-cert"] || undefined,
     keyFile: values["client-key"] || undefined,
   };
+}
+
+/** The name of the database that a prefix selects, if it selects one. */
+export function databaseIn(prefix: string): string | undefined {
+  return DATABASE_PATH.exec(prefix)?.[1];
+}
+
+/** The prefix for another database, or for none. */
+export function prefixOf(prefix: string, database: string | undefined): string {
+  return prefix.replace(DATABASE_PATH, "/") + (database === undefined ? "" : `d/${database}/`);
 }
 
 /** Picks the flag `--user` or a variable. @returns a message if its value is wrong. */

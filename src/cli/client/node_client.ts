@@ -6,10 +6,11 @@
  * executed twice. If a response is lost, the error says that the write may still take effect.
  */
 import { InvalidPemError } from "../../base/pem.ts";
+import { DEFAULT_NAME } from "../../command/named_database.ts";
 import { readPemSync } from "../../os/deno_pem_file.ts";
 import { abortableFetch } from "../../os/deno_workarounds/deno_abortable_fetch.ts";
 import { CanceledError, ClientError } from "./client_error.ts";
-import type { ConnectionOptions } from "./connection_options.ts";
+import { type ConnectionOptions, databaseIn, prefixOf } from "./connection_options.ts";
 
 /** A request whose path is relative to `--prefix`. */
 export interface NodeRequest {
@@ -95,6 +96,18 @@ export class NodeClient {
   /** `host:port` of the node that responded last, or that will be tried first. */
   get address(): string {
     return new URL(this.#origin()).host;
+  }
+
+  get database(): string {
+    return databaseIn(this.#options.prefix) ?? DEFAULT_NAME;
+  }
+
+  /** A client of the same nodes, for another database or for none. */
+  forDatabase(name: string | undefined): NodeClient {
+    return new NodeClient(
+      { ...this.#options, prefix: prefixOf(this.#options.prefix, name) },
+      this.#http,
+    );
   }
 
   get hasCredentials(): boolean {

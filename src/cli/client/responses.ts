@@ -28,9 +28,11 @@ export function statusError(response: NodeResponse): ClientError {
   return response.status === 401 ? new PermissionError(message, reason) : new ClientError(message);
 }
 
-/** The message in the body of a 401. Only a node that deals with tokens gives one. */
+/** The message in a refusal that is about a token or a database. */
 export function refusalIn(body: string): string | undefined {
-  const quoted = /^\{"error":("(?:[^"\\]|\\["\\])*"),.*"code":"AUTH_\w+"\}$/.exec(body)?.[1];
+  const quoted = /^\{"error":("(?:[^"\\]|\\["\\])*"),.*"code":"(?:AUTH|NAMESPACE)_\w+"\}$/.exec(
+    body,
+  )?.[1];
   const reason: string | undefined = quoted && JSON.parse(quoted);
   return body.includes('"AUTH_JWT_MISSING"') ? `${reason}; set DUST_TOKEN or DUST_USER` : reason;
 }

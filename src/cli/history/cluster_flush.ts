@@ -1,12 +1,16 @@
 /** Has a running cluster store all its writes in its history, and learns whether it did. */
+import { DEFAULT_NAME } from "../../command/named_database.ts";
 import { ClientError } from "../client/client_error.ts";
 import { type Json, memberOf, plainText } from "../client/exact_json.ts";
 import { type NodeConnection, parseResponse, statusError } from "../client/responses.ts";
 import { TOOLS } from "./history_access.ts";
+import type { NodeClient } from "../client/node_client.ts";
 
 /** Longer than the default interval of a bucket. */
 const OLD_NODE_WAIT_MS_MAX = 15_000;
 const POLL_MS = 200;
+
+type Flushed = NodeConnection & Partial<Pick<NodeClient, "database">>;
 
 export interface ClusterFlush {
   readonly hasHistory: boolean;
@@ -19,12 +23,19 @@ export interface ClusterFlush {
 }
 
 /** @throws {ClientError} if the node cannot be reached, or rejects the user. */
-export async function flushCluster(client: NodeConnection): Promise<ClusterFlush> {
+export async function flushCluster(client: Flushed): Promise<ClusterFlush> {
   const response = await client.send({ method: "POST", path: "history/flush" });
-  if (response.status === 404) return await awaitOldNode(client);
-  if (response.status === 401) throw statusError(response);
+  if (response.status === 404 && !response.text.includes("NAMESPACE")) {
+    return await awaitOldNode(client);
+  }
+  if (response.status === 401 || response.status === 404) throw statusError(response);
   if (!response.text.startsWith('{"cluster":')) return failed(statusError(response).message);
   const body = parseResponse(response.text);
+  const served = textIn(body, "database") || DEFAULT_NAME;
+  // Otherwise the past of one database would be applied to another.
+  if (served !== (client.database ?? DEFAULT_NAME)) {
+    throw new ClientError(`this user or host reaches the database ${served}; add --db ${served}`);
+  }
   const hasHistory = response.status !== 409;
   return {
     hasHistory,
@@ -35,7 +46,7 @@ export async function flushCluster(client: NodeConnection): Promise<ClusterFlush
 }
 
 /** Like `flushCluster`, where the command goes on without the node. */
-export function tryFlushCluster(client: NodeConnection): Promise<ClusterFlush> {
+export function tryFlushCluster(client: Flushed): Promise<ClusterFlush> {
   return flushCluster(client).catch((error) => {
     if (!(error instanceof ClientError)) throw error;
     return failed(error.message);

@@ -1,13 +1,14 @@
 /** `dust history SOURCE`: lists the ranges that can be restored, and the writes. */
 import { IdentityError } from "../../backup/encryption.ts";
 import { TransientStorageError } from "../../backup/storage.ts";
+import { DEFAULT_NAME } from "../../command/named_database.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
 import { ClusterHistory, gapReason } from "../../history/cluster_history.ts";
 import type { HistoryStore } from "../../history/history_store.ts";
 import { momentText } from "../../history/moment.ts";
 import { findCluster } from "../../history/restore_plan.ts";
-import { assertChained, isWrite } from "../../history/segment.ts";
+import { assertChained } from "../../history/segment.ts";
 import { ClientError } from "../client/client_error.ts";
 import { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { print } from "../print.ts";
@@ -15,8 +16,14 @@ import { historyError, openSource, timeOf } from "./history_access.ts";
 import { HISTORY_FLAGS } from "./history_flags.ts";
 import { LastPage } from "./last_page.ts";
 import { type ListedWrite, listedWrite, statementTexts, writeJson } from "./listed_write.ts";
+import { CONNECTION_FLAGS } from "../client/connection_options.ts";
+import { DatabaseFilter } from "./database_filter.ts";
 
-const FLAGS = { ...HISTORY_FLAGS, ...IDENTITY_FLAGS } as const;
+const FLAGS = {
+  ...HISTORY_FLAGS,
+  ...IDENTITY_FLAGS,
+  db: { ...CONNECTION_FLAGS.db, group: HISTORY_FLAGS.cluster.group },
+} as const;
 
 const USAGE = "Usage: dust history SOURCE [options]";
 
@@ -32,6 +39,7 @@ const INDEX_WIDTH_MIN = 7;
 interface Listing {
   readonly store: HistoryStore;
   readonly histories: readonly ClusterHistory[];
+  readonly database: string;
   /** In lower case. */
   readonly wanted: string;
   readonly sinceMs: number;
@@ -65,7 +73,7 @@ export async function history(argv: readonly string[]): Promise<number> {
 
 async function list(
   source: string,
-  { grep, since, until, json, all: isAll, cluster, identity }: FlagValues<typeof FLAGS>,
+  { grep, since, until, json, all: isAll, cluster, identity, db }: FlagValues<typeof FLAGS>,
   report: Listing["onDamage"],
 ): Promise<void> {
   const sinceMs = since === "" ? -Infinity : timeOf(since, Date.now());
@@ -87,7 +95,15 @@ async function list(
   for (const each of chosen) {
     histories.push(isWhole ? await readableHistory(each, { store, onDamage }) : each);
   }
-  const listing = { store, histories, wanted: grep.toLowerCase(), sinceMs, untilMs, onDamage };
+  const listing = {
+    store,
+    histories,
+    database: db || DEFAULT_NAME,
+    wanted: grep.toLowerCase(),
+    sinceMs,
+    untilMs,
+    onDamage,
+  };
   if (isWhole && !json) print(Deno.stdout, histories.map(rangesText).join(""));
   await (json
     ? printJson(listing)
@@ -118,7 +134,11 @@ async function readableHistory(
       bases.delete(base);
     }
   }
-  return new ClusterHistory(listed.clusterId, [...bases, ...listed.segments]);
+  return new ClusterHistory(listed.clusterId, [
+    ...bases,
+    ...listed.segments,
+    ...listed.databases.catalogs,
+  ]);
 }
 
 function rangesText(history: ClusterHistory): string {
@@ -188,23 +208,23 @@ async function printJson(listing: Listing): Promise<void> {
 
 /** The writes between the two times, a segment at a time. */
 async function* writesOf(
-  { segments }: ClusterHistory,
-  { store, sinceMs, untilMs, onDamage }: Listing,
+  history: ClusterHistory,
+  { store, database, sinceMs, untilMs, onDamage }: Listing,
 ): AsyncGenerator<readonly ListedWrite[]> {
+  const [{ segments }, filter] = [history, new DatabaseFilter(database, history, store)];
   let listedIndex = 0;
   for (const [at, file] of segments.entries()) {
     const startMs = segments[at - 1]?.timeMs ?? 0;
     // A segment in which the time was set back (T1) may have writes of any time.
     const isOutside = startMs <= file.timeMs && (file.timeMs < sinceMs || startMs > untilMs);
-    if (isOutside || file.last <= listedIndex) continue;
+    if (isOutside && !filter.needsAll || file.last <= listedIndex) continue;
     try {
       const segment = await store.readSegment(file);
       assertChained(segment, { file, previous: segments[at - 1] });
       const { entries, aborts, last } = segment;
       const reasons = new Map(aborts.map(({ index, reason }) => [index, reason]));
-      yield entries.filter((entry) =>
-        entry.index > listedIndex && entry.timeMs >= sinceMs && entry.timeMs <= untilMs &&
-        isWrite(entry)
+      yield (await filter.select(entries)).filter((entry) =>
+        entry.index > listedIndex && entry.timeMs >= sinceMs && entry.timeMs <= untilMs
       ).map((entry) => listedWrite(entry, reasons.get(entry.index)));
       listedIndex = last;
     } catch (error) {

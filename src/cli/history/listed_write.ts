@@ -1,12 +1,11 @@
 /** A write in a history, as text and as JSON. Neither contains a control character. */
-import { assert } from "../../base/assert.ts";
 import type { Statement } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { Real, type Value } from "../../command/value.ts";
-import { momentText } from "../../history/moment.ts";
 import type { TimedEntry } from "../../history/segment.ts";
 import { escapeControls, sanitizeText } from "../../telemetry/log_text.ts";
 import { undoComment, undoneIndexOf } from "./undo_mark.ts";
+import { momentText } from "../../history/moment.ts";
 
 export const LOAD_TEXT = "-- load of a database file";
 
@@ -24,7 +23,18 @@ export interface ListedWrite {
 
 export function listedWrite(entry: TimedEntry, abortReason: string | undefined): ListedWrite {
   const command = decodeCommand(entry.payload);
-  assert(command.kind === "execute", "listedWrite: not a write");
+  if (command.kind !== "execute") {
+    const sql = `-- the database is ${command.kind === "drop_database" ? "dropped" : "created"}`;
+    const statements = [{ sql, positional: [], named: [] }];
+    return {
+      index: entry.index,
+      timeMs: entry.timeMs,
+      statements,
+      isLoad: false,
+      undoneIndex: undefined,
+      abortReason,
+    };
+  }
   const isLoad = command.options.loadedFile !== undefined;
   const statements = isLoad ? [] : command.statements;
   const key = command.retry?.kind === "key" ? command.retry.key : "";

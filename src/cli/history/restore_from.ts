@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { shellWord } from "../../base/shell_word.ts";
+import { DEFAULT_NAME } from "../../command/named_database.ts";
 import { momentText } from "../../history/moment.ts";
 import {
   isPastEnd,
@@ -69,14 +70,11 @@ async function load(run: Run): Promise<number> {
   const startedMs = Date.now();
   const flush = await flushBeforeLoad(run);
   using file = withFile("TMPDIR", () => new ScratchFile());
-  {
-    using folder = withFile("TMPDIR", () => new ScratchFolder());
-    const { content } = await rebuild(run, { flush, startedMs, folder: folder.path });
-    await writeStream(file.path, content).catch((error) => {
-      throw fileError(file.path, error);
-    });
-  }
-  if (!yes && !await confirms(`Replace the database of ${client.address} with this state?`)) {
+  await rebuildInto(file, run, { flush, startedMs });
+  const name = client.database === DEFAULT_NAME ? "" : `${client.database} `;
+  if (
+    !yes && !await confirms(`Replace the database ${name}of ${client.address} with this state?`)
+  ) {
     throw new ClientError("canceled; nothing was changed");
   }
   // Clients may have written during the replay and the question.
@@ -93,8 +91,29 @@ async function load(run: Run): Promise<number> {
     );
   }
   const key = identity === "" ? [] : ["--identity", identity];
-  const undo = ["dust", "history", from, ...key, "--grep", LOAD_TEXT].map(shellWord).join(" ");
+  const undo = [
+    "dust",
+    "history",
+    from,
+    ...key,
+    ...name ? ["--db", client.database] : [],
+    "--grep",
+    LOAD_TEXT,
+  ].map(shellWord).join(" ");
   return print(Deno.stderr, `Restored. To undo it, restore --before the last index in: ${undo}\n`);
+}
+
+/** Writes the past state of the client's database to `file`. */
+export async function rebuildInto(
+  file: ScratchFile,
+  run: Run,
+  { flush, startedMs }: { readonly flush: ClusterFlush; readonly startedMs: number },
+): Promise<void> {
+  using folder = withFile("TMPDIR", () => new ScratchFolder());
+  const { content } = await rebuild(run, { flush, startedMs, folder: folder.path });
+  await writeStream(file.path, content).catch((error) => {
+    throw fileError(file.path, error);
+  });
 }
 
 async function flushBeforeLoad({ client, values, progress }: Run): Promise<ClusterFlush> {
@@ -134,7 +153,7 @@ function checkEnd(plan: RestorePlan, last: ClusterFlush["last"], values: Run["va
 
 /** Replays the history in `folder`, and says which state it has reached. */
 async function rebuild(
-  { values, progress }: Run,
+  { client, values, progress }: Run,
   { flush, startedMs, folder }: {
     readonly flush: ClusterFlush | undefined;
     /** This machine's time just before `flush`. */
@@ -161,6 +180,7 @@ async function rebuild(
     );
     const state = await replayHistory({
       ...{ ...TOOLS, store, plan, folder, sqliteLibrary: undefined },
+      database: client.database,
       extensionPaths: values["extensions-path"],
       onProgress: (index) => done = index - plan.base.index,
     });

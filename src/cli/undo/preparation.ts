@@ -2,6 +2,7 @@
 import { assertDefined } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
 import { shellWord } from "../../base/shell_word.ts";
+import { DEFAULT_NAME } from "../../command/named_database.ts";
 import type { ClusterHistory } from "../../history/cluster_history.ts";
 import { planRestore, type RestorePlan } from "../../history/restore_plan.ts";
 import { runOnThread } from "../../os/deno_worker_thread.ts";
@@ -53,6 +54,7 @@ export async function prepareUndo(
     await prepareLibrary({ path: undefined, signal: new AbortController().signal });
     const options = {
       ...{ ...TOOLS, store, folder, sqliteLibrary: undefined, cacheBytes: CACHE_BYTES },
+      database: client.database,
       extensionPaths: values["extensions-path"],
       onProgress: (at: number) => step = `replayed ${at - first} of ${last - first} entries`,
     };
@@ -94,7 +96,10 @@ function doubtOf(
 }
 
 /** An error names the nearest moments, which only a restore can reach. */
-function planBefore({ file, values }: Run, histories: readonly ClusterHistory[]): RestorePlan {
+function planBefore(
+  { client, file, values }: Run,
+  histories: readonly ClusterHistory[],
+): RestorePlan {
   try {
     return planRestore(histories, {
       target: { kind: "before", index: Number(file) },
@@ -102,23 +107,27 @@ function planBefore({ file, values }: Run, histories: readonly ClusterHistory[])
     });
   } catch (error) {
     if (error instanceof Error) {
-      error.message = error.message.replace("--before", () => `${restoreCommand(values)} --before`);
+      error.message = error.message.replace(
+        "--before",
+        () => `${restoreCommand({ client, values })} --before`,
+      );
     }
     throw error;
   }
 }
 
-function restoreCommand(values: Run["values"]): string {
+function restoreCommand({ client: { database }, values }: Pick<Run, "client" | "values">): string {
   const options = (["from", "cluster", "identity", "extensions-path"] as const)
     .filter((name) => values[name].length > 0)
     .map((name) => `--${name} ${shellWord(String(values[name]))}`);
+  if (database !== DEFAULT_NAME) options.push(`--db ${database}`);
   return `dust restore ${options.join(" ")}`;
 }
 
-function refused({ file: index, values }: Run, reason: string): ClientError {
+function refused({ client, file: index, values }: Run, reason: string): ClientError {
   return new ClientError(
     `cannot undo ${index}: ${escapeControls(reason)}. To save the database as it was before:\n` +
-      `  ${restoreCommand(values)} --before ${index} --output before.sqlite\n` +
+      `  ${restoreCommand({ client, values })} --before ${index} --output before.sqlite\n` +
       "Without --output, that takes the cluster back, and discards all later writes.",
   );
 }

@@ -3,10 +3,10 @@
  * history too, so that planning an undo costs the cluster nothing.
  */
 import { assertDefined } from "../../base/assert.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { gapReason } from "../../history/cluster_history.ts";
 import type { HistoryStore } from "../../history/history_store.ts";
 import { planRestore, type RestorePlan } from "../../history/restore_plan.ts";
-import type { TimedEntry } from "../../history/segment.ts";
 import type { WrittenTables } from "../../node/ports.ts";
 import type { HistoryReplay } from "../../recovery/history_replay.ts";
 import { firstKeyword } from "../../sql_text/statements.ts";
@@ -59,6 +59,7 @@ export async function spansFrom(plan: RestorePlan, store: HistoryStore): Promise
 export class StateReplay {
   readonly #index: number;
   readonly #later = noLaterWrites();
+  #databaseId = DEFAULT_DATABASE;
   #before: string | undefined;
   #after: string | undefined;
   #write: ListedWrite | undefined;
@@ -69,44 +70,54 @@ export class StateReplay {
   }
 
   async run(replay: HistoryReplay, { plan: { base }, load }: Span): Promise<void> {
-    const [{ machine }, index] = [replay, this.#index];
+    const index = this.#index;
     if (this.#before === undefined) {
       await replay.advance(index - 1);
-      this.#before = (await machine.exportState()).path;
-      machine.takeWritten();
-      if (load?.index === index) {
+      this.#before = await replay.exportFile();
+      replay.takeWritten();
+      this.#databaseId = replay.databaseId;
+      if (load?.index === index && this.#databaseId === DEFAULT_DATABASE) {
         this.#write = load;
         return;
       }
       await replay.advance(index, (entry) => this.#write = listedWrite(entry, undefined));
-      this.#written = machine.takeWritten();
+      this.#written = replay.takeWritten();
     }
     if (this.#write === undefined) {
-      throw new Error(`entry ${index} is not a write; dust history lists those`);
+      throw new Error(`entry ${index} is not a write of this database; dust history lists those`);
     }
+    assertNoLoad(this.#write);
     if (this.#after === undefined && base.index > index) {
       throw refusal(`it was a load, after which the history resumes only at index ${base.index}`);
     }
-    this.#after ??= (await machine.exportState()).path;
-    await replay.advance(Infinity, (entry) => this.#noteLater(entry));
-    if (load?.undoneIndex === undefined) return;
-    this.#later.undone.add(load.undoneIndex);
-    this.#later.mayRenumber = true;
+    this.#after ??= await replay.exportFile();
+    await replay.advance(Infinity, (entry) => this.#noteLater(listedWrite(entry, undefined)));
+    if (replay.databaseId !== this.#databaseId) throw refusal("its database was dropped since");
+    if (load !== undefined) this.#noteLater(load);
   }
 
   /** The files last while the replay of the last span is open. */
-  async result({ machine }: HistoryReplay): Promise<ReplayedStates> {
+  async result(replay: HistoryReplay): Promise<ReplayedStates> {
     const write = assertDefined(this.#write, "StateReplay: no write");
     const before = assertDefined(this.#before, "StateReplay: no state before the write");
     const after = assertDefined(this.#after, "StateReplay: no state after the write");
     // The rows that it has renumbered would look changed.
     const isVacuum = write.statements.every(({ sql }) => firstKeyword(sql) === "VACUUM") &&
       !write.isLoad;
-    const states = { before, after, now: (await machine.stats()).path };
+    const states = { before, after, now: await replay.livePath() };
     return { write, states, written: isVacuum ? [] : this.#written, later: this.#later };
   }
 
-  #noteLater(entry: TimedEntry): void {
-    for (const { sql } of listedWrite(entry, undefined).statements) noteSql(this.#later, sql);
+  #noteLater(write: ListedWrite): void {
+    assertNoLoad(write);
+    for (const { sql } of write.statements) noteSql(this.#later, sql);
+    if (!write.isLoad || write.undoneIndex === undefined) return;
+    this.#later.undone.add(write.undoneIndex);
+    this.#later.mayRenumber = true;
   }
+}
+
+/** Except for a large undo. The load of a named database leaves no gap that would show it. */
+function assertNoLoad({ isLoad, undoneIndex, index }: ListedWrite): void {
+  if (isLoad && undoneIndex === undefined) throw refusal(`entry ${index} loaded a database file`);
 }

@@ -28,6 +28,13 @@ export function ageFormatOf(head: Uint8Array): "binary" | "armored" | undefined 
   return text === ARMORED_AGE_HEAD ? "armored" : undefined;
 }
 
+/** The folder of all files in an archive of databases, and so its first bytes. */
+export const ARCHIVE_FOLDER = "dust/";
+
+export function isArchiveHead(head: ArrayLike<number>): boolean {
+  return [...ARCHIVE_FOLDER].every((character, at) => character.charCodeAt(0) === head[at]);
+}
+
 /** Whether `head` starts with the SQLite database header. */
 export function isDatabaseFile(head: ArrayLike<number>): boolean {
   return DATABASE_HEAD.every((byte, at) => byte === head[at]);

@@ -13,7 +13,9 @@ export interface RunLoad {
   readonly content: "file" | "sql";
   readonly database?: number | undefined;
   /** For a fork: the new database that gets the file. */
-  readonly creates?: Pick<CreateDatabaseCommand, "name" | "foreignKeys"> | undefined;
+  readonly creates?:
+    | Required<Pick<CreateDatabaseCommand, "name" | "foreignKeys" | "settings">>
+    | undefined;
   readonly format: ResultFormat;
   /** How long SQL may run; 0 for the default. */
   readonly timeoutMs: number;

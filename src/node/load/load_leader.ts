@@ -14,7 +14,9 @@ import type { Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
 import { jointVote } from "../../raft/membership/quorum.ts";
+import { quotaRefusal } from "../databases/write_limits.ts";
 import type { Node, NodeObserver } from "../node.ts";
+import type { NamedList } from "../ports.ts";
 import type { Proposal } from "../write/proposals.ts";
 import { type CallMember, LONG_CALL_MS, type RunLoad } from "./load_calls.ts";
 import type { LoadPort, ScriptOutcome, Upload } from "./load_port.ts";
@@ -38,6 +40,7 @@ interface Source {
 
 export interface LoadLeaderOptions extends Pick<Node, "status" | "writes" | "members" | "gauges"> {
   readonly files: LoadPort;
+  readonly named?: NamedList;
   readonly entropy: Entropy;
   readonly call: CallMember;
   readonly progress: LoadProgress;
@@ -86,6 +89,7 @@ export class LoadLeader implements NodeObserver {
     const file = { name, source: load.source, sizeBytes: load.sizeBytes };
     try {
       if (load.content === "sql") return await this.#loadSql(load, file, abort);
+      this.#assertFits(load, file);
       const refusal = await this.#replicate(file, abort.signal);
       return await writes.commit(entryOf(load, { name }), {
         format: load.format,
@@ -118,6 +122,7 @@ export class LoadLeader implements NodeObserver {
       signal.throwIfAborted();
       const outcome = await this.#runScript(load, { upload, resultId, abort });
       if (outcome.kind === "failed") return { results: outcome.results, raftIndex: 0 };
+      this.#assertFits(load, outcome);
       const refusal = await this.#replicate({
         name,
         source: status.id,
@@ -134,6 +139,12 @@ export class LoadLeader implements NodeObserver {
       await files.discard(resultId);
       if (load.source !== status.id) await files.discard(upload.id);
     }
+  }
+
+  #assertFits({ database }: RunLoad, { sizeBytes }: Pick<Source, "sizeBytes">): void {
+    const settings = this.#options.named?.find(database)?.settings;
+    const refusal = settings && quotaRefusal(sizeBytes, settings);
+    if (refusal !== undefined) throw refusal;
   }
 
   async #runScript(

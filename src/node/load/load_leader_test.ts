@@ -170,7 +170,7 @@ Deno.test("LoadLeader leaves nothing of SQL whose client goes before it has the 
   });
   const discarded: string[] = [];
   const leader = new LoadLeader({
-    ...asNodeParts({ ...new Scene().node, lock }) as object,
+    ...asNodeParts({ ...new Scene().node, locks: { of: () => ({ lock }) } }) as object,
     entropy: { bytes: (count) => new Uint8Array(count) },
     fetch: (_file, _signal) => Promise.resolve({ id: UPLOAD_ID, sizeBytes: 1 }),
     files: { discard: (id): Promise<void> => Promise.resolve(void discarded.push(id)) },

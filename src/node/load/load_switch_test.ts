@@ -6,7 +6,7 @@ import { LoadProgress } from "./load_progress.ts";
 import { LoadSwitch, type LoadSwitchOptions } from "./load_switch.ts";
 
 const NAME = `3-${"a".repeat(32)}`;
-const LOAD = { entry: { index: 11 }, name: NAME };
+const LOAD = { entry: { index: 11, payload: new Uint8Array() }, name: NAME };
 
 /** A follower in term 3 that has applied entry 10, and has one staged file. */
 class Scene {

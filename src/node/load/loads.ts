@@ -81,7 +81,7 @@ export class Loads implements NodeObserver {
   /** A fork is a load that creates its database, from this node's copy of another. */
   async fork(request: ForkRequest): Promise<DatabaseResponse> {
     const { status, files, entropy, progress } = this.#options;
-    const { database, name, signal } = request;
+    const { database, name, settings, signal } = request;
     this.#assertPossible();
     const uploadId = entropy.bytes(16).toHex();
     this.#count++;
@@ -102,7 +102,7 @@ export class Loads implements NodeObserver {
       return await this.#runOnLeader({
         step: "run",
         content: "file",
-        creates: { name, foreignKeys },
+        creates: { name, foreignKeys, settings },
         ...run,
       }, request);
     } finally {

@@ -6,6 +6,7 @@ import { formatDuration } from "../../base/duration.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
+import { isForNamedDatabase } from "../../command/database_id.ts";
 import type { RunningWrite } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import { counter, gauge } from "../../telemetry/prometheus.ts";
@@ -112,7 +113,8 @@ export class LongWrites implements NodeObserver {
 
 /** The beginning of a command's statements, without the values of their parameters. */
 function shortSqlOf(payload: Uint8Array): string {
-  if (kindByteOf(payload) !== KIND.execute) return "";
+  // The permissions for this route cover only the default database.
+  if (kindByteOf(payload) !== KIND.execute || isForNamedDatabase(payload)) return "";
   const reader = new CommandReader();
   reader.open(payload);
   const texts: string[] = [];

@@ -54,7 +54,9 @@ const CONCURRENT_MAX = 2_048;
 const COMMITTED: Results = { statements: [newResult()], connection: undefined };
 
 export interface TransactionHost extends Pick<Node, "status" | "writes"> {
-  readonly stateMachine: Pick<QueryPort, "applied" | "readers" | "runStep" | "rollback">;
+  readonly stateMachine:
+    & Pick<QueryPort, "applied" | "readers" | "runStep" | "rollback">
+    & Partial<Pick<QueryPort, "named">>;
   readonly clock: Clock;
   readonly contention: Contention;
   /** Whether all acknowledged writes are applied here, as far as a weak read (E4) can tell. */
@@ -167,7 +169,7 @@ export class InteractiveTransaction implements Transaction {
       return this.#failure ?? error;
     }
     const { writes, contention } = this.#host;
-    const culprit = this.#writes?.culprit;
+    const culprit = this.#options.database ? undefined : this.#writes?.culprit;
     writes.transactionCounts.conflicts += 1;
     if (culprit !== undefined) statementCosts().addConflict(hashShape(shapeOf(culprit.sql)));
     if (this.#attempt !== undefined) contention.onConflict(this.#attempt);
@@ -317,7 +319,10 @@ export class InteractiveTransaction implements Transaction {
       connection: request.connection,
       sizeBytesMax: mayLock ? sizeBytesMax : UNLOCKED_BYTES_MAX,
     });
-    const isCurrent = (): boolean => this.#reads?.index === stateMachine.applied.index;
+    const isCurrent = (): boolean =>
+      this.#reads?.index === stateMachine.applied.index ||
+      (this.#reads?.index ?? 0) >=
+        (stateMachine.named?.lastIndexOf(this.#options.database) ?? Infinity);
     if (this.#reads === undefined || hasLock && isCurrent() || await this.#readsHold(writes)) {
       return writes;
     }

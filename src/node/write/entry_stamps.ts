@@ -4,7 +4,13 @@
  */
 import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { stampCommand } from "../../command/command_encoder.ts";
-import { ELAPSED_MS_MAX, KIND, kindByteOf, NOW_MS_END } from "../../command/command_format.ts";
+import {
+  advancesTime,
+  ELAPSED_MS_MAX,
+  KIND,
+  kindByteOf,
+  NOW_MS_END,
+} from "../../command/command_format.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { type Moment, ProposedTime } from "./proposed_time.ts";
@@ -90,7 +96,7 @@ export class EntryStamps {
     }
     // Other entries do not move the database's time, so a clock that is wrong only for them must not.
     const isUsed = setBack >= 0 ||
-      batch.some(({ payload }) => kindByteOf(payload) === KIND.execute);
+      batch.some(({ payload }) => advancesTime(kindByteOf(payload)));
     const known = this.#known(inputs);
     const timeMs = isUsed ? this.#time.next(now, known) : Math.floor(this.#time.peek(now, known));
     const nowMs = Math.min(timeMs, NOW_MS_END - 1);

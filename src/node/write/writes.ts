@@ -7,14 +7,15 @@ import type { LogIndex } from "../../base/ids.ts";
 import { LARGE_ENTRY_BYTES } from "../../base/limits.ts";
 import type { Command } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
-import { KIND, kindByteOf } from "../../command/command_format.ts";
+import { changesCatalog, KIND, kindByteOf } from "../../command/command_format.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { ConfChange } from "../../raft/membership/conf_change.ts";
+import { limitWrite } from "../databases/write_limits.ts";
 import type { EventLoop } from "../event_loop.ts";
 import type { ReplicaHealth } from "../integrity/replica_health.ts";
-import type { Decision, LogPort } from "../ports.ts";
+import type { Decision, LogPort, NamedList } from "../ports.ts";
 import type { Reads } from "../read/reads.ts";
 import { SharedBarrier } from "../read/shared_barrier.ts";
 import type { NodeStatus } from "../status/node_status.ts";
@@ -101,6 +102,7 @@ export interface WriteGateOptions {
   readonly status: NodeStatus;
   readonly reads: Pick<Reads, "confirm">;
   readonly health: Pick<ReplicaHealth, "mayLead">;
+  readonly named: NamedList;
   readonly log: Pick<LogPort, "freeBytes">;
   readonly clock: Clock;
   /** How long a write may be queued for the log before it is rejected. */
@@ -263,7 +265,8 @@ export class WriteGate implements Writes {
     const { lock } = this.locks.of(databaseOf(proposal.payload));
     if (!lock.holdsWrites) return this.#proposePlain(proposal, waitMs);
     const kind = kindByteOf(proposal.payload);
-    if (kind === KIND.createDatabase || kind === KIND.dropDatabase) {
+    // A session may be for the write of another database.
+    if (changesCatalog(kind) || kind === KIND.openSession && this.#options.named.hasCatalog) {
       return this.#propose(proposal, waitMs);
     }
     const isBackground = kind !== KIND.execute && kind !== KIND.openSession;
@@ -304,6 +307,10 @@ export class WriteGate implements Writes {
     waitMsMax = WRITE_WAIT_MS_MAX,
   ): Promise<WriteOutcome> {
     const { payload, format = 0, isUrgent, isPatient, onProposed, refusal } = proposal;
+    const id = databaseOf(payload);
+    const database = id === DEFAULT_DATABASE ? undefined : this.#options.named.find(id);
+    const refused = database && limitWrite(payload, database);
+    if (refused !== undefined) return Promise.reject(refused);
     const { queueDeadlineMs, deadlineMs } = this.#deadlines(waitMsMax);
     return new Promise((resolve, reject) => {
       // Spelled out, because spreading the two objects costs 2% of a write.

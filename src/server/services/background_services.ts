@@ -69,9 +69,16 @@ export class BackgroundServices {
         nowMs: () => writes.timeMs,
         writtenIndex: async () => {
           if (!status.isLeader || !status.isReady) return undefined;
-          return (await stateMachine.stats()).lastWriteIndex;
+          return Math.max(
+            (await stateMachine.stats()).lastWriteIndex,
+            stateMachine.named.lastIndex,
+          );
         },
-        backup: (request) => admin.backup(request, { isStale: false, timeoutMs: CATCH_UP_MS_MAX }),
+        backup: (request) =>
+          admin.backup({ ...request, isWhole: true }, {
+            isStale: false,
+            timeoutMs: CATCH_UP_MS_MAX,
+          }),
       }, stop)
     );
   }

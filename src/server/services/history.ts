@@ -2,7 +2,7 @@
 import { notLeader } from "../../base/errors.ts";
 import type { Config } from "../../config/config.ts";
 import { HistoryService } from "../../history/history_service.ts";
-import type { HistorySource } from "../../history/history_source.ts";
+import type { HistorySource, StateCopy } from "../../history/history_source.ts";
 import type { Node } from "../../node/node.ts";
 import { DecisionScan } from "../../node/runaway/decision_scan.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -10,6 +10,10 @@ import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { DenoMount } from "../../os/files/deno_mount.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
+import { encodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
+import type { CutChoice } from "../../state_machine/cut/cut_target.ts";
+import type { StateMachine } from "../../state_machine/state_machine.ts";
+import type { CopiedState } from "../../state_machine/storage/copied_state.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { readAncestors } from "../../data_directory/ancestry.ts";
 import { buildOf } from "../../data_directory/build_record.ts";
@@ -101,13 +105,11 @@ function sourceOf(
     newDecisionScan: () => new DecisionScan(),
     leaderTerm: () => status.isLeader && status.isReady ? status.term : undefined,
     nowMs: () => writes.timeMs,
-    copyState: async (onCopied) => {
-      let timeMs = 0;
-      const { content, stateIndex } = await stateMachine.backup(BASE_REQUEST, (state) => {
-        timeMs = state.timeMs;
-        onCopied();
-      });
-      return { content, index: stateIndex, timeMs };
+    named: stateMachine.named,
+    copyState: (onCopied, omits) => copyState(stateMachine, { onCut: onCopied, omits }),
+    copyDatabase: async (database) => {
+      const { content, stateIndex } = await stateMachine.backup({ ...BASE_REQUEST, database });
+      return { content, index: stateIndex };
     },
     askLeader: async () => {
       const address = status.isLeader ? undefined : port.addressOfLeader(status.leaderId);
@@ -115,5 +117,32 @@ function sourceOf(
       const options = { timeoutMs: ASK_TIMEOUT_MS };
       return (await port.call<"identify">(address, { kind: "identify" }, options)).health;
     },
+  };
+}
+
+async function copyState(
+  stateMachine: StateMachine,
+  choice: Required<CutChoice>,
+): Promise<StateCopy> {
+  if (!stateMachine.named.hasCatalog) {
+    let copied: CopiedState | undefined;
+    const { content, stateIndex } = await stateMachine.backup(BASE_REQUEST, (state) => {
+      copied = state;
+      choice.onCut();
+    });
+    // The first named database may have been created meanwhile.
+    if (copied?.needsCatalog !== true) {
+      return { content, index: stateIndex, timeMs: copied?.timeMs ?? 0 };
+    }
+    await content.cancel();
+  }
+  const { catalog, content, databases, open } = await stateMachine.backupBase(choice);
+  const { position: { appliedIndex: index, lastTimeMs: timeMs }, lastId } = catalog;
+  const ids = new Set(catalog.databases.map(({ id }) => id));
+  return {
+    content,
+    index,
+    timeMs,
+    named: { catalog: encodeCatalog(catalog), ids, lastId, databases, open },
   };
 }

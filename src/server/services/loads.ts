@@ -33,7 +33,17 @@ export function makeLoads(
   const files = stateMachine.loads;
   const call: CallMember = (member, call, { credentials, ...options }) =>
     calls.forward(member, { work: { kind: "load", call }, body: NO_BYTES, credentials }, options);
-  const loads = new Loads({ status, members, writes, gauges, entropy, progress, files, call });
+  const loads = new Loads({
+    status,
+    members,
+    writes,
+    gauges,
+    entropy,
+    progress,
+    files,
+    call,
+    named: stateMachine.named,
+  });
   const endIndexOf = async (name: string, leader: NodeId): Promise<number> => {
     const question = { step: "status", name } as const;
     const { signal } = new AbortController();

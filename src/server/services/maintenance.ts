@@ -9,9 +9,23 @@ import type { MaintenanceSource } from "../../maintenance/scheduler.ts";
 
 export class MaintainedDatabase implements MaintenanceSource {
   readonly #database: Database;
+  readonly #id: number | undefined;
 
-  constructor(database: Database) {
+  /** @param id that of a named database. */
+  constructor(database: Database, id?: number) {
     this.#database = database;
+    this.#id = id;
+  }
+
+  writtenAfter(index: number): ReturnType<Required<MaintenanceSource>["writtenAfter"]> {
+    const { named } = this.#database.require().stateMachine;
+    const written = named.list().filter(({ lastIndex, settings }) =>
+      lastIndex > index && !settings.blocksWrites
+    );
+    return {
+      databases: written.map(({ id }) => new MaintainedDatabase(this.#database, id)),
+      index: named.lastIndex,
+    };
   }
 
   writtenMs(): number {
@@ -31,6 +45,7 @@ export class MaintainedDatabase implements MaintenanceSource {
     const response = await this.#database.query({
       ...OWN_READ,
       ...ownRequest(statements),
+      database: this.#id,
       timeoutMs,
     });
     const results = ownResults(await new Response(response.results).text());
@@ -42,6 +57,7 @@ export class MaintainedDatabase implements MaintenanceSource {
     this.#database.require().writes.assertWritable();
     const response = await this.#database.execute({
       ...ownRequest(statements),
+      database: this.#id,
       transaction: false,
       timeoutMs: 0,
     });

@@ -6,19 +6,16 @@
  * Memory use is independent of the database size. Each step deletes its input, so at most two files
  * exist at a time. None is synced: that would hold up the log's syncs, and a restart deletes them.
  */
-import { closeSync, openSync, rmSync, writeSync } from "node:fs";
+import { rmSync } from "node:fs";
 import type { BackupRequest } from "../../command/request.ts";
 import { serveJob } from "../../os/deno_worker_thread.ts";
-import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { asRefusal } from "../thread_errors.ts";
-import { assertBackupSpace } from "./backup_space.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
-import { fileStream } from "./file_stream.ts";
-import { BACKUP_CHUNK_BYTES, BACKUP_SPACE_CHECK_BYTES } from "../limits.ts";
+import { BackupFile, compress } from "./backup_file.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { removeSystemTables } from "./user_copy.ts";
 import { fillVectorIndexes } from "./vector_indexes.ts";
@@ -29,8 +26,6 @@ export interface BackupJob {
   readonly path: string;
   readonly request: BackupRequest;
 }
-
-const ENCODER = new TextEncoder();
 
 /** @returns the path of the backup. */
 export async function makeBackup({ library: location, path, request }: BackupJob): Promise<string> {
@@ -68,61 +63,6 @@ function transform(library: Library, path: string, request: BackupRequest): stri
   }
   connection.exec(`PRAGMA journal_mode=${format === "binary" ? "WAL" : "DELETE"}`);
   return path;
-}
-
-async function compress(path: string): Promise<string> {
-  const compressed = `${path}.gz`;
-  using file = new BackupFile(compressed);
-  const pieces = fileStream(path, () => Promise.resolve()).pipeThrough(
-    new CompressionStream("gzip"),
-  );
-  for await (const piece of pieces) file.write(piece);
-  rmSync(path);
-  return compressed;
-}
-
-/** An output file whose writes fail when too little space would remain for the log and database. */
-class BackupFile implements Disposable {
-  readonly #path: string;
-  readonly #file: number;
-  #text: string[] = [];
-  #textLength = 0;
-  #uncheckedBytes = 0;
-
-  constructor(path: string) {
-    this.#path = path;
-    this.#file = openSync(path, "wx", 0o600);
-  }
-
-  writeText(text: string): void {
-    this.#text.push(text);
-    this.#textLength += text.length;
-    if (this.#textLength >= BACKUP_CHUNK_BYTES) this.#flush();
-  }
-
-  write(bytes: Uint8Array): void {
-    this.#uncheckedBytes += bytes.length;
-    if (this.#uncheckedBytes >= BACKUP_SPACE_CHECK_BYTES) {
-      assertBackupSpace(parentPath(this.#path), this.#uncheckedBytes);
-      this.#uncheckedBytes = 0;
-    }
-    for (let at = 0; at < bytes.length;) at += writeSync(this.#file, bytes, at);
-  }
-
-  #flush(): void {
-    const text = this.#text.join("");
-    this.#text = [];
-    this.#textLength = 0;
-    this.write(ENCODER.encode(text));
-  }
-
-  [Symbol.dispose](): void {
-    try {
-      this.#flush();
-    } finally {
-      closeSync(this.#file);
-    }
-  }
 }
 
 serveJob(makeBackup, asRefusal);

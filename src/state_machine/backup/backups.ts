@@ -8,10 +8,18 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Backup, BackupRequest } from "../../command/request.ts";
+import type { NamedDatabase } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { runOnThread } from "../../os/deno_worker_thread.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { joinPath } from "../../os/files/file_system.ts";
+import { fileNameOf } from "../catalog/catalog_paths.ts";
+import {
+  type CutChoice,
+  type CutTarget,
+  DEFAULT_FILE,
+  type ExportedCut,
+} from "../cut/cut_target.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
 import { assertBackupSpace } from "./backup_space.ts";
 import type { makeBackup } from "./backup_worker.ts";
@@ -27,9 +35,15 @@ const FILES_AT_ONCE = 2;
 
 const FILE_NAME = "db.sqlite";
 
+/** Gzipped copies. `content` is the default database, whose end deletes the others too. */
+export interface BaseBackup extends Pick<Backup, "content">, Omit<ExportedCut, "skipPoints"> {
+  open(database: NamedDatabase): Backup["content"];
+}
+
 /** One instance per state machine. */
 export class Backups {
   readonly #copy: (path: string, database?: number) => Promise<CopiedState>;
+  readonly #cut: (target: CutTarget) => Promise<ExportedCut>;
   readonly #downloads: BackupDownloads;
   #lastNumber = 0;
   #inFlight = 0;
@@ -38,7 +52,9 @@ export class Backups {
     readonly clock: Clock;
     /** Copies the current state of the live file to `path`, which must not exist. */
     readonly copy: (path: string, database?: number) => Promise<CopiedState>;
+    readonly cut: (target: CutTarget) => Promise<ExportedCut>;
   }) {
+    this.#cut = options.cut;
     this.#copy = options.copy;
     this.#downloads = new BackupDownloads(options.clock);
   }
@@ -47,14 +63,12 @@ export class Backups {
    * Makes a backup. `onCopied` is called once the live file is no longer read.
    * @throws {OperatingError} `overloaded`, `disk_full` or `bad_request`; no files are left behind.
    */
-  async make(
+  make(
     live: LiveState,
     request: BackupRequest,
     onCopied?: (state: CopiedState) => void,
   ): Promise<Backup> {
-    if (this.#inFlight >= BACKUPS_AT_ONCE_MAX) await this.#downloads.cancelStalled();
-    const { folder, end } = this.#begin(live);
-    try {
+    return this.#inFolder(live, async (folder, end) => {
       const copyBytes = liveFileBytes(live.path);
       const isPlain = request.format !== "sql" && !request.vacuum && !request.compress;
       assertBackupSpace(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
@@ -64,9 +78,51 @@ export class Backups {
       const worker = new URL("./backup_worker.ts", import.meta.url);
       const job = { library: live.location, path, request };
       const made = await runOnThread<typeof makeBackup>(worker, job);
-      const sizeBytes = fileBytes(made);
-      const content = this.#downloads.watch(fileStream(made, end));
-      return { content, sizeBytes, stateIndex: state.index };
+      return { ...this.#download(made, end), stateIndex: state.index };
+    });
+  }
+
+  /** All databases in one tar file. @throws as `make`. */
+  makeArchive(live: LiveState, { compress }: BackupRequest): Promise<Backup> {
+    return this.#inFolder(live, async (folder, end) => {
+      const path = joinPath(folder, "archive");
+      const { catalog } = await this.#cut({ purpose: "backup", compress, path, folder });
+      return {
+        ...this.#download(compress ? `${path}.gz` : path, end),
+        stateIndex: catalog.position.appliedIndex,
+      };
+    });
+  }
+
+  /** For the history of a cluster with named databases. @throws as `make`. */
+  makeBase(live: LiveState, choice: CutChoice): Promise<BaseBackup> {
+    return this.#inFolder(live, async (folder, end) => {
+      const { catalog, databases } = await this.#cut({
+        ...choice,
+        purpose: "base",
+        path: "",
+        folder,
+      });
+      const pathOf = (name: string): string => joinPath(folder, `${name}.gz`);
+      const open = (database: NamedDatabase): Backup["content"] =>
+        fileStream(pathOf(fileNameOf(database)), () => Promise.resolve());
+      return { catalog, databases, open, content: fileStream(pathOf(DEFAULT_FILE), end) };
+    });
+  }
+
+  #download(path: string, end: () => Promise<void>): Omit<Backup, "stateIndex"> {
+    return { sizeBytes: fileBytes(path), content: this.#downloads.watch(fileStream(path, end)) };
+  }
+
+  /** If `work` succeeds, its result must call `end`. */
+  async #inFolder<Result>(
+    live: LiveState,
+    work: (folder: string, end: () => Promise<void>) => Promise<Result>,
+  ): Promise<Result> {
+    if (this.#inFlight >= BACKUPS_AT_ONCE_MAX) await this.#downloads.cancelStalled();
+    const { folder, end } = this.#begin(live);
+    try {
+      return await work(folder, end);
     } catch (error) {
       await end();
       throw error;

@@ -4,20 +4,26 @@
  * client ever sees partial data.
  *
  * The file is prepared and installed like any load (S6), by a made-up entry after the genesis. That
- * entry never appears in a log, so a joining node receives a snapshot instead.
+ * entry never appears in a log, so a joining node receives a snapshot instead. An archive of several
+ * databases keeps its position in the log, as in a quorum recovery.
  */
+import { assertDefined } from "../../base/assert.ts";
 import { logIndex } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
+import { decodeGenesis } from "../../command/genesis.ts";
 import { stagedName } from "../../command/load_name.ts";
 import type { ApplyEntry, SnapshotPoint } from "../../node/ports.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
+import { isArchive } from "../cut/archive.ts";
 import { loadExtensionList } from "../extensions/extensions.ts";
 import { installOnThread, prepareOnThread } from "../load/load_threads.ts";
 import { JobControl } from "../load/prepare_messages.ts";
+import { createRecoveredState, type RecoveredStateOptions } from "../storage/recovered_state.ts";
 import { generationFolder, generationPath } from "../storage/state_folders.ts";
+import { readState } from "../system_tables/state_record.ts";
 import { textLiteral } from "./sql_literal.ts";
 
 /** The made-up entry's name for the file. */
@@ -51,6 +57,17 @@ export async function fillState(
   const place = { dataDirectory, generation: snapshotPoint.generation };
   const statePath = generationPath(place);
   configure(opened, { statePath, extensions, sortFolder: parentPath(generationFolder(place)) });
+  if (isArchive(from)) {
+    const identity = identityOf(opened, statePath);
+    const { index, term, entryChain } = await createRecoveredState({
+      from,
+      dataDirectory,
+      sqliteLibrary,
+      ...identity,
+      isChecked: true,
+    });
+    return { ...snapshotPoint, index, term, entryChain };
+  }
   const control = new JobControl().memory;
   await prepareOnThread({ library, path: from, script: undefined, control });
   const { state } = await installOnThread({
@@ -60,6 +77,15 @@ export async function fillState(
     isCopy: true,
   });
   return { ...snapshotPoint, index: state.index, term: state.term, entryChain: state.entryChain };
+}
+
+function identityOf(
+  library: Library,
+  path: string,
+): Pick<RecoveredStateOptions, "clusterId" | "genesis"> {
+  using state = Connection.open(library, { path, mode: "readonly" });
+  const { clusterId, genesis } = readState(state).identity;
+  return { clusterId, genesis: assertDefined(decodeGenesis(genesis), "fillState: no genesis") };
 }
 
 /** Records the extensions, and sets the process's folder for sorts, as the writer will later. */

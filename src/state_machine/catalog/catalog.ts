@@ -4,10 +4,13 @@
  */
 import { assertDefined } from "../../base/assert.ts";
 import type { CreateDatabaseCommand } from "../../command/command.ts";
-import { ELAPSED_MS_MAX, KIND } from "../../command/command_format.ts";
+import { advancesTime, ELAPSED_MS_MAX, KIND } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import { decodeMemberTable } from "../../command/member_table.ts";
+import { INITIAL_SETTINGS } from "../../command/named_database.ts";
 import type { NamedDatabase } from "../../node/ports.ts";
+import { CHANGES_KEPT_MS } from "../determinism/replicated_limits.ts";
+import type { SharedRetention } from "../system_tables/cdc_retention.ts";
 import { nonceText, type OpenSession } from "../system_tables/dedup_store.ts";
 import type { Position } from "../system_tables/state_record.ts";
 import type { ApplyBatch } from "../writer/apply_batch.ts";
@@ -16,8 +19,8 @@ import { UNIX_MS_MAX } from "../writer/client_write.ts";
 export interface CatalogDatabase extends NamedDatabase {
   /** That of its create command. */
   readonly nonce: string;
-  /** The last entry that its file must have. */
-  lastIndex: number;
+  /** In a replay: the load or fork whose file the history lacks, and the last entry before it, if any. */
+  readonly lost?: { readonly index: number; readonly lastIndex: number } | undefined;
 }
 
 /** A catalog as plain data. The names are the keys on disk. */
@@ -26,8 +29,19 @@ export interface CatalogRecord {
   readonly configuration: Uint8Array;
   readonly members: Uint8Array;
   readonly sessions: readonly OpenSession[];
+  readonly retention?: SharedRetention | undefined;
   readonly lastId: number;
   readonly databases: readonly CatalogDatabase[];
+}
+
+/** The replay of a history runs only the entries of `database`, or of all if that is undefined. */
+export interface ReplayScope {
+  readonly database: string | undefined;
+}
+
+export interface CatalogChange {
+  readonly kind: "created" | "loaded" | "configured" | "dropped";
+  readonly database: CatalogDatabase;
 }
 
 export class Catalog {
@@ -36,6 +50,7 @@ export class Catalog {
   configuration: Uint8Array;
   members: Uint8Array;
   sessions: readonly OpenSession[];
+  retention: SharedRetention | undefined;
   #lastId: number;
   readonly #byId = new Map<number, CatalogDatabase>();
   readonly #byName = new Map<string, CatalogDatabase>();
@@ -46,16 +61,36 @@ export class Catalog {
     this.configuration = record.configuration;
     this.members = record.members;
     this.sessions = record.sessions;
+    this.retention = record.retention;
     this.#lastId = record.lastId;
     for (const database of record.databases) this.add({ ...database });
   }
 
-  /** A copy, which later entries do not change. */
+  get size(): number {
+    return this.#byId.size;
+  }
+
+  /** A copy, which later entries do not change. A lost database is as it was before. */
   capture(): CatalogRecord {
-    const { configuration, members, sessions } = this;
-    const databases = Array.from(this.#byId.values(), (database) => ({ ...database }));
+    const { configuration, members, sessions, retention } = this;
+    const databases = Array.from(
+      this.#byId.values(),
+      ({ lost, ...database }) => ({
+        ...database,
+        lastIndex: lost?.lastIndex ?? database.lastIndex,
+      }),
+    )
+      .filter(({ lastIndex }) => lastIndex > 0);
     const position = { ...this.position };
-    return { position, configuration, members, sessions, lastId: this.#lastId, databases };
+    return {
+      position,
+      configuration,
+      members,
+      sessions,
+      retention,
+      lastId: this.#lastId,
+      databases,
+    };
   }
 
   get(id: number): CatalogDatabase | undefined {
@@ -67,9 +102,18 @@ export class Catalog {
   }
 
   /** The database that the next entry would create. */
-  plan({ name, nonce }: CreateDatabaseCommand): CatalogDatabase {
+  plan(
+    { name, nonce, loadedFile, settings = { ...INITIAL_SETTINGS, epoch: nonce } }:
+      CreateDatabaseCommand,
+  ): CatalogDatabase {
     const index = this.position.appliedIndex + 1;
-    return { id: this.#lastId + 1, name, nonce, fileIndex: index, lastIndex: index };
+    const file = {
+      fileIndex: index,
+      lastIndex: index,
+      isLoaded: loadedFile !== undefined,
+      sizeBytes: 0,
+    };
+    return { id: this.#lastId + 1, name, nonce, settings, ...file };
   }
 
   add(database: CatalogDatabase): void {
@@ -95,7 +139,7 @@ export class Catalog {
     const { kind, elapsedMs, nowMs, featureLevel } = batch.open(at, this.#reader);
     const timeMs = Math.min(nowMs, UNIX_MS_MAX);
     next.logClockMs += Math.min(elapsedMs, ELAPSED_MS_MAX);
-    if (kind === KIND.execute) next.lastTimeMs = Math.max(next.lastTimeMs, timeMs);
+    if (advancesTime(kind)) next.lastTimeMs = Math.max(next.lastTimeMs, timeMs);
     if (kind === KIND.setTime) next.lastTimeMs = timeMs;
     if (kind === KIND.raiseLevel) next.featureLevel = Math.max(next.featureLevel, featureLevel);
     return next;
@@ -107,6 +151,10 @@ export class Catalog {
     const database = this.#byId.get(batch.database(at));
     if (database !== undefined) database.lastIndex = batch.index(at);
     if (batch.kind(at) === KIND.openSession) this.#openSession(batch.open(at, this.#reader));
+    if (batch.kind(at) === KIND.retainChanges) {
+      const { sinceMs } = batch.open(at, this.#reader);
+      this.retention = { sinceMs, untilMs: this.position.logClockMs + CHANGES_KEPT_MS };
+    }
     this.configuration = batch.configuration(at)?.slice() ?? this.configuration;
     const members = batch.members(at);
     if (members !== undefined) this.#setMembers(members.slice());

@@ -21,7 +21,7 @@ export function databaseFile(folder: string, database: NamedDatabase): DatabaseF
   return { id: database.id, path: joinPath(folder, fileNameOf(database)) };
 }
 
-export function fileNameOf({ id, fileIndex }: NamedDatabase): string {
+export function fileNameOf({ id, fileIndex }: Pick<NamedDatabase, "id" | "fileIndex">): string {
   return `${id}-${fileIndex}.sqlite`;
 }
 

@@ -3,20 +3,24 @@ import { assert } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
 import { logIndex, term } from "../../base/ids.ts";
 import { CHECKED_DATABASES_MAX } from "../../command/check_plan.ts";
-import { databaseOf, DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
-import type { AppliedState, LogEntry, NamedDatabase } from "../../node/ports.ts";
+import { DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
+import type { AppliedState, DatabaseWrite, NamedList } from "../../node/ports.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
-import type { CatalogChange } from "../writer/database_set.ts";
-import type { CatalogRecord } from "./catalog.ts";
+import type { AppliedReply } from "../writer/writer_messages.ts";
+import type { CatalogDatabase, CatalogRecord } from "./catalog.ts";
 import { type DatabaseFile, databaseFile, databasesFolder } from "./catalog_paths.ts";
 import { removeOutdated, syncDatabases, writeCatalog } from "./saved_catalogs.ts";
 import { moveStaged, stageCatalog } from "./staged_catalog.ts";
 
-export class NamedDatabases {
-  /** Whether the node has ever applied the creation of one. */
-  hasCatalog: boolean;
+export class NamedDatabases implements NamedList {
+  hasCatalog = false;
+  lastIndex = 0;
+  version = 0;
   readonly #folder: string;
-  #byId: Map<number, NamedDatabase>;
+  readonly #byId = new Map<number, CatalogDatabase>();
+  readonly #byName = new Map<string, CatalogDatabase>();
+  readonly #listeners: ((write: DatabaseWrite) => void)[] = [];
+  #defaultIndex: number | undefined;
   #saved: CatalogRecord | undefined;
   /** The catalogs of staged generations. */
   readonly #staged = new Map<number, CatalogRecord>();
@@ -24,14 +28,11 @@ export class NamedDatabases {
   readonly #written = new Set<number>();
 
   constructor(dataDirectory: string, saved: CatalogRecord | undefined) {
-    this.hasCatalog = saved !== undefined;
     this.#folder = databasesFolder(dataDirectory);
-    this.#byId = new Map(saved?.databases.map((database) => [database.id, database]));
-    this.#saved = saved;
+    this.#use(saved);
   }
 
-  /** In the order of their creation. */
-  list(): readonly NamedDatabase[] {
+  list(): readonly CatalogDatabase[] {
     return [...this.#byId.values()];
   }
 
@@ -48,17 +49,16 @@ export class NamedDatabases {
     return databases.map((database) => databaseFile(this.#folder, database));
   }
 
-  /** Undefined if there is no such named database. */
-  find(id = DEFAULT_DATABASE): NamedDatabase | undefined {
-    return this.#byId.get(id);
+  find(key: string | number = DEFAULT_DATABASE): CatalogDatabase | undefined {
+    return typeof key === "string" ? this.#byName.get(key) : this.#byId.get(key);
   }
 
-  onWritten(entries: readonly LogEntry[]): void {
-    for (const { kind, payload } of entries) {
-      const id = kind === "normal" ? databaseOf(payload) : DEFAULT_DATABASE;
-      this.#written.delete(id);
-      if (this.#byId.has(id)) this.#written.add(id);
-    }
+  lastIndexOf(id = DEFAULT_DATABASE): number | undefined {
+    return id === DEFAULT_DATABASE ? this.#defaultIndex : this.#byId.get(id)?.lastIndex;
+  }
+
+  watch(listener: (write: DatabaseWrite) => void): void {
+    this.#listeners.push(listener);
   }
 
   /** @see IntegrityPort.takeWrittenDatabases */
@@ -68,14 +68,52 @@ export class NamedDatabases {
     return ids;
   }
 
-  onChanges(changes: readonly CatalogChange[]): void {
+  /** Takes over what a batch has done, whose last entry is `index`. */
+  onApplied(
+    index: number,
+    { changes = [], writes = [] }: Pick<AppliedReply, "changes" | "writes">,
+  ): void {
     this.hasCatalog = true;
+    this.#defaultIndex ??= index;
     for (const { kind, database } of changes) {
+      this.version += 1;
       if (kind === "dropped") {
         this.#byId.delete(database.id);
-        this.#written.delete(database.id);
-      } else this.#byId.set(database.id, database);
+        this.#byName.delete(database.name);
+      } else this.#add(database);
+      this.#notify({ id: database.id, index, tables: "schema", sizeBytes: database.sizeBytes });
     }
+    for (const write of writes) {
+      const database = this.#byId.get(write.id);
+      if (database !== undefined && write.index > database.lastIndex) {
+        [database.lastIndex, database.sizeBytes] = [write.index, write.sizeBytes];
+      }
+      if (write.id === DEFAULT_DATABASE) this.#defaultIndex = write.index;
+      else this.#notify(write);
+    }
+  }
+
+  #notify(write: DatabaseWrite): void {
+    this.lastIndex = Math.max(this.lastIndex, write.index);
+    this.#written.delete(write.id);
+    if (this.#byId.has(write.id)) this.#written.add(write.id);
+    for (const listener of this.#listeners) listener(write);
+  }
+
+  #add(database: CatalogDatabase): void {
+    this.#byId.set(database.id, database);
+    this.#byName.set(database.name, database);
+  }
+
+  #use(saved: CatalogRecord | undefined): void {
+    this.#saved = saved;
+    this.hasCatalog = saved !== undefined;
+    this.lastIndex = this.#savedIndex;
+    this.#defaultIndex = saved?.position.appliedIndex;
+    this.version += 1;
+    this.#byId.clear();
+    this.#byName.clear();
+    for (const database of saved?.databases ?? []) this.#add({ ...database });
   }
 
   /** Makes the catalog and its databases durable, unless a switch has overtaken it. */
@@ -108,12 +146,11 @@ export class NamedDatabases {
 
   /** Switches to the catalog of a generation, if it has one. No database may be open. */
   async activate(place: GenerationPlace): Promise<CatalogRecord | undefined> {
-    const catalog = this.#saved = this.#staged.get(place.generation);
+    const catalog = this.#staged.get(place.generation);
     for (const other of this.#staged.keys()) {
       if (other <= place.generation) this.#staged.delete(other);
     }
-    this.hasCatalog = catalog !== undefined;
-    this.#byId = new Map(catalog?.databases.map((database) => [database.id, database]));
+    this.#use(catalog);
     if (catalog !== undefined) await moveStaged(place);
     return catalog;
   }
@@ -135,5 +172,6 @@ export function appliedStateOf({ position, configuration, members }: CatalogReco
     entryChain: entryChainText(position.entryChain),
     configuration,
     members,
+    timeMs: position.lastTimeMs,
   };
 }

@@ -23,10 +23,15 @@ const SYNCS_AT_ONCE = 16;
 /**
  * The newest catalog that the default database has reached. A snapshot that was not recorded may have
  * left a later one.
+ * @param only the name of the one database that a replay needs.
  * @returns undefined if the node starts before its first named database.
  * @throws {FatalError} if a file is missing or corrupt.
  */
-export function findCatalog(folder: string, state: StateRecord): CatalogRecord | undefined {
+export function findCatalog(
+  folder: string,
+  state: StateRecord,
+  only?: string,
+): CatalogRecord | undefined {
   const names = new Set(existsSync(folder) ? readdirSync(folder) : []);
   const index = newestCatalogIndex([...names], state);
   if (index === undefined) {
@@ -34,7 +39,9 @@ export function findCatalog(folder: string, state: StateRecord): CatalogRecord |
     throw new FatalError(65, `Cannot start: the catalog of databases in ${folder} is missing`);
   }
   const catalog = readCatalog(catalogPath(folder, index));
-  const missing = catalog.databases.find((database) => !names.has(fileNameOf(database)));
+  const missing = catalog.databases.find((database) =>
+    (only ?? database.name) === database.name && !names.has(fileNameOf(database))
+  );
   if (missing === undefined) return catalog;
   const { path } = databaseFile(folder, missing);
   throw new FatalError(

@@ -1,18 +1,24 @@
 /**
- * The file in which several databases travel to another node (D10). It is a series of parts, each a line
- * of 64 bytes, `dust-part-1 NAME SIZE`, and then a file. It stays valid without its first parts.
+ * The tar file (ustar) in which several databases travel to another node (D10) or into a backup. It stays
+ * valid without its first parts.
  *
  * Packing and unpacking delete what they have read, so they need spare space only for the largest part.
  */
 import { closeSync, ftruncateSync, openSync, readSync, rmSync, writeSync } from "node:fs";
-import { assert, assertDefined } from "../../base/assert.ts";
+import { assert } from "../../base/assert.ts";
 import { crc32c } from "../../base/crc32c.ts";
+import { OperatingError } from "../../base/errors.ts";
+import { ARCHIVE_FOLDER } from "../../command/parsing/file_head.ts";
 import type { SkipPoint } from "../../node/ports.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 
-const HEAD_BYTES = 64;
-const HEAD = /^dust-part-1 (\w[\w.-]*) (\d+) *\n$/;
+const BLOCK_BYTES = 512;
+/** Offsets in the block before each part. */
+const FIELD = { mode: 100, size: 124, time: 136, checksum: 148, type: 156, magic: 257 } as const;
+/** A larger size is a binary number, as in GNU tar. */
+const OCTAL_SIZE_END = 8 ** 11;
+const NAME = new RegExp(`^${ARCHIVE_FOLDER}(?:[\\w-]+/)?(\\w[\\w.-]*)\0`);
 const PIECE_BYTES = 1024 * 1024;
 
 interface Part {
@@ -25,7 +31,7 @@ interface Part {
 /** The end of a part, and the CRC-32C up to there. */
 export type PartEnd = Omit<SkipPoint, "index">;
 
-/** Moves files of `folder` into a new archive, which is not synced. */
+/** Moves files of `folder` into a new archive, which is not synced. A name may add a folder in the archive. */
 export function packArchive(
   path: string,
   folder: string,
@@ -39,17 +45,18 @@ export function packArchive(
     offset += bytes.length;
     checksum = crc32c(bytes, checksum);
   };
-  return names.map((name) => {
-    const from = joinPath(folder, name);
+  const ends = names.map((name) => {
+    const from = joinPath(folder, name.slice(name.indexOf("/") + 1));
     using file = opened(from, "r");
     const sizeBytes = fileBytes(from);
-    append(
-      new TextEncoder().encode(`${`dust-part-1 ${name} ${sizeBytes}`.padEnd(HEAD_BYTES - 1)}\n`),
-    );
+    append(headOf(name, sizeBytes));
     piecesOf(file.descriptor, { name, offset: 0, sizeBytes }, buffer).forEach(append);
+    append(new Uint8Array(padded(sizeBytes) - sizeBytes));
     rmSync(from);
     return { offset, checksum };
   });
+  append(new Uint8Array(2 * BLOCK_BYTES));
+  return ends;
 }
 
 export function isArchive(path: string): boolean {
@@ -62,28 +69,58 @@ export function unpackArchive(path: string, folder: string): void {
   using archive = opened(path, "r+");
   const buffer = new Uint8Array(PIECE_BYTES);
   const parts: Part[] = [];
-  for (let offset = 0, end = fileBytes(path); offset < end;) {
-    const part = assertDefined(partAt(archive.descriptor, offset), "unpackArchive: invalid part");
-    parts.push(part);
-    offset = part.offset + part.sizeBytes;
+  let offset = 0;
+  for (
+    let part;
+    (part = partAt(archive.descriptor, offset));
+    offset = part.offset + padded(part.sizeBytes)
+  ) parts.push(part);
+  if (offset + 2 * BLOCK_BYTES !== fileBytes(path)) {
+    throw new OperatingError("bad_request", "the archive of databases is truncated or was altered");
   }
   for (const part of parts.reverse()) {
     using file = opened(joinPath(folder, part.name), "w");
     for (const piece of piecesOf(archive.descriptor, part, buffer)) {
       writeAll(file.descriptor, piece);
     }
-    ftruncateSync(archive.descriptor, part.offset - HEAD_BYTES);
+    ftruncateSync(archive.descriptor, part.offset - BLOCK_BYTES);
   }
   rmSync(path);
 }
 
+function padded(sizeBytes: number): number {
+  return Math.ceil(sizeBytes / BLOCK_BYTES) * BLOCK_BYTES;
+}
+
+function headOf(name: string, sizeBytes: number): Uint8Array {
+  const head = new Uint8Array(BLOCK_BYTES);
+  const put = (at: number, text: string): void => head.set(new TextEncoder().encode(text), at);
+  put(0, ARCHIVE_FOLDER + name);
+  put(FIELD.mode, "0000600");
+  if (sizeBytes < OCTAL_SIZE_END) put(FIELD.size, sizeBytes.toString(8).padStart(11, "0"));
+  else {
+    head[FIELD.size] = 0x80;
+    new DataView(head.buffer).setBigUint64(FIELD.size + 4, BigInt(sizeBytes));
+  }
+  put(FIELD.time, "1");
+  put(FIELD.checksum, " ".repeat(8));
+  put(FIELD.type, "0");
+  put(FIELD.magic, "ustar\x0000");
+  put(FIELD.checksum, `${head.reduce((sum, byte) => sum + byte).toString(8).padStart(6, "0")}\0`);
+  return head;
+}
+
 function partAt(descriptor: number, offset: number): Part | undefined {
-  const head = new Uint8Array(HEAD_BYTES);
-  readSync(descriptor, head, 0, HEAD_BYTES, offset);
-  const [, name, size] = HEAD.exec(new TextDecoder().decode(head)) ?? [];
-  return name === undefined
-    ? undefined
-    : { name, offset: offset + HEAD_BYTES, sizeBytes: Number(size) };
+  const head = new Uint8Array(BLOCK_BYTES);
+  readSync(descriptor, head, 0, BLOCK_BYTES, offset);
+  const text = new TextDecoder("latin1").decode(head);
+  const [, name] = NAME.exec(text) ?? [];
+  const sizeBytes = head[FIELD.size] === 0x80
+    ? Number(new DataView(head.buffer).getBigUint64(FIELD.size + 4))
+    : parseInt(text.slice(FIELD.size), 8);
+  return name !== undefined && sizeBytes >= 0
+    ? { name, offset: offset + BLOCK_BYTES, sizeBytes }
+    : undefined;
 }
 
 function* piecesOf(

@@ -31,7 +31,7 @@ export interface CutJob {
 export interface CutWork<Job, Part, Result> {
   /** Yields after each slice of work. */
   read(pinned: PinnedFile, job: Job): Generator<void, Part, void>;
-  finish(parts: ReadonlyMap<number, Part>, job: Job): Result;
+  finish(parts: ReadonlyMap<number, Part>, job: Job): Result | Promise<Result>;
 }
 
 export interface CutService<Job, Result> {
@@ -40,7 +40,7 @@ export interface CutService<Job, Result> {
   pin(ids: readonly number[]): void;
   /** @returns whether all files are read. */
   stepCut(_: undefined): boolean;
-  finishCut(_: undefined): Result;
+  finishCut(_: undefined): Result | Promise<Result>;
   /** Closes the files that are still open. */
   endCut(_: undefined): void;
 }

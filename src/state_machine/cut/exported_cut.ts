@@ -10,32 +10,38 @@ import { syncPath, writeBytes } from "../../os/files/deno_published_file.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { Backup } from "../../sqlite/backup.ts";
 import { Connection } from "../../sqlite/connection.ts";
+import { openLibrary } from "../../sqlite/library_location.ts";
+import { compress } from "../backup/backup_file.ts";
+import { assertBackupSpace } from "../backup/backup_space.ts";
 import type { CatalogRecord } from "../catalog/catalog.ts";
 import { encodeCatalog } from "../catalog/catalog_format.ts";
 import { fileNameOf } from "../catalog/catalog_paths.ts";
 import { readCatalog } from "../catalog/saved_catalogs.ts";
 import { stagedFolder } from "../catalog/staged_catalog.ts";
+import { checkDatabase } from "../integrity/database_check.ts";
+import { liveFileBytes } from "../storage/spill.ts";
 import { assertCopySpace } from "../storage/state_file.ts";
 import { generationPath, type GenerationPlace, makeFolder } from "../storage/state_folders.ts";
 import { damagedFile } from "../thread_errors.ts";
 import { isArchive, packArchive, type PartEnd, unpackArchive } from "./archive.ts";
 import type { CutJob, CutWork } from "./cut_reader.ts";
+import { type CutChoice, type CutTarget, DEFAULT_FILE } from "./cut_target.ts";
 
 const STEP_PAGES = 256;
-const DEFAULT_NAME = "default.sqlite";
 const CATALOG_NAME = "catalog";
 
-export interface ExportJob extends CutJob {
+export interface ExportJob extends CutJob, Omit<CutTarget, keyof CutChoice> {
   readonly catalog: CatalogRecord;
-  /** The archive, and a folder for its parts. The caller deletes both. */
-  readonly path: string;
-  readonly folder: string;
 }
 
 export const EXPORT: CutWork<ExportJob, number, readonly SkipPoint[]> = {
-  *read({ id, path: from, connection: source, record }, { folder }): Generator<void, number, void> {
-    const path = joinPath(folder, id === DEFAULT_DATABASE ? DEFAULT_NAME : basename(from));
+  *read(
+    { id, path: from, connection: source, record },
+    { folder, purpose },
+  ): Generator<void, number, void> {
+    const path = joinPath(folder, id === DEFAULT_DATABASE ? DEFAULT_FILE : basename(from));
     makeFolder(folder);
+    if (purpose !== "transfer") assertBackupSpace(folder, 2 * liveFileBytes(from));
     assertCopySpace(source, path);
     using target = Connection.open(source.library, { path, mode: "create" });
     target.exec("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF");
@@ -46,19 +52,27 @@ export const EXPORT: CutWork<ExportJob, number, readonly SkipPoint[]> = {
     return record.appliedIndex;
   },
 
-  finish(indexes, { catalog, path, folder }): readonly SkipPoint[] {
-    const databases = catalog.databases.toSorted((left, right) => left.lastIndex - right.lastIndex);
+  async finish(indexes, job): Promise<readonly SkipPoint[]> {
+    const { catalog, path, folder, purpose } = job;
+    const databases = catalog.databases.filter(({ id }) => indexes.has(id)).sort((left, right) =>
+      left.lastIndex - right.lastIndex
+    );
     for (const { id, name, lastIndex } of databases) {
       if (indexes.get(id) !== lastIndex) {
         throw damagedFile(`the database ${name}`, `it lacks entry ${lastIndex}`);
       }
     }
+    const library = openLibrary(job.library);
+    // The receiver of a transfer checks them.
+    for (const name of purpose === "transfer" ? [] : [DEFAULT_FILE, ...databases.map(fileNameOf)]) {
+      checkDatabase(library, { path: joinPath(folder, name) });
+      if (purpose === "base") await compress(joinPath(folder, name));
+    }
+    if (purpose === "base") return [];
     writeBytes(joinPath(folder, CATALOG_NAME), encodeCatalog(catalog));
-    const ends = packArchive(path, folder, [
-      ...databases.map(fileNameOf),
-      DEFAULT_NAME,
-      CATALOG_NAME,
-    ]);
+    const names = databases.map((database) => `${database.name}/${fileNameOf(database)}`);
+    const ends = packArchive(path, folder, [...names, DEFAULT_FILE, CATALOG_NAME]);
+    if (job.compress === true) await compress(path);
     return databases.map(({ lastIndex }, at) => ({ index: lastIndex, ...ends[at] as PartEnd }));
   },
 };
@@ -76,7 +90,7 @@ export function unpackGeneration(
   if (!isArchive(path)) return undefined;
   makeFolder(folder);
   unpackArchive(path, folder);
-  renameSync(joinPath(folder, DEFAULT_NAME), path);
+  renameSync(joinPath(folder, DEFAULT_FILE), path);
   const catalog = readCatalog(joinPath(folder, CATALOG_NAME));
   rmSync(joinPath(folder, CATALOG_NAME));
   const paths = readdirSync(folder).map((name) => joinPath(folder, name));

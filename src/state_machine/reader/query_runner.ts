@@ -436,7 +436,7 @@ export class QueryRunner {
         durationMs: nowMs() - startedMs,
         rows,
       };
-      if (info.isOfConsole !== true) {
+      if (info.isOfConsole !== true && this.#session.isListed) {
         if (mayPassOn === true) this.#uncounted.push(run);
         else statementCosts().add(run);
       }

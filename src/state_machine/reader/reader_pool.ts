@@ -164,9 +164,9 @@ export class ReaderPool {
   }
 
   /** Reads change events (system_tables/cdc_reader.ts). */
-  changes(request: ChangesRequest): Promise<QueryOutcome> {
+  changes(request: ChangesRequest, file?: DatabaseFile): Promise<QueryOutcome> {
     const body = { kind: "json", text: JSON.stringify(request) } as const;
-    return this.#add({ id: undefined, flags: QUERY_FLAG.changes, timeoutMs: 0, body });
+    return this.#add({ id: undefined, flags: QUERY_FLAG.changes, timeoutMs: 0, file, body });
   }
 
   /** Encodes a request body as the payload of a log entry; undefined if there is nothing to run. */

@@ -191,6 +191,7 @@ function open(request: Parameters<ReaderService["open"]>[0]): bigint {
   const connect = (named?: DatabaseFile): Reader => {
     const { id: database, path } = named ?? { id: DEFAULT_DATABASE, path: request.path };
     const session = openReader(library, { path, gate, cacheKib: named && NAMED_READER_CACHE_KIB });
+    session.isListed = named === undefined;
     return { database, path: named?.path, session, runner: new QueryRunner(session, json, host) };
   };
   const cells = new Int32Array(request.cells);

@@ -111,6 +111,8 @@ export class WriteMonitor {
    * each step gets the limit anew.
    */
   sharesThread = false;
+  /** How long one step of an interactive transaction may hold up the thread. */
+  stepMsMax = Infinity;
   readonly #connection: Connection;
   readonly #options: WriteMonitorOptions;
   readonly #entryMemoryBytes: number;
@@ -189,6 +191,7 @@ export class WriteMonitor {
   beginStep(): void {
     this.#options.watch?.enter(NO_ENTRY, 0);
     if (!this.sharesThread) return;
+    this.#startedMs = this.#options.nowMs();
     this.#limitMemory(this.#limits.memoryBytes, ENTRY_STACK_BYTES * ENTRY_STACK_FACTOR);
   }
 
@@ -300,6 +303,9 @@ export class WriteMonitor {
       ? supervisor.transactionSignal?.(this.#transactionId)
       : supervisor.signal(write.index, { waitMs: 0 });
     if (signal === "stop") return void (this.#stop = "stopped");
+    if (write === TRANSACTION && nowMs() - this.#startedMs > this.stepMsMax) {
+      return void (this.#stop = "long");
+    }
     if (long.isDecided) return;
     if (signal === "run" && !hasHitMemoryLimit(this.#connection.library)) {
       long.isDecided = true;

@@ -138,6 +138,8 @@ export class InternalStatement {
 }
 
 export class SqlSession {
+  /** Whether its statements appear in /statements, which shows only the default database. */
+  isListed = true;
   readonly connection: Connection;
   readonly authorizer: SqlAuthorizer;
   readonly cache: StatementCache;

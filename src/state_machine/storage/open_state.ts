@@ -21,6 +21,7 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { Logger } from "../../telemetry/logger.ts";
+import type { ReplayScope } from "../catalog/catalog.ts";
 import { databasesFolder } from "../catalog/catalog_paths.ts";
 import { findCatalog } from "../catalog/saved_catalogs.ts";
 import { moveStaged } from "../catalog/staged_catalog.ts";
@@ -81,6 +82,7 @@ export interface OpenOptions {
   readonly identity: { readonly clusterId: Uint8Array; readonly incarnation: Uint8Array };
   /** The generation in the log's newest snapshot record. */
   readonly generation: number;
+  readonly replay?: ReplayScope;
   /** The last index of the log. */
   readonly lastIndex: number;
   /** The poison entry that the operator wants aborted; 0 for none. */
@@ -149,7 +151,8 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     generation,
     genesis: identity.genesis,
     record,
-    catalog: findCatalog(databasesFolder(dataDirectory), record),
+    catalog: findCatalog(databasesFolder(dataDirectory), record, options.replay?.database),
+    replay: options.replay,
     ...found,
   };
   return await startStateMachine({

@@ -1,15 +1,19 @@
 /**
- * Turns a copy of a state into the initial state of a new cluster, for quorum recovery (M3). Data,
+ * Turns a copy of a state into the initial state of a new cluster, for quorum recovery (M3) or from an archive. Data,
  * index and history are kept; the cluster id, configuration and members are replaced. The file must
  * not be open elsewhere.
  */
+import { OperatingError } from "../../base/errors.ts";
 import { encodeGenesis, type Genesis } from "../../command/genesis.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
+import type { AppliedState } from "../../node/ports.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
 import { stageCatalog } from "../catalog/staged_catalog.ts";
 import { unpackGeneration } from "../cut/exported_cut.ts";
+import { checkDatabase } from "../integrity/database_check.ts";
+import { appliedState, readState } from "../system_tables/state_record.ts";
 import { writeCopyChecksum } from "./copy_checksum.ts";
 import { createMembers } from "../system_tables/member_record.ts";
 import { adoptFile, syncGeneration } from "./state_folders.ts";
@@ -25,6 +29,8 @@ export interface RecoveredStateOptions {
   readonly sqliteLibrary: string | undefined;
   readonly clusterId: Uint8Array;
   readonly genesis: Genesis;
+  /** Whether to check each database first, as for a backup. */
+  readonly isChecked?: boolean;
 }
 
 /**
@@ -32,12 +38,13 @@ export interface RecoveredStateOptions {
  * @throws {SqliteError}
  * @throws {FatalError}
  */
-export async function createRecoveredState(options: RecoveredStateOptions): Promise<void> {
+export async function createRecoveredState(options: RecoveredStateOptions): Promise<AppliedState> {
   const { from, dataDirectory, clusterId, genesis } = options;
   const place = { dataDirectory, generation: 1 };
   const { library } = findLibrary({ path: options.sqliteLibrary });
   const path = await adoptFile(from, place);
   const catalog = unpackGeneration(place, (named) => {
+    if (options.isChecked === true) checkDatabase(library, { path: named });
     using connection = Connection.open(library, { path: named, mode: "readwrite", noFollow: true });
     connection.exec("PRAGMA synchronous=OFF");
     connection.query("UPDATE sqlite_dust_state SET cluster_id=?", clusterId);
@@ -45,8 +52,17 @@ export async function createRecoveredState(options: RecoveredStateOptions): Prom
   });
   if (catalog !== undefined) {
     const { configuration, members } = genesis;
-    await stageCatalog(place, { ...catalog, configuration, members: encodeMemberTable(members) });
+    const [missing] = await stageCatalog(place, {
+      ...catalog,
+      configuration,
+      members: encodeMemberTable(members),
+    });
+    if (missing !== undefined) {
+      throw new OperatingError("bad_request", `it lacks the database ${missing.name}`);
+    }
   }
+  if (options.isChecked === true) checkDatabase(library, { path });
+  let applied: AppliedState;
   {
     using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
     connection.exec("PRAGMA synchronous=FULL; BEGIN IMMEDIATE; DELETE FROM sqlite_dust_member");
@@ -59,8 +75,10 @@ export async function createRecoveredState(options: RecoveredStateOptions): Prom
     );
     createMembers(connection, genesis.members.members);
     connection.exec("COMMIT");
+    applied = appliedState(readState(connection));
   }
   // In RAM mode this file stays the durable copy until the next snapshot.
   writeCopyChecksum(place);
   syncGeneration(place);
+  return applied;
 }

@@ -105,10 +105,14 @@ export class CdcReader {
     const retention = this.#retention.read();
     const [[first, kind] = []] = this.#next.rows(0);
     const dropped = kind === CHANGE_KIND.dropped ? Number(first) : 0;
-    const keptAfter = retention && Math.max(retention.keptAfter, dropped);
+    // A named database gets its retention, and a new index, only when it is written.
+    const idleIndex = request.database === undefined ? undefined : stateIndex;
+    const keptAfter = retention === undefined ? idleIndex : Math.max(retention.keptAfter, dropped);
     json.raw(String(keptAfter ?? null));
     if (keptAfter === undefined || afterIndex < keptAfter) return afterIndex;
-    const untilIndex = Math.min(request.untilIndex, stateIndex);
+    const untilIndex = request.isApplied === true
+      ? request.untilIndex
+      : Math.min(request.untilIndex, stateIndex);
     const last = this.#write(json, {
       ...{ afterIndex, untilIndex, countMax: STREAM_ENTRIES_MAX, rowIdsOnly: false },
       ...{ marks: STREAM_MARKS, separator: LINE_FEED },

@@ -16,6 +16,11 @@ export interface Retention {
   readonly deliveryUntilMs: number;
 }
 
+/** The last `retain_changes`, which a named database follows when it is next written (D9). */
+export interface SharedRetention extends Pick<Retention, "untilMs"> {
+  readonly sinceMs: number;
+}
+
 /** Its methods throw `SqliteError`. */
 export class RetentionRow {
   readonly #read: InternalStatement;

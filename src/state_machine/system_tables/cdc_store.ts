@@ -23,7 +23,7 @@ import {
 } from "../determinism/replicated_limits.ts";
 import type { InternalStatement } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
-import { RetentionRow } from "./cdc_retention.ts";
+import { RetentionRow, type SharedRetention } from "./cdc_retention.ts";
 
 /** Row kinds. These values are stored on disk and must not change. */
 export const CHANGE_KIND = {
@@ -139,6 +139,24 @@ export class CdcStore {
     const kept = { keptAfter: Math.max(keptAfter, last), untilMs };
     this.#retention.write({ ...kept, deliveredIndex, deliveryUntilMs });
     this.#renew();
+  }
+
+  /** What named databases must follow, as far as this database knows it. */
+  sharedRetention(): SharedRetention | undefined {
+    const untilMs = this.#retention.read()?.untilMs;
+    return untilMs === undefined ? undefined : { sinceMs: 0, untilMs };
+  }
+
+  /** Like `retain`, for a named database whose last entry is `lastIndex`. Idempotent. */
+  adopt({ sinceMs, untilMs }: SharedRetention, lastIndex: number): void {
+    const { record } = this.#context;
+    if (untilMs === record.changesUntilMs || untilMs <= record.logClockMs) return;
+    const last = Number(this.#lastAged.rows(lastIndex, sinceMs)[0]?.[0] ?? 0);
+    const keptAfter = Math.max(this.#retention.read()?.keptAfter ?? lastIndex, last);
+    this.#dropUpTo(last);
+    this.#retention.write({ keptAfter, untilMs, deliveredIndex: null, deliveryUntilMs: 0 });
+    record.changesUntilMs = untilMs;
+    this.#switch();
   }
 
   /** Whether capture has been on, and only the row that records the gap is left. */

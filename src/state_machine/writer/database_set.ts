@@ -3,32 +3,24 @@
  * database, in log order, and passes over those that a file already has (D9). The cluster's own entries go
  * to the default database, whose state row stands for the catalog until a second one is created.
  */
-import { assertDefined } from "../../base/assert.ts";
-import { isSameEntryChain } from "../../base/entry_chain.ts";
+import { entryChainText, isSameEntryChain } from "../../base/entry_chain.ts";
 import type { FatalError } from "../../base/errors.ts";
-import type { CreateDatabaseCommand } from "../../command/command.ts";
-import { decodeCommand } from "../../command/command_decoder.ts";
-import { KIND } from "../../command/command_format.ts";
-import { databaseOf, DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
-import type { Decision, EntryResult, NamedDatabase } from "../../node/ports.ts";
+import { changesCatalog } from "../../command/command_format.ts";
+import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
+import type { DatabaseWrite, Decision, EntryResult } from "../../node/ports.ts";
 import type { StepOutcome, TransactionStep } from "../../node/transaction/step.ts";
-import { Catalog, type CatalogRecord } from "../catalog/catalog.ts";
+import { Catalog, type CatalogRecord, type ReplayScope } from "../catalog/catalog.ts";
 import { databaseFile } from "../catalog/catalog_paths.ts";
-import { createDatabaseFile, isPublished, saveFirstCatalog } from "../catalog/new_files.ts";
+import { saveFirstCatalog } from "../catalog/new_files.ts";
 import { isDiskFull } from "../disk_full.ts";
-import { applyLoadEntry, publishStaged } from "../load/staged_file.ts";
-import { firstRecord, positionOf } from "../system_tables/state_record.ts";
+import { positionOf } from "../system_tables/state_record.ts";
 import { damagedFile } from "../thread_errors.ts";
 import type { ApplyBatch } from "./apply_batch.ts";
 import type { BatchOutcome, UntilDurable } from "./batch_runner.ts";
+import { CatalogEditor, NO_DATABASE } from "./catalog_editor.ts";
 import type { FileCache } from "./file_cache.ts";
 import type { OpenFile } from "./open_file.ts";
 import type { Writer } from "./writer.ts";
-
-export interface CatalogChange {
-  readonly kind: "created" | "loaded" | "dropped";
-  readonly database: NamedDatabase;
-}
 
 export interface DatabaseSetOptions {
   readonly defaultFile: OpenFile;
@@ -36,34 +28,29 @@ export interface DatabaseSetOptions {
   /** That of the named databases. */
   readonly folder: string;
   readonly catalog: CatalogRecord | undefined;
+  readonly replay?: ReplayScope | undefined;
   readonly untilDurable: UntilDurable | undefined;
-}
-
-/** The file of a load or a fork (S6), which the main thread has handed over. */
-export interface StagedFile {
-  readonly name: string;
-  readonly path: string;
 }
 
 type Answers = BatchOutcome["answers"];
 
-const UNKNOWN = { error: unknownDatabase().message, code: unknownDatabase().code };
-
 export class DatabaseSet implements Disposable {
   /** The writer that was used last, and so the one that a failure concerns. */
   current: Writer;
+  readonly editor: CatalogEditor;
   readonly #options: DatabaseSetOptions;
   readonly #default: Writer;
   #catalog: Catalog | undefined;
-  #changes: CatalogChange[] | undefined;
+  #writes: DatabaseWrite[] | undefined;
   /** Kept here, because the entry's file may not be open. */
   #decision: Decision | undefined;
   #retriedIndex = 0;
-  #staged: StagedFile | undefined;
 
   constructor(options: DatabaseSetOptions) {
     this.#options = options;
     this.#default = this.current = options.defaultFile.writer;
+    const { folder, files, replay } = options;
+    this.editor = new CatalogEditor({ folder, files, replay, defaultWriter: this.#default });
     if (options.catalog === undefined) return;
     this.#assertSameHistory(this.#default, this.#useCatalog(options.catalog));
   }
@@ -83,11 +70,11 @@ export class DatabaseSet implements Disposable {
     return this.#catalog?.capture();
   }
 
-  /** Those since the last call; undefined for none, unless the catalog is new. */
-  takeChanges(): readonly CatalogChange[] | undefined {
-    const changes = this.#changes;
-    this.#changes = undefined;
-    return changes;
+  /** Those since the last call; undefined for none, and without a catalog. */
+  takeWrites(): readonly DatabaseWrite[] | undefined {
+    const writes = this.#writes;
+    this.#writes = undefined;
+    return writes;
   }
 
   /** @see BatchRunner.setDecision */
@@ -98,11 +85,6 @@ export class DatabaseSet implements Disposable {
   /** @see BatchRunner.retry */
   retry(index: number): void {
     this.#retriedIndex = index;
-  }
-
-  /** Lets the entry that has awaited this file be applied. */
-  onStaged(file: StagedFile): void {
-    this.#staged = file;
   }
 
   /** Applies all entries of a batch, or a prefix. @throws {FatalError} */
@@ -120,12 +102,13 @@ export class DatabaseSet implements Disposable {
   /** @see OpenTransaction.run */
   runStep(step: TransactionStep): StepOutcome {
     try {
-      const file = this.#use(databaseOf(step.payload));
+      const id = databaseOf(step.payload);
+      const file = this.#use(id);
       if (file === undefined) {
         return { kind: "ended", reason: "its database was dropped", isDiskFull: false };
       }
       if (!step.isConcurrent) file.checkpointer.postpone();
-      return file.writer.runStep(step);
+      return file.writer.runStep(step, this.#catalog?.get(id)?.settings.writeMsMax);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       return { kind: "ended", reason: "the disk is full", isDiskFull: true };
@@ -154,21 +137,29 @@ export class DatabaseSet implements Disposable {
     const at = answers.length;
     let file: OpenFile | undefined;
     try {
-      if (changesCatalog(batch, at)) {
-        const result = this.#change(batch, at);
+      if (changesCatalog(batch.kind(at))) {
+        const catalog = this.#requireCatalog();
+        this.current = this.#default;
+        const result = this.editor.apply(catalog, batch, at);
         if (typeof result === "object" && "awaitedFile" in result) {
           return { ...outcomeOf(answers), ...result };
         }
         return outcomeOf(this.#pass(batch, answers, { to, result }));
       }
+      if (this.#catalog !== undefined && this.editor.leavesOut(this.#catalog, batch, at)) {
+        return outcomeOf(this.#pass(batch, answers, { to }));
+      }
       file = this.#use(batch.database(at));
-      if (file === undefined) return outcomeOf(this.#pass(batch, answers, { to, result: UNKNOWN }));
+      if (file === undefined) {
+        return outcomeOf(this.#pass(batch, answers, { to, result: NO_DATABASE }));
+      }
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       return { ...outcomeOf(answers), isDiskFull: true };
     }
     const presentTo = Math.min(to, at + file.writer.record.appliedIndex - this.appliedIndex);
     const passed = presentTo > at ? this.#pass(batch, answers, { to: presentTo }) : answers;
+    if (presentTo > at) this.#report(batch.database(at), { hasRun: false });
     return passed.length === to
       ? outcomeOf(passed)
       : this.#write(file, batch, { answers: passed, to });
@@ -185,36 +176,35 @@ export class DatabaseSet implements Disposable {
     if (outcome.isDiskFull) spaceGuard.releaseBallast();
     if (this.#catalog === undefined) return outcome;
     for (let at = run.answers.length; at < outcome.answers.length; at++) this.#advance(batch, at);
-    if (outcome.awaitedFile === undefined || writer === this.#default) return outcome;
+    if (outcome.answers.length > run.answers.length) {
+      this.#report(batch.database(run.answers.length), { hasRun: true });
+    }
+    const { answers, awaitedFile: name } = outcome;
+    if (name === undefined || writer === this.#default) return outcome;
     try {
-      return this.#load(batch, outcome.answers, outcome.awaitedFile) ?? outcome;
+      if (!this.editor.load(this.#catalog, batch, { answers, name })) return outcome;
     } catch (error) {
       if (!isDiskFull(error)) throw error;
-      return { ...outcomeOf(outcome.answers), isDiskFull: true };
-    }
-  }
-
-  /** Gives the current database a new file. @returns undefined if that is not here. */
-  #load(batch: ApplyBatch, answers: Answers, name: string): BatchOutcome | undefined {
-    const [catalog, at] = [this.#requireCatalog(), answers.length];
-    const old = assertDefined(catalog.get(batch.database(at)), "DatabaseSet: no database to load");
-    const database = { ...old, fileIndex: batch.index(at) };
-    const { path } = databaseFile(this.#options.folder, database);
-    const { library, path: statePath } = this.current.connection;
-    const staged = this.#staged;
-    if (!isPublished(path)) {
-      if (staged?.name !== name) return undefined;
-      publishStaged(
-        library,
-        { staged: staged.path, statePath, path },
-        () => applyLoadEntry(library, staged, { batch, answers, shared: catalog }),
-      );
+      return { ...outcomeOf(answers), isDiskFull: true };
     }
     this.current = this.#default;
-    this.#options.files.close(database.id);
-    catalog.add(database);
-    (this.#changes ??= []).push({ kind: "loaded", database });
-    return outcomeOf(this.#pass(batch, answers, { to: at + 1, result: "[]" }));
+    return outcomeOf(this.#pass(batch, answers, { to: answers.length + 1, result: "[]" }));
+  }
+
+  /** Notes that the current database has the last entry. */
+  #report(id: number, { hasRun }: { readonly hasRun: boolean }): void {
+    const [writer, database] = [this.current, this.#catalog?.get(id)];
+    if (database !== undefined) {
+      const pages = database.settings.sizeBytesMax > 0 ? writer.pageCounts() : undefined;
+      database.sizeBytes = pages === undefined ? 0 : (pages.total - pages.free) * pages.bytesEach;
+    }
+    (this.#writes ??= []).push({
+      id,
+      index: this.appliedIndex,
+      resultChain: hasRun ? entryChainText(writer.record.resultChain) : undefined,
+      tables: database === undefined ? [] : writer.takeWritten(),
+      sizeBytes: database?.sizeBytes ?? 0,
+    });
   }
 
   /** Moves the catalog over entries for which no SQL runs. */
@@ -274,63 +264,19 @@ export class DatabaseSet implements Disposable {
     return file;
   }
 
-  #change(batch: ApplyBatch, at: number): EntryResult | { readonly awaitedFile: string } {
-    const command = decodeCommand(batch.bytes.subarray(batch.from(at), batch.to(at)));
-    const catalog = this.#requireCatalog();
-    this.current = this.#default;
-    if (command.kind === "create_database") return this.#create(command, batch, at);
-    const database = command.kind === "drop_database" ? catalog.get(command.id) : undefined;
-    if (database === undefined) return UNKNOWN;
-    this.#options.files.close(database.id);
-    catalog.remove(database);
-    (this.#changes ??= []).push({ kind: "dropped", database });
-    return "[]";
-  }
-
-  #create(
-    command: CreateDatabaseCommand,
-    batch: ApplyBatch,
-    at: number,
-  ): EntryResult | { readonly awaitedFile: string } {
-    const catalog = this.#requireCatalog();
-    const present = catalog.named(command.name);
-    if (present?.nonce === command.nonce) return "[]";
-    if (present !== undefined) {
-      return { error: `The database ${command.name} exists already`, code: "conflict" };
-    }
-    const database = catalog.plan(command);
-    const { path } = databaseFile(this.#options.folder, database);
-    if (!isPublished(path)) {
-      const { foreignKeys, loadedFile } = command;
-      if (loadedFile !== undefined && this.#staged?.name !== loadedFile) {
-        return { awaitedFile: loadedFile };
-      }
-      const { clusterId, connection: { library }, record: { extensions } } = this.#default;
-      const first = firstRecord(catalog.positionAfter(batch, at), { clusterId, foreignKeys });
-      createDatabaseFile(library, { path, staged: loadedFile && this.#staged?.path }, {
-        record: { ...first, extensions },
-        identity: { clusterId, configuration: catalog.configuration },
-      });
-    }
-    catalog.add(database);
-    (this.#changes ??= []).push({ kind: "created", database });
-    return "[]";
-  }
-
   #requireCatalog(): Catalog {
     if (this.#catalog !== undefined) return this.#catalog;
     const { record, configuration, members } = this.#default;
-    const sessions = this.#default.sessions();
     const first = {
       position: positionOf(record),
       configuration,
       members,
-      sessions,
+      ...this.#default.sharedState(),
       lastId: 0,
       databases: [],
     };
     saveFirstCatalog(this.#options.folder, first);
-    this.#changes ??= [];
+    this.editor.onFirstCatalog();
     return this.#useCatalog(first);
   }
 
@@ -341,17 +287,12 @@ export class DatabaseSet implements Disposable {
   }
 }
 
-function changesCatalog(batch: ApplyBatch, at: number): boolean {
-  const kind = batch.kind(at);
-  return kind === KIND.createDatabase || kind === KIND.dropDatabase;
-}
-
 /** The position after the consecutive entries of one database. */
 function endOfRun(batch: ApplyBatch, from: number): number {
-  if (changesCatalog(batch, from)) return from + 1;
+  if (changesCatalog(batch.kind(from))) return from + 1;
   const id = batch.database(from);
   let to = from + 1;
-  while (to < batch.count && batch.database(to) === id && !changesCatalog(batch, to)) to++;
+  while (to < batch.count && batch.database(to) === id && !changesCatalog(batch.kind(to))) to++;
   return to;
 }
 

@@ -15,7 +15,7 @@ import type { WriterRequest } from "./writer_messages.ts";
 
 type Place = Pick<
   WriterRequest & { readonly kind: "open" },
-  "path" | "dataDirectory" | "catalog" | "synchronous" | "isRam" | "cacheBytes" | "gate"
+  "path" | "dataDirectory" | "catalog" | "replay" | "synchronous" | "isRam" | "cacheBytes" | "gate"
 >;
 
 /** What the thread gives to all its writers. */
@@ -36,6 +36,7 @@ export function openFiles(
     files: namedFiles(place, parts),
     folder,
     catalog: place.catalog,
+    replay: place.replay,
     untilDurable: parts.untilDurable,
   });
   return { databases, defaultFile };

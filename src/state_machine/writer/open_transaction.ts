@@ -352,7 +352,7 @@ function ended(cause: Exclude<InterruptionCause, { readonly kind: "busy" }>): St
 }
 
 const REASONS = {
-  long: "it was interrupted",
+  long: "a statement ran longer than the max_write_time of its database",
   stopped: "it was interrupted",
   load: "it was interrupted",
   oversized: "it needs too much memory",

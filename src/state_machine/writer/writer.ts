@@ -46,7 +46,7 @@ import {
 } from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
-import { DedupStore, type OpenSession } from "../system_tables/dedup_store.ts";
+import { DedupStore } from "../system_tables/dedup_store.ts";
 import { QuoteWatch } from "./quote_watch.ts";
 import { Savepoints } from "./savepoints.ts";
 import { SerialOrder } from "./serial_order.ts";
@@ -105,6 +105,7 @@ export class Writer implements Disposable {
   readonly #session: SqlSession;
   readonly #context: WriterContext;
   readonly #dedup: DedupStore;
+  readonly #changes: CdcStore;
   readonly #batches: BatchRunner;
   readonly #transaction: OpenTransaction;
   readonly #sleepMs: (durationMs: number) => void;
@@ -157,11 +158,12 @@ export class Writer implements Disposable {
     const statements = new StatementRunner(this.#context, new QuoteWatch(options.onQuotedString));
     const entries = new EntryRunner(this.#context, statements);
     this.#dedup = new DedupStore(this.#context);
+    this.#changes = new CdcStore(this.#context);
     this.#batches = new BatchRunner({
       context: this.#context,
       entries,
       dedup: this.#dedup,
-      changes: new CdcStore(this.#context),
+      changes: this.#changes,
       host: this.#host(options.loadedFile),
       vacuum: new Vacuum(this.#session, { freeBytes, temporary }),
       temporary,
@@ -194,13 +196,15 @@ export class Writer implements Disposable {
   follow(shared: SharedState): void {
     const { monitor } = this.#context;
     this.#batches.shared = shared;
+    this.#session.isListed = shared.sessions === undefined;
     if (monitor.sharesThread) return;
     monitor.sharesThread = true;
     if (this.isInTransaction) monitor.endStep();
   }
 
-  sessions(): readonly OpenSession[] {
-    return this.#dedup.sessions();
+  /** What the first catalog takes from the default database. */
+  sharedState(): Required<Pick<SharedState, "sessions" | "retention">> {
+    return { sessions: this.#dedup.sessions(), retention: this.#changes.sharedRetention() };
   }
 
   /** @see BatchRunner.apply */
@@ -225,7 +229,8 @@ export class Writer implements Disposable {
   }
 
   /** @see OpenTransaction.run */
-  runStep(step: TransactionStep): StepOutcome {
+  runStep(step: TransactionStep, stepMsMax = Infinity): StepOutcome {
+    this.#context.monitor.stepMsMax = stepMsMax;
     return this.#transaction.run(step);
   }
 

@@ -81,6 +81,7 @@ export class WriterContext {
   }
 
   addCost(statement: Statement, run: { readonly startedMs: number; readonly rows: number }): void {
+    if (!this.session.isListed) return;
     const shape = shapeOfStatement(statement, this.session.info(statement));
     statementCosts().add({ shape, durationMs: this.nowMs() - run.startedMs, rows: run.rows });
   }

@@ -7,6 +7,7 @@
  */
 import type {
   Blocked,
+  DatabaseWrite,
   Decision,
   EntryResult,
   PageCounts,
@@ -14,11 +15,12 @@ import type {
 } from "../../node/ports.ts";
 import type { StepOutcome } from "../../node/transaction/step.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
-import type { CatalogRecord } from "../catalog/catalog.ts";
+import type { CatalogRecord, ReplayScope } from "../catalog/catalog.ts";
 import type { LongWriteReport } from "../runaway/supervisor.ts";
 import type { WriterFailure } from "../runaway/writer_failure.ts";
-import type { CatalogChange, StagedFile } from "./database_set.ts";
+import type { StagedFile } from "./catalog_editor.ts";
 import type { Synchronous } from "./writer.ts";
+import type { CatalogChange } from "../catalog/catalog.ts";
 
 /** Entries (apply_batch.ts) or steps (step_batch.ts). The buffer is transferred. */
 export interface BatchRequest {
@@ -36,6 +38,7 @@ export type WriterRequest =
     readonly path: string;
     readonly dataDirectory: string;
     readonly catalog: CatalogRecord | undefined;
+    readonly replay?: ReplayScope | undefined;
     readonly synchronous: Synchronous;
     /** Whether the file is on tmpfs. */
     readonly isRam: boolean;
@@ -97,6 +100,7 @@ export type WriterReply =
     /** Of the default database. */
     readonly written: WrittenTables;
     readonly changes?: readonly CatalogChange[] | undefined;
+    readonly writes?: readonly DatabaseWrite[] | undefined;
     readonly blocked: Blocked | undefined;
     readonly awaitedFile?: string | undefined;
     /** Whether a `long` message was sent during the batch. */
@@ -197,6 +201,7 @@ type PlainHead = readonly [
   lengths: readonly number[],
   written: WrittenTables,
   costMs: number,
+  writes: readonly DatabaseWrite[] | null,
 ];
 
 /** Encodes a batch's reply for the mailbox. Undefined if it has any rarely used field set. */
@@ -224,6 +229,7 @@ export function writePlainReply(reply: BatchReply): string | undefined {
     [...lengths],
     reply.written,
     reply.costMs,
+    reply.writes ?? null,
   ];
   return `${JSON.stringify(head)}\n${text}`;
 }
@@ -236,15 +242,17 @@ export function readPlainReply(
   if (kind === "step") return { kind: "stepped", id, outcomes: JSON.parse(plain) };
   const headEnd = plain.indexOf("\n");
   const text = plain.slice(headEnd + 1);
-  const [index, term, entryChain, resultChain, timeMs, lengths, written, costMs] = JSON.parse(
-    plain.slice(0, headEnd),
-  ) as PlainHead;
+  const [index, term, entryChain, resultChain, timeMs, lengths, written, costMs, writes] = JSON
+    .parse(
+      plain.slice(0, headEnd),
+    ) as PlainHead;
   return {
     kind: "applied",
     id,
     state: { index, term, entryChain, resultChain, timeMs, ...UNCHANGED_FIELDS },
     answers: { text, lengths: Int32Array.from(lengths), others: NO_OTHERS },
     written,
+    ...writes && { writes },
     blocked: undefined,
     wasLong: false,
     costMs,

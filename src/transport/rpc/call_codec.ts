@@ -8,6 +8,7 @@ import type { ErrorCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
+import type { DatabaseSettings } from "../../command/named_database.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { ForwardedWork } from "../../node/forwarding/forwarding.ts";
 import type { LoadCall } from "../../node/load/load_calls.ts";
@@ -85,6 +86,16 @@ const fileName: Reader<string> = (value) => {
   return text(value);
 };
 
+const settings = object<DatabaseSettings>({
+  sizeBytesMax: count,
+  writeMsMax: count,
+  epoch: text,
+  acceptsNameTokens: flag,
+  blocksReads: flag,
+  blocksWrites: flag,
+  blockReason: text,
+});
+
 type LoadStep<Step> = Extract<LoadCall, { readonly step: Step }>;
 
 const LOAD_CALLS: { readonly [Step in LoadCall["step"]]: Reader<LoadStep<Step>> } = {
@@ -95,7 +106,7 @@ const LOAD_CALLS: { readonly [Step in LoadCall["step"]]: Reader<LoadStep<Step>> 
     sizeBytes: count,
     content: oneOf("file", "sql"),
     database: optional(count),
-    creates: optional(object({ name: text, foreignKeys: flag })),
+    creates: optional(object({ name: text, foreignKeys: flag, settings })),
     format: count,
     timeoutMs: duration,
     idempotency: optional(object({ user: text, key: text, checksum: text })),
@@ -119,6 +130,7 @@ const WORK: Readonly<Record<ForwardedWork["kind"], Reader<ForwardedWork>>> = {
   }),
   stream: object<Extract<ForwardedWork, { readonly kind: "stream" }>>({
     kind: oneOf("stream"),
+    database: optional(count),
     hops: count,
   }),
   load: object<Extract<ForwardedWork, { readonly kind: "load" }>>({

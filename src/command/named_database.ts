@@ -1,0 +1,49 @@
+/** The names and settings of databases. Their limits are replicated, and must not change. */
+
+/** libSQL's name for the database that every cluster has. */
+export const DEFAULT_NAME = "default";
+
+export const DATABASES_MAX = 20_000;
+
+/** A client that drops the last segment of its URL sends these in the place of a name. */
+export const ROUTE_WORDS: ReadonlySet<string> = new Set(["db", "v1", "v2", "v3", "v3-protobuf"]);
+
+/** The names are keys in the log and in the catalog. */
+export interface DatabaseSettings {
+  /** The quota; 0 for none. */
+  readonly sizeBytesMax: number;
+  readonly writeMsMax: number;
+  /** A random value that a token must have. A new one revokes all tokens. */
+  readonly epoch: string;
+  /** Whether a token without an epoch works too. */
+  readonly acceptsNameTokens: boolean;
+  readonly blocksReads: boolean;
+  readonly blocksWrites: boolean;
+  readonly blockReason: string;
+}
+
+export const INITIAL_SETTINGS: Omit<DatabaseSettings, "epoch"> = {
+  sizeBytesMax: 0,
+  writeMsMax: 5_000,
+  acceptsNameTokens: false,
+  blocksReads: false,
+  blocksWrites: false,
+  blockReason: "",
+};
+
+/** @returns why no new database may have this name, if none may. */
+export function nameProblem(name: string): string | undefined {
+  if (name === DEFAULT_NAME || ROUTE_WORDS.has(name)) {
+    return `The database name ${name} is reserved`;
+  }
+  if (/^[a-z0-9][a-z0-9_-]{0,62}$/.test(name)) return undefined;
+  return "A database name has 1 to 63 characters of a-z, 0-9, - and _, and begins with a letter or a digit";
+}
+
+export function nameTakenText(name: string): string {
+  return `Namespace \`${name}\` already exists`;
+}
+
+export function blockedText(what: "Reads" | "Writes", { blockReason }: DatabaseSettings): string {
+  return `${what} are blocked in this database${blockReason && `: ${blockReason}`}`;
+}
