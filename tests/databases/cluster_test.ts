@@ -80,7 +80,8 @@ Deno.test("named databases", async (t) => {
       deepStrictEqual(await run(other, id, ROWS), [[`${id}`]]);
     }
     await rejects(create(leader, "a"), /`a` already exists/);
-    await rejects(call(leader, { kind: "drop", database: 0 }), /does not exist/);
+    await call(leader, { kind: "drop", database: 0 });
+    deepStrictEqual(await run(other, 0, ROWS), [["0"]]);
   });
 
   await t.step(

@@ -98,11 +98,11 @@ Deno.test("only a retry may create a name again, and no id returns", () => {
   );
   deepStrictEqual(answers.map((each) => Object(each).code ?? each), [
     "[]",
-    "conflict",
+    "bad_request",
     "[]",
     "[]",
     "bad_request",
-    "bad_request",
+    "[]",
     "conflict",
   ]);
   deepStrictEqual([...node.paths.keys()], [1, 2, 4, 0]);

@@ -92,10 +92,21 @@ class Client {
 }
 
 /** The replica has unsynced writes, also in files that the next transfer leaves out. */
-async function leaveBehind(replica: Member, client: Client, entropy: SimEntropy): Promise<void> {
+async function leaveBehind(
+  replica: Member,
+  client: Client,
+  { entropy, power }: { entropy: SimEntropy; power: PowerSupply },
+): Promise<void> {
   await client.work(entropy, 8);
   await untilCaughtUp(replica);
-  await replica.node.stop("SIGKILL");
+  // A signal could fall between a change and its record.
+  power.arm({ nodes: [0], pattern: "", step: 0, stallMs: 0 });
+  power.switchOff();
+  await eventually(
+    () => Promise.resolve(replica.node.ended() !== undefined),
+    "the end of the process",
+  );
+  power.switchOn();
   doesNotMatch(replica.node.log(), /\bERROR\b/);
   await client.work(entropy, 3);
   await client.load(entropy);
@@ -122,7 +133,7 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
   const fork = () => new SimEntropy(entropy.below(2 ** 30));
   try {
     for (const name of activities) {
-      if (leader) await leaveBehind(member, client, fork());
+      if (leader) await leaveBehind(member, client, { entropy: fork(), power });
       const [pattern, stepsMax] = pick(
         entropy,
         Object.entries(leader ? TRANSFER_STEPS_MAX : STEPS_MAX),
