@@ -118,6 +118,7 @@ async function useClientCommands(site: SmokeSite, { url }: SmokeNode): Promise<v
   const connection = ["--host", url, ...LOGIN];
   await site.run(["migrate", ...connection, "migrations"], /^applied/);
   await site.untilServed(/changes/);
+  await site.run(["db", "--help"]);
   await site.run(["status", "--insecure", ...connection], /leader/i);
   await site.run(["backup", ...connection, "backup.sqlite"]);
   await site.run(["restore", ...connection, "backup.sqlite"]);

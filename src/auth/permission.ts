@@ -18,7 +18,17 @@ export const PERMISSIONS = [
   "join",
   "join-read-only",
   "join-read-replica",
+  "databases",
 ] as const;
+
+/** Those that are granted for each database on its own. */
+export const DATA_PERMISSIONS: readonly Permission[] = [
+  "execute",
+  "query",
+  "load",
+  "backup",
+  "dump",
+];
 
 /** `dump` is the part of `backup` that tokens have too. The `--auth` file cannot name it. */
 export type Permission = typeof PERMISSIONS[number] | "dump";
@@ -28,11 +38,12 @@ export function isPermission(text: unknown): text is Permission {
 }
 
 /**
- * Expands `given`: `all` implies every permission, `backup` implies `dump`, and `join-read-replica`
- * implies `join-read-only`.
+ * Expands `given`: `all` implies every permission but `databases`, `backup` implies `dump`, and
+ * `join-read-replica` implies `join-read-only`.
  */
 export function impliedBy(given: readonly Permission[]): ReadonlySet<Permission> {
   const implied = new Set(given.includes("all") ? PERMISSIONS : given);
+  if (!given.includes("databases")) implied.delete("databases");
   if (implied.has("backup")) implied.add("dump");
   if (implied.has("join-read-replica")) implied.add("join-read-only");
   return implied;

@@ -3,9 +3,17 @@
  * pays for the signature check; its period of validity is checked on every request.
  */
 import type { Clock } from "../os/clock.ts";
-import { type Grant, grantOf, invalidToken, type Refusal, refusal } from "./token_claims.ts";
+import {
+  type Claims,
+  type DatabaseScope,
+  type Grant,
+  grantOf,
+  invalidToken,
+  type Refusal,
+  refusal,
+} from "./token_claims.ts";
 
-/** Together they limit the cache of a thread to 8 MB. An ordinary token has 150 characters. */
+/** Together they limit the cache of a thread to about 16 MB. An ordinary token has 150 characters. */
 export const TOKEN_LENGTH_MAX = 4096;
 export const CACHED_TOKENS_MAX = 2048;
 
@@ -23,6 +31,13 @@ const MALFORMED = invalidToken("it is malformed or truncated");
 /** RFC 9864 gave the algorithm its second name. */
 const ALGORITHMS = ["EdDSA", "Ed25519"];
 
+interface Verified {
+  readonly kind: "verified";
+  readonly claims: Claims;
+  /** For the default database. */
+  readonly grant: Grant | Refusal;
+}
+
 /** One per thread that serves HTTP. */
 export class Tokens {
   /** @see parseTokenKeys */
@@ -31,7 +46,7 @@ export class Tokens {
   readonly #webKeys: readonly { kty: string; crv: string; x: string }[];
   readonly #clock: Pick<Clock, "wallMs">;
   /** Oldest first. It has only tokens with a valid signature, so a stranger cannot flush it. */
-  readonly #verified = new Map<string, Grant>();
+  readonly #verified = new Map<string, Verified>();
 
   constructor(keys: readonly string[], clock: Pick<Clock, "wallMs">) {
     this.keys = keys;
@@ -40,27 +55,33 @@ export class Tokens {
   }
 
   /** The result is synchronous for a cached token. `graceMs` postpones its expiry. */
-  check(token: string, graceMs: number): Grant | Refusal | Promise<Grant | Refusal> {
+  check(
+    token: string,
+    graceMs: number,
+    database?: DatabaseScope,
+  ): Grant | Refusal | Promise<Grant | Refusal> {
     const cached = this.#verified.get(token);
-    if (cached !== undefined) return this.#checkTime(cached, graceMs);
+    if (cached !== undefined) return this.#grant(cached, graceMs, database);
     return verify(token, this.#webKeys).then((result) => {
       if (result.kind === "refusal") return result;
       // A copy, because a slice would keep a whole message alive.
       this.#verified.set(structuredClone(token), result);
       const [oldest = ""] = this.#verified.keys();
       if (this.#verified.size > CACHED_TOKENS_MAX) this.#verified.delete(oldest);
-      return this.#checkTime(result, graceMs);
+      return this.#grant(result, graceMs, database);
     });
   }
 
-  #checkTime(grant: Grant, graceMs: number): Grant | Refusal {
+  #grant(token: Verified, graceMs: number, database: DatabaseScope | undefined): Grant | Refusal {
+    const grant = database === undefined ? token.grant : grantOf(token.claims, database);
+    if (grant.kind === "refusal") return grant;
     const nowMs = this.#clock.wallMs();
     if (nowMs >= grant.untilMs + graceMs) return EXPIRED;
     return nowMs < grant.fromMs - CLOCK_TOLERANCE_MS - graceMs ? IMMATURE : grant;
   }
 }
 
-async function verify(token: string, keys: readonly object[]): Promise<Grant | Refusal> {
+async function verify(token: string, keys: readonly object[]): Promise<Verified | Refusal> {
   if (token.length > TOKEN_LENGTH_MAX) {
     return invalidToken(`it has more than ${TOKEN_LENGTH_MAX} characters`);
   }
@@ -73,7 +94,8 @@ async function verify(token: string, keys: readonly object[]): Promise<Grant | R
   for (const key of keys) {
     try {
       await compactVerify(token, key, { algorithms: ALGORITHMS });
-      return grantOf(decodeJwt(token));
+      const claims = decodeJwt(token);
+      return { kind: "verified", claims, grant: grantOf(claims) };
     } catch (error) {
       if (error instanceof errors.JWSSignatureVerificationFailed) continue;
       if (error instanceof errors.JOSEAlgNotAllowed) {

@@ -18,13 +18,26 @@ import {
   type SettingsFile,
 } from "../base/settings_file.ts";
 import { decodeText } from "../base/text_encoding.ts";
-import { impliedBy, isPermission, type Permission, PERMISSIONS } from "./permission.ts";
+import { nameProblem } from "../command/named_database.ts";
+import {
+  DATA_PERMISSIONS,
+  impliedBy,
+  isPermission,
+  type Permission,
+  PERMISSIONS,
+} from "./permission.ts";
+import { ANY } from "./token_claims.ts";
 
 /** One entry of the file. */
 export interface User {
   readonly name: string;
   readonly secret: Secret;
+  /** For the cluster and its default database. */
   readonly permissions: ReadonlySet<Permission>;
+  /** For named databases, by name. `*` stands for those that are not listed. */
+  readonly databases?: ReadonlyMap<string, ReadonlySet<Permission>>;
+  /** The database of its requests that name none. */
+  readonly home?: string;
 }
 
 /** What a password is compared with. */
@@ -37,7 +50,7 @@ export type Secret =
 export const ALL_USERS = "*";
 
 /** The keys of an entry. */
-export const USER_KEYS = ["username", "password", "perms"];
+export const USER_KEYS = ["username", "password", "perms", "databases", "home_database"];
 
 /** Maximum number of characters in a user name or password. */
 const TEXT_LENGTH_MAX = 255;
@@ -100,7 +113,10 @@ function usersOf(file: SettingsFile): readonly User[] {
 
 type Refuse = (reason: string) => InvalidSettingsError;
 
-function userOf({ username: name, password, perms }: JsonFields, refuse: Refuse): User {
+function userOf(
+  { username: name, password, perms, databases, home_database: home }: JsonFields,
+  refuse: Refuse,
+): User {
   if (typeof name !== "string") throw refuse('"username" is missing or not a string');
   if (!isUserName(name)) {
     throw refuse(`"username" must have 1 to ${TEXT_LENGTH_MAX} characters and no colon`);
@@ -110,6 +126,8 @@ function userOf({ username: name, password, perms }: JsonFields, refuse: Refuse)
     name,
     secret: secretOf({ name, password }, refuseUser),
     permissions: permissionsOf(perms, refuseUser),
+    ...databases !== undefined && { databases: databasesOf(databases, refuseUser) },
+    ...home !== undefined && { home: homeOf({ name, home }, refuseUser) },
   };
 }
 
@@ -141,4 +159,36 @@ function permissionsOf(perms: unknown, refuse: Refuse): ReadonlySet<Permission> 
     throw refuse(`unknown permission ${JSON.stringify(unknown)}: valid permissions are ${known}`);
   }
   return impliedBy(perms);
+}
+
+function databasesOf(databases: unknown, refuse: Refuse): Required<User>["databases"] {
+  const wrong = (): InvalidSettingsError =>
+    refuse(
+      '"databases" must be like {"acme": ["query"]}, with all, query, execute, load or backup',
+    );
+  if (typeof databases !== "object" || databases === null || Array.isArray(databases)) {
+    throw wrong();
+  }
+  return new Map(
+    Object.entries(databases).map(([name, given]) => {
+      const problem = name === ANY ? undefined : nameProblem(name);
+      if (problem !== undefined) throw refuse(`"databases": ${problem}`);
+      const isValid = Array.isArray(given) &&
+        given.every((each) =>
+          each === "all" || isPermission(each) && DATA_PERMISSIONS.includes(each)
+        );
+      if (!isValid) throw wrong();
+      return [name, impliedBy(given.includes("all") ? DATA_PERMISSIONS : given)];
+    }),
+  );
+}
+
+function homeOf(
+  { name, home }: { readonly name: string; readonly home: unknown },
+  refuse: Refuse,
+): string {
+  if (name === ALL_USERS) throw refuse('this user cannot have a "home_database"');
+  const problem = nameProblem(typeof home === "string" ? home : "");
+  if (problem !== undefined) throw refuse(`"home_database": ${problem}`);
+  return String(home);
 }

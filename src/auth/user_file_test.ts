@@ -30,7 +30,10 @@ Deno.test("parseUsers() reads a file in rqlite's format", () => {
     "users.json",
   );
   deepStrictEqual(users.map(({ name, secret, permissions }) => [name, secret, [...permissions]]), [
-    ["bob", { kind: "plain", password: "secret1" }, [...PERMISSIONS, "dump"]],
+    ["bob", { kind: "plain", password: "secret1" }, [
+      ...PERMISSIONS.filter((each) => each !== "databases"),
+      "dump",
+    ]],
     [
       "mary",
       { kind: "plain", password: "secret2" },

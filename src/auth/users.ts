@@ -16,7 +16,14 @@ import {
 } from "./credentials.ts";
 import { HashChecks } from "./hash_checks.ts";
 import type { Permission } from "./permission.ts";
-import { type Grant, invalidToken, type Refusal, refusal } from "./token_claims.ts";
+import {
+  ANY,
+  type DatabaseScope,
+  type Grant,
+  invalidToken,
+  type Refusal,
+  refusal,
+} from "./token_claims.ts";
 import { CLOCK_TOLERANCE_MS, type Tokens } from "./tokens.ts";
 import { ALL_USERS, type User } from "./user_file.ts";
 
@@ -36,6 +43,7 @@ export type Decision = Pick<Grant, "kind" | "untilMs"> & Partial<Grant> | Refusa
   readonly kind: "denial";
 };
 
+const NONE: ReadonlySet<Permission> = new Set();
 const GRANT: Decision = { kind: "grant", untilMs: Infinity };
 const DENIAL: Decision = { kind: "denial" };
 const TOKEN_MISSING = refusal(
@@ -80,7 +88,8 @@ export class Users {
   readonly list: readonly User[];
   readonly tokens: Tokens | undefined;
   readonly #users: ReadonlyMap<string, User>;
-  readonly #everybody: ReadonlySet<Permission>;
+  readonly #everybody: User | undefined;
+  readonly hasHomes: boolean;
   /** Passwords known to be correct, by user name. */
   readonly #verifiedPasswords = new Map<string, string>();
   /** Undefined if the file contains no hashes. */
@@ -89,7 +98,8 @@ export class Users {
   constructor(users: readonly User[], { checker, tokens }: UsersOptions = {}) {
     this.tokens = tokens;
     this.list = users;
-    this.#everybody = users.find(({ name }) => name === ALL_USERS)?.permissions ?? new Set();
+    this.#everybody = users.find(({ name }) => name === ALL_USERS);
+    this.hasHomes = users.some(({ home }) => home !== undefined);
     this.#users = new Map(
       users.filter(({ name }) => name !== ALL_USERS).map((user) => [user.name, user]),
     );
@@ -115,14 +125,20 @@ export class Users {
     authorization: string | undefined,
     permissions: readonly Permission[],
     origin?: Origin | "forwarded",
+    database?: DatabaseScope,
   ): Decision | Promise<Decision> {
     const token = parseToken(authorization);
+    const everybody = permissionsIn(this.#everybody, database);
     // A bad token is refused even if no token is needed: it may be for another namespace.
     if (token !== undefined && this.tokens !== undefined) {
-      const checked = this.tokens.check(token, origin === "forwarded" ? CLOCK_TOLERANCE_MS : 0);
-      return whenKnown(checked, (result) => this.#decideByToken(result, permissions));
+      const checked = this.tokens.check(
+        token,
+        origin === "forwarded" ? CLOCK_TOLERANCE_MS : 0,
+        database,
+      );
+      return whenKnown(checked, (result) => this.#decideByToken(result, permissions, everybody));
     }
-    if (permissions.every((each) => this.#everybody.has(each))) return GRANT;
+    if (permissions.every((each) => everybody.has(each))) return GRANT;
     if (token !== undefined) return TOKENS_OFF;
     const credentials = parseAuthorization(authorization);
     if (this.tokens !== undefined) {
@@ -131,16 +147,22 @@ export class Users {
     }
     if (credentials === undefined) return DENIAL;
     const user = this.#users.get(credentials.name);
-    const isPermitted = permissions.every((each) =>
-      user?.permissions.has(each) === true || this.#everybody.has(each)
-    );
+    const own = permissionsIn(user, database);
+    const isPermitted = permissions.every((each) => own.has(each) || everybody.has(each));
     const grant: Decision = user === undefined
       ? DENIAL
-      : { kind: "grant", untilMs: Infinity, permissions: user.permissions };
+      : { kind: "grant", untilMs: Infinity, permissions: own };
     return whenKnown(
       this.#isCorrectPassword(credentials, origin === "forwarded" ? undefined : origin),
       (isCorrect) => isCorrect && isPermitted ? grant : DENIAL,
     );
+  }
+
+  /** Does not check the password. @throws as `decide`. */
+  homeOf(authorization: string | undefined): string | undefined {
+    return this.hasHomes
+      ? this.#users.get(parseAuthorization(authorization)?.name ?? "")?.home
+      : undefined;
   }
 
   /** Like `decide`, without the reason. */
@@ -148,9 +170,10 @@ export class Users {
     authorization: string | undefined,
     permissions: readonly Permission[],
     origin?: Origin | "forwarded",
+    database?: DatabaseScope,
   ): boolean | Promise<boolean> {
     return whenKnown(
-      this.decide(authorization, permissions, origin),
+      this.decide(authorization, permissions, origin, database),
       ({ kind }) => kind === "grant",
     );
   }
@@ -177,8 +200,9 @@ export class Users {
       readonly permissions: readonly Permission[];
       readonly refusal: string;
     },
+    database?: DatabaseScope,
   ): Promise<void> {
-    const decision = await this.decide(authorization, permissions, "forwarded");
+    const decision = await this.decide(authorization, permissions, "forwarded", database);
     if (decision.kind === "grant") return;
     const reason = decision.kind === "refusal" ? `: ${decision.message}` : "";
     throw new OperatingError("unauthorized", refusal + reason);
@@ -203,10 +227,14 @@ export class Users {
     this.#hashes?.checks.close?.();
   }
 
-  #decideByToken(result: Grant | Refusal, permissions: readonly Permission[]): Decision {
+  #decideByToken(
+    result: Grant | Refusal,
+    permissions: readonly Permission[],
+    everybody: ReadonlySet<Permission>,
+  ): Decision {
     if (result.kind === "refusal") return result;
     const missing = permissions.find((each) =>
-      !result.permissions.has(each) && !this.#everybody.has(each)
+      !result.permissions.has(each) && !everybody.has(each)
     );
     if (missing === undefined) return result;
     return missing === "execute" ? READ_ONLY : DATA_ONLY;
@@ -236,6 +264,14 @@ export class Users {
     this.#verifiedPasswords.set(user.name, password);
     return true;
   }
+}
+
+function permissionsIn(
+  user: User | undefined,
+  database: DatabaseScope | undefined,
+): ReadonlySet<Permission> {
+  if (database === undefined) return user?.permissions ?? NONE;
+  return user?.databases?.get(database.name) ?? user?.databases?.get(ANY) ?? NONE;
 }
 
 /** Compares two strings in a time that depends only on `given`. */

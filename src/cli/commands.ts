@@ -20,6 +20,8 @@ export interface Command {
    * directory. Every new command needs it, because `dust NAME` used to start a node.
    */
   readonly unlessDirectory?: string;
+  /** The name alone is a data directory even before that exists, because scripts are likely to use it. */
+  readonly isOnlyWithArguments?: boolean;
 }
 
 const SERVE: Command = {
@@ -74,6 +76,12 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
       load: async () => (await import("./migrate/migrate.ts")).migrate,
       unlessDirectory: "migrate",
     },
+    db: {
+      usage: "db COMMAND [NAME]",
+      summary: "Create, fork, list, configure or drop databases",
+      load: async () => (await import("./db.ts")).db,
+      isOnlyWithArguments: true,
+    },
     bench: {
       usage: "bench [options]",
       summary: "Benchmark a running node",
@@ -118,7 +126,8 @@ export function selectCommand(
   const command = COMMANDS.get(first);
   // Nothing may follow a data directory, so further arguments always mean the command.
   const path = rest.length === 0 ? command?.unlessDirectory : undefined;
-  const isDataDirectory = path !== undefined && isDirectory(path);
+  const isDataDirectory = path !== undefined && isDirectory(path) ||
+    rest.length === 0 && command?.isOnlyWithArguments === true;
   return command === undefined || isDataDirectory
     ? { command: SERVE, argv }
     : { command, argv: rest };
@@ -133,7 +142,9 @@ export function unknownCommand(
 ): { readonly text: string; readonly isFatal: boolean } | undefined {
   const [word = "", ...rest] = argv;
   if (COMMANDS.has(word) || !/^[a-z][\w-]*$/i.test(word)) return undefined;
-  const names = [...COMMANDS.keys()].filter((name) => name !== undefined);
+  const names = [...COMMANDS.keys()].filter((name) => name !== undefined).filter((name) =>
+    name !== "db"
+  );
   const meant = closestWord(word.toLowerCase(), [...names, "help", "version"]);
   const advice = meant === undefined
     ? "dust --help lists the commands. A node's data directory goes after its flags"

@@ -7,7 +7,7 @@ import { parseDuration } from "../base/duration.ts";
 import { FatalError } from "../base/errors.ts";
 import { extractPem, InvalidPemError } from "../base/pem.ts";
 import { shellWord } from "../base/shell_word.ts";
-import { choiceFlag, textFlag } from "../config/flag.ts";
+import { choiceFlag, type Flag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import { print } from "./print.ts";
 import {
@@ -19,6 +19,8 @@ import {
   runSetup,
   writeAtomically,
 } from "./setup_command.ts";
+import { ANY } from "../auth/token_claims.ts";
+import { nameProblem } from "../command/named_database.ts";
 
 const ALGORITHM = "EdDSA";
 const PRIVATE_FILE = "private.pem";
@@ -39,6 +41,8 @@ const FLAGS = {
     initial: "never",
     description: "How long the token is valid, such as 15m, 12h or 90d",
   }),
+  "db": optionalText("NAME", "The database that it opens; * for all but the default one"),
+  "epoch": optionalText("EPOCH", "The epoch of that database, which dust db config shows"),
 } as const;
 
 const USAGE = "Usage: dust token [flags] DIR";
@@ -49,23 +53,35 @@ export async function token(argv: readonly string[]): Promise<number> {
   const parsed = parseArguments(FLAGS, argv);
   if (parsed.kind === "help") return print(Deno.stdout, help());
   if (parsed.kind === "wrong") return wrong(parsed.message);
-  const { operands: [path = "", excess], values: { access, expires } } = parsed;
+  const {
+    operands: [path = "", excess],
+    values: { access, expires, db, epoch = db === ANY ? ANY : undefined },
+  } = parsed;
   if (path === "") return wrong("Give the folder of the key pair, which is created if need be");
   if (excess !== undefined) return wrong(`Unexpected argument: ${excess}`);
   const lifetimeMs = lifetimeMsOf(expires);
   if (lifetimeMs === undefined || lifetimeMs < 1000) {
     return wrong(`Flag --expires needs at least 1s, such as 15m, 12h or 90d, not "${expires}"`);
   }
+  const problem = db === undefined || db === ANY ? undefined : nameProblem(db);
+  if (problem !== undefined) return wrong(problem);
+  if (!db !== !epoch || (db === ANY) !== (epoch === ANY)) {
+    return wrong("Give --db NAME with its --epoch, or --db '*' alone");
+  }
   return await runSetup(async () => {
     const isFile = exists(path) && attempt(`read ${path}`, () => !Deno.statSync(path).isDirectory);
     const key = isFile ? await readPrivateKey(path) : await openKeyPair(path);
-    const unsigned = new jose.SignJWT({ a: access })
+    const unsigned = new jose.SignJWT({ a: access, id: db, epoch })
       .setProtectedHeader({ alg: ALGORITHM, typ: "JWT" }).setIssuedAt();
     if (lifetimeMs < Infinity) {
       unsigned.setExpirationTime(Math.ceil((Date.now() + lifetimeMs) / 1000));
     }
     print(Deno.stdout, `${await unsigned.sign(key)}\n`);
   });
+}
+
+function optionalText(placeholder: string, description: string): Flag<string | undefined> {
+  return { ...textFlag({ group: "Token", placeholder, description }), defaultValue: undefined };
 }
 
 function lifetimeMsOf(text: string): number | undefined {

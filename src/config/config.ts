@@ -28,6 +28,8 @@ export interface Config {
     readonly advertised: Address;
     /** The CORS header's value; undefined for no header. */
     readonly allowOrigin: string | undefined;
+    /** In lower case, with a leading dot. */
+    readonly databaseDomain?: string;
     readonly bodyBytesMax: number;
     readonly requestsInFlightMax: number;
     /** 0 chooses by the machine. */
@@ -325,6 +327,8 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
     http: {
       listen: addresses.http,
       advertised: addresses.httpAdvertised,
+      ...values["http-database-domain"] &&
+        { databaseDomain: values["http-database-domain"].toLowerCase().replace(/^\*?\.?/, ".") },
       allowOrigin: values["http-allow-origin"] || undefined,
       bodyBytesMax: values["http-max-body"],
       requestsInFlightMax: values["http-max-requests"],

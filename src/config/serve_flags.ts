@@ -58,6 +58,17 @@ const NODE_FLAGS = {
     placeholder: "ORIGIN",
     description: "Value of the Access-Control-Allow-Origin header (CORS) in HTTP responses",
   }),
+  "http-database-domain": {
+    ...textFlag({
+      group: HTTP,
+      placeholder: "DOMAIN",
+      description: "The host NAME.DOMAIN selects the database NAME",
+    }),
+    // A domain that never matches would send every tenant to the default database.
+    expected: "a domain without a scheme or port, such as db.example.com",
+    parse: (text: string): string | undefined =>
+      /^((\*?\.)?[\w-]+(\.[\w-]+)*)?$/.test(text) ? text : undefined,
+  },
   "http-take-upgrades": switchFlag({
     group: HTTP,
     description: "Accept an HTTP/2 upgrade header with a body in any request of a connection, " +

@@ -16,7 +16,7 @@ import type {
   RunningWrite,
 } from "../command/request.ts";
 import type { ChangesSubscription, LiveSubscription } from "../command/subscription.ts";
-import type { DataPort, StreamsPort } from "../node/client_ports.ts";
+import type { DatabasesPort, DataPort, StreamsPort } from "../node/client_ports.ts";
 import type { Subscription } from "../node/ports.ts";
 import type { Readiness } from "../node/status/node_report.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
@@ -25,6 +25,7 @@ import type { MemberHealth } from "../node/status/member_health.ts";
 /** Reads and writes. Implemented by the node's `Database`. */
 export interface DatabasePort extends DataPort {
   readonly streams: StreamsPort;
+  readonly named: DatabasesPort;
   /**
    * Loads a database file, or SQL of any size, all or nothing. The results are `[]` for a file, and
    * for SQL have its last statement's result or its error.

@@ -11,9 +11,18 @@ import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
 import { requestFailure } from "../base/internal_errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../base/limits.ts";
+import { DEFAULT_NAME } from "../command/named_database.ts";
+import type { DatabasesPort } from "../node/client_ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Counters } from "./counters.ts";
 import {
+  admitToDatabase,
+  type DatabaseAccessOptions,
+  type DatabaseAdmission,
+  isOpenlyUnknown,
+} from "./database_access.ts";
+import {
+  asksForWebSocket,
   type Client,
   type ClientRequest,
   type Endpoint,
@@ -22,7 +31,14 @@ import {
   type Routes,
   splitUrl,
 } from "./exchange.ts";
-import { namespaceRefusal } from "./request/namespace.ts";
+import { isAboutData } from "./permissions.ts";
+import {
+  databasePrefix,
+  namedIn,
+  nameInHost,
+  slashRefusal,
+  unknownNamespace,
+} from "./request/namespace.ts";
 import { QueryStrings } from "./request/query_string.ts";
 import { adminErrorResponse } from "./response/error_response.ts";
 import type { Responses } from "./response/responses.ts";
@@ -41,6 +57,8 @@ export interface DispatcherSettings {
   readonly allowOrigin: string | undefined;
   /** This node's host names in lower case, if it is loopback-only and unauthenticated. */
   readonly ownHosts?: readonly string[] | undefined;
+  /** @see nameInHost */
+  readonly databaseDomain?: string | undefined;
   /** Maximum concurrent requests, 1 to REQUESTS_IN_FLIGHT_MAX; beyond it, 503. */
   readonly requestsInFlightMax: number;
   /** Its one element counts the requests in flight on all threads. */
@@ -49,6 +67,8 @@ export interface DispatcherSettings {
 
 export interface DispatcherOptions extends DispatcherSettings {
   readonly routes: Routes;
+  /** An HTTP thread has none, and relays the requests for which `mayNameDatabase` holds. */
+  readonly databases?: DatabasesPort;
   /** Undefined if authentication is off. */
   readonly users: Users | undefined;
   readonly responses: Responses;
@@ -65,6 +85,8 @@ export class Dispatcher {
   readonly #queryStrings = new QueryStrings();
   readonly #routes: Routes;
   readonly #users: Users | undefined;
+  readonly #access: DatabaseAccessOptions | undefined;
+  readonly #domain: string | undefined;
   readonly #allowOrigin: string | undefined;
   readonly #ownHosts: readonly string[] | undefined;
   /** The last Host header that passed validation. Cached because clients repeat it. */
@@ -83,6 +105,8 @@ export class Dispatcher {
     this.#counters = options.counters;
     this.#routes = options.routes;
     this.#users = options.users;
+    this.#access = options.databases && { users: options.users, databases: options.databases };
+    this.#domain = options.databaseDomain;
     this.#allowOrigin = options.allowOrigin;
     this.#ownHosts = options.ownHosts;
     this.#inFlightMax = requestsInFlightMax;
@@ -104,6 +128,14 @@ export class Dispatcher {
     }
   }
 
+  /** Apart from its path. */
+  mayNameDatabase(request: ClientRequest): boolean {
+    const { headers } = request;
+    return headers.has("x-namespace") || nameInHost(request, this.#domain) !== undefined ||
+      this.#users?.hasHomes === true &&
+        parseToken(headers.get("authorization") ?? undefined) === undefined;
+  }
+
   #dispatch(request: ClientRequest, client: Client | undefined): Response | Promise<Response> {
     const startedMs = this.#clock.monotonicMs();
     const { method } = request;
@@ -116,18 +148,24 @@ export class Dispatcher {
     if (host !== this.#lastValidHost && !this.#isValidHost(host, request)) {
       return this.#responses.error({ status: 403, message: UNKNOWN_HOST_MESSAGE });
     }
-    const { path, query } = splitUrl(request.url);
+    const { path: whole, query } = splitUrl(request.url);
+    const prefix = databasePrefix(whole);
+    const path = whole.slice(prefix.length);
+    const needsSlash = path !== "" || !asksForWebSocket(method, request.headers.get("upgrade"));
+    const cut = needsSlash ? slashRefusal(prefix, path) : undefined;
+    if (cut !== undefined) return this.#responses.refusal(404, cut);
     const options = this.#queryStrings.parse(query ?? "");
     const route = this.#routes.find(path);
     if (route === undefined) return this.#responses.empty({ status: 404 });
     if (isCrossOrigin(request, this.#allowOrigin)) {
       return this.#responses.error({ status: 403, message: CROSS_ORIGIN_MESSAGE });
     }
-    const unknown = namespaceRefusal(request);
-    if (unknown !== undefined) return this.#responses.refusal(404, unknown);
+    const databaseName = namedIn(request, prefix, this.#domain);
     const exchange = {
       request,
       client,
+      prefix,
+      databaseName,
       path,
       query,
       options,
@@ -135,14 +173,16 @@ export class Dispatcher {
       sender: undefined,
       grant: undefined,
     };
-    return this.#users === undefined
+    return this.#users === undefined && databaseName === undefined
       ? this.#serve(route.endpoint, method, exchange)
-      : this.#serveUser(this.#users, { route, exchange });
+      : this.#admit(route, exchange);
   }
 
   /** Whether an OPTIONS request comes from a load balancer, and is not a CORS preflight. */
   #isProbe({ url, headers }: ClientRequest): boolean {
-    return this.#routes.find(splitUrl(url).path)?.endpoint.isHealthCheck === true &&
+    const { path } = splitUrl(url);
+    return this.#routes.find(path.slice(databasePrefix(path).length))?.endpoint.isHealthCheck ===
+        true &&
       !headers.has("access-control-request-method");
   }
 
@@ -159,20 +199,41 @@ export class Dispatcher {
   }
 
   /** Authorizes before checking the method. A 401 is empty unless it is about a token. */
-  async #serveUser(users: Users, { route, exchange }: {
-    readonly route: Route;
-    readonly exchange: Exchange;
-  }): Promise<Response> {
-    const { endpoint } = route;
-    const { client, request: { method, headers } } = exchange;
+  async #admit(route: Route, exchange: Exchange): Promise<Response> {
+    const [{ endpoint }, users] = [route, this.#users];
+    const { client, databaseName: name, request: { method, headers } } = exchange;
     const permissions = route.methodPermissions.get(method) ?? route.permissions;
+    const access = name !== undefined || users?.hasHomes === true ? this.#access : undefined;
+    const isData = access !== undefined && endpoint.isOfDefault !== true &&
+      isAboutData(permissions);
+    if (access !== undefined && name !== undefined && !isData) {
+      // A node's own name may be in the domain of the databases.
+      const isByHost = exchange.prefix === "" && !headers.has("x-namespace");
+      if (!isByHost && await isOpenlyUnknown(access, name)) {
+        return this.#responses.refusal(404, unknownNamespace(name));
+      }
+      if (endpoint.isOfDefault === true && name !== DEFAULT_NAME) {
+        return this.#responses.error({
+          status: 404,
+          message: "Only the default database has this route",
+        });
+      }
+    }
     if (permissions.length === 0) return await this.#serve(endpoint, method, exchange);
     const credentials = headers.get("authorization") ??
       (endpoint.isEventSource === true ? bearerIn(exchange.query) : undefined);
-    const decision = await users.decide(credentials, permissions, client);
+    const { decision, database }: DatabaseAdmission = isData
+      ? await admitToDatabase(access, { name, credentials, permissions, origin: client })
+      : { decision: await users?.decide(credentials, permissions, client) };
+    if (decision === undefined) {
+      return await this.#serve(endpoint, method, { ...exchange, database });
+    }
+    if (decision.kind === "refusal" && decision.code === "NAMESPACE_NOT_FOUND") {
+      return this.#responses.refusal(404, decision);
+    }
     // Idempotency keys (X2) are scoped to a user, so verify the user even if anyone may write.
     const isAllowed = decision.kind === "grant" &&
-      (!headers.has("idempotency-key") || await users.hasValidCredentials(credentials, client));
+      (!headers.has("idempotency-key") || await users?.hasValidCredentials(credentials, client));
     if (!isAllowed) {
       this.#counters.add("auth_fail");
       if (decision.kind === "refusal") return this.#responses.refusal(401, decision);
@@ -180,7 +241,7 @@ export class Dispatcher {
     }
     this.#counters.add("auth_ok");
     const sender = credentials === undefined ? undefined : { credentials };
-    return await this.#serve(endpoint, method, { ...exchange, sender, grant: decision });
+    return await this.#serve(endpoint, method, { ...exchange, sender, grant: decision, database });
   }
 
   #serve(endpoint: Endpoint, method: string, exchange: Exchange): Response | Promise<Response> {
@@ -195,7 +256,8 @@ export class Dispatcher {
 
   #fail({ method, url }: ClientRequest, error: OperatingError): Response {
     const { status, message } = adminErrorResponse(error);
-    const isRead = method === "GET" || method === "HEAD" || splitUrl(url).path === "/db/query";
+    const isRead = method === "GET" || method === "HEAD" ||
+      splitUrl(url).path.endsWith("/db/query");
     const isUnknown = error.code === "server_error" && !isRead;
     return this.#responses.error({
       status,

@@ -5,6 +5,7 @@
 import type { Permission } from "../auth/permission.ts";
 import type { Grant } from "../auth/token_claims.ts";
 import type { Origin } from "../auth/users.ts";
+import type { NamedDatabase } from "../node/ports.ts";
 import { type MethodPermissions, methodPermissionsOf, permissionsOf } from "./permissions.ts";
 import type { RequestOptions } from "./request/query_string.ts";
 import type { SocketUpgrade } from "./server/websocket.ts";
@@ -41,7 +42,13 @@ export interface Client extends Origin {
 export interface Exchange {
   readonly request: ClientRequest;
   readonly client: Client | undefined;
-  /** As sent, without the query string. */
+  /** `/d/NAME`, or "" if the path has none. */
+  readonly prefix?: string;
+  /** The database that the request names, which may not exist. */
+  readonly databaseName?: string | undefined;
+  /** On a route for data: the named database that the client may use. */
+  readonly database?: NamedDatabase | undefined;
+  /** As sent, without the prefix and the query string. */
   readonly path: string;
   /** The text after the question mark; undefined if there is none. */
   readonly query: string | undefined;
@@ -60,6 +67,8 @@ export interface Endpoint {
   readonly methods: readonly string[] | "any";
   /** Load balancers probe it, some with OPTIONS, which must then be answered as GET is. */
   readonly isHealthCheck?: boolean;
+  /** Only the default database has it. */
+  readonly isOfDefault?: boolean;
   /** A browser's EventSource cannot send a header, so its token may be the parameter `access_token`. */
   readonly isEventSource?: boolean;
   /** The content type to set even on an empty 401 or 405; undefined for none. */

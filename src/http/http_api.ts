@@ -12,6 +12,7 @@ import {
   serveConsole,
 } from "./endpoints/console_endpoint.ts";
 import { Counters } from "./counters.ts";
+import { NamespaceEndpoints } from "./endpoints/namespace_endpoints.ts";
 import { SubscriptionEndpoints } from "./endpoints/subscription_endpoints.ts";
 import { DataResponses } from "./response/data_responses.ts";
 import { addDataRoutes, DataEndpoints } from "./endpoints/data_endpoints.ts";
@@ -86,7 +87,7 @@ export class HttpApi {
 
   constructor(options: HttpApiOptions) {
     const { database, admin, clock, users } = options;
-    const counters = this.#counters;
+    const [counters, databases] = [this.#counters, database.named];
     this.#admin = admin;
     const responses = new Responses({ ...options, hasUsers: options.users !== undefined });
     const queue = this.#queue = new WriteQueue({
@@ -111,6 +112,7 @@ export class HttpApi {
     const pipelines = this.pipelines = new Pipelines({
       ...options,
       host: database.streams,
+      databases,
       nextId,
       idleMsMax,
     });
@@ -118,6 +120,7 @@ export class HttpApi {
     this.#bodies = bodies;
     const { bodyBytesMax, version } = options;
     this.#sockets = new SocketEndpoint({
+      databases,
       pipelines,
       clock,
       counters,
@@ -131,6 +134,13 @@ export class HttpApi {
       responses,
       version,
       page: { admin, responses, users, version },
+      namespaces: new NamespaceEndpoints({
+        databases,
+        users,
+        responses,
+        bodies,
+        entropy: options.entropy,
+      }),
       sockets: this.#sockets,
       counters,
       backup: new BackupEndpoint({ admin, clock, responses, counters }),
@@ -140,7 +150,7 @@ export class HttpApi {
       hrana: new HranaEndpoint({ pipelines, clock, counters, responses, unread, bodies, users }),
       pipelines,
       load: new LoadEndpoint({ database, admin, dataResponses, bodies, uploads, counters }),
-      streams: new SubscriptionEndpoints({ ...options, responses, unread, bodies }),
+      streams: new SubscriptionEndpoints({ ...options, databases, responses, unread, bodies }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({
         admin,
@@ -152,7 +162,14 @@ export class HttpApi {
       }),
     });
     const inFlight = this.#inFlight;
-    this.#dispatcher = new Dispatcher({ ...options, routes, responses, counters, inFlight });
+    this.#dispatcher = new Dispatcher({
+      ...options,
+      databases,
+      routes,
+      responses,
+      counters,
+      inFlight,
+    });
   }
 
   /** Handles one request. Never rejects. */
@@ -217,6 +234,7 @@ function httpStatus(options: HttpApiOptions): { readonly [key: string]: StatusTr
 function routeTable(endpoints: {
   readonly responses: Responses;
   readonly version: string;
+  readonly namespaces: NamespaceEndpoints;
   readonly page: ConsoleOptions;
   readonly sockets: SocketEndpoint;
   readonly backup: BackupEndpoint;
@@ -284,6 +302,10 @@ function routeTable(endpoints: {
       handle: (each) => endpoints.streams.live(each),
     })
     .exact("/v1", { methods: get, handle: () => hrana.version("JSON") })
+    .prefix("/v1/namespaces", {
+      methods: "any",
+      handle: (each) => endpoints.namespaces.handle(each),
+    })
     .exact("/v2", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v3", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v3-protobuf", { methods: get, handle: () => hrana.version("Protobuf") })
@@ -310,7 +332,7 @@ function routeTable(endpoints: {
     })
     .exact("/boot", { methods: post, handle: (each) => boot.handle(each) })
     .exact("/snapshot", { methods: post, handle: (each) => admin.snapshot(each) })
-    .exact("/history/flush", { methods: post, handle: () => admin.flushHistory() })
+    .exact("/history/flush", { methods: post, handle: (each) => admin.flushHistory(each) })
     .exact("/reap", { methods: post, handle: () => admin.reap() })
     .exact("/leader", {
       methods: getAndPost,
@@ -327,7 +349,11 @@ function routeTable(endpoints: {
       handle: (each) =>
         each.request.method === "GET" ? admin.runningWrite(each) : cluster.cancelWrite(each),
     })
-    .exact("/statements", { methods: ["GET", "DELETE"], handle: (each) => admin.statements(each) })
+    .exact("/statements", {
+      isOfDefault: true,
+      methods: ["GET", "DELETE"],
+      handle: (each) => admin.statements(each),
+    })
     .prefix("/status", { methods: get, contentType, handle: (each) => admin.status(each) })
     .prefix("/nodes", { methods: get, contentType, handle: (each) => admin.nodes(each) })
     .prefix("/readyz", { ...healthCheck, handle: (each) => admin.readyz(each) })

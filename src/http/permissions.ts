@@ -3,10 +3,10 @@
  * that are listed. A route missing from the table fails at startup, so none is public by mistake.
  */
 import { assertDefined } from "../base/assert.ts";
-import type { Permission } from "../auth/permission.ts";
+import { DATA_PERMISSIONS, type Permission } from "../auth/permission.ts";
 
 /** Keys are exact paths, or prefixes if they end in `*`. */
-const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
+export const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   "": [],
   // A WebSocket is authorized by its `hello` message, like /v2/pipeline.
   "/": [],
@@ -47,6 +47,7 @@ const REQUIRED_PERMISSIONS: Readonly<Record<string, readonly Permission[]>> = {
   // The libSQL routes that need `query` check `execute` for each statement that writes.
   "/v1/batch": ["query"],
   "/v1/execute": ["query"],
+  "/v1/namespaces*": ["databases"],
   "/v2": [],
   "/v2/pipeline": ["query"],
   "/v3": [],
@@ -80,4 +81,9 @@ export function permissionsOf(route: string): readonly Permission[] {
     REQUIRED_PERMISSIONS[route],
     `permissionsOf: no permissions are defined for ${route}`,
   );
+}
+
+/** Whether a route with these permissions works on one database. The others are about the cluster. */
+export function isAboutData(permissions: readonly Permission[]): boolean {
+  return permissions.length > 0 && permissions.every((each) => DATA_PERMISSIONS.includes(each));
 }

@@ -58,6 +58,7 @@ export interface QueuedWrite {
    * leader checks credentials once per entry.
    */
   readonly credentials: string | undefined;
+  readonly database: number | undefined;
   /** Settles with the batch. A rejection is handled even if no client waits for it. */
   readonly done: PromiseWithResolvers<void>;
 }
@@ -166,6 +167,7 @@ export class WriteQueue {
     readonly text: BodyText;
     readonly wait: boolean;
     readonly timeoutMs: number;
+    readonly database?: number | undefined;
     readonly credentials?: string | undefined;
   }): Promise<QueuedWrite> {
     if (request.text.length > QUEUED_REQUEST_BYTES_MAX) {
@@ -192,6 +194,7 @@ export class WriteQueue {
       statements: isFlush ? "" : text.slice(1, -1),
       ...stats,
       credentials: request.credentials,
+      database: request.database,
       done,
     };
     this.#queue.push(queued);
@@ -291,9 +294,12 @@ export class WriteQueue {
     let count = 0;
     let characters = 0;
     let statements = 0;
-    const credentials = this.#queue[0]?.credentials;
+    const { credentials, database } = this.#queue[0] ?? {};
     for (const queued of this.#queue) {
-      if (count > 0 && (queued.needsOwnEntry || queued.credentials !== credentials)) break;
+      if (
+        count > 0 &&
+        (queued.needsOwnEntry || queued.credentials !== credentials || queued.database !== database)
+      ) break;
       characters += queued.statements.length;
       statements += queued.statementCount;
       const fits = count < this.#settings.batchSize && characters <= QUEUE_BATCH_BYTES_MAX &&
@@ -345,7 +351,7 @@ export class WriteQueue {
     const statements = batch.map((queued) => queued.statements).filter((text) => text !== "");
     if (statements.length === 0) return undefined;
     const text = `[${statements.join()}]`;
-    const credentials = batch[0]?.credentials;
+    const { credentials, database } = batch[0] ?? {};
     for (let attempt = 1;; attempt++) {
       try {
         const result = await this.#database.execute({
@@ -355,6 +361,7 @@ export class WriteQueue {
           format: 0,
           timeoutMs: 0,
           ...(credentials === undefined ? {} : { credentials }),
+          ...(database === undefined ? {} : { database }),
         });
         const maySplit = batch.length > 1 && !this.#settings.transaction;
         return maySplit && isAborted(batch, result) ? "aborted" : undefined;
@@ -363,6 +370,8 @@ export class WriteQueue {
         this.#counters.add(
           FAILED_ATTEMPT_COUNTERS[error.code] ?? "queued_executions_unknown_error",
         );
+        // The quota of one database must not hold up the queue of all.
+        if (database !== undefined && error.code === "disk_full") return error;
         if (!SAFE_TO_RETRY.has(error.code) || attempt === QUEUE_ATTEMPTS_MAX) return error;
       }
       await this.#clock.sleep(QUEUE_RETRY_DELAY_MS);

@@ -111,6 +111,7 @@ export class HttpThreads implements HttpServer, OutsideReaders {
       thread.call("listen", {
         ...{ number: place + 1, hostname, port: this.port, certificate, users: users?.list },
         hasStrictQuotes: apiOptions.hasStrictQuotes,
+        databaseDomain: apiOptions.databaseDomain,
         tokenKeys: users?.tokens?.keys,
         ...{ version, advertisedAddress, allowOrigin, ownHosts, bodyBytesMax, requestsInFlightMax },
         ...{ ...api.addThread(), permit: this.#permitMemory, connections: connections.settings },

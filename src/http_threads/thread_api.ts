@@ -80,7 +80,7 @@ export class ThreadApi implements ServedApi {
   }
 
   handle(request: ClientRequest, client: Client): Promise<Response> {
-    return isServedHere(request, this.#routes)
+    return isServedHere(request, this.#routes) && !this.#dispatcher.mayNameDatabase(request)
       ? this.#dispatcher.handle(request, client)
       : this.relay.handle(request, client);
   }

@@ -13,6 +13,7 @@ import { Users } from "../auth/users.ts";
 import { FatalError } from "../base/errors.ts";
 import type { MemberRow } from "../command/member_table.ts";
 import type { Config } from "../config/config.ts";
+import type { DatabasesPort } from "../node/client_ports.ts";
 import type { WriteAuthorizer } from "../node/database.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
@@ -33,6 +34,10 @@ interface Requirement {
 }
 
 const EXECUTE: Requirement = { permissions: ["execute"], refusal: "remote Execute not authorized" };
+const DATABASES: Requirement = {
+  permissions: ["databases"],
+  refusal: "remote change of a database not authorized",
+};
 const LOAD: Requirement = { permissions: ["load"], refusal: "remote load not authorized" };
 const QUERY: Requirement = { permissions: ["query"], refusal: "remote query not authorized" };
 const REQUEST: Requirement = {
@@ -68,12 +73,17 @@ export class Access {
     this.users = users;
     this.credentials = joinAs === undefined ? undefined : users?.authorizationOf(joinAs);
     this.authorizeWrite = users === undefined ? undefined : async (credentials, write) => {
-      const hasRows = write === "catalog" || write.hasRows;
+      if (write === "catalog") {
+        return await this.#adminUsers(credentials)?.assertAllows(credentials, DATABASES);
+      }
+      const { hasRows, database } = write;
       // /db/load is forwarded as an ordinary write, and a user who may load can write anything.
       if (
-        !hasRows && (await this.#adminUsers(credentials)?.allows(credentials, ["load"]) ?? true)
+        !hasRows &&
+        (await this.#adminUsers(credentials)?.allows(credentials, ["load"], undefined, database) ??
+          true)
       ) return;
-      await users.assertAllows(credentials, hasRows ? REQUEST : EXECUTE);
+      await users.assertAllows(credentials, hasRows ? REQUEST : EXECUTE, database);
     };
   }
 
@@ -85,12 +95,23 @@ export class Access {
   }
 
   /** Authorizes a forwarded read or load. Writes are authorized one by one, by `authorizeWrite`. */
-  async authorizeRead({ work, credentials }: ForwardRequest): Promise<void> {
+  async authorizeRead(
+    { work, credentials }: ForwardRequest,
+    databases: DatabasesPort,
+  ): Promise<void> {
     if (work.kind === "load" && work.call.step === "run") {
-      await this.#adminUsers(credentials)?.assertAllows(credentials, LOAD);
+      await this.#adminUsers(credentials)?.assertAllows(
+        credentials,
+        work.call.creates === undefined ? LOAD : DATABASES,
+        await databases.require(work.call.database),
+      );
     }
     if (work.kind !== "query" && work.kind !== "request") return;
-    await this.users?.assertAllows(credentials, work.kind === "query" ? QUERY : REQUEST);
+    await this.users?.assertAllows(
+      credentials,
+      work.kind === "query" ? QUERY : REQUEST,
+      await databases.require(work.request.database),
+    );
   }
 
   /**

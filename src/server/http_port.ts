@@ -13,7 +13,7 @@ import type { Clock } from "../os/clock.ts";
 import { connectionLimits } from "../os/deno_connection_limits.ts";
 import { memoryBytesMax } from "../os/deno_memory.ts";
 import { refusalWarning } from "../telemetry/refusal_warning.ts";
-import type { TlsFiles, TlsMaterial } from "../transport/tls/tls_files.ts";
+import { TlsFiles, type TlsMaterial } from "../transport/tls/tls_files.ts";
 import { crash } from "./crash.ts";
 import type { HttpThreads } from "../http_threads/http_threads.ts";
 import { httpThreadCount } from "../http_threads/thread_count.ts";
@@ -99,6 +99,7 @@ async function startServer(
     advertisedAddress: http.advertised.text,
     bindAddress: http.listen.text,
     allowOrigin: http.allowOrigin,
+    databaseDomain: http.databaseDomain,
     ownHosts: access.users === undefined ? ownHosts(http) : undefined,
     users: access.users,
     tls: http.tls && { ...http.tls, verifiesClients: http.clientCertificates !== undefined },

@@ -337,7 +337,7 @@ export class PeerHandlers implements PeerServices {
   ): Promise<ForwardResponse> {
     const { database } = this.#require().parts;
     const { work, body } = request;
-    await this.#options.access.authorizeRead(request);
+    await this.#options.access.authorizeRead(request, database.named);
     const authorize = this.#options.access.authorizeWrite;
     const answer = await database.executeForwarded(work, body as Uint8Array<ArrayBuffer>, {
       from: caller.nodeId,

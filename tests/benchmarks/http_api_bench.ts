@@ -22,6 +22,7 @@ function unused(): never {
 }
 
 const database: DatabasePort & AdminPort = {
+  named: {} as DatabasePort["named"],
   role: "leader",
   nodeId: "1",
   execute: () => Promise.resolve({ results: RESULTS, raftIndex: 7 }),

@@ -103,6 +103,7 @@ const BENCH_FLAGS = {
     initial: "http",
     description: "Protocol for connecting to the nodes",
   }),
+  db: { ...CONNECTION_FLAGS.db, group: LOAD },
   "ca-cert": textFlag({
     group: LOAD,
     placeholder: "FILE",
@@ -193,6 +194,7 @@ function workloadOf(values: Values): Workload {
   const batch = values.batch || (mode === "bulk" || mode === "range" ? BATCH_DEFAULT : 1);
   return {
     ...{ mode, protocol, level, size, query, batch: mode === "read" ? 1 : batch },
+    prefix: values.db && `/d/${values.db}`,
     rows: mode === "range" ? Math.max(rows, batch) : rows,
   };
 }
@@ -214,7 +216,7 @@ async function setUp(
   const connection = await BenchConnection.open(address, tls);
   try {
     for (const body of setupBodies(workload)) {
-      const path = "/db/execute";
+      const path = `${workload.prefix ?? ""}/db/execute`;
       const { authorization } = workload;
       const request = encodeRequest({ address, path, body, authorization });
       const response = await connection.exchange(request);

@@ -26,6 +26,8 @@ export interface Workload {
   readonly size: number;
   /** Extra query string parameters, such as `queue`; "" for none. */
   readonly query: string;
+  /** `/d/NAME` for a named database. */
+  readonly prefix?: string;
   /** Value of the Authorization header; undefined for none. */
   readonly authorization?: string | undefined;
 }
@@ -83,16 +85,19 @@ export class RequestGenerator {
 
   /** The next request's path and body. */
   nextRequest(): { readonly path: string; readonly body: string } {
-    const { mode, protocol, level, query } = this.#workload;
+    const { mode, protocol, level, query, prefix = "" } = this.#workload;
     const statements = this.#nextStatements();
     if (protocol === "hrana") {
       const requests = [hranaRequest(statements), { type: "close" }];
-      return { path: path("/v2/pipeline", query), body: JSON.stringify({ requests }) };
+      return { path: prefix + path("/v2/pipeline", query), body: JSON.stringify({ requests }) };
     }
     const body = JSON.stringify(mode === "bulk" ? statements.flat() : statements);
     return mode === "read" || mode === "range"
-      ? { path: path("/db/query", `level=${level}`, query), body }
-      : { path: path("/db/execute", statements.length > 1 ? "transaction" : "", query), body };
+      ? { path: prefix + path("/db/query", `level=${level}`, query), body }
+      : {
+        path: prefix + path("/db/execute", statements.length > 1 ? "transaction" : "", query),
+        body,
+      };
   }
 
   #nextStatements(): readonly BenchStatement[] {

@@ -11,7 +11,13 @@ import { createClient, type NodeClient } from "./node_client.ts";
 import { ProgressLine } from "./progress_line.ts";
 import { exitOnSignals } from "./scratch_file.ts";
 
-const NOUNS = { FILE: "file", DIR: "folder", INDEX: "index" } as const;
+const NOUNS = {
+  FILE: "file",
+  DIR: "folder",
+  INDEX: "index",
+  NAME: "name",
+  "SOURCE NAME": "source",
+} as const;
 
 export interface ClientRun<Flags extends FlagTable> {
   readonly client: NodeClient;
@@ -20,6 +26,8 @@ export interface ClientRun<Flags extends FlagTable> {
   readonly values: FlagValues<Flags>;
   /** The FILE argument; "" if the command takes none. */
   readonly file: string;
+  /** The NAME of `SOURCE NAME`. */
+  readonly target?: string | undefined;
   readonly progress: ProgressLine;
 }
 
@@ -27,7 +35,7 @@ export interface ClientCommand<Flags extends FlagTable> {
   readonly name: string;
   readonly takesFile: boolean;
   /** What it takes in place of FILE. Options may follow that. */
-  readonly operand?: "DIR" | "INDEX";
+  readonly operand?: Exclude<keyof typeof NOUNS, "FILE">;
   /** A flag that takes the place of FILE, and the flags that are valid only with it. */
   readonly instead?: { readonly flag: string; readonly usage: string; readonly flags: string[] };
   readonly help: string;
@@ -72,14 +80,15 @@ export async function runClientCommand<Flags extends FlagTable>(
   const takesFile = command.takesFile && !isReplaced;
   const stray = isReplaced ? undefined : instead?.flags.find((flag) => given.has(flag));
   if (stray !== undefined) return refuse(`Flag -${stray} needs -${instead?.flag}`);
-  const [file = ""] = operands;
-  const excess = operands[takesFile ? 1 : 0];
+  const [file = "", target] = operands;
+  const excess = operands[takesFile ? operand.split(" ").length : 0];
   if (excess !== undefined) {
     return refuse(
       `Unexpected argument: ${excess}${takesFile && !isInterleaved ? "; FILE must come last" : ""}`,
     );
   }
   if (takesFile && file === "") return refuse(`No ${NOUNS[operand]} given`);
+  if (operand === "SOURCE NAME" && !target) return refuse("No name given for the new database");
   if (operand === "INDEX" && !/^[1-9]\d{0,14}$/.test(file)) {
     return refuse(`Not an index: ${file}; dust history lists them`);
   }
@@ -87,7 +96,7 @@ export async function runClientCommand<Flags extends FlagTable>(
   if (typeof options === "string") return refuse(options);
   const client = createClient(options);
   if (typeof client === "string") return print(Deno.stderr, `dust ${name}: ${client}\n`, 1);
-  const run = { client, isNodeNamed: namesNode({ given, environment }), values, file };
+  const run = { client, isNodeNamed: namesNode({ given, environment }), values, file, target };
   return await runReportingErrors(command, { ...run, progress: new ProgressLine() });
 }
 

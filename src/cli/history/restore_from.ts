@@ -33,10 +33,42 @@ const CLOCK_SKEW_MS_MAX = 5_000;
 
 /** @returns the exit status. @throws {ClientError} */
 export async function restoreFrom(run: Run): Promise<number> {
-  const { from, at, before, output } = run.values;
+  const { from, output } = run.values;
   if (from === "") throw new ClientError("--from is empty");
-  if (at !== "" && before !== 0) throw new ClientError("--at and --before cannot be combined");
+  assertOneTarget(run.values);
   return await (output === "" ? load(run) : save(run));
+}
+
+/** Rebuilds a past state, and loads it into the database `name`, which `create` makes. */
+export async function forkFrom<Created>(
+  run: Run,
+  name: string,
+  create: () => Promise<Created>,
+): Promise<Created> {
+  const { client, progress } = run;
+  assertOneTarget(run.values);
+  const startedMs = Date.now();
+  let flush = await tryFlushCluster(client);
+  // The source may be dropped.
+  if (flush.failure !== undefined) flush = await tryFlushCluster(client.forDatabase(DEFAULT_NAME));
+  using file = withFile("TMPDIR", () => new ScratchFile());
+  await rebuildInto(file, run, { flush, startedMs });
+  const created = await create();
+  await loadFile(client.forDatabase(name), {
+    ...inspectFile(file.path),
+    name: "the restored state",
+  }, progress).catch((cause) => {
+    if (!(cause instanceof ClientError)) throw cause;
+    throw new ClientError(
+      `created ${name}, but its load failed (${cause.message}); drop it before you try again`,
+      { cause },
+    );
+  });
+  return created;
+}
+
+function assertOneTarget({ at, before }: Run["values"]): void {
+  if (at !== "" && before !== 0) throw new ClientError("--at and --before cannot be combined");
 }
 
 async function save(run: Run): Promise<number> {
@@ -104,7 +136,7 @@ async function load(run: Run): Promise<number> {
 }
 
 /** Writes the past state of the client's database to `file`. */
-export async function rebuildInto(
+async function rebuildInto(
   file: ScratchFile,
   run: Run,
   { flush, startedMs }: { readonly flush: ClusterFlush; readonly startedMs: number },

@@ -1,6 +1,9 @@
 /** `dust migrate DIR`: compares a folder of migrations with the database's records, and applies the rest. */
+import { DEFAULT_NAME } from "../../command/named_database.ts";
 import { choiceFlag, type Flag, switchFlag } from "../../config/flag.ts";
 import { type ClientRun, runClientCommand } from "../client/client_command.ts";
+import { ClientError } from "../client/client_error.ts";
+import { listDatabases } from "../client/namespaces.ts";
 import { print } from "../print.ts";
 import { readDatabaseState } from "./database_state.ts";
 import { LAYOUTS } from "./layouts/layouts.ts";
@@ -44,6 +47,7 @@ const FOREIGN_KEYS_FLAG: Flag<boolean | undefined> = {
 
 const FLAGS = {
   "dry-run": switchFlag({ group, description: "Only list what is pending" }),
+  "all": switchFlag({ group, description: "Migrate every database but the default one, in turn" }),
   "layout": LAYOUT_FLAG,
   "baseline": BASELINE_FLAG,
   "adopt": switchFlag({
@@ -75,7 +79,8 @@ export function migrate(
 ): Promise<number> {
   const command = {
     ...{ name: "migrate", takesFile: true, operand: "DIR" as const, help: HELP, flags: FLAGS, run },
-    needs: 'the "query" and "execute" permissions',
+    needs: 'the "query" and "execute" permissions' +
+      (argv.includes("--all") ? ', or "databases"' : ""),
     interrupted: "interrupted; it is safe to run this again",
   };
   return runClientCommand(command, argv, environment);
@@ -83,6 +88,33 @@ export function migrate(
 
 async function run({ client, values, file }: ClientRun<typeof FLAGS>): Promise<number> {
   const folder = new MigrationFolder(file);
+  if (!values.all) return await migrateOne(folder, { client, values }, "");
+  if (client.database !== DEFAULT_NAME) throw new ClientError("--all and --db cannot be combined");
+  const names = await listDatabases(client);
+  if (names.length === 0) {
+    throw new ClientError("the cluster has only the default database; leave out --all");
+  }
+  const failed: string[] = [];
+  for (const [at, name] of names.entries()) {
+    const label = `[${at + 1}/${names.length}] ${name}: `;
+    await migrateOne(folder, { client: client.forDatabase(name), values }, label).catch((error) => {
+      if (!(error instanceof ClientError)) throw error;
+      failed.push(name);
+      print(Deno.stderr, `${label}${error.message}\n`);
+    });
+  }
+  if (failed.length === 0) return 0;
+  throw new ClientError(
+    `failed in ${failed.join(", ")}; another run continues where each has stopped`,
+  );
+}
+
+/** @param label begins each line of output. */
+async function migrateOne(
+  folder: MigrationFolder,
+  { client, values }: Pick<ClientRun<typeof FLAGS>, "client" | "values">,
+  label: string,
+): Promise<number> {
   const { oldNames, recorded, steps } = planMigrations(folder, {
     database: await readDatabaseState(client),
     layout: LAYOUTS.find(({ name }) => name === values.layout),
@@ -91,10 +123,10 @@ async function run({ client, values, file }: ClientRun<typeof FLAGS>): Promise<n
     adopts: values.adopt,
     allowsOutOfOrder: values["out-of-order"],
     // Scripts read stdout, which has one line per migration.
-    report: (line) => print(Deno.stderr, `${line}\n`),
+    report: (line) => print(Deno.stderr, `${label}${line}\n`),
   });
   const isDry = values["dry-run"];
-  const say = (line: string): number => print(Deno.stdout, `${line}\n`);
+  const say = (line: string): number => print(Deno.stdout, `${label}${line}\n`);
   if (!isDry) await writeRecords(recorded, oldNames, client);
   if (recorded.length + steps.length === 0) return say("nothing to apply");
   for (const { name } of recorded) say(`${isDry ? "would record" : "recorded"} ${name}`);

@@ -87,9 +87,15 @@ export class PipelineRelay {
   }
 
   /** Dust 0.2.0 ignores `revokes`, and only closes the stream. */
-  #revoke(holder: number, baton: string, { credentials }: Caller): Promise<boolean> {
+  #revoke(holder: number, baton: string, { credentials, database }: Caller): Promise<boolean> {
     const body = JSON.stringify({ baton, requests: [{ type: "close" }], revokes: true });
-    return this.#host.revoke(holder, { body, credentials, hops: HOPS_MAX, signal: undefined });
+    return this.#host.revoke(holder, {
+      body,
+      credentials,
+      database: database?.id,
+      hops: HOPS_MAX,
+      signal: undefined,
+    });
   }
 
   /** @throws {HranaProtocolError} the other node's. */
@@ -109,8 +115,8 @@ async function callOf(pipeline: Pipeline, caller: Caller): Promise<StreamCall> {
   const body = await pipelineText(pipeline);
   const abort = new AbortController();
   caller.begin(() => abort.abort());
-  const { credentials } = caller;
-  return { body, credentials, hops: caller.hops + 1, signal: abort.signal };
+  const { credentials, database } = caller;
+  return { body, credentials, database: database?.id, hops: caller.hops + 1, signal: abort.signal };
 }
 
 function isLost(error: unknown): error is OperatingError {

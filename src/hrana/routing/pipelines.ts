@@ -12,7 +12,7 @@ import { requestFailure } from "../../base/internal_errors.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { notLeader } from "../../base/errors.ts";
 import type { StreamCall } from "../../command/request.ts";
-import type { StreamsPort } from "../../node/client_ports.ts";
+import type { DatabasesPort, StreamsPort } from "../../node/client_ports.ts";
 import {
   type CursorEntry,
   failure,
@@ -38,6 +38,7 @@ import { StreamRegistry } from "./stream_registry.ts";
 
 export interface PipelinesOptions extends ConnectionOptions {
   readonly host: StreamsPort;
+  readonly databases: Pick<DatabasesPort, "require" | "assertOpen">;
   /** Undefined if authentication is off. */
   readonly users: Users | undefined;
   /** How long a held stream may be idle. */
@@ -105,13 +106,15 @@ export class Pipelines {
     }
     const stream = baton.kind === "stateless"
       ? new HranaStream(this.#options, baton.connection)
-      : this.#registry.take(baton.text);
+      : this.#registry.take(baton.text, caller.database?.id);
     if (stream === undefined) throw this.#expired();
-    const { relay } = caller;
+    const { relay, database } = caller;
+    stream.database = database?.id;
     if (relay !== undefined) {
       this.#registry.beginRelay(stream, { baton: pipeline.baton ?? "", relay });
     }
     try {
+      if (database !== undefined) this.#options.databases.assertOpen(database);
       const requests = readRequests(pipeline);
       const isLeaving = Object(requests.at(-1)).type === "close";
       stream.mayKeepState = baton.kind !== "stateless" || isLeaving || !this.#registry.isFull;
@@ -212,14 +215,15 @@ export class Pipelines {
 
   /** Serves a pipeline that another node has passed on. */
   async #serveCall(
-    { body, credentials, hops, signal }: StreamCall,
+    { body, credentials, hops, signal, database: id }: StreamCall,
     relay: number,
   ): Promise<string> {
-    const { users } = this.#options;
+    const { users, databases } = this.#options;
+    const database = id === undefined ? undefined : await databases.require(id);
     const refusal = "remote query not authorized";
-    await users?.assertAllows(credentials, { permissions: ["query"], refusal });
-    const mayWrite = await users?.allows(credentials, ["execute"], "forwarded") ?? true;
-    const caller = new Caller({ credentials, mayWrite, hops, relay });
+    await users?.assertAllows(credentials, { permissions: ["query"], refusal }, database);
+    const mayWrite = await users?.allows(credentials, ["execute"], "forwarded", database) ?? true;
+    const caller = new Caller({ credentials, mayWrite, hops, relay, database });
     const onAbort = (): void => caller.disconnect();
     signal?.addEventListener("abort", onAbort);
     try {

@@ -79,7 +79,7 @@ export class StreamRegistry {
         this.#timer = this.#clock.startTimer(leftMs, () => this.#expire());
         return;
       }
-      this.take(baton);
+      this.take(baton, stream.database);
       const limit = `${formatDuration(this.#idleMsMax)} (--transaction-idle-timeout)`;
       stream.abortTransaction(new OperatingError("timeout", `it was idle for over ${limit}`));
       stream.close();
@@ -88,9 +88,9 @@ export class StreamRegistry {
   }
 
   /** Consumes a baton. @returns its stream, or undefined if the baton is unknown or expired. */
-  take(baton: string): HranaStream | undefined {
+  take(baton: string, database?: number): HranaStream | undefined {
     const found = this.#waiting.get(baton);
-    if (found === undefined) return undefined;
+    if (found === undefined || found.stream.database !== database) return undefined;
     found.endPause?.();
     if (this.#relayed.has(found.stream)) this.#host.relayLeases.poll();
     this.endRelay(found.stream);

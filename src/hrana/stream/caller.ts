@@ -1,5 +1,6 @@
 /** The client on whose behalf a pipeline runs. */
 import { OperatingError } from "../../base/errors.ts";
+import type { NamedDatabase } from "../../node/ports.ts";
 
 /** Limit on the total results of one HTTP request, because the response is built in memory. */
 export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
@@ -7,6 +8,8 @@ export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
 export interface CallerOptions {
   /** The client's `Authorization` value; undefined if it has none or authentication is off. */
   readonly credentials: string | undefined;
+  /** Undefined for the default database. */
+  readonly database?: NamedDatabase | undefined;
   /** Whether its user has the permission `execute`. */
   readonly mayWrite: boolean;
   /** The address of a client of this node, for the log. */
@@ -22,13 +25,15 @@ export class Caller {
   readonly credentials: string | undefined;
   readonly mayWrite: boolean;
   readonly address: string | undefined;
+  readonly database: NamedDatabase | undefined;
   readonly hops: number;
   readonly relay: number | undefined;
   #isDisconnected = false;
   #cancel: (() => void) | undefined;
   #characters = 0;
 
-  constructor({ credentials, mayWrite, address, hops = 0, relay }: CallerOptions) {
+  constructor({ credentials, mayWrite, address, hops = 0, relay, database }: CallerOptions) {
+    this.database = database;
     this.address = address;
     this.relay = relay;
     this.credentials = credentials;

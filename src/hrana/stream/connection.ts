@@ -167,7 +167,15 @@ export class HranaConnection {
     const isWrite = body.statements.some(({ sql }) => WRITE_KEYWORDS.has(mainKeyword(sql)));
     if (!isWrite) return database.request(query);
     const { transaction, format, timeoutMs, credentials } = query;
-    return database.execute({ body, transaction, format, timeoutMs, credentials, rows: true });
+    return database.execute({
+      body,
+      transaction,
+      format,
+      timeoutMs,
+      credentials,
+      database: query.database,
+      rows: true,
+    });
   }
 
   #queryOf(id: number, body: ParsedRequest, options: RunOptions): QueryRequest {
@@ -181,6 +189,7 @@ export class HranaConnection {
       freshnessMs: 0,
       freshnessStrict: false,
       linearizableTimeoutMs: 0,
+      database: options.caller.database?.id,
       credentials: options.caller.credentials,
     };
   }

@@ -67,6 +67,8 @@ const TOO_MANY_STREAMS = failed(
  * SQL texts and an open transaction, and runs one request at a time.
  */
 export class HranaStream {
+  /** The id of the named database whose clients may continue it. */
+  database: number | undefined;
   /** If false, requests that would store SQL or begin a transaction fail. */
   mayKeepState = true;
   /** Why the running pipeline must not begin a transaction: its response may reach nobody. */
@@ -301,6 +303,7 @@ export class HranaStream {
         mode !== "EXCLUSIVE" && this.#options.isConcurrentByDefault === true);
     const transaction = this.#transaction = new HranaTransaction({
       transaction: host.begin({
+        database: caller.database?.id,
         isConcurrent,
         beginsItself,
         sizeBytesMax,

@@ -153,10 +153,16 @@ export class AdminEndpoints {
   }
 
   /** POST /history/flush. */
-  async flushHistory(): Promise<Response> {
+  async flushHistory({ database }: Exchange): Promise<Response> {
     const { clusterId, writeIndex, timeMs, isEnabled, error } = await this.#admin.flushHistory();
     const time = timeMs === undefined ? undefined : new Date(timeMs).toISOString();
-    const text = JSON.stringify({ cluster: clusterId, write_index: writeIndex, time, error });
+    const text = JSON.stringify({
+      cluster: clusterId,
+      write_index: writeIndex,
+      database: database?.name,
+      time,
+      error,
+    });
     const status = error === undefined ? 200 : isEnabled ? 503 : 409;
     return this.#responses.text(text, { status, contentType: JSON_TYPE });
   }

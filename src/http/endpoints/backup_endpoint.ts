@@ -59,7 +59,10 @@ export class BackupEndpoint {
       const leaderUrl = await this.#admin.leaderUrlFor("weak", { timeoutMs });
       if (leaderUrl !== undefined) return this.#responses.toLeader(leaderUrl, exchange);
     }
-    const backup = await this.#admin.backup(request, { isStale, timeoutMs });
+    const backup = await this.#admin.backup({
+      ...request,
+      ...exchange.database && { database: exchange.database.id },
+    }, { isStale, timeoutMs });
     const { content, sizeBytes, stateIndex } = backup;
     const stalls = this.#stalls;
     const response = this.#responses.bytes(

@@ -1,9 +1,11 @@
 /** /console/: the files of the web console (src/console/), and what it must know of its user. */
 import { PERMISSIONS } from "../../auth/permission.ts";
 import type { Users } from "../../auth/users.ts";
+import { DEFAULT_NAME } from "../../command/named_database.ts";
 import { embeddedPath } from "../../os/deno_embedded_files.ts";
 import type { AdminPort } from "../database_port.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";
+import { isAboutData } from "../permissions.ts";
 import type { Responses } from "../response/responses.ts";
 
 /** The page may load only its own files and call only its own node, and must not be framed. */
@@ -65,20 +67,30 @@ export async function serveConsole(exchange: Exchange, options: ConsoleOptions):
 
 /** The page asks for nothing that its user may not do: a 401 would open the browser's login box. */
 async function session(
-  { sender, client }: Exchange,
+  { sender, client, databaseName }: Exchange,
   { admin, responses, users, version }: ConsoleOptions,
 ): Promise<Response> {
   const isUser = sender !== undefined &&
     await users?.hasValidCredentials(sender.credentials, client) === true;
   const credentials = isUser ? sender.credentials : undefined;
+  const name = databaseName ?? users?.homeOf(credentials) ?? DEFAULT_NAME;
+  const database = name === DEFAULT_NAME ? undefined : { name };
   const permissions: string[] = [];
   for (const each of PERMISSIONS) {
-    if (await users?.allows(credentials, [each], client) ?? true) permissions.push(each);
+    const scope = isAboutData([each]) ? database : undefined;
+    if (await users?.allows(credentials, [each], client, scope) ?? true) permissions.push(each);
   }
   const { state } = await admin.readiness({ sync: false, timeoutMs: 0 });
   const may_sign_in = users !== undefined && !isUser;
   return responses.json(
-    JSON.stringify({ node: admin.nodeId, version, state, permissions, may_sign_in }),
+    JSON.stringify({
+      node: admin.nodeId,
+      version,
+      state,
+      permissions,
+      may_sign_in,
+      database: database?.name,
+    }),
   );
 }
 

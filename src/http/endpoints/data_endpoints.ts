@@ -80,6 +80,7 @@ export class DataEndpoints {
         timeoutMs: options.dbTimeoutMs,
         leaderTimeoutMs: leaderTimeoutMs(options),
         credentials: exchange.sender?.credentials,
+        database: exchange.database?.id,
         idempotencyKey: idempotency?.idempotencyKey,
         idempotencyUser: idempotency?.idempotencyUser,
       });
@@ -164,6 +165,7 @@ export class DataEndpoints {
         : { index: options.minIndex, timeoutMs: options.timeoutMs },
       leaderTimeoutMs: leaderTimeoutMs(options),
       credentials: exchange.sender?.credentials,
+      database: exchange.database?.id,
     };
   }
 

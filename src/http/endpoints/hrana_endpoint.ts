@@ -177,12 +177,17 @@ export class HranaEndpoint {
     handle: (body: BodyText, caller: Caller) => Promise<Response>,
   ): Promise<Response> {
     const { clock, counters, responses, bodies, users } = this.#options;
-    const { request, client, startedMs } = exchange;
+    const { request, client, startedMs, database } = exchange;
     const credentials = exchange.sender?.credentials;
     counters.add("pipelines");
     const mayWrite = users === undefined || exchange.grant?.permissions?.has("execute") === true ||
-      await users.allows(credentials, ["execute"], client);
-    const caller = new Caller({ credentials, mayWrite, address: client?.remoteAddr.hostname });
+      await users.allows(credentials, ["execute"], client, database);
+    const caller = new Caller({
+      credentials,
+      mayWrite,
+      database,
+      address: client?.remoteAddr.hostname,
+    });
     const read = await (encoding === "JSON"
       ? bodies.read(request)
       // With a callback for its chunks, the body stays bytes.

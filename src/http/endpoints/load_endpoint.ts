@@ -93,6 +93,7 @@ export class LoadEndpoint {
         format,
         timeoutMs: dbTimeoutMs,
         leaderTimeoutMs: timeoutMs === TIMEOUT_MS_DEFAULT ? loadWaitMs(dbTimeoutMs) : timeoutMs,
+        database: exchange.database?.id,
         ...exchange.sender,
         ...idempotency,
       });

@@ -52,7 +52,13 @@ export class QueueEndpoint {
     counters.add("queued_executions");
     if (!noLeader && !(await admin.hasLeader({ timeoutMs }))) throw notLeader();
     const credentials = exchange.sender?.credentials;
-    const queued = await queue.submit({ text, wait, timeoutMs, credentials });
+    const queued = await queue.submit({
+      text,
+      wait,
+      timeoutMs,
+      credentials,
+      database: exchange.database?.id,
+    });
     if (wait) {
       counters.add("queued_executions_wait");
       if (!(await queue.written(queued, { timeoutMs }))) {

@@ -4,6 +4,7 @@ import { OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { decodeBody, FORMAT } from "../../command/request.ts";
 import { ExpiredIndexError, type Message } from "../../command/subscription.ts";
+import type { DatabasesPort } from "../../node/client_ports.ts";
 import type { Subscription } from "../../node/ports.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { SubscriptionsPort } from "../database_port.ts";
@@ -59,6 +60,7 @@ const EVENTS = new Framing({
 });
 
 export interface SubscriptionEndpointsOptions {
+  readonly databases: Pick<DatabasesPort, "assertOpen">;
   readonly subscriptions: SubscriptionsPort;
   readonly responses: Responses;
   readonly unread: UnreadResponses;
@@ -84,6 +86,7 @@ export class SubscriptionEndpoints {
     return this.#respond(
       exchange,
       this.#options.subscriptions.changes({
+        database: exchange.database?.id,
         since: since === null ? undefined : Number(since),
         cluster: parameters.get("cluster") ?? undefined,
         tables: parameters.getAll("table"),
@@ -101,6 +104,7 @@ export class SubscriptionEndpoints {
     return await this.#respond(
       exchange,
       subscriptions.live({
+        database: exchange.database?.id,
         body: { ...statementsBody(request, text), text },
         format: typed ? format | FORMAT.hrana : format,
         timeoutMs: dbTimeoutMs,
@@ -108,12 +112,13 @@ export class SubscriptionEndpoints {
     );
   }
 
-  async #respond({ request, grant }: Exchange, opening: Promise<Subscription>): Promise<Response> {
+  async #respond(exchange: Exchange, opening: Promise<Subscription>): Promise<Response> {
+    const { request } = exchange;
     const { responses } = this.#options;
     const framing = request.headers.get("accept")?.includes(EVENTS.contentType) ? EVENTS : LINES;
     let response: Response;
     try {
-      const stream = this.#stream(await opening, framing, grant?.untilMs ?? Infinity);
+      const stream = this.#stream(await opening, framing, exchange);
       response = responses.bytes(stream, framing.contentType);
     } catch (error) {
       if (error instanceof ExpiredIndexError) {
@@ -139,9 +144,10 @@ export class SubscriptionEndpoints {
   #stream(
     subscription: Subscription,
     framing: Framing,
-    untilMs: number,
+    { grant, database }: Exchange,
   ): ReadableStream<Uint8Array> {
-    const { unread, clock } = this.#options;
+    const { unread, clock, databases } = this.#options;
+    const untilMs = grant?.untilMs ?? Infinity;
     let expiry: Timer | undefined;
     const expire = (): void => abort(new OperatingError("unauthorized", EXPIRED.message));
     let isOver = false;
@@ -167,6 +173,7 @@ export class SubscriptionEndpoints {
         try {
           const bytes = framing.bytes(await subscription.next());
           if (isOver) return;
+          if (database !== undefined) databases.assertOpen(database);
           const leftMs = untilMs - clock.wallMs();
           if (leftMs <= 0) return expire();
           if (leftMs < EXPIRY_TIMER_MS) expiry ??= clock.startTimer(leftMs, expire);

@@ -90,7 +90,13 @@ export class Uploads {
     }
     try {
       const { signal } = abort;
-      const options = { format, timeoutMs, signal, ...exchange.sender };
+      const options = {
+        format,
+        timeoutMs,
+        signal,
+        database: exchange.database?.id,
+        ...exchange.sender,
+      };
       return await database.load({ ...load, ...options, content: content() });
     } catch (error) {
       throw isCode(error, "canceled") && abort.signal.aborted ? abort.signal.reason : error;

@@ -6,7 +6,7 @@
  * at once, or with a status, it takes 3 to 6 µs, a third of the budget for a whole request.
  */
 import type { Refusal } from "../../auth/token_claims.ts";
-import type { ClientRequest } from "../exchange.ts";
+import type { ClientRequest, Exchange } from "../exchange.ts";
 
 export const JSON_TYPE = "application/json; charset=utf-8";
 
@@ -114,9 +114,14 @@ export class Responses {
   /** A redirect to the same path and query on the leader. */
   toLeader(
     leaderUrl: string,
-    { path, query = "" }: { readonly path: string; readonly query: string | undefined },
+    { prefix = "", database, path, query = "" }: Pick<
+      Exchange,
+      "prefix" | "database" | "path" | "query"
+    >,
   ): Response {
-    return this.redirect({ status: 301, location: `${leaderUrl}${path}?${query}` });
+    // The leader's host name selects no database.
+    const base = leaderUrl + (database === undefined ? prefix : `/d/${database.name}`);
+    return this.redirect({ status: 301, location: `${base}${path}?${query}` });
   }
 
   /** A redirect. Its body is empty unless `html` is given. */

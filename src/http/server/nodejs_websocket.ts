@@ -11,6 +11,7 @@ import type { ServedApi } from "./http_server.ts";
 import { NodejsRequest } from "./nodejs_request.ts";
 import type { SocketGuard } from "./socket_guard.ts";
 import type { SocketUpgrade } from "./websocket.ts";
+import { databasePrefix } from "../request/namespace.ts";
 
 /** After this much silence, TCP starts to probe whether the client still exists. */
 const KEEP_ALIVE_MS = 60_000;
@@ -27,7 +28,8 @@ export interface Handshake {
 /** Any other request with an `Upgrade` header is served as if it had none. */
 export function isHandshake(incoming: IncomingMessage): boolean {
   const { path } = splitUrl(`http://${incoming.url}`);
-  return path === "/" && asksForWebSocket(incoming.method, incoming.headers.upgrade);
+  return path.length <= databasePrefix(path).length + 1 &&
+    asksForWebSocket(incoming.method, incoming.headers.upgrade);
 }
 
 /** Passes the handshake to the API, which accepts it or responds with an error. */

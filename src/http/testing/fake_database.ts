@@ -13,7 +13,7 @@ import type {
   ReadLevel,
   RunningWrite,
 } from "../../command/request.ts";
-import type { StreamsPort } from "../../node/client_ports.ts";
+import type { DatabasesPort, StreamsPort } from "../../node/client_ports.ts";
 import type { Readiness } from "../../node/status/node_report.ts";
 import type { AdminPort, DatabasePort, NodesEntry, SubscriptionsPort } from "../database_port.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
@@ -27,6 +27,9 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     raftIndex: 0,
   };
   /** A single node at feature level 1, on which every transaction fails. */
+  readonly named = { isInUse: false, find: () => undefined } as Partial<
+    DatabasesPort
+  > as DatabasesPort;
   readonly streams: StreamsPort = {
     nodeId: 1,
     clusterId: new Uint8Array(16),

@@ -25,7 +25,7 @@ export class SocketEndpoint {
   }
 
   /** GET / with `Upgrade: websocket`. A client that offers no subprotocol speaks hrana1. */
-  async upgrade({ request, client }: Exchange): Promise<Response> {
+  async upgrade({ request, client, databaseName }: Exchange): Promise<Response> {
     if (client?.upgrade === undefined) {
       throw new OperatingError("bad_request", "A WebSocket handshake needs Connection: Upgrade");
     }
@@ -44,7 +44,7 @@ export class SocketEndpoint {
     return client.upgrade({
       protocol,
       messageBytesMax: this.#options.bodyBytesMax,
-      onOpen: (socket) => this.#open({ socket, encoding, origin }),
+      onOpen: (socket) => this.#open({ socket, encoding, origin, databaseName }),
     });
   }
 

@@ -4,11 +4,12 @@
  */
 import { Buffer } from "node:buffer";
 import { EXPIRED } from "../../auth/tokens.ts";
-import type { Origin, Users } from "../../auth/users.ts";
+import type { Origin } from "../../auth/users.ts";
 import { runInBackground } from "../../base/background.ts";
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import type { Timer } from "../../os/clock.ts";
+import { admitToDatabase, type DatabaseAccessOptions } from "../database_access.ts";
 import { BODY_IDLE_MS_MAX, SOCKET_REQUESTS_MAX, UNREAD_BYTES_MAX } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { UnreadResponses } from "../response/result_stream.ts";
@@ -40,9 +41,7 @@ const CLOSE_MS_MAX = 250;
 /** The longest wait before a token's expiry is checked again, since the wall clock may jump. */
 const EXPIRY_CHECK_MS_MAX = 60_000;
 
-export interface SocketSessionOptions extends SocketRequestsOptions {
-  /** Undefined if authentication is off. */
-  readonly users: Users | undefined;
+export interface SocketSessionOptions extends SocketRequestsOptions, DatabaseAccessOptions {
   /** Messages in flight share the node's budget for request bodies. */
   readonly bodies: BodyReader;
   /** So do cursor entries, with the responses that clients have not read. */
@@ -53,6 +52,7 @@ export interface SocketPeer {
   readonly socket: ServerSocket;
   readonly encoding: SocketEncoding;
   readonly origin: Origin;
+  readonly databaseName?: string | undefined;
 }
 
 export class SocketSession implements SocketListener {
@@ -142,9 +142,14 @@ export class SocketSession implements SocketListener {
   async #hello({ jwt = null }: Unchecked): Promise<void> {
     if (jwt !== null && typeof jwt !== "string") throw protocolError("jwt must be a string");
     const { users, counters } = this.#options;
-    const { origin } = this.#peer;
+    const { origin, databaseName: name } = this.#peer;
     const credentials = users === undefined || jwt === null ? undefined : `Bearer ${jwt}`;
-    const decision = await users?.decide(credentials, ["query"], origin);
+    const { decision, database } = await admitToDatabase(this.#options, {
+      name,
+      credentials,
+      permissions: ["query"],
+      origin,
+    });
     if (decision !== undefined && decision.kind !== "grant") {
       counters.add("auth_fail");
       const { message, code } = decision.kind === "refusal" ? decision : DENIED;
@@ -152,8 +157,8 @@ export class SocketSession implements SocketListener {
       throw new OperatingError("unauthorized", message);
     }
     if (users !== undefined) counters.add("auth_ok");
-    const mayWrite = await users?.allows(credentials, ["execute"], origin) ?? true;
-    this.#user = { credentials, mayWrite, address: origin.remoteAddr.hostname };
+    const mayWrite = await users?.allows(credentials, ["execute"], origin, database) ?? true;
+    this.#user = { credentials, mayWrite, database, address: origin.remoteAddr.hostname };
     this.#untilMs = decision?.untilMs ?? Infinity;
     const sent = this.#send({ type: "hello_ok" });
     this.#watchExpiry();
@@ -174,6 +179,7 @@ export class SocketSession implements SocketListener {
   async #read(message: Unchecked): Promise<() => Promise<void>> {
     if (message.type !== "request") throw protocolError("A message must be a hello or a request");
     if (this.#user === undefined) throw protocolError("The first message must be a hello");
+    if (this.#user.database !== undefined) this.#options.databases.assertOpen(this.#user.database);
     const requestId = integerOf(message, "request_id");
     const start = await this.#requests.read(Object(message.request), this.#user);
     return () =>

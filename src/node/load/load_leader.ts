@@ -9,6 +9,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { DEFAULT_DATABASE, withDatabase } from "../../command/database_id.ts";
 import { parseStagedName, stagedName } from "../../command/load_name.ts";
+import { blockedText } from "../../command/named_database.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
@@ -143,6 +144,9 @@ export class LoadLeader implements NodeObserver {
 
   #assertFits({ database }: RunLoad, { sizeBytes }: Pick<Source, "sizeBytes">): void {
     const settings = this.#options.named?.find(database)?.settings;
+    if (settings?.blocksWrites === true) {
+      throw new OperatingError("bad_request", blockedText("Writes", settings));
+    }
     const refusal = settings && quotaRefusal(sizeBytes, settings);
     if (refusal !== undefined) throw refusal;
   }

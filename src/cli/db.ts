@@ -1,0 +1,174 @@
+/** `dust db`: creates, forks, lists, configures and drops databases. */
+import { type Flag, switchFlag, textFlag } from "../config/flag.ts";
+import type { FlagTable } from "../config/flag_parser.ts";
+import { type ClientRun, runClientCommand } from "./client/client_command.ts";
+import { ClientError } from "./client/client_error.ts";
+import { formatExactJson, type Json } from "./client/exact_json.ts";
+import { callNamespaces, checkedName, listDatabases } from "./client/namespaces.ts";
+import { IDENTITY_FLAGS } from "./client/restored_file.ts";
+import { confirms } from "./history/history_access.ts";
+import { RESTORE_FROM_FLAGS } from "./history/history_flags.ts";
+import { print } from "./print.ts";
+
+const HELP = `Usage: dust db create NAME
+       dust db fork SOURCE NAME
+       dust db list
+       dust db config NAME
+       dust db drop NAME
+
+Each has its own --help. Exit status: 0 success, 1 failure, 2 usage error.
+`;
+
+const group = "Database";
+
+/** They have the names of the API, with hyphens. */
+const SETTINGS = {
+  "max-db-size": textFlag({
+    group,
+    placeholder: "SIZE",
+    description: "The quota, such as 100MB; 0 for none",
+  }),
+  "max-write-time": textFlag({
+    group,
+    placeholder: "DURATION",
+    description: "The time limit of a write, at first 5s",
+  }),
+  "name-tokens": optionalSwitch("Also accept tokens without the epoch"),
+} as const;
+
+const CONFIG = {
+  ...SETTINGS,
+  "block-writes": optionalSwitch("Refuse writes; =false accepts them again"),
+  "block-reads": optionalSwitch("Refuse all requests"),
+  "revoke-tokens": optionalSwitch("Begin a new epoch, so that its tokens stop working"),
+} as const;
+
+const { from, at, before, cluster, "extensions-path": extensions } = RESTORE_FROM_FLAGS;
+const FORK = {
+  ...SETTINGS,
+  from,
+  at,
+  before,
+  cluster,
+  "extensions-path": extensions,
+  ...IDENTITY_FLAGS,
+} as const;
+const DROP = { yes: switchFlag({ group, description: "Drop it without asking" }) } as const;
+
+/** Runs the command. @returns the exit status. */
+export function db(
+  [verb = "", ...argv]: readonly string[],
+  environment: Readonly<Record<string, string>>,
+): Promise<number> | number {
+  const start = <Flags extends FlagTable>(
+    flags: Flags,
+    run: (run: ClientRun<Flags>) => Promise<number>,
+    help: string,
+  ): Promise<number> =>
+    runClientCommand(
+      {
+        ...{ name: `db ${verb}`, flags, run, help, takesFile: verb !== "list" },
+        operand: verb === "fork" ? "SOURCE NAME" : "NAME",
+        needs: 'the "databases" permission, which "all" does not include',
+        interrupted: "interrupted; it may have taken effect, and a fork --from may be empty",
+      },
+      argv,
+      environment,
+    );
+  switch (verb) {
+    case "create":
+      return start(
+        SETTINGS,
+        async (run) => show(await post(run, run.file, "create")),
+        "Creates an empty database, and prints its settings.",
+      );
+    case "fork":
+      return start(
+        FORK,
+        fork,
+        "Creates NAME as a copy of SOURCE. With --from: as SOURCE was, even if it is dropped.",
+      );
+    case "list":
+      return start({}, list, "Prints the names of all databases but the default one.");
+    case "config":
+      return start(CONFIG, config, "Changes the given settings, and prints all.");
+    case "drop":
+      return start(
+        DROP,
+        drop,
+        "Deletes a database. While a history has it, dust db fork --from brings it back.",
+      );
+    default:
+      return /^(--?help|-h)$/.test(verb) ? print(Deno.stdout, HELP) : print(Deno.stderr, HELP, 2);
+  }
+}
+
+function optionalSwitch(description: string): Flag<boolean | undefined> {
+  return { ...switchFlag({ group, description }), defaultValue: undefined };
+}
+
+function bodyOf(values: object): string {
+  const given = Object.entries(values).filter(([name, value]) => name in CONFIG && value !== "");
+  return JSON.stringify(
+    Object.fromEntries(given.map(([name, value]) => [name.replaceAll("-", "_"), value])),
+  );
+}
+
+function post(
+  { client, values }: ClientRun<typeof SETTINGS>,
+  name: string,
+  verb: string,
+): Promise<Json> {
+  const path = `/${checkedName(name)}/${verb}`;
+  return callNamespaces(client, {
+    method: "POST",
+    path,
+    body: bodyOf(values),
+    unlimited: verb.startsWith("fork"),
+  });
+}
+
+function show(settings: Json): number {
+  return print(Deno.stdout, `${formatExactJson(settings)}\n`);
+}
+
+async function list({ client }: Pick<ClientRun<FlagTable>, "client">): Promise<number> {
+  return print(Deno.stdout, (await listDatabases(client)).map((name) => `${name}\n`).join(""));
+}
+
+async function config(run: ClientRun<typeof CONFIG>): Promise<number> {
+  if (bodyOf(run.values) !== "{}") return show(await post(run, run.file, "config"));
+  return show(
+    await callNamespaces(run.client, { method: "GET", path: `/${checkedName(run.file)}/config` }),
+  );
+}
+
+async function drop({ client, values, file: name }: ClientRun<typeof DROP>): Promise<number> {
+  const path = `/${checkedName(name)}`;
+  if (
+    !values.yes &&
+    !(Deno.stdin.isTerminal() &&
+      await confirms(`Delete the database ${name} of ${client.address}?`))
+  ) {
+    throw new ClientError("nothing was changed; confirm with --yes");
+  }
+  await callNamespaces(client, { method: "DELETE", path });
+  return print(Deno.stderr, `Dropped ${name}\n`);
+}
+
+async function fork(run: ClientRun<typeof FORK>): Promise<number> {
+  const [source, name, { values }] = [checkedName(run.file), checkedName(run.target ?? ""), run];
+  if (values.from === "") {
+    if (values.at !== "" || values.before !== 0) {
+      throw new ClientError("--at and --before need --from");
+    }
+    return show(await post(run, source, `fork/${name}`));
+  }
+  const { forkFrom } = await import("./history/restore_from.ts");
+  const past = {
+    ...run,
+    client: run.client.forDatabase(source),
+    values: { ...values, output: "", yes: true, "accept-loss": true },
+  };
+  return show(await forkFrom(past, name, () => post(run, name, "create")));
+}

@@ -1,0 +1,148 @@
+/** /v1/namespaces: libSQL's calls that manage databases, and a list. */
+import { refusal } from "../../auth/token_claims.ts";
+import { OperatingError } from "../../base/errors.ts";
+import {
+  type DatabaseSettings,
+  DEFAULT_NAME,
+  INITIAL_SETTINGS,
+} from "../../command/named_database.ts";
+import { decodeBody } from "../../command/request.ts";
+import type { NamedDatabase } from "../../node/ports.ts";
+import type { Entropy } from "../../os/entropy.ts";
+import type { DatabaseAccessOptions } from "../database_access.ts";
+import type { Exchange } from "../exchange.ts";
+import { readDatabaseSettings, settingsJson } from "../request/database_settings.ts";
+import { unknownNamespace } from "../request/namespace.ts";
+import type { BodyReader } from "../request/request_body.ts";
+import { adminErrorResponse } from "../response/error_response.ts";
+import type { Responses } from "../response/responses.ts";
+
+const PATH = /^\/v1\/namespaces(?:\/([^/]+)(?:\/(create|config|stats)|\/(fork)\/([^/]+))?)?\/?$/;
+const PAGE_LENGTH_MAX = 1_000;
+const EPOCH_BYTES = 12;
+
+export interface NamespaceEndpointsOptions extends DatabaseAccessOptions {
+  readonly responses: Responses;
+  readonly bodies: BodyReader;
+  readonly entropy: Entropy;
+}
+
+export class NamespaceEndpoints {
+  readonly #options: NamespaceEndpointsOptions;
+
+  constructor(options: NamespaceEndpointsOptions) {
+    this.#options = options;
+  }
+
+  async handle(exchange: Exchange): Promise<Response> {
+    const { responses } = this.#options;
+    try {
+      const result = await this.#run(exchange);
+      return result instanceof Response ? result : responses.json(JSON.stringify(result));
+    } catch (error) {
+      if (!(error instanceof OperatingError) || error.code === "server_error") throw error;
+      const { status, message } = adminErrorResponse(error);
+      return responses.refusal(status, refusal(`NAMESPACE_${error.code.toUpperCase()}`, message));
+    }
+  }
+
+  async #run(exchange: Exchange): Promise<object> {
+    const { databases, responses } = this.#options;
+    const [path, name, verb, fork, target = ""] = PATH.exec(exchange.path) ?? [];
+    if (path === undefined) return responses.empty({ status: 404 });
+    const call = `${exchange.request.method} ${verb ?? fork ?? ""}`.trim();
+    if (name === undefined) {
+      return call === "GET" ? await this.#list(exchange) : responses.empty({ status: 405 });
+    }
+    const credentials = exchange.sender?.credentials;
+    if (call === "POST create") {
+      const settings = await this.#newSettings(exchange, INITIAL_SETTINGS);
+      await databases.create({ name, settings, credentials });
+      return settingsJson(settings);
+    }
+    const database = await databases.latest(name);
+    if (database === undefined && name !== DEFAULT_NAME) {
+      return responses.refusal(404, unknownNamespace(name));
+    }
+    if (call === "POST fork") return await this.#fork(exchange, database, target);
+    if (call === "GET stats") {
+      return { storage_bytes_used: await databases.usedBytes(database?.id) };
+    }
+    if (database === undefined) {
+      throw new OperatingError(
+        "bad_request",
+        "The default database has no settings, and cannot be dropped",
+      );
+    }
+    if (call === "GET config") return settingsJson(database.settings);
+    if (call === "POST config") {
+      const settings = await this.#readSettings(exchange);
+      await databases.change(
+        { kind: "configure_database", id: database.id, settings },
+        credentials,
+      );
+      return settingsJson({ ...database.settings, ...settings });
+    }
+    if (call !== "DELETE") return responses.empty({ status: 405 });
+    await databases.change({ kind: "drop_database", id: database.id }, credentials);
+    return {};
+  }
+
+  async #list({ query }: Exchange): Promise<object> {
+    const parameters = new URLSearchParams(query);
+    const [after, limit] = [
+      parameters.get("after") ?? "",
+      Number(parameters.get("limit") ?? PAGE_LENGTH_MAX),
+    ];
+    if (!Number.isInteger(limit) || limit < 1 || limit > PAGE_LENGTH_MAX) {
+      throw new OperatingError("bad_request", `limit must be from 1 to ${PAGE_LENGTH_MAX}`);
+    }
+    const rest = (await this.#options.databases.list()).filter(({ name }) => name > after)
+      .sort((left, right) => left.name < right.name ? -1 : 1);
+    const namespaces = rest.slice(0, limit).map(({ name, settings }) => ({
+      name,
+      ...settingsJson(settings),
+    }));
+    return { namespaces, next: rest.length > limit ? namespaces.at(-1)?.name : null };
+  }
+
+  async #fork(
+    exchange: Exchange,
+    source: NamedDatabase | undefined,
+    name: string,
+  ): Promise<object> {
+    const { databases, users } = this.#options;
+    const credentials = exchange.sender?.credentials;
+    if (await users?.allows(credentials, ["backup"], exchange.client, source) === false) {
+      throw new OperatingError("unauthorized", "A fork needs the permission backup for its source");
+    }
+    const { sizeBytesMax, writeMsMax } = source?.settings ?? INITIAL_SETTINGS;
+    const settings = await this.#newSettings(exchange, {
+      ...INITIAL_SETTINGS,
+      sizeBytesMax,
+      writeMsMax,
+    });
+    // It completes even if a proxy gives up on the response.
+    const { signal } = new AbortController();
+    await databases.fork({ database: source?.id, name, settings, credentials, signal });
+    return settingsJson(settings);
+  }
+
+  async #newSettings(
+    exchange: Exchange,
+    initial: typeof INITIAL_SETTINGS,
+  ): Promise<DatabaseSettings> {
+    return { ...initial, ...await this.#readSettings(exchange), epoch: this.#newEpoch() };
+  }
+
+  async #readSettings({ request }: Exchange): Promise<Partial<DatabaseSettings>> {
+    const { bodies } = this.#options;
+    const { text, sizeBytes } = await bodies.read(request);
+    bodies.release(sizeBytes);
+    return readDatabaseSettings(decodeBody(text), this.#newEpoch());
+  }
+
+  #newEpoch(): string {
+    return this.#options.entropy.bytes(EPOCH_BYTES).toHex();
+  }
+}
