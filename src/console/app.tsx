@@ -10,6 +10,7 @@ import { request } from "./api/http.ts";
 import { readSchema } from "./api/schema.ts";
 import { BackupPage } from "./pages/backup_page.tsx";
 import { ClusterPage } from "./pages/cluster_page.tsx";
+import { DatabasesPage } from "./pages/databases_page.tsx";
 import { SqlPage } from "./pages/sql_page.tsx";
 import { StatementsPage } from "./pages/statements_page.tsx";
 import { TablesPage } from "./pages/tables_page.tsx";
@@ -22,6 +23,7 @@ const PAGES = [
   { hash: "#tables", title: "Tables", Page: TablesPage },
   { hash: "#statements", title: "Statements", Page: StatementsPage },
   { hash: "#backup", title: "Backup", Page: BackupPage },
+  { hash: "#databases", title: "Databases", Page: DatabasesPage },
 ] as const;
 
 const SESSION_POLL_MS = 1_000;
@@ -71,9 +73,9 @@ function Console({ session, trouble }: {
   return (
     <>
       <header>
-        <h1>Dust</h1>
+        <h1>Dust{session.database && `: ${session.database}`}</h1>
         <nav>
-          {PAGES.map((page) => (
+          {PAGES.filter(({ hash }) => hash !== "#databases" || may("databases")).map((page) => (
             <a
               key={page.hash}
               href={page.hash + (searches.get(page.hash) ?? "")}

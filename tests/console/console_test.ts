@@ -34,7 +34,7 @@ import {
 const MARKUP = "<img src=x onerror=alert(1)>";
 const IDLE_MS = 6_000;
 const USERS = [
-  { username: "*", perms: ["all"] },
+  { username: "*", perms: ["all", "databases"], databases: { "*": ["all"] } },
   { username: "reader", password: "pw", perms: ["ui", "query"] },
 ];
 
@@ -320,6 +320,26 @@ async function checkLosses({ page, own, cluster }: Scene): Promise<void> {
 }
 
 /** Restarts the nodes without the user `*`. */
+async function checkDatabases({ page }: Scene): Promise<void> {
+  for (
+    const [opener, name, text] of [["New database", "empty", /no such table/], [
+      "Fork default",
+      "copy",
+      /Oslo/,
+    ]] as const
+  ) {
+    await go(page, "Databases");
+    await button(page, opener).click();
+    await page.getByRole("dialog").getByLabel("Name").fill(name);
+    await confirm(page, "Create");
+    await screenshot(page, "databases");
+    await page.getByRole("link", { name, exact: true }).click();
+    await shown(page, `Dust: ${name}`);
+    await go(page, "SQL");
+    match(await run(page, "SELECT DISTINCT city FROM customer"), text);
+  }
+}
+
 async function checkReader({ browser, own, cluster }: Scene, usersPath: string): Promise<void> {
   Deno.writeTextFileSync(
     usersPath,
@@ -399,6 +419,7 @@ Deno.test({
     await test.step("backs up, imports and restores", () => checkBackup(scene));
     await test.step("shows and operates the cluster", () => checkCluster(scene));
     await test.step("reports lost nodes, and recovers", () => checkLosses(scene));
+    await test.step("creates, forks and switches databases", () => checkDatabases(scene));
     await page.close();
     await test.step("serves a reader by keyboard on a phone", () => checkReader(scene, usersPath));
     browser.assertClean();

@@ -1,5 +1,12 @@
 /** Drizzle and drizzle-kit, as published on npm, in both dialects that reach a libSQL server. */
 import { match, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { readPage } from "../lint/readme_examples.ts";
+import { eventually, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import { freePort, isReady } from "../support/process.ts";
+import { prepareProduction } from "../support/production.ts";
+import { missingProxy, startProxy } from "../support/proxies.ts";
 import {
   type Database,
   migrateGenerated,
@@ -104,6 +111,31 @@ async function exercise(
   strictEqual(await rows(POSTS), '[["bob","b1"],["bob","b2"]]');
 }
 
+async function signUpTenants(project: NodeProject): Promise<void> {
+  const [, user = "", code = ""] =
+    /```json\n([^]*?)```\s*```js\n([^]*?)```/.exec(readPage("docs/databases.md")) ?? [];
+  using folder = new TemporaryFolder();
+  using production = await prepareProduction(folder.path);
+  const users = folder.file("users.json");
+  Deno.writeTextFileSync(users, Deno.readTextFileSync(users).replace("[", `[${user},`));
+  await using cluster = await TestCluster.start(3, {
+    flags: [...STEADY_LEADER, ...production.flags],
+  });
+  const nodes = cluster.members.map(({ node }) => node.httpAddress);
+  await using proxy = startProxy("haproxy", {
+    folder: folder.path,
+    nodes,
+    ca: production.ca,
+    port: freePort(),
+  });
+  await eventually(() => isReady(proxy.url), "the proxy");
+  await project.runModule(`${code.replace("http://127.0.0.1:4000", proxy.url)}
+    import { users } from "./schema.js";
+    const tenants = await Promise.all([signUp(), signUp()]);
+    for (const email of tenants) await open(email).transaction((tx) => tx.insert(users).values({ email }));
+    for (const email of tenants) assert.deepEqual(await open(email).select({ email: users.email }).from(users), [{ email }]);`);
+}
+
 Deno.test({
   ...needingNode("Drizzle creates, relates, migrates from three instances at once, and cascades"),
   fn: async (test) => {
@@ -112,6 +144,10 @@ Deno.test({
     for (const dialect of ["turso", "sqlite"] as const) {
       await test.step(dialect, () => withDatabase((each) => exercise(project, dialect, each)));
     }
+    await test.step({
+      ...testUnless(missingProxy("haproxy"), "signs up tenants as in docs/databases.md"),
+      fn: () => signUpTenants(project),
+    });
     await migrateGenerated(project, {
       folder: "drizzle",
       second: "0001_*.sql",

@@ -5,6 +5,8 @@ import { request } from "./http.ts";
 const RESPONSE_MS_MAX = 5_000;
 
 export interface Session {
+  /** Absent for the default database. */
+  readonly database?: string;
   readonly node: string;
   readonly version: string;
   readonly state: string;

@@ -119,6 +119,8 @@ async function readText(response: Response): Promise<string> {
 
 function failure(status: number, text: string): Error {
   if (status === 401) return new Error("Your user lacks the permission for this");
-  const message: unknown = text.startsWith('{"message"') ? JSON.parse(text).message : text.trim();
+  const message: unknown = /^\{("error":.*)?"message":/.test(text)
+    ? JSON.parse(text).message
+    : text.trim();
   return new Error(String(message) || `The node responded with status ${status}`);
 }
