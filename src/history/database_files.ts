@@ -31,10 +31,10 @@ export class DatabaseFiles {
     if (file.kind === "catalog") this.#catalogs.push(file);
     else if (file.kind === "dropped") this.#drops.set(file.id, file);
     else if (file.kind !== "database") return false;
-    else {this.#byId.set(
-        file.id,
-        [...this.#copiesOf(file.id), file].sort((a, b) => a.index - b.index),
-      );}
+    else {
+      const copies = [...this.#copiesOf(file.id), file];
+      this.#byId.set(file.id, copies.sort((a, b) => a.index - b.index));
+    }
     return true;
   }
 

@@ -6,7 +6,7 @@
  * determines faults and requests but not timing, so a rerun is similar, not identical.
  *
  * The set-up is that of docs/production.md, with two HTTP threads. With `--plain` there is no TLS,
- * password or proxy, and each node has a random storage mode.
+ * password or proxy, and each node has a random storage mode. `--databases` adds tenant_client.ts.
  */
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { readCampaignOptions } from "../support/campaign_options.ts";
@@ -20,6 +20,7 @@ import { judge } from "./judge.ts";
 import { Nemesis } from "./nemesis.ts";
 import { createSubscribers, type MovingSubscriber } from "./subscribers.ts";
 import { SeededRandom } from "../raft_chaos/random.ts";
+import { TenantClient } from "./tenant_client.ts";
 
 const CLIENTS = 8;
 const EXTRA_SECONDS_MAX = 120;
@@ -38,6 +39,7 @@ export async function runChaos(
     readonly seed: number;
     readonly nodes: number;
     readonly isPlain: boolean;
+    readonly hasDatabases?: boolean;
   },
 ): Promise<boolean> {
   const { minutes, seed, nodes } = options;
@@ -89,7 +91,8 @@ export async function runChaos(
       liveness.run(() => cluster.hasConnectedMajority()),
       ...cluster.nodes.map((node) => probe(node, { liveness, signal: probing.signal })),
     ];
-    const work = [nemesis.run(), ...clients.map((client) => client.run())];
+    const tenants = options.hasDatabases ? new TenantClient(cluster, stream()) : undefined;
+    const work = [nemesis.run(), tenants?.run(), ...clients.map((client) => client.run())];
     const running = Promise.all([...work, ...watchers, following]);
     await Promise.race([running, sleep(minutes * 60_000)]);
     // A busy machine gets more time to do enough of everything.
@@ -98,6 +101,7 @@ export async function runChaos(
       await Promise.race([running, sleep(1_000)]);
     }
     nemesis.end();
+    if (tenants) tenants.isEnded = true;
     for (const client of clients) client.end();
     for (const subscriber of subscribers) subscriber.settle();
     await Promise.all(work);
@@ -110,7 +114,9 @@ export async function runChaos(
     const anomalies = [
       ...measurements.filter(({ isExcessive }) => isExcessive).map(({ text }) => text),
       ...await judge(cluster, history, subscribers),
+      ...await tenants?.checkAll() ?? [],
     ];
+    if (tenants) print(`Named databases: ${JSON.stringify(tenants.counts)}`);
     print(summary(history, nemesis));
     for (const { text } of measurements) print(text);
     const endings = [...history.endings].map(([ending, count]) => `${ending} ${count}`);
@@ -194,15 +200,16 @@ function writeHistory(folder: string, history: History): void {
 }
 
 if (import.meta.main) {
-  const { minutes, seed, nodes, plain } = readCampaignOptions(Deno.args, {
+  const { minutes, seed, nodes, plain, databases } = readCampaignOptions(Deno.args, {
     amounts: ["minutes", "seed", "nodes"],
-    switches: ["plain"],
+    switches: ["plain", "databases"],
   });
   const isGood = await runChaos({
     minutes: minutes ?? 1,
     seed: seed ?? 1 + Math.floor(Math.random() * 1e6),
     nodes: nodes ?? 3,
     isPlain: plain === true,
+    hasDatabases: databases === true,
   });
   Deno.exit(isGood ? 0 : 1);
 }

@@ -11,7 +11,9 @@ export type Production = Awaited<ReturnType<typeof prepareProduction>>;
 export async function prepareProduction(folder: string) {
   const [name = "", password] = USER.split(":");
   await run(["cert", `${folder}/certs`, "127.0.0.1,a.example,b.example,c.example"]);
-  await run(["user", `${folder}/users.json`, name, "--perms", "all"], `${password}\n`);
+  await run(["user", `${folder}/users.json`, name, "--perms", "all,databases"], `${password}\n`);
+  const users = Deno.readTextFileSync(`${folder}/users.json`);
+  Deno.writeTextFileSync(`${folder}/users.json`, users.replace("{", '{"databases":{"*":["all"]},'));
   await run(["user", `${folder}/users.json`, "*", "--perms", "ready"]);
   const ca = `${folder}/certs/ca.pem`;
   const caCerts = [Deno.readTextFileSync(ca)];
