@@ -143,6 +143,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/cli/production_test.ts",
   "tests/cli/shell_test.ts",
   "tests/cli/shutdown_test.ts",
+  "tests/databases/commands_test.ts",
   "tests/features/auto_restore_test.ts",
   "tests/features/aws_credentials_test.ts",
   "tests/features/backup_test.ts",

@@ -11,6 +11,7 @@
  * Invariant: no error message quotes the file, which contains passwords.
  */
 import { FatalError } from "../base/errors.ts";
+import { nameProblem } from "../base/named_database.ts";
 import {
   InvalidSettingsError,
   type JsonFields,
@@ -18,7 +19,6 @@ import {
   type SettingsFile,
 } from "../base/settings_file.ts";
 import { decodeText } from "../base/text_encoding.ts";
-import { nameProblem } from "../command/named_database.ts";
 import {
   DATA_PERMISSIONS,
   impliedBy,

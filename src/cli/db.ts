@@ -1,5 +1,6 @@
 /** `dust db`: creates, forks, lists, configures and drops databases. */
 import { type Flag, switchFlag, textFlag } from "../config/flag.ts";
+import { formatFlags } from "../config/flag_help.ts";
 import type { FlagTable } from "../config/flag_parser.ts";
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError } from "./client/client_error.ts";
@@ -99,7 +100,9 @@ export function db(
         "Deletes a database. While a history has it, dust db fork --from brings it back.",
       );
     default:
-      return /^(--?help|-h)$/.test(verb) ? print(Deno.stdout, HELP) : print(Deno.stderr, HELP, 2);
+      return /^(--?help|-h)$/.test(verb)
+        ? print(Deno.stdout, `${HELP}\n${formatFlags(CONFIG)}`)
+        : print(Deno.stderr, HELP, 2);
   }
 }
 

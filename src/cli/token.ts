@@ -5,6 +5,7 @@
 import * as jose from "jose";
 import { parseDuration } from "../base/duration.ts";
 import { FatalError } from "../base/errors.ts";
+import { nameProblem } from "../base/named_database.ts";
 import { extractPem, InvalidPemError } from "../base/pem.ts";
 import { shellWord } from "../base/shell_word.ts";
 import { choiceFlag, type Flag, textFlag } from "../config/flag.ts";
@@ -20,7 +21,6 @@ import {
   writeAtomically,
 } from "./setup_command.ts";
 import { ANY } from "../auth/token_claims.ts";
-import { nameProblem } from "../command/named_database.ts";
 
 const ALGORITHM = "EdDSA";
 const PRIVATE_FILE = "private.pem";

@@ -9,10 +9,10 @@
  */
 import type { EntryChain } from "../base/entry_chain.ts";
 import { reasonText } from "../base/error_reasons.ts";
+import type { DatabaseSettings } from "../base/named_database.ts";
 import type { CheckPlan } from "./check_plan.ts";
 import type { ConnectionState } from "./connection_state.ts";
 import type { DedupId } from "./deduplication.ts";
-import type { DatabaseSettings } from "./named_database.ts";
 import type { NamedValue, Value } from "./value.ts";
 
 /** One SQL string, which may contain several statements, and its bound parameters. */

@@ -1,7 +1,7 @@
 /** Decides whether a client may use the database that it names. Only one that may learns whether it exists. */
 import type { Permission } from "../auth/permission.ts";
 import type { Decision, Origin, Users } from "../auth/users.ts";
-import { DEFAULT_NAME } from "../command/named_database.ts";
+import { DEFAULT_NAME } from "../base/named_database.ts";
 import type { DatabasesPort } from "../node/client_ports.ts";
 import type { NamedDatabase } from "../node/ports.ts";
 import { unknownNamespace } from "./request/namespace.ts";

@@ -11,7 +11,7 @@ import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";
 import { requestFailure } from "../base/internal_errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../base/limits.ts";
-import { DEFAULT_NAME } from "../command/named_database.ts";
+import { DEFAULT_NAME } from "../base/named_database.ts";
 import type { DatabasesPort } from "../node/client_ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Counters } from "./counters.ts";
@@ -131,7 +131,8 @@ export class Dispatcher {
   /** Apart from its path. */
   mayNameDatabase(request: ClientRequest): boolean {
     const { headers } = request;
-    return headers.has("x-namespace") || nameInHost(request, this.#domain) !== undefined ||
+    return (headers.get("x-namespace") ?? DEFAULT_NAME) !== DEFAULT_NAME ||
+      nameInHost(request, this.#domain) !== undefined ||
       this.#users?.hasHomes === true &&
         parseToken(headers.get("authorization") ?? undefined) === undefined;
   }

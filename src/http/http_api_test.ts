@@ -244,7 +244,7 @@ Deno.test("HttpApi.handle() rejects a Host header that would change the path", a
 });
 
 /** The values of these fields in a request without a timeout or credentials. */
-const NO_CREDENTIALS = { leaderTimeoutMs: undefined, credentials: undefined };
+const NO_CREDENTIALS = { leaderTimeoutMs: undefined, credentials: undefined, database: undefined };
 
 Deno.test("POST /db/execute passes the body and options to the database", async () => {
   const setup = setUp();

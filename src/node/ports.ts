@@ -5,8 +5,8 @@
  */
 import type { ErrorCode, OperatingError } from "../base/errors.ts";
 import type { LogIndex, NodeId, Term } from "../base/ids.ts";
+import type { DatabaseSettings } from "../base/named_database.ts";
 import type { RowCursor } from "../command/check_plan.ts";
-import type { DatabaseSettings } from "../command/named_database.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { MemberStatus } from "../raft/status.ts";
 import type { SnapshotMetadata } from "../raft/types.ts";

@@ -8,6 +8,9 @@ import { openFilesLimit } from "./deno_sockets.ts";
 /** For the log, the database and the threads, which need about 60 when idle. */
 const OWN_FILES = 160;
 
+/** For the open files of named databases. A lower limit than `openFilesMin` has no room for them. */
+const NAMED = { files: 2048, openFilesMin: 8192 } as const;
+
 /** A member needs up to four connections in each direction. */
 const PEERS = { min: 24, max: 512, share: 1 / 16 } as const;
 
@@ -29,6 +32,7 @@ export function connectionLimits(
   openFiles = openFilesLimit(),
 ): ConnectionLimits {
   const peers = Math.floor(Math.min(Math.max(openFiles * PEERS.share, PEERS.min), PEERS.max));
-  const others = OWN_FILES + 2 * peers + httpThreadCount * FILES_PER_HTTP_THREAD;
+  const named = openFiles < NAMED.openFilesMin ? 0 : NAMED.files;
+  const others = OWN_FILES + named + 2 * peers + httpThreadCount * FILES_PER_HTTP_THREAD;
   return { openFiles, peers, clients: Math.max(openFiles - others, CLIENTS_MIN) };
 }

@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import { INITIAL_SETTINGS } from "../../src/base/named_database.ts";
 import { serve } from "../../src/cli/serve.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../src/command/hrana/own_statements.ts";
 import { decodeBody } from "../../src/command/request.ts";
@@ -11,7 +12,6 @@ import type { Transaction } from "../../src/node/client_ports.ts";
 import { Database } from "../../src/node/database.ts";
 import { DenoEntropy } from "../../src/os/deno_entropy.ts";
 import type { StateMachine } from "../../src/state_machine/state_machine.ts";
-import { INITIAL_SETTINGS } from "../../src/command/named_database.ts";
 
 export interface Call {
   readonly kind: keyof typeof CALLS;

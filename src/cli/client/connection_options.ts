@@ -3,7 +3,7 @@
  * shell. `RQLITE_HOST` is supported too, but `DUST_HOST` takes precedence.
  */
 import { formatAuthorization } from "../../auth/credentials.ts";
-import { DEFAULT_NAME, nameProblem } from "../../command/named_database.ts";
+import { DEFAULT_NAME, nameProblem } from "../../base/named_database.ts";
 import { durationFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import type { FlagValues } from "../../config/flag_parser.ts";
 

@@ -1,9 +1,9 @@
 /** Finds the entries of one database in a history. They have its id, which follows from all earlier creates. */
 import { assertDefined } from "../../base/assert.ts";
+import { DATABASES_MAX, DEFAULT_NAME } from "../../base/named_database.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { changesCatalog, kindByteOf } from "../../command/command_format.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
-import { DATABASES_MAX, DEFAULT_NAME } from "../../command/named_database.ts";
 import type { ClusterHistory } from "../../history/cluster_history.ts";
 import type { CatalogFile } from "../../history/history_file.ts";
 import type { HistoryStore } from "../../history/history_store.ts";

@@ -1,7 +1,7 @@
 /** `dust history SOURCE`: lists the ranges that can be restored, and the writes. */
 import { IdentityError } from "../../backup/encryption.ts";
 import { TransientStorageError } from "../../backup/storage.ts";
-import { DEFAULT_NAME } from "../../command/named_database.ts";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
 import { ClusterHistory, gapReason } from "../../history/cluster_history.ts";

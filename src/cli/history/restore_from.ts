@@ -1,8 +1,8 @@
 /** `dust restore --from`: rebuilds a past state from a history, and saves or loads it. */
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { shellWord } from "../../base/shell_word.ts";
-import { DEFAULT_NAME } from "../../command/named_database.ts";
 import { momentText } from "../../history/moment.ts";
 import {
   isPastEnd,

@@ -1,5 +1,5 @@
 /** `dust migrate DIR`: compares a folder of migrations with the database's records, and applies the rest. */
-import { DEFAULT_NAME } from "../../command/named_database.ts";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { choiceFlag, type Flag, switchFlag } from "../../config/flag.ts";
 import { type ClientRun, runClientCommand } from "../client/client_command.ts";
 import { ClientError } from "../client/client_error.ts";

@@ -1,8 +1,8 @@
 /** Checks that a history is the cluster's and is complete, replays it, and has the undo planned. */
 import { assertDefined } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { shellWord } from "../../base/shell_word.ts";
-import { DEFAULT_NAME } from "../../command/named_database.ts";
 import type { ClusterHistory } from "../../history/cluster_history.ts";
 import { planRestore, type RestorePlan } from "../../history/restore_plan.ts";
 import { runOnThread } from "../../os/deno_worker_thread.ts";

@@ -1,7 +1,7 @@
 /** /console/: the files of the web console (src/console/), and what it must know of its user. */
 import { PERMISSIONS } from "../../auth/permission.ts";
 import type { Users } from "../../auth/users.ts";
-import { DEFAULT_NAME } from "../../command/named_database.ts";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { embeddedPath } from "../../os/deno_embedded_files.ts";
 import type { AdminPort } from "../database_port.ts";
 import type { ClientRequest, Exchange } from "../exchange.ts";

@@ -5,7 +5,7 @@ import {
   type DatabaseSettings,
   DEFAULT_NAME,
   INITIAL_SETTINGS,
-} from "../../command/named_database.ts";
+} from "../../base/named_database.ts";
 import { decodeBody } from "../../command/request.ts";
 import type { NamedDatabase } from "../../node/ports.ts";
 import type { Entropy } from "../../os/entropy.ts";

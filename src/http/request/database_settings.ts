@@ -1,7 +1,7 @@
 /** The settings of a database in JSON, under the names of libSQL's server where it has them. */
 import { formatDuration, parseDuration } from "../../base/duration.ts";
 import { OperatingError } from "../../base/errors.ts";
-import type { DatabaseSettings } from "../../command/named_database.ts";
+import type { DatabaseSettings } from "../../base/named_database.ts";
 
 /** The leader puts the limit into 32 bits of each write. */
 const WRITE_MS_MAX = 24 * 3_600_000;

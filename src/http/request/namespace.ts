@@ -1,7 +1,7 @@
 /** How a request names its database: by the path `/d/NAME/`, the header `x-namespace` or its host. */
 import { type Refusal, refusal } from "../../auth/token_claims.ts";
 import { OperatingError } from "../../base/errors.ts";
-import { ROUTE_WORDS } from "../../command/named_database.ts";
+import { ROUTE_WORDS } from "../../base/named_database.ts";
 import type { ClientRequest } from "../exchange.ts";
 
 const PREFIX = /^\/d(?:\/[^/]*|$)/;

@@ -1,5 +1,6 @@
 /** Finds, creates, forks, configures and drops named databases, for the clients of any node. */
 import { OperatingError } from "../../base/errors.ts";
+import { blockedText, nameProblem, nameTakenText } from "../../base/named_database.ts";
 import type { Eventual } from "../../base/when_known.ts";
 import type {
   Command,
@@ -10,7 +11,6 @@ import { encodeCommand } from "../../command/command_encoder.ts";
 import { DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
 import { FEATURE_LEVEL_DATABASES } from "../../command/feature_level.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../command/hrana/own_statements.ts";
-import { blockedText, nameProblem, nameTakenText } from "../../command/named_database.ts";
 import type { CreateRequest, ForkRequest } from "../../command/request.ts";
 import type { DatabasesPort, DataPort } from "../client_ports.ts";
 import type { Forwarding } from "../forwarding/forwarding.ts";

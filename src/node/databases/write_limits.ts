@@ -3,9 +3,9 @@
  * differ between replicas, so apply could not refuse one.
  */
 import { OperatingError } from "../../base/errors.ts";
+import { blockedText, type DatabaseSettings } from "../../base/named_database.ts";
 import { LITTLE_ENDIAN, OFFSET } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
-import { blockedText, type DatabaseSettings } from "../../command/named_database.ts";
 import { findStatement } from "../../sql_text/statements.ts";
 import type { NamedDatabase } from "../ports.ts";
 

@@ -6,10 +6,10 @@
 import { formatDuration } from "../../base/duration.ts";
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { blockedText } from "../../base/named_database.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { DEFAULT_DATABASE, withDatabase } from "../../command/database_id.ts";
 import { parseStagedName, stagedName } from "../../command/load_name.ts";
-import { blockedText } from "../../command/named_database.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";

@@ -3,11 +3,11 @@
  * each database's file adopts before it applies an entry, and the list of named databases.
  */
 import { assertDefined } from "../../base/assert.ts";
+import { INITIAL_SETTINGS } from "../../base/named_database.ts";
 import type { CreateDatabaseCommand } from "../../command/command.ts";
 import { advancesTime, ELAPSED_MS_MAX, KIND } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import { decodeMemberTable } from "../../command/member_table.ts";
-import { INITIAL_SETTINGS } from "../../command/named_database.ts";
 import type { NamedDatabase } from "../../node/ports.ts";
 import { CHANGES_KEPT_MS } from "../determinism/replicated_limits.ts";
 import type { SharedRetention } from "../system_tables/cdc_retention.ts";

@@ -141,6 +141,13 @@ export class CdcStore {
     this.#renew();
   }
 
+  /** About what the stored events take. */
+  get sizeBytes(): number {
+    if (!this.#capture.isOn) return 0;
+    const { before, last } = this.#readTotals();
+    return last - before;
+  }
+
   /** What named databases must follow, as far as this database knows it. */
   sharedRetention(): SharedRetention | undefined {
     const untilMs = this.#retention.read()?.untilMs;

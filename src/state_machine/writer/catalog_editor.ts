@@ -3,10 +3,10 @@
  * file is published before the catalog names it. database_set.ts then moves the catalog past the entry.
  */
 import { assert, assertDefined } from "../../base/assert.ts";
+import { DATABASES_MAX, DEFAULT_NAME, nameTakenText } from "../../base/named_database.ts";
 import type { CreateDatabaseCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { unknownDatabase } from "../../command/database_id.ts";
-import { DATABASES_MAX, DEFAULT_NAME, nameTakenText } from "../../command/named_database.ts";
 import type { EntryResult } from "../../node/ports.ts";
 import type { Catalog, CatalogChange, CatalogDatabase, ReplayScope } from "../catalog/catalog.ts";
 import { databaseFile } from "../catalog/catalog_paths.ts";

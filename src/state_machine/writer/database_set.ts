@@ -195,8 +195,7 @@ export class DatabaseSet implements Disposable {
   #report(id: number, { hasRun }: { readonly hasRun: boolean }): void {
     const [writer, database] = [this.current, this.#catalog?.get(id)];
     if (database !== undefined) {
-      const pages = database.settings.sizeBytesMax > 0 ? writer.pageCounts() : undefined;
-      database.sizeBytes = pages === undefined ? 0 : (pages.total - pages.free) * pages.bytesEach;
+      database.sizeBytes = database.settings.sizeBytesMax > 0 ? writer.quotaBytes() : 0;
     }
     (this.#writes ??= []).push({
       id,

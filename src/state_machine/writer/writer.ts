@@ -202,6 +202,12 @@ export class Writer implements Disposable {
     if (this.isInTransaction) monitor.endStep();
   }
 
+  /** What counts toward a quota. With change events, a DELETE would free nothing. */
+  quotaBytes(): number {
+    const { total, free, bytesEach } = this.pageCounts();
+    return Math.max(0, (total - free) * bytesEach - this.#changes.sizeBytes);
+  }
+
   /** What the first catalog takes from the default database. */
   sharedState(): Required<Pick<SharedState, "sessions" | "retention">> {
     return { sessions: this.#dedup.sessions(), retention: this.#changes.sharedRetention() };

@@ -6,9 +6,9 @@
 import { receivedError } from "../../base/error_reasons.ts";
 import type { ErrorCode, OperatingError } from "../../base/errors.ts";
 import { nodeId } from "../../base/ids.ts";
+import type { DatabaseSettings } from "../../base/named_database.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
-import type { DatabaseSettings } from "../../command/named_database.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { ForwardedWork } from "../../node/forwarding/forwarding.ts";
 import type { LoadCall } from "../../node/load/load_calls.ts";
