@@ -16,7 +16,7 @@ Deno.test("retention keeps an idle database's only copy, and a dropped one's unt
   const names = [...copies.map((name) => `${name}_00000000.gz`), "20_dropped_3"];
   const files = new DatabaseFiles(names.flatMap((name) => parseFileName(prefix + name) ?? []));
   const unneeded = (oldest: number) =>
-    files.unneeded(oldest).map(({ index, kind }) => `${index} ${kind}`);
+    files.unneeded(oldest).map(({ name }) => name.split("_").slice(2, 4).join(" "));
   deepStrictEqual(unneeded(10), []);
   deepStrictEqual(unneeded(20), ["10 catalog", "6 database", "7 database", "20 dropped"]);
 });
