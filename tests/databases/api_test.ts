@@ -154,6 +154,36 @@ async function writesApart(api: Tenants): Promise<void> {
   match(moved.headers.get("location") ?? "", /\d\/d\/a\/db\/execute/);
 }
 
+/** Each of these takes another way through the node, on which the database could get lost. */
+async function neverReachesDefault(api: Tenants, name: string): Promise<void> {
+  await api.create(name);
+  const [read, write] = ["SELECT a FROM t", "UPDATE t SET a = a RETURNING a"];
+  const assertOwn = async (path: string, body: unknown) =>
+    match(await api.send(`POST /d/${name}/${path}`, body), new RegExp(`"${name}"`), path);
+  for (const padding of ["", " ".repeat(1_500_000)]) {
+    for (const level of ["none", "weak", "linearizable", "strong"]) {
+      await assertOwn(`db/query?level=${level}`, [padding + read]);
+    }
+    await assertOwn("db/execute?transaction", [padding + write]);
+    for (const sql of [padding + read, padding + write]) {
+      await assertOwn("db/request", [sql]);
+      await assertOwn("", { statements: [sql] });
+      await assertOwn("v3/cursor", { batch: { steps: [{ stmt: { sql } }] } });
+    }
+  }
+  for (const begin of ["BEGIN", "BEGIN CONCURRENT", "BEGIN EXCLUSIVE"]) {
+    const requests = [begin, read, "INSERT INTO t VALUES(1)", "COMMIT"].map((sql) => ({
+      type: "execute",
+      stmt: { sql },
+    }));
+    await assertOwn("v2/pipeline", { requests });
+  }
+  await api.write(name, "VACUUM");
+  await api.json(`POST /d/${name}/db/load`, `${" ".repeat(1_500_000)}INSERT INTO t VALUES(2);`);
+  deepStrictEqual([await api.rows(name), await api.rows()], [`${name},1,1,1,2`, "default"]);
+  await api.json(`DELETE /v1/namespaces/${name}`);
+}
+
 async function subscribesUntilRevoked(api: Tenants): Promise<void> {
   const claims = { id: "s", epoch: await api.create("s") };
   const open = (path: string) =>
@@ -243,6 +273,10 @@ Deno.test("the API of named databases", async (t) => {
   await leader.create("b");
   for (const [name, api] of Object.entries({ leader, follower })) {
     await t.step(`selects one by path, header, host or user on the ${name}`, () => addresses(api));
+    await t.step(
+      `keeps every kind of request in its own on the ${name}`,
+      () => neverReachesDefault(api, name),
+    );
     await t.step(`keeps their streams apart on the ${name}`, () => keepsStreamsApart(api));
   }
   await t.step(
