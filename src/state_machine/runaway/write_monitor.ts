@@ -108,7 +108,7 @@ interface Long {
 export class WriteMonitor {
   /**
    * The memory limit is the thread's. Once that serves other databases between a transaction's steps,
-   * each step gets the limit anew.
+   * the limit applies to each step.
    */
   sharesThread = false;
   /** How long one step of an interactive transaction may hold up the thread. */
