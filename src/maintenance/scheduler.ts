@@ -175,6 +175,6 @@ async function runOnAll(job: Job, source: MaintenanceSource, stop: AbortSignal):
     if (stop.aborted || !source.isLeading()) break;
   }
   if (failure !== undefined) throw failure;
-  job.index = index;
+  if (!stop.aborted && source.isLeading()) job.index = index;
   return isDone;
 }
