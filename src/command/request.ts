@@ -80,6 +80,8 @@ export const FORMAT = {
   description: 64,
   /** With `hrana`: records (hrana/result_records.ts) instead of a JSON array. Never in the log. */
   records: 128,
+  /** With `records`: their content in Protobuf. Never sent to another node. */
+  protobuf: 256,
 } as const;
 
 /**

@@ -100,6 +100,20 @@ async function createTable(node: TestNode): Promise<void> {
   strictEqual((await post(node, "/v1/execute", { stmt: { sql: "CREATE TABLE t(a)" } }))[0], 200);
 }
 
+/** Around the lengths of a varint, and the size from which a row is streamed in pieces. */
+async function exerciseSizes(stream: ReturnType<Client["openStream"]>): Promise<void> {
+  const integers = [0n, 6n, 13n, 30n, 31n, 32n, 53n, 62n]
+    .flatMap((bits) => [2n ** bits, 2n ** bits - 1n, -(2n ** bits), -(2n ** bits) - 1n]);
+  const sized = [0, 125, 126, 127, 128, 16_380, 16_384, 87_000, 88_000]
+    .flatMap((size) => ["\n".repeat(size), new Uint8Array(size).fill(200).buffer]);
+  for (const value of [...integers, ...sized, -0.5, 1e300]) {
+    const { rows: [row] } = await stream.query(["SELECT ?, NULL, CAST(x'61ff' AS TEXT)", [value]]);
+    deepStrictEqual([row?.[0], row?.[1], row?.[2]], [value, null, "a\ufffd"]);
+  }
+  const { rows } = await stream.query("UPDATE v SET b = 'é' WHERE rowid = 2 RETURNING a, b");
+  deepStrictEqual([rows[0]?.a, rows[0]?.b], [-(2n ** 63n), "é"]);
+}
+
 /** Uses every kind of request, and closes the client. */
 async function exercise(client: Client): Promise<void> {
   strictEqual(await client.getVersion(), 3);
@@ -120,6 +134,7 @@ async function exercise(client: Client): Promise<void> {
   const { rows, columnDecltypes } = await stream.query("SELECT a, b, -1.5 FROM v ORDER BY rowid");
   deepStrictEqual(rows.map((row) => row[0]), values);
   deepStrictEqual([rows[0]?.[2], columnDecltypes], [-1.5, [undefined, "TEXT", undefined]]);
+  await exerciseSizes(stream);
   await rejects(stream.run("INSERT INTO v(a) VALUES(1.5)"), { code: "SQLITE_CONSTRAINT" });
   deepStrictEqual(await stream.describe("SELECT b FROM v WHERE a IN (:x, ?)"), {
     paramNames: [":x", undefined],
@@ -459,4 +474,18 @@ Deno.test("The other routes of libSQL's server are served, or refused with a rea
   await body?.cancel();
   strictEqual(headers.get("grpc-status"), "12");
   match(headers.get("grpc-message") ?? "", /embedded replicas/);
+});
+
+Deno.test("Protobuf: the limit of a response is that of JSON", async () => {
+  await using node = await startNode();
+  const client = openHttp(node.url, undefined, undefined, undefined, 3);
+  const read = (count: number) =>
+    client.openStream().query(
+      `WITH RECURSIVE c(n) AS (VALUES(1) UNION ALL SELECT n+1 FROM c LIMIT ${count})
+       SELECT printf('%.10000c', 'x') FROM c`,
+    );
+  strictEqual(await client.getVersion(), 3);
+  strictEqual((await read(1670)).rows.length, 1670);
+  await rejects(read(1680), /The response exceeds 16777216 bytes/);
+  client.close();
 });

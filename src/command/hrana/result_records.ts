@@ -9,8 +9,12 @@
  *   p{"params":...}       a statement's description, in Hrana's JSON
  *   s0_0_42_1_1           the connection's new state (F4), after the last statement
  *
- * JSON clients get the rows as they are, and Protobuf decodes them. A second encoding could not replace
- * that: the result of a forwarded write is hashed and stored as JSON (X1).
+ * With `FORMAT.protobuf`, columns and descriptions are a message in base64, and a row is:
+ *
+ *   r16 CgIKAA==          what it counts toward the limit of a response, and its message
+ *
+ * So clients get the rows as they are. Results that are hashed, stored or sent by another node (X1, F2)
+ * are always JSON, and are converted for a Protobuf client.
  */
 import { type ConnectionState, parseConnection } from "../connection_state.ts";
 import { FORMAT, type ResultFormat } from "../request.ts";
@@ -18,6 +22,7 @@ import { FORMAT, type ResultFormat } from "../request.ts";
 export const RECORD = {
   columns: "c",
   row: "[",
+  protobufRow: "r",
   done: "d",
   error: "e",
   description: "p",
@@ -83,6 +88,16 @@ export function newResult(columns = "[]"): StatementResult {
   };
 }
 
+/** Of a row, columns or a description. */
+export function isJson(encoded: string): boolean {
+  return encoded[0] === "[" || encoded[0] === "{";
+}
+
+/** A row in Protobuf counts no more than it would in JSON. */
+export function rowCharacters(row: string): number {
+  return isJson(row) ? row.length : Number(row.slice(1, row.indexOf(" ")));
+}
+
 export function decodeRow(row: string): readonly JsonValue[] {
   return JSON.parse(row);
 }
@@ -122,8 +137,9 @@ export class RecordReader {
     for (const line of lines) {
       if (line[0] === RECORD.columns) this.#columns = line.slice(1);
       else if (line[0] === RECORD.connection) connection = parseConnection(line.slice(1));
-      else if (line[0] === RECORD.row) (result ??= newResult(this.#columns)).rows.push(line);
-      else if (line !== "") {
+      else if (line[0] === RECORD.row || line[0] === RECORD.protobufRow) {
+        (result ??= newResult(this.#columns)).rows.push(line);
+      } else if (line !== "") {
         statements.push(withEnd(result ?? newResult(this.#columns), line));
         result = this.#columns = undefined;
       }

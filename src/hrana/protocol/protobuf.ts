@@ -9,6 +9,7 @@ import {
   decodeColumns,
   decodeDescription,
   decodeRow,
+  isJson,
   type JsonValue,
 } from "../../command/hrana/result_records.ts";
 import { argumentOf } from "../../command/hrana/released_forms.ts";
@@ -93,6 +94,7 @@ export function encodeCursorEntries(entries: readonly CursorEntry[]): Uint8Array
 
 /** The subprotocol hrana3-protobuf. */
 export const PROTOBUF_ENCODING: SocketEncoding = {
+  isProtobuf: true,
   async decode(message): Promise<unknown> {
     if (typeof message === "string") throw protocolError("Protobuf needs binary messages");
     return await decoding(async () => {
@@ -188,8 +190,10 @@ async function responseOf(result: StreamResult): Promise<{ readonly kind: unknow
       return as({ result: await encodeResult(result.result) });
     case "batch":
       return as({ result: await encodeInGroups(result.outcomes, encodeSteps) });
-    case "describe":
-      return as({ result: decodeDescription(result.description) });
+    case "describe": {
+      const decode = isJson(result.description) ? decodeDescription : descriptionOf;
+      return as({ result: decode(result.description) });
+    }
     case "get_autocommit":
       return as({ is_autocommit: result.isAutocommit });
     case "fetch_cursor":
@@ -220,7 +224,7 @@ function encodeResult(result: Success): Promise<Uint8Array> {
 
 function headOf(result: Success): Omit<wire.StmtResult, "rows"> {
   return {
-    cols: decodeColumns(result.columns),
+    cols: columnsOf(result.columns),
     affected_row_count: String(result.changeCount),
     last_insert_rowid: result.rowid,
     rows_read: String(result.readCount),
@@ -235,7 +239,7 @@ function entryOf(entry: CursorEntry): wire.CursorEntry {
       return {
         kind: {
           $case: entry.kind,
-          value: { step: entry.step, cols: decodeColumns(entry.columns) },
+          value: { step: entry.step, cols: columnsOf(entry.columns) },
         },
       };
     case "step_end": {
@@ -254,8 +258,17 @@ function entryOf(entry: CursorEntry): wire.CursorEntry {
   }
 }
 
-function rowOf(row: string): wire.Row {
-  return { values: decodeRow(row).map(valueOf) };
+function descriptionOf(base64: string): wire.Description {
+  return wire.Description.decode(readerOf(Uint8Array.fromBase64(base64)));
+}
+
+function columnsOf(columns: string): wire.Column[] {
+  return isJson(columns) ? decodeColumns(columns) : descriptionOf(columns).cols;
+}
+
+function rowOf(row: string): Uint8Array {
+  if (isJson(row)) return wire.Row.encode({ values: decodeRow(row).map(valueOf) }).finish();
+  return Uint8Array.fromBase64(row.slice(row.indexOf(" ") + 1));
 }
 
 function valueOf(value: JsonValue): wire.Value {

@@ -9,6 +9,7 @@ export type ServerMessage =
   | { readonly type: "response"; readonly requestId: number; readonly result: StreamResult };
 
 export interface SocketEncoding {
+  readonly isProtobuf: boolean;
   /** @returns the message in its JSON form. @throws {OperatingError} `bad_request`; `too_large` */
   decode(message: string | Uint8Array): Promise<unknown>;
   encode(message: ServerMessage): Promise<string | Uint8Array>;
@@ -16,6 +17,7 @@ export interface SocketEncoding {
 
 /** The subprotocols hrana1, hrana2 and hrana3. */
 export const JSON_ENCODING: SocketEncoding = {
+  isProtobuf: false,
   async decode(message): Promise<unknown> {
     if (typeof message !== "string") throw protocolError("JSON needs text messages");
     return await parseJson(message, "message");

@@ -12,6 +12,7 @@ export interface CallerOptions {
   readonly database?: NamedDatabase | undefined;
   /** Whether its user has the permission `execute`. */
   readonly mayWrite: boolean;
+  readonly usesProtobuf?: boolean | undefined;
   /** The address of a client of this node, for the log. */
   readonly address?: string | undefined;
   /** How often other nodes have forwarded the pipeline. */
@@ -26,13 +27,18 @@ export class Caller {
   readonly mayWrite: boolean;
   readonly address: string | undefined;
   readonly database: NamedDatabase | undefined;
+  readonly usesProtobuf: boolean;
   readonly hops: number;
   readonly relay: number | undefined;
   #isDisconnected = false;
   #cancel: (() => void) | undefined;
   #characters = 0;
 
-  constructor({ credentials, mayWrite, address, hops = 0, relay, database }: CallerOptions) {
+  constructor(
+    { credentials, mayWrite, address, hops = 0, relay, database, usesProtobuf = false }:
+      CallerOptions,
+  ) {
+    this.usesProtobuf = usesProtobuf;
     this.database = database;
     this.address = address;
     this.relay = relay;

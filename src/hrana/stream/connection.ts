@@ -183,7 +183,7 @@ export class HranaConnection {
       id,
       body,
       transaction: options.transaction === true,
-      format: RECORDS_FORMAT,
+      format: RECORDS_FORMAT | (options.caller.usesProtobuf ? FORMAT.protobuf : 0),
       timeoutMs: 0,
       level: "weak",
       freshnessMs: 0,

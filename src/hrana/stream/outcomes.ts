@@ -1,5 +1,9 @@
 /** Turns the database's results into what libSQL's server reports, within the limit of a response. */
-import type { Results, StatementResult } from "../../command/hrana/result_records.ts";
+import {
+  type Results,
+  rowCharacters,
+  type StatementResult,
+} from "../../command/hrana/result_records.ts";
 import type { Clock } from "../../os/clock.ts";
 import { mainKeyword } from "../../sql_text/statements.ts";
 import { NO_STATEMENT, statementError } from "../protocol/errors.ts";
@@ -48,7 +52,7 @@ export class Outcomes {
     this.#rowCount += rows.length;
     for (const row of stmt.want_rows === false ? [] : rows) {
       this.#rows.push(row);
-      this.#characters += row.length + 1;
+      this.#characters += rowCharacters(row) + 1;
     }
     if (!result.isComplete) return this.#caller.assertSpace(this.#characters, this);
     const rest = RESULT_CHARACTERS + (error?.message ?? columns).length;

@@ -186,6 +186,7 @@ export class HranaEndpoint {
       credentials,
       mayWrite,
       database,
+      usesProtobuf: encoding === "Protobuf",
       address: client?.remoteAddr.hostname,
     });
     const read = await (encoding === "JSON"

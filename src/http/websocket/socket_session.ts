@@ -158,7 +158,13 @@ export class SocketSession implements SocketListener {
     }
     if (users !== undefined) counters.add("auth_ok");
     const mayWrite = await users?.allows(credentials, ["execute"], origin, database) ?? true;
-    this.#user = { credentials, mayWrite, database, address: origin.remoteAddr.hostname };
+    this.#user = {
+      credentials,
+      mayWrite,
+      database,
+      usesProtobuf: this.#peer.encoding.isProtobuf,
+      address: origin.remoteAddr.hostname,
+    };
     this.#untilMs = decision?.untilMs ?? Infinity;
     const sent = this.#send({ type: "hello_ok" });
     this.#watchExpiry();

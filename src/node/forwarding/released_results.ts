@@ -10,7 +10,7 @@ export function viaReleasedForm(
   send: (format: ResultFormat) => Promise<DatabaseResponse>,
 ): Promise<DatabaseResponse> {
   if ((format & FORMAT.records) === 0) return send(format);
-  return send(format & ~FORMAT.records).then(withRecords);
+  return send(format & ~(FORMAT.records | FORMAT.protobuf)).then(withRecords);
 }
 
 /**

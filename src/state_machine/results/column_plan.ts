@@ -101,7 +101,10 @@ function makePlan(
   );
   const plan = { columns, names, declaredTypes, nameColumns, isEncodable: true, ...options };
   if ((format & FORMAT.hrana) !== 0) {
-    return { ...plan, head: UTF8.encode(hranaHead(hranaColumns(statement, names), format)) };
+    return {
+      ...plan,
+      head: UTF8.encode(hranaHead(hranaColumns(statement, names, format), format)),
+    };
   }
   const isDeclared = declaredTypes.every((type) => type !== undefined);
   return { ...plan, head: isDeclared ? UTF8.encode(headText(plan, declaredTypes)) : undefined };

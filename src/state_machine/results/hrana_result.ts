@@ -7,6 +7,7 @@ import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { ValueType } from "../../sqlite/values.ts";
 import { jsonString, type JsonWriter } from "./json_writer.ts";
+import { protobufColumns, protobufDescription } from "./protobuf_result.ts";
 
 /** What a statement has changed. */
 export interface Changes {
@@ -22,6 +23,10 @@ export function isRecords(format: ResultFormat): boolean {
   return (format & FORMAT.records) !== 0;
 }
 
+export function isProtobuf(format: ResultFormat): boolean {
+  return (format & FORMAT.protobuf) !== 0;
+}
+
 /** The part of a result before its first row. */
 export function hranaHead(columns: string, format: ResultFormat): string {
   return isRecords(format) ? `${RECORD.columns}${columns}\n` : `{"cols":${columns},"rows":[`;
@@ -29,19 +34,25 @@ export function hranaHead(columns: string, format: ResultFormat): string {
 
 /** Describes a statement without running it. */
 export function hranaDescription(statement: Statement, format: ResultFormat): string {
+  if (isProtobuf(format)) return RECORD.description + protobufDescription(statement);
   const parameters: string[] = [];
   for (let number = 1; number <= statement.parameterCount; number++) {
     const name = statement.parameterName(number);
     parameters.push(`{"name":${name === undefined ? "null" : jsonString(name)}}`);
   }
-  const columns = hranaColumns(statement, statement.columnNames());
+  const columns = hranaColumns(statement, statement.columnNames(), format);
   const { explain, isReadonly } = statement;
   const tag = isRecords(format) ? RECORD.description : "";
   return `${tag}{"params":[${parameters.join()}],"cols":${columns},"is_explain":${explain !== 0},` +
     `"is_readonly":${isReadonly}}`;
 }
 
-export function hranaColumns(statement: Statement, names: readonly string[]): string {
+export function hranaColumns(
+  statement: Statement,
+  names: readonly string[],
+  format: ResultFormat,
+): string {
+  if (isProtobuf(format)) return protobufColumns(statement, names);
   const columns = names.map((name, index) => {
     const declared = statement.columnDeclaredType(index);
     const type = declared === undefined ? "null" : jsonString(declared);

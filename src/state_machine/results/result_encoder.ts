@@ -26,6 +26,7 @@ import {
   hranaColumns,
   hranaHead,
   hranaTail,
+  isProtobuf,
   isRecords,
   NO_CHANGES,
   writeHranaValue,
@@ -34,6 +35,7 @@ import { jsonString, type JsonWriter } from "./json_writer.ts";
 import { STREAM_CHUNK_BYTES } from "../limits.ts";
 import { ERROR_LENGTH_MAX } from "../determinism/replicated_limits.ts";
 import { UnencodableValueError } from "../sql/statement_error.ts";
+import { protobufRow } from "./protobuf_result.ts";
 import { integerAsTime, textAsTime } from "./wire_time.ts";
 
 const COMMA = 0x2c;
@@ -160,7 +162,7 @@ export function writeRows(
   const hasRow = isStepped && skipHiddenRows(statement, plan, sink);
   if ((format & FORMAT.hrana) !== 0) {
     writer.rawBytes(
-      plan.head ?? UTF8.encode(hranaHead(hranaColumns(statement, plan.names), format)),
+      plan.head ?? UTF8.encode(hranaHead(hranaColumns(statement, plan.names, format), format)),
     );
     const count = hasRow ? allRows(writer, statement, { plan, sink }) : 0;
     writer.raw(hranaTail(sink.changes?.() ?? NO_CHANGES, format));
@@ -258,6 +260,8 @@ function oneRow(
 ): void {
   const { plan, onPiece } = options;
   const { columns } = plan;
+  const record = isProtobuf(plan.format) ? protobufRow(statement, columns.length) : undefined;
+  if (record !== undefined) return writer.raw(record);
   const isAssociative = (plan.format & FORMAT.associative) !== 0;
   const isBlobArray = (plan.format & FORMAT.blobArray) !== 0;
   const isHrana = (plan.format & FORMAT.hrana) !== 0;

@@ -7,8 +7,8 @@ export const DIGESTS: Readonly<Record<string, string>> = {
   "src/transport/generated/health.ts": "da66a6ac46d39b7b28d9aa0c5d9ce4c87c5b657b074c5325187ee6cb8919067c",
   "proto/reflection.proto": "3e574415a4fc1dfdb45630fdc95c85db0aa3b09b207991eb1346467aff0efb69",
   "src/transport/generated/reflection.ts": "c6a7d092c7a3df9a6fb391f7013e66a084bd917725cfc849e5ccafad913e64a0",
-  "proto/hrana.proto": "de757bee7f6d8ec036e449050d283761d9435a3d03258c65f39d06e0676d771b",
-  "src/hrana/protocol/generated/hrana.ts": "863664f7ca90190ecd88d66d80c5308acf80bb50f9d8ac3db95d45ed42b87b5c",
+  "proto/hrana.proto": "b8e6e8ecb70bc134264d6f7f68941d34bf94db4d67a63e947d50c2346e58231b",
+  "src/hrana/protocol/generated/hrana.ts": "97b0476cebea71764546aaf5832f719c5f6cbf26a946d1b3e3cac170f02974fc",
   "proto/etcd.proto": "6789a16e827943f73fbc929806dd11a3c731ce53e422b411ac226ac717c7c8f0",
   "src/discovery/generated/etcd.ts": "724624c3fa373cb4655eae2822d370082d6b3f9383c925f2e0061ee465602e00",
 };

@@ -67,8 +67,8 @@ export const PROTOBUF_ENCODING: Encoding = {
     while (reader.pos < reader.len) entries.push(wire.CursorEntry.decode(reader, reader.uint32()));
     return { baton, entries: entries.map(entryOf) };
   },
-  rowOf: ({ values }: wire.Row) =>
-    values.map(({ kind }) => {
+  rowOf: (row: Uint8Array) =>
+    wire.Row.decode(new BinaryReader(row, decodeUtf8)).values.map(({ kind }) => {
       if (kind === undefined) throw new Error("A value has no type");
       if (kind.$case === "null") return null;
       if (kind.$case === "blob") return new Uint8Array(kind.value);

@@ -95,7 +95,8 @@ export interface Row {
 
 export interface StmtResult {
   cols: Column[];
-  rows: Row[];
+  /** Row */
+  rows: Uint8Array[];
   affected_row_count: string;
   last_insert_rowid?:
     | string
@@ -151,7 +152,9 @@ export interface CursorEntry {
     | { $case: "step_begin"; value: CursorEntry_Begin }
     | { $case: "step_end"; value: CursorEntry_End }
     | { $case: "step_error"; value: CursorEntry_Failed }
-    | { $case: "row"; value: Row }
+    | //
+    /** Row */
+    { $case: "row"; value: Uint8Array }
     | { $case: "error"; value: Failure }
     | undefined;
 }
@@ -1147,7 +1150,7 @@ export const StmtResult: MessageFns<StmtResult> = {
       Column.encode(v!, writer.uint32(10).fork()).join();
     }
     for (const v of message.rows) {
-      Row.encode(v!, writer.uint32(18).fork()).join();
+      writer.uint32(18).bytes(v!);
     }
     if (message.affected_row_count !== "0") {
       writer.uint32(24).uint64(message.affected_row_count);
@@ -1193,7 +1196,7 @@ export const StmtResult: MessageFns<StmtResult> = {
               break;
             }
 
-            message.rows.push(Row.decode(reader, reader.uint32()));
+            message.rows.push(reader.bytes());
             continue;
           }
           case 3: {
@@ -1689,7 +1692,7 @@ export const CursorEntry: MessageFns<CursorEntry> = {
         CursorEntry_Failed.encode(message.kind.value, writer.uint32(26).fork()).join();
         break;
       case "row":
-        Row.encode(message.kind.value, writer.uint32(34).fork()).join();
+        writer.uint32(34).bytes(message.kind.value);
         break;
       case "error":
         Failure.encode(message.kind.value, writer.uint32(42).fork()).join();
@@ -1740,7 +1743,7 @@ export const CursorEntry: MessageFns<CursorEntry> = {
               break;
             }
 
-            message.kind = { $case: "row", value: Row.decode(reader, reader.uint32()) };
+            message.kind = { $case: "row", value: reader.bytes() };
             continue;
           }
           case 5: {
