@@ -18,7 +18,12 @@ export interface LibraryLocation {
   readonly pinnedBuildId: string;
 }
 
+/** A thread may run many jobs, and binding the symbols costs more than a small one. */
+const opened = new Map<string, Library>();
+
 /** Opens the main thread's library in a Worker. @throws {FatalError} if it loads a second copy. */
 export function openLibrary({ path, ...options }: LibraryLocation): Library {
-  return Library.open(path, options);
+  const library = opened.get(path) ?? Library.open(path, options);
+  opened.set(path, library);
+  return library;
 }

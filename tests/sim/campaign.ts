@@ -4,20 +4,16 @@
  * it.
  */
 import { addCounters, type Counters, noCounters } from "./counters.ts";
-import { type RunOutcome, runSeed } from "./run.ts";
+import { commandFor, type RunOutcome, runSeed, type RunSettings } from "./run.ts";
 
 /** The seeds to run, and how progress is reported. */
-export interface CampaignOptions {
+export interface CampaignOptions extends Omit<RunSettings, "hasText"> {
   readonly first: number;
   readonly count: number;
   /** The campaign stops after this many failed seeds. */
   readonly failuresMax: number;
   /** Number of final trace lines to print for a failed seed. */
   readonly traceLines: number;
-  /** See `RunSettings`. */
-  readonly isShort: boolean;
-  /** See `RunSettings`. */
-  readonly diverges: boolean;
   /** Runs every seed twice to check that it is deterministic. */
   readonly isTwice: boolean;
   /** Also prints the traces of seeds that pass. */
@@ -38,11 +34,11 @@ interface Sum {
 
 /** Runs a campaign. @returns how many seeds failed. */
 export async function campaign(options: CampaignOptions): Promise<number> {
-  const { first, count, isShort, diverges, print } = options;
+  const { first, count, print } = options;
   const sum: Sum = { counters: noCounters(), done: 0, failures: 0, simulatedMs: 0, events: 0 };
   const startMs = performance.now();
   for (let seed = first; seed < first + count && sum.failures < options.failuresMax; seed++) {
-    const outcome = await runSeed(seed, { hasText: options.isTraced, isShort, diverges });
+    const outcome = await runSeed(seed, { ...options, hasText: options.isTraced });
     if (options.isTraced) print(outcome.lines.join("\n") + "\n");
     addCounters(sum.counters, outcome.counters);
     sum.simulatedMs += outcome.simulatedMs;
@@ -71,8 +67,7 @@ function sumText(sum: Sum, elapsedMs: number): string {
 
 async function isUnrepeatable(outcome: RunOutcome, options: CampaignOptions): Promise<boolean> {
   if (!options.isTwice) return false;
-  const { isShort, diverges } = options;
-  const again = await runSeed(outcome.seed, { hasText: false, isShort, diverges });
+  const again = await runSeed(outcome.seed, { ...options, hasText: false });
   if (again.hash === outcome.hash && again.events === outcome.events) return false;
   options.print(`Seed ${outcome.seed} is not repeatable: ${outcome.hash}, then ${again.hash}\n`);
   return true;
@@ -80,19 +75,14 @@ async function isUnrepeatable(outcome: RunOutcome, options: CampaignOptions): Pr
 
 async function report(outcome: RunOutcome, options: CampaignOptions): Promise<void> {
   const { seed, violation } = outcome;
-  const { isShort, diverges } = options;
-  const again = await runSeed(seed, { hasText: true, isShort, diverges });
+  const again = await runSeed(seed, { ...options, hasText: true });
   const lines = again.lines.slice(-options.traceLines);
   options.print(`\n${lines.join("\n")}\n`);
   options.print(`Seed ${seed} failed: ${violation ?? "not repeatable"}\n`);
   options.print(`  options ${JSON.stringify(outcome.options)}\n`);
   options.print(`  commit ${commit()}, trace hash ${outcome.hash}`);
   options.print(again.hash === outcome.hash ? "\n" : `, but ${again.hash} the second time\n`);
-  options.print(
-    `  repeat: deno task sim -- --seed ${seed} --trace${diverges ? " --diverge" : ""}${
-      isShort ? " --short" : ""
-    }\n\n`,
-  );
+  options.print(`  repeat: ${commandFor(seed, options)} --trace\n\n`);
 }
 
 function commit(): string {

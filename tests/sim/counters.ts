@@ -36,6 +36,12 @@ export interface Counters {
   snapshotsTaken: number;
   snapshotsInstalled: number;
   loadsAcked: number;
+  databasesCreated: number;
+  databasesForked: number;
+  databasesDropped: number;
+  filesAhead: number;
+  walsCut: number;
+  partialTransfers: number;
   loadsMissed: number;
   snapshotsRequested: number;
   snapshotsDeclined: number;
@@ -126,6 +132,12 @@ export function noCounters(): Counters {
     snapshotsTaken: 0,
     snapshotsInstalled: 0,
     loadsAcked: 0,
+    databasesCreated: 0,
+    databasesForked: 0,
+    databasesDropped: 0,
+    filesAhead: 0,
+    walsCut: 0,
+    partialTransfers: 0,
     loadsMissed: 0,
     snapshotsRequested: 0,
     snapshotsDeclined: 0,

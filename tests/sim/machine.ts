@@ -2,6 +2,7 @@
  * One member's simulated hardware: its disk, memory that survives a process crash but not a power
  * cut, and the judge's record of what is durable. A machine outlives its processes.
  */
+import type { SyncedWals } from "./databases/synced_wals.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import { logIndex, term } from "../../src/base/ids.ts";
 import { parseEntryChain, startEntryChain } from "../../src/base/entry_chain.ts";
@@ -46,6 +47,7 @@ export interface Machine {
   readonly mode: "ram" | "disk";
   facts: DurableFacts;
   disk: SimFileSystem;
+  readonly wals: SyncedWals;
   ram: ModelState | undefined;
   process: SimProcess | undefined;
   boots: number;

@@ -5,6 +5,7 @@
  *   --trace        prints the trace of a single seed even if it passes
  *   --twice        runs every seed twice and compares
  *   --diverge      injects replica divergence
+ *   --databases    creates, forks, loads and drops named databases
  *   --short        runs only the first fault phase of each seed, as the regular tests do
  *   --every N      prints totals after every N seeds
  *   --failures N   continues until N seeds have failed
@@ -20,7 +21,7 @@ function print(text: string): void {
 async function main(args: readonly string[]): Promise<number> {
   const told = readCampaignOptions(args, {
     numbers: ["seed", "seeds", "failures", "lines", "every"],
-    switches: ["trace", "twice", "diverge", "short"],
+    switches: ["trace", "twice", "diverge", "databases", "short"],
   });
   const isTraced = told.trace ?? false;
   const failures = await campaign({
@@ -30,6 +31,7 @@ async function main(args: readonly string[]): Promise<number> {
     traceLines: isTraced ? Infinity : told.lines ?? 60,
     isShort: told.short ?? false,
     diverges: told.diverge ?? false,
+    hasDatabases: told.databases ?? false,
     isTwice: told.twice ?? false,
     isTraced,
     every: told.every ?? Infinity,

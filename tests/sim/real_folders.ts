@@ -8,6 +8,8 @@ const PARENT = "/dev/shm";
 
 /** Creates folders on first use. */
 export class RealFolders implements Disposable {
+  /** Closed at the end. */
+  readonly openFiles = new Set<Deno.FsFile>();
   #root: string | undefined;
   readonly #made = new Set<number>();
 
@@ -20,7 +22,12 @@ export class RealFolders implements Disposable {
     return path;
   }
 
+  machineOf(path: string): number {
+    return parseInt(path.slice(`${this.#root}/`.length));
+  }
+
   [Symbol.dispose](): void {
+    for (const file of this.openFiles) file.close();
     if (this.#root !== undefined) Deno.removeSync(this.#root, { recursive: true });
     this.#root = undefined;
   }

@@ -2,6 +2,7 @@
  * Runs one seed, from the first machine's start until all members have converged after healing. The
  * same seed produces the same trace, event by event.
  */
+import { Tenants } from "./databases/tenants.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { Clients } from "./clients.ts";
 import { addCounters, type Counters, noCounters } from "./counters.ts";
@@ -9,8 +10,8 @@ import { heal } from "./healing.ts";
 import { Nemesis } from "./nemesis.ts";
 import { Operator } from "./operator.ts";
 import { Rest } from "./rest.ts";
-import { type SwarmOptions, swarmOptions, withDivergence } from "./swarm_options.ts";
-import { onEmptyStack, withTraps } from "./traps.ts";
+import { type SwarmOptions, swarmOptions, withDatabases, withDivergence } from "./swarm_options.ts";
+import { onEmptyStack, withReplaced, withTraps } from "./traps.ts";
 import { Transactions } from "./transactions.ts";
 import { Upgrades } from "./upgrades.ts";
 import { World } from "./world.ts";
@@ -23,6 +24,8 @@ export interface RunSettings {
   readonly isShort: boolean;
   /** Injects replica divergence, to exercise the consistency check (V1). */
   readonly diverges?: boolean;
+  /** Creates, forks, loads and drops named databases. */
+  readonly hasDatabases?: boolean;
 }
 
 export interface RunOutcome {
@@ -45,14 +48,29 @@ export function runSeed(
   settings: RunSettings,
 ): Promise<RunOutcome> {
   const usual = swarmOptions(seed);
-  const options = settings.diverges === true ? withDivergence(usual) : usual;
+  const options = settings.diverges === true
+    ? withDivergence(usual)
+    : settings.hasDatabases === true
+    ? withDatabases(usual)
+    : usual;
   testLibrary();
-  return onEmptyStack(() => withTraps(() => run(options, settings)));
+  return onEmptyStack(() =>
+    withTraps(() => {
+      using world = new World(options, settings);
+      return withReplaced(world.replacements, () => run(world, settings));
+    })
+  );
 }
 
-function run(options: SwarmOptions, settings: RunSettings): RunOutcome {
-  using world = new World(options, settings);
-  const { judge, timeline } = world;
+/** The command that repeats a run. */
+export function commandFor(seed: number, settings: Omit<RunSettings, "hasText">): string {
+  const { diverges: diverge, hasDatabases: databases, isShort: short } = settings;
+  const flags = Object.entries({ diverge, databases, short }).filter(([, isOn]) => isOn);
+  return `deno task sim -- --seed ${seed}${flags.map(([name]) => ` --${name}`).join("")}`;
+}
+
+function run(world: World, settings: RunSettings): RunOutcome {
+  const { judge, timeline, options } = world;
   const advance = (untilMs: number): boolean => {
     while (judge.violation === undefined && timeline.step(untilMs * 1000));
     return judge.violation === undefined;
@@ -62,20 +80,24 @@ function run(options: SwarmOptions, settings: RunSettings): RunOutcome {
   const clients = new Clients(world);
   const upgrades = new Upgrades(world);
   const transactions = new Transactions(world);
+  const tenants = new Tenants(world);
   world.begin();
   nemesis.begin();
   operator.begin();
   upgrades.begin();
   clients.begin();
   transactions.begin();
+  tenants.begin();
   if (advance(settings.isShort ? options.stormMs : options.durationMs)) {
     nemesis.end();
     operator.end();
     upgrades.end();
     clients.end();
     transactions.end();
+    tenants.end();
     heal(world, clients, advance);
-    new Rest(world, clients, advance).watch();
+    if (!options.hasDatabases) new Rest(world, clients, advance).watch();
+    else if (judge.violation === undefined) tenants.check();
   }
   const counters = noCounters();
   addCounters(counters, world.counters);

@@ -28,7 +28,7 @@ import {
   writeDurably,
 } from "./state_host.ts";
 
-const CRASHES = {
+export const CRASHES = {
   ...NO_CRASHES,
   onBlocked: () => {},
   onAborted: () => {},
@@ -137,6 +137,10 @@ export class SimHost implements Host {
 
   read(path: string): Uint8Array {
     return assertDefined(this.#transfers.get(path), `SimHost: ${path} was deleted`);
+  }
+
+  release(): void {
+    if (this.#host.isSqlite) this.database?.close();
   }
 
   get #database(): SimDatabase {

@@ -5,6 +5,7 @@
  * may outlive their term. A snapshot is first offered; its content follows if the receiver wants
  * it, and the outcome is reported to the sender.
  */
+import type { SkipPoint } from "../../src/node/ports.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import type { Message, SnapshotMessage } from "../../src/raft/message.ts";
 import type { Chance } from "./chance.ts";
@@ -18,6 +19,7 @@ export interface Parcel {
   readonly message: Message;
   /** A snapshot's content. */
   readonly content: Uint8Array | undefined;
+  readonly skipPoints?: readonly SkipPoint[] | undefined;
 }
 
 /** Callbacks through which the network reaches the nodes. */

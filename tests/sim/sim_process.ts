@@ -3,6 +3,7 @@
  * exits or is killed. All of its asynchronous work is scheduled here, so nothing runs after it has
  * died, and everything waits while it is paused.
  */
+import { FolderHost } from "./databases/folder_host.ts";
 import { assert } from "../../src/base/assert.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../src/base/ids.ts";
 import { FatalError, notLeader, OperatingError } from "../../src/base/errors.ts";
@@ -80,7 +81,7 @@ export class SimProcess {
   log: SegmentedLog | undefined;
   replicas: SimReplicas | undefined;
   calls: SimCalls | undefined;
-  readonly #host: SimHost;
+  readonly host: SimHost | FolderHost;
   readonly #blockedWork: (() => void)[] = [];
   #hasWriterWorked = false;
   #health: ReplicaHealth | undefined;
@@ -108,16 +109,18 @@ export class SimProcess {
       rate: CLOCK_RATE_MIN + this.#chance.below(60) / 1000,
       wallOffsetMs: this.#chance.within(-5000, 5000),
     });
-    this.#host = new SimHost(this.#stateHost());
+    this.host = world.options.hasDatabases
+      ? new FolderHost({ host: this.#stateHost(), reference: world.reference, wals: machine.wals })
+      : new SimHost(this.#stateHost());
   }
 
   get database(): SimDatabase | undefined {
-    return this.#host.database;
+    return this.host.database;
   }
 
   /** Frees what a dead process holds outside the simulation. */
   release(): void {
-    if (this.#world.options.isSqlite) this.database?.close();
+    this.host.release({ isPowerCut: this.death === "power" });
   }
 
   get isAlive(): boolean {
@@ -233,7 +236,7 @@ export class SimProcess {
     machine.facts.adopt(log, log.hardState);
     const { ram } = machine;
     const isOwn = ram !== undefined && await matchesLog(appliedOf(ram), log);
-    const stateMachine = await this.#host.open(
+    const stateMachine = await this.host.open(
       log.snapshotPoint.generation,
       isOwn ? ram : undefined,
     );
@@ -261,8 +264,8 @@ export class SimProcess {
 
   /** In runs that can have a quarantine. */
   async #openHealth(): Promise<HealthFile | undefined> {
-    const { divergenceMs, loadMs } = this.#world.options;
-    if (divergenceMs === 0 && loadMs === 0) return undefined;
+    const { divergenceMs, loadMs, hasDatabases } = this.#world.options;
+    if (divergenceMs === 0 && loadMs === 0 && !hasDatabases) return undefined;
     const { disk } = this.machine;
     await disk.makeDirectory(HEALTH_DIRECTORY);
     return await HealthFile.open({ fileSystem: disk, directory: HEALTH_DIRECTORY });
@@ -406,8 +409,8 @@ export class SimProcess {
       onFatal: (error) => this.#onFatal(error),
       carrier: {
         send: (message) => this.#send({ message, content: undefined }),
-        sendSnapshot: (message, { path }) =>
-          this.#send({ message, content: this.#host.read(path) }),
+        sendSnapshot: (message, { path, skipPoints }) =>
+          this.#send({ message, content: this.host.read(path), skipPoints }),
         // The content is already on its way, as if the cancellation had come too late.
         cancelSnapshot: () => undefined,
         sendReport: (to, report) => {
@@ -440,7 +443,7 @@ export class SimProcess {
 
   /** Delivers a message. @returns whether the process was there to receive it. */
   deliver(parcel: Parcel): boolean {
-    const { message, content } = parcel;
+    const [{ message }, content] = [parcel, this.#wantedOf(parcel)];
     if (!this.isAlive || this.node === undefined || this.peers === undefined) return false;
     if (this.nowMs < this.pausedUntilMs) {
       // The kernel buffers it.
@@ -452,9 +455,17 @@ export class SimProcess {
     return true;
   }
 
+  /** Mirrors transport/snapshot/snapshot_file.ts: the databases that are here already do not travel. */
+  #wantedOf({ content, skipPoints }: Parcel): Uint8Array | undefined {
+    const trustedIndex = this.peers?.trustedIndex ?? 0;
+    const skipped = skipPoints?.findLast(({ index }) => index <= trustedIndex);
+    if (skipped !== undefined) this.#world.count("partialTransfers");
+    return content?.subarray(skipped?.offset);
+  }
+
   #take(message: Message, content: Uint8Array | undefined): void {
     if (message.kind === "snapshot" && content !== undefined) {
-      this.peers?.onReceived(message.snapshot.index, this.#host.receive(content));
+      this.peers?.onReceived(message.snapshot.index, this.host.receive(content));
       this.#maybeCrashSoon();
     }
     this.#world.trace.note(

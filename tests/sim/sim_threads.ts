@@ -74,7 +74,14 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
       const copy = { ...step, payload: step.payload.slice() };
       return send(() => database.runStep?.(copy) ?? notSimulated(), workMs());
     },
-    sync: () => send(async () => ({ index: await database.sync?.() ?? notSimulated() }), workMs()),
+    sync: () =>
+      send(
+        async () => ({
+          index: await database.sync?.() ?? notSimulated(),
+          catalog: database.capture?.(),
+        }),
+        workMs(),
+      ),
     stats: () => send(() => STATS),
     notify: (request) => {
       if (request.kind === "decision") host.onDecision(request.decision);
@@ -108,10 +115,13 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
       },
     },
     scans: { scan: notSimulated, scanNamed: notSimulated, cancel: () => {} },
-    forget: notSimulated,
+    forget: () => {},
     shareReads: () => {},
     close: () => {
-      const closed = send(() => void database.close());
+      const closed = send(() => {
+        database.close();
+        return database.capture?.();
+      });
       isClosed = true;
       return closed;
     },

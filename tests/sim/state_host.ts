@@ -2,6 +2,7 @@
  * What the two simulated databases share, the model (model_database.ts) and real SQLite
  * (sqlite_database.ts): their interfaces to the process and the threads, and their files.
  */
+import type { CatalogRecord } from "../../src/state_machine/catalog/catalog.ts";
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex } from "../../src/base/ids.ts";
 import type {
@@ -16,7 +17,10 @@ import type { Clock } from "../../src/os/clock.ts";
 import { type FileSystem, joinPath, parentPath } from "../../src/os/files/file_system.ts";
 import type { PendingWrite } from "../../src/state_machine/runaway/pending_write.ts";
 import type { BatchOutcome } from "../../src/state_machine/writer/batch_runner.ts";
-import type { WriterRequest } from "../../src/state_machine/writer/writer_messages.ts";
+import type {
+  AppliedReply,
+  WriterRequest,
+} from "../../src/state_machine/writer/writer_messages.ts";
 import type { Chance } from "./chance.ts";
 import type { Counters } from "./counters.ts";
 import type { ModelState } from "./model_state.ts";
@@ -74,9 +78,11 @@ export interface StateHost {
   keepInMemory(state: ModelState): void;
 }
 
-export type SimBatchOutcome = BatchOutcome & { readonly wasLong?: boolean };
+export type SimBatchOutcome =
+  & BatchOutcome
+  & Partial<Pick<AppliedReply, "wasLong" | "changes" | "writes">>;
 
-/** A live file. Only one of the two kinds has each optional member. */
+/** A live file. Only some kinds have each optional member. */
 export interface SimDatabase {
   /** The state as reads see it. */
   readonly state: ModelState;
@@ -90,6 +96,7 @@ export interface SimDatabase {
   /** The result of the next entry, if it is certain before the commit. */
   earlyResult?(entry: ApplyEntry): string | undefined;
   sync?(): Promise<number>;
+  capture?(): CatalogRecord | undefined;
   digest?(): StateDigest;
   runStep?(step: TransactionStep): StepOutcome;
   openSnapshot?(): ReadSnapshot;

@@ -39,6 +39,8 @@ export interface SwarmOptions {
   readonly voters: number;
   /** Uses real SQLite instead of the model. Only some seeds do, since it is slower. */
   readonly isSqlite: boolean;
+  /** Named databases, in real folders (databases/). */
+  readonly hasDatabases?: boolean;
   /** Total duration of the alternating fault phases (storms) and lulls. */
   readonly durationMs: number;
   readonly stormMs: number;
@@ -164,6 +166,16 @@ export function withDivergence(options: SwarmOptions): SwarmOptions {
   const chance = stream(options.seed, "divergence");
   const divergenceMs = chance.pick([2_000, 6_000, 20_000]) ?? 6_000;
   return { ...options, isSqlite: false, divergenceMs };
+}
+
+/** One storm, with few of the ordinary clients. A real folder cannot be rolled back. */
+export function withDatabases(options: SwarmOptions): SwarmOptions {
+  return {
+    ...options,
+    ...{ hasDatabases: true, isSqlite: true, heavyShare: 0, upgradeMs: 0, loadMs: 0 },
+    ...{ voters: Math.min(options.voters, 5), clients: 1, thinkMs: 1000 },
+    ...{ stormMs: 20_000, durationMs: 20_000, faults: { ...options.faults, rollback: 0 } },
+  };
 }
 
 /** Usually small limits, so that every limit is reached; sometimes the production values. */

@@ -3,7 +3,7 @@
  * rest.
  */
 import { strictEqual } from "node:assert/strict";
-import { runSeed } from "./run.ts";
+import { commandFor, runSeed, type RunSettings } from "./run.ts";
 
 /** The last seed of each suite, for ordinary runs and for runs in which replicas diverge. */
 export const LAST_SEED = {
@@ -14,9 +14,8 @@ export const LAST_SEED = {
 /** Simulates one seed. A violation fails with the command that repeats it. */
 export async function assertSurvives(
   seed: number,
-  options: { readonly isShort: boolean; readonly diverges?: boolean },
+  options: Omit<RunSettings, "hasText">,
 ): Promise<void> {
   const { violation } = await runSeed(seed, { hasText: false, ...options });
-  const flags = `${options.diverges ? " --diverge" : ""}${options.isShort ? " --short" : ""}`;
-  strictEqual(violation, undefined, `deno task sim -- --seed ${seed}${flags}: ${violation}`);
+  strictEqual(violation, undefined, `${commandFor(seed, options)}: ${violation}`);
 }

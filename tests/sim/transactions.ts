@@ -37,7 +37,7 @@ export class Transactions {
 
   begin(): void {
     const { options, timeline } = this.#world;
-    if (!options.isSqlite) return;
+    if (!options.isSqlite || options.hasDatabases) return;
     timeline.after(this.#chance.waitMs(ARRIVAL_MS), () => {
       if (this.#isOver) return;
       if (!this.#world.isLull) this.#act();
@@ -109,7 +109,7 @@ export class Transactions {
   }
 }
 
-function bodyOf(texts: readonly string[]) {
+export function bodyOf(texts: readonly string[]) {
   const statements = texts.map((sql) => ({ sql, positional: [], named: [] }));
   return { kind: "parsed", statements, connection: NEW_CONNECTION } as const;
 }

@@ -72,9 +72,15 @@ function trapped(): readonly (readonly [object: object, key: string, name: strin
 
 /** Runs `work` with the traps installed, then removes them. */
 export function withTraps<T>(work: () => T): T {
-  const saved = trapped().map(([object, key, name]) => {
+  return withReplaced(trapped().map(([object, key, name]) => [object, key, trap(name)]), work);
+}
+
+export type Replacement = readonly [object: object, key: string, value: unknown];
+
+export function withReplaced<T>(replacements: readonly Replacement[], work: () => T): T {
+  const saved = replacements.map(([object, key, value]) => {
     const own = Object.getOwnPropertyDescriptor(object, key);
-    Object.defineProperty(object, key, { value: trap(name), configurable: true, writable: true });
+    Object.defineProperty(object, key, { value, configurable: true, writable: true });
     return { object, key, own };
   });
   try {

@@ -3,6 +3,11 @@
  * Other modules decide what happens when: nemesis.ts (faults), operator.ts (membership), clients.ts
  * (load) and healing.ts (recovery afterwards).
  */
+import { folderCalls } from "./databases/folder_calls.ts";
+import type { FolderHost } from "./databases/folder_host.ts";
+import { Reference } from "./databases/reference.ts";
+import { SyncedWals } from "./databases/synced_wals.ts";
+import { taskThreads } from "./databases/task_threads.ts";
 import type { RandomTransaction } from "../support/serial_run.ts";
 import { assert } from "../../src/base/assert.ts";
 import { type NodeId, nodeId } from "../../src/base/ids.ts";
@@ -25,7 +30,7 @@ import { firstCopy } from "./sqlite_database.ts";
 import type { SwarmOptions } from "./swarm_options.ts";
 import { Timeline } from "./timeline.ts";
 import { Trace } from "./trace.ts";
-import { drainMicrotasks } from "./traps.ts";
+import { drainMicrotasks, type Replacement } from "./traps.ts";
 
 /** A read context that the node's own reads never use. */
 const FOLLOWER_CONTEXT = -1;
@@ -39,6 +44,7 @@ export class World implements Disposable {
   readonly machines = new Map<NodeId, Machine>();
   readonly counters: Counters = noCounters();
   readonly transactions: RandomTransaction[] = [];
+  readonly reference = new Reference();
   /** Once set, disks are fast and no faults occur. */
   isCalm = false;
   /** Whether divergence has been injected into any replica. */
@@ -56,6 +62,8 @@ export class World implements Disposable {
   readonly #chance: Chance;
   #nextId = 1;
   readonly #folders = new RealFolders();
+  /** That of the last process of each machine, which may be dead. */
+  readonly #owners = new Map<number, SimProcess["host"]>();
   /** By sender and request: the index that the response must cover. */
   readonly #asked = new Map<string, number>();
 
@@ -98,10 +106,18 @@ export class World implements Disposable {
     return this.#folders.of(id);
   }
 
+  /** What must be replaced while the run lasts. */
+  get replacements(): readonly Replacement[] {
+    if (!this.options.hasDatabases) return [];
+    const ownerOf = (path: string) => this.#owners.get(this.#folders.machineOf(path)) as FolderHost;
+    return [...folderCalls(ownerOf, this.#folders.openFiles), taskThreads(ownerOf)];
+  }
+
   /** Releases the resources held outside the simulation. */
   [Symbol.dispose](): void {
     for (const { process } of this.machines.values()) process?.release();
     this.#folders[Symbol.dispose]();
+    this.reference[Symbol.dispose]();
   }
 
   get bootCrash(): number {
@@ -140,6 +156,7 @@ export class World implements Disposable {
       mode: this.#chance.happens(this.options.ramShare) ? "ram" : "disk",
       facts,
       disk,
+      wals: new SyncedWals(),
       ram: undefined,
       process: undefined,
       boots: 0,
@@ -169,6 +186,7 @@ export class World implements Disposable {
     this.trace.note("start", machine.id);
     const process = new SimProcess({ world: this, machine });
     machine.process = process;
+    this.#owners.set(machine.id, process.host);
     process.start();
     this.settle(process);
   }

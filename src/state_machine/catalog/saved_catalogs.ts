@@ -1,6 +1,6 @@
 /** Saves the catalog for a snapshot, and finds the one at which a node starts (D9). For the main thread. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { access, readdir } from "node:fs/promises";
+import fs from "node:fs/promises";
 import { FatalError, isOutOfSpace, OperatingError } from "../../base/errors.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { joinPath } from "../../os/files/file_system.ts";
@@ -100,7 +100,7 @@ async function syncWal(path: string): Promise<void> {
     }
     // Another program, such as sqlite3, has checkpointed and deleted it.
     if (Object(error).code !== "ENOENT") throw error;
-    await access(path);
+    await fs.access(path);
   }
 }
 
@@ -110,7 +110,7 @@ export async function removeOutdated(
   { position, databases }: CatalogRecord,
 ): Promise<void> {
   const kept = new Set(databases.map((database) => databaseFile(folder, database).path));
-  for (const name of await readdir(folder)) {
+  for (const name of await fs.readdir(folder)) {
     const path = joinPath(folder, name);
     const isKept = kept.has(path.replace(/-(wal|shm)$/, ""));
     if (!isKept && indexInName(name) < position.appliedIndex) await removeUnused(path);

@@ -4,7 +4,7 @@
  * catalog moves last, so a start that finds it there finishes the move.
  */
 import { existsSync, readdirSync } from "node:fs";
-import { readdir, rename } from "node:fs/promises";
+import fs from "node:fs/promises";
 import { joinPath, parentPath } from "../../os/files/file_system.ts";
 import {
   generationFolder,
@@ -41,7 +41,7 @@ export async function stageCatalog(
   await writeCatalog(folder, catalog);
   await syncPathAsync(generationFolder(place));
   await syncPathAsync(parentPath(generationFolder(place)));
-  const names = new Set(await readdir(folder));
+  const names = new Set(await fs.readdir(folder));
   return catalog.databases.filter((database) => !names.has(fileNameOf(database)));
 }
 
@@ -55,13 +55,13 @@ export async function moveStaged(place: GenerationPlace): Promise<void> {
   if (!existsSync(from)) return;
   const move = async (moved: readonly string[]): Promise<void> => {
     await syncPathAsync(to);
-    for (const name of moved) await rename(joinPath(from, name), joinPath(to, name));
+    for (const name of moved) await fs.rename(joinPath(from, name), joinPath(to, name));
     await syncPathAsync(to);
     await syncPathAsync(from);
   };
   const files = new Set(names.filter((name) => !isCatalogName(name)));
   // An old WAL would corrupt the new file, and a later catalog would be ahead of it.
-  for (const name of names.length > 0 ? await readdir(to) : []) {
+  for (const name of names.length > 0 ? await fs.readdir(to) : []) {
     const isStale = isCatalogName(name) || /-(wal|shm)$/.test(name) && files.has(name.slice(0, -4));
     if (isStale) await removeUnused(joinPath(to, name));
   }

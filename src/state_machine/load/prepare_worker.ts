@@ -53,7 +53,7 @@ function copy(
   return { foreignKeys: copyState(library, { ...job, isDurable: false }).record.foreignKeys };
 }
 
-const service = { run: prepare, copy };
-export type PrepareService = typeof service;
+export type PrepareService = { readonly run: typeof prepare; readonly copy: typeof copy };
+export const PREPARE_SERVICE: PrepareService = { run: prepare, copy };
 
-serveThread({ service, explain: failure });
+serveThread({ service: PREPARE_SERVICE, explain: failure });

@@ -35,7 +35,7 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs";
-import { open, rm } from "node:fs/promises";
+import fs from "node:fs/promises";
 import { dirname } from "node:path";
 import { getuid } from "node:process";
 import { FatalError, isDiskFailure, OperatingError } from "../../base/errors.ts";
@@ -135,7 +135,7 @@ export function loadsFolder(dataDirectory: string): string {
 
 /** Removes an unused file or folder recursively. A missing one is not an error. */
 export async function removeUnused(path: string): Promise<void> {
-  await rm(path, { recursive: true, force: true });
+  await fs.rm(path, { recursive: true, force: true });
 }
 
 /** The file that marks the record of the SQLite build as current. */
@@ -198,7 +198,7 @@ export function syncFolder(path: string): void {
 
 /** Syncs a folder or a file, for the main thread of a serving node. */
 export async function syncPathAsync(path: string): Promise<void> {
-  const file = await open(path, "r");
+  const file = await fs.open(path, "r");
   try {
     await file.sync();
   } catch (error) {
@@ -240,7 +240,7 @@ async function removeGenerations(
   const folder = stateFolder(dataDirectory);
   for (const name of readdirSync(folder)) {
     if (!GENERATION_PATTERN.test(name) || !shouldRemove(Number(name))) continue;
-    await rm(joinPath(folder, name), { recursive: true, force: true });
+    await fs.rm(joinPath(folder, name), { recursive: true, force: true });
   }
 }
 
@@ -291,7 +291,7 @@ export function isLiveFolderOf(folder: string, identity: string | undefined): bo
 
 /** Creates an empty folder for a live file on disk, replacing any existing one. */
 export async function makeLiveFolder(folder: string): Promise<void> {
-  await rm(folder, { recursive: true, force: true });
+  await fs.rm(folder, { recursive: true, force: true });
   makeFolder(folder);
 }
 

@@ -1,0 +1,157 @@
+/** The production databases of the writer thread, with two open files, checked against the reference. */
+import { assert } from "../../../src/base/assert.ts";
+import type { ApplyEntry } from "../../../src/node/ports.ts";
+import type { StepOutcome, TransactionStep } from "../../../src/node/transaction/step.ts";
+import { Connection } from "../../../src/sqlite/connection.ts";
+import type { CatalogRecord } from "../../../src/state_machine/catalog/catalog.ts";
+import { databaseFile, databasesFolder } from "../../../src/state_machine/catalog/catalog_paths.ts";
+import type { LiveState } from "../../../src/state_machine/live_state.ts";
+import { ApplyBatch, packBatch } from "../../../src/state_machine/writer/apply_batch.ts";
+import { openFiles } from "../../../src/state_machine/writer/open_files.ts";
+import type { WriterRequest } from "../../../src/state_machine/writer/writer_messages.ts";
+import type { ModelState } from "../model_state.ts";
+import {
+  notSimulated,
+  type SimBatchOutcome,
+  type SimDatabase,
+  type StateHost,
+} from "../state_host.ts";
+import { type Reference, ROWS } from "./reference.ts";
+import type { SyncedWals } from "./synced_wals.ts";
+import { logIndex, term } from "../../../src/base/ids.ts";
+import { nextEntryChain } from "../../../src/base/entry_chain.ts";
+import { testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
+import { ReadGate } from "../../../src/state_machine/reader/read_gate.ts";
+
+export interface Surroundings {
+  readonly host: StateHost;
+  readonly reference: Reference;
+  readonly wals: SyncedWals;
+}
+
+export function rowsIn(connection: Connection): string {
+  const hasTable = connection.query("SELECT 1 FROM sqlite_schema WHERE name = 'tenant'").length > 0;
+  return hasTable ? String(connection.query(ROWS)[0]?.[0]) : "";
+}
+
+export class OpenDatabases implements SimDatabase {
+  readonly content = notSimulated;
+  readonly #around: Surroundings;
+  readonly #live: LiveState;
+  readonly #opened: ReturnType<typeof openFiles>;
+  #isOpen = true;
+
+  constructor(around: Surroundings, live: LiveState) {
+    this.#around = around;
+    this.#live = live;
+    const { path, dataDirectory, catalog, library, isRam } = live;
+    this.#opened = openFiles(
+      {
+        path,
+        dataDirectory,
+        catalog,
+        isRam,
+        synchronous: isRam ? "off" : "normal",
+        cacheBytes: 0,
+        gate: ReadGate.allocate(),
+      },
+      { library, nowMs: () => 0, sleepMs: () => {}, onBlockedByReaders: notSimulated, filesMax: 2 },
+    );
+    this.check();
+  }
+
+  get state(): ModelState {
+    const { position, configuration } = this.#opened.databases.applied;
+    return {
+      index: logIndex(position.appliedIndex),
+      term: term(position.appliedTerm),
+      chain: position.entryChain,
+      configuration,
+      featureLevel: position.featureLevel,
+      taint: 0,
+      digest: 0,
+      values: new Map(),
+    };
+  }
+
+  /** By id. */
+  get paths(): ReadonlyMap<number, string> {
+    const folder = databasesFolder(this.#live.dataDirectory);
+    const named = this.capture()?.databases ?? [];
+    return new Map(named.map((each) => [each.id, databaseFile(folder, each).path])).set(
+      0,
+      this.#live.path,
+    );
+  }
+
+  capture(): CatalogRecord | undefined {
+    return this.#opened.databases.capture();
+  }
+
+  apply(entries: readonly ApplyEntry[]): SimBatchOutcome {
+    const [{ databases }, { host, reference, wals }] = [this.#opened, this.#around];
+    let { chain, configuration } = this.state;
+    // The batch before it has stopped at a load.
+    if (entries[0]?.index !== databases.appliedIndex + 1) {
+      return { answers: [], blocked: undefined, isDiskFull: false };
+    }
+    const batch = packBatch(entries.map((entry) => ({ ...entry, format: entry.format ?? 0 })));
+    const outcome = databases.apply(new ApplyBatch(batch));
+    const [changes, writes] = structuredClone(
+      [databases.editor.takeChanges(), databases.takeWrites()] as const,
+    );
+    for (const path of changes ? this.paths.values() : []) wals.onPublished(path);
+    databases.maintain();
+    const answers = outcome.answers.map((answer, at) => {
+      const entry = entries[at] as ApplyEntry;
+      chain = nextEntryChain(chain, entry);
+      configuration = entry.configuration ?? configuration;
+      host.onApplied(entry, { ...entry, chain, configuration, digest: undefined });
+      reference.apply(entry, { isFailed: typeof answer === "object" });
+      return entry.format === undefined ? undefined : answer;
+    });
+    if (writes?.some(({ resultChain }) => resultChain === undefined)) host.count("filesAhead");
+    if (host.chance.happens(0.05)) this.check();
+    host.keepInMemory(this.state);
+    return { ...outcome, answers, changes, writes };
+  }
+
+  /** After a restart, a file may be ahead of the node. */
+  check(): void {
+    const [{ host, reference, wals }, { index }] = [this.#around, this.state];
+    const list = this.capture()?.databases.map(({ id, name }) => `${id} ${name}`) ?? [];
+    const expected = reference.listAt(index);
+    assert(`${list}` === `${expected}`, `at ${index} the databases are ${list}, not ${expected}`);
+    for (const [id, path] of this.paths) {
+      wals.onPublished(path);
+      using connection = Connection.open(testLibrary(), { path, mode: "readonly" });
+      const fileIndex = Number(
+        connection.query("SELECT applied_index FROM sqlite_dust_state")[0]?.[0],
+      );
+      const [rows, plain] = [rowsIn(connection), reference.rowsAt(id, Math.max(index, fileIndex))];
+      assert(rows === plain, `at ${index} database ${id} has ${rows}, and plain SQLite ${plain}`);
+      host.count("databasesCompared");
+    }
+  }
+
+  sync(): Promise<number> {
+    const index = this.#opened.defaultFile.writer.sync() ?? notSimulated();
+    this.#around.wals.beginSync(this.#live.path)();
+    return Promise.resolve(index);
+  }
+
+  runStep(step: TransactionStep): StepOutcome {
+    return this.#opened.databases.runStep(step);
+  }
+
+  notify(request: WriterRequest): void {
+    const { databases } = this.#opened;
+    if (request.kind === "staged") databases.editor.staged = request.file;
+    else databases.rollback(request.kind === "rollback" ? request.transactionId : notSimulated());
+  }
+
+  close(): void {
+    if (this.#isOpen) this.#opened.databases[Symbol.dispose]();
+    this.#isOpen = false;
+  }
+}

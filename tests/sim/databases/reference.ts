@@ -1,0 +1,108 @@
+/**
+ * Each database's own run on plain SQLite: the clients' requests, in the order of the log. Of an entry's
+ * result it takes only whether that is an error; tenants.ts checks the answers against the outcome.
+ */
+import { DatabaseSync } from "node:sqlite";
+import { decodeCommand } from "../../../src/command/command_decoder.ts";
+import { databaseOf } from "../../../src/command/database_id.ts";
+import { parseStagedName } from "../../../src/command/load_name.ts";
+import type { ApplyEntry } from "../../../src/node/ports.ts";
+
+export const TABLE = "CREATE TABLE IF NOT EXISTS tenant(k INTEGER PRIMARY KEY, v)";
+export const ROWS =
+  "SELECT coalesce(group_concat(format('(%d,%d)', k, v)), '') AS rows FROM tenant";
+
+/** The result depends on every write, and on their order. */
+export function writeOf(id: number): string {
+  return `INSERT INTO tenant VALUES(${
+    id % 3
+  }, ${id}) ON CONFLICT DO UPDATE SET v = (v * 31 + ${id}) % 1000000007`;
+}
+
+export interface TenantRequest {
+  readonly id: number;
+  readonly database: number;
+  /** Of the file that it loads, or that a fork has copied. */
+  rows?: string;
+  /** Every write up to here was acknowledged before it began. */
+  readonly floor: number;
+}
+
+interface Tenant {
+  readonly name: string;
+  /** `rows` is undefined after a drop. */
+  readonly versions: { readonly index: number; readonly rows: string | undefined }[];
+}
+
+export class Reference implements Disposable {
+  /** By id. */
+  readonly tenants: Tenant[] = [{ name: "default", versions: [{ index: 0, rows: "" }] }];
+  /** The database on which each request has taken effect. */
+  readonly done = new Map<number, number>();
+  /** By the request's signal, and by the id of its upload. */
+  readonly loads = new Map<AbortSignal | string | undefined, TenantRequest>();
+  readonly #sqlite = new DatabaseSync(":memory:");
+  #index = 0;
+
+  rowsAt(database: number, index = Infinity): string | undefined {
+    return this.tenants[database]?.versions.findLast((each) => each.index <= index)?.rows;
+  }
+
+  /** The named databases, as `ID NAME`. */
+  listAt(index = Infinity): readonly string[] {
+    return this.tenants.flatMap(({ name }, id) =>
+      id > 0 && this.rowsAt(id, index) !== undefined ? `${id} ${name}` : []
+    );
+  }
+
+  /** Whether a fork's source has had these rows since the request began. */
+  isCurrent({ database, rows, floor }: TenantRequest): boolean {
+    return this.rowsAt(database, floor) === rows ||
+      this.tenants[database]?.versions.some((each) => each.index > floor && each.rows === rows) ===
+        true;
+  }
+
+  /** Only the first node to apply an entry counts. */
+  apply({ index, kind, payload }: ApplyEntry, { isFailed }: { readonly isFailed: boolean }): void {
+    if (index <= this.#index || kind !== "normal" || payload.length === 0) return;
+    this.#index = index;
+    const command = decodeCommand(payload);
+    if (command.kind === "drop_database") this.#set(command.id, undefined);
+    if (command.kind === "create_database") {
+      const { name, settings, loadedFile } = command;
+      if (this.listAt().some((each) => each.endsWith(` ${name}`))) return;
+      const rows = loadedFile === undefined ? "" : this.#loadOf(loadedFile)?.rows;
+      this.done.set(Number(settings?.epoch), this.tenants.length);
+      this.tenants.push({ name, versions: [{ index, rows }] });
+    }
+    if (command.kind !== "execute" || isFailed) return;
+    const load = this.#loadOf(command.options.loadedFile ?? "");
+    const sql = command.statements.map((each) => each.sql).join();
+    const id = load?.id ?? Number(/INTO tenant VALUES\(\d, (\d+)/.exec(sql)?.[1]);
+    const database = databaseOf(payload);
+    const before = this.rowsAt(database);
+    // A forwarded write may be in the log twice (X1).
+    if (Number.isNaN(id) || this.done.has(id) || before === undefined) return;
+    this.done.set(id, database);
+    this.#set(database, load?.rows ?? this.#run(before, writeOf(id)));
+  }
+
+  [Symbol.dispose](): void {
+    this.#sqlite.close();
+  }
+
+  #loadOf(name: string): TenantRequest | undefined {
+    return this.loads.get(parseStagedName(name)?.uploadId);
+  }
+
+  #set(database: number, rows: string | undefined): void {
+    this.tenants[database]?.versions.push({ index: this.#index, rows });
+  }
+
+  #run(rows: string, sql: string): string {
+    this.#sqlite.exec(
+      `${TABLE}; DELETE FROM tenant; ${rows && `INSERT INTO tenant VALUES${rows}`}; ${sql}`,
+    );
+    return String(this.#sqlite.prepare(ROWS).get()?.rows);
+  }
+}
