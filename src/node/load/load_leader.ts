@@ -96,6 +96,9 @@ export class LoadLeader implements NodeObserver {
         format: load.format,
         ticket: undefined,
         refusal,
+      }).catch((error) => {
+        // Another attempt would reuse the name of a file that the members now delete.
+        throw isCode(error, "not_leader") ? deposed() : error;
       });
     } finally {
       client.removeEventListener("abort", onGone);
