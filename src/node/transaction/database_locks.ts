@@ -36,6 +36,11 @@ export class DatabaseLocks {
     return this.#all.get(database) ?? this.#add(database);
   }
 
+  /** For a dropped database. Those who hold or await its lock keep it until they end. */
+  forget(database: number): void {
+    this.#all.delete(database);
+  }
+
   /** @see WriteLock.poll */
   poll(): void {
     for (const lock of this.#inUse) lock.poll();

@@ -125,7 +125,7 @@ export class WriteGate implements Writes {
   #isStopping = false;
 
   constructor(options: WriteGateOptions) {
-    const { loop, status, health } = options;
+    const { loop, status, health, named } = options;
     this.#options = options;
     this.#loop = loop;
     this.#status = status;
@@ -137,6 +137,9 @@ export class WriteGate implements Writes {
         !this.#isStopping && status.stall === undefined,
       isDrained: (database) => this.#isDrained(database),
       isStalled: () => loop.applyQueue.isStalled,
+    });
+    named?.watch(({ id }) => {
+      if (named.find(id) === undefined) this.locks.forget(id);
     });
     this.lock = this.locks.of(DEFAULT_DATABASE).lock;
     this.relayLeases = new RelayLeases(options.clock, this.locks);
