@@ -133,6 +133,8 @@ const SYMBOLS = {
   sqlite3_system_errno: { parameters: [PTR], result: I32 },
   sqlite3_threadsafe: { parameters: [], result: I32 },
   sqlite3_total_changes64: { parameters: [PTR], result: I64 },
+  // Dust stores a small number in this pointer.
+  sqlite3_user_data: { parameters: [PTR], result: I32 },
   sqlite3_value_blob: { parameters: [PTR], result: PTR },
   sqlite3_value_bytes: { parameters: [PTR], result: I32 },
   sqlite3_value_double: { parameters: [PTR], result: "f64" },

@@ -41,13 +41,27 @@ export interface FunctionOptions {
  */
 export type ScalarFunction = (args: FunctionArguments) => BindValue;
 
+interface Registered {
+  readonly implementation: ScalarFunction;
+  /** Made at the first call, which most functions never get. */
+  args: FunctionArguments | undefined;
+}
+
+/** The functions of a connection share one callback, because making one for each slows every open. */
+interface Registry {
+  readonly callback: Deno.UnsafeCallback<typeof SCALAR>;
+  /** By their user data. */
+  readonly functions: Registered[];
+}
+
+const registries = new WeakMap<Connection, Registry>();
+
 /** The arguments of one call. Each read is a call into SQLite; check the type first. */
 export class FunctionArguments {
   readonly #library: Library;
   readonly #symbols: Symbols;
-  /** Allocated at the first call, which most functions never get. */
-  #addresses = EMPTY;
-  #view = new DataView(this.#addresses.buffer);
+  readonly #addresses = allocate(ARGUMENT_COUNT_MAX * POINTER_SIZE_BYTES);
+  readonly #view = new DataView(this.#addresses.buffer);
   /** Number of arguments; 0 outside a call. */
   count = 0;
 
@@ -59,13 +73,7 @@ export class FunctionArguments {
   /** Called by the function's callback before the implementation runs. */
   begin(count: number, values: Deno.PointerValue): void {
     assert(count <= ARGUMENT_COUNT_MAX, "FunctionArguments: more than SQLite allows");
-    if (count > 0) {
-      if (this.#addresses === EMPTY) {
-        this.#addresses = allocate(ARGUMENT_COUNT_MAX * POINTER_SIZE_BYTES);
-        this.#view = new DataView(this.#addresses.buffer);
-      }
-      this.#symbols.memcpy_out(this.#addresses, values, count * POINTER_SIZE_BYTES);
-    }
+    if (count > 0) this.#symbols.memcpy_out(this.#addresses, values, count * POINTER_SIZE_BYTES);
     this.count = count;
   }
 
@@ -129,11 +137,30 @@ export function createFunction(
   implementation: ScalarFunction,
 ): void {
   const { library } = connection;
-  const args = new FunctionArguments(library);
+  const { callback, functions } = registries.get(connection) ?? newRegistry(connection);
+  const number = functions.push({ implementation, args: undefined }) - 1;
+  connection.check(library.symbols.sqlite3_create_function_v2(
+    connection.pointer,
+    cString(options.name),
+    options.argumentCount,
+    flagsOf(options),
+    Deno.UnsafePointer.create(BigInt(number)),
+    callback.pointer,
+    null,
+    null,
+    null,
+  ));
+}
+
+function newRegistry(connection: Connection): Registry {
+  const { library } = connection;
+  const functions: Registered[] = [];
   const callback = new Deno.UnsafeCallback(SCALAR, (context, count, values) => {
+    const called = functions[library.symbols.sqlite3_user_data(context)] as Registered;
+    const args = called.args ??= new FunctionArguments(library);
     try {
       args.begin(count, values);
-      setResult(library, context, implementation(args));
+      setResult(library, context, called.implementation(args));
     } catch (error) {
       if (!(error instanceof SqlFunctionError)) connection.reportCallbackFailure(error);
       setError(library, context, error);
@@ -142,17 +169,9 @@ export function createFunction(
     }
   });
   connection.onClose(() => callback.close());
-  connection.check(library.symbols.sqlite3_create_function_v2(
-    connection.pointer,
-    cString(options.name),
-    options.argumentCount,
-    flagsOf(options),
-    null,
-    callback.pointer,
-    null,
-    null,
-    null,
-  ));
+  const registry = { callback, functions };
+  registries.set(connection, registry);
+  return registry;
 }
 
 function flagsOf(options: FunctionOptions): number {
