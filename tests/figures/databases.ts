@@ -1,26 +1,29 @@
 /**
- * Prints what many databases cost on three nodes with `--on-disk`, beside one. The clients run inside the
- * leader's process, so no rate includes HTTP.
+ * Prints what many databases cost on three nodes with `--on-disk`, beside one and beside PostgreSQL. The
+ * clients of the rates run inside the leader's process, so those include no HTTP.
  *
  *   deno run -A tests/figures/databases.ts [DATABASES]
  */
+import { match } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { call, list, PROGRAM, run } from "../databases/named_client.ts";
 import { Tenants } from "../databases/tenants.ts";
 import { post } from "../power_cuts/activities.ts";
-import { type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import { type Member, TestCluster } from "../support/cluster.ts";
+import { postgres } from "./postgres.ts";
 import { residentMb } from "./process_memory.ts";
 import { median, printRow } from "./table.ts";
 
 const count = Number(Deno.args[0] ?? 10_000);
 const ROUNDS = 3;
-const IDLE_SECONDS = 10;
+const IDLE_SECONDS = 20;
+const SAMPLES = 15;
 
 await using cluster = await TestCluster.start(3, {
   program: PROGRAM,
   readyMsMax: 600_000,
-  flags: ["--on-disk", ...STEADY_LEADER],
+  flags: ["--on-disk"],
 });
 const leader = await cluster.leader();
 const [follower] = cluster.others(leader) as [Member];
@@ -33,14 +36,22 @@ async function msOf(work: () => Promise<unknown>): Promise<number> {
   return performance.now() - startedMs;
 }
 
-/** @returns the median time of a create. */
-async function growTo(total: number): Promise<number> {
-  const times = [];
-  while (created < total) {
-    times.push(await msOf(() => call(leader, { kind: "create", name: `d${++created}` })));
-    await run(leader, created, "CREATE TABLE t(a)");
-  }
-  return median(times);
+async function growTo(total: number): Promise<void> {
+  await Promise.all(Array.from({ length: 16 }, async () => {
+    while (created < total) await api.create(`d${++created}`);
+  }));
+}
+
+/** From the leader's death until a write to a named database is acknowledged. */
+async function failoverMs(): Promise<number> {
+  const durationMs = await msOf(async () => {
+    await leader.node.stop("SIGKILL");
+    await new Tenants(follower.node).write("d1", "DELETE FROM t");
+  });
+  await cluster.restart(leader);
+  await list(leader);
+  match(await api.send("POST /leader?wait", { id: leader.name }), /^200/);
+  return durationMs;
 }
 
 /** Of a core, on the leader. Linux counts 100 ticks a second. */
@@ -73,37 +84,55 @@ async function migrateMs(): Promise<number> {
   return await msOf(() => api.dust(`migrate ${folder.path} --all`));
 }
 
-async function printForks(): Promise<void> {
-  await api.write(
-    "default",
-    "CREATE TABLE big AS SELECT randomblob(1000) FROM generate_series(1, 1000)",
+/** The median time of each statement, with `N` counting up. */
+async function postgresMs(...statements: readonly string[]): Promise<readonly number[]> {
+  await using server = await postgres();
+  await server.run("createdb", "big");
+  await server.run(
+    "psql",
+    "big",
+    "-c",
+    "CREATE TABLE big AS SELECT repeat('x', 1000) FROM generate_series(1, 1000)",
   );
-  const [forks, waits]: [number[], number[]] = [[], []];
-  for (let round = 0; round < 9; round++) {
-    const forked = msOf(() => api.manage(`default/fork/f${round}`)).then((ms) => forks.push(ms));
-    while (forks.length === round) waits.push(await msOf(() => api.write("d1", "DELETE FROM t")));
-    await forked;
+  const medians = [];
+  for (const sql of statements) {
+    const all = Array.from({ length: SAMPLES }, (_, at) => `-c${sql.replace("N", `${at}`)}`);
+    const text = await server.run("psql", "-vON_ERROR_STOP=1", "-c\\timing", ...all);
+    medians.push(median([...text.matchAll(/Time: ([\d.]+)/g)].map(([, ms]) => Number(ms))));
   }
-  printRow(
-    "Fork of 1 MB, ms",
-    median(forks).toFixed(0),
-    "Longest other write, ms",
-    Math.max(...waits).toFixed(0),
-  );
+  return medians;
+}
+
+/** Each call is timed alone, and then repeated beside a client that writes to another database. */
+async function printCall(
+  label: string,
+  pathOf: (name: string) => string,
+  otherMs = NaN,
+): Promise<void> {
+  const [times, longest]: [number[], number[]] = [[], []];
+  const send = () => api.manage(pathOf(`d${++created}`));
+  while (times.length < SAMPLES) times.push(await msOf(send));
+  while (longest.length < SAMPLES) {
+    let [isDone, waitMs] = [false, 0];
+    const sent = send().finally(() => isDone = true);
+    while (!isDone) waitMs = Math.max(waitMs, await msOf(() => api.write("d1", "DELETE FROM t")));
+    await sent;
+    longest.push(waitMs);
+  }
+  const figures = [median(times), otherMs, median(longest), Math.max(...longest)];
+  printRow(label, ...figures.map((each) => each.toFixed(0)));
 }
 
 async function printCosts(total: number): Promise<void> {
-  const createMs = await growTo(total);
+  await growTo(total);
   const snapshotMs = await msOf(() => post(leader, "/snapshot?trailing_logs=1"));
   await list(follower);
-  const { own } = residentMb(follower.node.pid);
+  await sleep(IDLE_SECONDS * 1000);
+  const idle = [residentMb(follower.node.pid).own, await idlePercent()];
   await follower.node.stop("SIGTERM");
-  const restartMs = await msOf(() => cluster.restart(follower));
-  const rest = [await idlePercent(), await joinMs(), await migrateMs()];
-  printRow(
-    total,
-    ...[createMs, snapshotMs, restartMs, own, ...rest].map((each) => each.toFixed(1)),
-  );
+  const restartMs = await msOf(() => cluster.restart(follower).then(() => list(follower)));
+  const rest = [await failoverMs(), await joinMs(), await migrateMs()];
+  printRow(total, ...[...idle, snapshotMs, restartMs, ...rest].map((each) => each.toFixed(1)));
 }
 
 async function printRatio(kind: "writes" | "transactions", databases: number): Promise<void> {
@@ -118,11 +147,11 @@ async function printRatio(kind: "writes" | "transactions", databases: number): P
 
 printRow(
   "Databases",
-  "Create, ms",
-  "Snapshot, ms",
-  "Restart, ms",
   "Memory, MB",
   "Idle, %",
+  "Snapshot, ms",
+  "Restart, ms",
+  "Failover, ms",
   "Join, ms",
   "migrate --all, ms",
 );
@@ -131,4 +160,13 @@ printRow("Load", "Databases", "In one, per second", "In all, per second", "Ratio
 await printRatio("transactions", 16);
 await printRatio("writes", 100);
 await printRatio("writes", count);
-await printForks();
+printRow("Call", "Dust, ms", "PostgreSQL, ms", "Longest other write, median ms", "Worst, ms");
+await api.write("d2", "DELETE FROM t");
+await api.write("d2", "CREATE TABLE big AS SELECT randomblob(1000) FROM generate_series(1, 1000)");
+for (const member of cluster.members) await post(member, "/snapshot");
+const [createMs, forkMs] = await postgresMs(
+  "CREATE DATABASE cN",
+  "CREATE DATABASE fN TEMPLATE big",
+);
+await printCall("Create", (name) => `${name}/create`, createMs);
+await printCall("Fork of 1 MB", (name) => `d2/fork/${name}`, forkMs);
