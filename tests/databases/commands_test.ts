@@ -2,6 +2,7 @@
 import { deepStrictEqual, doesNotMatch, match, rejects, strictEqual } from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
+import { generateIdentity, identityToRecipient } from "age-encryption";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import { eventually } from "../support/cluster.ts";
@@ -118,4 +119,39 @@ Deno.test("commands for named databases", async (t) => {
   );
   await api.json("POST /history/flush");
   await t.step("restore all into a new cluster", () => restoresAll(folder));
+  await t.step("bench writes only to its database", async () => {
+    await api.dust(`bench --db a -a ${api.node.httpAddress} -c 2 -s 1 -w 0`);
+    const query = ["SELECT count(*) > 0 FROM dust_bench"];
+    match(await api.send("POST /d/a/db/query", query), /\[\[1\]\]/);
+    match(await api.send("POST /db/query", query), /no such table/);
+  });
+});
+
+Deno.test("an encrypted history covers named databases and forks", async () => {
+  using folder = new TemporaryFolder();
+  const [dir, settings, key] = [folder.file("history"), folder.file("h.json"), folder.file("key")];
+  const identity = await generateIdentity();
+  const recipients = [await identityToRecipient(identity)];
+  Deno.mkdirSync(dir);
+  Deno.writeTextFileSync(key, identity);
+  Deno.writeTextFileSync(
+    settings,
+    JSON.stringify({ version: 1, type: "file", sub: { dir }, recipients }),
+  );
+  await using node = await startNode({ flags: ["--history", settings] });
+  const api = new Tenants(node);
+  await api.create("a");
+  await api.manage("a/fork/b");
+  await api.json("POST /history/flush");
+  const mistake = await api.write("b", "DELETE FROM t");
+  await api.json("POST /history/flush");
+  const command = `db fork b back --from ${dir} --before ${mistake}`;
+  match(await api.dust(command, 1), /--identity/);
+  await api.dust(`${command} --identity ${key}`);
+  strictEqual(await api.rows("back"), "a");
+  await node.stop("SIGTERM");
+  for (const file of readdirSync(dir, { recursive: true, withFileTypes: true })) {
+    if (!file.isFile()) continue;
+    match(Deno.readTextFileSync(`${file.parentPath}/${file.name}`), /^age-encryption/, file.name);
+  }
 });

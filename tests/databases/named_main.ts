@@ -1,5 +1,5 @@
 /**
- * `dust serve` for tests of named databases, which no route reaches. A body of /db/execute that is a JSON
+ * `dust serve` for tests that address databases by id, and for clients inside the process. A body of /db/execute that is a JSON
  * object calls one of the functions below.
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";

@@ -10,6 +10,7 @@ export interface RegressionSeed {
   readonly found: string;
   /** Whether only its first fault phase is run (`--short`). */
   readonly isShort?: boolean;
+  readonly hasDatabases?: boolean;
 }
 
 /** In order of discovery. */
@@ -102,4 +103,10 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
   { seed: 103, isShort: true, found: "planted: lone_follower_gets_no_decision" },
   { seed: 443, isShort: true, found: "planted: no_barriers_under_an_old_leader" },
   { seed: 685, isShort: true, found: "planted: load_outwaits_its_majority" },
+  {
+    seed: 138,
+    hasDatabases: true,
+    found:
+      "a load was staged twice after a failed handover, which ended a member (planted: load_staged_twice)",
+  },
 ];

@@ -16,3 +16,9 @@ Deno.test("Simulated clusters detect and repair diverged replicas, with more see
     await assertSurvives(seed, { isShort: true, diverges: true });
   }
 });
+
+Deno.test("Simulated named databases equal their runs on plain SQLite, with more seeds", async () => {
+  for (let seed = quick.databases + 1; seed <= long.databases; seed++) {
+    await assertSurvives(seed, { isShort: true, hasDatabases: true });
+  }
+});

@@ -28,8 +28,16 @@ Deno.test("Simulated clusters detect, quarantine and re-seed diverged replicas (
   }
 });
 
+Deno.test("Simulated named databases equal their runs on plain SQLite (D9, D10)", async () => {
+  for (let seed = 1; seed <= LAST_SEED.quick.databases; seed++) {
+    await assertSurvives(seed, { isShort: true, hasDatabases: true });
+  }
+});
+
 Deno.test("Simulated clusters pass the regression seeds", async () => {
-  for (const { seed, isShort = false } of REGRESSION_SEEDS) await assertSurvives(seed, { isShort });
+  for (const { seed, isShort = false, hasDatabases = false } of REGRESSION_SEEDS) {
+    await assertSurvives(seed, { isShort, hasDatabases });
+  }
 });
 
 Deno.test("runSeed() gives the same events for the same seed, and different ones for another", async () => {

@@ -5,10 +5,10 @@
 import { strictEqual } from "node:assert/strict";
 import { commandFor, runSeed, type RunSettings } from "./run.ts";
 
-/** The last seed of each suite, for ordinary runs and for runs in which replicas diverge. */
+/** The last seed of each suite, for each kind of run. */
 export const LAST_SEED = {
-  quick: { ordinary: 20, diverging: 5 },
-  long: { ordinary: 200, diverging: 40 },
+  quick: { ordinary: 20, diverging: 5, databases: 4 },
+  long: { ordinary: 200, diverging: 40, databases: 30 },
 } as const;
 
 /** Simulates one seed. A violation fails with the command that repeats it. */

@@ -2,6 +2,7 @@
  * All planted bugs, plus the canary: a bug that every run must catch. If the canary goes unnoticed,
  * the harness is broken.
  */
+import { DATABASE_BUGS } from "./database_bugs.ts";
 import { DISK_BUGS } from "./disk_bugs.ts";
 import { LONG_WRITE_BUGS } from "./long_write_bugs.ts";
 import { NODE_BUGS } from "./node_bugs.ts";
@@ -20,6 +21,7 @@ export const ALL_BUGS: readonly PlantedBug[] = [
   ...DISK_BUGS,
   ...SQL_BUGS,
   ...STATE_BUGS,
+  ...DATABASE_BUGS,
 ];
 
 /** Results are wrong from the first entry on. */

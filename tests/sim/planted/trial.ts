@@ -1,6 +1,7 @@
 /**
  * Runs the simulator or the explorer on a copy of the code with one planted bug.
  */
+import { DATABASE_BUGS } from "./database_bugs.ts";
 import { type PlantedBug, type PlantedRun, runPlanted } from "./planted_bug.ts";
 
 /** Real-time limit: a bug may cause an endless loop in which no simulated time passes. */
@@ -32,7 +33,14 @@ export interface TrialOutcome {
 /** Searches for `bug` with the given harness. */
 export async function trial(bug: PlantedBug, search: Search): Promise<TrialOutcome> {
   const args = search.harness === "sim"
-    ? ["tests/sim/main.ts", "--seeds", String(search.seeds), "--lines", "1"]
+    ? [
+      "tests/sim/main.ts",
+      "--seeds",
+      String(search.seeds),
+      "--lines",
+      "1",
+      ...DATABASE_BUGS.includes(bug) ? ["--databases"] : [],
+    ]
     : ["tests/explore/main.ts", "--states", String(search.states), ...search.options];
   const signal = AbortSignal.timeout(TRIAL_MS_MAX);
   return judge(await runPlanted(bug, { copied: COPIED, args, signal }));

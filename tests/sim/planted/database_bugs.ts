@@ -1,0 +1,30 @@
+/** Planted bugs that need runs with named databases. */
+import { bug, type PlantedBug } from "./planted_bug.ts";
+
+export const DATABASE_BUGS: readonly PlantedBug[] = [
+  bug("catalog_ahead_of_its_files", "the catalog (D9)", {
+    in: "src/state_machine/catalog/named_databases.ts",
+    find: "await syncDatabases(this.#folder, catalog.databases, this.#savedIndex);",
+    replace: "",
+  }),
+  bug("old_wal_beside_a_received_file", "transfers (D10)", {
+    in: "src/state_machine/catalog/staged_catalog.ts",
+    find: "files.has(name.slice(0, -4))",
+    replace: "false",
+  }),
+  bug("fork_of_a_stale_copy", "loads (S6)", {
+    in: "src/node/databases/database_admin.ts",
+    find: "await this.latest(name) !== undefined",
+    replace: "this.#list.find(name) !== undefined",
+  }),
+  bug("fork_without_its_file", "loads (S6)", {
+    in: "src/state_machine/writer/catalog_editor.ts",
+    find: "staged: loadedFile && this.staged?.path",
+    replace: "staged: undefined",
+  }),
+  bug("load_staged_twice", "loads (S6)", {
+    in: "src/node/load/load_leader.ts",
+    find: 'isCode(error, "not_leader") ? deposed() : error',
+    replace: "error",
+  }),
+];
