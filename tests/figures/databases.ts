@@ -7,7 +7,7 @@
 import { match } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { call, list, PROGRAM, run } from "../databases/named_client.ts";
+import { call, list, PROGRAM } from "../databases/named_client.ts";
 import { Tenants } from "../databases/tenants.ts";
 import { post } from "../power_cuts/activities.ts";
 import { type Member, TestCluster } from "../support/cluster.ts";

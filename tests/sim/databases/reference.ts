@@ -2,15 +2,15 @@
  * Each database's own run on plain SQLite: the clients' requests, in the order of the log. Of an entry's
  * result it takes only whether that is an error; tenants.ts checks the answers against the outcome.
  */
-import { DatabaseSync } from "node:sqlite";
 import { decodeCommand } from "../../../src/command/command_decoder.ts";
 import { databaseOf } from "../../../src/command/database_id.ts";
 import { parseStagedName } from "../../../src/command/load_name.ts";
 import type { ApplyEntry } from "../../../src/node/ports.ts";
+import { Connection } from "../../../src/sqlite/connection.ts";
+import { testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
 
 export const TABLE = "CREATE TABLE IF NOT EXISTS tenant(k INTEGER PRIMARY KEY, v)";
-export const ROWS =
-  "SELECT coalesce(group_concat(format('(%d,%d)', k, v)), '') AS rows FROM tenant";
+export const ROWS = "SELECT coalesce(group_concat(format('(%d,%d)', k, v)), '') FROM tenant";
 
 /** The result depends on every write, and on their order. */
 export function writeOf(id: number): string {
@@ -41,7 +41,7 @@ export class Reference implements Disposable {
   readonly done = new Map<number, number>();
   /** By the request's signal, and by the id of its upload. */
   readonly loads = new Map<AbortSignal | string | undefined, TenantRequest>();
-  readonly #sqlite = new DatabaseSync(":memory:");
+  readonly #sqlite = Connection.open(testLibrary(), { path: ":memory:", mode: "create" });
   #index = 0;
 
   rowsAt(database: number, index = Infinity): string | undefined {
@@ -103,6 +103,6 @@ export class Reference implements Disposable {
     this.#sqlite.exec(
       `${TABLE}; DELETE FROM tenant; ${rows && `INSERT INTO tenant VALUES${rows}`}; ${sql}`,
     );
-    return String(this.#sqlite.prepare(ROWS).get()?.rows);
+    return String(this.#sqlite.query(ROWS)[0]?.[0]);
   }
 }

@@ -2,8 +2,9 @@
  * Clients that create, fork, load, write and drop databases through any node. They do not wait for each
  * other. An acknowledged request must have taken effect on its own database, and a refused one on none.
  */
-import { DatabaseSync } from "node:sqlite";
 import type { Database } from "../../../src/node/database.ts";
+import { Connection } from "../../../src/sqlite/connection.ts";
+import { testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
 import type { Chance } from "../chance.ts";
 import type { SimProcess } from "../sim_process.ts";
 import { bodyOf } from "../transactions.ts";
@@ -199,7 +200,7 @@ export class Tenants {
 
   #fileFor(request: TenantRequest, { machine }: SimProcess): Uint8Array {
     const path = `${this.#world.folderOf(machine.id)}/upload-${request.id}`;
-    const file = new DatabaseSync(path);
+    const file = Connection.open(testLibrary(), { path, mode: "create" });
     request.rows = `(1,${request.id})`;
     file.exec(`${TABLE}; INSERT INTO tenant VALUES${request.rows}`);
     file.close();
