@@ -72,6 +72,8 @@ export class Tenants {
       const isGone = reference.rowsAt(database) === undefined;
       if (kind === "write" && isGone && refusal?.message === unknownDatabase().message) continue;
       const on = reference.done.get(id);
+      // Likewise, the retry of a create may find the name taken by the successor of its own database.
+      if (kind === "create" && on !== undefined && reference.rowsAt(on) === undefined) continue;
       const isRight = kind === "drop"
         ? refusal !== undefined || isGone
         : refusal !== undefined
