@@ -109,4 +109,5 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
     found:
       "a load was staged twice after a failed handover, which ended a member (planted: load_staged_twice)",
   },
+  { seed: 615, hasDatabases: true, found: "planted: upload_discarded_while_staged" },
 ];

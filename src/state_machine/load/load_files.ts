@@ -65,6 +65,8 @@ export class LoadFiles implements LoadPort {
   readonly #staged: Set<string>;
   /** Staged files that `install` has begun to change. */
   readonly #changed = new Set<string>();
+  /** The uploads that are being staged or discarded. */
+  readonly #busy = new Map<string, Promise<void>>();
   /** Ends each stream from `read`, with the name of its file. */
   readonly #readers = new Map<() => Promise<void>, string>();
 
@@ -159,7 +161,7 @@ export class LoadFiles implements LoadPort {
   }
 
   discard(id: string): Promise<void> {
-    return removeUnused(this.#uploadFolder(id));
+    return this.#inTurn(id, () => removeUnused(this.#uploadFolder(id)));
   }
 
   read(name: string): ReadableStream<Uint8Array> {
@@ -185,7 +187,19 @@ export class LoadFiles implements LoadPort {
     }, { highWaterMark: 0 });
   }
 
-  async stage(name: string): Promise<void> {
+  stage(name: string): Promise<void> {
+    return this.#inTurn(uploadIdOf(name), () => this.#stage(name));
+  }
+
+  /** The client's node may give up on an upload just as the leader has it staged. */
+  async #inTurn(id: string, work: () => Promise<void>): Promise<void> {
+    while (this.#busy.has(id)) await Promise.allSettled([this.#busy.get(id)]);
+    const done = work().finally(() => this.#busy.delete(id));
+    this.#busy.set(id, done);
+    await done;
+  }
+
+  async #stage(name: string): Promise<void> {
     const id = uploadIdOf(name);
     const [from, folder] = [this.#uploadFolder(id), loadsFolder(this.#dataDirectory)];
     if (!existsSync(joinPath(from, FILE_NAME))) throw noSuchFile();

@@ -22,6 +22,11 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     find: "staged: loadedFile && this.staged?.path",
     replace: "staged: undefined",
   }),
+  bug("upload_discarded_while_staged", "loads (S6)", {
+    in: "src/state_machine/load/load_files.ts",
+    find: "while (this.#busy.has(id))",
+    replace: "while (false)",
+  }),
   bug("load_staged_twice", "loads (S6)", {
     in: "src/node/load/load_leader.ts",
     find: 'isCode(error, "not_leader") ? deposed() : error',
