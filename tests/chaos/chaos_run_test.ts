@@ -5,9 +5,7 @@ import { runChaos } from "./main.ts";
 
 for (const isPlain of [false, true]) {
   Deno.test(`three ${isPlain ? "plain" : "production"} nodes under two minutes of faults show no anomaly`, async () => {
-    ok(
-      await runChaos({ minutes: 2, seed: testSeed(), nodes: 3, isPlain }),
-      "see the output of the test",
-    );
+    const problems = await runChaos({ minutes: 2, seed: testSeed(), nodes: 3, isPlain });
+    ok(problems.length === 0, problems.join("\n"));
   });
 }

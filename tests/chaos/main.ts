@@ -32,7 +32,7 @@ function print(text: string): void {
   for (let at = 0; at < bytes.length;) at += Deno.stdout.writeSync(bytes.subarray(at));
 }
 
-/** Performs one run. @returns whether it passed. */
+/** Performs one run. @returns what went wrong. */
 export async function runChaos(
   options: {
     readonly minutes: number;
@@ -41,7 +41,7 @@ export async function runChaos(
     readonly isPlain: boolean;
     readonly hasDatabases?: boolean;
   },
-): Promise<boolean> {
+): Promise<readonly string[]> {
   const { minutes, seed, nodes } = options;
   const random = new SeededRandom(seed);
   // A separate stream per component, so an extra draw in one does not affect the others.
@@ -122,20 +122,21 @@ export async function runChaos(
     const endings = [...history.endings].map(([ending, count]) => `${ending} ${count}`);
     print(`Interactive transactions ended with: ${endings.sort().join(", ")}`);
     const missing = tooFew(history, nemesis, run);
-    for (const text of anomalies.slice(0, ANOMALIES_SHOWN)) print(`ANOMALY: ${text}`);
-    if (missing.length > 0) print(`Too few to mean anything: ${missing.join(", ")}`);
-    isGood = anomalies.length === 0 && missing.length === 0;
+    const problems = anomalies.slice(0, ANOMALIES_SHOWN).map((text) => `ANOMALY: ${text}`);
+    if (missing.length > 0) problems.push(`Too few to mean anything: ${missing.join(", ")}`);
+    for (const text of problems) print(text);
+    isGood = problems.length === 0;
     print(
       `${anomalies.length} anomalies; seed ${seed}${isGood ? "" : `, all is kept in ${folder}`}`,
     );
     if (anomalies.length > 0) writeHistory(folder, history);
+    return problems;
   } finally {
     for (const subscriber of subscribers) subscriber.end();
     await cluster.close();
     await following;
     if (isGood) await Deno.remove(folder, { recursive: true });
   }
-  return isGood;
 }
 
 async function makeTables(cluster: ChaosCluster): Promise<void> {
@@ -204,12 +205,12 @@ if (import.meta.main) {
     amounts: ["minutes", "seed", "nodes"],
     switches: ["plain", "databases"],
   });
-  const isGood = await runChaos({
+  const problems = await runChaos({
     minutes: minutes ?? 1,
     seed: seed ?? 1 + Math.floor(Math.random() * 1e6),
     nodes: nodes ?? 3,
     isPlain: plain === true,
     hasDatabases: databases === true,
   });
-  Deno.exit(isGood ? 0 : 1);
+  Deno.exit(problems.length === 0 ? 0 : 1);
 }
