@@ -25,6 +25,8 @@ import {
   whilePaused,
 } from "./scene.ts";
 
+const program = fileURLToPath(new URL("../support/faulty_main.ts", import.meta.url));
+
 Deno.test("a paused voter and a paused read replica miss a load, and copy the leader's database (S6)", async () => {
   const flags = [...MODES["in memory"], ...STEADY_LEADER];
   await using cluster = await TestCluster.start(3, { flags });
@@ -45,7 +47,6 @@ Deno.test("a paused voter and a paused read replica miss a load, and copy the le
 });
 
 Deno.test("a node that has missed a load says that it is catching up, also after a restart (S6, V2)", async () => {
-  const program = fileURLToPath(new URL("../support/faulty_main.ts", import.meta.url));
   await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER, program });
   const { leader, other } = await roles(cluster);
   const assertCatchingUp = async (): Promise<void> => {
@@ -67,6 +68,25 @@ Deno.test("a node that has missed a load says that it is catching up, also after
   await assertCatchingUp();
   await Deno.remove(`${other.dataDirectory}.behind`);
   strictEqual(await settledVersion(cluster.members), version);
+});
+
+Deno.test("without a leader, the only electable node copies the load that it missed from a follower (V2, D2)", async () => {
+  await using cluster = await TestCluster.start(3, { flags: STEADY_LEADER, program });
+  const { leader, follower, other } = await roles(cluster);
+  await Deno.writeTextFile(`${other.dataDirectory}.behind`, "");
+  const version = await mustLoad(leader);
+  // It cannot apply this membership change, and so cannot campaign.
+  await (await cluster.add("r", ["--raft-non-voter"])).node.stop("SIGKILL");
+  strictEqual(await versionOn(follower), version);
+  await follower.node.stop("SIGTERM");
+  // Without this write, the follower does not get its vote.
+  match(await execute(leader, ["INSERT INTO w VALUES(1)"]), /"rows_affected":1/);
+  await leader.node.stop("SIGKILL");
+  await other.node.stop("SIGKILL");
+  await Deno.remove(`${other.dataDirectory}.behind`);
+  await Promise.all([cluster.restart(follower), cluster.restart(other)]);
+  strictEqual(await settledVersion([follower, other]), version);
+  strictEqual(await values(follower, "SELECT * FROM w"), "[[1]]");
 });
 
 for (const [mode, flags] of Object.entries(MODES)) {

@@ -110,4 +110,10 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
       "a load was staged twice after a failed handover, which ended a member (planted: load_staged_twice)",
   },
   { seed: 615, hasDatabases: true, found: "planted: upload_discarded_while_staged" },
+  {
+    seed: 1392,
+    hasDatabases: true,
+    found:
+      "no member with the newest log could campaign after a missed load (planted: only_a_leader_reseeds)",
+  },
 ];

@@ -11,6 +11,7 @@ import type { Peers } from "../../src/node/peers.ts";
 import type { LogPort, StateMachinePort } from "../../src/node/ports.ts";
 import { Quarantine } from "../../src/node/integrity/quarantine.ts";
 import type { ReplicaHealth } from "../../src/node/integrity/replica_health.ts";
+import { sendDatabaseCopy } from "../../src/node/integrity/reseed_source.ts";
 import { ReplicaWatch } from "../../src/node/integrity/replica_watch.ts";
 import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import { allMembers } from "../../src/raft/membership/configuration.ts";
@@ -48,8 +49,8 @@ export class SimReplicas {
       ...parts,
       ...node,
       clock,
-      requestDatabaseCopy: (leader, indexMin) =>
-        this.#call(leader, (there) => there.#sendState(own, indexMin)),
+      requestDatabaseCopy: (source, indexMin) =>
+        this.#call(source, (there) => there.#sendState(own, indexMin)),
       isMemberQuarantined: async (member) => {
         let isOut = false;
         await this.#call(member, (there) => {
@@ -105,17 +106,14 @@ export class SimReplicas {
 
   #sendState(to: NodeId, indexMin: LogIndex): void {
     const { node, peers, world } = this.#parts;
-    if (!node.status.isLeader) throw new OperatingError("not_leader", "not leader");
     // A node that does not know its members yet may be called by a former member.
     if (!allMembers(node.loop.members.configuration).includes(to)) return;
-    if (node.status.appliedIndex < indexMin) {
+    if (node.status.isLeader && node.status.appliedIndex < indexMin) {
       void node.writes.barrier().catch(() => undefined);
       throw new OperatingError("not_ready", "nothing to send yet");
     }
-    const { term } = node.loop.raft;
-    if (peers.maybeSendState({ from: node.status.id, to, term, indexMin })) {
-      world.count("statesSent");
-    } else throw new OperatingError("not_ready", "in preparation");
+    sendDatabaseCopy({ status: node.status, peers }, { to, indexMin });
+    world.count("statesSent");
   }
 
   #call(to: NodeId, run: (there: SimReplicas) => void): Promise<void> {

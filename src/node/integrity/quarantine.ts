@@ -16,7 +16,8 @@
  *
  * Apply is paused during quarantine, so that the copy is ahead of the applied index. It resumes
  * while there is no leader: this node may be the only electable one, and it must apply committed
- * entries before it can campaign (durable commit index, D2).
+ * entries before it can campaign (durable commit index, D2). After a missed load (S6) it cannot
+ * apply them, so without a leader it takes the copy from any healthy voter.
  */
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
@@ -59,10 +60,10 @@ export interface QuarantineOptions
   readonly peers: Pick<Peers, "receivedState" | "stageReceived" | "keptOwnFiles">;
   readonly clock: Clock;
   /**
-   * Requests a copy of the leader's database at or after `indexMin`.
+   * Requests a copy of a member's database at or after `indexMin`.
    * @throws {OperatingError} if the request fails.
    */
-  readonly requestDatabaseCopy: (leader: NodeId, indexMin: LogIndex) => Promise<void>;
+  readonly requestDatabaseCopy: (source: NodeId, indexMin: LogIndex) => Promise<void>;
   /** Asks a member whether it is in quarantine. @throws {OperatingError} if it does not respond. */
   readonly isMemberQuarantined: (member: NodeId) => Promise<boolean>;
   readonly onChanged: (change: QuarantineChange) => void;
@@ -97,6 +98,7 @@ export class Quarantine implements NodeObserver {
   readonly #census: QuarantineCensus;
   #nextCensusMs = -Infinity;
   #leaderSeenMs = -Infinity;
+  #failureCount = 0;
   #step: QuarantineStep = "none";
   #lastError: string | undefined;
 
@@ -217,11 +219,12 @@ export class Quarantine implements NodeObserver {
     this.#pauseOrResumeApply(nowMs);
     if (nowMs < this.#nextMs || this.#isWorking) return;
     this.#nextMs = nowMs + QUARANTINE_STEP_MS;
+    const source = needsCopy && this.#isLeaderless(nowMs) ? this.#healthyVoter() : status.leaderId;
     if (status.isLeader) this.#transferLeadership();
-    else if (status.leaderId === NO_NODE) this.#step = "waiting_for_leader";
+    else if (source === NO_NODE) this.#step = "waiting_for_leader";
     else {
       this.#isWorking = true;
-      const reseeded = this.#reseed(status.leaderId).finally(() => {
+      const reseeded = this.#reseed(source).finally(() => {
         this.#isWorking = false;
       });
       runInBackground(reseeded, this.#options.onFatal);
@@ -244,16 +247,26 @@ export class Quarantine implements NodeObserver {
 
   /**
    * Pauses or resumes apply. A leader keeps applying, so that its waiting clients get responses
-   * before the leadership transfer. A node that cannot campaign never forgets its leader, even a
-   * dead one, so the decision uses the time of the last contact.
+   * before the leadership transfer.
    */
   #pauseOrResumeApply(nowMs: number): void {
     const { status, leadership, apply } = this.#options;
     if (status.isLeader) return apply.release();
     this.#leaderSeenMs = Math.max(this.#leaderSeenMs, leadership.leaderContactMs ?? -Infinity);
-    const isLeaderless = nowMs - this.#leaderSeenMs > QUARANTINE_LEADERLESS_MS;
+    const isLeaderless = this.#isLeaderless(nowMs);
     if (isLeaderless && !this.#isWorking) apply.release();
     else if (!isLeaderless && status.leaderId !== NO_NODE) apply.hold();
+  }
+
+  /** A node that cannot campaign never forgets its leader, even a dead one. */
+  #isLeaderless(nowMs: number): boolean {
+    return nowMs - this.#leaderSeenMs > QUARANTINE_LEADERLESS_MS;
+  }
+
+  /** The next one after each failure, because a voter may not have applied the load yet. */
+  #healthyVoter(): NodeId {
+    const voters = [...this.#census.healthy.difference(this.#options.health.diverged)];
+    return voters[this.#failureCount % voters.length] ?? NO_NODE;
   }
 
   /** Transfers leadership to the healthy, recently active voter with the highest match index. */
@@ -267,7 +280,7 @@ export class Quarantine implements NodeObserver {
     if (best !== undefined) leadership.transferLeadership(best);
   }
 
-  async #reseed(leader: NodeId): Promise<void> {
+  async #reseed(source: NodeId): Promise<void> {
     const { peers, stateMachine, requestDatabaseCopy } = this.#options;
     const { applied } = stateMachine;
     try {
@@ -278,7 +291,7 @@ export class Quarantine implements NodeObserver {
         // have been the wrong one.
         const verdictIndex = this.#options.health.record.quarantine?.verdictIndex ?? 0;
         return await requestDatabaseCopy(
-          leader,
+          source,
           logIndex(Math.max(applied.index, verdictIndex) + 1),
         );
       }
@@ -287,6 +300,7 @@ export class Quarantine implements NodeObserver {
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       this.#lastError = error.message;
+      this.#failureCount += 1;
     }
   }
 

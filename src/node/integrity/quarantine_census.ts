@@ -43,6 +43,11 @@ export class QuarantineCensus {
     this.#healthy = new Set(others.filter((id) => responses.get(id) === false));
   }
 
+  /** The other voters that reported that they are not in quarantine. */
+  get healthy(): ReadonlySet<NodeId> {
+    return this.#healthy;
+  }
+
   /** Whether the member reported that it is in quarantine. */
   isOutOfService(member: NodeId): boolean {
     return this.#quarantined.has(member);

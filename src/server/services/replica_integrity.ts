@@ -19,6 +19,7 @@ import {
 import { QUARANTINE_REASONS, type QuarantineCause } from "../../node/integrity/replica_health.ts";
 import { NO_HEALTHY_REPLICA_ADVICE } from "../../node/integrity/quarantine_census.ts";
 import { type ReplicaAlarm, ReplicaWatch } from "../../node/integrity/replica_watch.ts";
+import { sendDatabaseCopy } from "../../node/integrity/reseed_source.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { fingerprintOf } from "../../transport/fingerprint.ts";
 import type { ReportDigestRequest } from "../../transport/rpc/peer_calls.ts";
@@ -109,8 +110,8 @@ export class ReplicaIntegrity {
       onHealthChanged,
       onFatal,
       isMemberQuarantined: (member) => this.#isOut(member),
-      requestDatabaseCopy: (leader, indexMin) =>
-        this.#call(leader, { kind: "send_state", indexMin }),
+      requestDatabaseCopy: (source, indexMin) =>
+        this.#call(source, { kind: "send_state", indexMin }),
       onChanged: (change) => this.#logQuarantineChange(change),
     });
     this.#builds = this.#makeBuilds();
@@ -178,22 +179,14 @@ export class ReplicaIntegrity {
   }
 
   /**
-   * Handles a member's request to be re-seeded from this leader's database.
+   * Handles a member's request to be re-seeded from this node's database.
    * @throws {OperatingError} `not_leader`, `not_ready`, `conflict`.
    */
   async sendState(to: NodeId, indexMin: number): Promise<void> {
     const { status, writes, peers } = this.#options;
-    if (!status.isLeader) throw notLeader();
     // On an idle cluster, add an entry: the snapshot would not be ahead of the member otherwise.
-    if (status.appliedIndex < indexMin) await writes.barrier();
-    const { term } = status;
-    const isSent = peers.maybeSendState({
-      from: status.id,
-      to,
-      term,
-      indexMin: logIndex(indexMin),
-    });
-    if (!isSent) throw new OperatingError("not_ready", "The snapshot is still being created");
+    if (status.isLeader && status.appliedIndex < indexMin) await writes.barrier();
+    sendDatabaseCopy({ status, peers }, { to, indexMin: logIndex(indexMin) });
   }
 
   /** For /status. */
@@ -254,10 +247,10 @@ export class ReplicaIntegrity {
   }
 
   async #call(
-    leader: NodeId,
+    member: NodeId,
     request: Parameters<PeerPort["call"]>[1],
   ): Promise<void> {
-    const row = this.#options.members.row(leader);
+    const row = this.#options.members.row(member);
     if (row === undefined) throw notLeader();
     await this.#options.port.call(this.#options.port.addressOf(row), request, REPORT_TIMEOUT);
   }

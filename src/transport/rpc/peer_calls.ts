@@ -169,7 +169,7 @@ export interface ReportDigestRequest {
 }
 
 /**
- * A member in quarantine (V2) requests the leader's database as of entry `indexMin` or later. It is
+ * A member in quarantine (V2) requests another's database as of entry `indexMin` or later. It is
  * delivered as a snapshot. The response is `not_ready` while the snapshot is being created.
  */
 export interface SendStateRequest {

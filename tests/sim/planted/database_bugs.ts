@@ -27,6 +27,11 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     find: "while (this.#busy.has(id))",
     replace: "while (false)",
   }),
+  bug("only_a_leader_reseeds", "quarantine (V2)", {
+    in: "src/node/integrity/quarantine.ts",
+    find: "needsCopy && this.#isLeaderless(nowMs)",
+    replace: "false",
+  }),
   bug("load_staged_twice", "loads (S6)", {
     in: "src/node/load/load_leader.ts",
     find: 'isCode(error, "not_leader") ? deposed() : error',
