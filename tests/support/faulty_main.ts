@@ -6,10 +6,14 @@
  *   DATA_DIR.slow    the switch to a loaded file takes 100 s of a monotonic clock that runs fast
  *   DATA_DIR.full    each attempt at that switch takes 25 s of that clock, and finds the disk full
  *   DATA_DIR.behind  neither the file of a load nor a copy of the leader's database arrives
+ *   DATA_DIR.request, DATA_DIR.pipeline
+ *                    a relayed call is canceled just as its first request, or its pipeline, has ended
  */
 import { existsSync } from "node:fs";
 import { OperatingError } from "../../src/base/errors.ts";
 import { serve } from "../../src/cli/serve.ts";
+import { Pipelines } from "../../src/hrana/routing/pipelines.ts";
+import { HranaStream } from "../../src/hrana/stream/stream.ts";
 import { Peers } from "../../src/node/peers.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";
 import { LoadFiles } from "../../src/state_machine/load/load_files.ts";
@@ -49,6 +53,20 @@ LoadFiles.prototype.stage = function (...args): ReturnType<typeof stage> {
 const { receivedState } = Peers.prototype;
 Peers.prototype.receivedState = function (...args): ReturnType<typeof receivedState> {
   return existsSync(`${dataDirectory}.behind`) ? undefined : receivedState.apply(this, args);
+};
+
+const { handle } = HranaStream.prototype;
+HranaStream.prototype.handle = async function (request, caller): ReturnType<typeof handle> {
+  const result = await handle.call(this, request, caller);
+  if (existsSync(`${dataDirectory}.request`)) caller.disconnect();
+  return result;
+};
+
+const { run } = Pipelines.prototype;
+Pipelines.prototype.run = async function (pipeline, caller): ReturnType<typeof run> {
+  const response = await run.call(this, pipeline, caller);
+  if (existsSync(`${dataDirectory}.pipeline`)) caller.disconnect();
+  return response;
 };
 
 Deno.exit(await serve(Deno.args.slice(1), Deno.env.toObject()));

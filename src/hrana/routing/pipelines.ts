@@ -22,7 +22,7 @@ import {
 import { mayBeginTransaction } from "../stream/batch.ts";
 import type { ConnectionOptions } from "../stream/connection.ts";
 import { heldBaton, parseBaton, statelessBaton } from "./baton.ts";
-import { Caller } from "../stream/caller.ts";
+import { Caller, connectionLost } from "../stream/caller.ts";
 import { Cursor } from "../stream/cursor.ts";
 import {
   catchProtocolError,
@@ -191,8 +191,9 @@ export class Pipelines {
 
   #keep(stream: HranaStream, caller: Caller): string | undefined {
     const { entropy } = this.#options;
-    // The client will not return, and others may be waiting for its lock.
-    if (caller.isDisconnected) stream.close();
+    // Others may be waiting for its lock. The stream stays, because a client that gets no baton sends
+    // the rest of its transaction on a new stream, where each statement commits.
+    if (caller.isDisconnected) stream.abortTransaction(connectionLost());
     if (stream.isClosed) return undefined;
     if (stream.isStateless) return statelessBaton(stream.connection, this.#host, entropy);
     const kind = stream.isInTransaction && !stream.hasTextThatMayCommit ? "open" : "held";

@@ -91,3 +91,11 @@ export class Caller {
     this.#characters = 0;
   }
 }
+
+/**
+ * Why a disconnected caller's transaction was rolled back. The client may still get the response and
+ * go on, if only one of a relay's connections has broken (F5).
+ */
+export function connectionLost(): OperatingError {
+  return new OperatingError("conflict", "a connection to its client was lost: begin it again");
+}

@@ -5,7 +5,7 @@ import { type TransactionRequest } from "../../command/request.ts";
 import type { Transaction } from "../../node/client_ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Failure, Outcome, StreamResult } from "../protocol/response.ts";
-import type { Caller } from "./caller.ts";
+import { type Caller, connectionLost } from "./caller.ts";
 import type { HranaConnection } from "./connection.ts";
 import { accessOf, COMMIT_WITH_INDEX } from "./control.ts";
 import {
@@ -48,7 +48,7 @@ export class HranaTransaction {
   /** @see Transaction.beginWriting @returns the error, after which the transaction is over. */
   async beginWriting(caller: Caller): Promise<Outcome | undefined> {
     try {
-      caller.begin(() => this.rollback());
+      caller.begin(() => this.abort(connectionLost()));
       await this.#transaction.beginWriting();
       return undefined;
     } catch (error) {
@@ -122,7 +122,7 @@ export class HranaTransaction {
     if (this.#failure !== undefined) return this.#failure;
     if (this.isWriting && !caller.mayWrite) return NOT_PERMITTED;
     try {
-      caller.begin(() => this.rollback());
+      caller.begin(() => this.abort(connectionLost()));
       const results = await this.#transaction.run({
         body: await this.#connection.bodyOf(stmts),
         describes,
