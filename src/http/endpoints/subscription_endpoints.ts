@@ -151,6 +151,8 @@ export class SubscriptionEndpoints {
     let expiry: Timer | undefined;
     const expire = (): void => abort(new OperatingError("unauthorized", EXPIRED.message));
     let isOver = false;
+    // If the client has left, Deno's server cancels the stream from within `enqueue`.
+    let isCanceled = false;
     let abort = (_: OperatingError): void => {};
     const finish = (): void => {
       isOver = true;
@@ -163,7 +165,7 @@ export class SubscriptionEndpoints {
         abort = (cause) => {
           finish();
           controller.enqueue(UTF8.encode(framing.end(reasonJson(cause))));
-          controller.close();
+          if (!isCanceled) controller.close();
         };
         // The server may never read the stream of a client that has left.
         unread.hold(abort, 1);
@@ -178,12 +180,16 @@ export class SubscriptionEndpoints {
           if (leftMs <= 0) return expire();
           if (leftMs < EXPIRY_TIMER_MS) expiry ??= clock.startTimer(leftMs, expire);
           controller.enqueue(bytes);
+          if (isCanceled) return;
           unread.hold(abort, bytes.length < COUNTED_BYTES_MIN ? 1 : bytes.length);
         } catch (error) {
           if (!isOver) abort(error instanceof OperatingError ? error : requestFailure(error));
         }
       },
-      cancel: finish,
+      cancel: () => {
+        isCanceled = true;
+        finish();
+      },
     }, { highWaterMark: 0 });
   }
 }
