@@ -37,13 +37,15 @@ for (const last of ["a message", "the expiry of its token"]) {
     const { enqueue } = prototype;
     using patch = new DisposableStack();
     patch.defer(() => prototype.enqueue = enqueue);
+    let canceled;
     prototype.enqueue = function (chunk) {
       enqueue.call(this, chunk);
-      reader.cancel();
+      canceled = reader.cancel();
     };
     if (last === "a message") message.resolve({ lines: "" });
     else clock.advance(5_000);
     await read;
+    await canceled;
     clock.advance(10_000);
     ok(isClosed);
     strictEqual(clock.timerCount, 0);

@@ -28,9 +28,9 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     replace: "while (false)",
   }),
   bug("only_a_leader_reseeds", "quarantine (V2)", {
-    in: "src/node/integrity/quarantine.ts",
-    find: "needsCopy && this.#isLeaderless(nowMs)",
-    replace: "false",
+    in: "src/node/integrity/reseed_source.ts",
+    find: "status.featureLevel < FEATURE_LEVEL_DATABASES",
+    replace: "true",
   }),
   bug("load_staged_twice", "loads (S6)", {
     in: "src/node/load/load_leader.ts",
