@@ -3,13 +3,13 @@
  * catalog the node starts before those entries (D9), and can make no cut (D10) until it has passed them.
  * That must not wait for a majority, which may need a snapshot from this node first.
  */
-import { readdirSync } from "node:fs";
 import { logIndex } from "../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { databaseOf } from "../command/database_id.ts";
 import { recordSnapshot } from "../node/log/database_switch.ts";
 import { assertMatchesLog } from "../node/log/history_check.ts";
 import type { LogPort } from "../node/ports.ts";
+import { namesIn } from "../os/files/deno_file_system.ts";
 import { joinPath } from "../os/files/file_system.ts";
 import type { Library } from "../sqlite/library.ts";
 import { databasesFolder } from "../state_machine/catalog/catalog_paths.ts";
@@ -34,9 +34,8 @@ export async function recoverCommitIndex(
     from += entries.length;
   }
   const folder = databasesFolder(dataDirectory);
-  const names = readdirSync(folder).filter((name) =>
-    name.endsWith(".sqlite") && written.has(parseInt(name))
-  );
+  const names = written.size === 0 ? [] : namesIn(folder)
+    .filter((name) => name.endsWith(".sqlite") && written.has(parseInt(name))).sort();
   let { commit } = log.hardState;
   for (const path of [defaultPath, ...names.map((name) => joinPath(folder, name))]) {
     // Apply reports a file that cannot be read.

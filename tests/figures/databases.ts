@@ -19,6 +19,8 @@ const count = Number(Deno.args[0] ?? 10_000);
 const ROUNDS = 3;
 const IDLE_SECONDS = 20;
 const SAMPLES = 15;
+const OUTAGES = 5;
+const SETTLE_MS = 3_000;
 
 await using cluster = await TestCluster.start(3, {
   program: PROGRAM,
@@ -40,6 +42,20 @@ async function growTo(total: number): Promise<void> {
   await Promise.all(Array.from({ length: 16 }, async () => {
     while (created < total) await api.create(`d${++created}`);
   }));
+}
+
+async function medianOf(outageMs: () => Promise<number>): Promise<number> {
+  const times = [];
+  while (times.length < OUTAGES) {
+    await sleep(SETTLE_MS);
+    times.push(await outageMs());
+  }
+  return median(times);
+}
+
+async function restartMs(): Promise<number> {
+  await follower.node.stop("SIGTERM");
+  return await msOf(() => cluster.restart(follower).then(() => list(follower)));
 }
 
 /** From the leader's death until a write to a named database is acknowledged. */
@@ -129,10 +145,9 @@ async function printCosts(total: number): Promise<void> {
   await list(follower);
   await sleep(IDLE_SECONDS * 1000);
   const idle = [residentMb(follower.node.pid).own, await idlePercent()];
-  await follower.node.stop("SIGTERM");
-  const restartMs = await msOf(() => cluster.restart(follower).then(() => list(follower)));
-  const rest = [await failoverMs(), await joinMs(), await migrateMs()];
-  printRow(total, ...[...idle, snapshotMs, restartMs, ...rest].map((each) => each.toFixed(1)));
+  const outages = [await medianOf(restartMs), await medianOf(failoverMs)];
+  const rest = [await joinMs(), await migrateMs()];
+  printRow(total, ...[...idle, snapshotMs, ...outages, ...rest].map((each) => each.toFixed(1)));
 }
 
 async function printRatio(kind: "writes" | "transactions", databases: number): Promise<void> {

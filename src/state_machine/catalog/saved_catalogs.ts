@@ -1,8 +1,8 @@
 /** Saves the catalog for a snapshot, and finds the one at which a node starts (D9). For the main thread. */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import fs from "node:fs/promises";
 import { FatalError, isOutOfSpace, OperatingError } from "../../base/errors.ts";
-import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { DenoFileSystem, namesIn } from "../../os/files/deno_file_system.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { replaceFile } from "../../os/files/small_file.ts";
 import { removeUnused, syncPathAsync } from "../storage/state_folders.ts";
@@ -32,7 +32,7 @@ export function findCatalog(
   state: StateRecord,
   only?: string,
 ): CatalogRecord | undefined {
-  const names = new Set(existsSync(folder) ? readdirSync(folder) : []);
+  const names = new Set(existsSync(folder) ? namesIn(folder) : []);
   const index = newestCatalogIndex([...names], state);
   if (index === undefined) {
     if (state.needsCatalog !== true) return undefined;
