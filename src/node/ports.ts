@@ -205,7 +205,7 @@ export interface AppliedState {
   readonly featureLevel?: number | undefined;
   /** The replicated time (T1), in milliseconds since 1970; absent if none is stored. */
   readonly timeMs?: number | undefined;
-  /** The result hash chain (S3) at `index`, as 16 hex digits; known only for the live database. */
+  /** The result hash chain (S3) at `index`, in hex; known only for a live database that is not ahead. */
   readonly resultChain?: string | undefined;
 }
 

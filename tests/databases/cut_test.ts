@@ -117,6 +117,20 @@ Deno.test("a node that is behind its files makes no export and no digest (D10)",
   strictEqual((await replica.machine.exportState()).index, replica.index);
 });
 
+Deno.test("a node that is behind its default database gives the history no result chain (D9, S3)", async () => {
+  await using replica = await Replica.start([1]);
+  await replica.machine.snapshot();
+  await replica.apply(insert(0), insert(0));
+  const { resultChain } = replica.machine.applied;
+  ok(resultChain !== undefined);
+  await replica.restart();
+  for (let left = 2; left > 0; left--) {
+    strictEqual(replica.machine.applied.resultChain, undefined);
+    await replica.apply(insert(0));
+  }
+  strictEqual(replica.machine.applied.resultChain, resultChain);
+});
+
 Deno.test("an export does not wait for the decision on a long write (D10)", async () => {
   await using replica = await Replica.start([1]);
   const { machine, index } = replica;

@@ -73,7 +73,8 @@ export interface WriterState {
   readonly index: number;
   readonly term: number;
   readonly entryChain: string;
-  readonly resultChain: string;
+  /** Undefined while the default database is ahead of `index`, after a restart (D9). */
+  readonly resultChain: string | undefined;
   /** Set only if it has changed since the last reply. */
   readonly configuration: Uint8Array | undefined;
   /** The member table, likewise. */
@@ -213,18 +214,19 @@ export function writePlainReply(reply: BatchReply): string | undefined {
     return isLarge ? undefined : JSON.stringify(reply.outcomes);
   }
   const { state, answers, blocked, wasLong, isDiskFull, hasFreeSpace } = reply;
-  const { index, term, entryChain, timeMs, configuration, members, featureLevel } = state;
+  const { index, term, entryChain, resultChain, timeMs, configuration, members, featureLevel } =
+    state;
   const isPlain = configuration === undefined && members === undefined &&
     featureLevel === undefined && hasFreeSpace &&
     answers.others.length === 0 && blocked === undefined && reply.awaitedFile === undefined &&
     !wasLong && !isDiskFull && reply.changes === undefined;
-  if (!isPlain) return undefined;
+  if (!isPlain || resultChain === undefined) return undefined;
   const { text, lengths } = answers;
   const head: PlainHead = [
     index,
     term,
     entryChain,
-    state.resultChain,
+    resultChain,
     timeMs,
     [...lengths],
     reply.written,
