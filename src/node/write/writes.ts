@@ -138,7 +138,7 @@ export class WriteGate implements Writes {
       isDrained: (database) => this.#isDrained(database),
       isStalled: () => loop.applyQueue.isStalled,
     });
-    named.watch(({ id }) => {
+    named?.watch(({ id }) => {
       if (named.find(id) === undefined) this.locks.forget(id);
     });
     this.lock = this.locks.of(DEFAULT_DATABASE).lock;
