@@ -1,5 +1,5 @@
 /** Tests a node as a follower, where only local reads wait for apply. */
-import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
+import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { logIndex, nodeId, term } from "../base/ids.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
@@ -90,6 +90,12 @@ Deno.test("A follower that waits for an index keeps asking the leader, which the
   await pass(clock);
   strictEqual(asked(), before + 2);
   await node.stop();
+});
+
+Deno.test("A stopped node refuses to wait for an index, as while its process rejoins (M4)", async () => {
+  const { node } = startFollower();
+  await node.stop();
+  await rejects(node.reads.untilApplied(logIndex(9), 1_000), { code: "not_ready" });
 });
 
 /** Makes the leader respond to this node's last ReadIndex request with `index`. */

@@ -83,6 +83,8 @@ export class ReadGate implements Reads {
   readonly #waits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
   /** Reads with a ReadIndex, which need not wait for a long write that no replica has committed. */
   readonly #confirmedWaits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
+  /** Set once no tick would end a wait. Requests still arrive while the process rejoins (M4). */
+  #stopped: OperatingError | undefined;
 
   constructor(options: ReadGateOptions) {
     this.#options = options;
@@ -137,6 +139,7 @@ export class ReadGate implements Reads {
 
   async untilApplied(index: LogIndex, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (index <= this.#status.appliedIndex) return;
+    if (this.#stopped !== undefined) throw this.#stopped;
     const nowMs = this.#options.clock.monotonicMs();
     if (!this.#status.isLeader) this.confirmations.showDemand(nowMs);
     try {
@@ -212,6 +215,7 @@ export class ReadGate implements Reads {
   }
 
   onStopped(error: OperatingError): void {
+    this.#stopped = error;
     this.#waits.abandon(error);
     this.#confirmedWaits.abandon(error);
     this.confirmations.stop(error);
