@@ -75,9 +75,19 @@ export function editorOf(page: Page): Locator {
   return page.getByRole("textbox", { name: "SQL", exact: true });
 }
 
+/**
+ * Replaces the editor's text by keyboard. Playwright's `fill` selects the old text in the DOM
+ * alone, and CodeMirror resets that selection if the schema arrives at the same moment.
+ */
+export async function typeSql(page: Page, sql: string): Promise<void> {
+  await editorOf(page).waitFor();
+  await editorOf(page).press("ControlOrMeta+a");
+  await page.keyboard.insertText(sql);
+}
+
 /** Runs the editor's selection, or `sql`. @returns the text of the results. */
 export async function run(page: Page, sql?: string): Promise<string> {
-  if (sql !== undefined) await editorOf(page).fill(sql);
+  if (sql !== undefined) await typeSql(page, sql);
   const old = await page.locator("article").first().elementHandles();
   await editorOf(page).press("Control+Enter");
   await old[0]?.waitForElementState("hidden");

@@ -29,6 +29,7 @@ import {
   shown,
   SKIP_REASON,
   startBrowser,
+  typeSql,
 } from "./browser.ts";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -78,18 +79,18 @@ async function checkLive({ page, own, cluster }: Scene): Promise<void> {
 
 async function checkSql({ page, own }: Scene): Promise<void> {
   await go(page, "SQL");
-  await editorOf(page).fill("SELECT 1;\nDELETE FROM k");
+  await typeSql(page, "SELECT 1;\nDELETE FROM k");
   await editorOf(page).press("Control+Home");
   await editorOf(page).press("Shift+End");
   match(await run(page), /1 row in/);
   strictEqual(await values(own, "SELECT count(*) FROM k"), "[[1]]");
   ok(await page.locator(".tok-keyword").count() >= 2);
   for (const [typed, offered] of [["SELECT * FROM cus", "customer"], ["SELECT cit", "city"]]) {
-    await editorOf(page).fill(typed ?? "");
+    await typeSql(page, typed ?? "");
     await editorOf(page).press("Control+Space");
     await page.getByRole("option", { name: offered ?? "", exact: true }).waitFor();
   }
-  await editorOf(page).fill("SELECT * FROM customer WHERE city IN (SELECT -a FROM k)");
+  await typeSql(page, "SELECT * FROM customer WHERE city IN (SELECT -a FROM k)");
   await button(page, "Query plan").click();
   await shown(page.locator(".plan .plan"), "SCAN k");
   const text = await run(page, `SELECT * FROM "${MARKUP}"; SELECT nope; DELETE FROM k`);
@@ -131,7 +132,7 @@ async function checkTransaction({ page, own }: Scene): Promise<void> {
   await button(page, "Commit").click();
   await button(page, "Begin").waitFor();
   strictEqual(await values(own, "SELECT count(*) FROM k"), "[[2]]");
-  await editorOf(page).fill(`${series(-1)} SELECT max(n) FROM c`);
+  await typeSql(page, `${series(-1)} SELECT max(n) FROM c`);
   await editorOf(page).press("Control+Enter");
   await button(page, "Cancel").click();
   await shown(page, "Canceled");
@@ -319,7 +320,6 @@ async function checkLosses({ page, own, cluster }: Scene): Promise<void> {
   await shown(page, "All is well: 2 nodes");
 }
 
-/** Restarts the nodes without the user `*`. */
 async function checkDatabases({ page }: Scene): Promise<void> {
   for (
     const [opener, name, text] of [["New database", "empty", /no such table/], [
@@ -340,6 +340,7 @@ async function checkDatabases({ page }: Scene): Promise<void> {
   }
 }
 
+/** Restarts the nodes without the user `*`. */
 async function checkReader({ browser, own, cluster }: Scene, usersPath: string): Promise<void> {
   Deno.writeTextFileSync(
     usersPath,
