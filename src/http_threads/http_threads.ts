@@ -47,9 +47,11 @@ export class HttpThreads implements HttpServer, OutsideReaders {
   /** Use `HttpThreads.start`. */
   constructor(options: HttpThreadsOptions) {
     // The threads share the port, and would as readily share it with another process.
-    using probe = Deno.listen({ hostname: options.hostname, port: options.port });
+    const probe = Deno.listen({ hostname: options.hostname, port: options.port });
     this.hostname = probe.addr.hostname;
     this.port = probe.addr.port;
+    // Before the threads start: a client that connects to the probe is reset.
+    probe.close();
     this.#options = options;
     this.#onFatal = options.crash;
     this.#threads = Array.from({ length: options.count }, () => this.#startThread());
