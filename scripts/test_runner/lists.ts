@@ -164,6 +164,7 @@ export const THREADED_TESTS: readonly string[] = [
   "tests/api/streaming_test.ts",
   "tests/api/users_test.ts",
   "tests/cli/shutdown_test.ts",
+  "tests/cluster/rejoin_test.ts",
   "tests/cluster/subscriptions_test.ts",
   "tests/features/subscriptions_test.ts",
 ];

@@ -45,7 +45,7 @@ import { type ProcessParts, untilStopped } from "./process_parts.ts";
 import { checkQuotes } from "./quote_check.ts";
 import { BackgroundServices } from "./services/background_services.ts";
 import type { OtlpOptions } from "./services/otlp_export.ts";
-import { closeNode, shutDown } from "./shutdown.ts";
+import { closeData, leaveService, shutDown } from "./shutdown.ts";
 import { describeBuild } from "./sqlite_fingerprint.ts";
 import { handleSignals } from "./signals.ts";
 import { NodeLog } from "./node_log.ts";
@@ -181,7 +181,10 @@ async function runUntilStopped(
   let running = await new NodeStart(start).run();
   if (running?.isRemoved === true && discovery.isConfigured) {
     // The node learned of its removal during startup. With -join it rejoins as a new member (M4).
-    await closeNode(running, { logger, clock });
+    await leaveService(running);
+    // Only now: a forwarded write that is still in flight must not be reported as refused.
+    cluster = undefined;
+    await closeData(running, { logger, clock });
     running = await new NodeStart(start).run();
   }
   if (running !== undefined) {

@@ -84,7 +84,7 @@ export async function shutDown(options: {
   };
   let limit = clock.startTimer(SHUTDOWN_MS_MAX, onTimeout);
   const allowSnapshot = (sizeBytes: number): void => {
-    const limitMs = SNAPSHOT_MS_MIN + sizeBytes / SNAPSHOT_BYTES_PER_MS_MIN;
+    const limitMs = snapshotMsMax(sizeBytes);
     limit.cancel();
     limit = clock.startTimer(limitMs, onTimeout);
     manager.extendStop(limitMs + MANAGER_MARGIN_MS, "Taking a snapshot before stopping");
@@ -125,16 +125,24 @@ export async function shutDown(options: {
   logger.info("Stopped");
 }
 
-/** Closes everything except the HTTP port, without a snapshot. For a member that was removed. */
-export async function closeNode(running: RunningNode, tools: Tools): Promise<void> {
-  const { data } = running;
-  await leaveService(running);
+function snapshotMsMax(sizeBytes: number): number {
+  return SNAPSHOT_MS_MIN + sizeBytes / SNAPSHOT_BYTES_PER_MS_MIN;
+}
+
+/** Closes the data of a removed member, without a snapshot. Call after `leaveService`. */
+export async function closeData(running: RunningNode, tools: Tools): Promise<void> {
+  const { cluster, data } = running;
+  // The next node of this process takes over the directory. A copy may wait for an endless write.
+  await Promise.race([
+    Promise.all([data.stateMachine.stopBackups(), cluster.compaction.untilCopyEnded()]),
+    tools.clock.sleep(snapshotMsMax(data.stateMachine.sizeBytes)),
+  ]);
   await waitForWriter(data.stateMachine.close(), tools);
   await data.log.close();
   data.lock.release();
 }
 
-/** Like `closeNode`, but leaves no write to replay, or logs that it does. */
+/** Leaves service and closes the data. Leaves no write to replay, or logs that it does. */
 async function stopCleanly(
   running: RunningNode,
   options: Tools & { readonly config: Config; readonly allowSnapshot: (bytes: number) => void },
@@ -166,7 +174,7 @@ async function stopCleanly(
 }
 
 /** Afterwards the node takes no part in the cluster, and sends no more entries to the writer. */
-async function leaveService({ cluster }: RunningNode): Promise<void> {
+export async function leaveService({ cluster }: RunningNode): Promise<void> {
   await cluster.parts.history?.close(HISTORY_MS_MAX);
   cluster.leaderWatch.stop();
   cluster.stateScrubber.stop();

@@ -121,6 +121,11 @@ export class Compaction implements NodeObserver {
     if (this.#running !== undefined) await ignoreDiskFull(this.#running);
   }
 
+  /** Waits until the copy that `onStop` abandoned no longer writes to the data directory. */
+  async untilCopyEnded(): Promise<void> {
+    await Promise.allSettled([this.#abandonedCopy]);
+  }
+
   /** Whether a write has been applied since the last snapshot, and the database can be saved. */
   async hasUnsavedWrites(): Promise<boolean> {
     const upTo = this.#stateMachine.applied.index;

@@ -83,7 +83,7 @@ export class ReadGate implements Reads {
   readonly #waits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
   /** Reads with a ReadIndex, which need not wait for a long write that no replica has committed. */
   readonly #confirmedWaits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
-  /** Set once no tick would end a wait. Requests still arrive while the process rejoins (M4). */
+  /** Set once no tick would end a wait. Requests may still be in flight in a rejoin (M4). */
   #stopped: OperatingError | undefined;
 
   constructor(options: ReadGateOptions) {

@@ -71,6 +71,8 @@ export class StreamHost {
     const { opened, catchUp, propose } = this.#options;
     const { status, writes, reads, stateMachine } = opened();
     const { clock } = status;
+    // A process that rejoins (M4) opens a second node.
+    if (this.#host?.status !== status) this.#host = undefined;
     this.#host ??= {
       ...{ status, writes, stateMachine, clock, catchUp, propose },
       contention: new Contention(clock),

@@ -35,6 +35,9 @@ const FILES_AT_ONCE = 2;
 
 const FILE_NAME = "db.sqlite";
 
+/** Counted for the process, because a download may outlast its state machine in a rejoin (M4). */
+let lastFolderNumber = 0;
+
 /** Gzipped copies. `content` is the default database, whose end deletes the others too. */
 export interface BaseBackup extends Pick<Backup, "content">, Omit<ExportedCut, "skipPoints"> {
   open(database: NamedDatabase): Backup["content"];
@@ -45,8 +48,10 @@ export class Backups {
   readonly #copy: (path: string, database?: number) => Promise<CopiedState>;
   readonly #cut: (target: CutTarget) => Promise<ExportedCut>;
   readonly #downloads: BackupDownloads;
-  #lastNumber = 0;
+  /** The backups whose files are still being written. */
+  readonly #making = new Set<Promise<unknown>>();
   #inFlight = 0;
+  #isStopped = false;
 
   constructor(options: {
     readonly clock: Clock;
@@ -110,6 +115,12 @@ export class Backups {
     });
   }
 
+  /** Refuses new backups, and waits until none writes to the data directory. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.allSettled(this.#making);
+  }
+
   #download(path: string, end: () => Promise<void>): Omit<Backup, "stateIndex"> {
     return { sizeBytes: fileBytes(path), content: this.#downloads.watch(fileStream(path, end)) };
   }
@@ -121,22 +132,23 @@ export class Backups {
   ): Promise<Result> {
     if (this.#inFlight >= BACKUPS_AT_ONCE_MAX) await this.#downloads.cancelStalled();
     const { folder, end } = this.#begin(live);
-    try {
-      return await work(folder, end);
-    } catch (error) {
+    const making = work(folder, end).catch(async (error) => {
       await end();
       throw error;
-    }
+    });
+    this.#making.add(making);
+    return await making.finally(() => this.#making.delete(making));
   }
 
   #begin(
     { dataDirectory }: LiveState,
   ): { readonly folder: string; readonly end: () => Promise<void> } {
+    if (this.#isStopped) throw new OperatingError("not_ready", "store not open");
     if (this.#inFlight >= BACKUPS_AT_ONCE_MAX) {
       const message = `Cannot back up: ${this.#inFlight} others are in progress`;
       throw new OperatingError("overloaded", message);
     }
-    const folder = makeBackupFolder(dataDirectory, ++this.#lastNumber);
+    const folder = makeBackupFolder(dataDirectory, ++lastFolderNumber);
     this.#inFlight += 1;
     const end = async (): Promise<void> => {
       this.#inFlight -= 1;
