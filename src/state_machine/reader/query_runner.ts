@@ -137,7 +137,18 @@ export class QueryRunner {
   /**
    * Whether all statements are reads. One that does not compile counts as a write.
    */
-  isRead({ statements, connection }: ParsedRequest): boolean {
+  isRead(request: ParsedRequest): boolean {
+    try {
+      return this.#isRead(request);
+    } catch (error) {
+      const isSchema = error instanceof SqliteError && error.extendedCode === ResultCode.SCHEMA;
+      if (!isSchema || this.#isSharing) throw error;
+      // SQLite gives up if the schema changes twice while it compiles. In a snapshot it cannot.
+      return this.shareSnapshot(() => this.#isRead(request));
+    }
+  }
+
+  #isRead({ statements, connection }: ParsedRequest): boolean {
     const hasConnection = connection !== undefined;
     this.#useSettings(connection);
     return this.#withMemoryLimit(() =>

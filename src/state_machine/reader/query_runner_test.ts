@@ -6,6 +6,7 @@ import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:asse
 import { reasonText } from "../../base/error_reasons.ts";
 import { FORMAT } from "../../command/request.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
+import { Connection } from "../../sqlite/connection.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { pinnedOnly, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { JsonWriter } from "../results/json_writer.ts";
@@ -70,6 +71,31 @@ class ReadTest implements Disposable {
       isDue = false;
       return true;
     });
+  }
+
+  /** Changes the schema all the time, also while the reader loads it. */
+  whileMigrating<T>(work: () => T): T {
+    const path = this.#folder.file("db.sqlite");
+    using other = Connection.open(testLibrary(), { path, mode: "readwrite" });
+    other.exec("PRAGMA synchronous=OFF");
+    // Prepared now, because one thread cannot prepare two statements at once.
+    const steps = ["CREATE TABLE next(a)", "DROP TABLE IF EXISTS next"].map((sql) =>
+      other.prepare(sql)
+    );
+    const migrate = (): boolean => {
+      for (const statement of steps) {
+        statement.step();
+        statement.reset();
+      }
+      return true;
+    };
+    migrate();
+    setProgressHandler(this.#session.connection, 20, migrate);
+    try {
+      return work();
+    } finally {
+      setProgressHandler(this.#session.connection, 1000, () => true);
+    }
   }
 
   /** Interrupts the next statement that runs long enough, once. */
@@ -432,3 +458,19 @@ Deno.test("Results of many statements are streamed, so their total is not limite
   deepStrictEqual(test.chunks.length, 5);
   ok(rest.endsWith("]") && test.chunks.every((length) => length < 100_000));
 });
+
+for (
+  const [sql, isRead] of [
+    ["SELECT * FROM words", true],
+    ["INSERT INTO words VALUES('a')", false],
+    ["SELECT * FROM missing", false],
+  ] as const
+) {
+  Deno.test(`A request is classified while the schema keeps changing: ${sql}`, () => {
+    using test = new ReadTest();
+    doesNotMatch(test.writer.run(["CREATE VIRTUAL TABLE words USING fts5(a)"]), /error/);
+    strictEqual(test.whileMigrating(() => test.isRead(sql)), isRead);
+    test.writer.run(["INSERT INTO foo VALUES(3, 'later')"]);
+    match(test.sql("SELECT * FROM foo"), /later/);
+  });
+}
