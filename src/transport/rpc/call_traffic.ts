@@ -96,6 +96,14 @@ export class PeerCalls {
     }).events;
   }
 
+  /** Lets the next call to `address` connect at once, because that node appears to be up again. */
+  skipBackoff(address: string): void {
+    const channel = this.#channels.get(address);
+    if (channel?.isBackingOff !== true) return;
+    channel.close();
+    this.#channels.delete(address);
+  }
+
   /** Ends all outbound calls in flight and closes their connections. */
   close(): void {
     this.#isClosed = true;

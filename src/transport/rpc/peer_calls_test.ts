@@ -6,7 +6,15 @@ import { decodeResponse, encodeResponse } from "./call_codec.ts";
 import type { ForwardRequest, PeerRequest, PeerResponses } from "./peer_calls.ts";
 import { CALL_BODY_BYTES_MAX, PIECE_BYTES } from "../limits.ts";
 import type { CallContext, PeerServices } from "../peer_services.ts";
-import { identityOf, idOf, TestNetworks, type TestNode, until } from "../testing/fixtures.ts";
+import {
+  identityOf,
+  idOf,
+  introduce,
+  TestNetworks,
+  type TestNode,
+  until,
+  untilConnected,
+} from "../testing/fixtures.ts";
 
 const WAIT = { timeoutMs: 5000 };
 /** For calls that must time out, but only after they have connected and been delivered. */
@@ -290,6 +298,23 @@ Deno.test("PeerNetwork.call() without a connection or response: the error code s
   controller.abort();
   await rejects(call, hasCode("canceled"));
   await until(() => signals[1]?.aborted === true, "the other side to notice");
+});
+
+Deno.test("PeerNetwork.call() reaches a restarted member as soon as it has connected", async () => {
+  await using networks = new TestNetworks();
+  const respond = () => Promise.resolve({ kind: "done" } as const);
+  const [one, two] = await pair(networks, respond);
+  const { address } = two.peer;
+  const call = () => one.network.call(address, { kind: "set_time", credentials: "c" }, WAIT);
+  await two.network.close();
+  await rejects(call(), { code: "not_ready" });
+  // Lets gRPC's backoff grow.
+  await new DenoClock().sleep(600);
+  const listen = { host: "127.0.0.1", port: Number(address.split(":")[1]) };
+  const restarted = await networks.open(identityOf(2), { listen, answers: answering(respond) });
+  introduce(one, restarted);
+  await untilConnected(restarted);
+  deepStrictEqual(await call(), { kind: "done" });
 });
 
 Deno.test("PeerNetwork.call() across clusters is refused, except for identify", async () => {
