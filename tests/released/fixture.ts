@@ -4,9 +4,10 @@
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { ChangeReceiver, type ReceivedEntry } from "../support/fakes/change_receiver.ts";
-import { eventually, STEADY_LEADER } from "../support/cluster.ts";
+import { eventually, mustExecute, STEADY_LEADER } from "../support/cluster.ts";
 import { freePort, startNode, type TestNode, waitUntilReady } from "../support/process.ts";
 import { nodePaths, unpack } from "./archive.ts";
+import { checkNamed, type NamedContents } from "./named_workload.ts";
 
 /** Covers replaying the log and an election on a busy machine. */
 export const READY_MS_MAX = 120_000;
@@ -37,6 +38,7 @@ export interface Fixture {
   readonly nodes: readonly FixtureNode[];
   /** Response bodies by query, from before the nodes were stopped. */
   readonly contents: Readonly<Record<string, string>>;
+  readonly databases?: NamedContents;
   /** Writes with an idempotency key, and their first responses. */
   readonly keyedWrites: readonly { readonly call: Call; readonly reply: Reply }[];
   /** The last log entry whose CDC events the endpoint accepted; 0 if the nodes run without CDC. */
@@ -129,6 +131,7 @@ export async function checkFixture(
     for (const node of nodes) {
       const contents = await readContents(node, Object.keys(fixture.contents), barrier.index);
       deepStrictEqual({ [node.nodeId]: contents }, { [node.nodeId]: fixture.contents });
+      if (fixture.databases !== undefined) await checkNamed(node, fixture.databases);
     }
   };
   await checkContents();
@@ -137,6 +140,9 @@ export async function checkFixture(
     strictEqual((await post(first, { ...call, body: ["DELETE FROM item"] })).status, 422);
   }
   await checkContents();
+  if (fixture.databases !== undefined) {
+    await mustExecute({ node: { url: `${first.url}/d/late-fork` } }, ["INSERT INTO t VALUES(1)"]);
+  }
   const index = await checkNewWrite(first, nodes);
   if (receiver === undefined) return [];
   const hasArrived = (): boolean => receiver.entries.some((entry) => entry.index === index);

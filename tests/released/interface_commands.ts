@@ -19,6 +19,7 @@ const SAMPLES: Readonly<Record<string, string>> = {
   "INDEX": "1",
   "MODE": "dns",
   "N": "1",
+  "SIZE": "1GB",
   "TIME": "10m",
   "URL": "stdout",
 };
@@ -53,10 +54,14 @@ export async function run(project: string, args: readonly string[], options: {
   }
 }
 
-/** The commands that `dust --help` lists. */
+/** The commands that `dust --help` lists, and those of `dust db`, such as `db fork`. */
 export async function listCommands(project: string): Promise<string[]> {
   const { stdout } = await run(project, ["--help"]);
-  return [...stdout.matchAll(/^ {2}dust \[?(\w+)/gm)].map(([, name = ""]) => name);
+  const names = [...stdout.matchAll(/^ {2}dust \[?(\w+)/gm)].map(([, name = ""]) => name);
+  if (!names.includes("db")) return names;
+  const help = await run(project, ["db", "--help"]);
+  const ofDb = (help.stdout + help.stderr).match(/(?<=^(?:Usage:)? +dust )db [a-z]+/gm) ?? [];
+  return [...names.filter((name) => name !== "db"), ...ofDb];
 }
 
 /**
@@ -64,7 +69,7 @@ export async function listCommands(project: string): Promise<string[]> {
  * choice.
  */
 export async function listFlags(project: string, command: string): Promise<string[]> {
-  const { stdout, stderr } = await run(project, [command, "--help"]);
+  const { stdout, stderr } = await run(project, [...command.split(" "), "--help"]);
   const flags = (stdout + stderr).split(/\n(?= {2}-)/).slice(1).flatMap((text) => {
     const [, spellings, placeholder] = FLAG_LINE.exec(text.split("\n")[0] ?? "") ?? [];
     ok(spellings !== undefined, `Cannot parse the help of ${command}: ${text}`);
@@ -86,13 +91,13 @@ export function parseFlags(
   command: string,
   flags: readonly string[],
 ): Promise<Outcome> {
-  return run(project, [command, ...flags.flatMap((flag) => flag.split(" ")), "--help"]);
+  return run(project, [command, ...flags, "--help"].flatMap((words) => words.split(" ")));
 }
 
 /** The variables that a command looks up when it is started without arguments. */
 export async function listVariables(project: string, command: string): Promise<string[]> {
   const spy = fileURLToPath(new URL("environment_spy.ts", import.meta.url));
-  const { stdout } = await run(project, [command], { denoFlags: ["--preload", spy] });
+  const { stdout } = await run(project, command.split(" "), { denoFlags: ["--preload", spy] });
   const names = [...stdout.matchAll(/^variable read: (\w+)$/gm)].map(([, name = ""]) => name);
   return [...new Set(names)].sort();
 }

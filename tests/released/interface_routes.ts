@@ -71,6 +71,19 @@ export const ROUTE_PROBES: readonly RouteProbe[] = [
   { request: "GET /readyz" },
   { request: "GET /debug/vars" },
   { request: "GET /debug/pprof" },
+  { request: "GET /readyz?leader" },
+  { request: "POST /v1/namespaces/a/create", body: "{}" },
+  { request: "POST /v1/namespaces/a/fork/b", body: "{}" },
+  { request: "POST /v1/namespaces/a/config", body: '{"max_db_size":"1GB"}' },
+  { request: "GET /v1/namespaces/a/config" },
+  { request: "GET /v1/namespaces/a/stats" },
+  { request: "GET /v1/namespaces?after=a&limit=1" },
+  { request: "DELETE /v1/namespaces/b" },
+  { request: "POST /d/a/db/execute", body: '["CREATE TABLE probe(x)"]' },
+  { request: "GET /d/a/db/query?q=SELECT+1" },
+  { request: "GET /d/a/db/backup" },
+  { request: "POST /d/a/v2/pipeline", body: PIPELINE },
+  { request: "GET /d/a/console/" },
 ];
 
 /** Returns the status of the response; redirects are not followed. */

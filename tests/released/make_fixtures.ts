@@ -27,8 +27,9 @@ import {
   temporaryRoot,
 } from "./fixture.ts";
 import { recordInterface } from "./interface.ts";
-import { listFlags } from "./interface_commands.ts";
-import { HISTORY_KINDS, makeHistory } from "./make_history.ts";
+import { listCommands, listFlags } from "./interface_commands.ts";
+import { HISTORY_KINDS, makeHistory, makeNamedHistory } from "./make_history.ts";
+import { NamedWorkload, readNamed } from "./named_workload.ts";
 import { releaseFolder } from "./releases.ts";
 import { Workload } from "./workload.ts";
 
@@ -42,6 +43,7 @@ interface Scenario {
   /** For each node, whether it runs with --on-disk. */
   readonly onDisk: readonly boolean[];
   readonly end: "SIGTERM" | "SIGKILL" | "power cut" | "crash loop";
+  readonly hasDatabases?: true;
 }
 
 const SCENARIOS: readonly Scenario[] = [
@@ -53,6 +55,9 @@ const SCENARIOS: readonly Scenario[] = [
   { name: "disk_stopped", onDisk: [true], end: "SIGTERM" },
   { name: "disk_killed", onDisk: [true], end: "SIGKILL" },
   { name: "cluster_killed", onDisk: [false, true, false], end: "SIGKILL" },
+  { name: "databases_memory_killed", onDisk: [false], end: "SIGKILL", hasDatabases: true },
+  { name: "databases_disk_stopped", onDisk: [true], end: "SIGTERM", hasDatabases: true },
+  { name: "databases_cluster", onDisk: [true, false, false], end: "SIGKILL", hasDatabases: true },
 ];
 
 /**
@@ -77,6 +82,7 @@ interface Prepared {
   /** The node that gets the writes. In a cluster it is a follower, so they are forwarded. */
   readonly target: TestNode;
   readonly workload: Workload;
+  readonly named: NamedWorkload | undefined;
   readonly deliveredIndex: number;
   /** Starts a member and waits until it is ready. */
   readonly start: (member: FixtureNode) => Promise<TestNode>;
@@ -96,6 +102,8 @@ async function prepare(
   const retention = receiver !== undefined && await hasFlag(program, "--changes-retention")
     ? ["--changes-retention", "1h"]
     : [];
+  const history = `${root}/history`;
+  const features = [...retention, ...scenario.hasDatabases ? ["--history", history] : []];
   const start = async (member: FixtureNode): Promise<TestNode> => {
     const join = member === members[0] ? [] : ["--join", members[0]?.raftAddress ?? ""];
     return stack.use(
@@ -103,7 +111,7 @@ async function prepare(
         nodeId: member.id,
         dataDirectory: nodePaths(root, member.id).dataDirectory,
         at: { httpAddress: `127.0.0.1:${freePort()}`, raftAddress: member.raftAddress },
-        flags: [...nodeFlags(root, member, receiver), ...STEADY_LEADER, ...retention, ...join],
+        flags: [...nodeFlags(root, member, receiver), ...STEADY_LEADER, ...features, ...join],
         readyMsMax: READY_MS_MAX,
         program,
       }),
@@ -114,6 +122,8 @@ async function prepare(
   const target = nodes.at(-1);
   ok(target !== undefined);
   const workload = new Workload(target, program);
+  const named = scenario.hasDatabases && new NamedWorkload(target, { history, program });
+  await named?.writeBeforeSnapshot();
   await workload.writeBeforeSnapshot();
   const deliveredIndex = receiver === undefined ? 0 : workload.lastIndex;
   if (receiver !== undefined) {
@@ -122,14 +132,14 @@ async function prepare(
     receiver.status = 503;
   }
   for (const node of nodes) await takeSnapshot(node, workload.lastIndex);
-  return { root, members, nodes, target, workload, deliveredIndex, start };
+  return { root, members, nodes, target, workload, named, deliveredIndex, start };
 }
 
 async function makeFixture(scenario: Scenario, program: string): Promise<Files> {
   await using stack = new AsyncDisposableStack();
   const prepared = await prepare(stack, scenario, program);
   if (scenario.end === "crash loop") return await makeCrashLoop(scenario.name, prepared);
-  const { root, members, nodes, target, workload } = prepared;
+  const { root, members, nodes, target, workload, named } = prepared;
   const dropUnsynced = scenario.end === "power cut" ? markSyncedWal(target) : undefined;
   // A load syncs a new database, which would leave a power cut nothing to drop.
   if (dropUnsynced === undefined) await workload.loadFile();
@@ -138,6 +148,7 @@ async function makeFixture(scenario: Scenario, program: string): Promise<Files> 
   }
   // The second member misses the tail, and has to get it from a log that the release wrote.
   await nodes[1]?.stop("SIGKILL");
+  await named?.writeTail();
   await workload.writeTail();
   const recorded = await record(prepared);
   for (const node of nodes) {
@@ -180,12 +191,13 @@ async function makeCrashLoop(name: string, prepared: Prepared): Promise<Files> {
 }
 
 async function record(
-  { members, workload, deliveredIndex }: Prepared,
+  { members, target, workload, named, deliveredIndex }: Prepared,
   extraQueries: readonly string[] = [],
 ): Promise<Omit<Fixture, "pendingChanges">> {
   const { keyedWrites, lastIndex: acknowledgedIndex } = workload;
   const contents = await workload.contents(extraQueries);
-  return { nodes: members, contents, keyedWrites, deliveredIndex, acknowledgedIndex };
+  const databases = named && { databases: await readNamed(target) };
+  return { nodes: members, contents, ...databases, keyedWrites, deliveredIndex, acknowledgedIndex };
 }
 
 /**
@@ -228,7 +240,9 @@ async function main([checkout, release, ...rest]: readonly string[]): Promise<vo
   if (!existsSync(`${folder}/interface.json`)) {
     files["interface.json"] = JSON.stringify(await recordInterface(project), null, 2);
   }
+  const hasDatabases = (await listCommands(project)).includes("db create");
   for (const scenario of SCENARIOS) {
+    if (scenario.hasDatabases && !hasDatabases) continue;
     if (existsSync(`${folder}/${scenario.name}.json`)) continue;
     Object.assign(files, await makeFixture(scenario, `${project}/main.ts`));
   }
@@ -236,6 +250,11 @@ async function main([checkout, release, ...rest]: readonly string[]): Promise<vo
     if (existsSync(`${folder}/history/${kind}.json`)) continue;
     const { archive, fixture } = await makeHistory(project, kind);
     Object.assign(files, fixtureFiles(`history/${kind}`, archive, fixture));
+  }
+  if (hasDatabases && !existsSync(`${folder}/history/databases.json`)) {
+    const { archive, fixture, backup } = await makeNamedHistory(project);
+    Object.assign(files, fixtureFiles("history/databases", archive, fixture));
+    files["history/databases_backup.tar.gz"] = backup;
   }
   for (const [name, content] of Object.entries(files)) {
     const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;

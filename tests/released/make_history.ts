@@ -3,24 +3,34 @@
  * history_test.ts restores them.
  */
 import { match, ok } from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { createTar } from "nanotar";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { Tenants } from "../databases/tenants.ts";
 import { eventually, execute, mustExecute, values } from "../support/cluster.ts";
 import { startNode } from "../support/process.ts";
 import { run } from "./interface_commands.ts";
+import { NAMED_QUERY, type NamedContents, NamedWorkload, readNamed } from "./named_workload.ts";
 
 export const HISTORY_KINDS = ["plain", "encrypted"] as const;
 
 export interface HistoryFixture {
   /** The output of `dust history --json`. */
   readonly listing: { readonly ranges: readonly object[]; readonly writes: readonly object[] };
+  readonly listingFlags?: readonly string[];
   /** The key of an encrypted history. It protects nothing else. */
   readonly identity?: string;
   readonly query: string;
   /** The result of `query` on the node, and the flags of `dust restore` that select that state. */
   readonly states: readonly { readonly flags: readonly string[]; readonly rows: string }[];
+}
+
+/** With the last state of every database. */
+export interface NamedHistoryFixture extends HistoryFixture {
+  readonly databases: NamedContents;
+  readonly defaultRows: string;
 }
 
 const QUERY = "SELECT what, quote(value) FROM t ORDER BY rowid";
@@ -43,10 +53,46 @@ export async function makeHistory(
   const fixture = kind === "plain"
     ? await record(project, dir)
     : { ...await record(project, settings), identity };
-  const files = [...Deno.readDirSync(dir)].map(({ name }) => (
-    { name, data: Deno.readFileSync(`${dir}/${name}`), attrs: { mtime: 0 } }
+  return { archive: packFolder(dir), fixture };
+}
+
+/** A history of named databases, and the tar file of `--auto-backup` with the same last state. */
+export async function makeNamedHistory(project: string) {
+  using folder = new TemporaryFolder();
+  const [history, program] = [folder.file("history"), `${project}/main.ts`];
+  await using node = await startNode({ flags: ["--history", history], program });
+  await mustExecute({ node }, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(random())"]);
+  const workload = new NamedWorkload(node, { history, program });
+  await workload.writeBeforeSnapshot();
+  await workload.writeTail();
+  const [databases, defaultRows] = [await readNamed(node), await values({ node }, NAMED_QUERY)];
+  await new Tenants(node, {}).json("POST /history/flush");
+  await node.stop("SIGTERM");
+
+  const [settings, backup] = [folder.file("settings.json"), folder.file("backup")];
+  const sub = { dir: folder.path, name: "backup" };
+  Deno.writeTextFileSync(
+    settings,
+    JSON.stringify({ version: 1, type: "file", interval: "1s", sub }),
+  );
+  const { dataDirectory } = node;
+  await using _ = await startNode({ flags: ["--auto-backup", settings], dataDirectory, program });
+  await eventually(() => Promise.resolve(existsSync(backup)), "a backup");
+
+  const listingFlags = ["--db", "acme"];
+  const listed = await run(project, ["history", history, "--json", ...listingFlags]);
+  const fixture: NamedHistoryFixture = {
+    ...{ listing: JSON.parse(listed.stdout), listingFlags },
+    ...{ query: NAMED_QUERY, states: workload.states, databases, defaultRows },
+  };
+  return { archive: packFolder(history), fixture, backup: Deno.readFileSync(backup) };
+}
+
+function packFolder(path: string): Uint8Array {
+  const files = [...Deno.readDirSync(path)].map(({ name }) => (
+    { name, data: Deno.readFileSync(`${path}/${name}`), attrs: { mtime: 0 } }
   ));
-  return { archive: gzipSync(createTar(files)), fixture };
+  return gzipSync(createTar(files));
 }
 
 async function record(project: string, history: string): Promise<HistoryFixture> {

@@ -31,6 +31,7 @@ const RELEASES = [
   { commit: "7f6cc025", level: 2, build: /^SQLite 3054001 \(pinned .*, Dust 0\.1\.0$/ },
   { commit: "b0b84576", level: 3, build: /^SQLite 3054001 \(pinned .*, Dust 0\.3\.0$/ },
   { commit: "7558e998", level: 4, build: /^SQLite 3054001 \(pinned .*, Dust 0\.4\.0$/ },
+  { commit: "90bec31b", level: 5, build: /^SQLite 3054001 \(pinned .*, Dust 0\.5\.0$/ },
 ];
 const COMPARED_MS_MAX = 120_000;
 

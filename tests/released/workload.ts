@@ -7,6 +7,7 @@ import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import {
   FEATURE_LEVEL_CONCURRENT,
   FEATURE_LEVEL_CONNECTIONS,
+  FEATURE_LEVEL_DECLINED_QUOTES,
   FEATURE_LEVEL_LOADS,
   FEATURE_LEVEL_QUOTES,
   FEATURE_LEVEL_RETENTION,
@@ -118,6 +119,7 @@ export class Workload {
     await this.#writeVectors();
     await this.#writeConcurrently();
     await this.#migrate();
+    await this.#writeWithQuotes();
     for (const sql of UNKNOWN_SQL) {
       await this.#send({ path: "/db/execute", body: [insert(sql.replaceAll("'", ""), sql)] });
     }
@@ -269,6 +271,18 @@ export class Workload {
     const { success, stderr } = await new Deno.Command(command, { args }).output();
     ok(success, new TextDecoder().decode(stderr));
     this.#queries.push("SELECT * FROM _dust_migrations ORDER BY name", "SELECT * FROM pet");
+  }
+
+  /** A view with a string in double quotes, on connections with and without strict quotes. */
+  async #writeWithQuotes(): Promise<void> {
+    if (!await this.#hasLevel(FEATURE_LEVEL_DECLINED_QUOTES)) return;
+    await this.accepted(['CREATE VIEW quoted AS SELECT "text" AS value']);
+    const stream = new HranaStream(this.#node);
+    const columns = "SELECT count(*) FROM pragma_table_info('quoted')";
+    await stream.run("PRAGMA strict_quotes=OFF", insert("lax quotes", columns));
+    await stream.run("PRAGMA strict_quotes=ON");
+    match(await stream.attempt(insert("strict quotes", columns)), /no such column/);
+    await this.accepted(["DROP VIEW quoted"]);
   }
 
   async #load(body: BodyInit): Promise<void> {
