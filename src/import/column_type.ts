@@ -3,6 +3,11 @@ import type { Cell, ImportOptions, TableReader } from "./table_reader.ts";
 
 type Mark = "." | ",";
 
+interface Stray {
+  readonly text: string;
+  readonly line: number;
+}
+
 /** How to read the values of a column. */
 export interface ColumnType {
   /** The declared type of a new column. It is "" for values of several types, which keep them. */
@@ -17,7 +22,7 @@ export interface ColumnType {
   /** A value whose marks were, or might be, separators of thousands. */
   readonly grouped: string | undefined;
   /** The first of a few values that make a column of numbers TEXT, such as `12 kg` or `Total`. */
-  readonly stray?: string | undefined;
+  readonly stray?: Stray | undefined;
   /** The first value that has another spelling as a number, such as `1.10` or `007`. */
   readonly respelled?: string | undefined;
   /** The first value that `booleanText` reads. */
@@ -28,8 +33,6 @@ export interface ColumnType {
   readonly givenMark?: Mark | undefined;
   /** The first value such as `45.000` that may mean thousands, though SQLite reads a fraction. */
   readonly doubtful?: string | undefined;
-  /** The first value that stays text in a table's numeric column, unless the whole column is numeric. */
-  readonly unconverted?: string | undefined;
 }
 
 /** No leading zero or plus sign, and at most 15 digits: other digit strings are identifiers. */
@@ -46,8 +49,8 @@ const GROUPED = {
 
 const POINT_GROUPED = /^[+-]?[1-9]\d{0,2}\.\d{3}$/;
 
-/** What SQLite converts in a numeric column. */
-const SQLITE_NUMBER = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i;
+/** What SQLite converts in a numeric column. It ignores only ASCII spaces. */
+export const SQLITE_NUMBER = /^[ \t-\r]*[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?[ \t-\r]*$/i;
 
 /** Enough to identify every double. */
 const DIGITS_MAX = 17;
@@ -66,7 +69,6 @@ export class TypeInference {
   /** The marks for which some value is a number that is none with the other mark. */
   readonly #provenMarks = new Set<Mark>();
   #pointGrouped: string | undefined;
-  #unconverted: string | undefined;
   /** The marks that occur in the values. */
   readonly #seenMarks = new Set<Mark>();
   /** For each decimal mark, the first value that then has separators. */
@@ -75,7 +77,7 @@ export class TypeInference {
   readonly #missingWords = new Set<string>();
   #missingCount = 0;
   #numberCount = 0;
-  readonly #strays: string[] = [];
+  readonly #strays: Stray[] = [];
   #hasBigInteger = false;
   #hasExponent = false;
   #hasBareFraction = false;
@@ -92,9 +94,9 @@ export class TypeInference {
     return this.#types.size > 0 || this.#missingCount > 0;
   }
 
-  add(value: Cell): void {
+  add(value: Cell, line: number): void {
     if (value === null) return;
-    if (typeof value === "string") return this.#addText(value);
+    if (typeof value === "string") return this.#addText(value, line);
     this.#numberCount++;
     if (typeof value === "object") this.#types.add(value.type);
     else if (typeof value === "number") {
@@ -122,7 +124,6 @@ export class TypeInference {
       respelled: this.#respelled,
       givenMark: this.#givenMark,
       doubtful: isDoubtful ? this.#pointGrouped : undefined,
-      unconverted: this.#unconverted,
     };
     if (options.isText) return { ...TEXT_COLUMN, ...spellings };
     const column = {
@@ -146,7 +147,7 @@ export class TypeInference {
       const { length } = this.#strays;
       if (length > STRAYS_MAX || length >= this.#numberCount) return TEXT_COLUMN;
       // Digits such as 01234 are text on purpose.
-      return { ...TEXT_COLUMN, stray: this.#strays.find((text) => !/^\+?\d*$/.test(text)) };
+      return { ...TEXT_COLUMN, stray: this.#strays.find(({ text }) => !/^\+?\d*$/.test(text)) };
     }
     if (this.#hasBigInteger && types.has("REAL")) return TEXT_COLUMN;
     const missing = { count: this.#missingCount, words: [...this.#missingWords] };
@@ -170,7 +171,7 @@ export class TypeInference {
     };
   }
 
-  #addText(value: string): void {
+  #addText(value: string, line: number): void {
     const { typing } = this.#reader;
     const text = value.trim();
     if (this.#respelled === undefined && isRespelled(text)) this.#respelled = text;
@@ -185,15 +186,12 @@ export class TypeInference {
       this.#missingWords.add(text);
     } else {
       this.#types.add("TEXT");
-      this.#strays.push(text.slice(0, 40));
+      this.#strays.push({ text: text.slice(0, 40), line });
     }
   }
 
   /** Also in a column of text, because a table's numeric column converts each value that it can. */
   #addSpelling(text: string): void {
-    if (this.#unconverted === undefined && storedNumber(text, this.#givenMark) === undefined) {
-      this.#unconverted = text.slice(0, 40);
-    }
     if (POINT_GROUPED.test(text)) this.#pointGrouped ??= text;
     else if (/^-?\d*[.,]/.test(text)) {
       for (const [mark, other] of [[".", ","], [",", "."]] as const) {

@@ -41,6 +41,10 @@ export interface ImportStatement {
 const INSERT_ROWS_MAX = 100;
 const INSERT_CHARACTERS_MAX = 256 * 1024;
 
+/** These declared types have numeric affinity, but are meant for text. */
+const TEXTUAL_TYPE = /^(?:JSONB?|XML|UUID|GUID|ULID|UNIQUEIDENTIFIER|STRING|ENUM)\b/i;
+const DATE_TYPE = /DATE|TIME/i;
+
 /**
  * Yields one SQL script, a statement at a time, without BEGIN and COMMIT.
  * @throws {ImportError} if the table lacks a column, a number is ambiguous, or the file has changed.
@@ -116,10 +120,9 @@ export function importNotes(file: TableFile, target: ImportTarget): string[] {
     } else if (grouped !== undefined && type === "TEXT" && !hasTextAffinity(existing)) {
       texts.push(`${grouped} is ambiguous and read as text; for numbers, set --decimal to . or ,`);
     }
-    const { booleanWord, isExact, givenMark, doubtful, unconverted } = pair.column;
+    const { booleanWord, isExact, givenMark, doubtful } = pair.column;
     const isByValue = convertsEachValue(pair);
     const respelled = (isByValue ? doubtful : undefined) ?? pair.column.respelled;
-    const stray = isByValue ? pair.column.stray && unconverted : pair.column.stray;
     if (respelled !== undefined && grouped === undefined && !isExact) {
       const number = Number(
         isNumeric ? numberText(respelled, decimalMark) : storedNumber(respelled, givenMark),
@@ -129,12 +132,35 @@ export function importNotes(file: TableFile, target: ImportTarget): string[] {
     }
     if (booleanWord !== undefined && takesBooleans(pair)) {
       texts.push(`${booleanWord} read as ${booleanText(booleanWord)}`);
-    } else if (stray !== undefined && !hasTextAffinity(existing)) {
-      texts.push(`"${stray}" is text among numbers; if it means no value, set --null to it`);
     }
+    texts.push(...textNotes(pair));
     return texts.map((text) => `column ${name}: ${text}`);
   });
   return [...file.notes, ...notes];
+}
+
+/** About text in a table's numeric column, or else among the numbers of a file's column. */
+function textNotes(pair: Pair): string[] {
+  const { column: { stray, textValues, isExact }, existing } = pair;
+  const type = existing?.type ?? "";
+  const advice = "if it means no value, set --null to it";
+  if (hasTextAffinity(existing) || TEXTUAL_TYPE.test(type)) return [];
+  if (!hasNumericAffinity(existing)) {
+    return stray ? [`"${stray.text}" on line ${stray.line} is text among numbers; ${advice}`] : [];
+  }
+  if (takesNumbers(pair) && !isExact) return [];
+  const fits = {
+    boolean: takesBooleans(pair),
+    number: convertsEachValue(pair),
+    date: DATE_TYPE.test(type) && !isDeclaredNumber(existing),
+    other: false,
+  };
+  const unfit = textValues.filter(({ kind }) => !fits[kind]);
+  const rows = plural(unfit.reduce((sum, { count }) => sum + count, 0), "row");
+  const expected = fits.date ? "a date in SQLite's format" : "a number";
+  return unfit.slice(0, 1).map(({ text, line }) =>
+    `"${text}" on line ${line} is text, not ${expected}, though the table declares ${type} (${rows} in all); ${advice}`
+  );
 }
 
 function pairColumns(file: TableFile, { table, existingColumns }: ImportTarget): Pair[] {
@@ -161,7 +187,7 @@ function pairColumns(file: TableFile, { table, existingColumns }: ImportTarget):
       : ordered[at];
     if (existing === undefined) fail(`table ${table} has no column "${column.name}"; ${listed}`);
     const numeric = hasNumericAffinity(existing) ? column.ifNumeric : undefined;
-    const pair = { at, column: numeric ? { ...numeric, name: column.name } : column, existing };
+    const pair = { at, column: numeric ? { ...column, ...numeric } : column, existing };
     const ambiguous = ambiguousNumber(pair);
     if (ambiguous === undefined) return pair;
     return fail(
@@ -238,7 +264,7 @@ function blankSql({ typing }: TableFile, { existing }: Pair, blank: Blank | unde
 }
 
 function hasNumericAffinity(column: ExistingColumn | undefined): boolean {
-  return !hasTextAffinity(column) && !/^(?:ANY)?$|BLOB/i.test(column?.type ?? "");
+  return !hasTextAffinity(column) && !/^(?:ANY)?$|^(?!.*INT).*BLOB/is.test(column?.type ?? "");
 }
 
 function hasTextAffinity(column: ExistingColumn | undefined): boolean {

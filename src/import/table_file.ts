@@ -26,12 +26,14 @@ import {
   type Source,
   textChunks,
 } from "./text_chunks.ts";
+import { type TextValue, TextValues } from "./text_values.ts";
 
 /** Its message is for the user. */
 export class ImportError extends Error {}
 
 export interface Column extends ColumnType {
   readonly name: string;
+  readonly textValues: readonly TextValue[];
 }
 
 export interface TableFile {
@@ -132,13 +134,18 @@ async function findWrappedArray(input: Input, notes: string[]): Promise<WrappedA
 async function scan(input: Input, reader: TableReader, notes: string[]): Promise<TableFile> {
   const { name, options } = input;
   const inferences: TypeInference[] = [];
+  const texts: TextValues[] = [];
   const firstRows: Row[] = [];
   let rowCount = 0;
   let lookalike: Row | undefined;
   for await (const batch of readRows(input, reader)) {
     for (const at of reader.names.keys()) {
       const inference = inferences[at] ??= new TypeInference(reader, options);
-      for (const { values } of batch) inference.add(values[at] ?? null);
+      const textValues = texts[at] ??= new TextValues(options);
+      for (const { values, line } of batch) {
+        inference.add(values[at] ?? null, line);
+        textValues.add(values[at] ?? null, line);
+      }
     }
     if (reader.typing === "fields") {
       lookalike ??= batch.find(({ values }) => values.some(looksExported));
@@ -147,7 +154,7 @@ async function scan(input: Input, reader: TableReader, notes: string[]): Promise
     rowCount += batch.length;
   }
   const hasHeader = reader.typing !== "fields" || !options.hasNoHeader;
-  const kept = columnsOf(reader, { inferences, hasHeader, options, notes });
+  const kept = columnsOf(reader, { inferences, texts, hasHeader, options, notes });
   if (kept.length === 0 && (rowCount > 0 || reader.typing === "fields")) {
     throw new FormatError("it has no columns");
   }
@@ -215,8 +222,9 @@ function selectReader({ name, options }: Input, head: string): TableReader {
 }
 
 /** The columns to import, with their positions in the file. Adds to `notes`. */
-function columnsOf(reader: TableReader, { inferences, hasHeader, options, notes }: {
+function columnsOf(reader: TableReader, { inferences, texts, hasHeader, options, notes }: {
   readonly inferences: readonly TypeInference[];
+  readonly texts: readonly TextValues[];
   readonly hasHeader: boolean;
   readonly options: ImportOptions;
   readonly notes: string[];
@@ -235,7 +243,11 @@ function columnsOf(reader: TableReader, { inferences, hasHeader, options, notes 
     }
     return [{
       at,
-      column: { name, ...inference.result({ isText: isText(name), mayHaveDecimalComma }) },
+      column: {
+        name,
+        textValues: texts[at]?.found ?? [],
+        ...inference.result({ isText: isText(name), mayHaveDecimalComma }),
+      },
     }];
   });
   // Years are common names of columns.

@@ -226,7 +226,7 @@ Deno.test("NA and separators stay in a table's TEXT column, and what changes is 
 Deno.test("a stray value that makes a column of numbers TEXT is reported", async () => {
   const file = await scan("a,zip,name\n-,01234,x\n1,10115,y\n2,20095,3\n");
   deepStrictEqual(importNotes(file, targetOf()), [
-    'column a: "-" is text among numbers; if it means no value, set --null to it',
+    'column a: "-" on line 2 is text among numbers; if it means no value, set --null to it',
   ]);
 });
 

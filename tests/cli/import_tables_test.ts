@@ -36,11 +36,12 @@ const CASES: readonly (readonly [string, string, RegExp, unknown[][], string?])[
   ["a, b INT", "a;b\nx;+45.000\n", /read as 45000\n/, [["x", 45000]], "--decimal ,"],
   ["a, b INT", "a\tb\n7,25\t45.000\n", AMBIGUOUS, []],
   ["a, b INT", 'a,b\nx,"45,000"\n', AMBIGUOUS, []],
-  ["a, b REAL", "a;b\nx;1\ny;7,25\nz;1.5\n", /"7,25" is text/, [["x", 1], ["y", "7,25"]]],
+  ["a, b REAL", "a;b\nx;1\ny;7,25\nz;1.5\n", /"7,25" on line 3 is text/, [["x", 1], ["y", "7,25"]]],
   ["a BOOLEAN, b INTEGER, c TEXT", "a,b,c\ntrue,True,true\nFALSE,0,f\n", /true read as 1/, [
     [true, 1, "true"],
     [false, 0, "f"],
   ]],
+  ["a DECIMAL", "a\n$12.50\n", /note: column a: "\$12.50" on line 2 is text/, [["$12.50"]]],
   ["a BOOLEAN", '[{"a":"true"},{"a":false}]', /2 rows/, [[true], [false]]],
   [DEFAULTS, 'a,b,c,d\n1,"","",""\n2,,,\n', /2 rows/, [[1, "", 2, null], [2, "x", 2, null]]],
   [DEFAULTS, '{"a":1,"b":"","c":0,"d":null}\n{"a":2}', /2 rows/, [[1, "", 0, null], [
