@@ -48,6 +48,14 @@ Deno.test(testUnless(NO_RELEASE, "This build and 0.4.0 read each other's records
   }
 });
 
+Deno.test(testUnless(NO_RELEASE, "Versions that 0.4.0 ran out of order stay applied"), async () => {
+  await using node = await startNode();
+  using folder = new TestFolder(node, { "1.1.sql": logged("a"), "1.1.1.sql": FAMILY });
+  match(await migrateWithRelease(folder, node), /1\.1\.1\.sql[^]* 1\.1\.sql/);
+  folder.write({ "1.2.sql": logged("b"), "1.2.1.sql": logged("c") });
+  match((await folder.succeeds()).stdout, /^applied 1.2.sql .*\napplied 1.2.1.sql .*\n$/);
+});
+
 Deno.test(
   testUnless(NO_RELEASE ?? findMissingToolchain("js"), "No file runs again after drizzle-kit up"),
   async () => {

@@ -2,11 +2,14 @@
 import { ClientError, withFile } from "../../client/client_error.ts";
 import type { MigrationEntry, MigrationFolder } from "../migration_folder.ts";
 import { isDownFile } from "./down_migrations.ts";
-import { assertDistinctVersions, compareVersions, versionOf } from "./versions.ts";
+import {
+  assertDistinctVersions,
+  comparePlainNames,
+  compareVersions,
+  versionOf,
+} from "./versions.ts";
 
 const JOURNAL = "meta/_journal.json";
-
-const NUMERIC_ORDER = new Intl.Collator("en", { numeric: true });
 
 /** A migration with a folder of its own has that folder's name. */
 export function nameOf(file: string): string {
@@ -21,10 +24,10 @@ export function isPlainFile(file: string, folder: MigrationFolder): boolean {
 export function plainFiles(folder: MigrationFolder): MigrationEntry[] {
   const entries = entriesOf(folder, /^[^/]+(?:\/migration)?\.sql$/i);
   const stray = entries.find(({ file }) => !isPlainFile(file, folder));
-  if (stray === undefined) return entries.sort((a, b) => NUMERIC_ORDER.compare(a.name, b.name));
+  if (stray === undefined) return entries.sort((a, b) => comparePlainNames(a.name, b.name));
   throw new ClientError(
     `${folder.pathOf(stray.file)} has no place in the order: begin its name with a number, ` +
-      "or name the folder's tool with --layout",
+      "or name the folder's tool with --layout, which may leave the file out",
   );
 }
 
