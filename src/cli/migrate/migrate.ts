@@ -1,10 +1,11 @@
 /** `dust migrate DIR`: compares a folder of migrations with the database's records, and applies the rest. */
 import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { choiceFlag, type Flag, switchFlag } from "../../config/flag.ts";
+import { choiceFlag, type Flag, switchFlag, textFlag } from "../../config/flag.ts";
 import { type ClientRun, runClientCommand } from "../client/client_command.ts";
 import { ClientError } from "../client/client_error.ts";
 import { listDatabases } from "../client/namespaces.ts";
 import { print } from "../print.ts";
+import { BaselineError } from "./baseline_advice.ts";
 import { readDatabaseState } from "./database_state.ts";
 import { LAYOUTS } from "./layouts/layouts.ts";
 import { MigrationFolder } from "./migration_folder.ts";
@@ -49,6 +50,7 @@ const FLAGS = {
   "dry-run": switchFlag({ group, description: "Only list what is pending" }),
   "all": switchFlag({ group, description: "Migrate every database but the default one, in turn" }),
   "layout": LAYOUT_FLAG,
+  "to": textFlag({ group, description: "Apply no file after this one", placeholder: "NAME" }),
   "baseline": BASELINE_FLAG,
   "adopt": switchFlag({
     group,
@@ -87,6 +89,9 @@ export function migrate(
 }
 
 async function run({ client, values, file }: ClientRun<typeof FLAGS>): Promise<number> {
+  if (values.to !== "" && (values.baseline ?? "false") !== "false") {
+    throw new ClientError("--to and --baseline cannot be combined");
+  }
   const folder = new MigrationFolder(file);
   if (!values.all) return await migrateOne(folder, { client, values }, "");
   if (client.database !== DEFAULT_NAME) throw new ClientError("--all and --db cannot be combined");
@@ -100,7 +105,10 @@ async function run({ client, values, file }: ClientRun<typeof FLAGS>): Promise<n
     await migrateOne(folder, { client: client.forDatabase(name), values }, label).catch((error) => {
       if (!(error instanceof ClientError)) throw error;
       failed.push(name);
-      print(Deno.stderr, `${label}${error.message}\n`);
+      const target = error instanceof BaselineError
+        ? `; for that, pass --db=${name} in place of --all`
+        : "";
+      print(Deno.stderr, `${label}${error.message}${target}\n`);
     });
   }
   if (failed.length === 0) return 0;
@@ -115,17 +123,20 @@ async function migrateOne(
   { client, values }: Pick<ClientRun<typeof FLAGS>, "client" | "values">,
   label: string,
 ): Promise<number> {
+  const isDry = values["dry-run"];
+  // Scripts read stdout, which has one line per migration.
+  const report = (line: string): number => print(Deno.stderr, `${label}${line}\n`);
   const { oldNames, recorded, steps } = planMigrations(folder, {
     database: await readDatabaseState(client),
     layout: LAYOUTS.find(({ name }) => name === values.layout),
     foreignKeys: values["foreign-keys"],
     baseline: values.baseline ?? "false",
+    to: values.to,
+    isDry,
     adopts: values.adopt,
     allowsOutOfOrder: values["out-of-order"],
-    // Scripts read stdout, which has one line per migration.
-    report: (line) => print(Deno.stderr, `${label}${line}\n`),
+    report,
   });
-  const isDry = values["dry-run"];
   const say = (line: string): number => print(Deno.stdout, `${label}${line}\n`);
   if (!isDry) await writeRecords(recorded, oldNames, client);
   if (recorded.length + steps.length === 0) return say("nothing to apply");
@@ -134,6 +145,7 @@ async function migrateOne(
     client,
     hasStrictQuotes: values["strict-quotes"],
     allowsViolations: values["foreign-keys"] === false,
+    note: (text: string) => report(`note: ${text}`),
   };
   for (const step of steps) {
     say(isDry ? `pending ${step.migration.name}` : await applyMigration(step, options));

@@ -2,12 +2,14 @@
  * Applies one migration in a transaction that also records it. The write lock (F2) orders two runs, and
  * the second finds the record. So does a new attempt after a commit whose outcome was unknown.
  */
+import { suggestedCommand } from "../../base/suggested_command.ts";
 import { COMMIT_WITH_INDEX } from "../../hrana/stream/control.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { firstKeyword, firstTokens } from "../../sql_text/statements.ts";
 import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
 import { ClientError, PermissionError } from "../client/client_error.ts";
 import type { NodeConnection } from "../client/responses.ts";
+import { KeyLosses } from "./keys/key_losses.ts";
 import { KeyScope } from "./keys/key_scope.ts";
 import { addedViolation, readViolations } from "./keys/key_violations.ts";
 import type { Step } from "./migration_plan.ts";
@@ -26,23 +28,32 @@ interface PreparedStep extends Step {
   readonly scope: KeyScope;
   /** Each is one request. One that fails is replaced by its single statements. */
   readonly batches: MigrationStatement[][];
+  /** Of the last attempt that reached its commit, whose outcome may be unknown. */
+  notes: readonly string[];
 }
 
 export interface RunOptions {
   readonly client: NodeConnection;
   readonly hasStrictQuotes: boolean;
   readonly allowsViolations: boolean;
+  readonly note: (text: string) => void;
 }
 
 /** @returns what has happened, for the user. @throws {ClientError} */
 export async function applyMigration(step: Step, options: RunOptions): Promise<string> {
   const { path } = step.migration;
   const statements = step.statements.filter((each) => !isVacuum(each));
-  const prepared = { ...step, scope: new KeyScope(statements), batches: batchesOf(statements) };
+  const prepared: PreparedStep = {
+    ...step,
+    scope: new KeyScope(statements),
+    batches: batchesOf(statements),
+    notes: [],
+  };
   let outcome: string | undefined;
   while (outcome === undefined) {
     outcome = await retrying(path, () => attemptMigration(prepared, options));
   }
+  for (const text of prepared.notes) options.note(text);
   // VACUUM cannot run in a transaction, and no other statement depends on it.
   if (step.statements.some(isVacuum)) {
     const place = `${outcome}, but its VACUUM failed`;
@@ -85,12 +96,14 @@ async function attemptMigration(
     `SELECT checksum FROM ${RECORDS} WHERE name = ${textLiteral(name)}`,
   );
   if (isApplied(migration, record?.[0])) {
-    return `${name} was applied meanwhile; dust history shows its index`;
+    const command = suggestedCommand("history", options.client.target);
+    return `${name} was applied meanwhile; ${command} shows its index`;
   }
   await stream.run(recordSql(migration), path);
   const isChecked = options.allowsViolations ? () => false : await step.scope.read(stream);
   const before = await readViolations(stream, isChecked);
-  if (!await runBatches(stream, step, options)) return undefined;
+  const losses = new KeyLosses(stream, step.cascades);
+  if (!await runBatches(stream, step, losses, options)) return undefined;
   const violation = addedViolation(before, await readViolations(stream, isChecked));
   if (violation !== undefined) {
     const hint = step.keys === "off"
@@ -98,6 +111,7 @@ async function attemptMigration(
       : "";
     throw new MigrationError(`${path}: FOREIGN KEY constraint failed: ${violation}${hint}`);
   }
+  step.notes = await losses.describe(path);
   const [[index] = []] = await stream.run(COMMIT_WITH_INDEX, path);
   return index === undefined ? `applied ${name}` : `applied ${name} at log index ${index}`;
 }
@@ -128,9 +142,11 @@ async function setQuotes(stream: MigrationStream, { hasStrictQuotes }: RunOption
 async function runBatches(
   stream: MigrationStream,
   { migration, batches }: PreparedStep,
+  losses: KeyLosses,
   { hasStrictQuotes }: RunOptions,
 ): Promise<boolean> {
   for (const [at, batch] of batches.entries()) {
+    await losses.before(batch);
     const isScript = batch.length > 1;
     const result = await stream.tryRun(batch.map(({ sql }) => sql).join(""), { isScript });
     if (typeof result !== "string") continue;

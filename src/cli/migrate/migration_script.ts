@@ -33,12 +33,7 @@ export function statementsOf(
   layout: Layout,
   folder: MigrationFolder,
 ): readonly MigrationStatement[] {
-  const { path, name } = migration;
-  if (/\.(?:go|java|kt)$/.test(path)) {
-    throw new ClientError(
-      `${path} is not SQL; apply it in another way, and record it with --baseline=${name}`,
-    );
-  }
+  const { path } = migration;
   const statements = layout.sections(migration, folder).flatMap(splitSection);
   const down = findDownSection(statements);
   if (down !== undefined) {

@@ -1,5 +1,5 @@
 /** Compares a folder's migrations with Dust's records: which are new, renamed or gone. */
-import { ClientError } from "../client/client_error.ts";
+import { skipRefusal } from "./baseline_advice.ts";
 import { compareVersions, versionOf } from "./layouts/versions.ts";
 import type { Migration } from "./migration_folder.ts";
 import { isApplied, RECORDS } from "./migration_records.ts";
@@ -47,31 +47,35 @@ export function compareWithRecords(
 }
 
 /** @throws {ClientError} if a record without a file may be that of the pending migration. */
-export function assertNew(migration: Migration, { missing }: Comparison): void {
-  const { name, path, version } = migration;
+export function assertNew(migration: Migration, { pending, missing }: Comparison): void {
+  const { name, version } = migration;
   if (migration.isRepeatable) return;
   for (const [old, checksum] of missing) {
     const isSameVersion = version !== undefined && numberOf(old) === versionOf(`V${version}`);
     const hasMovedToFolder = descriptionOf(old) === descriptionOf(name) && old.endsWith(".sql") &&
       !name.endsWith(".sql");
     if (checksum !== migration.checksum && !isSameVersion && !hasMovedToFolder) continue;
-    throw new ClientError(
-      `${path} looks like the file that was applied as ${old}; ` +
-        `skip it with --baseline=${name}, or delete that row of ${RECORDS} to run it`,
-    );
+    throw skipRefusal(migration, pending, {
+      problem: `looks like the file that was applied as ${old}`,
+      advice: (flag) => `skip it with ${flag}, or delete that row of ${RECORDS} to run it`,
+    });
   }
 }
 
 /** @throws {ClientError} if a pending migration is older than an applied one. */
-export function assertAscending(pending: readonly Migration[], all: readonly Migration[]): void {
-  const applied = all.filter((each) => each.version !== undefined && !pending.includes(each));
-  for (const { name, path, version } of pending) {
-    const newer = applied.find((each) => compareVersions(each.version, version) > 0);
-    if (newer === undefined) continue;
-    throw new ClientError(
-      `${path} is older than ${newer.name}, which is already applied; ` +
-        `run it with --out-of-order, or skip it with --baseline=${name}`,
+export function assertAscending(
+  pending: readonly Migration[],
+  applied: readonly Migration[],
+): void {
+  for (const migration of pending) {
+    const newer = applied.find(({ version }) =>
+      version !== undefined && compareVersions(version, migration.version) > 0
     );
+    if (newer === undefined) continue;
+    throw skipRefusal(migration, pending, {
+      problem: `is older than ${newer.name}, which is already applied`,
+      advice: (flag) => `run it with --out-of-order, or skip it with ${flag}`,
+    });
   }
 }
 

@@ -22,8 +22,17 @@ export interface KeyOptions {
   readonly isNamed: boolean;
   /** `--foreign-keys`, if given. */
   readonly foreignKeys: boolean | undefined;
+  readonly isDry: boolean;
   readonly database: DatabaseState;
   readonly note: (text: string) => void;
+}
+
+/** The statements that may set off a key's action. */
+export type Cascades = ReadonlySet<MigrationStatement>;
+
+export interface KeyPlan {
+  readonly keys: KeyMode;
+  readonly cascades: Cascades;
 }
 
 /** The connection of one possible tool. */
@@ -53,8 +62,8 @@ export class KeyModes {
    * @param scripts its statements in each layout, which differ only in `isInTransaction`.
    * @throws {ClientError}
    */
-  next(path: string, scripts: ReadonlyMap<Layout, readonly MigrationStatement[]>): KeyMode {
-    const { layouts, isNamed, foreignKeys, note } = this.#options;
+  next(path: string, scripts: ReadonlyMap<Layout, readonly MigrationStatement[]>): KeyPlan {
+    const { layouts, isNamed, foreignKeys, isDry, note } = this.#options;
     const statements = scripts.get(layouts[0]) ?? [];
     // A file that saves rows and puts them back may count on a tool that ignores its pragma.
     const isDoubtful = !isNamed && foreignKeys === undefined && restoresRows(statements);
@@ -66,7 +75,9 @@ export class KeyModes {
       ? ["on"]
       : ["off", "on except for DROP", "on"];
     let requested: KeyMode | undefined;
-    for (const [index, { sql, line }] of statements.entries()) {
+    const cascades = new Set<MigrationStatement>();
+    for (const [index, statement] of statements.entries()) {
+      const { sql, line } = statement;
       requested = pragmaOf(sql) ?? requested;
       const child = this.#actions.follow(sql);
       if (child === undefined) continue;
@@ -76,14 +87,17 @@ export class KeyModes {
       if (states.some((each) => each[index] !== isOn)) throw this.#ambiguity(effect);
       if (isOn && requested === "off") {
         note(`${effect}; as in ${namesOf(layouts)}, the pragma does not turn them off`);
+      } else if (isOn && isDry && firstKeyword(sql) === "DROP" && !restoresRows(statements)) {
+        note(effect);
       }
+      if (isOn) cascades.add(statement);
       modes = modes.filter((mode) => isOnFor(mode, sql) === isOn);
       if (modes.length > 0) continue;
       throw new ClientError(
-        `${effect}, and one transaction cannot have them both on and off; split the file at its PRAGMA foreign_keys`,
+        `${effect}, and one transaction cannot have them both on and off; split the file into two migrations at its PRAGMA foreign_keys`,
       );
     }
-    return modes[0] ?? "off";
+    return { keys: modes[0] ?? "off", cascades };
   }
 
   #ambiguity(effect: string): ClientError {

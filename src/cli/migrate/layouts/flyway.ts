@@ -35,9 +35,12 @@ export function flywaySections(migration: Migration, folder: MigrationFolder): S
   const { file, path, text } = migration;
   const [unsupported] = [...folder.matching(CALLBACK), ...folder.matching(BASELINE)];
   if (unsupported !== undefined) {
+    const advice = BASELINE.test(unsupported)
+      ? "remove it if V files build the same schema, and otherwise make it a V file in place of those that it covers"
+      : "move its SQL into a V or R file, and then remove it";
     throw new ClientError(
       `${folder.pathOf(unsupported)}: Flyway's callbacks and baseline scripts are not supported; ` +
-        "move the file out of the folder",
+        advice,
     );
   }
   const settings = folder.files.includes(`${file}.conf`) ? folder.textOf(`${file}.conf`) : "";

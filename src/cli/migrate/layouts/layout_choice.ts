@@ -89,7 +89,7 @@ function assertNoStrayFile(
   throw new ClientError(
     `${
       folder.pathOf(stray)
-    } does not fit the layout ${layout.name} of other files; rename it, or pass --layout`,
+    } does not fit the layout ${layout.name} of other files; rename it to run it, or pass --layout ${layout.name} if it must never run`,
   );
 }
 
