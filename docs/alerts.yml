@@ -121,6 +121,13 @@ groups:
           summary: "The Raft log or the database of {{ $labels.instance }} is corrupt"
           description: See "A file is damaged".
 
+      - alert: DustQueuedWritesFailed
+        expr: increase(dust_http_queued_executions_failed_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Writes that {{ $labels.instance }} had accepted with ?queue have failed"
+          description: Its log names the database and the error.
+
       - alert: DustBackupFailing
         # The age of the last backup would not do: none is made while the data is unchanged.
         expr: dust_auto_backup_failing == 1 and dust_raft_is_leader == 1

@@ -76,6 +76,12 @@ export function withLine(message: string, line: number): string {
 /** Texts with a variable part, which the groups capture. */
 export const PATTERNS = {
   withLine: /^(.*) \(line (\d+)\)$/s,
+  blocked: /^(?:Reads|Writes) are blocked in this database/,
+  overQuota: /^Cannot accept write: \d+ bytes exceed this database's max_db_size/,
+  /** A long write (A4) was aborted, for any reason. */
+  aborted: /^(?:execute timeout$|statement aborted: )/,
+  /** A write, or a statement of a transaction, has passed its time limit. */
+  overTime: /^(?:execute timeout$|(?:statement aborted: it|a statement) ran longer than )/,
   notAByte: /^unsupported type (-?\d.*)$/,
   tooFewArguments: /^not enough args to execute query: want \d+ got (\d+)$/,
 } as const;

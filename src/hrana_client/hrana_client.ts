@@ -17,7 +17,7 @@ const ERROR_PREFIX = /^SQL(?:ite error| input error| string could not be parsed)
  * The codes that blame a statement. After any other error the node has rolled the transaction back,
  * although it may keep it formally open so that later statements fail.
  */
-const STATEMENT_CODE = /^(?:SQL_|SQLITE_(?!BUSY)|ARGS_)/;
+const STATEMENT_CODE = /^(?:SQL_|SQLITE_(?!BUSY)|ARGS_|BLOCKED)/;
 
 /** The outcome of one request. `Result` is Hrana's StmtResult, as the caller parses it. */
 export interface Outcome<Result> {

@@ -21,7 +21,7 @@ function scripted(...responses: PipelineResponse<never>[]) {
 }
 
 Deno.test("HranaClient tells by an error's code whether the transaction was rolled back", async () => {
-  const kept = ["SQLITE_CONSTRAINT", "SQL_PARSE_ERROR", "ARGS_INVALID"];
+  const kept = ["SQLITE_CONSTRAINT", "SQL_PARSE_ERROR", "ARGS_INVALID", "BLOCKED"];
   for (const code of [...kept, "SQLITE_BUSY", "TIMEOUT", "TOO_LARGE"]) {
     const { client } = scripted({ baton: "a", results: [{ error: { code, message: "" } }, OPEN] });
     await client.execute("DELETE FROM t");

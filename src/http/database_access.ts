@@ -12,6 +12,8 @@ export interface AccessRequest {
   readonly credentials: string | undefined;
   readonly permissions: readonly Permission[];
   readonly origin: Origin | undefined;
+  /** @see Endpoint.isHrana */
+  readonly isHrana?: boolean | undefined;
 }
 
 export interface DatabaseAdmission {
@@ -43,7 +45,8 @@ export async function admitToDatabase(
     : undefined;
   if (decision !== undefined && decision.kind !== "grant") return { decision };
   if (database === undefined) return { decision: unknownNamespace(name) };
-  databases.assertOpen(database);
+  if (request.isHrana === true) databases.assertAdmitted(database);
+  else databases.assertOpen(database);
   return { decision, database };
 }
 

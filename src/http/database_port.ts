@@ -5,6 +5,8 @@
  * Expected failures are thrown as `OperatingError`. response/error_response.ts maps each code to a
  * response, and the client sees the message. Any other exception terminates the process.
  */
+import type { OperatingError } from "../base/errors.ts";
+import type { Eventual } from "../base/when_known.ts";
 import type {
   AdminRequestOptions,
   Backup,
@@ -17,7 +19,7 @@ import type {
 } from "../command/request.ts";
 import type { ChangesSubscription, LiveSubscription } from "../command/subscription.ts";
 import type { DatabasesPort, DataPort, StreamsPort } from "../node/client_ports.ts";
-import type { Subscription } from "../node/ports.ts";
+import type { NamedDatabase, Subscription } from "../node/ports.ts";
 import type { Readiness } from "../node/status/node_report.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
 import type { MemberHealth } from "../node/status/member_health.ts";
@@ -26,6 +28,11 @@ import type { MemberHealth } from "../node/status/member_health.ts";
 export interface DatabasePort extends DataPort {
   readonly streams: StreamsPort;
   readonly named: DatabasesPort;
+  /** Why a write would be refused now. Checked before a queued write is accepted. */
+  writeRefusal(
+    database: NamedDatabase | undefined,
+    sql: readonly string[],
+  ): Eventual<OperatingError | undefined>;
   /**
    * Loads a database file, or SQL of any size, all or nothing. The results are `[]` for a file, and
    * for SQL have its last statement's result or its error.

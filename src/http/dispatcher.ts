@@ -132,6 +132,7 @@ export class Dispatcher {
   mayNameDatabase(request: ClientRequest): boolean {
     const { headers } = request;
     return (headers.get("x-namespace") ?? DEFAULT_NAME) !== DEFAULT_NAME ||
+      headers.has("x-namespace-bin") ||
       nameInHost(request, this.#domain) !== undefined ||
       this.#users?.hasHomes === true &&
         parseToken(headers.get("authorization") ?? undefined) === undefined;
@@ -161,7 +162,9 @@ export class Dispatcher {
     if (isCrossOrigin(request, this.#allowOrigin)) {
       return this.#responses.error({ status: 403, message: CROSS_ORIGIN_MESSAGE });
     }
-    const databaseName = namedIn(request, prefix, this.#domain);
+    const databaseName = route.endpoint.ignoresDatabase === true
+      ? undefined
+      : namedIn(request, prefix, this.#domain);
     const exchange = {
       request,
       client,
@@ -209,7 +212,8 @@ export class Dispatcher {
       isAboutData(permissions);
     if (access !== undefined && name !== undefined && !isData) {
       // A node's own name may be in the domain of the databases.
-      const isByHost = exchange.prefix === "" && !headers.has("x-namespace");
+      const isByHost = exchange.prefix === "" && !headers.has("x-namespace") &&
+        !headers.has("x-namespace-bin");
       if (!isByHost && await isOpenlyUnknown(access, name)) {
         return this.#responses.refusal(404, unknownNamespace(name));
       }
@@ -224,7 +228,13 @@ export class Dispatcher {
     const credentials = headers.get("authorization") ??
       (endpoint.isEventSource === true ? bearerIn(exchange.query) : undefined);
     const { decision, database }: DatabaseAdmission = isData
-      ? await admitToDatabase(access, { name, credentials, permissions, origin: client })
+      ? await admitToDatabase(access, {
+        name,
+        credentials,
+        permissions,
+        origin: client,
+        isHrana: endpoint.isHrana,
+      })
       : { decision: await users?.decide(credentials, permissions, client) };
     if (decision === undefined) {
       return await this.#serve(endpoint, method, { ...exchange, database });

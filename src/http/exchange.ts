@@ -69,6 +69,10 @@ export interface Endpoint {
   readonly isHealthCheck?: boolean;
   /** Only the default database has it. */
   readonly isOfDefault?: boolean;
+  /** It admits clients to a blocked database, and fails each of their statements. */
+  readonly isHrana?: boolean;
+  /** Its response is the same whichever database the request names, even an unknown one. */
+  readonly ignoresDatabase?: boolean;
   /** A browser's EventSource cannot send a header, so its token may be the parameter `access_token`. */
   readonly isEventSource?: boolean;
   /** The content type to set even on an empty 401 or 405; undefined for none. */

@@ -37,7 +37,7 @@ import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
 import { Uploads } from "./endpoints/uploads.ts";
 import { BodyReader } from "./request/request_body.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
-import { WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
+import { type QueueFailure, WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
 import type { Traffic } from "../node/status/member_health.ts";
 
 /** The API's dependencies and settings. */
@@ -66,6 +66,7 @@ export interface HttpApiOptions
     readonly verifiesClients: boolean;
   } | undefined;
   readonly writeQueue: WriteQueueSettings;
+  readonly onQueueFailure?: (failure: QueueFailure) => void;
   /** Maximum body size, 1 to BODY_BYTES_MAX bytes; beyond it, 413. */
   readonly bodyBytesMax: number;
   /** How long a libSQL stream with a transaction or stored SQL may be idle. */
@@ -95,6 +96,7 @@ export class HttpApi {
       clock,
       counters,
       settings: options.writeQueue,
+      onFailure: (failure) => options.onQueueFailure?.(failure),
     });
     const bodies = new BodyReader({ clock, bodyBytesMax: options.bodyBytesMax });
     const servedBy = options.advertisedAddress;
@@ -284,7 +286,12 @@ function routeTable(endpoints: {
       return isSocket ? sockets.upgrade(each) : toConsole.handle(each);
     },
   };
-  const replica: Endpoint = { methods: "any", handle: (each) => refuseReplica(each, responses) };
+  // An embedded replica sends the first label of its host as `x-namespace-bin`.
+  const replica: Endpoint = {
+    methods: "any",
+    ignoresDatabase: true,
+    handle: (each) => refuseReplica(each, responses),
+  };
   const execute: Endpoint["handle"] = (each) =>
     each.options.queue ? queue.handle(each) : data.execute(each);
   return addDataRoutes(addPipelineRoutes(new Routes(), hrana), data, execute)
@@ -309,9 +316,14 @@ function routeTable(endpoints: {
     .exact("/v2", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v3", { methods: get, handle: () => hrana.version("JSON") })
     .exact("/v3-protobuf", { methods: get, handle: () => hrana.version("Protobuf") })
-    .exact("/v3/cursor", { methods: post, handle: (each) => hrana.cursor(each, pipelines) })
+    .exact("/v3/cursor", {
+      methods: post,
+      isHrana: true,
+      handle: (each) => hrana.cursor(each, pipelines),
+    })
     .exact("/v3-protobuf/cursor", {
       methods: post,
+      isHrana: true,
       handle: (each) => hrana.binaryCursor(each, pipelines),
     })
     .exact("/health", { ...healthCheck, handle: () => responses.empty({ status: 200 }) })

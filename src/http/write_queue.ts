@@ -5,15 +5,19 @@
  *
  * Invariants: sequence numbers increase by one per request, and batches run one at a time, in
  * order. Every accepted request settles: it is written, or rejected QUEUE_ATTEMPTS_MAX times, or
- * its outcome is unknown, in which case a retry could write it twice.
+ * its outcome is unknown, in which case a retry could write it twice. Every request that
+ * fails, even by an SQL error, is reported and counted.
  */
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
+import { PATTERNS } from "../base/error_reasons.ts";
 import { OperatingError } from "../base/errors.ts";
 import { requestFailure } from "../base/internal_errors.ts";
+import { DEFAULT_NAME } from "../base/named_database.ts";
 import { STATEMENTS_MAX } from "../command/limits.ts";
-import { type BodyText, type DatabaseResponse, decodeBody } from "../command/request.ts";
+import { type BodyText, decodeBody } from "../command/request.ts";
 import { parseStatements } from "../command/parsing/statement_parser.ts";
+import type { NamedDatabase } from "../node/ports.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import type { CounterName, Counters } from "./counters.ts";
 import type { DatabasePort } from "./database_port.ts";
@@ -25,6 +29,7 @@ import {
   QUEUE_RETRY_DELAY_MS,
   QUEUED_REQUEST_BYTES_MAX,
 } from "./limits.ts";
+import { BatchRefusal, errorsIn } from "./queue_results.ts";
 import { formatDuration } from "../base/duration.ts";
 import { EXPVAR } from "../telemetry/expvar.ts";
 import { findStatement } from "../sql_text/statements.ts";
@@ -58,9 +63,18 @@ export interface QueuedWrite {
    * leader checks credentials once per entry.
    */
   readonly credentials: string | undefined;
-  readonly database: number | undefined;
+  readonly database: NamedDatabase | undefined;
   /** Settles with the batch. A rejection is handled even if no client waits for it. */
   readonly done: PromiseWithResolvers<void>;
+}
+
+/** Accepted requests for one database that were not written in full, or whose outcome is unknown. */
+export interface QueueFailure {
+  readonly database: string;
+  readonly count: number;
+  /** The number and the error of the first of these requests. */
+  readonly sequenceNumber: bigint;
+  readonly error: string;
 }
 
 /** Error codes that guarantee nothing was written, so a retry is safe. */
@@ -84,22 +98,17 @@ const FAILED_ATTEMPT_COUNTERS: { readonly [Code in OperatingError["code"]]?: Cou
  */
 const NEEDS_OWN_ENTRY: ReadonlySet<string> = new Set(["BEGIN", "SAVEPOINT", "VACUUM"]);
 
-/** The statement summary of a flush request. */
-const NO_STATEMENTS: Pick<QueuedWrite, "statementCount" | "resultCount" | "needsOwnEntry"> = {
-  statementCount: 0,
-  resultCount: 0,
-  needsOwnEntry: false,
-};
-
-/** Maximum length of the results of an entry that was aborted as a long write (A4). */
-const ABORTED_RESULTS_LENGTH_MAX = 1024;
-
 /** A node's write queue. */
 export class WriteQueue {
   readonly #database: DatabasePort;
   readonly #clock: Clock;
   readonly #settings: WriteQueueSettings;
   readonly #counters: Counters;
+  readonly #onFailure: (failure: QueueFailure) => void;
+  /** The requests that have left the queue, and have not settled. */
+  #writing: readonly QueuedWrite[] = [];
+  /** Set while a batch waits for space on the leader, which a follower cannot otherwise see. */
+  #spaceRefusal: OperatingError | undefined;
   #queue: QueuedWrite[] = [];
   /** Total length of the queued statements, including requests with a reserved slot. */
   #characters = 0;
@@ -121,11 +130,13 @@ export class WriteQueue {
     readonly clock: Clock;
     readonly settings: WriteQueueSettings;
     readonly counters: Counters;
+    readonly onFailure: (failure: QueueFailure) => void;
   }) {
     this.#database = options.database;
     this.#clock = options.clock;
     this.#settings = options.settings;
     this.#counters = options.counters;
+    this.#onFailure = options.onFailure;
     this.#nextSequenceNumber = BigInt(this.#clock.wallMs()) * 1_000_000n;
   }
 
@@ -144,6 +155,10 @@ export class WriteQueue {
     this.#onIdle = resolve;
     await promise;
     timer.cancel();
+    const left = Map.groupBy([...this.#writing, ...this.#queue], ({ database }) => database?.id);
+    for (const each of left.values()) {
+      this.#report(each, "the node is stopping; their outcome is unknown");
+    }
     return this.#unwrittenCount;
   }
 
@@ -161,13 +176,14 @@ export class WriteQueue {
    * Enqueues a request, waiting for a free slot if necessary. With `wait`, a body of `[]` or `null`
    * is a flush request: it writes nothing, but `written` reports when earlier requests are done.
    * @throws {OperatingError} `bad_request` and others for an invalid body; `too_large`;
-   *   `overloaded` if no slot frees up within `timeoutMs`, or too many are waiting for one.
+   *   `overloaded` if no slot frees up within `timeoutMs`, or too many are waiting for one;
+   *   the error of a database that is full or blocked.
    */
   async submit(request: {
     readonly text: BodyText;
     readonly wait: boolean;
     readonly timeoutMs: number;
-    readonly database?: number | undefined;
+    readonly database?: NamedDatabase | undefined;
     readonly credentials?: string | undefined;
   }): Promise<QueuedWrite> {
     if (request.text.length > QUEUED_REQUEST_BYTES_MAX) {
@@ -179,15 +195,23 @@ export class WriteQueue {
     if (this.#isFull) this.#assertMayWait();
     const text = decodeBody(request.text).trim();
     const isFlush = request.wait && /^(null|\[\s*\])$/.test(text);
-    const stats = isFlush ? NO_STATEMENTS : summarizeStatements(text);
+    // The parsed statements are not retained, because they take many times the size of the text.
+    const sql = isFlush ? [] : parseStatements({ kind: "json", text }).map(({ sql }) => sql);
+    const stats = summarizeStatements(sql);
+    const check = isFlush
+      ? undefined
+      : this.#spaceRefusal ?? this.#database.writeRefusal(request.database, sql);
+    const refusal = check instanceof Promise ? await check : check;
+    if (refusal !== undefined) throw refusal;
     const characters = isFlush ? 0 : text.length - 2;
     if (this.#isFull) {
+      this.#assertMayWait();
       await this.#waitForSlot({ characters, timeoutMs: request.timeoutMs });
       this.#reserved--;
     } else this.#characters += characters;
     const done = Promise.withResolvers<void>();
-    // A failure that no client waits for must not become an unhandled rejection.
-    runInBackground(done.promise, () => this.#counters.add("queued_executions_failed"));
+    // A failure that no client waits for must not become an unhandled rejection. `#settle` reports it.
+    runInBackground(done.promise, requestFailure);
     const queued = {
       sequenceNumber: ++this.#nextSequenceNumber,
       addedMs: this.#clock.monotonicMs(),
@@ -298,7 +322,8 @@ export class WriteQueue {
     for (const queued of this.#queue) {
       if (
         count > 0 &&
-        (queued.needsOwnEntry || queued.credentials !== credentials || queued.database !== database)
+        (queued.needsOwnEntry || queued.credentials !== credentials ||
+          queued.database?.id !== database?.id)
       ) break;
       characters += queued.statements.length;
       statements += queued.statementCount;
@@ -318,22 +343,31 @@ export class WriteQueue {
   }
 
   async #run(batch: readonly QueuedWrite[]): Promise<void> {
+    this.#writing = batch;
     await this.#settle(batch);
     this.#running = false;
     this.#schedule();
   }
 
   async #settle(batch: readonly QueuedWrite[]): Promise<void> {
-    const failure = await this.#write(batch);
-    if (failure === "aborted") {
+    const outcome = await this.#write(batch);
+    this.#spaceRefusal = undefined;
+    const [failure, errors] = outcome instanceof OperatingError
+      ? [outcome, batch.map(() => outcome.message)]
+      : [undefined, outcome];
+    if (failure instanceof BatchRefusal && batch.length > 1 && !this.#settings.transaction) {
       for (const queued of batch) await this.#settle([queued]);
       return;
     }
-    for (const { done, sequenceNumber, statementCount } of batch) {
+    this.#writing = this.#writing.slice(batch.length);
+    const error = errors.find((each) => each !== undefined);
+    if (error !== undefined) this.#report(batch.filter((_, at) => errors[at] !== undefined), error);
+    for (const [at, { done, sequenceNumber, statementCount }] of batch.entries()) {
       this.#lastWritten = sequenceNumber;
       if (failure === undefined || !this.#isStopping) this.#unwrittenCount--;
+      if (errors[at] === undefined) this.#counters.add("queued_executions_ok");
+      // As in rqlite, a client that waits is not told of SQL errors.
       if (failure === undefined) {
-        this.#counters.add("queued_executions_ok");
         this.#counters.add("queued_executions_num_stmts_tx", statementCount);
         done.resolve();
       } else {
@@ -342,36 +376,52 @@ export class WriteQueue {
     }
   }
 
-  /**
-   * @returns undefined on success, or the error of the last attempt, or `aborted` if a batch of
-   *   several requests was aborted as a long write (A4): nothing was written, and it is unknown
-   *   which request caused it.
-   */
-  async #write(batch: readonly QueuedWrite[]): Promise<OperatingError | "aborted" | undefined> {
+  /** The requests must be for one database. */
+  #report(failed: readonly QueuedWrite[], error: string): void {
+    const writes = failed.filter(({ statementCount }) => statementCount > 0);
+    if (writes[0] === undefined) return;
+    const { database, sequenceNumber } = writes[0];
+    this.#counters.add("queued_executions_failed", writes.length);
+    this.#onFailure({
+      database: database?.name ?? DEFAULT_NAME,
+      count: writes.length,
+      sequenceNumber,
+      error,
+    });
+  }
+
+  /** @returns each request's SQL error, if any, or the error of the whole batch in its last attempt. */
+  async #write(
+    batch: readonly QueuedWrite[],
+  ): Promise<readonly (string | undefined)[] | OperatingError> {
+    const { transaction } = this.#settings;
     const statements = batch.map((queued) => queued.statements).filter((text) => text !== "");
-    if (statements.length === 0) return undefined;
+    if (statements.length === 0) return [];
     const text = `[${statements.join()}]`;
     const { credentials, database } = batch[0] ?? {};
     for (let attempt = 1;; attempt++) {
       try {
-        const result = await this.#database.execute({
+        const { results } = await this.#database.execute({
           body: { kind: "json", text },
           isAcknowledged: true,
-          transaction: this.#settings.transaction,
+          transaction,
           format: 0,
           timeoutMs: 0,
           ...(credentials === undefined ? {} : { credentials }),
-          ...(database === undefined ? {} : { database }),
+          ...(database === undefined ? {} : { database: database.id }),
         });
-        const maySplit = batch.length > 1 && !this.#settings.transaction;
-        return maySplit && isAborted(batch, result) ? "aborted" : undefined;
+        const json = typeof results === "string" ? results : await new Response(results).text();
+        return errorsIn(json, { counts: batch.map(({ resultCount }) => resultCount), transaction });
       } catch (thrown) {
         const error = requestFailure(thrown);
         this.#counters.add(
           FAILED_ATTEMPT_COUNTERS[error.code] ?? "queued_executions_unknown_error",
         );
         // The quota of one database must not hold up the queue of all.
-        if (database !== undefined && error.code === "disk_full") return error;
+        if (PATTERNS.overQuota.test(error.message)) {
+          return new BatchRefusal(error.code, error.message);
+        }
+        this.#spaceRefusal = error.code === "disk_full" ? error : undefined;
         if (!SAFE_TO_RETRY.has(error.code) || attempt === QUEUE_ATTEMPTS_MAX) return error;
       }
       await this.#clock.sleep(QUEUE_RETRY_DELAY_MS);
@@ -379,26 +429,12 @@ export class WriteQueue {
   }
 }
 
-/**
- * Validates a request and summarizes its statements. The parsed statements are not retained,
- * because they take many times the size of the text.
- * @throws {OperatingError}
- */
-function summarizeStatements(text: string): typeof NO_STATEMENTS {
-  const parsed = parseStatements({ kind: "json", text });
+function summarizeStatements(
+  all: readonly string[],
+): Pick<QueuedWrite, "statementCount" | "resultCount" | "needsOwnEntry"> {
   return {
-    statementCount: parsed.length,
-    resultCount: parsed.filter(({ sql }) => sql !== "").length,
-    needsOwnEntry: parsed.some(({ sql }) => findStatement(sql, NEEDS_OWN_ENTRY) !== undefined),
+    statementCount: all.length,
+    resultCount: all.filter((sql) => sql !== "").length,
+    needsOwnEntry: all.some((sql) => findStatement(sql, NEEDS_OWN_ENTRY) !== undefined),
   };
-}
-
-/**
- * Whether the entry was aborted, which yields a single error instead of a result per statement. The
- * stored result of a forwarded write (X1) has no other mark.
- */
-function isAborted(batch: readonly QueuedWrite[], { results }: DatabaseResponse): boolean {
-  const resultCount = batch.reduce((count, queued) => count + queued.resultCount, 0);
-  if (resultCount < 2 || typeof results !== "string") return false;
-  return results.length <= ABORTED_RESULTS_LENGTH_MAX && JSON.parse(results).length === 1;
 }

@@ -19,6 +19,7 @@ interface Setup {
   readonly database: FakeDatabase;
   readonly clock: FakeClock;
   readonly counters: Counters;
+  readonly failures: readonly string[];
 }
 
 function setUp(settings: Partial<WriteQueueSettings> = {}): Setup {
@@ -26,13 +27,15 @@ function setUp(settings: Partial<WriteQueueSettings> = {}): Setup {
   const clock = new FakeClock();
   clock.advance(1_785_000_000_000);
   const counters = new Counters();
+  const failures: string[] = [];
   const queue = new WriteQueue({
     database,
     clock,
     counters,
+    onFailure: ({ database, count, error }) => failures.push(`${database} ${count} ${error}`),
     settings: { capacity: 8, batchSize: 3, timeoutMs: 50, transaction: false, ...settings },
   });
-  return { queue, database, clock, counters };
+  return { queue, database, clock, counters, failures };
 }
 
 async function settle(): Promise<void> {
@@ -266,11 +269,13 @@ Deno.test("WriteQueue retries after errors that guarantee nothing was written", 
   strictEqual(database.calls.length, 3);
 });
 
-Deno.test("WriteQueue fails a batch that is rejected repeatedly", async () => {
-  const { queue, database, clock, counters } = setUp({ batchSize: 1 });
+Deno.test("WriteQueue fails a batch that is rejected repeatedly, and refuses requests while the leader is full", async () => {
+  const { queue, database, clock, counters, failures } = setUp({ batchSize: 1 });
   database.answer = new OperatingError("disk_full", "no room");
   const queued = await queue.submit({ text: '["a"]', ...WAITING });
   const outcome = rejects(queue.written(queued, { timeoutMs: 1e9 }), /no room/);
+  await settle();
+  await rejects(queue.submit({ text: '["b"]', ...now }), { code: "disk_full" });
   for (let attempt = 0; attempt < QUEUE_ATTEMPTS_MAX; attempt++) {
     await settle();
     clock.advance(QUEUE_RETRY_DELAY_MS);
@@ -278,6 +283,37 @@ Deno.test("WriteQueue fails a batch that is rejected repeatedly", async () => {
   await outcome;
   strictEqual(database.calls.length, QUEUE_ATTEMPTS_MAX);
   strictEqual(counters.stats()["queued_executions_failed"], 1);
+  deepStrictEqual(failures, ["default 1 no room"]);
+  await queue.submit({ text: '["c"]', ...now });
+});
+
+Deno.test("WriteQueue reports the requests with SQL errors, and all that a transaction rolls back with them", async () => {
+  for (
+    const [transaction, results, count] of [
+      [false, '[{},{"error":"x"},{"error":"y"},{}]', 1],
+      [true, '[{},{"error":"x"}]', 3],
+    ] as const
+  ) {
+    const { queue, database, counters, failures } = setUp({ transaction });
+    database.answer = { results, raftIndex: 1 };
+    for (const text of ['["a",""]', '["b","c"]', '["d"]']) await queue.submit({ text, ...now });
+    await settle();
+    deepStrictEqual(failures, [`default ${count} x`]);
+    const { queued_executions_ok, queued_executions_failed } = counters.stats();
+    deepStrictEqual([queued_executions_ok, queued_executions_failed], [3 - count, count]);
+  }
+});
+
+Deno.test("WriteQueue loses only the requests that a quota refuses, not their whole batch", async () => {
+  const { queue, database, failures } = setUp({ batchSize: 2 });
+  const message = "Cannot accept write: 2 bytes exceed this database's max_db_size of 1";
+  database.answer = () =>
+    batches(database).at(-1)?.includes("INSERT")
+      ? Promise.reject(new OperatingError("disk_full", message))
+      : Promise.resolve({ results: "[{}]", raftIndex: 1 });
+  await queue.submit({ text: '["INSERT"]', ...now });
+  ok(await queue.written(await queue.submit({ text: '["DELETE"]', ...WAITING }), WAITING));
+  deepStrictEqual(failures, [`default 1 ${message}`]);
 });
 
 Deno.test("WriteQueue does not retry a write with an unknown outcome, and continues with the next batch", async () => {
@@ -303,7 +339,7 @@ Deno.test("WriteQueue reports a bug, fails that batch and writes the next", asyn
 });
 
 Deno.test("WriteQueue.flush writes a partial batch at once, and counts what it could not", async () => {
-  const { queue, database, clock } = setUp({ batchSize: 100, timeoutMs: 60_000 });
+  const { queue, database, clock, failures } = setUp({ batchSize: 100, timeoutMs: 60_000 });
   await queue.submit({ text: '["a"]', ...now });
   strictEqual(await queue.flush(1000), 0);
   strictEqual(database.calls.length, 1);
@@ -314,6 +350,7 @@ Deno.test("WriteQueue.flush writes a partial batch at once, and counts what it c
   await settle();
   clock.advance(1000);
   strictEqual(await flushed, 2);
+  deepStrictEqual(failures, ["default 2 the node is stopping; their outcome is unknown"]);
 });
 
 Deno.test("WriteQueue batches only requests with the same credentials, because the leader checks them per entry", async () => {

@@ -43,7 +43,11 @@ export interface DatabasesPort {
   /** Undefined for the default database. @throws {OperatingError} for an unknown one. */
   require(id: number | undefined): Promise<NamedDatabase | undefined>;
   /** @throws {OperatingError} if a client that was admitted to `database` may no longer use it. */
+  assertAdmitted(database: NamedDatabase): void;
+  /** Like `assertAdmitted`, and also throws if reads are blocked. */
   assertOpen(database: NamedDatabase): void;
+  /** Why the database refuses everything, or else the SQL in `writes`, as far as this node knows. */
+  refusal(id: number, writes: Iterable<string>): OperatingError | undefined;
   list(): Promise<readonly NamedDatabase[]>;
   usedBytes(id: number | undefined): Promise<number>;
   create(request: CreateRequest): Promise<void>;

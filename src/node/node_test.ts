@@ -488,8 +488,10 @@ Deno.test("Node.assertWritable() rejects writes when space is low, before a writ
   const { node, stateMachine } = await startReady();
   stateMachine.hasFreeSpace = false;
   throws(() => node.writes.assertWritable(), { code: "disk_full" });
+  strictEqual(node.writes.spaceRefusal?.code, "disk_full");
   stateMachine.hasFreeSpace = true;
   node.writes.assertWritable();
+  strictEqual(node.writes.spaceRefusal, undefined);
 });
 
 Deno.test("Node.stop() completes with a full log disk, and reports unwritten entries as unknown", async () => {

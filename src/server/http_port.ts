@@ -104,6 +104,13 @@ async function startServer(
     users: access.users,
     tls: http.tls && { ...http.tls, verifiesClients: http.clientCertificates !== undefined },
     writeQueue: config.writeQueue,
+    onQueueFailure: ({ database, count, sequenceNumber, error }) =>
+      logger.forComponent("sql").warn("Queued writes failed", {
+        database,
+        count,
+        sequence_number: sequenceNumber,
+        error,
+      }),
     bodyBytesMax: http.bodyBytesMax,
     isConcurrentByDefault: http.isConcurrentByDefault,
     hasStrictQuotes: http.hasStrictQuotes,

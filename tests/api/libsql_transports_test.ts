@@ -469,7 +469,7 @@ Deno.test("The other routes of libSQL's server are served, or refused with a rea
   }
   const { headers, body } = await fetch(`${node.url}/wal_log.ReplicationLog/Hello`, {
     method: "POST",
-    headers: { "content-type": "application/grpc-web" },
+    headers: { "content-type": "application/grpc-web", "x-namespace-bin": btoa("127") },
   });
   await body?.cancel();
   strictEqual(headers.get("grpc-status"), "12");

@@ -3,15 +3,15 @@ import { createClient as overHttp } from "@libsql/client/http";
 import { createClient as overSocket } from "@libsql/client/ws";
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { methodPermissionsOf, REQUIRED_PERMISSIONS } from "../../src/http/permissions.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { Subscriber } from "../support/subscriber.ts";
+import { ENDLESS, limitsQueue, limitsStatements } from "./limit_steps.ts";
 import { KEY, startTenants, Tenants, token, user } from "./tenants.ts";
 
 const DATA = ["query", "execute", "load", "backup", "dump"];
 const WRITER = ["query", "execute", "dump"];
-const ENDLESS =
-  "INSERT INTO t WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x FROM c) SELECT count(*) FROM c";
 
 function connect(
   { node }: Tenants,
@@ -56,6 +56,43 @@ async function addresses(api: Tenants): Promise<void> {
   using cut = connect(api, "/d/a");
   await rejects(cut.execute("DELETE FROM t"), /must end with a slash/);
   match(await api.send("GET /d/a/dump"), /VALUES\('a'\)/);
+}
+
+/** The values are `b` and `none` in Base64. The token keeps the request on an HTTP thread, if it can stay. */
+async function addressesInBase64(api: Tenants): Promise<void> {
+  const named = (value: string, headers: Record<string, string> = token({ id: "*", epoch: "*" })) =>
+    api.as({ ...headers, "x-namespace-bin": value });
+  deepStrictEqual([await named("Yg").rows(), await named("Yg==").rows("b")], ["b", "b"]);
+  const stmt = { sql: "UPDATE t SET a = a RETURNING a" };
+  match(await named("Yg").send("POST /v1/execute", { stmt }), /"value":"b"/);
+  await rejects(named("bm9uZQ").rows(), /404 .*`none`/);
+  await rejects(named("Yg").rows("a"), /400 .*two databases/);
+  await rejects(named("Yg", { "x-namespace": "default" }).rows(), /400 .*two databases/);
+  for (const value of ["", "b", "Yh", "Y g", "Yg, YQ", "/w"]) {
+    await rejects(named(value).rows(), /400 .*x-namespace-bin/, value);
+  }
+  const socket = new WebSocket(`ws://${api.node.httpAddress}`, {
+    headers: { "x-namespace-bin": "Yg" },
+  });
+  await once(socket, "open");
+  const request = (type: string) => ({
+    type: "request",
+    request_id: 1,
+    request: { type, stream_id: 1, stmt },
+  });
+  let reply = { data: "" };
+  for (
+    const message of [
+      { type: "hello", jwt: btoa("admin:secret") },
+      request("open_stream"),
+      request("execute"),
+    ]
+  ) {
+    socket.send(JSON.stringify(message));
+    [reply] = await once(socket, "message");
+  }
+  socket.close();
+  match(reply.data, /"value":"b"/);
 }
 
 /** A method that no route takes shows the decision without its effect, since that comes first. */
@@ -161,7 +198,8 @@ async function neverReachesDefault(api: Tenants, name: string): Promise<void> {
   const assertOwn = async (path: string, body: unknown) =>
     match(await api.send(`POST /d/${name}/${path}`, body), new RegExp(`"${name}"`), path);
   for (const padding of ["", " ".repeat(1_500_000)]) {
-    for (const level of ["none", "weak", "linearizable", "strong"]) {
+    // A follower may lack the table until a read of another level has waited for it.
+    for (const level of ["weak", "linearizable", "strong", "none"]) {
       await assertOwn(`db/query?level=${level}`, [padding + read]);
     }
     await assertOwn("db/execute?transaction", [padding + write]);
@@ -227,7 +265,8 @@ async function limits(api: Tenants): Promise<void> {
   ok((await api.json("GET /v1/namespaces/q/stats")).storage_bytes_used > 1_200_000);
   using client = connect(api, "/d/q/");
   const over = await client.transaction("write");
-  await rejects(over.execute("INSERT INTO t VALUES(1)").then(() => over.commit()), /max_db_size/);
+  await rejects(over.execute("INSERT INTO t VALUES(1)"), /max_db_size/);
+  await over.rollback();
   await api.write("q", "DELETE FROM t");
   await grow();
   await api.manage("q/config", { max_write_time: "300ms" });
@@ -278,6 +317,15 @@ Deno.test("the API of named databases", async (t) => {
       () => neverReachesDefault(api, name),
     );
     await t.step(`keeps their streams apart on the ${name}`, () => keepsStreamsApart(api));
+    await t.step(`selects one by x-namespace-bin on the ${name}`, () => addressesInBase64(api));
+    await t.step(
+      `reports limits as errors of statements on the ${name}`,
+      () => limitsStatements(api, `hrana-${name}`),
+    );
+    await t.step(
+      `refuses or logs queued writes that fail on the ${name}`,
+      () => limitsQueue(api, `queue-${name}`),
+    );
   }
   await t.step(
     "decides every route for every kind of credential",

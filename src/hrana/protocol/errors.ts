@@ -44,8 +44,8 @@ export function throwIfError<Result extends object>(result: Result | HranaError)
 
 /** Whether an error is the outcome of one statement. Any other error ends the stream. */
 export function isStatementFailure(error: unknown): error is OperatingError {
-  return error instanceof OperatingError && error.code !== "bad_request" &&
-    error.code !== "server_error";
+  return error instanceof OperatingError && error.code !== "server_error" &&
+    (error.code !== "bad_request" || PATTERNS.blocked.test(error.message));
 }
 
 /** The outcome of empty SQL. */
@@ -81,6 +81,16 @@ export const NO_TRANSACTION = {
   error: {
     message: "SQLite error: cannot commit - no transaction is active",
     code: "SQLITE_UNKNOWN",
+  },
+} as const;
+
+/** The outcome of a write after an automatic rollback. `@libsql/client` has this code for a file. */
+export const TRANSACTION_CLOSED = {
+  kind: "error",
+  error: {
+    message:
+      "The transaction was rolled back by an earlier error: send ROLLBACK or BEGIN before the next write",
+    code: "TRANSACTION_CLOSED",
   },
 } as const;
 
@@ -129,7 +139,7 @@ const POSITIONED = new RegExp(
 );
 
 /** The codes that blame the statement, and not the cluster. */
-const CLIENT_CODE = /^(SQL_|SQLITE_(?!BUSY)|ARGS_|TOO_LARGE)/;
+const CLIENT_CODE = /^(SQL_|SQLITE_(?!BUSY)|ARGS_|TOO_LARGE|BLOCKED)/;
 
 const SQLITE_PREFIX = /^SQL(?:ite| input) error: /;
 
@@ -144,7 +154,7 @@ export function statementError(
   if (sqlite === undefined) {
     const [, given] = PATTERNS.tooFewArguments.exec(message) ?? [];
     if (given !== undefined) return missingArgument(String(Number(given) + 1));
-    return { message, code: "SQL_INPUT_ERROR" };
+    return { message, code: limitCodeOf(message) ?? "SQL_INPUT_ERROR" };
   }
   if (sqlite.code === SQLITE_ERROR && SYNTAX.test(message)) {
     return { message: `SQL string could not be parsed: ${message}`, code: "SQL_PARSE_ERROR" };
@@ -163,8 +173,8 @@ export function missingArgument(parameter: string): HranaError {
   return { message, code: "ARGS_INVALID" };
 }
 
-export function isClientError({ code }: HranaError): boolean {
-  return CLIENT_CODE.test(code);
+export function isClientError({ code, message }: HranaError): boolean {
+  return CLIENT_CODE.test(code) || PATTERNS.overTime.test(message);
 }
 
 /** The message as SQLite gives it, if the error is SQLite's. */
@@ -182,7 +192,14 @@ export function requestError(error: OperatingError): HranaError {
   if (hasReason(error, "foreign_key")) {
     return { message: `SQLite error: ${message}`, code: "SQLITE_CONSTRAINT" };
   }
-  return { message, code: code.toUpperCase() };
+  return { message, code: limitCodeOf(message) ?? code.toUpperCase() };
+}
+
+/** The code for a limit of a database. The first two are those of libSQL's server. */
+function limitCodeOf(message: string): string | undefined {
+  if (PATTERNS.blocked.test(message)) return "BLOCKED";
+  if (PATTERNS.overQuota.test(message)) return "SQLITE_FULL";
+  return PATTERNS.overTime.test(message) ? "TIMEOUT" : undefined;
 }
 
 /**

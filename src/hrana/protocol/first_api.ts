@@ -64,7 +64,10 @@ export class FirstApiRequest {
     const [from, to] = this.#isWrapped ? [1, outcomes.length - 1] : [0, outcomes.length];
     for (const [at, each] of outcomes.entries()) {
       if (each?.kind !== "error") continue;
-      if (at < from || at >= to || !isClientError(each.error)) return failure(each.error);
+      const isRefused = each.error.code === "BLOCKED" || each.error.code === "SQLITE_FULL";
+      if (at < from || at >= to || isRefused || !isClientError(each.error)) {
+        return failure(each.error);
+      }
     }
     return { status: 200, text: `[${await joinInSlices(outcomes.slice(from, to), resultText)}]` };
   }

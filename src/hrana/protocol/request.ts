@@ -60,6 +60,14 @@ export interface Pipeline {
   readonly requests: unknown;
   /** The JSON that it was parsed from, which can be passed on as it is. */
   readonly source?: string | undefined;
+  /** Set by a node that moves a stream with a lost transaction to the leader. */
+  readonly lost?: LostTransaction | undefined;
+}
+
+/** A transaction that is rolled back, but that its client has not ended (stream/lost_transaction.ts). */
+export interface LostTransaction {
+  /** The savepoint that began it; undefined for BEGIN. */
+  readonly savepoint?: string | undefined;
 }
 
 /** The SQL texts that a client has stored, by client-chosen id. */
@@ -113,6 +121,21 @@ export async function pipelineText({ baton, requests, source }: Pipeline): Promi
   )}]}`;
 }
 
+/**
+ * The pipeline for another node, with the members that only nodes send. Nodes before Dust 0.6 ignore
+ * them. @throws as `pipelineText`
+ */
+export async function relayedText(
+  pipeline: Pipeline,
+  { isBeforeHrana3 }: { readonly isBeforeHrana3: boolean },
+): Promise<string> {
+  const members = JSON.stringify({
+    before_hrana3: isBeforeHrana3,
+    lost_transaction: pipeline.lost,
+  });
+  return `${(await pipelineText(pipeline)).trimEnd().slice(0, -1)},${members.slice(1)}`;
+}
+
 async function requestText(request: unknown): Promise<string> {
   const { type, batch } = Object(request);
   const isBatch = (type === "batch" || type === "cursor") && Array.isArray(batch?.steps);
@@ -133,22 +156,33 @@ function jsonOf(value: unknown): string {
 }
 
 /**
- * Parses a body. A cursor's has `batch`, and `revokes` counts only between nodes.
+ * Parses a body. A cursor's has `batch`, and `revokes` and `isBeforeHrana3` count only between nodes.
  * @throws {OperatingError} `bad_request`; `too_large`
  */
 export async function readPipeline(
   text: string,
-): Promise<Pipeline & { readonly batch: unknown; readonly revokes: boolean }> {
+): Promise<
+  Pipeline & {
+    readonly batch: unknown;
+    readonly revokes: boolean;
+    readonly isBeforeHrana3: boolean;
+  }
+> {
   const body = await parseJson(text, "body");
   const { baton = null } = body;
   if (baton !== null && typeof baton !== "string") throw protocolError("A baton must be a string");
   const { batch, requests } = body;
+  const { savepoint }: Unchecked = Object(body.lost_transaction);
   const revokes = body.revokes === true;
   return {
     baton: baton ?? undefined,
     batch,
     requests,
     revokes,
+    isBeforeHrana3: body.before_hrana3 === true,
+    lost: body.lost_transaction
+      ? { savepoint: typeof savepoint === "string" ? savepoint : undefined }
+      : undefined,
     source: revokes ? undefined : text,
   };
 }

@@ -14,7 +14,7 @@ import type { PipelineResponse } from "../protocol/response.ts";
 import { type Baton, parseBaton } from "./baton.ts";
 import type { Caller } from "../stream/caller.ts";
 import { HranaProtocolError, throwIfError } from "../protocol/errors.ts";
-import { type Pipeline, pipelineText, readRequests } from "../protocol/request.ts";
+import { type Pipeline, readRequests, relayedText } from "../protocol/request.ts";
 import { decodeRelayed } from "./relayed_response.ts";
 import { beginsTransactionFirst, mayCommit } from "./retry_safety.ts";
 import { STREAMS_MAX } from "./stream_registry.ts";
@@ -36,7 +36,7 @@ export class PipelineRelay {
 
   /** Moves a stream to the leader. @returns undefined if this node turns out to be the leader. */
   async toLeader(
-    pipeline: { readonly baton: string; readonly requests: readonly unknown[] },
+    pipeline: Pipeline & { readonly baton: string; readonly requests: readonly unknown[] },
     caller: Caller,
   ): Promise<PipelineResponse | undefined> {
     const { baton, requests } = pipeline;
@@ -112,7 +112,7 @@ export class PipelineRelay {
 
 async function callOf(pipeline: Pipeline, caller: Caller): Promise<StreamCall> {
   if (caller.hops >= HOPS_MAX) throw notLeader();
-  const body = await pipelineText(pipeline);
+  const body = await relayedText(pipeline, caller);
   const abort = new AbortController();
   caller.begin(() => abort.abort());
   const { credentials, database } = caller;

@@ -38,7 +38,7 @@ import { StreamRegistry } from "./stream_registry.ts";
 
 export interface PipelinesOptions extends ConnectionOptions {
   readonly host: StreamsPort;
-  readonly databases: Pick<DatabasesPort, "require" | "assertOpen">;
+  readonly databases: Pick<DatabasesPort, "require" | "assertAdmitted" | "refusal">;
   /** Undefined if authentication is off. */
   readonly users: Users | undefined;
   /** How long a held stream may be idle. */
@@ -105,7 +105,7 @@ export class Pipelines {
       return await this.#relay.toHolder(pipeline, baton, caller);
     }
     const stream = baton.kind === "stateless"
-      ? new HranaStream(this.#options, baton.connection)
+      ? new HranaStream(this.#options, baton.connection, pipeline.lost)
       : this.#registry.take(baton.text, caller.database?.id);
     if (stream === undefined) throw this.#expired();
     const { relay, database } = caller;
@@ -114,7 +114,7 @@ export class Pipelines {
       this.#registry.beginRelay(stream, { baton: pipeline.baton ?? "", relay });
     }
     try {
-      if (database !== undefined) this.#options.databases.assertOpen(database);
+      if (database !== undefined) this.#options.databases.assertAdmitted(database);
       const requests = readRequests(pipeline);
       const isLeaving = Object(requests.at(-1)).type === "close";
       stream.mayKeepState = baton.kind !== "stateless" || isLeaving || !this.#registry.isFull;
@@ -136,7 +136,10 @@ export class Pipelines {
     let hasRunSql = false;
     for (let at = 0; at < requests.length; at = results.length) {
       const request = await stream.read(requests[at]);
-      const mayBegin = !stream.isInTransaction && await mayBeginTransaction(request);
+      // After a lost transaction, a script gets past a ROLLBACK that would otherwise end it.
+      const mayBegin = !stream.isInTransaction &&
+        (stream.lost !== undefined && request.type === "sequence" ||
+          await mayBeginTransaction(request));
       if (mayBegin && this.#handover !== undefined) await this.#handover;
       if (mayBegin && !this.#host.hostsTransactions) {
         const remaining = requests.slice(at);
@@ -210,7 +213,8 @@ export class Pipelines {
   ): Promise<PipelineResponse | undefined> {
     const stores = stream.storeRequests();
     const baton = statelessBaton(stream.connection, this.#host, this.#options.entropy);
-    const response = await this.#relay.toLeader({ baton, requests: [...stores, ...rest] }, caller);
+    const pipeline = { baton, requests: [...stores, ...rest], lost: stream.lost };
+    const response = await this.#relay.toLeader(pipeline, caller);
     return response && { ...response, results: response.results.slice(stores.length) };
   }
 
@@ -224,13 +228,14 @@ export class Pipelines {
     const refusal = "remote query not authorized";
     await users?.assertAllows(credentials, { permissions: ["query"], refusal }, database);
     const mayWrite = await users?.allows(credentials, ["execute"], "forwarded", database) ?? true;
-    const caller = new Caller({ credentials, mayWrite, hops, relay, database });
-    const onAbort = (): void => caller.disconnect();
+    let caller: Caller | undefined;
+    const onAbort = (): void => caller?.disconnect();
     signal?.addEventListener("abort", onAbort);
     try {
-      if (signal?.aborted === true) onAbort();
       const pipeline = await readPipeline(body);
-      const { baton = "" } = pipeline;
+      const { baton = "", isBeforeHrana3 } = pipeline;
+      caller = new Caller({ credentials, mayWrite, hops, relay, database, isBeforeHrana3 });
+      if (signal?.aborted === true) onAbort();
       if (pipeline.revokes) this.#registry.revoke(baton);
       else {
         if (this.#handover !== undefined && this.#isNew(baton)) {

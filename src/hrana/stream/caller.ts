@@ -13,6 +13,8 @@ export interface CallerOptions {
   /** Whether its user has the permission `execute`. */
   readonly mayWrite: boolean;
   readonly usesProtobuf?: boolean | undefined;
+  /** Whether it speaks Hrana 1 or 2, and so cannot ask whether its transaction is open. */
+  readonly isBeforeHrana3?: boolean | undefined;
   /** The address of a client of this node, for the log. */
   readonly address?: string | undefined;
   /** How often other nodes have forwarded the pipeline. */
@@ -28,6 +30,7 @@ export class Caller {
   readonly address: string | undefined;
   readonly database: NamedDatabase | undefined;
   readonly usesProtobuf: boolean;
+  readonly isBeforeHrana3: boolean;
   readonly hops: number;
   readonly relay: number | undefined;
   #isDisconnected = false;
@@ -35,10 +38,19 @@ export class Caller {
   #characters = 0;
 
   constructor(
-    { credentials, mayWrite, address, hops = 0, relay, database, usesProtobuf = false }:
-      CallerOptions,
+    {
+      credentials,
+      mayWrite,
+      address,
+      hops = 0,
+      relay,
+      database,
+      usesProtobuf = false,
+      isBeforeHrana3 = false,
+    }: CallerOptions,
   ) {
     this.usesProtobuf = usesProtobuf;
+    this.isBeforeHrana3 = isBeforeHrana3;
     this.database = database;
     this.address = address;
     this.relay = relay;

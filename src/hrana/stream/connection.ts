@@ -1,4 +1,5 @@
 /** A stream's way to the database. It sends parsed statements, and turns their results into outcomes. */
+import type { OperatingError } from "../../base/errors.ts";
 import { type Eventual, whenKnown } from "../../base/when_known.ts";
 import {
   type ConnectionState,
@@ -24,26 +25,23 @@ import {
   type ParsedRequest,
   type QueryRequest,
 } from "../../command/request.ts";
-import type { DataPort, LockExpiry, StreamsPort } from "../../node/client_ports.ts";
+import type { DatabasesPort, DataPort, LockExpiry, StreamsPort } from "../../node/client_ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import { inSlice, mapInSlices } from "../../os/deno_time_slices.ts";
-import { mainKeyword } from "../../sql_text/statements.ts";
 import { isStatementFailure, requestError } from "../protocol/errors.ts";
 import { PIECE_CHARACTERS } from "../../os/deno_large_json.ts";
 import { assertBatchSize, type Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult } from "../protocol/response.ts";
 import type { Caller, CallerOptions } from "./caller.ts";
+import { isWrite, writesIn } from "./control.ts";
 import type { CursorStep } from "./cursor.ts";
 import { descriptionOf, Outcomes } from "./outcomes.ts";
 
-/** These need not be compiled to know that they write. */
-const WRITE_KEYWORDS: ReadonlySet<string> = new Set(
-  ["INSERT", "REPLACE", "UPDATE", "DELETE", "CREATE", "DROP", "ALTER"],
-);
-
 export interface ConnectionOptions {
   readonly database: DataPort;
+  /** An HTTP thread has none, since it serves only the default database. */
+  readonly databases?: Pick<DatabasesPort, "refusal">;
   readonly host: Pick<StreamsPort, "featureLevel" | "begin">;
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -117,10 +115,18 @@ export class HranaConnection {
     return hadThem && host.featureLevel >= FEATURE_LEVEL_DECLINED_QUOTES;
   }
 
+  /** Why the caller's database refuses all statements, or else the writes in `sql`. */
+  refusal({ database }: Caller, sql = ""): OperatingError | undefined {
+    return database && this.#options.databases?.refusal(database.id, writesIn(sql));
+  }
+
   /** Runs statements as one read or one log entry. An error is the last outcome. */
   async run(stmts: readonly Stmt[], options: RunOptions): Promise<readonly Outcome[]> {
     const { clock, bodyBytesMax } = this.#options;
     const { caller } = options;
+    // The leader decides about writes.
+    const refusal = this.refusal(caller);
+    if (refusal !== undefined) return [failure(requestError(refusal))];
     // Statements can refer to stored texts, so their total can far exceed the size of the body.
     if (options.transaction === true) assertBatchSize(stmts, bodyBytesMax);
     const id = this.#begin(caller);
@@ -164,8 +170,7 @@ export class HranaConnection {
     options.caller.assertConnected();
     const query = this.#queryOf(id, body, options);
     if (options.readsOnly === true || !options.caller.mayWrite) return database.query(query);
-    const isWrite = body.statements.some(({ sql }) => WRITE_KEYWORDS.has(mainKeyword(sql)));
-    if (!isWrite) return database.request(query);
+    if (!body.statements.some(({ sql }) => isWrite(sql))) return database.request(query);
     const { transaction, format, timeoutMs, credentials } = query;
     return database.execute({
       body,

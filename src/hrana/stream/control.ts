@@ -6,6 +6,7 @@ import {
   firstKeyword,
   firstTokens,
   isScript,
+  mainKeyword,
   nextStatement,
   skipBlank,
 } from "../../sql_text/statements.ts";
@@ -13,6 +14,10 @@ import { unquote } from "../../sql_text/tokenizer.ts";
 import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
 
 const ENDING_KEYWORDS: ReadonlySet<string> = new Set(["COMMIT", "END", "ROLLBACK", "RELEASE"]);
+
+const WRITE_KEYWORDS: ReadonlySet<string> = new Set(
+  ["INSERT", "REPLACE", "UPDATE", "DELETE", "CREATE", "DROP", "ALTER"],
+);
 
 /** The first is an extension of libSQL, and the second of Turso. */
 const BEGIN_MODES = ["READONLY", "CONCURRENT", "IMMEDIATE", "EXCLUSIVE"] as const;
@@ -26,6 +31,20 @@ export function beginModeOf(sql: string): typeof BEGIN_MODES[number] | undefined
   return control?.kind === "begin"
     ? BEGIN_MODES.find((mode) => control.options.includes(mode))
     : undefined;
+}
+
+/** Whether the first statement is known to write without compiling it. */
+export function isWrite(sql: string): boolean {
+  return WRITE_KEYWORDS.has(mainKeyword(sql));
+}
+
+/** The statements of a script for which `isWrite` holds. */
+export function* writesIn(script: string): Generator<string> {
+  for (let from = skipBlank(script); from < script.length;) {
+    const sql = script.slice(from, nextStatement(script, from));
+    if (isWrite(sql)) yield sql;
+    from += sql.length;
+  }
 }
 
 /** What one SQL string needs within a transaction. Savepoints and scripts exist only on the writer. */

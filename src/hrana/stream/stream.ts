@@ -21,10 +21,23 @@ import {
 } from "./batch.ts";
 import type { Caller } from "./caller.ts";
 import { type ConnectionOptions, HranaConnection } from "./connection.ts";
-import { beginModeOf, mayEndTransaction, nextPartLength, transactionControlOf } from "./control.ts";
-import { type Cursor, type CursorStep, entriesOf } from "./cursor.ts";
-import { NO_STATEMENT, NO_TRANSACTION, NOT_PERMITTED } from "../protocol/errors.ts";
 import {
+  beginModeOf,
+  isWrite,
+  mayEndTransaction,
+  nextPartLength,
+  transactionControlOf,
+} from "./control.ts";
+import { type Cursor, type CursorStep, entriesOf } from "./cursor.ts";
+import {
+  NO_STATEMENT,
+  NO_TRANSACTION,
+  NOT_PERMITTED,
+  requestError,
+  TRANSACTION_CLOSED,
+} from "../protocol/errors.ts";
+import {
+  type LostTransaction,
   protocolError,
   readRequest,
   readStmt,
@@ -32,6 +45,7 @@ import {
   type Stmt,
   type StreamRequest,
 } from "../protocol/request.ts";
+import { exitOf, nextLostPart, savepointIn } from "./lost_transaction.ts";
 import { validateStatement } from "./statement_validation.ts";
 import { HranaTransaction } from "./transaction.ts";
 
@@ -79,9 +93,12 @@ export class HranaStream {
   /** The ids of the texts that may commit a transaction. */
   readonly #endingTexts = new Set<number>();
   #transaction: HranaTransaction | undefined;
+  /** While it is set, no transaction is open, and writes fail. */
+  #lost: LostTransaction | undefined;
   #isClosed = false;
 
-  constructor(options: ConnectionOptions, state: ConnectionState) {
+  constructor(options: ConnectionOptions, state: ConnectionState, lost?: LostTransaction) {
+    this.#lost = lost;
     this.#options = options;
     this.#connection = new HranaConnection(options, state);
   }
@@ -119,7 +136,11 @@ export class HranaStream {
 
   /** Whether `connection` is all its state. */
   get isStateless(): boolean {
-    return !this.isInTransaction && this.#texts.size === 0;
+    return !this.isInTransaction && this.#lost === undefined && this.#texts.size === 0;
+  }
+
+  get lost(): LostTransaction | undefined {
+    return this.#lost;
   }
 
   get isInTransaction(): boolean {
@@ -173,6 +194,8 @@ export class HranaStream {
         this.close();
         return { kind };
       case "describe": {
+        const refusal = this.#refusal(caller);
+        if (refusal !== undefined) return refusal;
         const transaction = this.#transaction;
         const hasOwnSchema = transaction?.isOpen === true && transaction.isWriting;
         return await (hasOwnSchema ? transaction : this.#connection).describe(request.sql, caller);
@@ -227,7 +250,7 @@ export class HranaStream {
     const outcomes: StepOutcome[] = [];
     let copy: HranaStream | undefined;
     while (outcomes.length < steps.length) {
-      if (outcomes.length >= queriesAt && !this.isInTransaction) {
+      if (outcomes.length >= queriesAt && !this.isInTransaction && this.#lost === undefined) {
         copy ??= new HranaStream(this.#options, this.connection);
         cursor.isDetached = true;
       }
@@ -260,7 +283,9 @@ export class HranaStream {
   async #sequence(script: string, caller: Caller): Promise<Failure | undefined> {
     for (let rest = script; rest !== "";) {
       const { isInTransaction } = this;
-      const sql = rest.slice(0, await nextPartLength(rest, { isInTransaction }));
+      const lostPart = this.#lost && nextLostPart(this.#lost, rest);
+      if (lostPart === undefined) this.#lost = undefined;
+      const sql = lostPart ?? rest.slice(0, await nextPartLength(rest, { isInTransaction }));
       const outcome = await this.#statement({ sql, want_rows: false }, caller);
       if (outcome.kind === "error") return outcome;
       rest = rest.slice(sql.length);
@@ -270,7 +295,16 @@ export class HranaStream {
 
   async #statement(stmt: Stmt, caller: Caller, sink?: CursorStep): Promise<Outcome> {
     if (stmt.sql === "") return NO_STATEMENT;
+    if (this.#lost !== undefined) {
+      const exit = exitOf(this.#lost, stmt.sql);
+      if (exit === undefined) return await this.#readOnly(stmt, caller);
+      this.#lost = undefined;
+      if (exit !== "begin") return exit === "rollback" ? DONE : NO_TRANSACTION;
+    }
     const control = transactionControlOf(stmt.sql);
+    if (control === "begin" && caller.isBeforeHrana3 && this.#transaction?.hasFailed === true) {
+      this.#transaction.rollback();
+    }
     const transaction = this.isInTransaction ? this.#transaction : undefined;
     if (transaction === undefined) {
       if (control === "commit") return NO_TRANSACTION;
@@ -286,6 +320,26 @@ export class HranaStream {
     return DONE;
   }
 
+  /** Runs a statement that its client has meant for a lost transaction. */
+  async #readOnly(stmt: Stmt, caller: Caller): Promise<Outcome> {
+    if (savepointIn(stmt.sql) !== undefined || isWrite(stmt.sql)) return TRANSACTION_CLOSED;
+    const [outcome = NO_STATEMENT] = await this.#connection.run([stmt], {
+      caller,
+      readsOnly: true,
+    });
+    const isRefused = outcome.kind === "error" && outcome.error.code === "SQLITE_READONLY";
+    return isRefused ? TRANSACTION_CLOSED : outcome;
+  }
+
+  #onLost(caller: Caller, lost: LostTransaction): void {
+    if (caller.isBeforeHrana3 && this.mayKeepState) this.#lost = lost;
+  }
+
+  #refusal(caller: Caller): Failure | undefined {
+    const refusal = this.#connection.refusal(caller);
+    return refusal && { kind: "error", error: requestError(refusal) };
+  }
+
   async #begin(
     stmt: Stmt,
     control: "begin" | "savepoint",
@@ -293,6 +347,8 @@ export class HranaStream {
   ): Promise<Outcome> {
     if (this.abandonment !== undefined) throw this.abandonment;
     if (!this.mayKeepState) return TOO_MANY_STREAMS;
+    const refusal = this.#refusal(caller);
+    if (refusal !== undefined) return refusal;
     const { host, clock, entropy, bodyBytesMax: sizeBytesMax, onLockExpired } = this.#options;
     const beginsItself = control === "savepoint";
     const mode = beginsItself ? "EXCLUSIVE" : beginModeOf(stmt.sql);
@@ -313,6 +369,7 @@ export class HranaStream {
       connection: this.#connection,
       clock,
       isReadOnly: mode === "READONLY",
+      onLost: (latest) => this.#onLost(latest, { savepoint: savepointIn(stmt.sql) }),
     });
     const failure = mayWrite && mode !== undefined
       ? await transaction.beginWriting(caller)
@@ -361,6 +418,7 @@ export class HranaStream {
     { begin, commit, end }: CompleteTransaction,
     { caller, sink }: { readonly caller: Caller; readonly sink: CursorStep | undefined },
   ): Promise<readonly StepOutcome[]> {
+    this.#lost = undefined;
     const stmts = steps.slice(begin + 1, commit).map(({ stmt }) => stmt);
     const readsOnly = beginModeOf(steps[begin]?.stmt.sql ?? "") === "READONLY";
     const outcomes = stmts.length === 0
@@ -371,6 +429,7 @@ export class HranaStream {
     while (all.length < commit - begin) all.push(undefined);
     all.push(isDone ? DONE : undefined);
     if (end > commit + 1) all.push(isDone ? undefined : DONE);
+    else if (!isDone) this.#onLost(caller, {});
     return all;
   }
 }

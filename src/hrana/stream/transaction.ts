@@ -4,14 +4,15 @@ import type { Results } from "../../command/hrana/result_records.ts";
 import { type TransactionRequest } from "../../command/request.ts";
 import type { Transaction } from "../../node/client_ports.ts";
 import type { Clock } from "../../os/clock.ts";
-import type { Failure, Outcome, StreamResult } from "../protocol/response.ts";
+import { type Failure, failure, type Outcome, type StreamResult } from "../protocol/response.ts";
 import { type Caller, connectionLost } from "./caller.ts";
 import type { HranaConnection } from "./connection.ts";
-import { accessOf, COMMIT_WITH_INDEX } from "./control.ts";
+import { accessOf, COMMIT_WITH_INDEX, mayEndTransaction } from "./control.ts";
 import {
   isStatementFailure,
   NO_STATEMENT,
   NOT_PERMITTED,
+  requestError,
   transactionError,
 } from "../protocol/errors.ts";
 import type { Stmt } from "../protocol/request.ts";
@@ -26,6 +27,7 @@ export class HranaTransaction {
   readonly #connection: HranaConnection;
   readonly #clock: Clock;
   readonly #isReadOnly: boolean;
+  readonly #onLost: (caller: Caller) => void;
   #isOpen = true;
   #failure: Failure | undefined;
 
@@ -34,15 +36,23 @@ export class HranaTransaction {
     readonly connection: HranaConnection;
     readonly clock: Clock;
     readonly isReadOnly: boolean;
+    /** Called when SQLite has rolled it back because of an error. It is then no longer open. */
+    readonly onLost: (caller: Caller) => void;
   }) {
     this.#transaction = options.transaction;
     this.#connection = options.connection;
     this.#clock = options.clock;
+    this.#onLost = options.onLost;
     this.#isReadOnly = options.isReadOnly;
   }
 
   get isOpen(): boolean {
     return this.#isOpen;
+  }
+
+  /** Whether it is rolled back, and open only so that its statements fail. */
+  get hasFailed(): boolean {
+    return this.#failure !== undefined;
   }
 
   /** @see Transaction.beginWriting @returns the error, after which the transaction is over. */
@@ -63,8 +73,12 @@ export class HranaTransaction {
   }
 
   /** Runs the first statement, and maybe more, up to an error. Several need `isWriting`. */
-  async runAll(stmts: readonly Stmt[], caller: Caller): Promise<readonly Outcome[]> {
+  async runAll(all: readonly Stmt[], caller: Caller): Promise<readonly Outcome[]> {
     const mayWrite = caller.mayWrite && !this.#isReadOnly;
+    // Otherwise only the commit would meet the limits of the database.
+    const refusals = all.map(({ sql }) => this.#connection.refusal(caller, mayWrite ? sql : ""));
+    if (refusals[0] !== undefined) return [this.#failure ?? failure(requestError(refusals[0]))];
+    const stmts = refusals.some((each) => each !== undefined) ? all.slice(0, 1) : all;
     const access = this.isWriting ? "write" : mayWrite ? accessOf(stmts[0]?.sql ?? "") : "read";
     const outcomes = new Outcomes(stmts, caller, this.#clock);
     const failed = await this.#send({ stmts, access, describes: false }, caller, (results) => {
@@ -72,6 +86,7 @@ export class HranaTransaction {
       for (const result of this.#connection.adopt(results)) outcomes.add(result);
       return undefined;
     });
+    if (!this.#isOpen && !stmts.some(({ sql }) => mayEndTransaction(sql))) this.#onLost(caller);
     return failed === undefined ? outcomes.list : [...outcomes.list, failed];
   }
 
@@ -91,6 +106,8 @@ export class HranaTransaction {
 
   /** As in SQLite, it stays open if a deferred foreign key is violated. @returns undefined for no result. */
   async commit(stmt: Stmt, caller: Caller): Promise<Outcome | undefined> {
+    const refusal = this.isWriting ? this.#connection.refusal(caller) : undefined;
+    if (refusal !== undefined) this.abort(refusal);
     const outcome = this.isWriting ? await this.run(stmt, caller) : this.#failure;
     if (!this.isWriting || this.#failure !== undefined) this.rollback();
     if (outcome?.kind === "error") return outcome;

@@ -187,6 +187,7 @@ export class HranaEndpoint {
       mayWrite,
       database,
       usesProtobuf: encoding === "Protobuf",
+      isBeforeHrana3: !exchange.path.startsWith("/v3"),
       address: client?.remoteAddr.hostname,
     });
     const read = await (encoding === "JSON"
@@ -213,13 +214,13 @@ export class HranaEndpoint {
 
 /** Adds the routes that HTTP threads serve too. */
 export function addPipelineRoutes(routes: Routes, hrana: HranaEndpoint): Routes {
-  const methods = ["POST"];
+  const post = { methods: ["POST"], isHrana: true };
   return routes
-    .exact("/v1/execute", { methods, handle: (each) => hrana.single(each, "execute") })
-    .exact("/v1/batch", { methods, handle: (each) => hrana.single(each, "batch") })
-    .exact("/v2/pipeline", { methods, handle: (each) => hrana.pipeline(each) })
-    .exact("/v3/pipeline", { methods, handle: (each) => hrana.pipeline(each) })
-    .exact("/v3-protobuf/pipeline", { methods, handle: (each) => hrana.binaryPipeline(each) });
+    .exact("/v1/execute", { ...post, handle: (each) => hrana.single(each, "execute") })
+    .exact("/v1/batch", { ...post, handle: (each) => hrana.single(each, "batch") })
+    .exact("/v2/pipeline", { ...post, handle: (each) => hrana.pipeline(each) })
+    .exact("/v3/pipeline", { ...post, handle: (each) => hrana.pipeline(each) })
+    .exact("/v3-protobuf/pipeline", { ...post, handle: (each) => hrana.binaryPipeline(each) });
 }
 
 /** A request without a body is read as empty text. */

@@ -57,7 +57,7 @@ export class QueueEndpoint {
       wait,
       timeoutMs,
       credentials,
-      database: exchange.database?.id,
+      database: exchange.database,
     });
     if (wait) {
       counters.add("queued_executions_wait");

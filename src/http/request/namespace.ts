@@ -1,4 +1,5 @@
-/** How a request names its database: by the path `/d/NAME/`, the header `x-namespace` or its host. */
+/** How a request names its database: by the path `/d/NAME/`, a header or its host. */
+import { Buffer } from "node:buffer";
 import { type Refusal, refusal } from "../../auth/token_claims.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { ROUTE_WORDS } from "../../base/named_database.ts";
@@ -29,20 +30,34 @@ export function nameInHost({ url }: ClientRequest, domain: string | undefined): 
   return host.endsWith(domain) ? host.slice(0, -domain.length) : undefined;
 }
 
-/** @throws {OperatingError} `bad_request` if the request has two names. */
+/** @throws {OperatingError} `bad_request` if the request has two names, or a malformed one. */
 export function namedIn(
   request: ClientRequest,
   prefix: string,
   domain: string | undefined,
 ): string | undefined {
   const header = request.headers.get("x-namespace") ?? undefined;
-  if (prefix === "" && domain === undefined) return header;
+  const encoded = request.headers.get("x-namespace-bin");
+  if (prefix === "" && domain === undefined && encoded === null) return header;
   const inPath = prefix === "" ? undefined : prefix.slice("/d/".length);
+  const decoded = encoded === null ? undefined : decodeName(encoded);
   const [name, other] = new Set(
-    [inPath, header, nameInHost(request, domain)].filter((each) => each !== undefined),
+    [inPath, header, decoded, nameInHost(request, domain)].filter((each) => each !== undefined),
   );
   if (other === undefined) return name;
   throw new OperatingError("bad_request", `The request names two databases, ${name} and ${other}`);
+}
+
+/** `x-namespace-bin` is gRPC's binary metadata: Base64, usually without padding. */
+function decodeName(encoded: string): string {
+  // Buffer skips what is not Base64, so the name must encode to the same text.
+  const name = Buffer.from(encoded, "base64").toString();
+  const padded = Buffer.from(name).toString("base64");
+  if (name !== "" && (encoded === padded || encoded === padded.replaceAll("=", ""))) return name;
+  throw new OperatingError(
+    "bad_request",
+    "The header x-namespace-bin must be one database name in Base64",
+  );
 }
 
 export function unknownNamespace(name: string): Refusal {

@@ -19,7 +19,7 @@ export class StreamedResponse extends Response {}
 /** The headers that Dust reads and sends, as far as a web page needs permission for them. */
 const REQUEST_HEADERS =
   "Content-Type, Authorization, Accept, Idempotency-Key, Last-Event-ID, Range, " +
-  "X-Forwarded-Prefix, X-Namespace";
+  "X-Forwarded-Prefix, X-Namespace, X-Namespace-Bin";
 const RESPONSE_HEADERS = "Dust-Error-Detail, Dust-Raft-Index, Location, WWW-Authenticate, " +
   "X-RQLITE-SERVED-BY, X-RQLITE-VERSION";
 

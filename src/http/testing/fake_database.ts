@@ -77,6 +77,8 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
   readonly changes = (): Promise<never> => Promise.reject(new OperatingError("conflict", "fake"));
   readonly live = this.changes;
 
+  writeRefusal(): undefined {}
+
   execute(request: ExecuteRequest): Promise<DatabaseResponse> {
     return this.#answer("execute", request);
   }

@@ -8,7 +8,7 @@ import { DelayedCalls } from "../server/delayed_calls.ts";
 import { JSON_ENCODING } from "../../hrana/protocol/socket_messages.ts";
 import { type SocketPeer, SocketSession, type SocketSessionOptions } from "./socket_session.ts";
 
-/** Each version contains the earlier ones, so all are served alike. */
+/** Each version contains the earlier ones, so each may send all requests. */
 const PROTOCOLS: readonly string[] = ["hrana1", "hrana2", "hrana3", "hrana3-protobuf"];
 
 const STOPPING = "This node is stopping";
@@ -41,10 +41,11 @@ export class SocketEndpoint {
     const encoding = protocol === "hrana3-protobuf"
       ? (await import("../../hrana/protocol/protobuf.ts")).PROTOBUF_ENCODING
       : JSON_ENCODING;
+    const isBeforeHrana3 = protocol?.startsWith("hrana3") !== true;
     return client.upgrade({
       protocol,
       messageBytesMax: this.#options.bodyBytesMax,
-      onOpen: (socket) => this.#open({ socket, encoding, origin, databaseName }),
+      onOpen: (socket) => this.#open({ socket, encoding, origin, databaseName, isBeforeHrana3 }),
     });
   }
 

@@ -52,6 +52,7 @@ export interface SocketPeer {
   readonly socket: ServerSocket;
   readonly encoding: SocketEncoding;
   readonly origin: Origin;
+  readonly isBeforeHrana3: boolean;
   readonly databaseName?: string | undefined;
 }
 
@@ -149,6 +150,7 @@ export class SocketSession implements SocketListener {
       credentials,
       permissions: ["query"],
       origin,
+      isHrana: true,
     });
     if (decision !== undefined && decision.kind !== "grant") {
       counters.add("auth_fail");
@@ -163,6 +165,7 @@ export class SocketSession implements SocketListener {
       mayWrite,
       database,
       usesProtobuf: this.#peer.encoding.isProtobuf,
+      isBeforeHrana3: this.#peer.isBeforeHrana3,
       address: origin.remoteAddr.hostname,
     };
     this.#untilMs = decision?.untilMs ?? Infinity;
@@ -185,7 +188,9 @@ export class SocketSession implements SocketListener {
   async #read(message: Unchecked): Promise<() => Promise<void>> {
     if (message.type !== "request") throw protocolError("A message must be a hello or a request");
     if (this.#user === undefined) throw protocolError("The first message must be a hello");
-    if (this.#user.database !== undefined) this.#options.databases.assertOpen(this.#user.database);
+    if (this.#user.database !== undefined) {
+      this.#options.databases.assertAdmitted(this.#user.database);
+    }
     const requestId = integerOf(message, "request_id");
     const start = await this.#requests.read(Object(message.request), this.#user);
     return () =>

@@ -17,6 +17,7 @@ import type { Forwarding } from "../forwarding/forwarding.ts";
 import type { Loads } from "../load/loads.ts";
 import type { Node } from "../node.ts";
 import type { NamedDatabase, NamedList, QueryPort } from "../ports.ts";
+import { writeRefusal } from "./write_limits.ts";
 
 /**
  * Other nodes find a database in their own list, without asking the leader. A change of what they know is
@@ -65,12 +66,22 @@ export class DatabaseAdmin implements DatabasesPort {
     return database;
   }
 
-  assertOpen({ id, settings: before }: NamedDatabase): void {
+  assertOpen(database: NamedDatabase): void {
+    this.assertAdmitted(database);
+    const refusal = this.refusal(database.id, []);
+    if (refusal !== undefined) throw refusal;
+  }
+
+  refusal(id: number, writes: Iterable<string>): OperatingError | undefined {
+    const database = this.#list.find(id);
+    return database?.settings.blocksReads === true
+      ? new OperatingError("bad_request", blockedText("Reads", database.settings))
+      : database && writeRefusal(database, writes);
+  }
+
+  assertAdmitted({ id, settings: before }: NamedDatabase): void {
     const settings = this.#list.find(id)?.settings;
     if (settings === undefined) throw unknownDatabase();
-    if (settings.blocksReads) {
-      throw new OperatingError("bad_request", blockedText("Reads", settings));
-    }
     if (
       settings.epoch !== before.epoch || before.acceptsNameTokens && !settings.acceptsNameTokens
     ) {

@@ -22,16 +22,31 @@ const GROWING: ReadonlySet<string> = new Set([
 /** Caps the command's time limit in place. @returns the refusal, if it must not be proposed. */
 export function limitWrite(
   payload: Uint8Array,
-  { settings, sizeBytes }: NamedDatabase,
+  database: NamedDatabase,
 ): OperatingError | undefined {
-  if (settings.blocksWrites) {
-    return new OperatingError("bad_request", blockedText("Writes", settings));
-  }
   const view = new DataView(payload.buffer, payload.byteOffset, payload.length);
   const timeoutMs = view.getUint32(OFFSET.timeoutMs, LITTLE_ENDIAN) || Infinity;
-  view.setUint32(OFFSET.timeoutMs, Math.min(timeoutMs, settings.writeMsMax), LITTLE_ENDIAN);
-  const refusal = quotaRefusal(sizeBytes, settings);
-  return refusal && mayGrow(payload) ? refusal : undefined;
+  view.setUint32(
+    OFFSET.timeoutMs,
+    Math.min(timeoutMs, database.settings.writeMsMax),
+    LITTLE_ENDIAN,
+  );
+  return writeRefusal(database, sqlOf(payload));
+}
+
+/** Reads `writes` only if the database is blocked or full. */
+export function writeRefusal(
+  { settings, sizeBytes }: NamedDatabase,
+  writes: Iterable<string>,
+): OperatingError | undefined {
+  const refusal = settings.blocksWrites
+    ? new OperatingError("bad_request", blockedText("Writes", settings))
+    : quotaRefusal(sizeBytes, settings);
+  if (refusal === undefined) return undefined;
+  for (const sql of writes) {
+    if (settings.blocksWrites || findStatement(sql, GROWING) !== undefined) return refusal;
+  }
+  return undefined;
 }
 
 export function quotaRefusal(
@@ -45,12 +60,10 @@ export function quotaRefusal(
   );
 }
 
-function mayGrow(payload: Uint8Array): boolean {
+function* sqlOf(payload: Uint8Array): Generator<string> {
   const reader = new CommandReader();
   reader.open(payload);
   while (reader.nextStatement()) {
-    const sql = new TextDecoder().decode(payload.subarray(reader.sqlFrom, reader.sqlTo));
-    if (findStatement(sql, GROWING) !== undefined) return true;
+    yield new TextDecoder().decode(payload.subarray(reader.sqlFrom, reader.sqlTo));
   }
-  return false;
 }

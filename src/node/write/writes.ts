@@ -61,6 +61,8 @@ export interface Writes {
   readonly timeMs: number;
   /** The last term in which a strong read went through the log; 0 for none. */
   readonly strongReadTerm: number;
+  /** The error for a write while this node has no space for it. */
+  readonly spaceRefusal: OperatingError | undefined;
   /**
    * Fails early, before work is spent on a write.
    * @throws {OperatingError} if a write would be rejected.
@@ -156,6 +158,10 @@ export class WriteGate implements Writes {
 
   get strongReadTerm(): number {
     return this.#strongReadTerm;
+  }
+
+  get spaceRefusal(): OperatingError | undefined {
+    return this.#loop.hasFreeSpace ? undefined : fullDisk();
   }
 
   assertWritable(): void {
