@@ -6,7 +6,7 @@ import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError, fileError } from "./client/client_error.ts";
 import { messageOf } from "./client/node_client.ts";
 import { megabytes } from "./client/progress_line.ts";
-import { fetchDownload } from "./client/responses.ts";
+import { fetchDownload, omittedWarning } from "./client/responses.ts";
 import { saveFile, saveToOutput } from "./client/saved_file.ts";
 import { print } from "./print.ts";
 
@@ -85,14 +85,15 @@ async function run({ client, values, file, progress }: ClientRun<typeof FLAGS>):
   progress.start((seconds) => `the node is preparing the backup, ${seconds.toFixed(0)} s`);
   // `delete` is an SQLite file in rollback mode, which can be read on read-only storage.
   const query = `fmt=${format.isSql ? "sql" : "delete"}${format.isCompressed ? "&compress" : ""}`;
-  const { status } = await fetchDownload(client, {
+  const response = await fetchDownload(client, {
     method: "GET",
     path: `db/backup?${query}`,
     unlimited: true,
     into,
   });
   // A response such as 204 has no body, so `into` is not called.
-  if (receivedBytes === 0) throw new ClientError(`status ${status} without a backup`);
+  if (receivedBytes === 0) throw new ClientError(`status ${response.status} without a backup`);
+  print(Deno.stderr, omittedWarning(client, response));
   // Cron mails any output, so success is silent there.
   if (Deno.stderr.isTerminal() && !isOutput) {
     print(Deno.stderr, `Saved ${file} (${sizeText(receivedBytes)})\n`);

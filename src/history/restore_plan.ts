@@ -21,6 +21,9 @@ export interface RestorePlan {
   readonly segments: readonly SegmentFile[];
 }
 
+/** The chosen index is in the history, but does not fit the chosen database. */
+export class WrongIndexError extends Error {}
+
 interface Place {
   readonly history: ClusterHistory;
   readonly range: Range;

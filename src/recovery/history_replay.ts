@@ -12,7 +12,12 @@ import { DEFAULT_NAME } from "../base/named_database.ts";
 import { databaseOf, DEFAULT_DATABASE, isForNamedDatabase } from "../command/database_id.ts";
 import type { Backup } from "../command/request.ts";
 import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
-import { planFromOlderBase, type RestorePlan, type Target } from "../history/restore_plan.ts";
+import {
+  planFromOlderBase,
+  type RestorePlan,
+  type Target,
+  WrongIndexError,
+} from "../history/restore_plan.ts";
 import { isWrite, type Segment, type TimedEntry } from "../history/segment.ts";
 import { AppliedMembers } from "../node/membership/applied_members.ts";
 import type { ApplyEntry, Decision, WrittenTables } from "../node/ports.ts";
@@ -227,9 +232,7 @@ export class HistoryReplay {
     if (name === DEFAULT_NAME) return DEFAULT_DATABASE;
     const database = named.find(name);
     if (database === undefined) {
-      throw new Error(
-        `the database ${name} did not exist at index ${index}; dust history --db ${name} shows when it did`,
-      );
+      throw new WrongIndexError(`the database ${name} did not exist at index ${index}`);
     }
     if (database.lost === undefined) return database.id;
     throw new Error(`it lacks the file that entry ${database.lost.index} loaded into ${name}`);

@@ -3,6 +3,7 @@
  * write, so a damaged member is replaced, never repaired. A single node has the only copy, so the
  * advice never removes anything before the data is safe.
  */
+import { shellWord } from "../base/shell_word.ts";
 import type { InspectionReport } from "./inspection_report.ts";
 
 /** The steps to take, in order. Empty if the node is intact. */
@@ -24,7 +25,9 @@ export function adviceFor(report: Omit<InspectionReport, "advice">): readonly st
   );
   const cut = isLogDamaged
     ? [
-      `To continue with the database and the log entries before the damage: dust recover --cut-log ${directory}`,
+      `To continue with the database and the log entries before the damage: dust recover --cut-log ${
+        shellWord(directory)
+      }`,
     ]
     : [];
   const majority =

@@ -16,7 +16,7 @@ import {
   untilLongWrite,
   values,
 } from "../support/cluster.ts";
-import { sleep } from "../support/process.ts";
+import { dust, sleep } from "../support/process.ts";
 import {
   type Browser,
   button,
@@ -320,7 +320,7 @@ async function checkLosses({ page, own, cluster }: Scene): Promise<void> {
   await shown(page, "All is well: 2 nodes");
 }
 
-async function checkDatabases({ page }: Scene): Promise<void> {
+async function checkDatabases({ page, own }: Scene): Promise<void> {
   for (
     const [opener, name, text] of [["New database", "empty", /no such table/], [
       "Fork default",
@@ -338,6 +338,13 @@ async function checkDatabases({ page }: Scene): Promise<void> {
     await go(page, "SQL");
     match(await run(page, "SELECT DISTINCT city FROM customer"), text);
   }
+  await run(page, "UPDATE customer SET city = 'Only in the fork'");
+  await (await fetch(`${own.node.url}/history/flush`, { method: "POST" })).text();
+  await go(page, "Backup");
+  const commands = page.getByRole("region", { name: "History" }).locator("pre");
+  const [list = "", restore = ""] = (await commands.innerText()).split("\n");
+  match((await dust(...list.replace(/ +#.*/, "").split(" ").slice(1))).stdout, /Only in the fork/);
+  match(restore, /^dust restore --db copy /);
 }
 
 /** Restarts the nodes without the user `*`. */

@@ -108,7 +108,10 @@ Deno.test(
       await Deno.writeFile(folder.file("cut"), sql.subarray(0, -1));
       await Deno.writeTextFile(folder.file("public"), key.recipient);
       const cases = [
-        [[backup], /is encrypted with age; load it with: dust restore --identity KEY_FILE/],
+        [
+          [backup],
+          /is encrypted with age; load it with: dust restore --host \S+ --identity KEY_FILE/,
+        ],
         [["--identity", wrong.path, backup], /backup.age: it is encrypted to another key/],
         [["--identity", folder.file("public"), backup], /public: line 1 is a public key/],
         [["--identity", key.path, folder.file("cut")], /cut: the encrypted data is truncated/],

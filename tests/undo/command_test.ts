@@ -272,7 +272,7 @@ Deno.test("dust undo", async (t) => {
     match(await scene.undo(5, "--table ''", 2), /-table must be/);
     match(
       await scene.undo(999_999, "--yes", 1),
-      /after the end .* dust restore --from history --before/,
+      /after the end .* dust restore --host \S+ --from history --before/,
     );
     const index = await scene.write("DELETE FROM doc");
     await untilRestorable(leader, { source, index });

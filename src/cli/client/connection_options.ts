@@ -4,6 +4,7 @@
  */
 import { formatAuthorization } from "../../auth/credentials.ts";
 import { DEFAULT_NAME, nameProblem } from "../../base/named_database.ts";
+import type { CommandTarget } from "../../base/suggested_command.ts";
 import { durationFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import type { FlagValues } from "../../config/flag_parser.ts";
 
@@ -106,6 +107,8 @@ export const CONNECTION_FLAGS = {
 export interface ConnectionOptions {
   /** Nodes in the order in which they are tried, such as `http://127.0.0.1:4001`; at least one. */
   readonly origins: readonly string[];
+  /** Whether no flag or variable has selected the first origin. */
+  readonly isNodeImplied?: boolean;
   /** Begins and ends with `/`. */
   readonly prefix: string;
   /** The value of the `Authorization` header, if any. */
@@ -143,6 +146,7 @@ export function connectionOptions(source: Source): ConnectionOptions | string {
   return {
     origins: [`${target.host}:${target.port}`, ...values.alternatives]
       .map((address) => `${target.scheme}://${address}`),
+    isNodeImplied: !namesNode(source) && !source.given.has("scheme"),
     prefix: values.db === "" ? prefix : prefixOf(prefix, values.db),
     ...sender,
     timeoutMs: values["http-timeout"],
@@ -151,6 +155,21 @@ export function connectionOptions(source: Source): ConnectionOptions | string {
     certificateFile: values["client-cert"] || undefined,
     keyFile: values["client-key"] || undefined,
   };
+}
+
+/** The inverse of `connectionOptions`. It spells out what a variable has selected, which may not stay set. */
+export function commandTarget(options: ConnectionOptions): CommandTarget {
+  const { origins: [first, ...others], prefix } = options;
+  const node = {
+    "host": options.isNodeImplied ? "" : first,
+    "prefix": prefixOf(prefix, undefined).slice(0, -1),
+    "alternatives": others.map((origin) => origin.replace(/^\w+:\/\//, "")),
+    "ca-cert": options.caFile,
+    "client-cert": options.certificateFile,
+    "client-key": options.keyFile,
+    "insecure": options.isUnverified,
+  };
+  return { node, database: databaseIn(prefix) };
 }
 
 /** The name of the database that a prefix selects, if it selects one. */

@@ -7,10 +7,16 @@
  */
 import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { InvalidPemError } from "../../base/pem.ts";
+import type { CommandTarget } from "../../base/suggested_command.ts";
 import { readPemSync } from "../../os/deno_pem_file.ts";
 import { abortableFetch } from "../../os/deno_workarounds/deno_abortable_fetch.ts";
 import { CanceledError, ClientError } from "./client_error.ts";
-import { type ConnectionOptions, databaseIn, prefixOf } from "./connection_options.ts";
+import {
+  commandTarget,
+  type ConnectionOptions,
+  databaseIn,
+  prefixOf,
+} from "./connection_options.ts";
 
 /** A request whose path is relative to `--prefix`. */
 export interface NodeRequest {
@@ -100,6 +106,11 @@ export class NodeClient {
 
   get database(): string {
     return databaseIn(this.#options.prefix) ?? DEFAULT_NAME;
+  }
+
+  /** For `suggestedCommand`. */
+  get target(): CommandTarget {
+    return commandTarget(this.#options);
   }
 
   /** A client of the same nodes, for another database or for none. */

@@ -1,9 +1,10 @@
 /** Turns a node's error statuses and malformed responses into errors for the user. */
+import { suggestedCommand } from "../../base/suggested_command.ts";
 import { ClientError, PermissionError } from "./client_error.ts";
 import { type Json, parseExactJson } from "./exact_json.ts";
 import type { NodeClient, NodeRequest, NodeResponse } from "./node_client.ts";
 
-export type NodeConnection = Pick<NodeClient, "address" | "send">;
+export type NodeConnection = Pick<NodeClient, "address" | "send" | "target">;
 
 /** Maximum length of a response that is quoted in an error message. */
 const QUOTED_CHARACTERS_MAX = 200;
@@ -60,4 +61,14 @@ export async function fetchDownload(
     if (!(error instanceof PermissionError) || path === request.path) throw error;
     return await fetchOk(client, { ...request, path });
   }
+}
+
+/** The warning for a backup of the default database that leaves named ones out; otherwise "". */
+export function omittedWarning({ target }: NodeConnection, { headers }: NodeResponse): string {
+  const count = Number(headers.get("dust-omitted-databases") ?? 0);
+  if (count === 0) return "";
+  const command = suggestedCommand("backup", { ...target, database: "NAME" }, { path: "FILE" });
+  return `Warning: this backup has only the default database, and leaves out ${count} named ` +
+    `database${count === 1 ? "" : "s"}. --db default turns this warning off. ` +
+    `Save all with --auto-backup, or each with: ${command}\n`;
 }

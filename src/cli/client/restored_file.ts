@@ -4,6 +4,7 @@
  */
 import { decrypt, parseIdentities } from "../../backup/encryption.ts";
 import { ageFormatOf, FILE_HEAD_BYTES, isDatabaseFile } from "../../command/parsing/file_head.ts";
+import { suggestedCommand } from "../../base/suggested_command.ts";
 import { textFlag } from "../../config/flag.ts";
 import { incompleteReason } from "../../os/files/deno_journals.ts";
 import { isCompressed } from "../../os/unpacked_stream.ts";
@@ -174,9 +175,11 @@ export async function upload(
   },
 ): Promise<NodeResponse> {
   if (file.kind === "encrypted") {
-    throw new ClientError(
-      `${file.name} is encrypted with age; load it with: dust restore --identity KEY_FILE ${file.name}`,
-    );
+    const command = suggestedCommand("restore", client.target, {
+      flags: { identity: "KEY_FILE" },
+      path: file.name,
+    });
+    throw new ClientError(`${file.name} is encrypted with age; load it with: ${command}`);
   }
   using watch = new LoadWatch({ client, file, progress });
   let isOpened = false;

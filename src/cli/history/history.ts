@@ -63,7 +63,7 @@ export async function history(argv: readonly string[]): Promise<number> {
   if (excess !== undefined) return refuse(`Unexpected argument: ${excess}`);
   let status = 0;
   const report = (error: unknown): void => {
-    const shown = historyError(source, error);
+    const shown = historyError({ history: { from: source } }, error);
     if (!(shown instanceof ClientError)) throw shown;
     status = print(Deno.stderr, `dust history: ${shown.message}\n`, 1);
   };

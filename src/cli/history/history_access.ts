@@ -2,7 +2,9 @@
 import { IdentityError } from "../../backup/encryption.ts";
 import { assertDefined, AssertionError } from "../../base/assert.ts";
 import { FatalError } from "../../base/errors.ts";
+import { type CommandTarget, suggestedCommand } from "../../base/suggested_command.ts";
 import { momentText, parseMoment } from "../../history/moment.ts";
+import { WrongIndexError } from "../../history/restore_plan.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import {
   type ListedHistory,
@@ -12,6 +14,7 @@ import {
 import { escapeControls } from "../../telemetry/log_text.ts";
 import { Logger } from "../../telemetry/logger.ts";
 import { ClientError } from "../client/client_error.ts";
+import type { NodeClient } from "../client/node_client.ts";
 import { readIdentities } from "../client/restored_file.ts";
 import { print } from "../print.ts";
 
@@ -47,14 +50,25 @@ export function timeOf(text: string, nowMs: number): number {
   return timeMs;
 }
 
-/** Turns an expected failure of reading `source` into a `ClientError`. */
-export function historyError(source: string, error: unknown): unknown {
+type HistoryTarget = CommandTarget & Required<Pick<CommandTarget, "history">>;
+
+export function historyTarget(
+  { client, values }: { readonly client: NodeClient; readonly values: HistoryTarget["history"] },
+): HistoryTarget {
+  return { ...client.target, history: values };
+}
+
+/** Turns an expected failure of reading a history into a `ClientError`. */
+export function historyError(target: HistoryTarget, error: unknown): unknown {
   const isBug = !(error instanceof Error) || error instanceof AssertionError;
   if (isBug || error instanceof ClientError) return error;
   const hint = error instanceof IdentityError
     ? "; pass the secret key with --identity KEY_FILE"
+    : error instanceof WrongIndexError
+    ? `; list its writes with: ${suggestedCommand("history", target)}`
     : "";
-  return new ClientError(escapeControls(`${source}: ${error.message}${hint}`), { cause: error });
+  const message = `${target.history.from}: ${error.message}${hint}`;
+  return new ClientError(escapeControls(message), { cause: error });
 }
 
 /** Unlike `confirm`, this lets Ctrl-C end the process. */

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { shellWord } from "../../base/shell_word.ts";
+import { suggestedCommand } from "../../base/suggested_command.ts";
 import { momentText } from "../../history/moment.ts";
 import {
   isPastEnd,
@@ -20,7 +20,15 @@ import { saveFile } from "../client/saved_file.ts";
 import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
 import { type ClusterFlush, flushCluster, tryFlushCluster } from "./cluster_flush.ts";
-import { confirms, historyError, openSource, timeOf, TOOLS, UNCHECKED } from "./history_access.ts";
+import {
+  confirms,
+  historyError,
+  historyTarget,
+  openSource,
+  timeOf,
+  TOOLS,
+  UNCHECKED,
+} from "./history_access.ts";
 import type { RESTORE_FROM_FLAGS } from "./history_flags.ts";
 import { listedWrite, LOAD_TEXT, statementTexts } from "./listed_write.ts";
 
@@ -93,7 +101,7 @@ function assertNew(output: string): void {
 }
 
 async function load(run: Run): Promise<number> {
-  const { client, values: { from, yes, identity }, progress } = run;
+  const { client, values: { yes }, progress } = run;
   if (!yes && !Deno.stdin.isTerminal()) {
     throw new ClientError(
       "this would replace the database of the cluster; confirm with --yes, or save a file with --output",
@@ -112,7 +120,7 @@ async function load(run: Run): Promise<number> {
   // Clients may have written during the replay and the question.
   if (flush.failure === undefined) await flushBeforeLoad(run);
   await loadFile(client, { ...inspectFile(file.path), name: "the restored state" }, progress);
-  const { hasHistory, failure } = flush.failure === undefined
+  const { hasHistory, failure, last } = flush.failure === undefined
     ? await tryFlushCluster(client)
     : flush;
   if (!hasHistory) return print(Deno.stderr, "Restored. The node keeps no history to undo it.\n");
@@ -122,17 +130,15 @@ async function load(run: Run): Promise<number> {
       `Restored. Warning: the history may lack this restore and the last writes before it: ${failure}\n`,
     );
   }
-  const key = identity === "" ? [] : ["--identity", identity];
-  const undo = [
-    "dust",
-    "history",
-    from,
-    ...key,
-    ...name ? ["--db", client.database] : [],
-    "--grep",
-    LOAD_TEXT,
-  ].map(shellWord).join(" ");
-  return print(Deno.stderr, `Restored. To undo it, restore --before the last index in: ${undo}\n`);
+  // The load is in the running cluster's history, whichever cluster the state came from.
+  const cluster = run.values.cluster && (last?.clusterId ?? "");
+  const target = historyTarget({ client, values: { ...run.values, cluster } });
+  const list = suggestedCommand("history", target, { flags: { grep: LOAD_TEXT } });
+  const undo = suggestedCommand("restore", target, { flags: { before: "INDEX" } });
+  return print(
+    Deno.stderr,
+    `Restored. To undo it, take the last index in: ${list}\nand run: ${undo}\n`,
+  );
 }
 
 /** Writes the past state of the client's database to `file`. */
@@ -220,7 +226,7 @@ async function rebuild(
     print(Deno.stderr, stateText(state) + warning);
     return state;
   } catch (error) {
-    throw historyError(values.from, error);
+    throw historyError(historyTarget({ client, values }), error);
   }
 }
 

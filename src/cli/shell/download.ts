@@ -1,9 +1,10 @@
 /** Saves a response of any size for `.backup`, `.dump` and `.export`. */
 import { ClientError, fileError } from "../client/client_error.ts";
 import type { NodeRequest } from "../client/node_client.ts";
-import { fetchDownload } from "../client/responses.ts";
+import { fetchDownload, omittedWarning } from "../client/responses.ts";
 import { saveFile } from "../client/saved_file.ts";
 import { exitOnSignals } from "../client/scratch_file.ts";
+import { print } from "../print.ts";
 import type { ShellSession } from "./shell_session.ts";
 
 /** The file appears only once the download is complete. @throws {ClientError} */
@@ -24,5 +25,6 @@ export async function download(
       throw isCanceled || error instanceof ClientError ? error : fileError(file, error);
     }
   };
-  await fetchDownload(session.client, { ...request, unlimited: true, into });
+  const response = await fetchDownload(session.client, { ...request, unlimited: true, into });
+  print(Deno.stderr, omittedWarning(session.client, response));
 }

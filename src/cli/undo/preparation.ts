@@ -1,8 +1,7 @@
 /** Checks that a history is the cluster's and is complete, replays it, and has the undo planned. */
 import { assertDefined } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { shellWord } from "../../base/shell_word.ts";
+import { type CommandTarget, suggestedCommand } from "../../base/suggested_command.ts";
 import type { ClusterHistory } from "../../history/cluster_history.ts";
 import { planRestore, type RestorePlan } from "../../history/restore_plan.ts";
 import { runOnThread } from "../../os/deno_worker_thread.ts";
@@ -13,7 +12,13 @@ import type { ClientRun } from "../client/client_command.ts";
 import { ClientError } from "../client/client_error.ts";
 import type { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { type ClusterFlush, flushCluster, tryFlushCluster } from "../history/cluster_flush.ts";
-import { historyError, openSource, TOOLS, UNCHECKED } from "../history/history_access.ts";
+import {
+  historyError,
+  historyTarget,
+  openSource,
+  TOOLS,
+  UNCHECKED,
+} from "../history/history_access.ts";
 import type { UNDO_FLAGS } from "../history/history_flags.ts";
 import type { ListedWrite } from "../history/listed_write.ts";
 import { print } from "../print.ts";
@@ -29,6 +34,8 @@ const CACHE_BYTES = 16 * 1024 * 1024;
 export interface PreparedUndo extends Pick<UndoJob, "scriptPath" | "skippedPath"> {
   readonly write: ListedWrite;
   readonly plan: UndoPlan;
+  /** Where its SQL belongs. */
+  readonly target: CommandTarget;
 }
 
 /** @throws {ClientError} */
@@ -59,7 +66,7 @@ export async function prepareUndo(
       onProgress: (at: number) => step = `replayed ${at - first} of ${last - first} entries`,
     };
     const states = new StateReplay(index);
-    let prepared: PreparedUndo | undefined;
+    let prepared: Omit<PreparedUndo, "target"> | undefined;
     let isChecked = false;
     for (const span of spans) {
       await withReplay({ ...options, plan: span.plan }, async (replay) => {
@@ -73,11 +80,13 @@ export async function prepareUndo(
     progress.stop();
     if (doubt !== undefined) print(Deno.stderr, `Warning: ${doubt}. Conflicts may be missing.\n`);
     if (!isChecked) print(Deno.stderr, `${UNCHECKED}\n`);
-    return assertDefined(prepared, "prepareUndo: no last span");
+    // Unless the node has confirmed the database, the user's home or the host may select another.
+    const { target } = flush.failure === undefined ? client : client.forDatabase(client.database);
+    return { ...assertDefined(prepared, "prepareUndo: no last span"), target };
   } catch (error) {
     throw isCode(error, "conflict")
       ? refused(run, error.message)
-      : historyError(values.from, error);
+      : historyError(historyTarget(run), error);
   }
 }
 
@@ -109,25 +118,18 @@ function planBefore(
     if (error instanceof Error) {
       error.message = error.message.replace(
         "--before",
-        () => `${restoreCommand({ client, values })} --before`,
+        () => `${suggestedCommand("restore", historyTarget({ client, values }))} --before`,
       );
     }
     throw error;
   }
 }
 
-function restoreCommand({ client: { database }, values }: Pick<Run, "client" | "values">): string {
-  const options = (["from", "cluster", "identity", "extensions-path"] as const)
-    .filter((name) => values[name].length > 0)
-    .map((name) => `--${name} ${shellWord(String(values[name]))}`);
-  if (database !== DEFAULT_NAME) options.push(`--db ${database}`);
-  return `dust restore ${options.join(" ")}`;
-}
-
-function refused({ client, file: index, values }: Run, reason: string): ClientError {
+function refused(run: Run, reason: string): ClientError {
+  const flags = { before: run.file, output: "before.sqlite" };
   return new ClientError(
-    `cannot undo ${index}: ${escapeControls(reason)}. To save the database as it was before:\n` +
-      `  ${restoreCommand({ client, values })} --before ${index} --output before.sqlite\n` +
+    `cannot undo ${run.file}: ${escapeControls(reason)}. To save the database as it was before:\n` +
+      `  ${suggestedCommand("restore", historyTarget(run), { flags })}\n` +
       "Without --output, that takes the cluster back, and discards all later writes.",
   );
 }
@@ -135,7 +137,7 @@ function refused({ client, file: index, values }: Run, reason: string): ClientEr
 async function planFrom(
   { write, states, written, later }: ReplayedStates,
   { tables, folder }: Pick<UndoJob, "tables"> & { readonly folder: string },
-): Promise<PreparedUndo> {
+): Promise<Omit<PreparedUndo, "target">> {
   const files = { scriptPath: `${folder}/undo.sql`, skippedPath: `${folder}/skipped.sql` };
   const isUndo = write.undoneIndex !== undefined;
   const job = { index: write.index, states, written, isUndo, later, tables, ...files };

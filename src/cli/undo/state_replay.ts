@@ -6,7 +6,7 @@ import { assertDefined } from "../../base/assert.ts";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { gapReason } from "../../history/cluster_history.ts";
 import type { HistoryStore } from "../../history/history_store.ts";
-import { planRestore, type RestorePlan } from "../../history/restore_plan.ts";
+import { planRestore, type RestorePlan, WrongIndexError } from "../../history/restore_plan.ts";
 import type { WrittenTables } from "../../node/ports.ts";
 import type { HistoryReplay } from "../../recovery/history_replay.ts";
 import { firstKeyword } from "../../sql_text/statements.ts";
@@ -84,7 +84,7 @@ export class StateReplay {
       this.#written = replay.takeWritten();
     }
     if (this.#write === undefined) {
-      throw new Error(`entry ${index} is not a write of this database; dust history lists those`);
+      throw new WrongIndexError(`entry ${index} is not a write of this database`);
     }
     assertNoLoad(this.#write);
     if (this.#after === undefined && base.index > index) {

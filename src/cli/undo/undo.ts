@@ -1,7 +1,7 @@
 /** `dust undo`: reverses one write of a history in the running cluster, and keeps the later writes. */
 import { existsSync } from "node:fs";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
-import { shellWord } from "../../base/shell_word.ts";
+import { suggestedCommand } from "../../base/suggested_command.ts";
 import { type ClientRun, runClientCommand } from "../client/client_command.ts";
 import { ClientError, fileError, withFile } from "../client/client_error.ts";
 import { megabytes } from "../client/progress_line.ts";
@@ -96,14 +96,19 @@ async function deliver(
     return print(Deno.stderr, `Undone, by write ${index}.\n`);
   }
   await save(prepared.scriptPath, output);
-  return print(Deno.stderr, `Saved. To apply it: dust restore ${shellWord(output)}\n`);
+  const command = suggestedCommand("restore", prepared.target, { path: output });
+  return print(Deno.stderr, `Saved. To apply it: ${command}\n`);
 }
 
-async function saveSkipped({ write: { index }, skippedPath }: PreparedUndo): Promise<void> {
+async function saveSkipped({ write: { index }, skippedPath, target }: PreparedUndo): Promise<void> {
   let name = `undo-${index}-skipped.sql`;
   for (let number = 2; existsSync(name); number++) name = `undo-${index}-skipped-${number}.sql`;
   await save(skippedPath, name);
-  print(Deno.stderr, `Saved the skipped rows as ${name}\n`);
+  const command = suggestedCommand("restore", target, { path: name });
+  print(
+    Deno.stderr,
+    `Saved the skipped rows as ${name}\nAfter you edit them, apply them with: ${command}\n`,
+  );
 }
 
 async function save(source: string, target: string): Promise<void> {

@@ -2,7 +2,8 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { shellWord } from "../../base/shell_word.ts";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { suggestedCommand } from "../../base/suggested_command.ts";
 import { getJson, type Member, readMembers } from "../api/cluster.ts";
 import { load, saveFile, transfer } from "../api/http.ts";
 import { Confirm } from "../parts/confirm.tsx";
@@ -17,8 +18,8 @@ interface LoadStatus {
   readonly total_bytes: number;
 }
 
-/** The leader's report. */
-type Report = Required<Pick<Member, "id" | "health">>;
+/** The leader's report, and the page's database. */
+type Report = Required<Pick<Member, "id" | "health">> & { readonly database: string | undefined };
 
 export function BackupPage(props: PageProps): VNode {
   const isPolled = props.isShown && props.may("status");
@@ -33,7 +34,7 @@ export function BackupPage(props: PageProps): VNode {
       ? <ErrorText text={error} />
       : leader?.health === undefined
       ? <p>The leader has not reported yet.</p>
-      : <Part id={leader.id} health={leader.health} />;
+      : <Part id={leader.id} health={leader.health} database={props.session.database} />;
   const section = (title: string, permission: string, content: VNode): VNode => (
     <section class="card" aria-label={title}>
       <h2>{title}</h2>
@@ -42,7 +43,7 @@ export function BackupPage(props: PageProps): VNode {
   );
   return (
     <>
-      {section("Download a backup", "backup", <Download />)}
+      {section("Download a backup", "backup", <Download {...props} />)}
       {section("Restore a backup", "load", <Restore {...props} />)}
       {section("Automatic backups", "status", reported(Automatic))}
       {section("History", "status", reported(History))}
@@ -50,7 +51,7 @@ export function BackupPage(props: PageProps): VNode {
   );
 }
 
-function Download(): VNode {
+function Download({ session }: PageProps): VNode {
   const [isSql, setSql] = useState(false);
   const [isCompressed, setCompressed] = useState(false);
   const [isVacuumed, setVacuumed] = useState(false);
@@ -98,6 +99,9 @@ function Download(): VNode {
           Download
         </button>
       </div>
+      <p>
+        It has only the database <code>{session.database ?? DEFAULT_NAME}</code>.
+      </p>
       {job.view}
     </>
   );
@@ -182,7 +186,7 @@ function Automatic({ id, health: { backup } }: Report): VNode {
   );
 }
 
-function History({ health: { history } }: Report): VNode {
+function History({ health: { history }, database }: Report): VNode {
   if (history === undefined) {
     return (
       <p>
@@ -192,7 +196,9 @@ function History({ health: { history } }: Report): VNode {
   }
   const { destination, oldest_time, newest_time, lag_seconds, last_error } = history;
   // A bucket is named by its settings file, of which the node does not report the path.
-  const source = /^(\/|s3:|gs:)/.test(destination) ? shellWord(destination) : "SETTINGS_FILE";
+  const source = /^(\/|s3:|gs:)/.test(destination) ? destination : "SETTINGS_FILE";
+  const target = { database, history: { from: source } };
+  const flags = { at: newest_time, output: "restored.sqlite" };
   const local = (time: string): string => new Date(time).toLocaleString();
   return (
     <>
@@ -205,8 +211,8 @@ function History({ health: { history } }: Report): VNode {
       <ErrorText text={last_error ? `The history has a problem: ${last_error}` : undefined} />
       {oldest_time !== "" && (
         <pre>
-          {`dust history ${source}  # lists the writes, and any gaps\n`}
-          {`dust restore --from ${source} --at ${newest_time} --output restored.sqlite`}
+          {`${suggestedCommand("history", target)}  # lists the writes, and any gaps\n`}
+          {suggestedCommand("restore", target, { flags })}
         </pre>
       )}
     </>
