@@ -146,11 +146,19 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     find: "      if (isOvertaken) return;\n",
     replace: "",
   }),
-  bug("commit_behind_the_state", "on start commit = max(logged, applied) (rule D2; seed 4)", {
-    in: "src/node/event_loop.ts",
-    find: "const commit = logIndex(Math.max(log.hardState.commit, stateMachine.applied.index));",
-    replace: "const { commit } = log.hardState;",
-  }),
+  {
+    name: "commit_behind_the_state",
+    breaks: "a snapshot record's commit index covers its database (rule D2; seed 4)",
+    edits: [{
+      path: "src/node/event_loop.ts",
+      find: "const commit = logIndex(Math.max(log.hardState.commit, stateMachine.applied.index));",
+      replace: "const { commit } = log.hardState;",
+    }, {
+      path: "src/node/log/database_switch.ts",
+      find: "commit: logIndex(Math.max(hardState.commit, index))",
+      replace: "commit: hardState.commit",
+    }],
+  },
   bug("change_behind_a_parked_entry", "no change behind what wants a verdict (seed 29)", {
     in: "src/node/membership/membership_gate.ts",
     find: '    if (role === "leader" && log.applied < log.lastIndex) return;\n',
