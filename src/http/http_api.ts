@@ -145,7 +145,7 @@ export class HttpApi {
       }),
       sockets: this.#sockets,
       counters,
-      backup: new BackupEndpoint({ admin, clock, responses, counters }),
+      backup: new BackupEndpoint({ admin, databases, clock, responses, counters }),
       boot: new BootEndpoint({ admin, responses, counters, uploads }),
       data: new DataEndpoints({ database, clock, dataResponses, bodies, counters, nextId }),
       queue: new QueueEndpoint({ admin, clock, responses, dataResponses, bodies, counters, queue }),

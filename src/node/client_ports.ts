@@ -36,6 +36,8 @@ export interface DataPort {
 export interface DatabasesPort {
   /** Whether one has ever been created. */
   readonly isInUse: boolean;
+  /** How many this node has now. */
+  readonly count: number;
   /** By name or by id. Asks the leader only if this node does not know it. */
   find(key: string | number): Eventual<NamedDatabase | undefined>;
   /** Like `find`, with all acknowledged changes. */

@@ -1,5 +1,6 @@
 /** The /db/backup endpoint, and /dump. */
 import { OperatingError } from "../../base/errors.ts";
+import type { DatabasesPort } from "../../node/client_ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { resultStream } from "../response/result_stream.ts";
 import type { Counters } from "../counters.ts";
@@ -20,17 +21,20 @@ const SQL_TYPE = "application/sql";
  */
 export class BackupEndpoint {
   readonly #admin: AdminPort;
+  readonly #databases: DatabasesPort;
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #stalls: DelayedCalls;
 
   constructor(options: {
     readonly admin: AdminPort;
+    readonly databases: DatabasesPort;
     readonly clock: Clock;
     readonly responses: Responses;
     readonly counters: Counters;
   }) {
     this.#admin = options.admin;
+    this.#databases = options.databases;
     this.#responses = options.responses;
     this.#counters = options.counters;
     this.#stalls = new DelayedCalls({ clock: options.clock, delayMs: BACKUP_STALL_MS_MAX });
@@ -71,6 +75,10 @@ export class BackupEndpoint {
     );
     response.headers.append("Content-Length", String(sizeBytes));
     response.headers.append("Dust-Raft-Index", String(stateIndex));
+    // A client that has selected no database may take this for a backup of everything.
+    const isSelected = (exchange.database ?? exchange.databaseName) !== undefined;
+    const omitted = isSelected ? 0 : this.#databases.count;
+    if (omitted > 0) response.headers.append("Dust-Omitted-Databases", String(omitted));
     return response;
   }
 }

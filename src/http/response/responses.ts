@@ -20,8 +20,8 @@ export class StreamedResponse extends Response {}
 const REQUEST_HEADERS =
   "Content-Type, Authorization, Accept, Idempotency-Key, Last-Event-ID, Range, " +
   "X-Forwarded-Prefix, X-Namespace, X-Namespace-Bin";
-const RESPONSE_HEADERS = "Dust-Error-Detail, Dust-Raft-Index, Location, WWW-Authenticate, " +
-  "X-RQLITE-SERVED-BY, X-RQLITE-VERSION";
+const RESPONSE_HEADERS = "Dust-Error-Detail, Dust-Omitted-Databases, Dust-Raft-Index, Location, " +
+  "WWW-Authenticate, X-RQLITE-SERVED-BY, X-RQLITE-VERSION";
 
 /** A factory for responses. */
 export class Responses {

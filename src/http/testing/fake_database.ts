@@ -27,7 +27,7 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     raftIndex: 0,
   };
   /** A single node at feature level 1, on which every transaction fails. */
-  readonly named = { isInUse: false, find: () => undefined } as Partial<
+  readonly named = { isInUse: false, count: 0, find: () => undefined } as Partial<
     DatabasesPort
   > as DatabasesPort;
   readonly streams: StreamsPort = {

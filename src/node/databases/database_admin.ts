@@ -51,6 +51,10 @@ export class DatabaseAdmin implements DatabasesPort {
     return this.#list.hasCatalog;
   }
 
+  get count(): number {
+    return this.#list.list().length;
+  }
+
   find(key: string | number): Eventual<NamedDatabase | undefined> {
     return this.#list.find(key) ?? this.latest(key);
   }
