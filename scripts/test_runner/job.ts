@@ -76,10 +76,12 @@ export async function runJob(job: Job, { limitMs, onOutput }: JobOptions): Promi
   clearTimeout(drainLimit);
   if (!success) write(`\n${job.name} ${overrun ?? `failed with status ${code}`}\n`);
   const { passed, failed, skipped } = countTests(output);
+  const isUnmatched = job.args.includes("--filter") && passed + failed + skipped.length === 0;
+  if (success && isUnmatched) write(`\n${job.name} has no test that matches its filter\n`);
   return {
     name: job.name,
     passed,
-    failed: Math.max(failed, success ? 0 : 1),
+    failed: Math.max(failed, success && !isUnmatched ? 0 : 1),
     skipped,
     seconds: (performance.now() - startedMs) / 1000,
     cpuSeconds: [...times.matchAll(/(\d+)m([\d.]+)s/g)]

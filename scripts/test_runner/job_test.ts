@@ -5,12 +5,12 @@ import { runJob } from "./job.ts";
 const SUPPORT = new URL("../../tests/support/", import.meta.url);
 
 /** Runs a test file that has this text. */
-async function runTests(text: string, limitMs = 120_000) {
+async function runTests(text: string, limitMs = 120_000, flags: readonly string[] = []) {
   using folder = new TemporaryFolder();
   const name = folder.file("sample_test.ts");
   Deno.writeTextFileSync(name, text);
   let output = "";
-  const job = { name, args: ["test", "-A", "--no-check", name] };
+  const job = { name, args: ["test", "-A", "--no-check", name, ...flags] };
   const outcome = await runJob(job, { limitMs, onOutput: (piece) => output += piece });
   return { ...outcome, output };
 }
@@ -62,4 +62,13 @@ Deno.test("a failed test or step prints the last log lines of its nodes, and a p
   deepStrictEqual([passed, failed], [1, 2]);
   match(output, /n2, which has exited:\n[^]*failed99\n[^]*n3:\n[^]*step99\n/);
   doesNotMatch(output, /passed99|failed0\n|failed99[^]*failed99/);
+});
+
+Deno.test("runJob() fails a filter that matches no test", async () => {
+  const run = (filter: string) =>
+    runTests('Deno.test("one", () => {})', undefined, ["--filter", filter]);
+  strictEqual((await run("one")).failed, 0);
+  const { failed, errors } = await run("other");
+  strictEqual(failed, 1);
+  match(errors, /no test that matches its filter/);
 });

@@ -8,7 +8,6 @@ import type { TestLists } from "./files.ts";
 export const TEST_LISTS: TestLists = {
   quick: [
     "tests/cluster/cluster_test.ts",
-    "tests/released",
     "tests/api/golden_test.ts",
     "tests/lint/tidy_test.ts",
     "tests/sim/sim_test.ts",
@@ -36,6 +35,7 @@ export const TEST_LISTS: TestLists = {
     "tests/databases/writer_test.ts",
     "tests/databases/replay_test.ts",
     "tests/undo/cases_test.ts",
+    "tests/cli/import_notes_test.ts",
     "tests/log/log_model_test.ts",
     "tests/log/log_recovery_table_test.ts",
     "tests/raft_chaos/raft_chaos_test.ts",
@@ -55,7 +55,7 @@ export const TEST_LISTS: TestLists = {
     "tests/released/rolling_upgrade_test.ts",
     "tests/released/transactions_upgrade_test.ts",
     "tests/released/hrana_upgrade_test.ts",
-    "tests/released/loads_upgrade_test.ts",
+    "tests/released",
     "tests/loads",
     "tests/cluster/upgrade_test.ts",
     "tests/orms/drizzle_test.ts",
@@ -168,3 +168,7 @@ export const THREADED_TESTS: readonly string[] = [
   "tests/cluster/subscriptions_test.ts",
   "tests/features/subscriptions_test.ts",
 ];
+
+export const LANDING_TESTS: readonly string[] = [];
+
+export const LANDING_FILTERS: Readonly<Record<string, string>> = {};

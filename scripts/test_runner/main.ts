@@ -1,68 +1,45 @@
 /**
- * The test runner. `main.ts check` is `deno task check`: format, lint and types. `main.ts quick` is
- * `deno task test`: those checks and the allow-list of lists.ts. `main.ts long` is
- * `deno task test:long`: all other test files. Each file runs in its own process, several at a time.
- * The last line is `N passed, M failed, K skipped`, with the matching exit status. Further arguments
- * replace the suite's files: they go to one `deno test`, for example a folder or `--filter`.
+ * The test runner. Its first argument selects a suite of suites.ts:
  *
- * The long suite also builds the executable, and runs `EXECUTABLE_TESTS` and `THREADED_TESTS`
- * against it. If TEST_EXECUTABLE names one, all tests with real processes use that one.
+ *   check     format, lint and types
+ *   quick     those checks and the quick tests (`deno task test`)
+ *   long      all other tests; `--resume` and `--failed` continue the last run
+ *   landing   the part of them that CI runs
+ *
+ * Each file runs in its own process, several at a time. The last line is `N passed, M failed, K
+ * skipped`, with the matching exit status. Other arguments replace the suite's files: they go to one
+ * `deno test`, for example a folder or `--filter`.
+ *
+ * `long` and `landing` build the executable. If TEST_EXECUTABLE names one, all tests with real
+ * processes use that one.
  */
+import { spawnSync } from "node:child_process";
 import { print } from "../../src/cli/print.ts";
-import { estimateNodeCount, findTestFiles, select, splitTestFiles } from "./files.ts";
 import { type Job, killJobs, type Outcome, runJob } from "./job.ts";
-import {
-  BACKGROUND_TESTS,
-  EXCLUSIVE_TESTS,
-  EXECUTABLE_TESTS,
-  PRODUCTION_FLAGS_TESTS,
-  TEST_LISTS,
-  THREADED_TESTS,
-} from "./lists.ts";
 import { runQueue } from "./queue.ts";
+import { type Continuation, Results } from "./results.ts";
+import {
+  CHECKS,
+  chosenJob,
+  compileJob,
+  landingJobs,
+  longJobs,
+  quickJobs,
+  SQLITE,
+  type SuiteJob,
+} from "./suites.ts";
 import { summarize } from "./summary.ts";
 
-/** A job that starts once another has succeeded. */
-interface DependentJob extends Job {
-  readonly needs?: Promise<Outcome>;
-  readonly nodeCount?: number;
+interface RunOptions {
+  /** A job waits for the build that it needs, and does not run if that fails. */
+  readonly builds?: Partial<Record<"sqlite" | "executable", Promise<Outcome>>>;
+  readonly onOutcome?: (outcome: Outcome) => void;
 }
 
-const DENO_RUN = ["run", "-A", "--no-prompt"];
-const DENO_TEST = ["test", "-A", "--no-prompt", "--no-check"];
+const USAGE =
+  "Usage: main.ts check|quick|long|landing [ARGS], or long|landing [--resume] [--failed]";
 
-/** They save a node that lives for seconds a fifth of its processor time, and cost memory. */
-const SHORT_LIVED_FLAGS = [
-  "--invocation-count-for-maglev=2000",
-  "--minimum-invocations-after-ic-update=500",
-  "--gc-memory-reducer-start-delay-ms=8000",
-  "--memory-reducer-delay-ms=8000",
-  "--initial-old-space-size=40",
-  "--no-parallel-scavenge",
-  "--min-semi-space-size=4",
-].join();
-
-/** Source has type annotations. Tests need none. */
-const RETURN_TYPES = [
-  "--rules-tags=",
-  "--rules-include=explicit-function-return-type",
-  "--ignore=**/*_test.ts,**/generated,tests,lib",
-];
-
-const CHECKS: readonly Job[] = [
-  { name: "types", args: [...DENO_RUN, "scripts/types.ts"] },
-  { name: "format", args: ["fmt", "--check"] },
-  { name: "lint", args: ["lint"] },
-  { name: "return types", args: ["lint", ...RETURN_TYPES] },
-];
-
-const SQLITE: Job = { name: "pinned SQLite", args: [...DENO_RUN, "scripts/sqlite.ts"] };
-
-const GO_PROGRAMS: Job = {
-  name: "Go programs",
-  args: [...DENO_RUN, "tests/support/go_programs.ts"],
-  isBackground: true,
-};
+const EXPECTED_SKIPS = new RegExp(Deno.env.get("TEST_EXPECTED_SKIPS") ?? "");
 
 /** Several times what the slowest file takes on two busy cores. */
 const FILE_MS_MAX = 15 * 60_000;
@@ -82,26 +59,32 @@ function runShowing(job: Job, limitMs = FILE_MS_MAX): Promise<Outcome> {
 }
 
 /** Prints a job's output in one piece when it finishes, and the running jobs every minute. */
-async function runAll(jobs: readonly DependentJob[]): Promise<Outcome[]> {
+async function runAll(
+  jobs: readonly SuiteJob[],
+  { builds, onOutcome }: RunOptions = {},
+): Promise<Outcome[]> {
   const running = new Set<string>();
   const outcomes: Outcome[] = [];
   const progress = setInterval(() => {
     show(`[${outcomes.length} of ${jobs.length} done; running: ${[...running].join(", ")}]\n`);
   }, PROGRESS_MS);
-  const run = async (job: DependentJob): Promise<void> => {
-    if (job.needs !== undefined && (await job.needs).failed > 0) return;
+  const run = async (job: SuiteJob): Promise<void> => {
+    const build = job.needs && await builds?.[job.needs];
+    if (build !== undefined && build.failed > 0) return;
     let output = "";
     running.add(job.name);
     const limitMs = job.isBackground ? BACKGROUND_MS_MAX : FILE_MS_MAX;
-    outcomes.push(await runJob(job, { limitMs, onOutput: (text) => output += text }));
+    const outcome = await runJob(job, { limitMs, onOutput: (text) => output += text });
+    outcomes.push(outcome);
+    onOutcome?.(outcome);
     running.delete(job.name);
     show(output);
   };
-  const runInTurn = async (some: readonly DependentJob[]): Promise<void> => {
+  const runInTurn = async (some: readonly SuiteJob[]): Promise<void> => {
     for (const job of some) await run(job);
   };
   const { exclusive = [], background = [], queued = [] } = Object.groupBy(jobs, (job) => {
-    if (EXCLUSIVE_TESTS.includes(job.name)) return "exclusive";
+    if (job.isExclusive) return "exclusive";
     return job.isBackground ? "background" : "queued";
   });
   const tasks = queued.map((job) => ({ nodeCount: job.nodeCount ?? 0, run: () => run(job) }));
@@ -110,67 +93,62 @@ async function runAll(jobs: readonly DependentJob[]): Promise<Outcome[]> {
   return outcomes;
 }
 
-function testJob(name: string, needs: Promise<Outcome>): DependentJob {
-  return {
-    name,
-    args: [...DENO_TEST, name],
-    needs,
-    environment: PRODUCTION_FLAGS_TESTS.test(name) ? {} : { TEST_V8_FLAGS: SHORT_LIVED_FLAGS },
-    nodeCount: estimateNodeCount(name),
-    isBackground: BACKGROUND_TESTS.includes(name),
-  };
-}
-
 /** The checks need no SQLite, so they run during its build. */
-async function runFiles(checks: readonly Job[], files: readonly string[]): Promise<Outcome[]> {
+async function runFromSource(jobs: readonly SuiteJob[]): Promise<Outcome[]> {
   const sqlite = runShowing(SQLITE);
-  const outcomes = await runAll([...checks, ...files.map((name) => testJob(name, sqlite))]);
-  return [...outcomes, await sqlite];
+  return [...await runAll(jobs, { builds: { sqlite } }), await sqlite];
 }
 
-/** Builds the executable beside the first tests of the long suite. */
-async function runWithExecutable(all: readonly string[]): Promise<Outcome[]> {
-  const chosen = select(all, EXECUTABLE_TESTS);
-  const files = new Set([...splitTestFiles(all, TEST_LISTS).long, ...chosen]);
+/** Builds the executable beside the first tests, if a job needs it. */
+async function runRecorded(
+  suite: "long" | "landing",
+  continuation: Continuation,
+): Promise<Outcome[]> {
+  const results = new Results(`.cache/test-${suite}.json`, {
+    ...continuation,
+    revision: revision(),
+    expectedSkips: EXPECTED_SKIPS,
+  });
+  const sqlite = await runShowing(SQLITE);
+  if (sqlite.failed > 0) return [sqlite];
   const folder = await Deno.makeTempDir({ prefix: "dust-test-" });
-  try {
-    // Some tests run it as another user.
-    await Deno.chmod(folder, 0o755);
-    const environment = { TEST_EXECUTABLE: `${folder}/dust` };
-    const sqlite = runShowing(SQLITE);
-    if ((await sqlite).failed > 0) return [await sqlite];
-    const args = [...DENO_RUN, "scripts/compile.ts", "--output", environment.TEST_EXECUTABLE];
-    const built = runShowing({ name: "executable", args });
-    const tests = [...files].map((name) =>
-      chosen.includes(name) ? { ...testJob(name, built), environment } : testJob(name, sqlite)
-    );
-    const threaded = THREADED_TESTS.map((name) => ({
-      ...testJob(name, built),
-      name: `${name} with HTTP threads`,
-      environment: { ...environment, DUST_HTTP_THREADS: "2" },
-    }));
-    return [...await runAll([GO_PROGRAMS, ...tests, ...threaded]), await built];
-  } finally {
-    await Deno.remove(folder, { recursive: true });
-  }
+  addEventListener("unload", () => Deno.removeSync(folder, { recursive: true }));
+  // Some tests run the executable as another user.
+  await Deno.chmod(folder, 0o755);
+  const given = Deno.env.get("TEST_EXECUTABLE");
+  const executable = given || `${folder}/dust`;
+  const jobs = suite === "long" ? longJobs(executable) : landingJobs(executable);
+  const due = jobs.filter(({ name }) => results.isDue(name));
+  const isBuilt = !given && due.some(({ needs }) => needs === "executable");
+  const builds = isBuilt ? { executable: runShowing(compileJob(executable)) } : {};
+  await runAll(due, { builds, onOutcome: (outcome) => results.add(outcome) });
+  const names = jobs.map(({ name }) => name);
+  const outcomes = [...results.outcomes(names), ...await Promise.all(Object.values(builds))];
+  showSlowest(outcomes);
+  for (const note of results.notes(names)) show(`${note}\n`);
+  return outcomes;
 }
 
-async function runSuite([suite, ...targets]: readonly string[]): Promise<Outcome[]> {
+function revision(): string {
+  const { stdout } = spawnSync("git", ["describe", "--always", "--dirty"], { encoding: "utf8" });
+  return stdout?.trim() || "an unknown revision";
+}
+
+async function runSuite([suite, ...rest]: readonly string[]): Promise<Outcome[]> {
   if (suite === "check") return await runAll(CHECKS);
-  if (suite !== "quick" && suite !== "long") {
-    throw new Error("Usage: test.ts check|quick|long [ARGS]");
+  if (suite !== "quick" && suite !== "long" && suite !== "landing") throw new Error(USAGE);
+  const [resumes, repeatsFailed] = [rest.includes("--resume"), rest.includes("--failed")];
+  const targets = rest.filter((each) => each !== "--resume" && each !== "--failed");
+  if (suite !== "quick" && targets.length === 0) {
+    return await runRecorded(suite, { resumes, repeatsFailed });
   }
-  const checks = suite === "quick" ? CHECKS : [];
+  if (resumes || repeatsFailed) throw new Error(USAGE);
   if (targets.length > 0) {
-    const outcomes = await runFiles(checks, []);
+    const outcomes = await runFromSource(suite === "quick" ? CHECKS : []);
     if (outcomes.some(({ failed }) => failed > 0)) return outcomes;
-    const job = { name: targets.join(" "), args: [...DENO_TEST, ...targets] };
-    return [await runShowing(job, CHOSEN_FILES_MS_MAX)];
+    return [await runShowing(chosenJob(targets), CHOSEN_FILES_MS_MAX)];
   }
-  const all = findTestFiles(".");
-  const outcomes = suite === "long" && !Deno.env.get("TEST_EXECUTABLE")
-    ? await runWithExecutable(all)
-    : await runFiles(checks, splitTestFiles(all, TEST_LISTS)[suite]);
+  const outcomes = await runFromSource(quickJobs());
   showSlowest(outcomes);
   return outcomes;
 }
@@ -190,8 +168,7 @@ async function main(args: readonly string[]): Promise<number> {
   try {
     const outcomes = await runSuite(args.filter((argument) => argument !== "--"));
     if (args[0] === "check") return outcomes.some(({ failed }) => failed > 0) ? 1 : 0;
-    const expectedSkips = new RegExp(Deno.env.get("TEST_EXPECTED_SKIPS") ?? "");
-    const { text, isPassed } = summarize(outcomes, expectedSkips);
+    const { text, isPassed } = summarize(outcomes, EXPECTED_SKIPS);
     show(text);
     return isPassed ? 0 : 1;
   } catch (error) {

@@ -4,7 +4,7 @@
  */
 import { Buffer } from "node:buffer";
 import process from "node:process";
-import type { NodeClient } from "../client/node_client.ts";
+import type { NodeConnection } from "../client/responses.ts";
 import { decodeSql } from "../client/script_text.ts";
 import { LineEditor } from "./line_editor.ts";
 import { SchemaCache } from "./schema_cache.ts";
@@ -70,7 +70,7 @@ export interface TerminalOptions {
   /** Gets each statement or command once it has ended, and is closed with the terminal. */
   readonly history: ShellHistory;
   /** The source of the tables and columns that Tab completes. */
-  readonly client: Pick<NodeClient, "address" | "send">;
+  readonly client: NodeConnection;
   /** The dot commands that Tab completes. */
   readonly completions: readonly string[];
   /** Whether the next line continues a statement. */
