@@ -3,6 +3,7 @@
  * threads. The rest of the pool is tested through the state machine (state_machine_test.ts).
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import process from "node:process";
 import type { QueryOutcome } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
@@ -112,6 +113,17 @@ class TestPool implements AsyncDisposable {
   /** Makes the pool poll its threads automatically from now on. */
   keepPolling(pollClock: FakeClock): void {
     this.#ticker = setInterval(() => pollClock.advance(READER_BLOCKED_MS), 5);
+  }
+
+  /** Like `keepPolling`, but its fast clock stands still while other processes hold the processors. */
+  keepPollingByCpuTime(pollClock: FakeClock): void {
+    let last = process.cpuUsage();
+    this.#ticker = setInterval(() => {
+      const { user, system } = process.cpuUsage(last);
+      if (user + system < 5_000) return;
+      last = process.cpuUsage();
+      pollClock.advance(READER_BLOCKED_MS);
+    }, 5);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -233,7 +245,7 @@ Deno.test("ReaderPool.query() serves a short query in time behind a hundred long
   await test.holdThreads(pollClock, THREADS - 1);
   const reports = Array.from({ length: 100 }, (_, at) => test.query(THREADS + at, SLOW));
   const refused = Promise.allSettled(reports);
-  test.keepPolling(pollClock);
+  test.keepPollingByCpuTime(pollClock);
   await test.query(THREADS + reports.length, "SELECT 1");
   for (let id = 1; id < THREADS + reports.length; id++) test.pool.cancel(id);
   await refused;
