@@ -158,9 +158,14 @@ function textNotes(pair: Pair): string[] {
   const unfit = textValues.filter(({ kind }) => !fits[kind]);
   const rows = plural(unfit.reduce((sum, { count }) => sum + count, 0), "row");
   const expected = fits.date ? "a date in SQLite's format" : "a number";
-  return unfit.slice(0, 1).map(({ text, line }) =>
-    `"${text}" on line ${line} is text, not ${expected}, though the table declares ${type} (${rows} in all); ${advice}`
-  );
+  return unfit.slice(0, 1).map(({ text, line }) => {
+    const isFormatted = fits.number &&
+      (storedNumber(text, ".") ?? storedNumber(text, ",")) !== undefined;
+    const remedy = isFormatted
+      ? "set --decimal to the file's decimal mark, . or ,"
+      : `correct the file, or ${advice}`;
+    return `"${text}" on line ${line} is text, not ${expected}, though the table declares ${type} (${rows} in all); ${remedy}`;
+  });
 }
 
 function pairColumns(file: TableFile, { table, existingColumns }: ImportTarget): Pair[] {

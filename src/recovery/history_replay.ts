@@ -10,7 +10,6 @@ import type { LogIndex } from "../base/ids.ts";
 import { APPLY_BATCH_ENTRIES_MAX } from "../base/limits.ts";
 import { DEFAULT_NAME } from "../base/named_database.ts";
 import { databaseOf, DEFAULT_DATABASE, isForNamedDatabase } from "../command/database_id.ts";
-import type { Backup } from "../command/request.ts";
 import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
 import {
   planFromOlderBase,
@@ -72,6 +71,8 @@ export interface RestoredState {
   readonly timeMs: number;
   /** The first write that it leaves out, if the replay has met one. */
   readonly next: TimedEntry | undefined;
+  /** The named database that the entry after `index` writes to, if the replay has met one. */
+  readonly nextDatabase?: string | undefined;
   /** False if the history ends before a check that covers `index`. */
   readonly isChecked: boolean;
 }
@@ -199,7 +200,7 @@ async function replayFromBase<Result>(
 
 export class HistoryReplay {
   readonly #options: OpenReplay;
-  #copy: Pick<RestoredState, "index" | "timeMs" | "next"> & Pick<Backup, "content"> | undefined;
+  #copy: Omit<RestoredState, "isChecked"> | undefined;
   /** Whether a write before the target has been applied since the last check. */
   #isUnchecked = false;
   /** The one that `advance` has stopped in. */
@@ -299,7 +300,10 @@ export class HistoryReplay {
     while (machine.applied.index < segment.last) {
       const at = machine.applied.index + 1 - first;
       if (this.#copy === undefined && excluded !== undefined && first + at >= excluded) {
-        this.#copy = await this.#takeCopy(entries.slice(at).find(this.#isOwnWrite));
+        const entry = entries[at];
+        const id = entry !== undefined && isWrite(entry) ? databaseOf(entry.payload) : undefined;
+        const copy = await this.#takeCopy(entries.slice(at).find(this.#isOwnWrite));
+        this.#copy = { ...copy, nextDatabase: machine.named.find(id)?.name };
       }
       if (this.#copy !== undefined && this.isChecked) return;
       await applyBatch();

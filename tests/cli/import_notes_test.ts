@@ -66,3 +66,9 @@ Deno.test("text that the declared type expects gets no note", async () => {
   }
   match((await importInto("DATETIME", [...dates, "5,1/2/24"])).notes, /"1\/2\/24" on line 5/);
 });
+
+Deno.test("a formatted number among text is not mistaken for a missing value", async () => {
+  const lines = ["line,v", '2,"1,234.50"', "3,10.00", "4,-"];
+  match((await importInto("REAL", lines)).notes, /"1,234.50" on line 2 .*set --decimal/);
+  deepStrictEqual((await importInto("REAL", lines, { decimalMark: "." })).stored, [4, 1]);
+});

@@ -79,6 +79,26 @@ Deno.test("suggested commands keep their target", async (t) => {
     await assertRows("a");
   });
 
+  await t.step(
+    "warnings of triggers that fire again, and of another database's index",
+    async () => {
+      await api.write(
+        "a",
+        `CREATE TABLE pay(id INTEGER PRIMARY KEY, amount); INSERT INTO pay VALUES(1, 100);
+      CREATE TRIGGER booked AFTER INSERT ON pay BEGIN SELECT 1; END`,
+      );
+      const index = await api.write("a", "DELETE FROM pay");
+      await api.write("a", "INSERT INTO pay VALUES(1, 5)");
+      match(
+        await run(`dust undo ${index} ${target} --from history --yes --skip-conflicts`, 1),
+        /^Warning: .* triggers booked/m,
+      );
+      const restore = `dust restore --from history --before ${index}`;
+      match(await run(`${restore} --output other.sqlite`), /^Warning: .* add --db a$/m);
+      doesNotMatch(await run(`${restore} --db default --output default.sqlite`), /add --db/);
+    },
+  );
+
   await t.step("the listing after a wrong index", async () => {
     const index = await api.write("default", "UPDATE t SET a = a");
     for (const words of [`undo ${index} --dry-run`, "restore --before 4 --output early.sqlite"]) {

@@ -83,6 +83,27 @@ Deno.test("A baseline is not advised across a file that another tool has not app
   strictEqual(await values({ node }, LOG), '[["b"]]');
 });
 
+Deno.test("Advice about the foreign keys of one file does not reach the later ones", async () => {
+  const node = await sharedNode();
+  using folder = new TestFolder(node, {
+    "1_a.sql":
+      `${GOOSE}CREATE TABLE u(id PRIMARY KEY); CREATE TABLE p(u REFERENCES u ON DELETE CASCADE);
+      INSERT INTO u VALUES(1), (2); INSERT INTO p VALUES(1), (2);`,
+    "2_b.sql": `${GOOSE}DELETE FROM u WHERE id = 1;`,
+    "3_c.sql": `${GOOSE}CREATE TABLE n(id PRIMARY KEY); INSERT INTO n SELECT * FROM u;
+      DROP TABLE u; ALTER TABLE n RENAME TO u;`,
+  });
+  const { stderr } = await folder.fails(/2_b.sql: FOREIGN KEY/);
+  await folder.succeeds(...stderr.match(/--[\w-]+=[\w.]+/g) ?? []);
+  await folder.succeeds();
+  strictEqual(await values({ node }, "SELECT u FROM p"), "[[2]]");
+  folder.write({
+    "4_d.sql": `${GOOSE}ALTER TABLE u RENAME TO old; CREATE TABLE u(id PRIMARY KEY);
+      INSERT INTO u SELECT * FROM old; DROP TABLE old;`,
+  });
+  doesNotMatch((await folder.fails(/no parent in old; that table is gone/)).stderr, /--foreign/);
+});
+
 Deno.test("A flag that names a version does not name a longer one", async () => {
   using folder = new TestFolder(await sharedNode(), files("1.1.sql 1.1.1.sql"));
   const { stdout, stderr } = await folder.succeeds("--baseline=1.1");

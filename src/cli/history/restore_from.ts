@@ -224,6 +224,13 @@ async function rebuild(
     });
     progress.stop();
     print(Deno.stderr, stateText(state) + warning);
+    if (target.kind === "before" && client.target.database === undefined && state.nextDatabase) {
+      print(
+        Deno.stderr,
+        `Warning: this is the default database, but write ${target.index} went to another. ` +
+          `To restore that one, add --db ${state.nextDatabase}\n`,
+      );
+    }
     return state;
   } catch (error) {
     throw historyError(historyTarget({ client, values }), error);

@@ -2,6 +2,7 @@
  * Applies one migration in a transaction that also records it. The write lock (F2) orders two runs, and
  * the second finds the record. So does a new attempt after a commit whose outcome was unknown.
  */
+import { shellWord } from "../../base/shell_word.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";
 import { COMMIT_WITH_INDEX } from "../../hrana/stream/control.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
@@ -11,7 +12,7 @@ import { ClientError, PermissionError } from "../client/client_error.ts";
 import type { NodeConnection } from "../client/responses.ts";
 import { KeyLosses } from "./keys/key_losses.ts";
 import { KeyScope } from "./keys/key_scope.ts";
-import { addedViolation, readViolations } from "./keys/key_violations.ts";
+import { type AddedViolation, addedViolation, readViolations } from "./keys/key_violations.ts";
 import type { Step } from "./migration_plan.ts";
 import { CREATE_RECORDS, isApplied, RECORDS, recordSql } from "./migration_records.ts";
 import { batchesOf, type MigrationStatement } from "./migration_script.ts";
@@ -106,14 +107,23 @@ async function attemptMigration(
   if (!await runBatches(stream, step, losses, options)) return undefined;
   const violation = addedViolation(before, await readViolations(stream, isChecked));
   if (violation !== undefined) {
-    const hint = step.keys === "off"
-      ? "; the file ran with foreign keys off: --foreign-keys=true begins it with them on, and =false allows such rows"
-      : "";
-    throw new MigrationError(`${path}: FOREIGN KEY constraint failed: ${violation}${hint}`);
+    const advice = adviceFor(violation, step);
+    throw new MigrationError(`${path}: FOREIGN KEY constraint failed: ${violation.text}${advice}`);
   }
   step.notes = await losses.describe(path);
   const [[index] = []] = await stream.run(COMMIT_WITH_INDEX, path);
   return index === undefined ? `applied ${name}` : `applied ${name} at log index ${index}`;
+}
+
+function adviceFor({ isParentGone }: AddedViolation, { keys, migration }: Step): string {
+  if (isParentGone) {
+    return "; that table is gone. Foreign keys follow a renamed table, so a rebuild must fill a new " +
+      "table, drop the old one, and then rename the new one";
+  }
+  if (keys !== "off") return "";
+  // Without --to, a rebuild in a later file would cascade.
+  const flags = `--to=${shellWord(migration.name)} --foreign-keys=true`;
+  return `; the file ran with foreign keys off: ${flags} begins it with them on, and =false allows such rows`;
 }
 
 /** SQLite ignores the pragma inside a transaction, so it holds for the whole file. */

@@ -15,6 +15,7 @@ function refusalOf(line: string, environment: Record<string, string> = {}): stri
 Deno.test("parseShellOptions() has rqlite's defaults", () => {
   deepStrictEqual(optionsOf(""), {
     origins: ["http://127.0.0.1:4001"],
+    isNodeImplied: true,
     prefix: "/",
     authorization: undefined,
     timeoutMs: 30_000,

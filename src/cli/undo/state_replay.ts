@@ -84,7 +84,9 @@ export class StateReplay {
       this.#written = replay.takeWritten();
     }
     if (this.#write === undefined) {
-      throw new WrongIndexError(`entry ${index} is not a write of this database`);
+      throw new WrongIndexError(
+        `entry ${index} is not a write of this database (--db selects another)`,
+      );
     }
     assertNoLoad(this.#write);
     if (this.#after === undefined && base.index > index) {

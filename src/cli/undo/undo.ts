@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";
+import { escapeControls } from "../../telemetry/log_text.ts";
 import { type ClientRun, runClientCommand } from "../client/client_command.ts";
 import { ClientError, fileError, withFile } from "../client/client_error.ts";
 import { megabytes } from "../client/progress_line.ts";
@@ -100,7 +101,9 @@ async function deliver(
   return print(Deno.stderr, `Saved. To apply it: ${command}\n`);
 }
 
-async function saveSkipped({ write: { index }, skippedPath, target }: PreparedUndo): Promise<void> {
+async function saveSkipped(
+  { write: { index }, skippedPath, target, plan }: PreparedUndo,
+): Promise<void> {
   let name = `undo-${index}-skipped.sql`;
   for (let number = 2; existsSync(name); number++) name = `undo-${index}-skipped-${number}.sql`;
   await save(skippedPath, name);
@@ -108,6 +111,13 @@ async function saveSkipped({ write: { index }, skippedPath, target }: PreparedUn
   print(
     Deno.stderr,
     `Saved the skipped rows as ${name}\nAfter you edit them, apply them with: ${command}\n`,
+  );
+  if (plan.skippedTriggers.length === 0) return;
+  const names = escapeControls(plan.skippedTriggers.join(", "));
+  print(
+    Deno.stderr,
+    `Warning: that file may fire the triggers ${names}. The undo reverses what triggers wrote even for ` +
+      "skipped rows, so a total that they keep would count such a row twice; correct it in the file.\n",
   );
 }
 

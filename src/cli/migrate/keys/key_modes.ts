@@ -104,7 +104,8 @@ export class KeyModes {
     const { layouts, isNamed } = this.#options;
     const layout = isNamed ? "" : `--layout ${namesOf(layouts)}, or else `;
     return new ClientError(
-      `${effect}, and it is unclear whether the file expects that; pass ${layout}--foreign-keys=true or false`,
+      `${effect}, and it is unclear whether the file expects that; pass ${layout}--foreign-keys=true or false. ` +
+        "Dropping a parent table with them on deletes or detaches its children: add --dry-run to see whether a choice does",
     );
   }
 }

@@ -14,6 +14,12 @@ export interface Violations {
   readonly found: ReadonlyMap<string, Violation>;
 }
 
+export interface AddedViolation {
+  readonly text: string;
+  /** Whether the key names a table that does not exist. */
+  readonly isParentGone: boolean;
+}
+
 /** @throws {ClientError} */
 export async function readViolations(
   stream: MigrationStream,
@@ -39,7 +45,7 @@ export async function readViolations(
 }
 
 /** Describes the first new violation. A table with a new name may keep those of one that is gone. */
-export function addedViolation(before: Violations, after: Violations): string | undefined {
+export function addedViolation(before: Violations, after: Violations): AddedViolation | undefined {
   const isOnlyIn = (one: Violations, other: Violations, { tables }: Violation): boolean =>
     tables.some((table) => one.tables.has(table) && !other.tables.has(table));
   let renamedCount = before.found.values().filter((each) => isOnlyIn(before, after, each))
@@ -48,7 +54,10 @@ export function addedViolation(before: Violations, after: Violations): string | 
     const addedCount = violation.count - (before.found.get(text)?.count ?? 0);
     if (addedCount <= 0) continue;
     renamedCount -= addedCount;
-    if (renamedCount < 0 || !isOnlyIn(after, before, violation)) return text;
+    if (renamedCount >= 0 && isOnlyIn(after, before, violation)) continue;
+    const parent = violation.tables[1]?.toLowerCase();
+    const hasParent = after.tables.values().some((name) => name.toLowerCase() === parent);
+    return { text, isParentGone: parent !== undefined && !hasParent };
   }
   return undefined;
 }

@@ -90,11 +90,15 @@ export function dropObjects(objects: readonly SchemaObject[]): string {
     .reverse().join("");
 }
 
-/** What the triggers did is part of the difference. They come back in their order, in which they fire. */
-export function suspendTriggers(now: Connection, tables: readonly string[]): Around {
-  const triggers = objectsOf(now).filter(({ type, table }) =>
+export function triggersOn(now: Connection, tables: readonly string[]): SchemaObject[] {
+  return objectsOf(now).filter(({ type, table }) =>
     type === "trigger" && tables.some((name) => isSameName(name, table))
   );
+}
+
+/** What the triggers did is part of the difference. They come back in their order, in which they fire. */
+export function suspendTriggers(now: Connection, tables: readonly string[]): Around {
+  const triggers = triggersOn(now, tables);
   return {
     before: dropObjects(triggers),
     after: triggers.map(({ sql }) => terminated(sql)).join(""),

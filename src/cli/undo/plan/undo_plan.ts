@@ -30,6 +30,7 @@ import {
   type SchemaChange,
   type SchemaObject,
   suspendTriggers,
+  triggersOn,
 } from "./schema_change.ts";
 import {
   hasRows,
@@ -74,6 +75,8 @@ export interface UndoPlan extends SchemaChange {
   readonly tables: readonly TablePlan[];
   /** The tables that the write has changed, and that the job does not name. */
   readonly leftOut: readonly string[];
+  /** The triggers of the tables that have skipped rows. */
+  readonly skippedTriggers: readonly string[];
 }
 
 /** @throws {OperatingError} `conflict` for a refusal. @throws {SqliteError} */
@@ -116,7 +119,14 @@ export function planUndo(library: Library, job: UndoJob): UndoPlan {
       )
     ),
   );
-  return { ...schema, leftOut, tables: changes.map((change) => tablePlanOf(now, change)) };
+  const skipping = changes.filter(({ skipped }) => hasRows(now, `SELECT 1 FROM ${skipped}`));
+  const skippedTriggers = triggersOn(now, skipping.map(({ name }) => name)).map(({ name }) => name);
+  return {
+    ...schema,
+    leftOut,
+    skippedTriggers,
+    tables: changes.map((change) => tablePlanOf(now, change)),
+  };
 }
 
 function isChosen({ tables }: UndoJob, table: string): boolean {
