@@ -1,8 +1,7 @@
 /**
- * Splits the test files between `deno task test` (the allow-list in test_lists.ts) and
+ * Splits the test files between `deno task test` (the allow-list in lists.ts) and
  * `deno task test:long` (every other file), and orders each suite so that slow files start first.
  */
-import { dirname } from "node:path";
 
 /** `quick` is `deno task test`, `long` is `deno task test:long`. */
 export type Suite = "quick" | "long";
@@ -19,8 +18,6 @@ const ROOTS = ["src", "tests", "scripts"];
 
 /** The names that `deno test` collects. */
 const TEST_FILE = /(^|[/._])test\.([jt]sx?|m[jt]s)$|\/__tests__\/.*\.([jt]sx?|m[jt]s)$/;
-
-const STARTS_CLUSTER = /Cluster\.start\((?!1\b)|new TestCluster|-join\b|-bootstrap-expect/;
 
 /** All test files of the repository at `root`, as sorted relative paths. */
 export function findTestFiles(root: string): string[] {
@@ -55,12 +52,4 @@ export function select(files: readonly string[], entries: readonly string[]): st
     );
   });
   return [...new Set(selected)];
-}
-
-/** 3 if the file, or a helper beside it that it imports, starts a cluster; otherwise 1. */
-export function estimateNodeCount(file: string): number {
-  const text = Deno.readTextFileSync(file);
-  const helpers = [...text.matchAll(/^(?:import .*|\}) from "\.\/(.+)";$/gm)]
-    .map(([, name]) => Deno.readTextFileSync(`${dirname(file)}/${name}`));
-  return [text, ...helpers].some((each) => STARTS_CLUSTER.test(each)) ? 3 : 1;
 }

@@ -169,6 +169,47 @@ export const THREADED_TESTS: readonly string[] = [
   "tests/features/subscriptions_test.ts",
 ];
 
-export const LANDING_TESTS: readonly string[] = [];
+const LAST_RELEASE = "90bec31b";
 
-export const LANDING_FILTERS: Readonly<Record<string, string>> = {};
+/**
+ * What `deno task test:landing` runs, slow files first: all tests of a file, or those whose names
+ * contain the text. Each feature that the quick tests leave out has a test with real processes: one
+ * that has found faults, or else the cheapest that covers its main use.
+ */
+export const LANDING_TESTS: Readonly<Record<string, string>> = {
+  "tests/sim/sim_seeds_test.ts": "",
+  "tests/log/log_crash_test.ts": "",
+  "tests/log/log_damage_test.ts": "",
+  "tests/history/model_test.ts": "",
+  "tests/released/rolling_upgrade_test.ts": LAST_RELEASE,
+  "tests/released/data_test.ts": LAST_RELEASE,
+  "tests/released/interface_test.ts": LAST_RELEASE,
+  "tests/released/history_test.ts": LAST_RELEASE,
+  "tests/power_cuts/power_cuts_test.ts": "",
+  "tests/console/console_test.ts": "",
+  "tests/undo/command_test.ts": "",
+  "tests/databases/commands_test.ts": "commands for named databases",
+  "tests/databases/api_test.ts": "",
+  "tests/cli/production_test.ts": "",
+  "tests/orms/rollback_test.ts": "",
+  "tests/api/libsql_transports_test.ts": "",
+  "tests/api/tokens_test.ts": "",
+  "tests/serializable/serializable_test.ts": "",
+  "tests/features/subscriptions_test.ts": "",
+  "tests/features/backup_test.ts": "a dump is loaded once through any node",
+  "tests/long_writes/abort_test.ts": "an endless write is shown",
+  "tests/cluster/cluster_snapshot_test.ts": "on disk",
+  "tests/cluster/cluster_recovery_test.ts": "two survivors agree",
+  "tests/cluster/rejoin_test.ts": "",
+  "tests/cluster/store_discovery_test.ts": "",
+  "tests/integrity/divergence_test.ts": "a diverged leader",
+  "tests/api/foreign_data_test.ts": "",
+  "tests/migrations/migrate_test.ts": "A migration applies once",
+  "tests/cli/import_tables_test.ts": "",
+  "tests/features/extensions_test.ts": "from its first start",
+  "tests/features/auto_restore_test.ts": "initializes from an S3 backup",
+  "tests/features/cdc_test.ts": "an unavailable endpoint",
+  "tests/features/maintenance_test.ts": "releases free pages",
+  "tests/features/statement_costs_test.ts": "",
+  "tests/chaos/chaos_run_test.ts": "production",
+};

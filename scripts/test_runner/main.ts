@@ -80,15 +80,12 @@ async function runAll(
     running.delete(job.name);
     show(output);
   };
-  const runInTurn = async (some: readonly SuiteJob[]): Promise<void> => {
-    for (const job of some) await run(job);
-  };
   const { exclusive = [], background = [], queued = [] } = Object.groupBy(jobs, (job) => {
     if (job.isExclusive) return "exclusive";
     return job.isBackground ? "background" : "queued";
   });
-  const tasks = queued.map((job) => ({ nodeCount: job.nodeCount ?? 0, run: () => run(job) }));
-  await Promise.all([runQueue(tasks).then(() => runInTurn(exclusive)), runInTurn(background)]);
+  await Promise.all([runQueue(queued, run), runQueue(background, run, 1)]);
+  await runQueue(exclusive, run, 1);
   clearInterval(progress);
   return outcomes;
 }

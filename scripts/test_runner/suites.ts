@@ -1,11 +1,10 @@
 /** The jobs of each suite, in starting order. lists.ts chooses their files. */
-import { estimateNodeCount, findTestFiles, select, splitTestFiles } from "./files.ts";
+import { findTestFiles, select, splitTestFiles } from "./files.ts";
 import type { Job } from "./job.ts";
 import {
   BACKGROUND_TESTS,
   EXCLUSIVE_TESTS,
   EXECUTABLE_TESTS,
-  LANDING_FILTERS,
   LANDING_TESTS,
   PRODUCTION_FLAGS_TESTS,
   TEST_LISTS,
@@ -15,7 +14,6 @@ import {
 export interface SuiteJob extends Job {
   /** It starts once this build has succeeded. */
   readonly needs?: "sqlite" | "executable";
-  readonly nodeCount?: number;
   readonly isExclusive?: boolean;
 }
 
@@ -86,12 +84,12 @@ export function longJobs(executable: string): SuiteJob[] {
 }
 
 export function landingJobs(executable: string): SuiteJob[] {
-  return select(findTestFiles("."), LANDING_TESTS).map((file) => {
+  return select(findTestFiles("."), Object.keys(LANDING_TESTS)).map((file) => {
     const job = BACKGROUND_TESTS.includes(file)
       ? sourceJob(file)
       : executableJob(file, executable, { ...THREADED, TEST_CHAOS_MINUTES: "1" });
-    const filter = LANDING_FILTERS[file];
-    return filter === undefined ? job : { ...job, args: [...job.args, "--filter", filter] };
+    const filter = LANDING_TESTS[file];
+    return filter ? { ...job, args: [...job.args, "--filter", filter] } : job;
   });
 }
 
@@ -100,7 +98,6 @@ function sourceJob(file: string): SuiteJob {
     ...chosenJob([file]),
     needs: "sqlite",
     environment: PRODUCTION_FLAGS_TESTS.test(file) ? {} : { TEST_V8_FLAGS: SHORT_LIVED_FLAGS },
-    nodeCount: estimateNodeCount(file),
     isBackground: BACKGROUND_TESTS.includes(file),
     isExclusive: EXCLUSIVE_TESTS.includes(file),
   };
