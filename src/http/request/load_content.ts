@@ -75,7 +75,7 @@ export function sqlContent(body: UnpackedStream, bodyBytes: number): LoadContent
   if (archive !== undefined) throw refusal(`the file is a ${archive} archive; unpack it first`);
   if (ageFormatOf(head) !== undefined) {
     throw refusal(
-      "the file is encrypted with age; load it with dust restore --identity KEY_FILE, or decrypt it first",
+      "the file is encrypted with age; load it with dust restore, and add --identity KEY_FILE; or decrypt it first",
     );
   }
   if (isBinary(head)) {
