@@ -96,7 +96,7 @@ function placeholder(parameter: object): string {
 }
 
 /** @returns the column names and rows of the last statement, with their types. */
-async function run(url: string, statements: readonly object[]): Promise<unknown> {
+async function run(url: string, statements: readonly object[]) {
   const requests = statements.map((stmt) => ({ type: "execute", stmt }));
   const body = JSON.stringify({ requests });
   const response = await fetch(`${url}/v3/pipeline?infinity`, { method: "POST", body });
@@ -125,8 +125,7 @@ Deno.test("random tables are equal in value and type after .export and .import",
     await session.runLine(line);
     return output;
   };
-  const contents = (name: string): Promise<unknown> =>
-    run(node.url, [{ sql: `SELECT * FROM ${name}` }]);
+  const contents = (name: string) => run(node.url, [{ sql: `SELECT * FROM ${name}` }]);
 
   for (const format of ["csv", "tsv", "json", "jsonl"]) {
     const file = folder.file(`t.${format}`);
@@ -142,13 +141,19 @@ Deno.test("random tables are equal in value and type after .export and .import",
         })),
       ]);
       const expected = await contents("source");
+      const withText = definitions.filter((definition, at) =>
+        /(INTEGER|REAL|BOOLEAN)$/.test(definition) &&
+        expected.rows.some((row: { type: string }[]) => row[at]?.type === "text")
+      );
       match(await shell(`.export ${file} source`), new RegExp(`^exported ${rows.length} row`));
       for (const target of ["existing", "created"]) {
         const report = await shell(`.import ${file} ${target}`);
         if (target === "created" && rows.length === 0 && format.startsWith("json")) {
           return match(report, /it has no rows, and so no columns; create the table first/);
         }
-        doesNotMatch(report, /^(ERR!|note:)/m);
+        doesNotMatch(report, /^(ERR!|note:(?![^\n]* though the table declares))/m);
+        const noted = report.match(/though the table declares (INTEGER|REAL|BOOLEAN)/g) ?? [];
+        deepStrictEqual(noted.length, target === "existing" ? withText.length : 0, report);
         deepStrictEqual(await contents(target), expected);
       }
     });
