@@ -9,7 +9,7 @@ export interface DeleteAction {
   readonly parent: string;
   /** What it does to rows, in words: "deleted", or "set a to NULL in". */
   readonly effect: string;
-  /** Those that it sets, if any. */
+  /** The columns that the action sets; empty if it deletes rows. */
   readonly columns: readonly string[];
   /** SQL that is true for a row in which they are set. */
   readonly isSet: string;
