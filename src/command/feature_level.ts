@@ -12,11 +12,12 @@
  *   4   Dust 0.4.0: apply version 4; concurrent transactions and their rowids (F6); consistency
  *       checks by ranges (V1); caches of any size; strict quotes
  *   5   Dust 0.5.0: apply version 5; named databases (D9)
+ *   6   Dust 0.6.0: still apply version 5; healing of single databases
  */
 import { FatalError } from "../base/errors.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
-export const FEATURE_LEVEL = 5;
+export const FEATURE_LEVEL = 6;
 
 /** The level of a new cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
@@ -46,6 +47,9 @@ export const FEATURE_LEVEL_RECORDS = 4;
 export const FEATURE_LEVEL_DECLINED_QUOTES = 5;
 
 export const FEATURE_LEVEL_DATABASES = 5;
+
+/** The first level at which members heal single databases. */
+export const FEATURE_LEVEL_HEALING = 6;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {
