@@ -89,7 +89,7 @@ export const TEST_LISTS: TestLists = {
     "tests/features/cdc_test.ts",
     "src/state_machine/backup/backups_test.ts",
     "src/command/parsing/statement_parser_test.ts",
-    "src/state_machine/writer/batch_boundaries_test.ts",
+    "src/state_machine/writer/entries/batch_boundaries_test.ts",
     "src/sqlite/build/compatibility_test.ts",
     "src/sqlite/build/interrupts_test.ts",
     "src/sqlite/build/pinned_build_test.ts",

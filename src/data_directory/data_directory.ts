@@ -49,7 +49,7 @@ import {
 } from "../state_machine/storage/open_state.ts";
 import { generationPath } from "../state_machine/storage/state_folders.ts";
 import type { StateMachine } from "../state_machine/state_machine.ts";
-import { startWriterWorker } from "../state_machine/writer/writer_thread.ts";
+import { startWriterWorker } from "../state_machine/writer/thread/writer_thread.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { recoverCommitIndex } from "./commit_recovery.ts";
 import { ReplayGuard } from "./replay_guard.ts";

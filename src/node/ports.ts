@@ -510,7 +510,7 @@ export interface QueryPort {
   readonly applied: AppliedState;
   readonly named: NamedList;
   readonly readers: ReadersPort;
-  /** Continues an interactive transaction (state_machine/writer/open_transaction.ts). */
+  /** Continues an interactive transaction (state_machine/writer/transactions/open_transaction.ts). */
   runStep(step: TransactionStep): Promise<StepOutcome>;
   /** Rolls back an interactive transaction, and stops its running step. */
   rollback(transactionId: number): void;

@@ -31,7 +31,7 @@ import { findLibrary } from "../sqlite/loader.ts";
 import type { StateMachine } from "../state_machine/state_machine.ts";
 import { openStateMachine } from "../state_machine/storage/open_state.ts";
 import { prepareGeneration } from "../state_machine/storage/state_folders.ts";
-import { WrittenTableSet } from "../state_machine/writer/written_tables.ts";
+import { WrittenTableSet } from "../state_machine/writer/entries/written_tables.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { buildOf, buildText, mayReplay } from "../data_directory/build_record.ts";
 import { installExtensions } from "../data_directory/extension_files.ts";

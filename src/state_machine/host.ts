@@ -15,8 +15,8 @@ import type { PendingWrite } from "./runaway/pending_write.ts";
 import type { CopiedState } from "./storage/copied_state.ts";
 import type { CopyRequest } from "./storage/copy_worker.ts";
 import type { GenerationPlace } from "./storage/state_folders.ts";
-import type { WriterState } from "./writer/writer_messages.ts";
-import type { WriterPort } from "./writer/writer_thread.ts";
+import type { WriterState } from "./writer/thread/writer_messages.ts";
+import type { WriterPort } from "./writer/thread/writer_thread.ts";
 import type { CatalogChange } from "./catalog/catalog.ts";
 
 /** The functions on files are those of storage/state_folders.ts. */

@@ -87,7 +87,7 @@ export const QUERIES_MEMORY_SHARE = 1 / 2;
 export const LONG_WRITE_MEMORY_SHARE = 1 / 4;
 
 /**
- * Page cache size per connection, in KiB. Only the writer's grows (writer/cache_size.ts), because
+ * Page cache size per connection, in KiB. Only the writer's grows (writer/space/cache_size.ts), because
  * every commit empties those of the readers.
  */
 export const WRITER_CACHE_KIB = 4 * 1024;
@@ -227,7 +227,7 @@ export const LOCK_PAUSE_MS = 20;
 
 /**
  * After several consecutive small batches, the writer briefly waits for the next one in shared
- * memory (writer/writer_mailbox.ts), but periodically returns to its event loop. Large batches are
+ * memory (writer/thread/writer_mailbox.ts), but periodically returns to its event loop. Large batches are
  * sent as messages, whose overhead is small compared with their content.
  */
 export const MAILBOX_BATCH_BYTES_MAX = 64 * 1024;

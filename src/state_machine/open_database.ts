@@ -24,8 +24,8 @@ import type { PendingWrite } from "./runaway/pending_write.ts";
 import type { CopiedState } from "./storage/copied_state.ts";
 import { COPY_WORKER } from "./storage/copy_thread.ts";
 import type { CopyTarget } from "./storage/copy_worker.ts";
-import { isLarge, packBatch, packLargeEntry } from "./writer/apply_batch.ts";
-import type { AppliedReply } from "./writer/writer_messages.ts";
+import { isLarge, packBatch, packLargeEntry } from "./writer/thread/apply_batch.ts";
+import type { AppliedReply } from "./writer/thread/writer_messages.ts";
 
 const LONG_WRITE_WAIT_MS = 5_000;
 

@@ -28,9 +28,9 @@ import {
   removeUnused,
   requireFile,
 } from "./storage/state_folders.ts";
-import { WriterMailbox } from "./writer/writer_mailbox.ts";
-import type { WriterState } from "./writer/writer_messages.ts";
-import { startWriterWorker, WriterThread } from "./writer/writer_thread.ts";
+import { WriterMailbox } from "./writer/thread/writer_mailbox.ts";
+import type { WriterState } from "./writer/thread/writer_messages.ts";
+import { startWriterWorker, WriterThread } from "./writer/thread/writer_thread.ts";
 
 const QUOTED_STRING =
   "A libSQL client's write has a name in double quotes that is no column, so it " +

@@ -19,8 +19,8 @@ import {
   openTestWriter,
   type TestWriterOptions,
 } from "../../src/state_machine/testing/fixtures.ts";
-import { ApplyBatch, packBatch } from "../../src/state_machine/writer/apply_batch.ts";
-import { openFiles } from "../../src/state_machine/writer/open_files.ts";
+import { ApplyBatch, packBatch } from "../../src/state_machine/writer/thread/apply_batch.ts";
+import { openFiles } from "../../src/state_machine/writer/databases/open_files.ts";
 
 /** An entry without its index. */
 export type Draft = (index: number) => ApplyEntry;

@@ -5,12 +5,12 @@
 import { bug, type PlantedBug } from "../sim/planted/planted_bug.ts";
 
 const WRITER = "src/state_machine/writer/writer.ts";
-const BATCHES = "src/state_machine/writer/batch_runner.ts";
-const WRITES = "src/state_machine/writer/client_write.ts";
-const ENTRIES = "src/state_machine/writer/entry_runner.ts";
-const STATEMENTS = "src/state_machine/writer/statement_runner.ts";
+const BATCHES = "src/state_machine/writer/entries/batch_runner.ts";
+const WRITES = "src/state_machine/writer/entries/client_write.ts";
+const ENTRIES = "src/state_machine/writer/entries/entry_runner.ts";
+const STATEMENTS = "src/state_machine/writer/entries/statement_runner.ts";
 const SETTINGS = "src/state_machine/sql/connection_settings.ts";
-const TRANSACTION = "src/state_machine/writer/open_transaction.ts";
+const TRANSACTION = "src/state_machine/writer/transactions/open_transaction.ts";
 const VIEWS = "src/state_machine/sql/view_cache.ts";
 const POLICY = "src/state_machine/sql/sql_policy.ts";
 
@@ -79,7 +79,7 @@ const LEAKS: readonly PlantedBug[] = [
     replace: "      context.written.addSchema();\n",
   }),
   bug("statistics_survive_rollback", "plans do not follow a replica's past (rule Q5)", {
-    in: "src/state_machine/writer/savepoints.ts",
+    in: "src/state_machine/writer/entries/savepoints.ts",
     find: "    if (this.#session.schemaTouched) this.#session.reloadSchema();\n",
     replace: "",
   }),

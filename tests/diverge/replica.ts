@@ -14,7 +14,7 @@ import { copyState, createStateFile } from "../../src/state_machine/storage/stat
 import { applyOnce, CLUSTER_ID, CONFIGURATION } from "../../src/state_machine/testing/fixtures.ts";
 import { firstStep } from "../../src/state_machine/testing/transactions.ts";
 import { Writer } from "../../src/state_machine/writer/writer.ts";
-import type { BatchOutcome } from "../../src/state_machine/writer/batch_runner.ts";
+import type { BatchOutcome } from "../../src/state_machine/writer/entries/batch_runner.ts";
 import { FEATURE_LEVEL } from "../../src/command/feature_level.ts";
 import { KIND, OFFSET } from "../../src/command/command_format.ts";
 import { FORMAT } from "../../src/command/request.ts";

@@ -11,7 +11,7 @@ import { ok, strictEqual } from "node:assert";
 import { fileBytes } from "../../src/os/files/deno_disk_space.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { cacheBytesFor } from "../../src/state_machine/writer/cache_size.ts";
+import { cacheBytesFor } from "../../src/state_machine/writer/space/cache_size.ts";
 import { readFigures } from "../limits/process_figures.ts";
 import { dustCommand, sleep } from "../support/process.ts";
 import { SizedNode, until } from "./sized_cluster.ts";

@@ -84,8 +84,8 @@ const PACKAGES_ALLOWED =
   /^(scripts\/|main\.ts$|src\/((console|sqlite|transport|import|server|cli)\/|(auth\/(bcrypt_worker|tokens)|backup\/(s3_client|aws_credentials|age_cipher)|data_directory\/extension_files|command\/table_filter|hrana\/protocol\/protobuf|http\/server\/nodejs_websocket)\.ts$))/;
 
 /** Threads that run on every node. */
-const LASTING_THREADS = ["writer", "reader"].map((name) =>
-  `src/state_machine/${name}/${name}_worker.ts`
+const LASTING_THREADS = ["writer/thread/writer", "reader/reader"].map((name) =>
+  `src/state_machine/${name}_worker.ts`
 );
 
 /** The Raft core and the files that are handed it, each with the only files that may import it. */

@@ -109,7 +109,7 @@ Deno.test("checkRaftCore() finds every way to the Raft core that bypasses the ev
 
 Deno.test("checkThreads() finds exactly what a thread loads transitively", () => {
   const files = {
-    "src/state_machine/writer/writer_worker.ts":
+    "src/state_machine/writer/thread/writer_worker.ts":
       'import { a } from "./a.ts";\nimport type { c } from "./c.ts";',
     "src/state_machine/writer/a.ts":
       'import { b } from "node:fs";\nimport { d } from "node:buffer";',
@@ -195,7 +195,7 @@ Deno.test("checkMachine() finds misplaced uses of Deno and allows its types", ()
   const allowed = [
     "src/os/deno_clock.ts",
     "src/sqlite/a.ts",
-    "src/state_machine/writer/writer_worker.ts",
+    "src/state_machine/writer/thread/writer_worker.ts",
     "src/http/server/server.ts",
     "src/cli/a.ts",
     "scripts/a.ts",

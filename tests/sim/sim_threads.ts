@@ -10,13 +10,13 @@ import { logIndex, term } from "../../src/base/ids.ts";
 import type { Threads } from "../../src/state_machine/host.ts";
 import { ReadGate } from "../../src/state_machine/reader/read_gate.ts";
 import type { PendingWrite } from "../../src/state_machine/runaway/pending_write.ts";
-import { ApplyBatch } from "../../src/state_machine/writer/apply_batch.ts";
+import { ApplyBatch } from "../../src/state_machine/writer/thread/apply_batch.ts";
 import {
   packResults,
   type WriterState,
   type WriterStats,
-} from "../../src/state_machine/writer/writer_messages.ts";
-import type { WriterPort } from "../../src/state_machine/writer/writer_thread.ts";
+} from "../../src/state_machine/writer/thread/writer_messages.ts";
+import type { WriterPort } from "../../src/state_machine/writer/thread/writer_thread.ts";
 import { appliedOf } from "./model_state.ts";
 import { notSimulated, type SimDatabase, type StateHost } from "./state_host.ts";
 

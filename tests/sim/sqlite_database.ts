@@ -15,13 +15,13 @@ import type { ApplyEntry, ReadSnapshot } from "../../src/node/ports.ts";
 import type { StepOutcome, TransactionStep } from "../../src/node/transaction/step.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { ApplyBatch, packBatch } from "../../src/state_machine/writer/apply_batch.ts";
+import { ApplyBatch, packBatch } from "../../src/state_machine/writer/thread/apply_batch.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../src/state_machine/determinism/replicated_limits.ts";
 import { copyState } from "../../src/state_machine/storage/state_file.ts";
 import { createState } from "../../src/state_machine/system_tables/state_record.ts";
 import { contentOf } from "../../src/state_machine/testing/fixtures.ts";
 import { Writer } from "../../src/state_machine/writer/writer.ts";
-import type { WriterRequest } from "../../src/state_machine/writer/writer_messages.ts";
+import type { WriterRequest } from "../../src/state_machine/writer/thread/writer_messages.ts";
 import { decodeState, encodeState, type ModelState } from "./model_state.ts";
 import { openSimSnapshot } from "./sim_snapshot.ts";
 import {

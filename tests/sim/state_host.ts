@@ -16,11 +16,11 @@ import type { StepOutcome, TransactionStep } from "../../src/node/transaction/st
 import type { Clock } from "../../src/os/clock.ts";
 import { type FileSystem, joinPath, parentPath } from "../../src/os/files/file_system.ts";
 import type { PendingWrite } from "../../src/state_machine/runaway/pending_write.ts";
-import type { BatchOutcome } from "../../src/state_machine/writer/batch_runner.ts";
+import type { BatchOutcome } from "../../src/state_machine/writer/entries/batch_runner.ts";
 import type {
   AppliedReply,
   WriterRequest,
-} from "../../src/state_machine/writer/writer_messages.ts";
+} from "../../src/state_machine/writer/thread/writer_messages.ts";
 import type { Chance } from "./chance.ts";
 import type { Counters } from "./counters.ts";
 import type { ModelState } from "./model_state.ts";

@@ -13,8 +13,8 @@ import { CHANGES_KEPT_MS } from "../determinism/replicated_limits.ts";
 import type { SharedRetention } from "../system_tables/cdc_retention.ts";
 import { nonceText, type OpenSession } from "../system_tables/dedup_store.ts";
 import type { Position } from "../system_tables/state_record.ts";
-import type { ApplyBatch } from "../writer/apply_batch.ts";
-import { UNIX_MS_MAX } from "../writer/client_write.ts";
+import type { ApplyBatch } from "../writer/thread/apply_batch.ts";
+import { UNIX_MS_MAX } from "../writer/entries/client_write.ts";
 
 export interface CatalogDatabase extends NamedDatabase {
   /** That of its create command. */

@@ -6,7 +6,7 @@ import { CHECKED_DATABASES_MAX } from "../../command/check_plan.ts";
 import { DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
 import type { AppliedState, DatabaseWrite, NamedList } from "../../node/ports.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
-import type { AppliedReply } from "../writer/writer_messages.ts";
+import type { AppliedReply } from "../writer/thread/writer_messages.ts";
 import type { CatalogDatabase, CatalogRecord } from "./catalog.ts";
 import { type DatabaseFile, databaseFile, databasesFolder } from "./catalog_paths.ts";
 import { removeOutdated, syncDatabases, writeCatalog } from "./saved_catalogs.ts";

@@ -26,7 +26,7 @@ import { RandomSource } from "../determinism/random_source.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 import { quoteName } from "../../base/quote_name.ts";
-import { cacheBytesFor } from "../writer/cache_size.ts";
+import { cacheBytesFor } from "../writer/space/cache_size.ts";
 
 /** SQLite's checking pragmas. `quick_check` does not compare indexes with their tables. */
 type Check = "integrity_check" | "quick_check";

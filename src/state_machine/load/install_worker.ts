@@ -21,7 +21,7 @@ import {
 } from "../storage/state_folders.ts";
 import { readState } from "../system_tables/state_record.ts";
 import { asRefusal } from "../thread_errors.ts";
-import { ApplyBatch, packBatch } from "../writer/apply_batch.ts";
+import { ApplyBatch, packBatch } from "../writer/thread/apply_batch.ts";
 import { applyLoadEntry, copySystemTables } from "./staged_file.ts";
 
 export interface InstallJob extends GenerationPlace {

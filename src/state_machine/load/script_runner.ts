@@ -42,8 +42,8 @@ import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import { SqlSession, type StatementInfo } from "../sql/sql_session.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
 import { readState, type StateRecord } from "../system_tables/state_record.ts";
-import { runAlterColumn } from "../writer/alter_column.ts";
-import { foreignKeyViolation, Savepoints, UserTransaction } from "../writer/savepoints.ts";
+import { runAlterColumn } from "../writer/entries/alter_column.ts";
+import { foreignKeyViolation, Savepoints, UserTransaction } from "../writer/entries/savepoints.ts";
 import { ScriptReader } from "./script_reader.ts";
 import type { WorkFile } from "./work_file.ts";
 

@@ -15,8 +15,8 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
 import { BUSY_TIMEOUT_MS } from "../limits.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
-import type { ApplyBatch } from "../writer/apply_batch.ts";
-import type { BatchOutcome, SharedState } from "../writer/batch_runner.ts";
+import type { ApplyBatch } from "../writer/thread/apply_batch.ts";
+import type { BatchOutcome, SharedState } from "../writer/entries/batch_runner.ts";
 import { Writer } from "../writer/writer.ts";
 
 const SLEEPER = new Int32Array(new SharedArrayBuffer(4));

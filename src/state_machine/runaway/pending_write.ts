@@ -6,9 +6,9 @@
 import { logIndex } from "../../base/ids.ts";
 import type { Decision, LongWrite, LongWriteLimits, PendingWritePort } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
-import { CommitHold } from "../writer/commit_hold.ts";
-import type { AppliedReply } from "../writer/writer_messages.ts";
-import type { WriterPort } from "../writer/writer_thread.ts";
+import { CommitHold } from "../writer/thread/commit_hold.ts";
+import type { AppliedReply } from "../writer/thread/writer_messages.ts";
+import type { WriterPort } from "../writer/thread/writer_thread.ts";
 import { type LongWriteReport, SharedSignal } from "./supervisor.ts";
 
 /** One per state machine. */

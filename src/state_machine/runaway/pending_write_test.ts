@@ -1,7 +1,11 @@
 import { ok } from "node:assert";
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
-import { type AppliedReply, packResults, readPlainReply } from "../writer/writer_messages.ts";
+import {
+  type AppliedReply,
+  packResults,
+  readPlainReply,
+} from "../writer/thread/writer_messages.ts";
 import { PendingWrite } from "./pending_write.ts";
 import type { LongWriteReport } from "./supervisor.ts";
 

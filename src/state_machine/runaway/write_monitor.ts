@@ -26,8 +26,8 @@ import {
   ENTRY_WRITE_FACTOR,
 } from "../determinism/replicated_limits.ts";
 import { FREE_BYTES_MIN, PROGRESS_STEPS } from "../limits.ts";
-import { Interruption } from "../writer/interruption.ts";
-import type { TemporaryStorage } from "../writer/temporary_storage.ts";
+import { Interruption } from "../writer/entries/interruption.ts";
+import type { TemporaryStorage } from "../writer/space/temporary_storage.ts";
 import type { Supervisor } from "./supervisor.ts";
 import { NO_ENTRY, type WriterHeartbeat } from "./watchdog.ts";
 

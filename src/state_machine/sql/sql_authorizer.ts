@@ -36,7 +36,7 @@ import {
 export const SYSTEM_TABLE_PREFIX = "sqlite_dust";
 
 const STATISTICS_PREFIX = "sqlite_stat";
-/** Matches the internal savepoints of writer/savepoints.ts. */
+/** Matches the internal savepoints of writer/entries/savepoints.ts. */
 const INTERNAL_SAVEPOINT = /^dust_/i;
 const OFF = /^(?:0|off|no|false)$/i;
 /** The prefix of table-valued pragma functions. */

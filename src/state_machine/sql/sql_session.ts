@@ -3,7 +3,7 @@
  * cache, and what is known about each statement before it runs.
  *
  * In a multi-statement string, each statement is compiled only after the previous one has run,
- * because that one may create a table it needs. Execution is in writer/entry_runner.ts for writes
+ * because that one may create a table it needs. Execution is in writer/entries/entry_runner.ts for writes
  * and in reader/query_runner.ts for reads.
  */
 import { Buffer } from "node:buffer";

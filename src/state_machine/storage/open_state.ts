@@ -40,7 +40,7 @@ import { findCopyDamage, removeCopyChecksum } from "./copy_checksum.ts";
 import { copyOnThread } from "./copy_thread.ts";
 import { findMemoryState } from "./memory_rescue.ts";
 import { CrashRecords, findOutOfMemoryIndex } from "../runaway/crash_records.ts";
-import { ramStateBytesMax } from "../writer/free_space_guard.ts";
+import { ramStateBytesMax } from "../writer/space/free_space_guard.ts";
 import { canHold, liveFileBytes } from "./spill.ts";
 import { copyState } from "./state_file.ts";
 import {

@@ -24,7 +24,7 @@ import { isDiskFull } from "../disk_full.ts";
 import { BUSY_TIMEOUT_MS, FREE_BYTES_MIN, FREE_SHARE_MIN, NO_SPACE_RETRY_MS } from "../limits.ts";
 import type { LiveState } from "../live_state.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
-import { ramStateBytesMax } from "../writer/free_space_guard.ts";
+import { ramStateBytesMax } from "../writer/space/free_space_guard.ts";
 import { removeFallback } from "./state_folders.ts";
 
 /** A file of this size is copied early, once only this share of its size is left for the WAL. */

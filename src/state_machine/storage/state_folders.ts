@@ -7,7 +7,7 @@
  *   DATA_DIR/state/GENERATION/db.sqlite   disk mode: the live file; RAM mode: newest durable copy
  *   DATA_DIR/state/GENERATION/checksum    RAM mode: checksum of that copy (copy_checksum.ts)
  *   DATA_DIR/state/GENERATION/ballast     disk mode: space reserved for a checkpoint
- *                                         (writer/free_space_guard.ts)
+ *                                         (writer/space/free_space_guard.ts)
  *   DATA_DIR/state/GENERATION/databases/  what came with it (catalog/staged_catalog.ts)
  *   RAM_DIR/dust-HASH/db.sqlite           RAM mode: the live file (ram_folders.ts)
  *   RAM_DIR/dust-HASH/identity            its owner; node-local identity (S4) is never replicated

@@ -6,7 +6,7 @@
 import { SharedSignal, UNSUPERVISED } from "../runaway/supervisor.ts";
 import { NO_ENTRY } from "../runaway/watchdog.ts";
 import { WriteMonitor } from "../runaway/write_monitor.ts";
-import "../writer/writer_worker.ts";
+import "../writer/thread/writer_worker.ts";
 
 const decision = { steps: Infinity, ms: Infinity };
 const { begin } = WriteMonitor.prototype;

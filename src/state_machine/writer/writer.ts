@@ -21,18 +21,18 @@ import type { Library } from "../../sqlite/library.ts";
 import { hasPageCounts, resizeCache } from "../../sqlite/page_cache.ts";
 import { setLimits, setLookaside, setSwitches } from "../../sqlite/settings.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
-import type { ApplyBatch } from "./apply_batch.ts";
+import type { ApplyBatch } from "./thread/apply_batch.ts";
 import {
   type BatchHost,
   type BatchOutcome,
   BatchRunner,
   type SharedState,
   type UntilDurable,
-} from "./batch_runner.ts";
+} from "./entries/batch_runner.ts";
 import type { WriterHeartbeat } from "../runaway/watchdog.ts";
 import { CdcStore } from "../system_tables/cdc_store.ts";
-import { BASE_CACHE_BYTES } from "./cache_size.ts";
-import { EntryRunner } from "./entry_runner.ts";
+import { BASE_CACHE_BYTES } from "./space/cache_size.ts";
+import { EntryRunner } from "./entries/entry_runner.ts";
 import {
   installDeterministicMath,
   installWriterFunctions,
@@ -47,18 +47,18 @@ import {
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
 import { DedupStore } from "../system_tables/dedup_store.ts";
-import { QuoteWatch } from "./quote_watch.ts";
-import { Savepoints } from "./savepoints.ts";
-import { SerialOrder } from "./serial_order.ts";
-import { OpenTransaction } from "./open_transaction.ts";
+import { QuoteWatch } from "./entries/quote_watch.ts";
+import { Savepoints } from "./entries/savepoints.ts";
+import { SerialOrder } from "./transactions/serial_order.ts";
+import { OpenTransaction } from "./transactions/open_transaction.ts";
 import { installLocalFunctions } from "../sql/local_functions.ts";
 import { SqlSession } from "../sql/sql_session.ts";
 import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
-import { StatementRunner } from "./statement_runner.ts";
+import { StatementRunner } from "./entries/statement_runner.ts";
 import { type Supervisor, UNSUPERVISED } from "../runaway/supervisor.ts";
 import { WriteMonitor } from "../runaway/write_monitor.ts";
-import { type TemporaryFolder, TemporaryStorage } from "./temporary_storage.ts";
-import { Vacuum } from "./vacuum.ts";
+import { type TemporaryFolder, TemporaryStorage } from "./space/temporary_storage.ts";
+import { Vacuum } from "./entries/vacuum.ts";
 import { WriterContext } from "./writer_context.ts";
 
 /** SQLite's `synchronous` setting. `off` is for files that need not survive a power cut. */

@@ -8,15 +8,15 @@ import type { RandomSource } from "../determinism/random_source.ts";
 import { ConnectionSettings } from "../sql/connection_settings.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import { ResultDigest } from "../integrity/result_digest.ts";
-import { Rowids } from "./rowids.ts";
-import type { Savepoints } from "./savepoints.ts";
-import type { SerialOrder } from "./serial_order.ts";
+import { Rowids } from "./transactions/rowids.ts";
+import type { Savepoints } from "./entries/savepoints.ts";
+import type { SerialOrder } from "./transactions/serial_order.ts";
 import { shapeOfStatement, type SqlSession } from "../sql/sql_session.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
 import type { WriteMonitor } from "../runaway/write_monitor.ts";
 import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
 import { APPLY_VERSION_FIRST } from "../../command/command_format.ts";
-import { WrittenTableSet } from "./written_tables.ts";
+import { WrittenTableSet } from "./entries/written_tables.ts";
 
 export class WriterContext {
   readonly session: SqlSession;

@@ -6,9 +6,9 @@ import { Connection } from "../../../src/sqlite/connection.ts";
 import type { CatalogRecord } from "../../../src/state_machine/catalog/catalog.ts";
 import { databaseFile, databasesFolder } from "../../../src/state_machine/catalog/catalog_paths.ts";
 import type { LiveState } from "../../../src/state_machine/live_state.ts";
-import { ApplyBatch, packBatch } from "../../../src/state_machine/writer/apply_batch.ts";
-import { openFiles } from "../../../src/state_machine/writer/open_files.ts";
-import type { WriterRequest } from "../../../src/state_machine/writer/writer_messages.ts";
+import { ApplyBatch, packBatch } from "../../../src/state_machine/writer/thread/apply_batch.ts";
+import { openFiles } from "../../../src/state_machine/writer/databases/open_files.ts";
+import type { WriterRequest } from "../../../src/state_machine/writer/thread/writer_messages.ts";
 import type { ModelState } from "../model_state.ts";
 import {
   notSimulated,

@@ -18,7 +18,7 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     replace: "this.#list.find(name) !== undefined",
   }),
   bug("fork_without_its_file", "loads (S6)", {
-    in: "src/state_machine/writer/catalog_editor.ts",
+    in: "src/state_machine/writer/databases/catalog_editor.ts",
     find: "staged: loadedFile && this.staged?.path",
     replace: "staged: undefined",
   }),

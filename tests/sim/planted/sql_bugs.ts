@@ -32,7 +32,7 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     replace: "",
   }),
   bug("sql_prefix_of_a_batch_lost", "a rolled-back transaction takes no others along (rule A4c)", {
-    in: "src/state_machine/writer/batch_runner.ts",
+    in: "src/state_machine/writer/entries/batch_runner.ts",
     find: "      if (at > committed) {\n        target = at;\n        continue;\n      }\n",
     replace: "      if (at > committed) {\n        committed = at;\n        continue;\n      }\n",
   }),
@@ -56,7 +56,7 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     },
   ),
   bug("overtaken_without_a_place", "rowids are in a serial order (rule F6)", {
-    in: "src/state_machine/writer/serial_order.ts",
+    in: "src/state_machine/writer/transactions/serial_order.ts",
     find: "if (overlap.hasLowerRowid) range.last",
     replace: "if (at < 0) range.last",
   }),

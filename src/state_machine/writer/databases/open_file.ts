@@ -1,0 +1,62 @@
+/** One database's file on the writer thread: its writer, and the upkeep of its WAL. */
+import { fileBytes } from "../../../os/files/deno_disk_space.ts";
+import type { ReadGate } from "../../reader/read_gate.ts";
+import { BackgroundCheckpoint } from "../space/background_checkpoint.ts";
+import type { FreeSpaceGuard } from "../space/free_space_guard.ts";
+import { WalCheckpointer } from "../space/wal_checkpointer.ts";
+import { Writer, type WriterOptions } from "../writer.ts";
+
+export interface Upkeep {
+  readonly spaceGuard: FreeSpaceGuard;
+  readonly gate: ReadGate;
+  readonly cacheBytesFor: (sizes: { databaseBytes: number; freeBytes: number }) => number;
+  readonly onBlockedByReaders: () => void;
+}
+
+export class OpenFile implements Disposable {
+  readonly writer: Writer;
+  readonly checkpointer: WalCheckpointer;
+  readonly spaceGuard: FreeSpaceGuard;
+
+  /** @throws as the constructor of `Writer`. */
+  constructor(
+    options: WriterOptions,
+    { spaceGuard, gate, cacheBytesFor, onBlockedByReaders }: Upkeep,
+  ) {
+    const { library, path, synchronous, nowMs, sleepMs } = options;
+    const writer = this.writer = new Writer({ ...options, freeBytes: () => spaceGuard.freeBytes });
+    this.spaceGuard = spaceGuard;
+    this.checkpointer = new WalCheckpointer({
+      connection: writer.connection,
+      fitCache: () => {
+        const sizes = { databaseBytes: fileBytes(path), freeBytes: spaceGuard.freeBytes };
+        return writer.resizeCache(cacheBytesFor(sizes));
+      },
+      startInBackground: () => new BackgroundCheckpoint({ library, path, synchronous }),
+      gate,
+      walBytes: () => fileBytes(`${path}-wal`),
+      databaseBytes: () => fileBytes(path),
+      digestWalBytesMax: () => spaceGuard.digestWalBytesMax(),
+      nowMs,
+      sleepMs,
+      onFull: () => spaceGuard.releaseBallast(),
+      onBlockedByReaders,
+    });
+  }
+
+  /** Maintains the WAL and the ballast. @returns whether it must be called again soon. */
+  maintain(): boolean {
+    if (this.writer.isInTransaction) return false;
+    const isLowOnSpace = !this.spaceGuard.hasFreeSpace();
+    this.checkpointer.maintain({ isLowOnSpace });
+    // Recreate the ballast immediately, before the next write uses the freed space.
+    if (isLowOnSpace) this.spaceGuard.hasFreeSpace();
+    return this.checkpointer.isWaiting;
+  }
+
+  [Symbol.dispose](): void {
+    this.checkpointer.postpone();
+    this.checkpointer.finish();
+    this.writer[Symbol.dispose]();
+  }
+}

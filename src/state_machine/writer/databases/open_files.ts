@@ -1,0 +1,92 @@
+/** Opens the default database for the writer thread, and sets up how it opens the named ones. */
+import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
+import { fileBytes } from "../../../os/files/deno_disk_space.ts";
+import { joinPath, parentPath } from "../../../os/files/file_system.ts";
+import { type DatabaseFile, databasesFolder } from "../../catalog/catalog_paths.ts";
+import { WRITER_FILES_MAX } from "../../limits.ts";
+import { ReadGate } from "../../reader/read_gate.ts";
+import { cacheBudgetBytes, cacheBytesFor } from "../space/cache_size.ts";
+import { DatabaseSet } from "./database_set.ts";
+import { FileCache } from "./file_cache.ts";
+import { FreeSpaceGuard, ramStateBytesMax } from "../space/free_space_guard.ts";
+import { OpenFile } from "./open_file.ts";
+import type { WriterOptions } from "../writer.ts";
+import type { WriterRequest } from "../thread/writer_messages.ts";
+
+type Place = Pick<
+  WriterRequest & { readonly kind: "open" },
+  "path" | "dataDirectory" | "catalog" | "replay" | "synchronous" | "isRam" | "cacheBytes" | "gate"
+>;
+
+/** What the thread gives to all its writers. */
+interface ThreadParts extends Omit<WriterOptions, "path" | "synchronous"> {
+  readonly onBlockedByReaders: (database: number) => void;
+  /** Overrides `WRITER_FILES_MAX`, on which no result may depend. */
+  readonly filesMax?: number;
+}
+
+export function openFiles(
+  place: Place,
+  parts: ThreadParts,
+): { readonly databases: DatabaseSet; readonly defaultFile: OpenFile } {
+  const folder = databasesFolder(place.dataDirectory);
+  const defaultFile = openDefault(place, parts);
+  const databases = new DatabaseSet({
+    defaultFile,
+    files: namedFiles(place, parts),
+    folder,
+    catalog: place.catalog,
+    replay: place.replay,
+    untilDurable: parts.untilDurable,
+  });
+  return { databases, defaultFile };
+}
+
+function openDefault(place: Place, parts: ThreadParts): OpenFile {
+  const { path, dataDirectory, synchronous, isRam, cacheBytes: limitBytes } = place;
+  const walBytes = (): number => fileBytes(`${path}-wal`);
+  const temporaryFolder = { path: joinPath(dataDirectory, "state"), isBesideDatabase: !isRam };
+  const file = new OpenFile({ ...parts, path, synchronous, temporaryFolder }, {
+    spaceGuard: new FreeSpaceGuard({
+      directory: parentPath(path),
+      isRam,
+      nowMs: parts.nowMs,
+      walBytes,
+      stateBytes: () => fileBytes(path) + walBytes(),
+      stateBytesMax: isRam ? ramStateBytesMax() : Infinity,
+    }),
+    gate: new ReadGate(place.gate),
+    cacheBytesFor: (sizes) => cacheBytesFor({ ...sizes, limitBytes }),
+    onBlockedByReaders: () => parts.onBlockedByReaders(DEFAULT_DATABASE),
+  });
+  if (synchronous !== "off") file.checkpointer.checkpointAtStartup();
+  return file;
+}
+
+function namedFiles(
+  { dataDirectory, gate, cacheBytes: limitBytes }: Place,
+  parts: ThreadParts,
+): FileCache {
+  const temporaryFolder = { path: joinPath(dataDirectory, "state"), isBesideDatabase: true };
+  const spaceGuard = new FreeSpaceGuard({
+    directory: databasesFolder(dataDirectory),
+    isRam: false,
+    nowMs: parts.nowMs,
+    walBytes: () => 0,
+    stateBytes: () => 0,
+    stateBytesMax: Infinity,
+  });
+  const open = ({ id, path }: DatabaseFile): OpenFile =>
+    new OpenFile({ ...parts, path, synchronous: "normal", temporaryFolder }, {
+      spaceGuard,
+      gate: new ReadGate(gate, id),
+      cacheBytesFor: (sizes) =>
+        Math.min(
+          cacheBytesFor({ ...sizes, limitBytes }),
+          cacheBudgetBytes(limitBytes) / files.shareCount,
+        ),
+      onBlockedByReaders: () => parts.onBlockedByReaders(id),
+    });
+  const files = new FileCache(open, parts.filesMax ?? WRITER_FILES_MAX);
+  return files;
+}

@@ -1,0 +1,536 @@
+/**
+ * Runs the statements of one log entry in the batch's open transaction and encodes the result
+ * (batch independence, A1; one commit per entry, A2; error classes, A3; long writes, A4;
+ * transaction rollback, A4c; entry isolation, Q6).
+ *
+ * Anything that ends the transaction, or that this node must not decide alone, is thrown as an
+ * `Interruption`: the batch restarts from its last commit with that knowledge. Everything else is a
+ * result, identical on every replica, so the error messages here must not change.
+ *
+ * batch_runner.ts manages transactions and restarts; statement_runner.ts runs a single statement.
+ */
+import { isSameEntryChain } from "../../../base/entry_chain.ts";
+import { reasonText, withLine } from "../../../base/error_reasons.ts";
+import type { Replay } from "../../../command/command.ts";
+import { FLAG } from "../../../command/command_format.ts";
+import { CommandReader } from "../../../command/command_reader.ts";
+import { FORMAT, type ResultFormat } from "../../../command/request.ts";
+import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
+import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
+import { SqlText } from "../../../sqlite/sql_text.ts";
+import type { Statement } from "../../../sqlite/statement.ts";
+import { emptyDatabase } from "../../backup/empty_database.ts";
+import { hranaChanges, NO_CHANGES } from "../../results/hrana_result.ts";
+import { ScriptKeys } from "../../sql/script_keys.ts";
+import { runAlterColumn } from "./alter_column.ts";
+import { Interruption, type KnownFailure } from "./interruption.ts";
+import { isSetting, isTrue, substituteOf } from "../../sql/connection_settings.ts";
+import { bindFromCommand, bindValues, readValues } from "../../sql/parameters.ts";
+import {
+  connectionResult,
+  emptyResult,
+  errorResult,
+  executeResult,
+  joinResults,
+} from "../../results/result_encoder.ts";
+import { JSON_BYTES_MAX } from "../../determinism/replicated_limits.ts";
+import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
+import { lineOfStatement } from "../../sql/script_line.ts";
+import type { Pragma } from "../../sql/sql_authorizer.ts";
+import { isVacuumInto } from "../../sql/sql_keyword.ts";
+import { EMPTYING_PRAGMA } from "../../sql/sql_policy.ts";
+import type { StatementInfo } from "../../sql/sql_session.ts";
+import type { EntryResult } from "../../../node/ports.ts";
+import { resultMessage, type StatementOutcome, type StatementRunner } from "./statement_runner.ts";
+import { codeOf, StatementError } from "../../sql/statement_error.ts";
+import type { WriterContext } from "../writer_context.ts";
+import { addToCounter } from "../../../telemetry/statement_counters.ts";
+
+export interface EntryOptions {
+  /** Undefined when no client of this node waits for the result. */
+  readonly format: ResultFormat | undefined;
+  readonly failures: readonly KnownFailure[];
+}
+
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
+
+const READ_ONLY_MESSAGE = "attempt to write a readonly database";
+const TEMPORARY_MESSAGE = "a temporary object lasts only for its request or transaction: " +
+  "create it together with the statements that use it";
+
+/** One per writer. */
+export class EntryRunner {
+  readonly #context: WriterContext;
+  readonly #runner: StatementRunner;
+  #results: string[] = [];
+  /** Length of all results so far. */
+  #length = 0;
+  /** Position of the result of the open BEGIN or outermost SAVEPOINT, and its error, if any. */
+  #begun: { readonly at: number; readonly error: string | undefined } = { at: 0, error: undefined };
+  #stringCount = 0;
+  #statementCount = 0;
+  /** Where the running statement begins in its SQL string, in bytes. */
+  #statementFrom = 0;
+  readonly #user: UserTransaction;
+  #options: EntryOptions = { format: 0, failures: [] };
+  /** Positioned at the SQL string that is running. */
+  #command = new CommandReader();
+  #isTransaction = false;
+  #isRows = false;
+
+  constructor(context: WriterContext, runner: StatementRunner) {
+    this.#context = context;
+    this.#runner = runner;
+    const { session, savepoints } = context;
+    this.#user = new UserTransaction(session.connection, savepoints, () => context.undeferKeys());
+  }
+
+  /**
+   * Runs the execute command at which `command` is positioned.
+   * @throws {Interruption} when the transaction was rolled back or must be.
+   */
+  run(command: CommandReader, options: EntryOptions): EntryResult {
+    this.#begin(command, options);
+    const refusal = this.#checkPrecondition();
+    if (refusal !== undefined) return refusal;
+    if (command.replay !== undefined) return this.#replay(command.replay);
+    return this.#isTransaction ? this.#transaction() : this.#statements();
+  }
+
+  /** Begins an interactive transaction. Its digest is the one that `#replay` will compute. */
+  beginSteps(command: CommandReader): void {
+    this.#begin(command, { format: undefined, failures: [] });
+    this.#context.isDeduplicated = true;
+    this.#context.digest.open({ high: 0, low: 0 }, 0);
+    this.#context.digest.beginNested();
+  }
+
+  /**
+   * Runs the transaction's next SQL string, at which the command is positioned.
+   * @param format undefined if its client has the result already.
+   * @throws {Interruption}
+   */
+  step(format: ResultFormat | undefined): { readonly text: string; readonly isFailed: boolean } {
+    this.#options = { format, failures: [] };
+    this.#length = 0;
+    const isFailed = !this.#runString();
+    return { text: this.#results.pop() ?? emptyResult(this.#format), isFailed };
+  }
+
+  /** Whether the client has a transaction open. */
+  get isInTransaction(): boolean {
+    return this.#isTransaction || this.#user.isOpen;
+  }
+
+  /** Whether the statements so far may have changed the database. */
+  get hasWritten(): boolean {
+    const { hasWritten, session, totalChangesBefore } = this.#context;
+    return hasWritten || session.schemaTouched || session.createRepeated ||
+      session.connection.totalChanges !== totalChangesBefore;
+  }
+
+  #begin(command: CommandReader, options: EntryOptions): void {
+    this.#options = options;
+    this.#command = command;
+    this.#results = [];
+    this.#stringCount = 0;
+    this.#length = 0;
+    this.#statementCount = 0;
+    this.#isTransaction = (command.flags & FLAG.transaction) !== 0;
+    this.#isRows = (command.flags & FLAG.rows) !== 0;
+    if (this.#isTransaction) {
+      addToCounter(this.#isRows ? "request_transactions" : "execute_transactions");
+    }
+    this.#user.reset({ isEnclosed: this.#isTransaction });
+    if (this.#context.settings.isOn("defer_foreign_keys")) this.#context.deferKeys();
+  }
+
+  /** The result format. Any format will do when no client waits. */
+  get #format(): ResultFormat {
+    return this.#options.format ?? 0;
+  }
+
+  /** The result of a VACUUM that ran outside the transaction. `failure` is its error message. */
+  vacuumResult(failure: string | undefined, format: ResultFormat | undefined): EntryResult {
+    this.#options = { format, failures: [] };
+    if (failure !== undefined) this.#context.digest.error(failure);
+    const result = failure === undefined
+      ? this.#counters({ isDml: false }, undefined)
+      : errorResult(failure, this.#format, { isQuery: false });
+    return joinResults([result], this.#format);
+  }
+
+  #checkPrecondition(): EntryResult | undefined {
+    const limit = this.#command.lastWriteIndexMax;
+    if (limit === undefined || this.#context.record.lastWriteIndex <= limit) return undefined;
+    return { error: reasonText("precondition_failed") };
+  }
+
+  #statements(): EntryResult {
+    while (this.#command.nextStatement()) {
+      if (this.#command.isScript) this.#runLoadedScript();
+      else this.#runString();
+    }
+    if (this.#user.isOpen) this.#rollbackOpen();
+    return this.#text();
+  }
+
+  /** All of it takes effect or none, whatever transactions it has of its own. */
+  #runLoadedScript(): void {
+    const context = this.#context;
+    const { savepoints, record: { foreignKeys } } = context;
+    savepoints.open("entry");
+    const isComplete = this.#runString() && !this.#user.isOpen;
+    if (isComplete) return savepoints.release("entry");
+    if (this.#user.isOpen) this.#rollbackOpen();
+    savepoints.rollback("entry");
+    if (context.record.foreignKeys !== foreignKeys) context.setForeignKeys({ isOn: foreignKeys });
+  }
+
+  /** Replays an interactive transaction, and commits only if its client saw the same results. */
+  #replay({ digest: expected }: Replay): EntryResult {
+    const { digest, savepoints, session } = this.#context;
+    savepoints.open("entry");
+    digest.beginNested();
+    while (this.#command.nextStatement()) this.#runString();
+    const isSame = isSameEntryChain(digest.endNested(), expected);
+    const isViolated = isSame && hasDeferredForeignKeys(session.connection);
+    if (isSame && !isViolated) {
+      if (this.#user.isOpen) this.#user.run({ verb: "commit", name: "" });
+      savepoints.release("entry");
+      return "[]";
+    }
+    savepoints.rollback("entry");
+    return isViolated
+      ? { error: FOREIGN_KEY_MESSAGE }
+      : { error: reasonText("transaction_conflict"), code: "conflict" };
+  }
+
+  /**
+   * The first error rolls back and stops. Earlier results are still returned, as in rqlite's API.
+   */
+  #transaction(): EntryResult {
+    const { savepoints, session } = this.#context;
+    savepoints.open("entry");
+    let isFailed = false;
+    while (!isFailed && this.#command.nextStatement()) isFailed = !this.#runString();
+    const isViolated = !isFailed && hasDeferredForeignKeys(session.connection);
+    if (!isFailed && !isViolated) {
+      savepoints.release("entry");
+      return this.#text();
+    }
+    savepoints.rollback("entry");
+    return isViolated ? { error: FOREIGN_KEY_MESSAGE } : this.#text();
+  }
+
+  #text(): string {
+    if (this.#options.format === undefined) return "";
+    const state = this.#context.settings.changedState;
+    if (state !== undefined) this.#results.push(connectionResult(state, this.#format));
+    return joinResults(this.#results, this.#format);
+  }
+
+  /** Runs one SQL string, which gives one result. @returns false if it failed. */
+  #runString(): boolean {
+    const { bytes, sqlFrom, sqlTo } = this.#command;
+    this.#stringCount++;
+    if (sqlTo === sqlFrom) return true;
+    const at = this.#results.length;
+    const wasOpen = this.#user.isOpen;
+    const result = this.#stringResult(UTF8.decode(bytes.subarray(sqlFrom, sqlTo)));
+    addToCounter(this.#isRows ? "requests" : "executions");
+    if (result.error !== undefined) addToCounter("execution_errors");
+    if (!wasOpen && this.#user.isOpen) this.#begun = { at, error: result.error };
+    this.#results.push(this.#bounded(result.text));
+    return result.error === undefined;
+  }
+
+  /**
+   * Replaces the result with an error if the total would be too long for one string, which long
+   * column names can cause.
+   */
+  #bounded(result: string): string {
+    this.#length += result.length;
+    if (this.#length <= JSON_BYTES_MAX) return result;
+    this.#length -= result.length;
+    const message = `result is too large: a write may have ${JSON_BYTES_MAX} bytes of JSON`;
+    return errorResult(message, this.#format, { isQuery: true });
+  }
+
+  #stringResult(sql: string): { readonly text: string; readonly error: string | undefined } {
+    const { session } = this.#context;
+    // Count it before compiling: the cache determines whether errors occur at compile or run time.
+    const number = this.#statementCount++;
+    let isQuery = false;
+    this.#statementFrom = 0;
+    try {
+      const { statement, tail, isCached } = session.compile(sql);
+      if (statement === undefined) return { text: this.#empty(), error: undefined };
+      try {
+        const info = session.info(statement);
+        isQuery = this.#isQuery(statement, info);
+        const kept = isCached ? sql : undefined;
+        const bind = (): void => bindFromCommand(statement, info, this.#command);
+        const text = info.isOnlyStatement
+          ? this.#runStatement(statement, info, { number, kept, bind })
+          : this.#keepingForeignKeys(() => this.#runScript(sql, { statement, tail, number, kept }));
+        return { text, error: undefined };
+      } finally {
+        if (!isCached) statement.finalize();
+      }
+    } catch (error) {
+      const message = this.#withLine(resultMessage(error));
+      if (endsTransaction(error)) this.#user.rollback();
+      const { monitor, digest, isDeduplicated } = this.#context;
+      monitor.check();
+      digest.error(message);
+      // If a statement no longer compiles, only a cached copy shows whether it was a query.
+      const options = { isQuery: isQuery && !isDeduplicated, code: codeOf(error) };
+      const text = errorResult(message, this.#format, options);
+      return { text, error: message };
+    }
+  }
+
+  #withLine(message: string): string {
+    const { isScript, bytes, sqlFrom, sqlTo } = this.#command;
+    if (!isScript) return message;
+    return withLine(message, lineOfStatement(bytes.subarray(sqlFrom, sqlTo), this.#statementFrom));
+  }
+
+  /** Dumps turn foreign keys off and never back on, so the setting is restored after the string. */
+  #keepingForeignKeys(run: () => string): string {
+    const context = this.#context;
+    const isOn = context.record.foreignKeys;
+    try {
+      return run();
+    } finally {
+      if (isOn && !context.record.foreignKeys) context.setForeignKeys({ isOn });
+    }
+  }
+
+  /** Runs a multi-statement string and returns the last result, as in rqlite's API. */
+  #runScript(
+    sql: string,
+    first: {
+      readonly statement: Statement;
+      readonly tail: number;
+      readonly number: number;
+      readonly kept: string | undefined;
+    },
+  ): string {
+    const { session, rules } = this.#context;
+    const values = readValues(this.#command);
+    using keys = this.#command.isScript && rules.defersScriptKeys === true
+      ? new ScriptKeys(this.#context, this.#user)
+      : undefined;
+    const run = (
+      statement: Statement,
+      options: { readonly number: number; readonly kept: string | undefined },
+    ): string => {
+      const info = session.info(statement);
+      const bind = (): void => bindValues(statement, info, values);
+      const runOne = (): string => this.#runStatement(statement, info, { ...options, bind });
+      return keys === undefined ? runOne() : keys.run(info, runOne);
+    };
+    let text = run(first.statement, first);
+    const script = new SqlText(sql);
+    for (let from = first.tail; from < script.sizeBytes;) {
+      const number = this.#statementCount++;
+      this.#statementFrom = from;
+      const { statement, tail } = session.compileNext(script, from);
+      from = tail;
+      if (statement === undefined) break;
+      using running = statement;
+      text = run(running, { number, kept: undefined });
+    }
+    keys?.check();
+    return text;
+  }
+
+  /**
+   * Whether a statement's result has rows. DML with RETURNING always does; a read does if the
+   * request asked for rows, as in rqlite's API.
+   */
+  #isQuery(statement: Statement, info: StatementInfo): boolean {
+    if (info.isDml && statement.explain === 0) return statement.columnCount > 0;
+    if (!this.#isRows) return false;
+    return statement.columnCount > 0 || statement.isReadonly;
+  }
+
+  /** Binds and runs one statement, and encodes its result. @throws the statement's error. */
+  #runStatement(
+    statement: Statement,
+    info: StatementInfo,
+    options: {
+      readonly number: number;
+      /** Its key in the statement cache, if it is cached. */
+      readonly kept: string | undefined;
+      readonly bind: () => void;
+    },
+  ): string {
+    const { number, kept, bind } = options;
+    const isQuery = this.#isQuery(statement, info);
+    try {
+      bind();
+      if (this.#context.isDeduplicated && isQuery && statement.explain !== 0) {
+        throw new StatementError("cannot EXPLAIN in a write that is answered once and for all");
+      }
+    } catch (error) {
+      // A cached statement may no longer compile. An uncached one would have reported that first,
+      // so do the same here.
+      if (kept !== undefined) this.#context.session.checkCompiles(kept);
+      throw error;
+    }
+    const known = this.#options.failures.find((failure) => failure.statement === number);
+    if (known !== undefined) {
+      // Such a failure rolls back only the client's own transaction, if there is one.
+      this.#user.rollback();
+      throw this.#runner.repeatFailure(known, info);
+    }
+    const isReplay = this.#command.replay !== undefined;
+    const isAutocommitted = !this.#isTransaction && !isReplay && !this.#user.isOpen;
+    // The first transaction could not be rolled back or committed separately from the second.
+    const isSecond = isReplay && number > 0 && !this.#user.isOpen &&
+      ["begin", "savepoint"].includes(info.control?.verb ?? "");
+    if (isSecond) {
+      throw new StatementError("cannot begin a transaction in the string that ends another one");
+    }
+    const { session, settings } = this.#context;
+    if (info.pragma === undefined) settings.onStatement();
+    const substitute = info.pragma && substituteOf(info.pragma, settings);
+    if (substitute !== undefined) {
+      using other = session.compileSubstitute(substitute);
+      return this.#runStatement(other, session.info(other), { number, kept, bind: () => {} });
+    }
+    if (settings.isOn("query_only") && !statement.isReadonly && isWrite(statement, info)) {
+      throw new StatementError(READ_ONLY_MESSAGE, { code: ResultCode.READONLY });
+    }
+    if (info.createsTemporary && this.#isLast(info)) throw new StatementError(TEMPORARY_MESSAGE);
+    // Every replica then lists the tables as a new connection would (schema reload, Q5).
+    if (info.listsTables) session.reloadSchema();
+    if (this.#maybeEmulate(info, { isAutocommitted })) {
+      this.#context.monitor.check();
+      return this.#isRows ? this.#empty() : this.#counters(info, undefined);
+    }
+    if (info.keyword === "VACUUM") {
+      // The file name can be a query, which would run without limits outside the transaction. An
+      // endless one would hang every node.
+      if (isVacuumInto(statement.sql)) throw new StatementError("cannot VACUUM INTO a file");
+      // VACUUM must be the only statement, both in its string and in the request.
+      this.#refuseVacuum({ isAutocommitted, isOnly: info.isOnlyStatement && number === 0 });
+    }
+    const { format } = this.#options;
+    const run = (): StatementOutcome =>
+      this.#runner.run(statement, info, { format, number, isAutocommitted, isQuery });
+    const outcome = info.keyword === "DROP" ? settings.drop(run) : run();
+    const isVerified = isReplay && info.isDml && this.#context.rules.verifiesCounters === true;
+    if (isVerified && outcome.rows !== undefined) this.#counters(info, undefined);
+    return outcome.rows ?? this.#counters(info, outcome.seconds);
+  }
+
+  /**
+   * Emulates statements whose effect in SQLite would outlast the entry.
+   * @returns false for all other statements.
+   */
+  #maybeEmulate(
+    { control, pragma, isOnlyStatement, alterColumn }: StatementInfo,
+    { isAutocommitted }: { readonly isAutocommitted: boolean },
+  ): boolean {
+    if (control !== undefined) {
+      this.#user.run(control);
+      return true;
+    }
+    if (alterColumn !== undefined) {
+      runAlterColumn(this.#context, alterColumn);
+      return true;
+    }
+    const isShared = pragma?.name === "foreign_keys" && !this.#context.settings.hasConnection;
+    if (isShared && pragma.value !== undefined) {
+      // As in SQLite, this has no effect inside a transaction.
+      if (isAutocommitted) this.#context.setForeignKeys({ isOn: isTrue(pragma.value) });
+      return true;
+    }
+    if (pragma !== undefined && isSetting(pragma)) {
+      return this.#set(pragma, { isOnlyStatement });
+    }
+    if (pragma?.name !== EMPTYING_PRAGMA) return false;
+    if (isAutocommitted) {
+      throw new StatementError("cannot empty the database outside of a transaction");
+    }
+    emptyDatabase(this.#context.session);
+    return true;
+  }
+
+  /** Changes a setting of the connection or the request. @returns false if SQLite must run it too. */
+  #set(pragma: Pragma, { isOnlyStatement }: { readonly isOnlyStatement: boolean }): boolean {
+    const { settings, record, rules } = this.#context;
+    const { name, value = "" } = pragma;
+    const isOwnSwitch = name !== "analysis_limit" && !name.endsWith("foreign_keys");
+    // In apply version 1 the authorizer passes these only with the value that they have anyway.
+    if (isOwnSwitch && !rules.hasSwitches) return false;
+    const isLast = this.#isLast({ isOnlyStatement });
+    if (isOwnSwitch && isLast && isTrue(value) && !settings.hasConnection) {
+      throw new StatementError(
+        `PRAGMA ${name} lasts only for its request: send it together with the statements that need it`,
+      );
+    }
+    settings.set(pragma, { isInTransaction: this.isInTransaction });
+    settings.applyForeignKeys(record);
+    return name !== "defer_foreign_keys";
+  }
+
+  /** Whether the statement ends its request. In an interactive transaction, more can follow. */
+  #isLast({ isOnlyStatement }: Pick<StatementInfo, "isOnlyStatement">): boolean {
+    const { statementCount, replay } = this.#command;
+    return isOnlyStatement && this.#stringCount === statementCount && replay === undefined;
+  }
+
+  #counters({ isDml }: Pick<StatementInfo, "isDml">, seconds: number | undefined): string {
+    const { record, digest, session } = this.#context;
+    const { changes: rowsAffected, lastInsertRowid: lastInsertId } = session.connection;
+    const changes = isDml ? { rowsAffected, lastInsertId } : NO_CHANGES;
+    // An interactive transaction must not depend on counters left by earlier entries.
+    const shown = this.#command.replay === undefined ? record : changes;
+    digest.counters(shown.lastInsertId, shown.rowsAffected);
+    if (this.#options.format === undefined) return "";
+    if ((this.#format & FORMAT.hrana) !== 0) return hranaChanges(changes, this.#format);
+    return executeResult(record, this.#format, seconds);
+  }
+
+  #empty(): string {
+    this.#context.digest.end();
+    return this.#isRows ? emptyResult(this.#format) : "{}";
+  }
+
+  /** @throws {Interruption} if the VACUUM is alone in its entry, as it must be. */
+  #refuseVacuum(options: { readonly isAutocommitted: boolean; readonly isOnly: boolean }): never {
+    const isAlone = options.isAutocommitted && options.isOnly && this.#command.statementCount === 1;
+    if (isAlone) throw new Interruption({ kind: "outside" });
+    throw new StatementError(
+      options.isAutocommitted
+        ? "cannot VACUUM beside other statements: it must be alone in its request"
+        : "cannot VACUUM from within a transaction",
+    );
+  }
+
+  #rollbackOpen(): void {
+    this.#user.rollback();
+    const { at, error } = this.#begun;
+    const reason = "transaction was rolled back: it was still open at the end of the request";
+    // A script that failed midway never reached its COMMIT, so report the original error first.
+    const message = error === undefined ? reason : `${error}; ${reason}`;
+    this.#context.digest.error(message);
+    this.#results[at] = errorResult(message, this.#format, { isQuery: false });
+  }
+}
+
+/** Whether the error also ends the client's transaction (transaction rollback, A4c). */
+function endsTransaction(error: unknown): boolean {
+  return error instanceof SqliteError && error.extendedCode === ResultCode.CONSTRAINT_ROLLBACK;
+}
+
+/** For a statement that SQLite does not report as read-only. */
+function isWrite({ explain }: Statement, { control, pragma }: StatementInfo): boolean {
+  return explain === 0 && control === undefined &&
+    (pragma === undefined || pragma.value !== undefined);
+}
