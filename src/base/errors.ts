@@ -25,7 +25,7 @@ export type ErrorCode =
   | "key_reused" // The idempotency key belongs to another request; no effect.
   | "keys_full" // No new idempotency key is accepted until older ones expire; no effect.
   | "session_refused" // A forwarded write arrived too late to be deduplicated; no effect.
-  | "quarantined" // This replica is in quarantine (V2); it serves no reads.
+  | "quarantined" // This replica (V2), or one of its databases (V3), is out of service; no effect.
   | "index_not_reached" // This node did not apply the index that a read required in time.
   | "server_error" // A bug has failed this request (internal_errors.ts); it may have had an effect.
   | "internal"; // A statement or its result cannot be returned; see the message.

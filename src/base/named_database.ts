@@ -1,4 +1,5 @@
 /** The names and settings of databases. Their limits are replicated, and must not change. */
+import { suggestedCommand } from "./suggested_command.ts";
 
 /** libSQL's name for the database that every cluster has. */
 export const DEFAULT_NAME = "default";
@@ -46,4 +47,18 @@ export function nameTakenText(name: string): string {
 
 export function blockedText(what: "Reads" | "Writes", { blockReason }: DatabaseSettings): string {
   return `${what} are blocked in this database${blockReason && `: ${blockReason}`}`;
+}
+
+export function healingText(name: string): string {
+  return `The database ${name} is damaged or missing on this node, which looks for another member's copy. ` +
+    `If there is none, ${restoreAdvice(name)}`;
+}
+
+export function noCopyText(name: string): string {
+  return `The database ${name} is damaged or missing, and no running member has a good copy. ` +
+    `Start any member that is down, or else ${restoreAdvice(name)}`;
+}
+
+function restoreAdvice(database: string): string {
+  return `restore it with: ${suggestedCommand("restore", { database }, { path: "FILE" })}`;
 }

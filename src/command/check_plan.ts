@@ -40,6 +40,8 @@ export interface CheckPass {
 export interface CheckPlan {
   /** Absent for all rows of all databases. */
   readonly range?: CheckRange | undefined;
+  /** The named databases that are damaged on the leader (V3). Needs feature level 6. */
+  readonly omitted?: readonly number[];
   readonly pass?: CheckPass | undefined;
   /** By node id: when the last pass began in which the member agreed throughout. */
   readonly verifiedMs: Readonly<Record<number, number>>;

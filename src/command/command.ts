@@ -191,6 +191,11 @@ export interface CreateDatabaseCommand {
   readonly settings?: DatabaseSettings;
   /** For a fork: the name of the file with its content (loads, S6). */
   readonly loadedFile?: string;
+  /**
+   * Restores the damaged database with this id, which keeps its name and settings. Unlike a load, it needs
+   * nothing of the old file. Needs feature level 6.
+   */
+  readonly replaces?: number;
 }
 
 export interface ConfigureDatabaseCommand {

@@ -9,7 +9,7 @@ import { databaseOf } from "../command/database_id.ts";
 import { recordSnapshot } from "../node/log/database_switch.ts";
 import { assertMatchesLog } from "../node/log/history_check.ts";
 import type { LogPort } from "../node/ports.ts";
-import { namesIn } from "../os/files/deno_file_system.ts";
+import { namesIn } from "../os/files/deno_plain_file.ts";
 import { joinPath } from "../os/files/file_system.ts";
 import type { Library } from "../sqlite/library.ts";
 import { databasesFolder } from "../state_machine/catalog/catalog_paths.ts";

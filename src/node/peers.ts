@@ -200,7 +200,8 @@ export class Peers implements PeersPort {
 
   /** Entries after this index must be retained; undefined if no member needs them. */
   get heldIndex(): LogIndex | undefined {
-    if (this.#options.health.mustRetainLog && this.#log.sizeBytes <= HELD_LOG_BYTES_MAX) {
+    const { mustRetainLog, awaitsCopy } = this.#options.health;
+    if ((mustRetainLog || awaitsCopy) && this.#log.sizeBytes <= HELD_LOG_BYTES_MAX) {
       return logIndex(0);
     }
     const sizeBytesMax = this.#hasOutrunReceiver
@@ -327,7 +328,7 @@ export class Peers implements PeersPort {
     const path = this.#received.get(wanted);
     assert(path !== undefined, "Peers.stage: no content");
     this.#received.delete(wanted);
-    const staged = await this.#stateMachine.stageFile(path);
+    const staged = await this.#stateMachine.stageFile(path, this.#options.health);
     assert(staged.index === wanted, "Peers.stage: the snapshot has another index");
     this.keptOwnFiles = staged.keepsOwnFiles === true;
     return staged;

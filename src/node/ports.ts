@@ -243,20 +243,37 @@ export interface DatabaseWrite {
   readonly sizeBytes: number;
 }
 
+/** A named database whose file is damaged or missing on this node (healing, V3). */
+export interface DatabaseFault extends Pick<NamedDatabase, "id" | "name"> {
+  readonly cause: string;
+  /** Whether no member that responds has a good copy. */
+  readonly hasNoCopy: boolean;
+}
+
 /** The named databases as of the applied index. */
 export interface NamedList {
   /** Whether the node has ever applied the creation of one. */
   readonly hasCatalog: boolean;
   /** No later entry has written one, or changed the list. */
   readonly lastIndex: number;
-  /** Increases whenever one is created, loaded, configured or dropped. */
+  /** Increases whenever one is created, loaded, configured, found damaged or dropped. */
   readonly version: number;
+  /** The last entry that has loaded or forked one; 0 for none. */
+  readonly lastLoadIndex: number;
   /** By name or by id. */
   find(key: string | number | undefined): NamedDatabase | undefined;
   /** In the order of their creation. */
   list(): readonly NamedDatabase[];
   /** The last entry of any database, also the default one; undefined without a catalog. */
   lastIndexOf(id: number | undefined): number | undefined;
+  /** Leaves out the databases that a later entry is known to replace or to drop. */
+  faults(): readonly DatabaseFault[];
+  /** These three count those too. */
+  hasFault(id: number | undefined): boolean;
+  isHealing(id: number | undefined): boolean;
+  /** The error for a request, if the database is out of service on this node. */
+  refusal(id: number | undefined): OperatingError | undefined;
+  setNoCopy(id: number, finding: Pick<DatabaseFault, "hasNoCopy">): void;
   /** A change of the list counts as a write of the schema, without a result. */
   watch(listener: (write: DatabaseWrite) => void): void;
 }
@@ -356,6 +373,8 @@ export interface ApplyOutcome {
   readonly blocked: Blocked | undefined;
   /** Set if the entry after `appliedIndex` loads this file (S6), which only `LoadPort.install` can. */
   readonly awaitedFile?: string | undefined;
+  /** Set if that entry is for a named database. `awaitedFile` is empty if it needs the database's own file (V3). */
+  readonly awaitedDatabase?: number | undefined;
   /**
    * True if the disk is full. The entry after `appliedIndex` must be retried (error classes, A3).
    */
@@ -401,8 +420,15 @@ export interface EntryStatus {
   readonly ledTerms: readonly number[];
 }
 
-/** @throws {OperatingError} when the member does not respond. */
-export type AskEntryStatus = (member: NodeId, index: LogIndex) => Promise<EntryStatus>;
+/**
+ * @param abortReason is set if the caller would abort the entry, were it the leader.
+ * @throws {OperatingError} when the member does not respond.
+ */
+export type AskEntryStatus = (
+  member: NodeId,
+  index: LogIndex,
+  abortReason?: string,
+) => Promise<EntryStatus>;
 
 /** This node's records for the crash-loop breaker (A4b). They outlive the process. */
 export interface CrashRecordsPort {
@@ -555,7 +581,7 @@ export interface SnapshotPort {
    * yet in use (atomic snapshot install, S2).
    * @throws {FatalError} if the file is not a database of this cluster.
    */
-  stageFile(path: string): Promise<SnapshotOutcome>;
+  stageFile(path: string, options: StageOptions): Promise<SnapshotOutcome>;
   /** Switches to a staged generation. Meanwhile nothing is applied, and reads wait. */
   activateGeneration(generation: number): Promise<void>;
   /**
@@ -603,6 +629,11 @@ export type QueryOutcome =
   }
   /** At least one statement writes. `payload` is the encoded command to propose. */
   | { readonly kind: "write"; readonly payload: Uint8Array };
+
+export interface StageOptions {
+  /** Whether this node may keep its own file of a database that the sender lacks. */
+  readonly mayKeepFiles: boolean;
+}
 
 export interface SnapshotOutcome extends AppliedState {
   readonly generation: number;

@@ -39,10 +39,18 @@ export async function replayLog(options: ReplayOptions): Promise<void> {
     // The old cluster's membership is discarded.
     const entries = (await log.read({ from, to, sizeBytesMax: APPLY_BATCH_BYTES_MAX }))
       .map((entry): ApplyEntry => ({ ...entry, format: undefined, configuration: undefined }));
-    const { awaitedFile, appliedIndex, diskFull } = await replayBatch(entries, batchOptions);
+    const { awaitedFile, awaitedDatabase, appliedIndex, diskFull } = await replayBatch(
+      entries,
+      batchOptions,
+    );
     if (diskFull) throw new FatalError(74, "Cannot recover: the disk is full");
     const next = entries[appliedIndex + 1 - from];
-    if (awaitedFile !== undefined && next !== undefined) await load(next, awaitedFile, options);
+    // The other databases are recovered without one whose file is damaged or missing.
+    if (awaitedFile === "" && awaitedDatabase !== undefined) {
+      await stateMachine.copies.repair(awaitedDatabase, { kind: "release" });
+    } else if (awaitedFile !== undefined && next !== undefined) {
+      await load(next, awaitedFile, options);
+    }
   }
 }
 

@@ -11,6 +11,8 @@ import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
 import type { HistoryService } from "../history/history_service.ts";
 import { ChangeRetention } from "../node/apply/change_retention.ts";
+import type { Healer } from "../node/healing/healer.ts";
+import { faultsText } from "../node/healing/healing_status.ts";
 import type { Quarantine } from "../node/integrity/quarantine.ts";
 import { Compaction, type CompactionPolicy } from "../node/log/compaction.ts";
 import { ClusterView, type ClusterViewOptions } from "../node/membership/cluster_view.ts";
@@ -143,6 +145,7 @@ export class ClusterNode {
   readonly view: ClusterView;
   readonly replicas: ReplicaIntegrity;
   readonly loadProgress = new LoadProgress();
+  readonly healer: Healer;
   readonly scrubber: LogScrubber;
   readonly stateScrubber: StateScrubber;
   readonly commitStall: CommitStall;
@@ -179,7 +182,13 @@ export class ClusterNode {
     this.replicas = makeReplicaIntegrity(parts);
     const { watch, quarantine } = this.replicas;
     const progress = this.loadProgress;
-    const { loads, loadSwitch } = makeLoads(parts, { quarantine, calls, progress, dropLog });
+    const { loads, loadSwitch, healer } = makeLoads(parts, {
+      quarantine,
+      calls,
+      progress,
+      dropLog,
+    });
+    this.healer = healer;
     this.scrubber = makeScrubber(parts, this.compaction);
     this.stateScrubber = makeStateScrubber(parts, this.compaction, quarantine);
 
@@ -207,6 +216,7 @@ export class ClusterNode {
       watch,
       quarantine,
       loads,
+      healer,
       loadSwitch,
       this.membership,
       this.leaderWatch,
@@ -329,10 +339,10 @@ function makeDecisions(parts: Parts, forwarding: Forwarding, longWrites: LongWri
     onDecision: (decision) => longWrites.onDecision(decision),
     othersMemoryBytes: () =>
       Math.min(...port.peers().map(({ memoryBytes }) => memoryBytes ?? Infinity)),
-    askEntryStatus: async (member, index) => {
+    askEntryStatus: async (member, index, abortReason) => {
       const address = port.addressOfLeader(member);
       if (address === undefined) throw new OperatingError("not_ready", "no such member");
-      const request = { kind: "entry_status", index } as const;
+      const request = { kind: "entry_status", index, abortReason } as const;
       return await port.call<"entry_status">(address, request, { timeoutMs: STATUS_TIMEOUT_MS });
     },
   });
@@ -438,6 +448,7 @@ function makeStateScrubber(
     clock,
     onFatal,
     verifiedAgeMs: () => stateMachine.verifiedAgeMs,
+    namedDamage: () => faultsText(stateMachine.named.faults()),
     scan: () => stateMachine.scan(),
     replaceCopy: async () => {
       if (await compaction.snapshotOnRequest()) return;

@@ -208,7 +208,7 @@ export class PeerHandlers implements PeerServices {
       case "entry_status":
         return {
           kind: request.kind,
-          ...this.#require().decisions.onStatusAsked(logIndex(request.index)),
+          ...this.#require().decisions.onStatusAsked(logIndex(request.index), request.abortReason),
         };
       case "forward":
         return await this.#forward(request, context).catch((error) => {

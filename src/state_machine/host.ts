@@ -2,6 +2,7 @@
 import type { LoadPort } from "../node/load/load_port.ts";
 import type { CatalogRecord } from "./catalog/catalog.ts";
 import type { LoadedExtensions } from "./extensions/extensions.ts";
+import type { FileDamage } from "./file_damage.ts";
 import type { Comparisons } from "./integrity/comparisons.ts";
 import type { StateScans } from "./integrity/state_scans.ts";
 import type { LiveState } from "./live_state.ts";
@@ -22,7 +23,11 @@ import type { CatalogChange } from "./catalog/catalog.ts";
 /** The functions on files are those of storage/state_folders.ts. */
 export interface Host {
   /** Waits only for the writer. */
-  startThreads(live: LiveState, pending: PendingWrite): Promise<Threads>;
+  startThreads(
+    live: LiveState,
+    pending: PendingWrite,
+    onDamage: (damage: FileDamage) => void,
+  ): Promise<Threads>;
   copyOnThread(request: CopyRequest): Promise<CopiedState>;
   openLoads(options: LoadFilesOptions): LoadPort & Pick<LoadFiles, "claim" | "close">;
   liveFileBytes(path: string): number;
@@ -49,10 +54,10 @@ export interface Threads {
   readonly readGate: ReadGate;
   /** Undefined if the SQLite library has no row digest, and in a replay. */
   readonly comparisons: Pick<Comparisons, "begin" | "digest"> | undefined;
-  readonly scans: Pick<StateScans, "scan" | "scanNamed" | "cancel">;
+  readonly scans: Pick<StateScans, "scan" | "cancel">;
   /** Lets other threads read the file until it is closed. */
   shareReads(readers: OutsideReaders | undefined): void;
-  /** Ends the reads of a database that was dropped or loaded. */
+  /** Ends the reads of a database that was dropped, loaded or lost. */
   forget(change: CatalogChange): void;
   /**
    * Aborts all reads and ends the threads. A writer that may have failed is not asked to close.

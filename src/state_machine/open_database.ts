@@ -2,19 +2,21 @@
  * One open database: a live file, its threads, and the batches and copies that are on their way.
  * Another file or other extensions need another instance.
  *
- * Not here: the position in the log, and when the database is replaced (state_machine.ts).
+ * Not here: the position in the log, and when the database is replaced (applier.ts, current_database.ts).
  */
 import { assertDefined } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
-import { FatalError, OperatingError } from "../base/errors.ts";
+import { FatalError, isCode, OperatingError } from "../base/errors.ts";
 import { DEFAULT_DATABASE } from "../command/database_id.ts";
 import type { ApplyEntry, ApplyOutcome, SkipPoint } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { CatalogRecord } from "./catalog/catalog.ts";
+import type { DatabaseFile } from "./catalog/catalog_paths.ts";
 import type { NamedDatabases } from "./catalog/named_databases.ts";
 import type { CutTarget, ExportedCut } from "./cut/cut_target.ts";
 import { Cut, Cuts } from "./cut/cuts.ts";
 import type { ExportJob } from "./cut/exported_cut.ts";
+import { DamagedFile, damageIn, staleFileText } from "./file_damage.ts";
 import { Gate } from "./gate.ts";
 import type { Host, Threads } from "./host.ts";
 import { isCompareEntry } from "./integrity/comparisons.ts";
@@ -24,6 +26,7 @@ import type { PendingWrite } from "./runaway/pending_write.ts";
 import type { CopiedState } from "./storage/copied_state.ts";
 import { COPY_WORKER } from "./storage/copy_thread.ts";
 import type { CopyTarget } from "./storage/copy_worker.ts";
+import { asRefusal } from "./thread_errors.ts";
 import { isLarge, packBatch, packLargeEntry } from "./writer/thread/apply_batch.ts";
 import type { AppliedReply } from "./writer/thread/writer_messages.ts";
 
@@ -90,6 +93,7 @@ export class OpenDatabase {
       if (rest.length === 0) resolve(first);
       await this.threads.comparisons.begin(entries[compareAt], {
         files: this.#options.named.files(),
+        hasFault: (id) => this.#options.named.hasFault(id),
         cuts: this.#cuts,
       });
       if (rest.length === 0) return;
@@ -108,12 +112,37 @@ export class OpenDatabase {
       : packBatch(entries);
   }
 
+  /** @throws {OperatingError} for a database that is unknown or out of service. */
+  pathOf(database: number | undefined): string {
+    return (this.#options.named.fileOf(database) ?? this.live).path;
+  }
+
   copy(target: CopyTarget, database?: number): Promise<CopiedState> {
-    const library = this.live.location;
-    return this.whileCopying(
-      database,
-      (from) => this.#options.host.copyOnThread({ library, from, ...target }),
-    );
+    const { named, host } = this.#options;
+    const { lastIndex = 0 } = named.find(database) ?? {};
+    return this.whileCopying(database, async (from) => {
+      const copied = await host.copyOnThread({ library: this.live.location, from, ...target });
+      if (copied.index >= lastIndex) return copied;
+      throw new DamagedFile(from, staleFileText(copied.index, lastIndex));
+    });
+  }
+
+  /**
+   * Work on a copy cannot tell the damage of its source from other failures, so this checks the file of a
+   * named database. @returns the error for the caller.
+   */
+  async explain(id: number | undefined, error: unknown): Promise<unknown> {
+    const { named, host } = this.#options;
+    const mayBeDamage = error instanceof FatalError || isCode(error, "internal") ||
+      isCode(error, "bad_request");
+    if (id === undefined || id === DEFAULT_DATABASE || !mayBeDamage) return error;
+    const file = named.fileOf(id) as DatabaseFile;
+    const request = { library: this.live.location, from: file.path, to: "check" } as const;
+    const cause = damageIn(error) ??
+      await this.keepFileFor(host.copyOnThread(request)).then(() => undefined, damageIn);
+    if (cause === undefined) return asRefusal(error);
+    named.onDamage({ ...file, cause });
+    return named.copyFailure(id);
   }
 
   /** Runs `work`, which reads a whole database from the given path. */
@@ -121,19 +150,19 @@ export class OpenDatabase {
     database: number | undefined,
     work: (path: string) => Promise<Result>,
   ): Promise<Result> {
-    const { path } = this.#options.named.fileOf(database) ?? this.live;
+    const path = this.pathOf(database);
     const gate = new ReadGate(this.threads.readGate.memory, database);
     gate.beginCopy();
     try {
       return await this.keepFileFor(work(path));
     } catch (error) {
-      throw this.#reported(error);
+      throw path === this.live.path ? this.#reported(error) : await this.explain(database, error);
     } finally {
       gate.endCopy();
     }
   }
 
-  /** Corruption is fatal here as in any other thread: the next start must not use this file. */
+  /** Corruption of the default database is fatal in any thread: the next start must not use the file. */
   #reported(error: unknown): unknown {
     if (error instanceof FatalError && error.isStateDamaged) this.#options.onFatal(error);
     return error;
@@ -144,6 +173,7 @@ export class OpenDatabase {
     { omits, onCut, ...target }: CutTarget,
     pending: PendingWrite,
   ): Promise<ExportedCut> {
+    const { named } = this.#options;
     try {
       await using cut = new Cut<ExportJob, readonly SkipPoint[]>(COPY_WORKER, this.#cuts);
       await cut.untilStarted();
@@ -152,7 +182,7 @@ export class OpenDatabase {
         const databases = catalog.databases.filter((database) => omits?.(database) !== true);
         const files = [
           { id: DEFAULT_DATABASE, path: this.live.path },
-          ...this.#options.named.files(databases),
+          ...named.files(databases.filter(({ id, outage }) => !outage && !named.refusal(id))),
         ];
         const shared = { library: this.live.location, gate: this.threads.readGate.memory };
         await cut.begin({
@@ -161,11 +191,21 @@ export class OpenDatabase {
           index: catalog.position.appliedIndex,
           files,
           catalog,
+          lastIndexes: new Map(databases.map(({ id, lastIndex }) => [id, lastIndex])),
         });
-        return { catalog, databases };
+        return { catalog, databases, files };
       });
       onCut?.();
-      return { ...job, skipPoints: await cut.finish() };
+      const { result: skipPoints, damages } = await cut.finish();
+      damages.forEach(named.onDamage);
+      const copied = new Set(job.files.map(({ id }) => id));
+      for (const { id } of damages) copied.delete(id);
+      return {
+        catalog: job.catalog,
+        databases: job.databases.filter(({ id }) => copied.has(id)),
+        unavailable: job.databases.filter(({ id }) => !copied.has(id)),
+        skipPoints,
+      };
     } catch (error) {
       throw this.#reported(error);
     }

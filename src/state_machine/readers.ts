@@ -9,6 +9,7 @@ import {
 } from "../command/request.ts";
 import type { QueryOutcome, ReadersPort, ReadSnapshot, ShortReadOutcome } from "../node/ports.ts";
 import type { NamedDatabases } from "./catalog/named_databases.ts";
+import { staleFileText } from "./file_damage.ts";
 import type { Gate } from "./gate.ts";
 import type { OpenDatabase } from "./open_database.ts";
 
@@ -49,13 +50,21 @@ export class Readers implements ReadersPort {
     const outcome = short === undefined ? undefined : await short;
     if (outcome instanceof OperatingError) throw outcome;
     const named = this.#named.find(request.database);
+    const lastIndex = named?.lastIndex ?? 0;
     try {
       const done = outcome ??
         await pool.query(request, options, this.#named.fileOf(request.database));
+      if (
+        named !== undefined && done.kind === "answer" && done.index > 0 && done.index < lastIndex
+      ) {
+        if (typeof done.results !== "string") await done.results.cancel();
+        throw this.#named.failRequest(named.id, staleFileText(done.index, lastIndex));
+      }
       // A file's own index stands still while other databases are written.
       const isOld = this.#named.hasCatalog && done.kind === "answer" && done.index < appliedIndex;
       return isOld ? Object.assign(done, { index: appliedIndex }) : done;
     } catch (error) {
+      if (isCode(error, "quarantined")) throw this.#named.refusal(request.database) ?? error;
       // A switch has aborted the query. It runs again, unless its body went to the old thread.
       const isSwitch = this.#gate.isClosed || named !== this.#named.find(request.database);
       const isAborted = isSwitch && !this.#isClosed() && isCode(error, "not_ready");

@@ -5,6 +5,7 @@ import { hasRowDigest } from "../sqlite/row_digest.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { STATEMENT_COUNTER_MEMORY } from "../telemetry/statement_counters.ts";
 import { loadExtensionsOf } from "./extensions/extensions.ts";
+import type { FileDamage } from "./file_damage.ts";
 import type { Threads } from "./host.ts";
 import { Comparisons } from "./integrity/comparisons.ts";
 import { StateScans } from "./integrity/state_scans.ts";
@@ -49,8 +50,8 @@ export interface SystemOptions extends StateMachineOptions {
 export function startStateMachine(options: SystemOptions): Promise<StateMachine> {
   const unusedWriters = [options.writer];
   return StateMachine.start(options, {
-    startThreads: (live, pending) =>
-      startThreads({ ...options, live, writer: unusedWriters.pop() }, pending),
+    startThreads: (live, pending, onDamage) =>
+      startThreads({ ...options, live, writer: unusedWriters.pop() }, pending, onDamage),
     openLoads: (parts) => new LoadFiles(parts),
     copyOnThread,
     liveFileBytes,
@@ -62,7 +63,11 @@ export function startStateMachine(options: SystemOptions): Promise<StateMachine>
   });
 }
 
-async function startThreads(options: SystemOptions, pending: PendingWrite): Promise<Threads> {
+async function startThreads(
+  options: SystemOptions,
+  pending: PendingWrite,
+  onDamage: (damage: FileDamage) => void,
+): Promise<Threads> {
   const { live, crashes, readers, cacheBytes = 0, clock, onFatal } = options;
   const { library, location, path } = live;
   const worker = options.writer ?? startWriterWorker();
@@ -70,10 +75,10 @@ async function startThreads(options: SystemOptions, pending: PendingWrite): Prom
   const gate = ReadGate.allocate();
   const file = { location, path, gate };
   const readGate = new ReadGate(gate);
-  const pool = new ReaderPool({ setup: { ...file, library }, readers, clock, onFatal });
+  const pool = new ReaderPool({ setup: { ...file, library }, readers, clock, onDamage, onFatal });
   const snapshots = new ReadSnapshots({ pool, gate: readGate, clock });
   const comparisons = hasRowDigest(library) && live.replay === undefined
-    ? new Comparisons({ ...file, onFatal })
+    ? new Comparisons({ ...file, onDamage, onFatal })
     : undefined;
   const scans = new StateScans({
     library: location,

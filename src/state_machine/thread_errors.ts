@@ -34,8 +34,3 @@ export function readFailure(caught: unknown): unknown {
   if (error.isStateDamaged) throw error;
   return Object.assign(new Error(error.message), { stack: error.stack });
 }
-
-/** For a named database that is corrupt, or does not belong to the log (D9). */
-export function damagedFile(file: string, cause: string): FatalError {
-  return new FatalError(65, `Cannot use ${file}: ${cause}`, { isStateDamaged: true });
-}

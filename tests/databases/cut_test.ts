@@ -9,10 +9,12 @@ import {
 } from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import type { CheckRange, RowCursor } from "../../src/command/check_plan.ts";
+import { FEATURE_LEVEL_HEALING } from "../../src/command/feature_level.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import type { StateMachine } from "../../src/state_machine/state_machine.ts";
 import { applyOnThread, changeBytes, openNode } from "../../src/state_machine/testing/fixtures.ts";
 import { rowsOf } from "../../src/state_machine/testing/loads.ts";
+import { DAMAGES } from "./damaged_files.ts";
 import { command, creation, type Draft, write } from "./writer_node.ts";
 
 /** More than one check covers, and than a cut keeps open. */
@@ -184,7 +186,44 @@ Deno.test("a scan names the database whose index is corrupt", async () => {
   const path = `${machine.named.fileOf(2)?.path}`;
   await replica.rows(2, "PRAGMA wal_checkpoint(TRUNCATE)");
   await changeBytes(path, "original", "replaced");
-  const scan = await machine.scan();
-  match(`${scan?.damage}`, /missing from index i/);
-  strictEqual(scan?.path, path);
+  strictEqual((await machine.scan())?.isComplete, false);
+  match(
+    `${machine.named.faults().map(({ name, cause }) => [name, cause])}`,
+    /^d2,.*missing from index i$/,
+  );
+  // Without a copy, the database stays in service, and the operator can repair it.
+  ok(machine.named.refusal(2));
+  machine.named.setNoCopy(2, { hasNoCopy: true });
+  strictEqual(machine.named.refusal(2), undefined);
+  await replica.apply(write(2, "REINDEX"));
+  strictEqual((await machine.scan())?.isComplete, true);
+  deepStrictEqual(machine.named.faults(), []);
+});
+
+for (const range of [undefined, { kind: "next", sizeBytes: 1e6 } as const]) {
+  Deno.test(`a check of ${range ? "a range" : "all rows"} blames a damaged database, and not the replica (V1, V3)`, async () => {
+    await using replica = await Replica.start([1, 2], "INSERT INTO t VALUES(1)");
+    await replica.machine.snapshot();
+    await replica.machine.close();
+    DAMAGES.page(`${replica.machine.named.fileOf(1)?.path}`);
+    replica.machine = await openNode(replica.folder.path, "disk");
+    strictEqual(await replica.digest(range), undefined);
+    deepStrictEqual(replica.machine.named.faults().map(({ name }) => name), ["d1"]);
+    const plan = { range, omitted: [1], verifiedMs: {} };
+    const { appliedIndex } = await replica.apply(command({ kind: "compare", plan }));
+    ok(await replica.machine.comparison?.(appliedIndex));
+  });
+}
+
+Deno.test("of the databases that a snapshot lacks, the receiver keeps those that it has in full (V3, D10)", async () => {
+  await using sender = await Replica.start([1, 2, 3], "INSERT INTO t VALUES(1)");
+  await using receiver = await Replica.start([1, 2, 3], "INSERT INTO t VALUES(1)");
+  await sender.apply(command({ kind: "raise_level", level: FEATURE_LEVEL_HEALING }), insert(2));
+  for (const id of [1, 2]) DAMAGES.missing(`${sender.machine.named.fileOf(id)?.path}`);
+  const { generation } = await receiver.machine.stageFile(
+    (await sender.machine.exportState()).path,
+  );
+  await receiver.machine.activateGeneration(generation);
+  deepStrictEqual(receiver.machine.named.faults().map(({ name }) => name), ["d2"]);
+  for (const id of [1, 3]) deepStrictEqual(await receiver.rows(id, "SELECT a FROM t"), [1]);
 });

@@ -13,6 +13,7 @@ import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import { post } from "../power_cuts/activities.ts";
 import { eventually, get, type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import { dust, startNode } from "../support/process.ts";
+import { fileOf } from "./damaged_files.ts";
 import { call, create, fork, list, PROGRAM, run, untilCaughtUp } from "./named_client.ts";
 
 const ROWS = "SELECT group_concat(a) FROM t";
@@ -35,16 +36,6 @@ async function insert(member: Member, name: string, value: string): Promise<void
     `CREATE TABLE IF NOT EXISTS t(a); INSERT INTO t VALUES('${value}')`,
   );
   expected[name] = name in expected ? `${expected[name]},${value}` : value;
-}
-
-/** The newest one. */
-function fileOf({ dataDirectory }: Member, id: number): string {
-  const names = readdirSync(`${dataDirectory}/state/databases`).filter((name) =>
-    parseInt(name) === id && name.endsWith(".sqlite")
-  );
-  return `${dataDirectory}/state/databases/${
-    names.sort(new Intl.Collator("en", { numeric: true }).compare).at(-1)
-  }`;
 }
 
 function untilLogged(member: Member, text: string): Promise<void> {
@@ -100,6 +91,9 @@ async function receivesOnlyChanges(
   await fork(leader, 1, "missed");
   expected.missed = "idle";
   await insert(leader, "a", "away");
+  // A load of the default database drops the log.
+  await call(leader, { kind: "restore", database: 0, source: 1 });
+  expected.default = "idle";
   await cluster.restart(follower);
   await assertAll(follower);
   strictEqual(statSync(fileOf(follower, 1)).ino, idle);
@@ -122,11 +116,8 @@ async function healsACorruptFile(
   match(stdout, /database a: .*not a database/);
   ok(code > 0);
   await insert(leader, "a", "corrupt");
-  // A check may come before that entry, and then spares the node its exit.
-  await cluster.restart(follower).then(() => untilCaughtUp(follower)).catch(() =>
-    cluster.restart(follower)
-  );
-  await untilLogged(follower, "re-seeded from a snapshot");
+  await cluster.restart(follower);
+  await untilLogged(follower, "Fetched a database's file");
   await assertAll(follower);
 }
 
@@ -155,11 +146,11 @@ Deno.test("members with named databases", async (t) => {
     async () => joinsDuringChanges(cluster, await cluster.leader()),
   );
   await t.step(
-    "receive only the changed ones after a missed fork",
+    "receive only the changed ones in a snapshot",
     async () => receivesOnlyChanges(...await roles()),
   );
   await t.step(
-    "find a corrupt one in dust check, and heal it (V2)",
+    "find a corrupt one in dust check, and heal it (V3)",
     async () => healsACorruptFile(...await roles()),
   );
   await t.step("heal an idle one that differs (V1)", async () => {

@@ -1,5 +1,7 @@
 /** Several databases on one writer. */
 import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { logIndex } from "../../src/base/ids.ts";
 import { fileBytes } from "../../src/os/files/deno_disk_space.ts";
 import { EPOCH_MS, type TestWriterOptions } from "../../src/state_machine/testing/fixtures.ts";
 import { firstStep } from "../../src/state_machine/testing/transactions.ts";
@@ -116,29 +118,49 @@ Deno.test("the WAL of a file that is closed after each write stays small", () =>
   ok(fileBytes(`${node.paths.get(1)}-wal`) <= 256 * 1024);
 });
 
-Deno.test("a file that lacks an entry, or has those of another log, stops the node (D9)", async () => {
+Deno.test("a file that lacks an entry, or has those of another log, is set aside (D9, V3)", async () => {
   using node = nodeWithThree();
   const restore = node.remember(`${node.paths.get(1)}`);
   node.apply(write(1, INSERT));
   await node.snapshot();
   node.apply(write(2, INSERT));
   node.restart(restore);
-  throws(() => node.apply(write(1, INSERT)), /1-2.sqlite: its last entry is 3, and should be 8/);
-  throws(
-    () => node.apply(write(2, "DELETE FROM t")),
-    /2-4.sqlite: its entries up to 9 are not those of this log/,
+  for (const id of [1, 2]) node.apply(write(id, "DELETE FROM t"));
+  deepStrictEqual(node.databases.capture()?.databases.map(({ outage }) => outage?.cause), [
+    "its last entry is 3, and should be 8",
+    "its entries up to 9 are not those of this log",
+    undefined,
+  ]);
+  deepStrictEqual([1, 2, 3].map((id) => existsSync(`${node.paths.get(id)}.damaged`)), [
+    true,
+    true,
+    false,
+  ]);
+});
+
+Deno.test("apply waits at the entry of a missing database, and refuses a copy that lacks a passed entry (V3)", async () => {
+  using node = nodeWithThree();
+  await node.snapshot();
+  const [own, path] = [`${node.paths.get(2)}`, `${node.folder}/copy`];
+  node.restart(() => Deno.renameSync(own, path));
+  const { answers, awaitedDatabase } = node.apply(write(1, INSERT), write(2, INSERT));
+  deepStrictEqual([answers.length, awaitedDatabase], [1, 2]);
+  node.databases.repair(2, { kind: "release" });
+  const passed = node.apply(write(2, INSERT), write(3, INSERT)).answers;
+  deepStrictEqual(passed.map((answer) => Object(answer).code), ["outcome_unknown", undefined]);
+  node.databases.repair(2, { kind: "hold" });
+  const copy = { path, fileIndex: 4, index: logIndex(5), entryChain: "" };
+  deepStrictEqual(
+    [node.databases.repair(2, { kind: "install", ...copy }).isDone, existsSync(own)],
+    [false, false],
   );
 });
 
-Deno.test("a node does not start without its catalog and all files (D9)", async () => {
+Deno.test("a node does not start without its catalog (D9)", async () => {
   using node = nodeWithThree();
   await node.snapshot();
   const catalog = `${node.folder}/catalog-7`;
   const altered = Deno.readTextFileSync(catalog).replace('"d1"', '"d9"');
-  throws(
-    () => node.restart(() => Deno.removeSync(`${node.paths.get(2)}`)),
-    /the database d2, is missing/,
-  );
   throws(
     () => node.restart(() => Deno.writeTextFileSync(catalog, altered)),
     /catalog-7 is corrupt/,

@@ -33,7 +33,7 @@ const IMPURE_NAMES: ReadonlySet<string> = new Set([
 const MACHINE_ALLOWED = new RegExp(
   "^(src/os/(\\w+/)?deno_[a-z_]+\\.ts|src/(sqlite|transport|discovery|server|cli|console)/.*|" +
     "src/(data_directory|recovery|http_threads)/.*|" +
-    "src/state_machine/\\w+/[a-z_]*worker\\.ts|src/http/server/(server|deno_websocket)\\.ts|scripts/.*|main\\.ts)$",
+    "src/state_machine/[\\w/]+/[a-z_]*worker\\.ts|src/http/server/(server|deno_websocket)\\.ts|scripts/.*|main\\.ts)$",
 );
 
 const MACHINE_NAMES: ReadonlySet<string> = new Set([

@@ -41,6 +41,10 @@ export interface Counters {
   databasesDropped: number;
   filesAhead: number;
   walsCut: number;
+  filesDamaged: number;
+  leadersLost: number;
+  databasesRestored: number;
+  databasesHealed: number;
   partialTransfers: number;
   loadsMissed: number;
   snapshotsRequested: number;
@@ -137,6 +141,10 @@ export function noCounters(): Counters {
     databasesDropped: 0,
     filesAhead: 0,
     walsCut: 0,
+    filesDamaged: 0,
+    leadersLost: 0,
+    databasesRestored: 0,
+    databasesHealed: 0,
     partialTransfers: 0,
     loadsMissed: 0,
     snapshotsRequested: 0,

@@ -8,6 +8,7 @@ import { runInBackground } from "../../src/base/background.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import { allMembers, isJoint } from "../../src/raft/membership/configuration.ts";
 import type { Clients } from "./clients.ts";
+import { OpenDatabases } from "./databases/open_databases.ts";
 import { isQuorum } from "./history.ts";
 import { DISK_BYTES } from "./machine.ts";
 import { doneTwice } from "./sql_commands.ts";
@@ -31,7 +32,11 @@ export type Advance = (untilMs: number) => boolean;
  * nodes' terms as fast as they do, and, as in etcd, the Raft core then ignores candidates with
  * older terms.
  */
-export function heal(world: World, clients: Clients, advance: Advance): void {
+export function heal(
+  world: World,
+  clients: Clients,
+  { advance, checkGroup }: { advance: Advance; checkGroup: (group: readonly NodeId[]) => void },
+): void {
   const { judge } = world;
   if (world.options.raft.preVote === false) return;
   const majority = chooseMajority(world);
@@ -40,9 +45,11 @@ export function heal(world: World, clients: Clients, advance: Advance): void {
   if (!commits(world, clients, { advance, withinMs: COMMIT_MS_MAX })) {
     judge.fail(`a healed majority (${majority ?? "all"}) does not commit: ${describe(world)}`);
   }
+  if (majority !== undefined && !world.hasDiverged) checkGroup(majority);
   if (judge.violation !== undefined) return;
   calm(world, undefined);
   world.trace.note("healed_all", 0);
+  if (!world.hasDiverged) checkGroup([...world.machines.keys()].filter((id) => !isGone(world, id)));
   // If the correct state cannot be determined, no snapshot is sent, and nodes that need one stay
   // behind.
   if (!converges(world, clients, advance) && isTold(world)) {
@@ -189,8 +196,11 @@ function isConverged(world: World): boolean {
   if (isJoint(configuration)) return false;
   return allMembers(configuration).every((id) => {
     if (isGone(world, id)) return true;
-    const node = world.machines.get(id)?.process?.node;
-    return node?.loop.applyQueue.appliedIndex === world.judge.history.commitMax;
+    const { node, database } = world.machines.get(id)?.process ?? {};
+    const lacksFile = database instanceof OpenDatabases &&
+      database.paths.keys().some((each) => !database.isIntact(each));
+    return (!lacksFile || world.hasDiverged) &&
+      node?.loop.applyQueue.appliedIndex === world.judge.history.commitMax;
   });
 }
 

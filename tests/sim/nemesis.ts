@@ -7,6 +7,7 @@ import { runInBackground } from "../../src/base/background.ts";
 import { OperatingError } from "../../src/base/errors.ts";
 import type { ExposedNode } from "../../src/node/testing/exposed_node.ts";
 import type { Chance } from "./chance.ts";
+import { OpenDatabases } from "./databases/open_databases.ts";
 import { ModelDatabase } from "./model_database.ts";
 import { DurableFacts } from "./durable_facts.ts";
 import { DISK_BYTES, filesIn, LOG_DIRECTORY, type Machine, SICKNESSES } from "./machine.ts";
@@ -74,7 +75,10 @@ export class Nemesis {
     const { machines, configuration } = this.#world;
     const victim = this.#taints.pick(this.#world.running());
     const machine = victim?.process?.database;
-    if (victim === undefined || !(machine instanceof ModelDatabase)) return;
+    if (
+      victim === undefined ||
+      !(machine instanceof ModelDatabase || machine instanceof OpenDatabases)
+    ) return;
     const isTainted = (id: NodeId): boolean => {
       const other = machines.get(id);
       if (other === undefined || other === victim) return true;

@@ -209,9 +209,6 @@ export class Operator {
     wanted: Pick<ConfChange, "transition" | "changes">,
   ): void {
     const world = this.#world;
-    // A real leader hands over before it leaves, and only one that has every load can remove it.
-    const leaves = wanted.changes.some(({ nodeId }) => nodeId === leader.machine.id);
-    if (leaves && (world.options.loadMs > 0 || world.options.hasDatabases)) return;
     const hasDecisions = world.options.heavyShare > 0;
     const note = (code: number, outcome: string): void =>
       world.trace.note(

@@ -2,6 +2,8 @@
  * Runs one seed, from the first machine's start until all members have converged after healing. The
  * same seed produces the same trace, event by event.
  */
+import { checkAvailability } from "./databases/availability.ts";
+import { Damage } from "./databases/damage.ts";
 import { Tenants } from "./databases/tenants.ts";
 import { testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { Clients } from "./clients.ts";
@@ -81,6 +83,7 @@ function run(world: World, settings: RunSettings): RunOutcome {
   const upgrades = new Upgrades(world);
   const transactions = new Transactions(world);
   const tenants = new Tenants(world);
+  const damage = new Damage(world);
   world.begin();
   nemesis.begin();
   operator.begin();
@@ -88,6 +91,7 @@ function run(world: World, settings: RunSettings): RunOutcome {
   clients.begin();
   transactions.begin();
   tenants.begin();
+  damage.begin();
   if (advance(settings.isShort ? options.stormMs : options.durationMs)) {
     nemesis.end();
     operator.end();
@@ -95,9 +99,11 @@ function run(world: World, settings: RunSettings): RunOutcome {
     clients.end();
     transactions.end();
     tenants.end();
-    heal(world, clients, advance);
-    if (!options.hasDatabases) new Rest(world, clients, advance).watch();
-    else if (judge.violation === undefined) tenants.check();
+    damage.end();
+    const parts = { world, tenants, damage, advance };
+    heal(world, clients, { advance, checkGroup: (group) => checkAvailability(parts, group) });
+    if (options.hasDatabases && judge.violation === undefined) tenants.check();
+    new Rest(world, clients, advance).watch();
   }
   const counters = noCounters();
   addCounters(counters, world.counters);

@@ -59,7 +59,7 @@ export class SimCalls {
     };
     const bootNonce = this.#chance.bytes(8);
     this.forwarding = new Forwarding({ ...node, clock: process.clock, calls, bootNonce });
-    const { loads, loadSwitch } = makeLoads({
+    const { loads, loadSwitch, healer } = makeLoads({
       ...node,
       log,
       stateMachine,
@@ -69,7 +69,7 @@ export class SimCalls {
       isTrusted: () => node.health.mayRead,
       onFatal: (error) => process.failed(error),
     }, {
-      quarantine: process.replicas?.quarantine ?? { begin: notSimulated },
+      quarantine: process.replicas?.quarantine ?? { begin: notSimulated, onLoadPossible: () => {} },
       calls,
       progress: new LoadProgress(),
       dropLog: () => {
@@ -78,7 +78,11 @@ export class SimCalls {
       },
     });
     this.loads = loads;
-    node.observers.push(loads, loadSwitch);
+    node.observers.push(loads, healer, loadSwitch, {
+      onTick: () => {
+        for (; healer.healedCount > 0; healer.healedCount--) world.count("databasesHealed");
+      },
+    });
     const opened = { ...node, stateMachine, forwarding: this.forwarding, loads };
     this.database = new Database(() => opened);
   }
@@ -92,9 +96,17 @@ export class SimCalls {
     const back = (end: () => void): void => void this.#process.plan(this.#passes(to) ?? 0, end);
     const lost = (): void =>
       reject(new OperatingError("outcome_unknown", "the connection is lost"));
+    const isFind = work.kind === "load" && work.call.step === "find";
     const delayMs = this.#passes(to);
-    this.#process.plan(this.#world.options.lostCallMs ?? timeoutMs, lost);
+    this.#process.plan(isFind ? timeoutMs : this.#world.options.lostCallMs ?? timeoutMs, lost);
     if (delayMs === undefined) return promise;
+    // Different members must often miss different files.
+    const mayMiss = work.kind === "load" && work.call.step === "stage" &&
+      this.#world.options.hasDatabases;
+    if (mayMiss && !this.#world.isCalm && this.#chance.happens(0.25)) {
+      back(lost);
+      return promise;
+    }
     this.#world.timeline.after(delayMs, () => {
       const process = this.#world.machines.get(to)?.process;
       const { calls } = process ?? {};

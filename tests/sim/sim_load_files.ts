@@ -74,6 +74,10 @@ export class SimLoadFiles implements LoadPort {
     return Promise.resolve(void this.#uploads.delete(id));
   }
 
+  readableBytes(name: string): number {
+    return readWhole(this.#disk, pathOf(name)).length;
+  }
+
   read(name: string): ReadableStream<Uint8Array> {
     const isStaged = this.stagedNames.includes(name);
     return ReadableStream.from([

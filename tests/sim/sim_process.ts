@@ -319,19 +319,19 @@ export class SimProcess {
       applyTimeoutMs: 10_000,
       maxWriteMs: options.maxWriteMs,
       ...(this.isOld ? {} : {
-        askEntryStatus: (member, index) => this.#askEntryStatus(member, index),
+        askEntryStatus: (...asked) => this.#askEntryStatus(...asked),
         leaderBarrier: () => this.#leaderBarrier(),
       }),
       onFatal: (error) => this.#onFatal(error),
     });
   }
 
-  #askEntryStatus(to: NodeId, index: LogIndex): Promise<EntryStatus> {
+  #askEntryStatus(to: NodeId, index: LogIndex, abortReason?: string): Promise<EntryStatus> {
     return callProcess({ world: this.#world, from: this, to }, ({ node, isOld }) => {
       if (node === undefined) throw new OperatingError("not_ready", "store not open");
       if (isOld) throw new OperatingError("not_ready", "unknown call");
       this.#world.count("statusCalls");
-      return node.decisions.onStatusAsked(index);
+      return node.decisions.onStatusAsked(index, abortReason);
     });
   }
 

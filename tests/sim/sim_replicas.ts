@@ -60,6 +60,9 @@ export class SimReplicas {
       },
       onChanged: ({ kind, index }) => {
         world.trace.note(`quarantine_${kind}`, own, [index]);
+        if (kind === "missed_load" && parts.log.snapshotPoint.index >= index) {
+          world.judge.fail(`node ${own} misses the load at ${index}, which it has`);
+        }
         if (kind === "missed_load") world.count("loadsMissed");
         else if (kind !== "stranded") world.count(kind === "entered" ? "quarantines" : "renewals");
         if (kind === "entered") this.#inspectQuarantined();
@@ -89,7 +92,9 @@ export class SimReplicas {
       onUndecided: () => world.count("undecided"),
       onFatal,
     });
-    if (world.options.divergenceMs > 0) node.observers.push(this.watch);
+    if (world.options.divergenceMs > 0 || world.options.hasDatabases) {
+      node.observers.push(this.watch);
+    }
     node.observers.push(this.quarantine);
   }
 

@@ -82,6 +82,7 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
         }),
         workMs(),
       ),
+    repair: (id, repair) => send(() => database.repair?.(id, repair) ?? notSimulated(), workMs()),
     stats: () => send(() => STATS),
     notify: (request) => {
       if (request.kind === "decision") host.onDecision(request.decision);
@@ -114,7 +115,7 @@ export function simThreads(host: StateHost, database: SimDatabase, pending: Pend
         return digest?.index === index && !isClosed ? digest : undefined;
       },
     },
-    scans: { scan: notSimulated, scanNamed: notSimulated, cancel: () => {} },
+    scans: { scan: notSimulated, cancel: () => {} },
     forget: () => {},
     shareReads: () => {},
     close: () => {

@@ -2,6 +2,7 @@
  * What the two simulated databases share, the model (model_database.ts) and real SQLite
  * (sqlite_database.ts): their interfaces to the process and the threads, and their files.
  */
+import type { Repair } from "../../src/node/healing/copies_port.ts";
 import type { CatalogRecord } from "../../src/state_machine/catalog/catalog.ts";
 import { OperatingError } from "../../src/base/errors.ts";
 import type { LogIndex } from "../../src/base/ids.ts";
@@ -19,6 +20,7 @@ import type { PendingWrite } from "../../src/state_machine/runaway/pending_write
 import type { BatchOutcome } from "../../src/state_machine/writer/entries/batch_runner.ts";
 import type {
   AppliedReply,
+  Repaired,
   WriterRequest,
 } from "../../src/state_machine/writer/thread/writer_messages.ts";
 import type { Chance } from "./chance.ts";
@@ -95,9 +97,10 @@ export interface SimDatabase {
   notify(request: WriterRequest): void;
   /** The result of the next entry, if it is certain before the commit. */
   earlyResult?(entry: ApplyEntry): string | undefined;
+  repair?(id: number, repair: Repair): Repaired;
   sync?(): Promise<number>;
   capture?(): CatalogRecord | undefined;
-  digest?(): StateDigest;
+  digest?(): StateDigest | undefined;
   runStep?(step: TransactionStep): StepOutcome;
   openSnapshot?(): ReadSnapshot;
   /** Idempotent. */

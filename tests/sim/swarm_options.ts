@@ -161,7 +161,7 @@ export function calmOptions(): SwarmOptions {
   return { ...swarmOptions(1), ...cluster, networkMs: [0, 1], faults: NEVER };
 }
 
-/** Enables divergence. Only the model supports injecting it. */
+/** Enables divergence. `withDatabases` has it on every fourth seed. */
 export function withDivergence(options: SwarmOptions): SwarmOptions {
   const chance = stream(options.seed, "divergence");
   const divergenceMs = chance.pick([2_000, 6_000, 20_000]) ?? 6_000;
@@ -174,6 +174,7 @@ export function withDatabases(options: SwarmOptions): SwarmOptions {
     ...options,
     ...{ hasDatabases: true, isSqlite: true, heavyShare: 0, upgradeMs: 0, loadMs: 0 },
     ...{ voters: Math.min(options.voters, 5), clients: 1, thinkMs: 1000 },
+    divergenceMs: options.seed % 4 === 0 ? 6_000 : 0,
     ...{ stormMs: 20_000, durationMs: 20_000, faults: { ...options.faults, rollback: 0 } },
   };
 }

@@ -6,6 +6,7 @@
  *   DATA_DIR.slow    the switch to a loaded file takes 100 s of a monotonic clock that runs fast
  *   DATA_DIR.full    each attempt at that switch takes 25 s of that clock, and finds the disk full
  *   DATA_DIR.behind  neither the file of a load nor a copy of the leader's database arrives
+ *   DATA_DIR.unhealed  the node does not look for the files that it lacks
  *   DATA_DIR.request, DATA_DIR.pipeline
  *                    a relayed call is canceled just as its first request, or its pipeline, has ended
  */
@@ -14,6 +15,7 @@ import { OperatingError } from "../../src/base/errors.ts";
 import { serve } from "../../src/cli/serve.ts";
 import { Pipelines } from "../../src/hrana/routing/pipelines.ts";
 import { HranaStream } from "../../src/hrana/stream/stream.ts";
+import { Healer } from "../../src/node/healing/healer.ts";
 import { Peers } from "../../src/node/peers.ts";
 import { DenoClock } from "../../src/os/deno_clock.ts";
 import { LoadFiles } from "../../src/state_machine/load/load_files.ts";
@@ -48,6 +50,11 @@ const { stage } = LoadFiles.prototype;
 LoadFiles.prototype.stage = function (...args): ReturnType<typeof stage> {
   if (!existsSync(`${dataDirectory}.behind`)) return stage.apply(this, args);
   return Promise.reject(new OperatingError("disk_full", "no space"));
+};
+
+const { onTick } = Healer.prototype;
+Healer.prototype.onTick = function (nowMs): void {
+  if (!existsSync(`${dataDirectory}.unhealed`)) onTick.call(this, nowMs);
 };
 
 const { receivedState } = Peers.prototype;

@@ -9,7 +9,7 @@ export type ApplyState =
   | "long_write"
   /** The next entry is a poison write (A4b) or has run out of space, and needs a decision. */
   | "blocked"
-  /** The next entry loads a file (S6), which load/load_switch.ts does. */
+  /** The next entry loads a file (S6), which load/load_switch.ts does, or waits for healing (V3). */
   | "loading"
   /** A pause before the next attempt: the disk is full (A3), or the database must move to it. */
   | "no_space"
@@ -36,6 +36,7 @@ const TRANSITIONS = {
   decided: { from: ["blocked"], to: "rewinding" },
   needs_file: { from: RUNNING, to: "loading" },
   loaded: { from: ["loading"], to: "applying" },
+  file_settled: { from: ["loading"], to: "rewinding" },
   needs_space: { from: RUNNING, to: "no_space" },
   pause_over: { from: ["no_space"], to: "rewinding" },
   drain: { from: [...RUNNING, ...WAITING], to: "draining" },

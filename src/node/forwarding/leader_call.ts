@@ -26,6 +26,7 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "keys_full",
   "not_ready",
   "overloaded",
+  "quarantined",
   "session_refused",
   "timeout",
   "unauthorized",

@@ -75,6 +75,7 @@ export type QuarantineChange =
   | { readonly kind: "entered" | "missed_load"; readonly index: LogIndex }
   /** The database was replaced by another node's copy as of `index`. */
   | { readonly kind: "left"; readonly index: LogIndex }
+  | { readonly kind: "file_found"; readonly index: LogIndex }
   /** The unchanged database serves again: so many members were removed that none can re-seed it. */
   | { readonly kind: "given_up"; readonly index: LogIndex }
   /** Too many other voters are in quarantine, and no healthy replica can re-seed this node. */
@@ -115,7 +116,7 @@ export class Quarantine implements NodeObserver {
       ask: options.isMemberQuarantined,
     });
     if (!health.isQuarantined) return;
-    apply.hold();
+    if (!health.mayKeepFiles) apply.hold();
     this.#leaderSeenMs = options.clock.monotonicMs();
     this.#step = "waiting_for_leader";
   }
@@ -180,6 +181,17 @@ export class Quarantine implements NodeObserver {
     this.#options.onChanged({ kind: "given_up", index: status.appliedIndex });
   }
 
+  /** Ends the quarantine for a missed load, whose file healing (V3) has found. Call it until it has. */
+  onLoadPossible(): void {
+    const { health, status, onChanged } = this.#options;
+    // The load would delete the generation that is being staged.
+    if (health.quarantineCause !== "missed_load" || this.#isWorking && this.#step === "switching") {
+      return;
+    }
+    this.#end({ ...health.record, quarantine: undefined });
+    onChanged({ kind: "file_found", index: status.appliedIndex });
+  }
+
   /** The database was replaced by another node's copy, by any mechanism. That ends a quarantine. */
   onStateReplaced(index: LogIndex): void {
     const { health, peers, onChanged } = this.#options;
@@ -209,8 +221,9 @@ export class Quarantine implements NodeObserver {
     const { health, status, members } = this.#options;
     // Retry a save that failed on a full disk.
     if (!this.#isSaved && nowMs >= this.#nextMs) this.#save();
+    if (status.appliedIndex >= (health.record.quarantine?.index ?? Infinity)) this.onLoadPossible();
     if (!health.isQuarantined) return;
-    // After a missed load only a copy helps, because apply cannot pass the load's entry.
+    // After a missed load, apply cannot pass the load's entry.
     const needsCopy = health.quarantineCause === "missed_load";
     if (!needsCopy && !health.mayStayQuarantined(status.id, members.configuration)) {
       return this.#leaveWithoutReseed();
@@ -254,7 +267,8 @@ export class Quarantine implements NodeObserver {
     if (status.isLeader) return apply.release();
     this.#leaderSeenMs = Math.max(this.#leaderSeenMs, leadership.leaderContactMs ?? -Infinity);
     const isLeaderless = this.#isLeaderless(nowMs);
-    if (isLeaderless && !this.#isWorking) apply.release();
+    // After a missed load, apply stops at its entry, and healing looks for the file from there.
+    if (this.#options.health.mayKeepFiles || isLeaderless && !this.#isWorking) apply.release();
     else if (!isLeaderless && status.leaderId !== NO_NODE) apply.hold();
   }
 

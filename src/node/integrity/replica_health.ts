@@ -56,6 +56,11 @@ export const CLEAN_RECORD: HealthRecord = { cleanIndex: 0, quarantine: undefined
 
 /** The in-memory health status of the replicas. One per node. */
 export class ReplicaHealth {
+  /**
+   * Whether a member may have a good copy of a database that this node lacks (V3). The log is then
+   * retained: this node's snapshot would leave that copy without the later entries.
+   */
+  awaitsCopy = false;
   #record: HealthRecord;
   #isUndecided = false;
   #areSnapshotsBlocked = false;

@@ -9,9 +9,10 @@
 import { runInBackground } from "../../base/background.ts";
 import { failureOf, unlessFailed } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
+import type { CheckPlan } from "../../command/check_plan.ts";
 import type { CheckResultCommand, MemberDigest } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
-import { FEATURE_LEVEL_LARGE } from "../../command/feature_level.ts";
+import { FEATURE_LEVEL_HEALING, FEATURE_LEVEL_LARGE } from "../../command/feature_level.ts";
 import type { Clock } from "../../os/clock.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../raft/types.ts";
@@ -64,7 +65,7 @@ export type ReplicaAlarm =
 export interface ReplicaWatchOptions extends Pick<Node, "status" | "writes" | "members"> {
   readonly stateMachine: Pick<
     StateMachinePort,
-    "comparison" | "takeWritten" | "takeWrittenDatabases"
+    "comparison" | "takeWritten" | "takeWrittenDatabases" | "named"
   >;
   readonly health: ReplicaHealth;
   readonly clock: Clock;
@@ -201,7 +202,7 @@ export class ReplicaWatch implements NodeObserver {
       const plan = status.featureLevel >= FEATURE_LEVEL_LARGE
         ? this.#planner.next(nowMs, { isWhole: this.#needsWhole })
         : undefined;
-      this.#propose(encodeCommand({ kind: "compare", plan }));
+      this.#propose(encodeCommand({ kind: "compare", plan: plan && this.#withOmitted(plan) }));
     }
   }
 
@@ -210,6 +211,15 @@ export class ReplicaWatch implements NodeObserver {
     this.#planner.onApplied(command.plan, this.#options.writes.timeMs);
     this.#plannedIndex = index;
     if (index > this.#replayedIndex) this.#compare(index);
+  }
+
+  /** A database that no member can read would stop the checks of all after it. */
+  #withOmitted(plan: CheckPlan): CheckPlan {
+    const { status, stateMachine: { named } } = this.#options;
+    const omitted = status.featureLevel < FEATURE_LEVEL_HEALING
+      ? []
+      : named.faults().map(({ id }) => id);
+    return omitted.length === 0 ? plan : { ...plan, omitted };
   }
 
   /** Agreement on a range cannot end an upgrade or a dispute. */

@@ -26,6 +26,8 @@ export interface StateScrubberOptions {
   readonly scan: () => Promise<StateScan | undefined>;
   /** How long ago the whole file was last found intact, if this process has. */
   readonly verifiedAgeMs: () => number | undefined;
+  /** What is wrong with named databases, which healing (V3) deals with. */
+  readonly namedDamage?: () => string | undefined;
   /** Makes a new durable copy. May do nothing for now. */
   readonly replaceCopy: () => Promise<void>;
   /** Exits the process, because the live file is corrupt and other nodes have its content. */
@@ -63,13 +65,17 @@ export class StateScrubber {
     readonly verified_age_seconds: number;
   } {
     const age = ageSeconds(this.#options.verifiedAgeMs());
-    return { damage: this.#damage ?? "", passes: this.#passCount, verified_age_seconds: age };
+    return {
+      damage: this.#damage ?? this.#options.namedDamage?.() ?? "",
+      passes: this.#passCount,
+      verified_age_seconds: age,
+    };
   }
 
   /** For /metrics. */
   metricsText(): string {
     const help = "Whether the database file is corrupt";
-    return gauge("dust_state_damaged", this.#damage === undefined ? 0 : 1, help) +
+    return gauge("dust_state_damaged", this.status().damage === "" ? 0 : 1, help) +
       gauge(
         "dust_state_verified_age_seconds",
         this.status().verified_age_seconds,

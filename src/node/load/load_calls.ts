@@ -25,8 +25,24 @@ export interface RunLoad {
     | undefined;
 }
 
+/** A database that the caller lacks, with all its entries up to `index`. */
+export interface Need {
+  readonly database: number;
+  readonly index: number;
+  /** Set if the entry at `index` is a load or a fork, whose staged file would do too. */
+  readonly name?: string | undefined;
+}
+
+/** The calls of healing (V3). Releases before feature level 6 lack them. */
+export type HealingCall =
+  /** The results are an `Offer`, as JSON. */
+  | Need & { readonly step: "find" }
+  /** The results are the content of the copy that was offered. */
+  | Omit<Need, "name"> & { readonly step: "copy"; readonly fileIndex: number };
+
 export type LoadCall =
   | RunLoad
+  | HealingCall
   /** From the leader: copy the file from `source`, unless it is here, and make it durable. */
   | {
     readonly step: "stage";

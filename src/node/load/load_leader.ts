@@ -9,6 +9,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { blockedText } from "../../base/named_database.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { DEFAULT_DATABASE, withDatabase } from "../../command/database_id.ts";
+import { FEATURE_LEVEL_HEALING } from "../../command/feature_level.ts";
 import { parseStagedName, stagedName } from "../../command/load_name.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { Timer } from "../../os/clock.ts";
@@ -25,7 +26,7 @@ import type { LoadProgress } from "./load_progress.ts";
 
 /**
  * Once a majority has the file, the others get as much time again, and at least this. A member that
- * is later needs a copy of the leader's database instead.
+ * is later needs healing (V3) instead.
  */
 const STRAGGLER_MS_MIN = 5_000;
 
@@ -42,6 +43,8 @@ interface Source {
 export interface LoadLeaderOptions extends Pick<Node, "status" | "writes" | "members" | "gauges"> {
   readonly files: LoadPort;
   readonly named?: NamedList;
+  /** Whether the default database enforces foreign keys. */
+  readonly defaultForeignKeys: () => Promise<boolean>;
   readonly entropy: Entropy;
   readonly call: CallMember;
   readonly progress: LoadProgress;
@@ -92,7 +95,7 @@ export class LoadLeader implements NodeObserver {
       if (load.content === "sql") return await this.#loadSql(load, file, abort);
       this.#assertFits(load, file);
       const refusal = await this.#replicate(file, abort.signal);
-      return await writes.commit(entryOf(load, { name }), {
+      return await writes.commit(await this.#restoreOf(load, name) ?? entryOf(load, { name }), {
         format: load.format,
         ticket: undefined,
         refusal,
@@ -104,6 +107,26 @@ export class LoadLeader implements NodeObserver {
       client.removeEventListener("abort", onGone);
       this.#running.delete(name);
     }
+  }
+
+  /** The entry for a database that is damaged here. An ordinary load needs the system tables of the old file. */
+  async #restoreOf(
+    { database: id, uploadId: nonce }: RunLoad,
+    loadedFile: string,
+  ): Promise<Uint8Array | undefined> {
+    const { status, named, defaultForeignKeys } = this.#options;
+    const database = named?.hasFault(id) === true ? named.find(id) : undefined;
+    if (database === undefined || status.featureLevel < FEATURE_LEVEL_HEALING) return undefined;
+    const { id: replaces, name } = database;
+    const foreignKeys = await defaultForeignKeys();
+    return encodeCommand({
+      kind: "create_database",
+      name,
+      nonce,
+      foreignKeys,
+      loadedFile,
+      replaces,
+    });
   }
 
   async #loadSql(load: RunLoad, sql: Source, abort: AbortController): Promise<DatabaseResponse> {

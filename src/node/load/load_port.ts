@@ -50,6 +50,8 @@ export interface LoadPort {
   /** Turns the upload that `name` was derived from into a staged file. */
   stage(name: string): Promise<void>;
   readonly stagedNames: readonly string[];
+  /** The size of a staged file; 0 once this node has begun to apply it, and it cannot be read. */
+  readableBytes(name: string): number;
   /** Deletes a staged file, if it exists. */
   remove(name: string): Promise<void>;
   /**

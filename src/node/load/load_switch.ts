@@ -1,14 +1,14 @@
 /**
  * A replica's part of a load (S6). Apply stops before the load's entry. This class then applies the
- * entry to the staged file, and switches to the result (log/database_switch.ts). A replica without
- * the file needs a copy of the leader's database.
+ * entry to the staged file, and switches to the result (log/database_switch.ts). healing/healer.ts
+ * finds a file that this replica has missed.
  *
  * It also deletes the staged files that no entry can need any more.
  */
 import { runInBackground } from "../../base/background.ts";
 import { isCode, unlessFailed } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
-import { isForNamedDatabase } from "../../command/database_id.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import type { AwaitedLoad } from "../apply/apply_queue.ts";
@@ -44,8 +44,6 @@ export interface LoadSwitchOptions
   readonly dropLog: () => Promise<void>;
   /** Later entries are applied once this has resolved. */
   readonly onSwitched: (index: LogIndex) => Promise<void> | void;
-  /** The file of the entry at `index` is not here. Called until this node is in quarantine (V2). */
-  readonly onMissing: (index: LogIndex) => void;
   /** Called repeatedly while the disk is too full for the switch. */
   readonly onFull: (reason: string) => void;
   readonly onFatal: (error: unknown) => void;
@@ -70,13 +68,13 @@ export class LoadSwitch implements NodeObserver {
   }
 
   onTick(nowMs: number): void {
-    const { status, writes, apply, files, onMissing, onFatal } = this.#options;
+    const { status, writes, apply, files, onFatal } = this.#options;
     const load = apply.awaitedLoad;
     if (this.#isSwitching) {
       if (nowMs < this.#patientUntilMs) writes.suspendDeadlines(nowMs);
       return;
     }
-    if (load === undefined) {
+    if (load?.database !== DEFAULT_DATABASE || !files.stagedNames.includes(load.name)) {
       if (nowMs < this.#cleanUpMs) return;
       this.#cleanUpMs = Infinity;
       const done = (): number => this.#cleanUpMs = status.clock.monotonicMs() + PAUSE_MS;
@@ -84,10 +82,6 @@ export class LoadSwitch implements NodeObserver {
     }
     // A quarantined node's own tables may be wrong, and it is getting a newer database anyway.
     if (!this.#options.isTrusted() || nowMs < this.#retryMs) return;
-    // Apply waits for the file of a named database only if that did not arrive in time.
-    const isMissing = isForNamedDatabase(load.entry.payload) ||
-      !files.stagedNames.includes(load.name);
-    if (isMissing) return onMissing(load.entry.index);
     this.#isSwitching = true;
     // Retries on a full disk could go on for ever.
     this.#patientUntilMs = load.entry.index === this.#begunIndex ? 0 : nowMs + SWITCH_WAIT_MS_MAX;

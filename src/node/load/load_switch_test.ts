@@ -6,7 +6,7 @@ import { LoadProgress } from "./load_progress.ts";
 import { LoadSwitch, type LoadSwitchOptions } from "./load_switch.ts";
 
 const NAME = `3-${"a".repeat(32)}`;
-const LOAD = { entry: { index: 11, payload: new Uint8Array() }, name: NAME };
+const LOAD = { database: 0, entry: { index: 11, payload: new Uint8Array() }, name: NAME };
 
 /** A follower in term 3 that has applied entry 10, and has one staged file. */
 class Scene {
@@ -64,7 +64,6 @@ class Scene {
       return this.#call("drop log");
     },
     onSwitched: () => {},
-    onMissing: (index: number) => this.calls.push(`missing ${index}`),
     onFull: () => this.calls.push("full"),
     onFatal: (error: unknown) => this.calls.push(`fatal ${error}`),
   } as unknown as LoadSwitchOptions);
@@ -93,14 +92,14 @@ Deno.test("LoadSwitch keeps the staged file until the log names the new database
   deepStrictEqual(calls, ["install", "record", "remove", "activate", "finish", "drop log"]);
 });
 
-Deno.test("LoadSwitch reports a missing file, and does not switch in quarantine (S6)", async () => {
+Deno.test("LoadSwitch does not switch in quarantine, or without the file (S6)", async () => {
   const scene = new Scene();
   scene.applyQueue.awaitedLoad = LOAD;
   scene.node.isQuarantined = true;
   deepStrictEqual(await scene.tick(), []);
   scene.node.isQuarantined = false;
   scene.files.stagedNames = [];
-  deepStrictEqual(await scene.tick(), ["missing 11"]);
+  deepStrictEqual(await scene.tick(), []);
 });
 
 Deno.test("LoadSwitch deletes a staged file only once no entry can name it (S6)", async () => {

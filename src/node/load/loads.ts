@@ -15,7 +15,13 @@ import { parseStagedName } from "../../command/load_name.ts";
 import type { DatabaseResponse, ForkRequest, LoadRequest } from "../../command/request.ts";
 import { callLeader } from "../forwarding/leader_call.ts";
 import type { NodeObserver } from "../node.ts";
-import { type LoadCall, LONG_CALL_MS, type RunLoad, SILENCE_MS_MAX } from "./load_calls.ts";
+import {
+  type HealingCall,
+  type LoadCall,
+  LONG_CALL_MS,
+  type RunLoad,
+  SILENCE_MS_MAX,
+} from "./load_calls.ts";
 import { LoadLeader, type LoadLeaderOptions } from "./load_leader.ts";
 import type { Upload } from "./load_port.ts";
 
@@ -24,7 +30,9 @@ export const LOADS_MAX = 4;
 
 const DONE: DatabaseResponse = { results: "[]", raftIndex: 0 };
 
-export type LoadsOptions = Omit<LoadLeaderOptions, "fetch" | "stage">;
+export type LoadsOptions = Omit<LoadLeaderOptions, "fetch" | "stage"> & {
+  readonly serveHealing: (call: HealingCall) => Promise<DatabaseResponse>;
+};
 
 /** One per node. */
 export class Loads implements NodeObserver {
@@ -155,6 +163,9 @@ export class Loads implements NodeObserver {
         return DONE;
       case "read":
         return { results: this.#options.files.read(call.name), raftIndex: 0 };
+      case "find":
+      case "copy":
+        return await this.#options.serveHealing(call);
       case "status":
         return { ...DONE, raftIndex: this.#leader.endIndexOf(call.name) };
     }

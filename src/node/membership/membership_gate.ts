@@ -46,6 +46,8 @@ export class MembershipGate {
     if (role === "leader" && log.applied < log.lastIndex) return;
     const { change, proposal } = this.#waiting;
     this.#waiting = undefined;
+    const refused = role === "leader" ? proposal.refusal?.() : undefined;
+    if (refused !== undefined) return proposal.reject(refused);
     const outcome = this.#raft.proposeConfChange(change);
     if (outcome.kind === "taken") proposals.place(outcome.index, proposal);
     else proposal.reject(refusal(outcome.kind === "refused" ? outcome.reason : "not_leader"));

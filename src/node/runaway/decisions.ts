@@ -8,12 +8,20 @@
  */
 import { runInBackground } from "../../base/background.ts";
 import { failureOf, notLeader, OperatingError, unlessFailed } from "../../base/errors.ts";
-import type { LogIndex, NodeId } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/ids.ts";
 import { CRASH_REASON } from "../../command/command.ts";
+import { FEATURE_LEVEL_HEALING } from "../../command/feature_level.ts";
 import type { Cancellation } from "../../command/request.ts";
 import type { DecisionSource, LocalAction } from "../apply/pending_decision.ts";
 import type { Node, NodeObserver } from "../node.ts";
-import type { ApplyPort, Decision, EntryStatus, LogPort, PendingEntry } from "../ports.ts";
+import type {
+  ApplyPort,
+  AskEntryStatus,
+  Decision,
+  EntryStatus,
+  LogPort,
+  PendingEntry,
+} from "../ports.ts";
 import { CrashLoopBreaker } from "./crash_loop_breaker.ts";
 import { abortOf, decide, runOf } from "./decision_rule.ts";
 import { WaitingFollower, type WaitingFollowerOptions } from "./waiting_follower.ts";
@@ -49,9 +57,9 @@ export class Decisions implements DecisionSource, NodeObserver {
   constructor(options: DecisionsOptions) {
     this.#options = options;
     const { crashes } = options.stateMachine;
-    const askEntryStatus = (member: NodeId, index: LogIndex): Promise<EntryStatus> => {
+    const askEntryStatus: AskEntryStatus = (member, index, abortReason) => {
       if (member === options.status.id) return Promise.resolve(this.#statusOf(index));
-      return options.askEntryStatus(member, index);
+      return options.askEntryStatus(member, index, abortReason);
     };
     this.#follower = new WaitingFollower({ ...options, askEntryStatus });
     this.#breaker = new CrashLoopBreaker({ ...options, crashes, askEntryStatus });
@@ -74,7 +82,14 @@ export class Decisions implements DecisionSource, NodeObserver {
       ? stateMachine.crashes.poisonState(index)
       : undefined;
     if (!status.isLeader) {
-      if (entry.state === "running") return "wait";
+      if (entry.state === "running") {
+        const overdue = status.featureLevel >= FEATURE_LEVEL_HEALING &&
+          decide(entry, { nowMs: clock.monotonicMs(), maxWriteMs, isCanceled: false });
+        if (overdue) {
+          this.#follower.onWaiting(index, { isPoison: false, abortReason: overdue.reason });
+        }
+        return "wait";
+      }
       const isPoison = !this.mayRun(index);
       this.#follower.onWaiting(index, { isPoison });
       // No leader can be elected while a membership change waits behind this entry.
@@ -141,13 +156,17 @@ export class Decisions implements DecisionSource, NodeObserver {
    * Responds to a member that waits for a decision on the entry. A leader that has applied the entry
    * proposes to run it, because the leader may have needed no decision itself. If the log already
    * has a decision, that one comes first and holds.
+   *
+   * A leader without the database has passed over the entry (V3), which may never end. It proposes to
+   * abort an entry that is abortable and overdue on the member: no replica commits that without a decision.
    */
-  onStatusAsked(index: LogIndex): EntryStatus {
+  onStatusAsked(index: LogIndex, abortReason?: string): EntryStatus {
     const { status, writes, onFatal } = this.#options;
     const answer = this.#statusOf(index);
     if (answer.state === "applied" && status.isLeader && this.#confirmed !== index) {
       this.#confirmed = index;
-      const confirmed = failureOf(writes.writeDecision(runOf(index))).then((failure) => {
+      const decision = abortReason === undefined ? runOf(index) : abortOf(index, abortReason);
+      const confirmed = failureOf(writes.writeDecision(decision)).then((failure) => {
         // The follower asks again.
         if (failure !== undefined) this.#confirmed = undefined;
       });

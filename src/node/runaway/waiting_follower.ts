@@ -39,6 +39,12 @@ export interface WaitingFollowerOptions extends Pick<Node, "status" | "leadershi
   readonly onFatal: (error: unknown) => void;
 }
 
+interface Waiting {
+  readonly isPoison: boolean;
+  /** @see AskEntryStatus */
+  readonly abortReason?: string | undefined;
+}
+
 interface Wait {
   readonly index: number;
   answeredMs: number;
@@ -73,13 +79,13 @@ export class WaitingFollower {
   }
 
   /** Called on each tick while this node is not the leader and waits for the entry's decision. */
-  onWaiting(index: LogIndex, { isPoison }: { readonly isPoison: boolean }): void {
+  onWaiting(index: LogIndex, { isPoison, abortReason }: Waiting): void {
     const { status, leadership, clock, onFatal } = this.#options;
     const nowMs = clock.monotonicMs();
     if (this.#wait.index !== index) this.#wait = newWait(index, nowMs);
     if (status.leaderId === NO_NODE || nowMs < this.#wait.nextAskMs) return;
     if (!isPoison || !(this.#wait.isAppliedByLeader || this.#isLeaderSilent)) {
-      return runInBackground(this.#ask(index, { isPoison }), onFatal);
+      return runInBackground(this.#ask(index, { isPoison, abortReason }), onFatal);
     }
     leadership.requestSnapshot();
     // The next leader may not have applied it.
@@ -87,12 +93,12 @@ export class WaitingFollower {
     this.#wait.answeredMs = nowMs;
   }
 
-  async #ask(index: LogIndex, { isPoison }: { readonly isPoison: boolean }): Promise<void> {
+  async #ask(index: LogIndex, { isPoison, abortReason }: Waiting): Promise<void> {
     const { status, apply, clock, askEntryStatus, leaderBarrier } = this.#options;
     const wait = this.#wait;
     wait.nextAskMs = Infinity;
     // If the leader does not respond, the follower asks again.
-    const answer = await unlessFailed(askEntryStatus(status.leaderId, index));
+    const answer = await unlessFailed(askEntryStatus(status.leaderId, index, abortReason));
     if (answer !== undefined) {
       wait.answeredMs = clock.monotonicMs();
       wait.isAppliedByLeader = answer.state === "applied";

@@ -264,6 +264,12 @@ export class MemoryStateMachine {
   readonly decisions: string[] = [];
   readonly pending = this;
   readonly readers = this;
+  readonly named = {
+    lastLoadIndex: 0,
+    faults: (): [] => [],
+    lastIndexOf: (): undefined => undefined,
+    watch: (): void => {},
+  };
   crashes = NO_CRASHES;
   extensions = NO_EXTENSIONS;
   isReading = false;

@@ -14,7 +14,9 @@ import type { Clock } from "../../os/clock.ts";
 import type { ConfChange } from "../../raft/membership/conf_change.ts";
 import { limitWrite } from "../databases/write_limits.ts";
 import type { EventLoop } from "../event_loop.ts";
+import { REPORT_INTERVAL_MS } from "../impairment/link_meter.ts";
 import type { ReplicaHealth } from "../integrity/replica_health.ts";
+import { holdersRefusal, type LoadHoldersOptions } from "../load/load_holders.ts";
 import type { Decision, LogPort, NamedList } from "../ports.ts";
 import type { Reads } from "../read/reads.ts";
 import { SharedBarrier } from "../read/shared_barrier.ts";
@@ -42,6 +44,9 @@ const MEMBER_CHANGE_WAIT_MS_MAX = 10_000;
  * WAL and the database file.
  */
 const LARGE_WRITE_COPIES = 3;
+
+/** How many reports a change of the voters waits for (load/load_holders.ts). */
+const HOLDER_POLLS_MAX = 10;
 
 const NO_PAYLOAD = new Uint8Array(0);
 
@@ -99,7 +104,7 @@ export interface Writes {
   suspendDeadlines(nowMs: number): void;
 }
 
-export interface WriteGateOptions {
+export interface WriteGateOptions extends Pick<LoadHoldersOptions, "links"> {
   readonly loop: EventLoop;
   readonly status: NodeStatus;
   readonly reads: Pick<Reads, "confirm">;
@@ -228,11 +233,19 @@ export class WriteGate implements Writes {
   async changeMembers(change: ConfChange): Promise<LogIndex> {
     if (!this.#status.isLeader) throw notLeader();
     const deadlines = this.#deadlines(MEMBER_CHANGE_WAIT_MS_MAX);
+    const refusal = (): OperatingError | undefined => holdersRefusal(this.#options, change);
+    const { configuration } = this.#loop.members;
+    // The members report a few times a second.
+    for (let polls = 0; polls < HOLDER_POLLS_MAX && refusal(); polls++) {
+      await this.#options.clock.sleep(REPORT_INTERVAL_MS);
+      if (this.#isStopping || configuration !== this.#loop.members.configuration) throw notLeader();
+    }
     const { raftIndex } = await new Promise<WriteOutcome>((resolve, reject) => {
       this.#loop.proposeChange(change, {
         payload: NO_PAYLOAD,
         format: 0,
         ...deadlines,
+        refusal,
         resolve,
         reject,
       });
@@ -318,7 +331,7 @@ export class WriteGate implements Writes {
     const { payload, format = 0, isUrgent, isPatient, onProposed, refusal } = proposal;
     const id = databaseOf(payload);
     const database = id === DEFAULT_DATABASE ? undefined : this.#options.named.find(id);
-    const refused = database && limitWrite(payload, database);
+    const refused = database && (this.#faultRefusal(id) ?? limitWrite(payload, database));
     if (refused !== undefined) return Promise.reject(refused);
     const { queueDeadlineMs, deadlineMs } = this.#deadlines(waitMsMax);
     return new Promise((resolve, reject) => {
@@ -336,6 +349,12 @@ export class WriteGate implements Writes {
         reject,
       });
     });
+  }
+
+  /** During healing (V3) the caller tries again, until this node has the database or has handed over. */
+  #faultRefusal(database: number): OperatingError | undefined {
+    const { named } = this.#options;
+    return named.isHealing(database) ? notLeader() : named.refusal(database);
   }
 
   /** Deadlines counted from now. The queue deadline is never later than the overall one. */

@@ -28,3 +28,22 @@ export function removeFile(path: string): void {
 export function realPath(path: string): string {
   return Deno.realPathSync(path);
 }
+
+export function renameFile(from: string, to: string): void {
+  Deno.renameSync(from, to);
+}
+
+export function fileExists(path: string): boolean {
+  try {
+    Deno.statSync(path);
+    return true;
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound) return false;
+    throw error;
+  }
+}
+
+/** In any order. Sorting them, as `node:fs` does, takes longer than reading them. */
+export function namesIn(folder: string): readonly string[] {
+  return Array.from(Deno.readDirSync(folder), ({ name }) => name);
+}

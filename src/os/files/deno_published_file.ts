@@ -12,6 +12,20 @@ export function publishFile(path: string, write: (unfinished: string) => void): 
   syncPath(parentPath(path));
 }
 
+/** Publishes a file of another folder, which no connection has open. */
+export function moveDurably(from: string, to: string): void {
+  syncPath(from);
+  try {
+    Deno.renameSync(from, to);
+  } catch {
+    // The folders may be on two file systems. Any other cause fails the copy too.
+    publishFile(to, (unfinished) => Deno.copyFileSync(from, unfinished));
+    removeFile(from);
+  }
+  syncPath(parentPath(to));
+  syncPath(parentPath(from));
+}
+
 export function writeBytes(path: string, bytes: Uint8Array): void {
   Deno.writeFileSync(path, bytes, { mode: 0o600 });
 }

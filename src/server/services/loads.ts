@@ -1,11 +1,15 @@
-/** Wires up loads (S6): the calls between nodes, and the switch to a loaded file. */
+/** Wires up loads (S6) and healing (V3): the calls between nodes, and the switch to a loaded file. */
 import type { NodeId } from "../../base/ids.ts";
 import type { LeaderCalls } from "../../node/forwarding/forwarding.ts";
-import type { Quarantine } from "../../node/integrity/quarantine.ts";
+import { serveHealing } from "../../node/healing/copy_source.ts";
+import { Healer, type HealerOptions } from "../../node/healing/healer.ts";
+import { logHealing } from "../../node/healing/healing_status.ts";
+import type { ReplicaHealth } from "../../node/integrity/replica_health.ts";
 import { type CallMember, SILENCE_MS_MAX } from "../../node/load/load_calls.ts";
 import { LoadSwitch, type LoadSwitchOptions } from "../../node/load/load_switch.ts";
 import { Loads, type LoadsOptions } from "../../node/load/loads.ts";
 import type { HistoryPort } from "../../node/ports.ts";
+import type { Reads } from "../../node/read/reads.ts";
 import type { StateMachine } from "../../state_machine/state_machine.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 
@@ -18,17 +22,19 @@ interface LoadParts
     Pick<LoadsOptions, "members" | "gauges" | "entropy"> {
   readonly stateMachine: StateMachine;
   readonly history: HistoryPort | undefined;
+  readonly reads: Reads;
+  readonly health: ReplicaHealth;
   readonly logger: Logger;
 }
 
 export function makeLoads(
   parts: LoadParts,
   { quarantine, calls, progress, dropLog }: Pick<LoadSwitchOptions, "progress" | "dropLog"> & {
-    readonly quarantine: Pick<Quarantine, "begin">;
+    readonly quarantine: HealerOptions["quarantine"];
     readonly calls: LeaderCalls;
   },
-): { loads: Loads; loadSwitch: LoadSwitch } {
-  const { status, members, writes, gauges, leadership, apply, runExclusive } = parts;
+): { loads: Loads; loadSwitch: LoadSwitch; healer: Healer } {
+  const { status, members, writes, reads, health, gauges, leadership, apply, runExclusive } = parts;
   const { log, stateMachine, history, isTrusted, entropy, logger, onFatal } = parts;
   const files = stateMachine.loads;
   const call: CallMember = (member, call, { credentials, ...options }) =>
@@ -43,6 +49,14 @@ export function makeLoads(
     files,
     call,
     named: stateMachine.named,
+    defaultForeignKeys: async () => (await stateMachine.stats()).foreignKeys,
+    serveHealing: (asked) => serveHealing({ status, reads, health, files, stateMachine }, asked),
+  });
+  const healer = new Healer({
+    ...{ status, members, leadership, apply, runExclusive, health, quarantine },
+    ...{ log, stateMachine, files, loads, call, onFatal },
+    silentMs: (member) => calls.silentMs(member),
+    onEvent: (event) => logHealing(logger, event),
   });
   const endIndexOf = async (name: string, leader: NodeId): Promise<number> => {
     const question = { step: "status", name } as const;
@@ -72,7 +86,6 @@ export function makeLoads(
       logger.warn("The database was replaced by a load", { index });
       return history?.onLoaded();
     },
-    onMissing: (index) => quarantine.begin({ index, verdictIndex: index }, "missed_load"),
     onFull: (reason) => {
       if (!isFull) {
         logger.error("Cannot switch to a loaded database until space is freed", { reason });
@@ -80,5 +93,5 @@ export function makeLoads(
       isFull = true;
     },
   });
-  return { loads, loadSwitch };
+  return { loads, loadSwitch, healer };
 }

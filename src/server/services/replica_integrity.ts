@@ -284,6 +284,8 @@ export class ReplicaIntegrity {
     const status = { index: String(change.index) };
     if (change.kind === "left") {
       logger.warn("This node's database was re-seeded from a snapshot", status);
+    } else if (change.kind === "file_found") {
+      logger.warn("This node has received the file of the load, and has left quarantine", status);
     } else if (change.kind === "given_up") logger.error(GIVEN_UP, status);
     else if (change.kind === "stranded") logger.error(NO_HEALTHY_REPLICA_ADVICE, status);
     else if (cause === "missed_load") logger.warn(QUARANTINED[cause], status);

@@ -39,7 +39,8 @@ const FILE_NAME = "db.sqlite";
 let lastFolderNumber = 0;
 
 /** Gzipped copies. `content` is the default database, whose end deletes the others too. */
-export interface BaseBackup extends Pick<Backup, "content">, Omit<ExportedCut, "skipPoints"> {
+export interface BaseBackup
+  extends Pick<Backup, "content">, Omit<ExportedCut, "skipPoints" | "unavailable"> {
   open(database: NamedDatabase): Backup["content"];
 }
 

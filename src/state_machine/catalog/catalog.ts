@@ -21,6 +21,14 @@ export interface CatalogDatabase extends NamedDatabase {
   readonly nonce: string;
   /** In a replay: the load or fork whose file the history lacks, and the last entry before it, if any. */
   readonly lost?: { readonly index: number; readonly lastIndex: number } | undefined;
+  /** Set while this node has no file for it (healing, V3). It is never saved. */
+  readonly outage?: Outage | undefined;
+}
+
+export interface Outage {
+  readonly cause: string;
+  /** An entry up to this one is known to replace the file or to drop the database; 0 if none is. */
+  readonly endIndex: number;
 }
 
 /** A catalog as plain data. The names are the keys on disk. */
@@ -40,7 +48,7 @@ export interface ReplayScope {
 }
 
 export interface CatalogChange {
-  readonly kind: "created" | "loaded" | "configured" | "dropped";
+  readonly kind: "created" | "loaded" | "configured" | "lost" | "dropped";
   readonly database: CatalogDatabase;
 }
 
@@ -174,6 +182,19 @@ export class Catalog {
     this.members = members;
     this.sessions = this.sessions.filter(({ nodeId }) => !gone.has(nodeId));
   }
+}
+
+/** The database after a load at `index`. */
+export function loadedAt(database: CatalogDatabase, index: number): CatalogDatabase {
+  return {
+    ...database,
+    fileIndex: index,
+    lastIndex: index,
+    isLoaded: true,
+    sizeBytes: 0,
+    lost: undefined,
+    outage: undefined,
+  };
 }
 
 function nodeIdsOf(table: Uint8Array): Set<number> {

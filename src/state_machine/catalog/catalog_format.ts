@@ -8,7 +8,14 @@ const CHECKSUM_LENGTH = 8;
 
 export function encodeCatalog(record: CatalogRecord): Uint8Array {
   const [configuration, members] = [record.configuration.toHex(), record.members.toHex()];
-  const text = JSON.stringify({ format: FORMAT_VERSION, ...record, configuration, members });
+  const databases = record.databases.map(({ outage: _, ...database }) => database);
+  const text = JSON.stringify({
+    format: FORMAT_VERSION,
+    ...record,
+    configuration,
+    members,
+    databases,
+  });
   return new TextEncoder().encode(checksumOf(text) + text);
 }
 

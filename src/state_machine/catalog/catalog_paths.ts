@@ -1,8 +1,10 @@
 /**
  * The files in DATA_DIR/state/databases/:
  *
- *   ID-INDEX.sqlite   a named database, which the entry at INDEX has made
- *   catalog-INDEX     the catalog after that entry
+ *   ID-INDEX.sqlite           a named database, which the entry at INDEX has made
+ *   ID-INDEX.sqlite.damaged   the same, set aside (absent_files.ts)
+ *   ID-INDEX.dropped          empty: an entry up to INDEX drops the database, whose files are deleted
+ *   catalog-INDEX             the catalog after that entry
  */
 import type { NamedDatabase } from "../../node/ports.ts";
 import { joinPath } from "../../os/files/file_system.ts";
@@ -17,12 +19,28 @@ export function databasesFolder(dataDirectory: string): string {
   return joinPath(dataDirectory, "state/databases");
 }
 
-export function databaseFile(folder: string, database: NamedDatabase): DatabaseFile {
+export function databaseFile(
+  folder: string,
+  database: Pick<NamedDatabase, "id" | "fileIndex">,
+): DatabaseFile {
   return { id: database.id, path: joinPath(folder, fileNameOf(database)) };
 }
 
 export function fileNameOf({ id, fileIndex }: Pick<NamedDatabase, "id" | "fileIndex">): string {
   return `${id}-${fileIndex}.sqlite`;
+}
+
+export function setAsidePath(path: string): string {
+  return `${path}.damaged`;
+}
+
+export function dropMarkerPath(folder: string, id: number, index: number): string {
+  return joinPath(folder, `${id}-${index}.dropped`);
+}
+
+/** The ID in a name; NaN if it has none. */
+export function idInName(name: string): number {
+  return parseInt(name);
 }
 
 export function isCatalogName(name: string): boolean {

@@ -1,21 +1,40 @@
 /** The main thread's list of the named databases, and their part in a snapshot. The writer has the catalog. */
+import { rmSync, statSync } from "node:fs";
 import { assert } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
+import { OperatingError } from "../../base/errors.ts";
 import { logIndex, term } from "../../base/ids.ts";
+import { noCopyText } from "../../base/named_database.ts";
 import { CHECKED_DATABASES_MAX } from "../../command/check_plan.ts";
 import { DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
-import type { AppliedState, DatabaseWrite, NamedList } from "../../node/ports.ts";
+import type {
+  AppliedState,
+  DatabaseFault,
+  DatabaseWrite,
+  NamedList,
+  StageOptions,
+} from "../../node/ports.ts";
+import type { FileDamage } from "../file_damage.ts";
+import type { ScannedFile } from "../integrity/state_scan_worker.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
 import type { AppliedReply } from "../writer/thread/writer_messages.ts";
+import { withOutages } from "./absent_files.ts";
 import type { CatalogDatabase, CatalogRecord } from "./catalog.ts";
 import { type DatabaseFile, databaseFile, databasesFolder } from "./catalog_paths.ts";
-import { removeOutdated, syncDatabases, writeCatalog } from "./saved_catalogs.ts";
-import { moveStaged, stageCatalog } from "./staged_catalog.ts";
+import { DatabaseFaults } from "./database_faults.ts";
+import { removeDropped, removeOutdated, syncDatabases, writeCatalog } from "./saved_catalogs.ts";
+import { moveStaged, stageCatalog, stagedFolder } from "./staged_catalog.ts";
 
 export class NamedDatabases implements NamedList {
   hasCatalog = false;
   lastIndex = 0;
   version = 0;
+  lastLoadIndex = 0;
+  #appliedIndex = 0;
+  #faults = new DatabaseFaults();
+  /** By database: the files that loads have replaced, which the saved catalog may still need. */
+  readonly #replaced = new Map<number, readonly string[]>();
+  #removed: Promise<void> = Promise.resolve();
   readonly #folder: string;
   readonly #byId = new Map<number, CatalogDatabase>();
   readonly #byName = new Map<string, CatalogDatabase>();
@@ -36,12 +55,79 @@ export class NamedDatabases implements NamedList {
     return [...this.#byId.values()];
   }
 
-  /** @returns undefined for the default database. @throws {OperatingError} for an unknown one. */
+  /** @returns undefined for the default database. @throws {OperatingError} for one that is unknown or out of service. */
   fileOf(id = DEFAULT_DATABASE): DatabaseFile | undefined {
     if (id === DEFAULT_DATABASE) return undefined;
     const database = this.#byId.get(id);
     if (database === undefined) throw unknownDatabase();
+    const refusal = this.refusal(id);
+    if (refusal !== undefined) throw refusal;
     return databaseFile(this.#folder, database);
+  }
+
+  faults(): readonly DatabaseFault[] {
+    return this.#faults.listAt(this.#appliedIndex);
+  }
+
+  hasFault(id = DEFAULT_DATABASE): boolean {
+    return this.#faults.has(id);
+  }
+
+  isHealing(id = DEFAULT_DATABASE): boolean {
+    return this.#faults.isHealing(id);
+  }
+
+  refusal(id = DEFAULT_DATABASE): OperatingError | undefined {
+    return this.#faults.refusal(id);
+  }
+
+  setNoCopy(id: number, finding: Pick<DatabaseFault, "hasNoCopy">): void {
+    this.#faults.setNoCopy(id, finding);
+  }
+
+  /** Ignores a file that is no longer in use. */
+  readonly onDamage = (damage: FileDamage): void => {
+    const database = this.#byId.get(damage.id);
+    if (database === undefined || databaseFile(this.#folder, database).path !== damage.path) return;
+    if (this.#faults.add(database, damage)) this.version += 1;
+  };
+
+  /** Notes damage that a request has met. @returns the error for that request. */
+  failRequest(id: number, cause: string): OperatingError {
+    const database = this.#byId.get(id);
+    if (database) {
+      this.onDamage({ ...databaseFile(this.#folder, database), cause, hasFailedRequest: true });
+    }
+    return this.copyFailure(id);
+  }
+
+  /** The error for a copy of a damaged database, even one that is still in service. */
+  copyFailure(id: number): OperatingError {
+    const database = this.#byId.get(id);
+    if (database === undefined) return unknownDatabase();
+    return this.refusal(id) ?? new OperatingError("quarantined", noCopyText(database.name));
+  }
+
+  /** Scans the files that are here. @returns whether all databases were found intact. */
+  async scan(
+    run: (files: readonly DatabaseFile[]) => Promise<readonly ScannedFile[]>,
+  ): Promise<boolean> {
+    const databases = this.list().filter(({ outage }) => outage === undefined);
+    const [files, known] = [this.files(databases), new Set(this.faults().map(({ id }) => id))];
+    const scans = files.length === 0 ? [] : await run(files);
+    let isComplete = true;
+    for (const [at, file] of files.entries()) {
+      const [scanned, now] = [scans[at], this.#byId.get(file.id)];
+      if (now?.fileIndex !== databases[at]?.fileIndex || now?.outage !== undefined) continue;
+      if (scanned?.damage !== undefined) this.onDamage({ ...file, cause: scanned.damage });
+      else if (scanned?.isComplete !== true) isComplete = false;
+      // REINDEX can repair a file.
+      else if (known.has(file.id) && this.refusal(file.id) === undefined) {
+        this.#faults.delete(file.id);
+        this.version += 1;
+      }
+    }
+    return isComplete && this.faults().length === 0;
   }
 
   /** By id. */
@@ -75,12 +161,17 @@ export class NamedDatabases implements NamedList {
   ): void {
     this.hasCatalog = true;
     this.#defaultIndex ??= index;
+    this.#appliedIndex = index;
     for (const { kind, database } of changes) {
       this.version += 1;
       if (kind === "dropped") {
         this.#byId.delete(database.id);
         this.#byName.delete(database.name);
-      } else this.#add(database);
+        this.#faults.delete(database.id);
+      } else {
+        this.#add(database);
+        if (kind !== "configured") this.#faults.follow(database);
+      }
       this.#notify({ id: database.id, index, tables: "schema", sizeBytes: database.sizeBytes });
     }
     for (const write of writes) {
@@ -101,6 +192,15 @@ export class NamedDatabases implements NamedList {
   }
 
   #add(database: CatalogDatabase): void {
+    const { id, fileIndex, isLoaded } = database;
+    const old = this.#byId.get(id);
+    if (old !== undefined && old.fileIndex !== fileIndex) {
+      this.#replaced.set(id, [
+        ...this.#replaced.get(id) ?? [],
+        databaseFile(this.#folder, old).path,
+      ]);
+    }
+    if (isLoaded) this.lastLoadIndex = Math.max(this.lastLoadIndex, fileIndex);
     this.#byId.set(database.id, database);
     this.#byName.set(database.name, database);
   }
@@ -108,12 +208,16 @@ export class NamedDatabases implements NamedList {
   #use(saved: CatalogRecord | undefined): void {
     this.#saved = saved;
     this.hasCatalog = saved !== undefined;
-    this.lastIndex = this.#savedIndex;
+    this.lastIndex = this.#appliedIndex = this.#savedIndex;
     this.#defaultIndex = saved?.position.appliedIndex;
     this.version += 1;
     this.#byId.clear();
     this.#byName.clear();
-    for (const database of saved?.databases ?? []) this.#add({ ...database });
+    this.#faults = new DatabaseFaults();
+    for (const database of saved?.databases ?? []) {
+      this.#add({ ...database });
+      this.#faults.follow(database);
+    }
   }
 
   /** Makes the catalog and its databases durable, unless a switch has overtaken it. */
@@ -126,14 +230,20 @@ export class NamedDatabases implements NamedList {
 
   /**
    * Completes a generation with its catalog, and makes the databases durable that did not come with it.
-   * @param appliedIndex none of those may have a later entry.
+   * @param own.appliedIndex none of those may have a later entry.
    * @returns whether there are any.
    */
   async stage(
     place: GenerationPlace,
-    catalog: CatalogRecord,
-    appliedIndex: number,
+    received: CatalogRecord,
+    { appliedIndex, mayKeepFiles }: StageOptions & { readonly appliedIndex: number },
   ): Promise<boolean> {
+    const databases = received.databases.map((database) =>
+      mayKeepFiles && database.lastIndex <= appliedIndex
+        ? this.#keepIfLacking(place, database)
+        : database
+    );
+    const catalog = { ...received, databases };
     const kept = await stageCatalog(place, catalog);
     assert(
       kept.every(({ lastIndex }) => lastIndex <= appliedIndex),
@@ -144,14 +254,27 @@ export class NamedDatabases implements NamedList {
     return kept.length > 0;
   }
 
+  /** This node's file may be the last good copy of a database that the sender lacks. */
+  #keepIfLacking(place: GenerationPlace, database: CatalogDatabase): CatalogDatabase {
+    const [own, { path }] = [
+      this.#byId.get(database.id),
+      databaseFile(stagedFolder(place), database),
+    ];
+    if (own === undefined || statSync(path, { throwIfNoEntry: false })?.size !== 0) return database;
+    rmSync(path);
+    // The sender may have passed over a load.
+    return { ...database, fileIndex: own.fileIndex, isLoaded: own.isLoaded };
+  }
+
   /** Switches to the catalog of a generation, if it has one. No database may be open. */
   async activate(place: GenerationPlace): Promise<CatalogRecord | undefined> {
-    const catalog = this.#staged.get(place.generation);
+    const staged = this.#staged.get(place.generation);
     for (const other of this.#staged.keys()) {
       if (other <= place.generation) this.#staged.delete(other);
     }
+    if (staged !== undefined) await moveStaged(place);
+    const catalog = staged && withOutages(this.#folder, staged);
     this.#use(catalog);
-    if (catalog !== undefined) await moveStaged(place);
     return catalog;
   }
 
@@ -159,9 +282,25 @@ export class NamedDatabases implements NamedList {
     return this.#saved?.position.appliedIndex ?? 0;
   }
 
+  /** @see removeDropped */
+  removeDropped(database: CatalogDatabase, index: number): Promise<void> {
+    const { id, path } = databaseFile(this.#folder, database);
+    const paths = [...this.#replaced.get(id) ?? [], path];
+    this.#replaced.delete(id);
+    return this.#removed = this.#removed.then(() =>
+      removeDropped(this.#folder, { id, index, paths })
+    );
+  }
+
+  untilRemoved(): Promise<void> {
+    return this.#removed;
+  }
+
   /** @see removeOutdated */
   async onSnapshotRecorded(): Promise<void> {
-    if (this.#saved !== undefined) await removeOutdated(this.#folder, this.#saved);
+    if (this.#saved === undefined) return;
+    if (this.lastLoadIndex <= this.#savedIndex) this.#replaced.clear();
+    await removeOutdated(this.#folder, this.#saved);
   }
 }
 

@@ -12,6 +12,7 @@ import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { publishStaged } from "../load/staged_file.ts";
 import { createState } from "../system_tables/state_record.ts";
+import { removeLeftWal } from "./absent_files.ts";
 import type { CatalogRecord } from "./catalog.ts";
 import { encodeCatalog } from "./catalog_format.ts";
 import { catalogPath } from "./catalog_paths.ts";
@@ -44,6 +45,7 @@ export function createDatabaseFile(
     // A later change of the mode would have to wait for readers.
     if (staged === undefined) connection.exec("PRAGMA journal_mode=WAL");
   };
+  removeLeftWal(path);
   if (staged === undefined) return publishFile(path, write);
   const statePath = `${path}.state`;
   removeFile(statePath);

@@ -2,19 +2,24 @@
 import { existsSync, readFileSync } from "node:fs";
 import fs from "node:fs/promises";
 import { FatalError, isOutOfSpace, OperatingError } from "../../base/errors.ts";
-import { DenoFileSystem, namesIn } from "../../os/files/deno_file_system.ts";
+import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { namesIn } from "../../os/files/deno_plain_file.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { replaceFile } from "../../os/files/small_file.ts";
 import { removeUnused, syncPathAsync } from "../storage/state_folders.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
-import type { CatalogDatabase, CatalogRecord } from "./catalog.ts";
+import { withOutages } from "./absent_files.ts";
+import type { CatalogDatabase, CatalogRecord, ReplayScope } from "./catalog.ts";
 import { decodeCatalog, encodeCatalog } from "./catalog_format.ts";
 import {
   catalogPath,
   databaseFile,
+  dropMarkerPath,
   fileNameOf,
+  idInName,
   indexInName,
   isCatalogName,
+  setAsidePath,
 } from "./catalog_paths.ts";
 
 /** Syncs that overlap share the file system's commits. */
@@ -23,14 +28,13 @@ const SYNCS_AT_ONCE = 16;
 /**
  * The newest catalog that the default database has reached. A snapshot that was not recorded may have
  * left a later one.
- * @param only the name of the one database that a replay needs.
  * @returns undefined if the node starts before its first named database.
- * @throws {FatalError} if a file is missing or corrupt.
+ * @throws {FatalError} if the catalog is missing or corrupt, or a file that a replay needs.
  */
 export function findCatalog(
   folder: string,
   state: StateRecord,
-  only?: string,
+  replay?: ReplayScope,
 ): CatalogRecord | undefined {
   const names = new Set(existsSync(folder) ? namesIn(folder) : []);
   const index = newestCatalogIndex([...names], state);
@@ -39,8 +43,9 @@ export function findCatalog(
     throw new FatalError(65, `Cannot start: the catalog of databases in ${folder} is missing`);
   }
   const catalog = readCatalog(catalogPath(folder, index));
+  if (replay === undefined) return withOutages(folder, catalog);
   const missing = catalog.databases.find((database) =>
-    (only ?? database.name) === database.name && !names.has(fileNameOf(database))
+    (replay.database ?? database.name) === database.name && !names.has(fileNameOf(database))
   );
   if (missing === undefined) return catalog;
   const { path } = databaseFile(folder, missing);
@@ -98,9 +103,8 @@ async function syncWal(path: string): Promise<void> {
     if (isOutOfSpace(error)) {
       throw new OperatingError("disk_full", `Cannot sync ${path}: the disk is full`);
     }
-    // Another program, such as sqlite3, has checkpointed and deleted it.
+    // Another program, such as sqlite3, has checkpointed and deleted it, or the database is gone.
     if (Object(error).code !== "ENOENT") throw error;
-    await fs.access(path);
   }
 }
 
@@ -109,10 +113,39 @@ export async function removeOutdated(
   folder: string,
   { position, databases }: CatalogRecord,
 ): Promise<void> {
-  const kept = new Set(databases.map((database) => databaseFile(folder, database).path));
+  const kept = new Map(databases.map(({ id, fileIndex }) => [id, fileIndex]));
   for (const name of await fs.readdir(folder)) {
     const path = joinPath(folder, name);
-    const isKept = kept.has(path.replace(/-(wal|shm)$/, ""));
+    // Healing may have brought a later file, and a later entry may have dropped the database.
+    const isKept = indexInName(name) >= (kept.get(idInName(name)) ?? Infinity);
     if (!isKept && indexInName(name) < position.appliedIndex) await removeUnused(path);
+  }
+}
+
+/**
+ * Deletes the files of a database that an entry up to `index` has dropped. A marker first tells the next
+ * start why they are missing. Without space for it, they wait for `removeOutdated`.
+ */
+export async function removeDropped(
+  folder: string,
+  { id, index, paths }: {
+    readonly id: number;
+    readonly index: number;
+    readonly paths: readonly string[];
+  },
+): Promise<void> {
+  try {
+    await fs.writeFile(dropMarkerPath(folder, id, index), "", { mode: 0o600 });
+    await syncPathAsync(folder);
+    for (const path of paths) await removeUnused(path);
+    // A database without its WAL would open, and lack entries.
+    await syncPathAsync(folder);
+  } catch (error) {
+    if (isOutOfSpace(error)) return;
+    throw error;
+  }
+  for (const path of paths) {
+    const aside = setAsidePath(path);
+    await Promise.all([`${path}-wal`, `${path}-shm`, aside, `${aside}-wal`].map(removeUnused));
   }
 }

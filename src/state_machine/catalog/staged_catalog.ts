@@ -1,10 +1,12 @@
 /**
  * The catalog of a new generation, and the named databases that came with it (D10). They wait in
  * state/GENERATION/databases/ until the log names the generation, and then replace the node's own. The
- * catalog moves last, so a start that finds it there finishes the move.
+ * catalog moves last, so a start that finds it there finishes the move. An empty file stands for a
+ * database that the sender lacks; the node's own file is then outdated, and is set aside.
  */
 import { existsSync, readdirSync } from "node:fs";
 import fs from "node:fs/promises";
+import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { joinPath, parentPath } from "../../os/files/file_system.ts";
 import {
   generationFolder,
@@ -13,6 +15,7 @@ import {
   removeUnused,
   syncPathAsync,
 } from "../storage/state_folders.ts";
+import { setAside } from "./absent_files.ts";
 import type { CatalogDatabase, CatalogRecord } from "./catalog.ts";
 import { databasesFolder, fileNameOf, isCatalogName } from "./catalog_paths.ts";
 import { writeCatalog } from "./saved_catalogs.ts";
@@ -60,6 +63,11 @@ export async function moveStaged(place: GenerationPlace): Promise<void> {
     await syncPathAsync(from);
   };
   const files = new Set(names.filter((name) => !isCatalogName(name)));
+  for (const name of files) {
+    if (fileBytes(joinPath(from, name)) > 0) continue;
+    setAside(joinPath(to, name));
+    files.delete(name);
+  }
   // An old WAL would corrupt the new file, and a later catalog would be ahead of it.
   for (const name of names.length > 0 ? await fs.readdir(to) : []) {
     const isStale = isCatalogName(name) || /-(wal|shm)$/.test(name) && files.has(name.slice(0, -4));

@@ -4,11 +4,13 @@
  */
 import { assertDefined } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import { type FileDamage, openChecked, requireDamage } from "../file_damage.ts";
 import { BUSY_TIMEOUT_MS, NAMED_READER_CACHE_KIB } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { readState, type StateRecord } from "../system_tables/state_record.ts";
@@ -31,7 +33,15 @@ export interface CutJob {
 export interface CutWork<Job, Part, Result> {
   /** Yields after each slice of work. */
   read(pinned: PinnedFile, job: Job): Generator<void, Part, void>;
+  /** Runs when all files are read, and no write waits any more. */
+  check?(file: DatabaseFile, part: Part, job: Job): void;
+  /** A damaged named database has no part. */
   finish(parts: ReadonlyMap<number, Part>, job: Job): Result | Promise<Result>;
+}
+
+export interface FinishedCut<Result> {
+  readonly result: Result;
+  readonly damages: readonly FileDamage[];
 }
 
 export interface CutService<Job, Result> {
@@ -40,7 +50,7 @@ export interface CutService<Job, Result> {
   pin(ids: readonly number[]): void;
   /** @returns whether all files are read. */
   stepCut(_: undefined): boolean;
-  finishCut(_: undefined): Result | Promise<Result>;
+  finishCut(_: undefined): Promise<FinishedCut<Result>>;
   /** Closes the files that are still open. */
   endCut(_: undefined): void;
 }
@@ -53,6 +63,10 @@ export interface PinnedFile extends DatabaseFile, Disposable {
 
 /** @throws {OperatingError} `not_ready` if the file has entries after `index`, as after a restart (D9). */
 export function pinFile(library: Library, file: DatabaseFile, index: number): PinnedFile {
+  return openChecked(file.path, () => beginRead(library, file, index));
+}
+
+function beginRead(library: Library, file: DatabaseFile, index: number): PinnedFile {
   using opening = new DisposableStack();
   const { id, path } = file;
   const connection = opening.use(
@@ -77,14 +91,23 @@ export function cutService<Job extends CutJob, Part, Result>(
   const waiting = new Map<number, Generator<void, void, void>>();
   const begun = new Set<Generator<void, void, void>>();
   const parts = new Map<number, Part>();
+  const damages: FileDamage[] = [];
   let current: Job | undefined;
 
+  function leaveOut(file: DatabaseFile, error: unknown): void {
+    if (file.id === DEFAULT_DATABASE) throw error;
+    damages.push({ ...file, cause: requireDamage(error) });
+    parts.delete(file.id);
+  }
+
   function* read(library: Library, file: DatabaseFile, job: Job): Generator<void, void, void> {
-    using pinned = pinFile(library, file, job.index);
     const gate = new ReadGate(job.gate, file.id);
     gate.beginCopy();
     try {
+      using pinned = pinFile(library, file, job.index);
       parts.set(file.id, yield* work.read(pinned, job));
+    } catch (error) {
+      leaveOut(file, error);
     } finally {
       gate.endCopy();
     }
@@ -120,7 +143,17 @@ export function cutService<Job extends CutJob, Part, Result>(
       }
       return false;
     },
-    finishCut: () => work.finish(parts, assertDefined(current, "finishCut: no cut")),
+    finishCut: async () => {
+      const job = assertDefined(current, "finishCut: no cut");
+      for (const file of job.files.filter(({ id }) => parts.has(id))) {
+        try {
+          work.check?.(file, parts.get(file.id) as Part, job);
+        } catch (error) {
+          leaveOut(file, error);
+        }
+      }
+      return { result: await work.finish(parts, job), damages };
+    },
     endCut: () => begun.forEach((reading) => reading.return()),
   };
 }

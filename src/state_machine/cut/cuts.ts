@@ -2,10 +2,12 @@
  * The main thread's part in a cut: all databases as of one entry (D10), for a transfer or a check. A batch
  * waits until the cut's thread (cut_reader.ts) has begun to read each file that it writes.
  */
+import { decodeCommand } from "../../command/command_decoder.ts";
+import { KIND, kindByteOf } from "../../command/command_format.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { LogEntry } from "../../node/ports.ts";
 import { WorkerThread } from "../../os/deno_worker_thread.ts";
-import type { CutJob, CutService } from "./cut_reader.ts";
+import type { CutJob, CutService, FinishedCut } from "./cut_reader.ts";
 
 /** The cuts in progress. */
 export class Cuts {
@@ -13,10 +15,16 @@ export class Cuts {
 
   async pin(entries: readonly LogEntry[]): Promise<void> {
     const ids = entries.filter(({ kind }) => kind === "normal").map(({ payload }) =>
-      databaseOf(payload)
+      touchedDatabase(payload)
     );
     for (const cut of this.running) await cut.pin(ids);
   }
+}
+
+/** A drop deletes the file, which an open connection can still read. */
+function touchedDatabase(payload: Uint8Array): number {
+  const command = kindByteOf(payload) === KIND.dropDatabase ? decodeCommand(payload) : undefined;
+  return command?.kind === "drop_database" ? command.id : databaseOf(payload);
 }
 
 /** Owns its thread. */
@@ -57,7 +65,7 @@ export class Cut<Job extends CutJob, Result> implements AsyncDisposable {
     this.#unpinned.clear();
   }
 
-  async finish(): Promise<Result> {
+  async finish(): Promise<FinishedCut<Result>> {
     while (this.#failure === undefined && !await this.#thread.call("stepCut", undefined));
     this.#cuts.running.delete(this);
     if (this.#failure !== undefined) throw this.#failure.error;

@@ -6,23 +6,22 @@ import { readdirSync, renameSync, rmSync } from "node:fs";
 import { basename } from "node:path";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { SkipPoint } from "../../node/ports.ts";
+import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { syncPath, writeBytes } from "../../os/files/deno_published_file.ts";
 import { joinPath } from "../../os/files/file_system.ts";
-import { Backup } from "../../sqlite/backup.ts";
-import { Connection } from "../../sqlite/connection.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
 import { compress } from "../backup/backup_file.ts";
 import { assertBackupSpace } from "../backup/backup_space.ts";
 import type { CatalogRecord } from "../catalog/catalog.ts";
 import { encodeCatalog } from "../catalog/catalog_format.ts";
-import { fileNameOf } from "../catalog/catalog_paths.ts";
+import { databaseFile, fileNameOf } from "../catalog/catalog_paths.ts";
 import { readCatalog } from "../catalog/saved_catalogs.ts";
 import { stagedFolder } from "../catalog/staged_catalog.ts";
-import { checkDatabase } from "../integrity/database_check.ts";
+import { DamagedFile, staleFileText } from "../file_damage.ts";
+import { assertIntact, checkDatabase } from "../integrity/database_check.ts";
 import { liveFileBytes } from "../storage/spill.ts";
-import { assertCopySpace } from "../storage/state_file.ts";
+import { copyPages } from "../storage/state_file.ts";
 import { generationPath, type GenerationPlace, makeFolder } from "../storage/state_folders.ts";
-import { damagedFile } from "../thread_errors.ts";
 import { isArchive, packArchive, type PartEnd, unpackArchive } from "./archive.ts";
 import type { CutJob, CutWork } from "./cut_reader.ts";
 import { type CutChoice, type CutTarget, DEFAULT_FILE } from "./cut_target.ts";
@@ -32,6 +31,8 @@ const CATALOG_NAME = "catalog";
 
 export interface ExportJob extends CutJob, Omit<CutTarget, keyof CutChoice> {
   readonly catalog: CatalogRecord;
+  /** Of its named databases, by id. */
+  readonly lastIndexes: ReadonlyMap<number, number>;
 }
 
 export const EXPORT: CutWork<ExportJob, number, readonly SkipPoint[]> = {
@@ -42,14 +43,23 @@ export const EXPORT: CutWork<ExportJob, number, readonly SkipPoint[]> = {
     const path = joinPath(folder, id === DEFAULT_DATABASE ? DEFAULT_FILE : basename(from));
     makeFolder(folder);
     if (purpose !== "transfer") assertBackupSpace(folder, 2 * liveFileBytes(from));
-    assertCopySpace(source, path);
-    using target = Connection.open(source.library, { path, mode: "create" });
-    target.exec("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF");
-    using backup = new Backup({ source, target });
-    while (backup.step(STEP_PAGES) !== "done") yield;
-    backup.finish();
-    if (id === DEFAULT_DATABASE) target.exec("PRAGMA journal_mode=DELETE");
+    yield* copyPages(source, {
+      to: path,
+      isDurable: false,
+      isSelfContained: id === DEFAULT_DATABASE,
+      stepPages: STEP_PAGES,
+    });
     return record.appliedIndex;
+  },
+
+  check({ id, path }, index, { library, folder, purpose, lastIndexes }): void {
+    const lastIndex = lastIndexes.get(id) ?? index;
+    if (index !== lastIndex) throw new DamagedFile(path, staleFileText(index, lastIndex));
+    // The receiver of a transfer checks it.
+    if (purpose === "transfer") return;
+    if (id === DEFAULT_DATABASE) {
+      checkDatabase(openLibrary(library), { path: joinPath(folder, DEFAULT_FILE) });
+    } else assertIntact(openLibrary(library), { path: joinPath(folder, basename(path)) });
   },
 
   async finish(indexes, job): Promise<readonly SkipPoint[]> {
@@ -57,20 +67,21 @@ export const EXPORT: CutWork<ExportJob, number, readonly SkipPoint[]> = {
     const databases = catalog.databases.filter(({ id }) => indexes.has(id)).sort((left, right) =>
       left.lastIndex - right.lastIndex
     );
-    for (const { id, name, lastIndex } of databases) {
-      if (indexes.get(id) !== lastIndex) {
-        throw damagedFile(`the database ${name}`, `it lacks entry ${lastIndex}`);
+    if (purpose === "base") {
+      for (const name of [DEFAULT_FILE, ...databases.map(fileNameOf)]) {
+        await compress(joinPath(folder, name));
       }
+      return [];
     }
-    const library = openLibrary(job.library);
-    // The receiver of a transfer checks them.
-    for (const name of purpose === "transfer" ? [] : [DEFAULT_FILE, ...databases.map(fileNameOf)]) {
-      checkDatabase(library, { path: joinPath(folder, name) });
-      if (purpose === "base") await compress(joinPath(folder, name));
-    }
-    if (purpose === "base") return [];
+    // An empty file tells the receiver that it has not skipped this database.
+    const lacking = purpose === "transfer"
+      ? catalog.databases.filter(({ id }) => !indexes.has(id))
+      : [];
+    for (const each of lacking) writeBytes(databaseFile(folder, each).path, new Uint8Array(0));
     writeBytes(joinPath(folder, CATALOG_NAME), encodeCatalog(catalog));
-    const names = databases.map((database) => `${database.name}/${fileNameOf(database)}`);
+    const names = [...databases, ...lacking].map((database) =>
+      `${database.name}/${fileNameOf(database)}`
+    );
     const ends = packArchive(path, folder, [...names, DEFAULT_FILE, CATALOG_NAME]);
     if (job.compress === true) await compress(path);
     return databases.map(({ lastIndex }, at) => ({ index: lastIndex, ...ends[at] as PartEnd }));
@@ -94,7 +105,7 @@ export function unpackGeneration(
   const catalog = readCatalog(joinPath(folder, CATALOG_NAME));
   rmSync(joinPath(folder, CATALOG_NAME));
   const paths = readdirSync(folder).map((name) => joinPath(folder, name));
-  paths.forEach(prepare);
+  for (const each of paths) if (fileBytes(each) > 0) prepare(each);
   for (const each of [path, ...paths]) syncPath(each);
   return catalog;
 }

@@ -16,7 +16,8 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import type { CutJob } from "../cut/cut_reader.ts";
 import { Cut, type Cuts } from "../cut/cuts.ts";
-import { combineDigests, type Digest, unreadableDigest } from "./combined_digest.ts";
+import type { FileDamage } from "../file_damage.ts";
+import { combineDigests, type Digest } from "./combined_digest.ts";
 import type { DigestListener, DigestService } from "./digest_worker.ts";
 import { WantedDigest } from "./wanted_digest.ts";
 
@@ -25,6 +26,7 @@ const DIGEST_WORKER = new URL("./digest_worker.ts", import.meta.url);
 /** The named databases at a compare entry. */
 interface Named {
   readonly files: readonly DatabaseFile[];
+  readonly hasFault: (id: number) => boolean;
   readonly cuts: Cuts;
 }
 
@@ -33,6 +35,7 @@ export interface ComparisonsOptions {
   readonly path: string;
   /** Shared memory of the read gate (reader/read_gate.ts). */
   readonly gate: SharedArrayBuffer;
+  readonly onDamage?: (damage: FileDamage) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -69,12 +72,19 @@ export class Comparisons {
       digest: Promise.withResolvers(),
     };
     this.#newest = running;
-    const range = (decodeCommand(payload) as CompareCommand).plan?.range;
+    const { range, omitted } = (decodeCommand(payload) as CompareCommand).plan ?? {};
     this.#abortCuts();
-    const whole = range === undefined && named.files.length > 0
-      ? this.#beginCut(index, named)
+    const omittedIds = new Set(omitted);
+    const files = named.files.filter(({ id }) => !omittedIds.has(id));
+    const reached = filesIn(range, files);
+    // A damaged database is healed alone (V3), and must not make this whole replica differ.
+    if ((range === undefined ? files : reached.files).some(({ id }) => named.hasFault(id))) {
+      return Promise.resolve(running.digest.resolve(undefined));
+    }
+    const whole = range === undefined && files.length > 0
+      ? this.#beginCut(index, { ...named, files })
       : undefined;
-    const own = this.#thread.call("compare", { index, range, ...filesIn(range, named.files) })
+    const own = this.#thread.call("compare", { index, range, ...reached })
       .finally(running.pinned.resolve);
     const compared = Promise.all([own, whole]).then(([first, rest]) => {
       const digest = whole === undefined ? first : first && rest && combineDigests([first, rest]);
@@ -101,7 +111,7 @@ export class Comparisons {
   #beginCut(index: number, { files, cuts }: Named): Promise<Digest | undefined> {
     const { location: library, gate } = this.#options;
     const cut = new Cut<CutJob, Digest>(DIGEST_WORKER, cuts);
-    const digest = digestOfCut(cut, { library, gate, index, files }).finally(() =>
+    const digest = digestOfCut(cut, { library, gate, index, files }, this.#options).finally(() =>
       this.#cuts.delete(cut)
     );
     this.#cuts.set(cut, digest);
@@ -117,6 +127,7 @@ export class Comparisons {
   #start(): WorkerThread<DigestService, DigestListener> {
     const { onFatal, location: library, path, gate } = this.#options;
     const service: DigestListener = {
+      onDamage: (damage) => this.#options.onDamage?.(damage),
       onPinned: (index) => {
         if (index === this.#newest?.index) this.#newest.pinned.resolve();
       },
@@ -130,17 +141,20 @@ export class Comparisons {
   }
 }
 
-/** As for the default database, a digest that cannot be made is missed, unless a file is corrupt. */
-async function digestOfCut(started: Cut<CutJob, Digest>, job: CutJob): Promise<Digest | undefined> {
+/** As for the default database, a digest that cannot be made is missed. */
+async function digestOfCut(
+  started: Cut<CutJob, Digest>,
+  job: CutJob,
+  { onDamage }: ComparisonsOptions,
+): Promise<Digest | undefined> {
   await using cut = started;
   try {
     await cut.begin(job);
-    return await cut.finish();
+    const { result, damages } = await cut.finish();
+    for (const damage of damages) onDamage?.(damage);
+    return damages.length === 0 ? result : undefined;
   } catch (error) {
-    if (error instanceof FatalError) {
-      return error.isStateDamaged ? unreadableDigest(error) : undefined;
-    }
-    if (error instanceof OperatingError) return undefined;
+    if (error instanceof FatalError || error instanceof OperatingError) return undefined;
     throw error;
   }
 }

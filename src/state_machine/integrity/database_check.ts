@@ -8,7 +8,7 @@
  * only in reads.
  */
 import { assert } from "../../base/assert.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { isCode, OperatingError } from "../../base/errors.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
@@ -20,6 +20,7 @@ import {
   installDeterministicMath,
   installWriterFunctions,
 } from "../determinism/deterministic_functions.ts";
+import { DamagedFile, requireDamage } from "../file_damage.ts";
 import { PROGRESS_STEPS, SCAN_CACHE_KIB, SCAN_LARGE_BYTES } from "../limits.ts";
 import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { RandomSource } from "../determinism/random_source.ts";
@@ -88,6 +89,18 @@ export function checkDatabase(
   const finding = findDamage(connection, check, skipsIndexes ? undefined : { path, cacheBytes });
   if (finding !== "ok") throw refusal(`it is corrupt or not a database: ${finding}`);
   assertUtf8(connection);
+}
+
+/** Like `checkDatabase`, for a file that healing (V3) can replace. @throws {DamagedFile} */
+export function assertIntact(...[library, options]: Parameters<typeof checkDatabase>): void {
+  try {
+    checkDatabase(library, options);
+  } catch (error) {
+    throw new DamagedFile(
+      options.path,
+      isCode(error, "bad_request") ? error.message : requireDamage(error),
+    );
+  }
 }
 
 /** A check searches each index once per row, so in a large file they should fit its cache. */

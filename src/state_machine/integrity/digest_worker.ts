@@ -19,6 +19,7 @@ import { type LibraryLocation, openLibrary } from "../../sqlite/library_location
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import { cutService, pinFile, type PinnedFile } from "../cut/cut_reader.ts";
+import { DamagedFile, type FileDamage, requireDamage } from "../file_damage.ts";
 import {
   BUSY_TIMEOUT_MS,
   DIGEST_PAUSE_FACTOR,
@@ -39,6 +40,7 @@ const STATE = "SELECT applied_index, result_chain FROM sqlite_dust_state";
 export interface DigestListener {
   /** The state is fixed. Apply may go on. */
   onPinned(index: number): void;
+  onDamage(damage: FileDamage): void;
 }
 
 interface Opened {
@@ -91,6 +93,9 @@ function compare(request: DigestRequest): Omit<StateDigest, "index"> | undefined
     return computeDigest(opened, request);
   } catch (error) {
     if (isCode(error, "not_ready")) return undefined;
+    const file = error instanceof DamagedFile &&
+      request.files.find(({ path }) => path === error.path);
+    if (file) return void main.notify("onDamage", { ...file, cause: requireDamage(error) });
     if (!(error instanceof SqliteError)) throw error;
     return error.isUnreadable ? unreadableDigest(error) : undefined;
   } finally {

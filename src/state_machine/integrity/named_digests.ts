@@ -2,6 +2,7 @@
 import { entryChainText } from "../../base/entry_chain.ts";
 import type { CheckRange, RowCursor } from "../../command/check_plan.ts";
 import type { CutJob, CutWork, PinnedFile } from "../cut/cut_reader.ts";
+import { DamagedFile, requireDamage } from "../file_damage.ts";
 import { DIGEST_SLICE_BYTES } from "../limits.ts";
 import { combineDigests, type Digest } from "./combined_digest.ts";
 import { digestRange } from "./range_digest.ts";
@@ -23,8 +24,8 @@ export function* digestNamedRange(
   const cursor = range.kind === "next" && range.from?.table !== "" ? range.from : undefined;
   for (const file of files) {
     if (range.kind === "next" && leftBytes <= 0) return endAt(file.id);
-    const digest = yield* digestRange(
-      file.connection,
+    const digest = yield* digestFile(
+      file,
       range.kind === "next"
         ? {
           kind: "next",
@@ -38,6 +39,17 @@ export function* digestNamedRange(
     leftBytes = digest.leftBytes ?? 0;
   }
   return endAt(nextId);
+}
+
+function* digestFile(
+  { connection, path }: PinnedFile,
+  range: CheckRange,
+): ReturnType<typeof digestRange> {
+  try {
+    return yield* digestRange(connection, range);
+  } catch (error) {
+    throw new DamagedFile(path, requireDamage(error));
+  }
 }
 
 /** All rows of all named databases. */

@@ -47,8 +47,6 @@ export interface ScanRequest {
 export interface ScannedFile {
   /** Description of the first corruption found. */
   readonly damage: string | undefined;
-  /** The named database that has it. */
-  readonly path?: string;
   /** Whether the whole file was read. */
   readonly isComplete: boolean;
   /** @see StateScan.owedMs */
@@ -57,20 +55,14 @@ export interface ScannedFile {
 
 const RUNNING = 0;
 
-export async function scan(request: ScanRequest): Promise<ScannedFile> {
+export async function scan(request: ScanRequest): Promise<readonly ScannedFile[]> {
   const library = openLibrary(request.library);
-  let isComplete = true;
+  const scanned: ScannedFile[] = [];
   for (const file of request.files) {
-    const scanned = await scanFile(library, { ...request, ...file });
-    if (file.id === DEFAULT_DATABASE) return scanned;
-    if (scanned.damage !== undefined) return { ...scanned, path: file.path };
-    if (Atomics.load(new Int32Array(request.stop), 0) !== RUNNING) {
-      return { ...scanned, isComplete: false };
-    }
-    // It may have been dropped since.
-    isComplete &&= scanned.isComplete || fileBytes(file.path) === 0;
+    scanned.push(await scanFile(library, { ...request, ...file }));
+    if (Atomics.load(new Int32Array(request.stop), 0) !== RUNNING) break;
   }
-  return { damage: undefined, isComplete };
+  return scanned;
 }
 
 async function scanFile(
@@ -114,7 +106,12 @@ async function scanFile(
     return { damage: undefined, isComplete, ...throttle.owedMs > 0 && { owedMs: throttle.owedMs } };
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
-    const damage = error.isUnreadable ? error.message : undefined;
+    const isMissing = request.id !== DEFAULT_DATABASE && fileBytes(request.path) === 0;
+    const damage = isMissing
+      ? "the file is missing or empty"
+      : error.isUnreadable
+      ? error.message
+      : undefined;
     return { damage, isComplete: false };
   }
 }

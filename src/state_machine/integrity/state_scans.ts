@@ -25,25 +25,16 @@ export class StateScans {
   }
 
   /**
-   * Scans a whole file. If it is a durable copy, `copy` identifies its generation.
-   * @returns undefined after `close`.
+   * Scans whole files. For a durable copy, `copy` identifies its generation.
+   * @returns a result for each file that it has reached; none after `close`.
    * @throws {FatalError} if the thread fails.
    */
-  scan(path: string, copy: GenerationPlace | undefined): Promise<ScannedFile | undefined> {
-    return this.#scan([{ id: DEFAULT_DATABASE, path }], copy);
-  }
-
-  /** Like `scan`, up to the first that is corrupt. */
-  scanNamed(files: readonly DatabaseFile[]): Promise<ScannedFile | undefined> {
-    return this.#scan(files, undefined);
-  }
-
-  async #scan(
+  async scan(
     files: readonly DatabaseFile[],
-    copy: GenerationPlace | undefined,
-  ): Promise<ScannedFile | undefined> {
+    copy?: GenerationPlace,
+  ): Promise<readonly ScannedFile[]> {
     await this.#running;
-    if (this.#isClosed) return undefined;
+    if (this.#isClosed) return [];
     Atomics.store(this.#stop, 0, 0);
     this.#isNamed = files[0]?.id !== DEFAULT_DATABASE;
     const request = { ...this.#options, files, copy, stop: this.#stop.buffer };

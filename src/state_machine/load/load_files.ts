@@ -4,9 +4,10 @@
  *   DATA_DIR/state/incoming/load-ID/db.sqlite   an upload, alone in its folder
  *   DATA_DIR/state/loads/TERM-ID/db.sqlite      a staged file
  *
- * Invariant: a folder in `loads` has a complete, durable file, because it gets there by a rename.
+ * Invariant: a folder in `loads` has a complete, durable file, because it gets there by a rename. The
+ * folder is empty once the file has become a named database.
  */
-import { existsSync, readdirSync, renameSync } from "node:fs";
+import { existsSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { assertDefined } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { parseStagedName } from "../../command/load_name.ts";
@@ -50,6 +51,8 @@ export interface LoadFilesOptions {
     database: number | undefined,
     work: (path: string) => Promise<Result>,
   ) => Promise<Result>;
+  /** @see OpenDatabase.explain */
+  readonly explain: (database: number | undefined, error: unknown) => Promise<unknown>;
   /** Runs `work` with the number of a new generation for `entry`, while the live file stays in place. */
   readonly withGeneration: (
     entry: ApplyEntry,
@@ -76,10 +79,21 @@ export class LoadFiles implements LoadPort {
     this.#dataDirectory = options.live().dataDirectory;
     const folder = loadsFolder(this.#dataDirectory);
     this.#staged = new Set(existsSync(folder) ? readdirSync(folder) : []);
+    for (const name of this.#staged) {
+      const links = statSync(this.#stagedPath(name), { throwIfNoEntry: false })?.nlink ?? 0;
+      if (links > 1 || readdirSync(joinPath(folder, name)).length > 1) this.#changed.add(name);
+      if (links > 0) continue;
+      rmSync(joinPath(folder, name), { recursive: true });
+      this.#staged.delete(name);
+    }
   }
 
   get stagedNames(): readonly string[] {
     return [...this.#staged];
+  }
+
+  readableBytes(name: string): number {
+    return this.#changed.has(name) ? 0 : fileBytes(this.#stagedPath(name));
   }
 
   async receive(
@@ -110,7 +124,7 @@ export class LoadFiles implements LoadPort {
     const path = this.#newUpload(options.resultId);
     await this.#copyTo(path, options.database);
     const script = { path: this.#uploadPath(upload.id), format: options.format };
-    const reply = await this.#prepare({ path, script }, options);
+    const reply = await this.#prepareCopy({ path, script }, options);
     const { results, lastWriteIndex } = reply;
     if (reply.kind === "script_failed") return { kind: "failed", results };
     return { kind: "ran", results, lastWriteIndex, sizeBytes: fileBytes(path) };
@@ -122,7 +136,7 @@ export class LoadFiles implements LoadPort {
   ): ReturnType<LoadPort["copyDatabase"]> {
     const path = this.#newUpload(id);
     const { foreignKeys } = await this.#copyTo(path, options.database);
-    await this.#prepare({ path, script: undefined }, options);
+    await this.#prepareCopy({ path, script: undefined }, options);
     return { id, sizeBytes: fileBytes(path), foreignKeys };
   }
 
@@ -133,6 +147,15 @@ export class LoadFiles implements LoadPort {
       return this.#threads.use((thread) =>
         thread.call("copy", { library: live().location, from, to })
       );
+    });
+  }
+
+  #prepareCopy(
+    job: Pick<PrepareJob, "path" | "script">,
+    options: LoadControl & Pick<ScriptOptions, "database">,
+  ): Promise<PrepareReply> {
+    return this.#prepare(job, options).catch(async (error) => {
+      throw await this.#options.explain(options.database, error);
     });
   }
 

@@ -8,11 +8,12 @@ import { quoteName } from "../../base/quote_name.ts";
 import type { EntryResult } from "../../node/ports.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { realPath } from "../../os/files/deno_plain_file.ts";
-import { linkOrCopy, publishFile } from "../../os/files/deno_published_file.ts";
+import { moveDurably } from "../../os/files/deno_published_file.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
+import { removeLeftWal } from "../catalog/absent_files.ts";
 import { BUSY_TIMEOUT_MS } from "../limits.ts";
 import { SYSTEM_TABLE_PREFIX } from "../sql/sql_authorizer.ts";
 import type { ApplyBatch } from "../writer/thread/apply_batch.ts";
@@ -94,5 +95,7 @@ export function publishStaged(
     // Closing would checkpoint too, but report no failure.
     if (fileBytes(`${staged}-wal`) > 0) checkpoint(connection, "truncate");
   }
-  publishFile(path, (unfinished) => linkOrCopy(staged, unfinished));
+  removeLeftWal(path);
+  // A link would leave a staged file that has later writes.
+  moveDurably(staged, path);
 }

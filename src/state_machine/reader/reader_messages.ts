@@ -11,6 +11,7 @@ import type { PackedError } from "../../base/packed_error.ts";
 import type { BodyText, ParsedRequest } from "../../command/request.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import type { FileDamage } from "../file_damage.ts";
 import { STREAM_CHUNK_BYTES } from "../limits.ts";
 
 /** Cells of the shared memory, one Int32 each. */
@@ -102,6 +103,8 @@ export interface ReaderListener {
   /** A statement has failed. Precedes the end of its query's results. */
   onError(error: { readonly ticket: number; readonly message: string }): void;
   onFailure(failure: { readonly ticket: number; readonly error: PackedError }): void;
+  /** Precedes the failure of the query that has met it. */
+  onDamage(damage: FileDamage): void;
   /** `payload` is empty when there is nothing to run. */
   onWrite(write: { readonly ticket: number; readonly payload: Uint8Array<ArrayBuffer> }): void;
 }

@@ -28,6 +28,7 @@ import {
 import type { QueryOutcome, SnapshotQuery } from "../../node/ports.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import type { FileDamage } from "../file_damage.ts";
 import {
   EXPRESS_ALL_MS_MAX,
   EXPRESS_MS_MAX,
@@ -68,6 +69,7 @@ export interface ReaderPoolOptions {
   /** Number of threads under normal load; at least 1. */
   readonly readers: number;
   readonly clock: Clock;
+  readonly onDamage?: (damage: FileDamage) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -371,6 +373,7 @@ export class ReaderPool {
       onPiece: (piece) => this.#onPiece(thread, piece),
       onWrite: ({ ticket, payload }) => this.#takeFrom(thread, ticket)?.write(payload),
       onError: ({ ticket, message }) => this.#byTicket.get(ticket)?.setError(message),
+      onDamage: (damage) => this.#options.onDamage?.(damage),
       onFailure: ({ ticket, error }) => {
         const failure = requestFailure(unpackError(error));
         this.#takeFrom(thread, ticket)?.fail(failure);

@@ -27,6 +27,7 @@ import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import { damageIn, openChecked } from "../file_damage.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import {
   NAMED_READER_CACHE_KIB,
@@ -223,7 +224,7 @@ function heldReader(): Reader {
 /** The main thread can interrupt only the first connection, so the others watch the shared memory. */
 function connectStoppable(): Reader {
   const { cells, connect } = require();
-  const reader = connect(file);
+  const reader = file === undefined ? connect() : openChecked(file.path, () => connect(file));
   const shouldContinue = (): boolean =>
     cells[CELL.current] === 0 || Atomics.load(cells, CELL.stopped) !== ticket;
   setProgressHandler(reader.session.connection, PROGRESS_STEPS, shouldContinue);
@@ -351,7 +352,17 @@ function replyWrite(payload: Uint8Array<ArrayBuffer> = new Uint8Array(0)): void 
 }
 
 function fail(caught: unknown): void {
-  const error = caught instanceof QueryStopped
+  const cause = file && damageIn(caught);
+  if (file !== undefined && cause !== undefined) {
+    main.notify("onDamage", { ...file, cause, hasFailedRequest: true });
+    idle.close(file.id);
+  }
+  const error = cause !== undefined
+    ? new OperatingError(
+      "quarantined",
+      `Cannot read: the database is damaged on this node (${cause})`,
+    )
+    : caught instanceof QueryStopped
     ? new OperatingError("canceled", caught.message)
     // Opening a connection fails when the process is out of descriptors.
     : (snapshot !== 0 || file !== undefined) && caught instanceof SqliteError &&

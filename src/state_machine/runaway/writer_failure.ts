@@ -57,7 +57,7 @@ function isMachineFault(error: unknown): boolean {
   return isDiskFailure(error) || isOutOfSpace(error);
 }
 
-function isSound({ writer, nowMs }: FailedWriter): boolean {
+export function isSound({ writer, nowMs }: FailedWriter): boolean {
   const { connection } = writer;
   const deadlineMs = nowMs() + CHECK_MS_MAX;
   setProgressHandler(connection, PROGRESS_STEPS, () => nowMs() < deadlineMs);

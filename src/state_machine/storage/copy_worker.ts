@@ -3,21 +3,24 @@
  * SQLite owns its files, S1), or verifies one copy received from another node. Copies, checks and
  * their fsyncs must not block the writer or a reader. The thread handles one request or one cut, and exits.
  */
-import { rmSync } from "node:fs";
+import { rmSync, truncateSync } from "node:fs";
 import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { serveThread } from "../../os/deno_worker_thread.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
+import { syncPath } from "../../os/files/deno_published_file.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
-import { cutService } from "../cut/cut_reader.ts";
+import { cutService, pinFile } from "../cut/cut_reader.ts";
 import { EXPORT, unpackGeneration } from "../cut/exported_cut.ts";
+import { DamagedFile, openChecked, requireDamage } from "../file_damage.ts";
 import { SCAN_LARGE_BYTES } from "../limits.ts";
 import { asFatal, asRefusal } from "../thread_errors.ts";
 import { type CopiedState, copiedState } from "./copied_state.ts";
 import { writeCopyChecksum } from "./copy_checksum.ts";
-import { checkDatabase } from "../integrity/database_check.ts";
+import { assertIntact, checkDatabase } from "../integrity/database_check.ts";
 import { isDiskFull } from "../disk_full.ts";
 import {
   type GenerationPlace,
@@ -36,6 +39,10 @@ export type CopyTarget =
   | ({ readonly to: "generation"; readonly cacheBytes?: number | undefined } & GenerationPlace)
   /** A live file, or a self-contained one to send. It must not exist, and is not synced. */
   | { readonly to: "file" | "export"; readonly path: string }
+  /** A named database for another member (healing, V3). It is verified, and not synced. */
+  | { readonly to: "member"; readonly path: string }
+  /** No copy: `from` is a named database, and is verified. One that was received is also synced. */
+  | { readonly to: "check"; readonly isReceived?: boolean }
   /** No copy: `from` is a generation's file that was received, and is only verified and synced. */
   | ({
     readonly to: "nowhere";
@@ -49,7 +56,7 @@ export function copy(request: CopyRequest): CopiedState {
   try {
     const library = openLibrary(request.library);
     const catalog = request.to === "nowhere"
-      ? unpackGeneration(request, (path) => checkReceived(library, path, request))
+      ? unpackGeneration(request, (path) => emptyIfDamaged(library, path))
       : undefined;
     return { ...copiedState(run(library, request)), ...catalog && { catalog } };
   } catch (error) {
@@ -74,6 +81,20 @@ function run(library: Library, request: CopyRequest): ReturnType<typeof readStat
       const isSelfContained = request.to === "export";
       return copyState(library, { from, to: request.path, isDurable: false, isSelfContained });
     }
+    case "member": {
+      const state = copyState(library, { from, to: request.path, isDurable: false });
+      assertIntact(library, { path: request.path });
+      return state;
+    }
+    case "check": {
+      using pinned = pinFile(library, { id: DEFAULT_DATABASE, path: from }, Infinity);
+      const state = readState(pinned.connection);
+      // The sender has compared the indexes.
+      assertIntact(library, { path: from, skipsIndexes: request.isReceived === true });
+      pinned.connection.close();
+      if (request.isReceived === true) syncPath(from);
+      return state;
+    }
     case "nowhere": {
       const state = checkReceived(library, from, request);
       if (request.isCopy) writeCopyChecksum(request);
@@ -96,6 +117,17 @@ function checkReceived(
   return state;
 }
 
+/** The node goes on without a named database that has arrived damaged (catalog/staged_catalog.ts). */
+function emptyIfDamaged(library: Library, path: string): void {
+  try {
+    openChecked(path, () => stateOf(library, path));
+    assertIntact(library, { path, skipsIndexes: fileBytes(path) > SCAN_LARGE_BYTES });
+  } catch (error) {
+    requireDamage(error);
+    truncateSync(path);
+  }
+}
+
 function stateOf(library: Library, path: string): ReturnType<typeof readState> {
   using connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
   return readState(connection);
@@ -104,7 +136,8 @@ function stateOf(library: Library, path: string): ReturnType<typeof readState> {
 /** Removes the partial copy, which would use up the last space on a full disk. */
 function failure(request: CopyRequest, error: unknown): Error {
   if ("path" in request) rmSync(request.path, { force: true });
-  else removeGeneration(request);
+  else if ("generation" in request) removeGeneration(request);
+  if (error instanceof DamagedFile) return new FatalError(74, error.finding, error);
   const message = `Cannot copy the state: ${messageOf(error)}`;
   if (isDiskFull(error)) return new OperatingError("disk_full", message);
   const isStateDamaged = request.to === "generation" && isCorruption(error);

@@ -151,7 +151,7 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     generation,
     genesis: identity.genesis,
     record,
-    catalog: findCatalog(databasesFolder(dataDirectory), record, options.replay?.database),
+    catalog: findCatalog(databasesFolder(dataDirectory), record, options.replay),
     replay: options.replay,
     ...found,
   };

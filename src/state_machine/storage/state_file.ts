@@ -75,39 +75,53 @@ function genesisChain(identity: InitialIdentity): EntryChain {
  */
 export function copyState(
   library: Library,
-  options: {
-    readonly from: string;
-    readonly to: string;
-    /** Whether the copy must survive a power failure. The caller must sync its folder. */
-    readonly isDurable: boolean;
-    /** Whether it leaves WAL mode, as a durable copy always does. */
-    readonly isSelfContained?: boolean;
-  },
+  options: CopyOptions & { readonly from: string },
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
   using source = Connection.open(library, { path: options.from, mode: "readwrite" });
   setSwitches(source, { noCheckpointOnClose: true });
   source.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
   source.exec("PRAGMA query_only=ON");
-  assertCopySpace(source, options.to);
-  using target = Connection.open(library, { path: options.to, mode: "create" });
-  target.exec(`PRAGMA synchronous=${options.isDurable ? "FULL" : "OFF"}`);
   source.exec("BEGIN");
   // This read fixes the point in time.
   const state = readState(source);
-  using backup = new Backup({ source, target });
-  const step = backup.step(-1);
-  assert(step === "done", "copyState: the backup did not finish in one step");
-  backup.finish();
-  source.exec("COMMIT");
-  if (options.isDurable || options.isSelfContained === true) {
-    const [[mode] = []] = target.query("PRAGMA journal_mode=DELETE");
-    assert(mode === "delete", "copyState: the copy is not in rollback mode");
-  }
+  const { done } = copyPages(source, options).next();
+  assert(done === true, "copyState: the backup did not finish in one step");
   return state;
 }
 
+interface CopyOptions {
+  readonly to: string;
+  /** Whether the copy must survive a power failure. The caller must sync its folder. */
+  readonly isDurable: boolean;
+  /** Whether it leaves WAL mode, as a durable copy always does. */
+  readonly isSelfContained?: boolean;
+}
+
+/**
+ * The one way to copy a database: for a snapshot, a transfer, healing, a fork, a backup or a base.
+ * `source` must have a read transaction open (Q15). Yields after each `stepPages`.
+ */
+export function* copyPages(
+  source: Connection,
+  { to, isDurable, isSelfContained = false, stepPages = -1 }: CopyOptions & {
+    readonly stepPages?: number;
+  },
+): Generator<void, void, void> {
+  assertCopySpace(source, to);
+  using target = Connection.open(source.library, { path: to, mode: "create" });
+  target.exec(
+    isDurable ? "PRAGMA synchronous=FULL" : "PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF",
+  );
+  using backup = new Backup({ source, target });
+  while (backup.step(stepPages) !== "done") yield;
+  backup.finish();
+  if (!isDurable && !isSelfContained) return;
+  const [[mode] = []] = target.query("PRAGMA journal_mode=DELETE");
+  assert(mode === "delete", "copyPages: the copy is not in rollback mode");
+}
+
 /** Refuses a copy that cannot fit. It would fill the disk for other writers, such as the log. */
-export function assertCopySpace(source: Connection, to: string): void {
+function assertCopySpace(source: Connection, to: string): void {
   const [[pageCount] = []] = source.query("PRAGMA main.page_count");
   const [[pageSize] = []] = source.query("PRAGMA main.page_size");
   const sizeBytes = Number(pageCount) * Number(pageSize);

@@ -113,11 +113,15 @@ const LOAD_CALLS: { readonly [Step in LoadCall["step"]]: Reader<LoadStep<Step>> 
   }),
   stage: object({ step: oneOf("stage"), name: fileName, source: count, sizeBytes: count }),
   read: object({ step: oneOf("read"), name: fileName }),
+  find: object({ step: oneOf("find"), database: count, index: count, name: optional(fileName) }),
+  copy: object({ step: oneOf("copy"), database: count, index: count, fileIndex: count }),
   status: object({ step: oneOf("status"), name: fileName }),
 };
 
 const loadCall: Reader<LoadCall> = (value) =>
-  LOAD_CALLS[object({ step: oneOf("run", "stage", "read", "status") })(value).step](value);
+  LOAD_CALLS[object({ step: oneOf("run", "stage", "read", "status", "find", "copy") })(value).step](
+    value,
+  );
 
 const WORK: Readonly<Record<ForwardedWork["kind"], Reader<ForwardedWork>>> = {
   execute: object<Extract<ForwardedWork, { readonly kind: "execute" }>>({
@@ -198,7 +202,7 @@ const REQUESTS: {
     isUpgrading: optional(flag),
   }),
   send_state: object({ kind: oneOf("send_state"), indexMin: count }),
-  entry_status: object({ kind: oneOf("entry_status"), index: count }),
+  entry_status: object({ kind: oneOf("entry_status"), index: count, abortReason: optional(text) }),
   // The body is sent separately.
   forward: object({
     kind: oneOf("forward"),

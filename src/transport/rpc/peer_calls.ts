@@ -184,6 +184,8 @@ export interface SendStateRequest {
 export interface EntryStatusRequest {
   readonly kind: "entry_status";
   readonly index: number;
+  /** @see AskEntryStatus */
+  readonly abortReason?: string | undefined;
 }
 
 /** @see EntryStatusRequest */

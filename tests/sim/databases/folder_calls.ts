@@ -48,7 +48,7 @@ export function folderCalls(
     ...delayed(Deno, { open, rename: Deno.renameSync, lstat: Deno.lstatSync }),
     ...delayed(files, {
       open: (path) => open(path),
-      access: now.accessSync,
+      writeFile: now.writeFileSync,
       readdir: (path) => now.readdirSync(path).sort(),
       rename: now.renameSync,
       rm: now.rmSync,

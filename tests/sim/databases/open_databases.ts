@@ -1,14 +1,22 @@
 /** The production databases of the writer thread, with two open files, checked against the reference. */
 import { assert } from "../../../src/base/assert.ts";
-import type { ApplyEntry } from "../../../src/node/ports.ts";
+import { crc32c } from "../../../src/base/crc32c.ts";
+import type { Repair } from "../../../src/node/healing/copies_port.ts";
+import type { ApplyEntry, StateDigest } from "../../../src/node/ports.ts";
 import type { StepOutcome, TransactionStep } from "../../../src/node/transaction/step.ts";
+import { fileBytes } from "../../../src/os/files/deno_disk_space.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
+import { SqliteError } from "../../../src/sqlite/errors.ts";
+import { setSwitches } from "../../../src/sqlite/settings.ts";
 import type { CatalogRecord } from "../../../src/state_machine/catalog/catalog.ts";
 import { databaseFile, databasesFolder } from "../../../src/state_machine/catalog/catalog_paths.ts";
 import type { LiveState } from "../../../src/state_machine/live_state.ts";
 import { ApplyBatch, packBatch } from "../../../src/state_machine/writer/thread/apply_batch.ts";
 import { openFiles } from "../../../src/state_machine/writer/databases/open_files.ts";
-import type { WriterRequest } from "../../../src/state_machine/writer/thread/writer_messages.ts";
+import type {
+  Repaired,
+  WriterRequest,
+} from "../../../src/state_machine/writer/thread/writer_messages.ts";
 import type { ModelState } from "../model_state.ts";
 import {
   notSimulated,
@@ -40,6 +48,8 @@ export class OpenDatabases implements SimDatabase {
   readonly #live: LiveState;
   readonly #opened: ReturnType<typeof openFiles>;
   #isOpen = true;
+  /** Of all files, as of their last change. */
+  #taint = 0;
 
   constructor(around: Surroundings, live: LiveState) {
     this.#around = around;
@@ -57,6 +67,7 @@ export class OpenDatabases implements SimDatabase {
       },
       { library, nowMs: () => 0, sleepMs: () => {}, onBlockedByReaders: notSimulated, filesMax: 2 },
     );
+    this.#readTaints();
     this.check();
   }
 
@@ -68,7 +79,7 @@ export class OpenDatabases implements SimDatabase {
       chain: position.entryChain,
       configuration,
       featureLevel: position.featureLevel,
-      taint: 0,
+      taint: this.#taint,
       digest: 0,
       values: new Map(),
     };
@@ -101,19 +112,36 @@ export class OpenDatabases implements SimDatabase {
       [databases.editor.takeChanges(), databases.takeWrites()] as const,
     );
     for (const path of changes ? this.paths.values() : []) wals.onPublished(path);
+    if (changes) this.#readTaints();
     databases.maintain();
     const answers = outcome.answers.map((answer, at) => {
       const entry = entries[at] as ApplyEntry;
       chain = nextEntryChain(chain, entry);
       configuration = entry.configuration ?? configuration;
       host.onApplied(entry, { ...entry, chain, configuration, digest: undefined });
-      reference.apply(entry, { isFailed: typeof answer === "object" });
+      const isPassedOver = answer === undefined || Object(answer).code === "outcome_unknown";
+      if (!isPassedOver) reference.apply(entry, { isFailed: typeof answer === "object" });
       return entry.format === undefined ? undefined : answer;
     });
     if (writes?.some(({ resultChain }) => resultChain === undefined)) host.count("filesAhead");
     if (host.chance.happens(0.05)) this.check();
     host.keepInMemory(this.state);
     return { ...outcome, answers, changes, writes };
+  }
+
+  /** Whether plain SQLite can read the file. Only one that damage.ts has touched may be corrupt. */
+  isIntact(id: number): boolean {
+    const path = this.paths.get(id) ?? "";
+    if (fileBytes(path) === 0) return false;
+    if (!this.#around.reference.damagedPaths.has(path)) return true;
+    try {
+      using connection = Connection.open(testLibrary(), { path, mode: "readonly" });
+      return connection.query("PRAGMA integrity_check")[0]?.[0] === "ok" &&
+        connection.query("SELECT 1 FROM sqlite_dust_state").length === 1;
+    } catch (error) {
+      if (error instanceof SqliteError) return false;
+      throw error;
+    }
   }
 
   /** After a restart, a file may be ahead of the node. */
@@ -124,6 +152,7 @@ export class OpenDatabases implements SimDatabase {
     assert(`${list}` === `${expected}`, `at ${index} the databases are ${list}, not ${expected}`);
     for (const [id, path] of this.paths) {
       wals.onPublished(path);
+      if (!this.isIntact(id)) continue;
       using connection = Connection.open(testLibrary(), { path, mode: "readonly" });
       const fileIndex = Number(
         connection.query("SELECT applied_index FROM sqlite_dust_state")[0]?.[0],
@@ -134,10 +163,57 @@ export class OpenDatabases implements SimDatabase {
     }
   }
 
+  /** Changes one named database in a way on which no result depends. Copies and forks keep that. */
+  taint(value: number): void {
+    const [id = 0, path = ""] = [...this.paths][value % this.paths.size] ?? [];
+    if (id === 0 || !this.isIntact(id)) return;
+    using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
+    setSwitches(connection, { noCheckpointOnClose: true });
+    try {
+      connection.exec(`PRAGMA user_version = ${value}`);
+    } catch (error) {
+      // A transaction has the lock.
+      if (!(error instanceof SqliteError && error.class === "busy")) throw error;
+    }
+    this.#readTaints();
+  }
+
+  /** As the real one, it abstains while a file is damaged or ahead. */
+  digest(): StateDigest | undefined {
+    const [{ index }, states] = [this.state, this.#namedStates()];
+    if (states.some((state) => state === undefined || Number(state[0]) > index)) return undefined;
+    return {
+      index,
+      resultChain: "",
+      content: String(crc32c(new TextEncoder().encode(`${states}`))),
+    };
+  }
+
+  #readTaints(): void {
+    this.#taint = this.#namedStates().reduce((sum, state) => sum + Number(state?.[1] ?? 0), 0);
+  }
+
+  #namedStates() {
+    return [...this.paths].filter(([id]) => id > 0).map(([id, path]) => {
+      if (!this.isIntact(id)) return undefined;
+      using connection = Connection.open(testLibrary(), { path, mode: "readonly" });
+      return connection.query(
+        "SELECT applied_index, user_version, result_chain FROM sqlite_dust_state, pragma_user_version",
+      )[0];
+    });
+  }
+
   sync(): Promise<number> {
     const index = this.#opened.defaultFile.writer.sync() ?? notSimulated();
     this.#around.wals.beginSync(this.#live.path)();
     return Promise.resolve(index);
+  }
+
+  repair(id: number, repair: Repair): Repaired {
+    const repaired = structuredClone(this.#opened.databases.repair(id, repair));
+    for (const path of this.paths.values()) this.#around.wals.onPublished(path);
+    this.#readTaints();
+    return repaired;
   }
 
   runStep(step: TransactionStep): StepOutcome {

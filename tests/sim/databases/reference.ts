@@ -42,6 +42,9 @@ export class Reference implements Disposable {
   /** By the request's signal, and by the id of its upload. */
   readonly loads = new Map<AbortSignal | string | undefined, TenantRequest>();
   readonly #sqlite = Connection.open(testLibrary(), { path: ":memory:", mode: "create" });
+  /** The files that damage.ts has damaged at some time. */
+  readonly damagedPaths = new Set<string>();
+  readonly #seen = new Set<number>();
   #index = 0;
 
   rowsAt(database: number, index = Infinity): string | undefined {
@@ -62,14 +65,20 @@ export class Reference implements Disposable {
         true;
   }
 
-  /** Only the first node to apply an entry counts. */
+  /** Only the first node to run an entry counts. Nodes without its file may be far ahead. */
   apply({ index, kind, payload }: ApplyEntry, { isFailed }: { readonly isFailed: boolean }): void {
-    if (index <= this.#index || kind !== "normal" || payload.length === 0) return;
-    this.#index = index;
+    if (this.#seen.has(index) || kind !== "normal" || payload.length === 0) return;
+    this.#seen.add(this.#index = index);
     const command = decodeCommand(payload);
     if (command.kind === "drop_database") this.#set(command.id, undefined);
     if (command.kind === "create_database") {
       const { name, settings, loadedFile } = command;
+      const restore = command.replaces === undefined ? undefined : this.#loadOf(loadedFile ?? "");
+      if (restore !== undefined) {
+        if (this.rowsAt(restore.database) === undefined) return;
+        this.done.set(restore.id, restore.database);
+        return this.#set(restore.database, restore.rows);
+      }
       if (this.listAt().some((each) => each.endsWith(` ${name}`))) return;
       const rows = loadedFile === undefined ? "" : this.#loadOf(loadedFile)?.rows;
       this.done.set(Number(settings?.epoch), this.tenants.length);
@@ -80,7 +89,7 @@ export class Reference implements Disposable {
     const sql = command.statements.map((each) => each.sql).join();
     const id = load?.id ?? Number(/INTO tenant VALUES\(\d, (\d+)/.exec(sql)?.[1]);
     const database = databaseOf(payload);
-    const before = this.rowsAt(database);
+    const before = this.rowsAt(database, index);
     // A forwarded write may be in the log twice (X1).
     if (Number.isNaN(id) || this.done.has(id) || before === undefined) return;
     this.done.set(id, database);
@@ -96,7 +105,9 @@ export class Reference implements Disposable {
   }
 
   #set(database: number, rows: string | undefined): void {
-    this.tenants[database]?.versions.push({ index: this.#index, rows });
+    const versions = this.tenants[database]?.versions;
+    versions?.push({ index: this.#index, rows });
+    versions?.sort((left, right) => left.index - right.index);
   }
 
   #run(rows: string, sql: string): string {

@@ -13,7 +13,10 @@ export class SyncedWals {
 
   /** A new file is durable, with an empty WAL. */
   onPublished(path: string): void {
-    if (!this.#synced.has(path)) this.#synced.set(path, { file: readFileSync(path), walBytes: 0 });
+    if (!existsSync(path)) this.#synced.delete(path);
+    else if (!this.#synced.has(path)) {
+      this.#synced.set(path, { file: readFileSync(path), walBytes: 0 });
+    }
   }
 
   /** @returns the end of the sync, which covers only what was written before its start. */

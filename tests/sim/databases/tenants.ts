@@ -12,7 +12,7 @@ import type { World } from "../world.ts";
 import { unknownDatabase } from "../../../src/command/database_id.ts";
 import { OpenDatabases } from "./open_databases.ts";
 import { TABLE, type TenantRequest, writeOf } from "./reference.ts";
-import { OperatingError } from "../../../src/base/errors.ts";
+import { notLeader, OperatingError } from "../../../src/base/errors.ts";
 import { runInBackground } from "../../../src/base/background.ts";
 import { INITIAL_SETTINGS } from "../../../src/base/named_database.ts";
 import { RECORDS_FORMAT } from "../../../src/command/hrana/result_records.ts";
@@ -103,6 +103,8 @@ export class Tenants {
         process?.failed(error);
       }
       for (const [number, path] of database.paths) {
+        // healing.ts has checked that for the members.
+        if (!database.isIntact(number)) continue;
         const [text, other = text] = [contentOf(path), texts.get(number)];
         if (number > 0 && text !== other) {
           judge.fail(`node ${id} has\n${text}\nand another\n${other}`);
@@ -113,22 +115,33 @@ export class Tenants {
   }
 
   async #act(process: SimProcess): Promise<void> {
-    const { reference, trace } = this.#world;
+    const { reference } = this.#world;
     const kind = this.#chance.pick(KINDS) ?? "write";
     const database = parseInt(this.#chance.pick(["0", ...reference.listAt()]) ?? "");
     // clients.ts has tables of its own in the default database.
     if (database === 0 && (kind === "drop" || kind === "file")) return;
     if (kind === "transaction" && process.node?.status.isLeader !== true) return;
+    await this.request(process, kind, database);
+  }
+
+  /** @returns the error, unless the request was acknowledged. */
+  async request(
+    process: SimProcess,
+    kind: Kind,
+    database: number,
+  ): Promise<OperatingError | undefined> {
+    const { trace } = this.#world;
     const request = { id: ++this.#lastId, database, floor: this.#floor };
     trace.note(`tenant_${kind}`, process.machine.id, [request.id, database]);
     try {
       // As a route does.
       await process.calls?.database.named.require(database);
       const response = await this.#send(process, kind, request);
-      if (!process.isAlive) return;
+      if (!process.isAlive) return notLeader();
       this.#floor = Math.max(this.#floor, response?.raftIndex ?? 0);
       this.#answers.push({ request, kind });
       this.#world.count(COUNTERS[kind]);
+      return undefined;
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;
       trace.note(
@@ -137,8 +150,9 @@ export class Tenants {
         [request.id],
         () => `${request.id} ${error}`,
       );
-      if (!process.isAlive || error.code === "outcome_unknown") return;
+      if (!process.isAlive || error.code === "outcome_unknown") return error;
       this.#answers.push({ request, kind, refusal: error });
+      return error;
     }
   }
 

@@ -19,8 +19,8 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
   }),
   bug("fork_without_its_file", "loads (S6)", {
     in: "src/state_machine/writer/databases/catalog_editor.ts",
-    find: "staged: loadedFile && this.staged?.path",
-    replace: "staged: undefined",
+    find: "name && this.staged?.path",
+    replace: "undefined",
   }),
   bug("upload_discarded_while_staged", "loads (S6)", {
     in: "src/state_machine/load/load_files.ts",

@@ -3,14 +3,14 @@ import { bug, type PlantedBug } from "./planted_bug.ts";
 
 export const STATE_BUGS: readonly PlantedBug[] = [
   bug("snapshot_without_sync", "durable applied index (D3)", {
-    in: "src/state_machine/state_machine.ts",
-    find: "await this.#threads.writer.sync()",
-    replace: "this.#applied.index",
+    in: "src/state_machine/snapshots.ts",
+    find: "await this.#current.threads.writer.sync()",
+    replace: "{ index: this.#options.applier.applied.index }",
   }),
   bug("switch_keeps_old_generation", "atomic snapshot install (S2)", {
-    in: "src/state_machine/state_machine.ts",
-    find: "this.#generation = generation;\n      this.#durableIndex = this.#applied.index;",
-    replace: "this.#durableIndex = this.#applied.index;",
+    in: "src/state_machine/snapshots.ts",
+    find: "this.#generation = generation;",
+    replace: "",
   }),
   bug("load_outwaits_its_majority", "loads (S6)", {
     in: "src/node/load/load_leader.ts",

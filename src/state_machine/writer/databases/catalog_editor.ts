@@ -3,25 +3,33 @@
  * file is published before the catalog names it. database_set.ts then moves the catalog past the entry.
  */
 import { assert, assertDefined } from "../../../base/assert.ts";
-import { DATABASES_MAX, DEFAULT_NAME, nameTakenText } from "../../../base/named_database.ts";
+import {
+  DATABASES_MAX,
+  DEFAULT_NAME,
+  healingText,
+  nameTakenText,
+} from "../../../base/named_database.ts";
 import type { CreateDatabaseCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { unknownDatabase } from "../../../command/database_id.ts";
 import type { EntryResult } from "../../../node/ports.ts";
-import type {
-  Catalog,
-  CatalogChange,
-  CatalogDatabase,
-  ReplayScope,
+import {
+  type Catalog,
+  type CatalogChange,
+  type CatalogDatabase,
+  loadedAt,
+  type ReplayScope,
 } from "../../catalog/catalog.ts";
 import { databaseFile } from "../../catalog/catalog_paths.ts";
 import { createDatabaseFile, isPublished } from "../../catalog/new_files.ts";
+import { requireDamage } from "../../file_damage.ts";
 import { applyLoadEntry, publishStaged } from "../../load/staged_file.ts";
 import { firstRecord, type Position } from "../../system_tables/state_record.ts";
 import type { ApplyBatch } from "../thread/apply_batch.ts";
 import type { BatchOutcome } from "../entries/batch_runner.ts";
 import type { FileCache } from "./file_cache.ts";
 import type { Writer } from "../writer.ts";
+import { Outages } from "./outages.ts";
 
 /** The file of a load or a fork (S6), which the main thread has handed over. */
 export interface StagedFile {
@@ -42,17 +50,36 @@ export const NO_DATABASE: EntryResult = {
   code: unknownDatabase().code,
 };
 
-type Outcome = EntryResult | { readonly awaitedFile: string };
+/** What apply waits for. @see ApplyOutcome */
+export interface AwaitedFile {
+  readonly awaitedFile: string;
+  readonly awaitedDatabase: number;
+}
+
+type Outcome = EntryResult | AwaitedFile;
+
+/** The result of an entry that this node has passed over. Members with the file apply it. */
+export function passedOver({ name }: CatalogDatabase): EntryResult {
+  return {
+    error: `The write may or may not take effect. ${healingText(name)}`,
+    code: "outcome_unknown",
+  };
+}
 
 /** Its methods throw on a full disk, and may then be repeated. */
 export class CatalogEditor {
   /** Lets the entry that has awaited this file be applied. */
   staged: StagedFile | undefined;
+  readonly outages: Outages;
   readonly #options: CatalogEditorOptions;
   #changes: CatalogChange[] | undefined;
 
-  constructor(options: CatalogEditorOptions) {
+  constructor(options: CatalogEditorOptions, appliedIndex: number) {
     this.#options = options;
+    this.outages = new Outages(
+      { ...options, record: (...change) => this.#record(...change) },
+      appliedIndex,
+    );
   }
 
   /** Those since the last call; undefined for none, unless the catalog is new. */
@@ -81,35 +108,24 @@ export class CatalogEditor {
     });
   }
 
-  /** Gives a new file to the database of the first entry without an answer. @returns false if that is not here. */
+  /** Gives a new file to the database of the first entry without an answer. */
   load(
     catalog: Catalog,
     batch: ApplyBatch,
     { answers, name }: Pick<BatchOutcome, "answers"> & { readonly name: string },
-  ): boolean {
+  ): Outcome {
     const old = assertDefined(
       catalog.get(batch.database(answers.length)),
       "CatalogEditor: no database to load",
     );
-    const index = batch.index(answers.length);
-    const path = this.#pathOf(loadedAt(old, index));
-    const [{ staged }, { library }] = [this, this.#options.defaultWriter.connection];
-    const isThere = isPublished(path);
-    if (!isThere && this.#options.replay !== undefined) {
-      this.#record(catalog, "loaded", { ...old, lost: { index, lastIndex: old.lastIndex } });
-      return true;
-    }
-    if (!isThere) {
-      if (staged?.name !== name) return false;
-      const paths = { staged: staged.path, statePath: this.#pathOf(old), path };
+    const { library } = this.#options.defaultWriter.connection;
+    const make = (path: string, staged = ""): void =>
       publishStaged(
         library,
-        paths,
-        () => applyLoadEntry(library, staged, { batch, answers, shared: catalog }),
+        { staged, statePath: this.#pathOf(old), path },
+        () => applyLoadEntry(library, { path: staged, name }, { batch, answers, shared: catalog }),
       );
-    }
-    this.#record(catalog, "loaded", loadedAt(old, index));
-    return true;
+    return this.#publish(catalog, loadedAt(old, batch.index(answers.length)), { name, make });
   }
 
   /** Whether a replay passes over this entry's database. A lost one returns with the file of a later load. */
@@ -125,7 +141,12 @@ export class CatalogEditor {
   }
 
   #create(catalog: Catalog, command: CreateDatabaseCommand, position: Position): Outcome {
-    const { name, nonce, foreignKeys, loadedFile } = command;
+    const { name, nonce, replaces } = command;
+    if (replaces !== undefined) {
+      const old = catalog.get(replaces);
+      if (old === undefined) return NO_DATABASE;
+      return this.#makeFile(catalog, loadedAt(old, position.appliedIndex), { command, position });
+    }
     const present = catalog.named(name);
     if (present !== undefined) {
       return present.nonce === nonce ? "[]" : { error: nameTakenText(name), code: "bad_request" };
@@ -136,29 +157,64 @@ export class CatalogEditor {
         code: "conflict",
       };
     }
-    const database = catalog.plan(command);
-    const path = this.#pathOf(database);
-    if (!this.#isWanted(name) || isPublished(path)) {
-      return this.#record(catalog, "created", database);
-    }
-    if (loadedFile !== undefined && this.staged?.name !== loadedFile) {
-      if (this.#options.replay === undefined) return { awaitedFile: loadedFile };
-      return this.#record(catalog, "created", {
-        ...database,
-        lost: { index: database.fileIndex, lastIndex: 0 },
-      });
-    }
+    return this.#makeFile(catalog, catalog.plan(command), { command, position });
+  }
+
+  /** The file gets new system tables, so no earlier file is needed. */
+  #makeFile(
+    catalog: Catalog,
+    database: CatalogDatabase,
+    { command, position }: { readonly command: CreateDatabaseCommand; readonly position: Position },
+  ): Outcome {
+    const { foreignKeys, loadedFile: name } = command;
     const { clusterId, connection: { library }, record: { extensions } } =
       this.#options.defaultWriter;
-    createDatabaseFile(library, { path, staged: loadedFile && this.staged?.path }, {
-      record: { ...firstRecord(position, { clusterId, foreignKeys }), extensions },
-      identity: { clusterId, configuration: catalog.configuration },
-    });
-    return this.#record(catalog, "created", database);
+    const make = (path: string, staged?: string): void =>
+      createDatabaseFile(library, { path, staged }, {
+        record: { ...firstRecord(position, { clusterId, foreignKeys }), extensions },
+        identity: { clusterId, configuration: catalog.configuration },
+      });
+    return this.#publish(catalog, database, { name, make });
+  }
+
+  /** Records a database with a new file. `name` is that of the staged file that `make` needs, if any. */
+  #publish(
+    catalog: Catalog,
+    database: CatalogDatabase,
+    { name, make }: {
+      readonly name: string | undefined;
+      readonly make: (path: string, staged?: string) => void;
+    },
+  ): Outcome {
+    const { id, fileIndex: index } = database;
+    const [old, path] = [catalog.get(id), this.#pathOf(database)];
+    const kind = old === undefined ? "created" : "loaded";
+    const miss = (cause: string): EntryResult => {
+      this.outages.begin(catalog, database, cause);
+      return passedOver(database);
+    };
+    if (!this.#isWanted(database.name) || isPublished(path)) {
+      return this.#record(catalog, kind, database);
+    }
+    if (name !== undefined && this.staged?.name !== name) {
+      if (this.#options.replay !== undefined) {
+        const lost = { index, lastIndex: old?.lost?.lastIndex ?? old?.lastIndex ?? 0 };
+        return this.#record(catalog, kind, { ...old ?? database, lost });
+      }
+      if (!this.outages.mayMiss(id, index)) return { awaitedFile: name, awaitedDatabase: id };
+      return miss(`this node has not received the file of entry ${index}`);
+    }
+    try {
+      make(path, name && this.staged?.path);
+    } catch (error) {
+      return miss(requireDamage(error));
+    }
+    return this.#record(catalog, kind, database);
   }
 
   #record(catalog: Catalog, kind: CatalogChange["kind"], database: CatalogDatabase): EntryResult {
     if (kind !== "configured") this.#options.files.close(database.id);
+    if (kind !== "configured" && kind !== "lost") this.outages.end(database.id);
     if (kind === "dropped") catalog.remove(database);
     else catalog.add(database);
     (this.#changes ??= []).push({ kind, database });
@@ -172,15 +228,4 @@ export class CatalogEditor {
   #pathOf(database: CatalogDatabase): string {
     return databaseFile(this.#options.folder, database).path;
   }
-}
-
-function loadedAt(database: CatalogDatabase, index: number): CatalogDatabase {
-  return {
-    ...database,
-    fileIndex: index,
-    lastIndex: index,
-    isLoaded: true,
-    sizeBytes: 0,
-    lost: undefined,
-  };
 }

@@ -7,17 +7,25 @@ import { entryChainText, isSameEntryChain } from "../../../base/entry_chain.ts";
 import type { FatalError } from "../../../base/errors.ts";
 import { changesCatalog } from "../../../command/command_format.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../../command/database_id.ts";
+import type { Repair } from "../../../node/healing/copies_port.ts";
 import type { DatabaseWrite, Decision, EntryResult } from "../../../node/ports.ts";
-import type { StepOutcome, TransactionStep } from "../../../node/transaction/step.ts";
-import { Catalog, type CatalogRecord, type ReplayScope } from "../../catalog/catalog.ts";
+import type { TransactionStep } from "../../../node/transaction/step.ts";
+import {
+  Catalog,
+  type CatalogDatabase,
+  type CatalogRecord,
+  type ReplayScope,
+} from "../../catalog/catalog.ts";
 import { databaseFile } from "../../catalog/catalog_paths.ts";
 import { saveFirstCatalog } from "../../catalog/new_files.ts";
 import { isDiskFull } from "../../disk_full.ts";
+import { DamagedFile, requireDamage, staleFileText } from "../../file_damage.ts";
+import { isSound } from "../../runaway/writer_failure.ts";
 import { positionOf } from "../../system_tables/state_record.ts";
-import { damagedFile } from "../../thread_errors.ts";
 import type { ApplyBatch } from "../thread/apply_batch.ts";
 import type { BatchOutcome, UntilDurable } from "../entries/batch_runner.ts";
-import { CatalogEditor, NO_DATABASE } from "./catalog_editor.ts";
+import type { Repaired, WriterStepOutcome } from "../thread/writer_messages.ts";
+import { type AwaitedFile, CatalogEditor, NO_DATABASE, passedOver } from "./catalog_editor.ts";
 import type { FileCache } from "./file_cache.ts";
 import type { OpenFile } from "./open_file.ts";
 import type { Writer } from "../writer.ts";
@@ -29,6 +37,7 @@ export interface DatabaseSetOptions {
   readonly folder: string;
   readonly catalog: CatalogRecord | undefined;
   readonly replay?: ReplayScope | undefined;
+  readonly nowMs: () => number;
   readonly untilDurable: UntilDurable | undefined;
 }
 
@@ -50,7 +59,11 @@ export class DatabaseSet implements Disposable {
     this.#options = options;
     this.#default = this.current = options.defaultFile.writer;
     const { folder, files, replay } = options;
-    this.editor = new CatalogEditor({ folder, files, replay, defaultWriter: this.#default });
+    const { appliedIndex } = options.catalog?.position ?? this.#default.record;
+    this.editor = new CatalogEditor(
+      { folder, files, replay, defaultWriter: this.#default },
+      appliedIndex,
+    );
     if (options.catalog === undefined) return;
     this.#assertSameHistory(this.#default, this.#useCatalog(options.catalog));
   }
@@ -90,8 +103,8 @@ export class DatabaseSet implements Disposable {
   /** Applies all entries of a batch, or a prefix. @throws {FatalError} */
   apply(batch: ApplyBatch): BatchOutcome {
     for (let answers: Answers = [];;) {
-      const to = endOfRun(batch, answers.length);
-      const outcome = this.#applyRun(batch, answers, to);
+      const to = this.#endOfRun(batch, answers.length);
+      const outcome = this.#applyUnlessDamaged(batch, answers, to);
       answers = outcome.answers;
       if (answers.length < to || to === batch.count) return outcome;
       // A long write has a batch of its own.
@@ -100,9 +113,9 @@ export class DatabaseSet implements Disposable {
   }
 
   /** @see OpenTransaction.run */
-  runStep(step: TransactionStep): StepOutcome {
+  runStep(step: TransactionStep): WriterStepOutcome {
+    const id = databaseOf(step.payload);
     try {
-      const id = databaseOf(step.payload);
       const file = this.#use(id);
       if (file === undefined) {
         return { kind: "ended", reason: "its database was dropped", isDiskFull: false };
@@ -110,9 +123,20 @@ export class DatabaseSet implements Disposable {
       if (!step.isConcurrent) file.checkpointer.postpone();
       return file.writer.runStep(step, this.#catalog?.get(id)?.settings.writeMsMax);
     } catch (error) {
-      if (!isDiskFull(error)) throw error;
+      if (!isDiskFull(error)) return { kind: "damaged", cause: this.#confirmDamage(id, error) };
       return { kind: "ended", reason: "the disk is full", isDiskFull: true };
     }
+  }
+
+  /** @see DatabaseCopiesPort.repair */
+  repair(id: number, repair: Repair): Repaired {
+    let isDone = false;
+    try {
+      isDone = this.#catalog !== undefined && this.editor.outages.repair(this.#catalog, id, repair);
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+    }
+    return { isDone, changes: this.editor.takeChanges() };
   }
 
   /** @see Writer.rollback */
@@ -132,6 +156,73 @@ export class DatabaseSet implements Disposable {
     this.#options.defaultFile[Symbol.dispose]();
   }
 
+  /** The position after the consecutive entries of one database. Any entry may end an outage. */
+  #endOfRun(batch: ApplyBatch, from: number): number {
+    const id = batch.database(from);
+    if (changesCatalog(batch.kind(from)) || this.#catalog?.get(id)?.outage) return from + 1;
+    let to = from + 1;
+    while (to < batch.count && batch.database(to) === id && !changesCatalog(batch.kind(to))) to++;
+    return to;
+  }
+
+  /** Damage begins an outage, and the entries that are not applied must come again. */
+  #applyUnlessDamaged(batch: ApplyBatch, answers: Answers, to: number): BatchOutcome {
+    try {
+      return this.#applyRun(batch, answers, to);
+    } catch (error) {
+      const id = batch.database(answers.length);
+      const cause = this.#confirmDamage(id, error);
+      const catalog = this.#requireCatalog();
+      this.#options.untilDurable?.(batch.index(to - 1), undefined);
+      this.editor.outages.begin(catalog, catalog.get(id) as CatalogDatabase, cause);
+      const length = this.appliedIndex + 1 - batch.index(0);
+      return outcomeOf(Array.from({ length }, (_, at) => answers[at]));
+    }
+  }
+
+  /**
+   * Closes a damaged named database. @returns what is wrong with it.
+   * @throws any other error, also if SQLite has reported corruption in an intact file (A4b).
+   */
+  #confirmDamage(id: number, error: unknown): string {
+    const { files, replay, nowMs } = this.#options;
+    if (id === DEFAULT_DATABASE || replay !== undefined) throw error;
+    const cause = requireDamage(error);
+    const isOther = error instanceof DamagedFile
+      ? error.path === this.#default.connection.path
+      : this.current !== this.#default && isSound({ writer: this.current, nowMs });
+    if (isOther) throw error;
+    this.current = this.#default;
+    files.close(id);
+    return cause;
+  }
+
+  /** @returns undefined if the next entry's database has a file that may take it. */
+  #withoutFile(batch: ApplyBatch, answers: Answers): BatchOutcome | undefined {
+    const [catalog, at] = [this.#catalog, answers.length];
+    const database = catalog?.get(batch.database(at));
+    if (catalog === undefined || database === undefined) return undefined;
+    const [{ id }, index] = [database, batch.index(at)];
+    const action = this.editor.outages.actionFor(catalog, database, index);
+    if (action === "apply") return undefined;
+    if (action === "pass") (this.#writes ??= []).push({ id, index, tables: [], sizeBytes: 0 });
+    return this.#settle(
+      batch,
+      answers,
+      action === "pass" ? passedOver(database) : { awaitedFile: "", awaitedDatabase: id },
+    );
+  }
+
+  /** Passes the next entry with its result, or stops before it. */
+  #settle(batch: ApplyBatch, answers: Answers, result: EntryResult | AwaitedFile): BatchOutcome {
+    this.current = this.#default;
+    if (typeof result === "string" || !("awaitedFile" in result)) {
+      return outcomeOf(this.#pass(batch, answers, { to: answers.length + 1, result }));
+    }
+    this.#options.untilDurable?.(batch.index(answers.length), undefined);
+    return { ...outcomeOf(answers), ...result };
+  }
+
   /** Applies the entries after those that have their `answers`, and before `to`. */
   #applyRun(batch: ApplyBatch, answers: Answers, to: number): BatchOutcome {
     const at = answers.length;
@@ -140,15 +231,13 @@ export class DatabaseSet implements Disposable {
       if (changesCatalog(batch.kind(at))) {
         const catalog = this.#requireCatalog();
         this.current = this.#default;
-        const result = this.editor.apply(catalog, batch, at);
-        if (typeof result === "object" && "awaitedFile" in result) {
-          return { ...outcomeOf(answers), ...result };
-        }
-        return outcomeOf(this.#pass(batch, answers, { to, result }));
+        return this.#settle(batch, answers, this.editor.apply(catalog, batch, at));
       }
       if (this.#catalog !== undefined && this.editor.leavesOut(this.#catalog, batch, at)) {
         return outcomeOf(this.#pass(batch, answers, { to }));
       }
+      const outcome = this.#withoutFile(batch, answers);
+      if (outcome !== undefined) return outcome;
       file = this.#use(batch.database(at));
       if (file === undefined) {
         return outcomeOf(this.#pass(batch, answers, { to, result: NO_DATABASE }));
@@ -182,13 +271,15 @@ export class DatabaseSet implements Disposable {
     const { answers, awaitedFile: name } = outcome;
     if (name === undefined || writer === this.#default) return outcome;
     try {
-      if (!this.editor.load(this.#catalog, batch, { answers, name })) return outcome;
+      return this.#settle(
+        batch,
+        answers,
+        this.editor.load(this.#catalog, batch, { answers, name }),
+      );
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       return { ...outcomeOf(answers), isDiskFull: true };
     }
-    this.current = this.#default;
-    return outcomeOf(this.#pass(batch, answers, { to: answers.length + 1, result: "[]" }));
   }
 
   /** Notes that the current database has the last entry. */
@@ -250,7 +341,7 @@ export class DatabaseSet implements Disposable {
     if (!isAhead && appliedIndex !== database.lastIndex) {
       throw damaged(
         file.writer,
-        `its last entry is ${appliedIndex}, and should be ${database.lastIndex}`,
+        staleFileText(appliedIndex, database.lastIndex),
       );
     }
     if (isAhead) {
@@ -286,19 +377,10 @@ export class DatabaseSet implements Disposable {
   }
 }
 
-/** The position after the consecutive entries of one database. */
-function endOfRun(batch: ApplyBatch, from: number): number {
-  if (changesCatalog(batch.kind(from))) return from + 1;
-  const id = batch.database(from);
-  let to = from + 1;
-  while (to < batch.count && batch.database(to) === id && !changesCatalog(batch.kind(to))) to++;
-  return to;
-}
-
 function outcomeOf(answers: Answers): BatchOutcome {
   return { answers, blocked: undefined, isDiskFull: false };
 }
 
 function damaged({ connection }: Writer, cause: string): FatalError {
-  return damagedFile(connection.path, cause);
+  return new DamagedFile(connection.path, cause);
 }

@@ -1,8 +1,7 @@
 /** The named databases that the writer thread has open. It closes the one that was used least recently. */
 import { fileBytes } from "../../../os/files/deno_disk_space.ts";
-import { SqliteError } from "../../../sqlite/errors.ts";
 import type { DatabaseFile } from "../../catalog/catalog_paths.ts";
-import { damagedFile } from "../../thread_errors.ts";
+import { DamagedFile, openChecked, requireDamage } from "../../file_damage.ts";
 import type { OpenFile } from "./open_file.ts";
 
 /** The next connection reads the whole WAL, and does not know when a checkpoint is due. */
@@ -15,6 +14,8 @@ export class FileCache implements Disposable {
   readonly #files = new Map<number, OpenFile>();
   /** Those that were used since the last `maintain`, or that it has not finished with. */
   readonly #used = new Set<OpenFile>();
+  /** By id: the damage that checkpoints have found. */
+  readonly #findings = new Map<number, string>();
   /** Into how many parts the budget for page caches is divided. It doubles, so that few opens resize all. */
   shareCount = 1;
 
@@ -43,15 +44,20 @@ export class FileCache implements Disposable {
 
   /** @see OpenFile.maintain */
   maintain(): boolean {
-    for (const file of this.#used) if (!file.maintain()) this.#used.delete(file);
+    for (const file of this.#used) {
+      this.#checkpoint(file, () => file.maintain() || this.#used.delete(file));
+    }
     return this.#used.size > 0;
   }
 
   /** Does nothing if it is not open. */
   close(id: number): void {
-    using file = this.#files.get(id);
+    const file = this.#files.get(id);
     this.#files.delete(id);
-    if (file !== undefined) this.#used.delete(file);
+    this.#findings.delete(id);
+    if (file === undefined) return;
+    this.#used.delete(file);
+    this.#checkpoint(file, () => file[Symbol.dispose]());
   }
 
   [Symbol.dispose](): void {
@@ -64,13 +70,22 @@ export class FileCache implements Disposable {
       this.shareCount *= 2;
       for (const { checkpointer } of this.#files.values()) checkpointer.fitCache();
     }
+    const finding = this.#findings.get(file.id);
+    if (finding !== undefined) throw new DamagedFile(file.path, finding);
+    return openChecked(file.path, () => this.#open(file));
+  }
+
+  /** Damage that a checkpoint finds concerns the next use of that file, and not the current entry. */
+  #checkpoint(file: OpenFile, work: () => unknown): void {
     try {
-      return this.#open(file);
+      work();
     } catch (error) {
-      // The entry that needs it is not to blame (A4b).
-      throw error instanceof SqliteError && error.isCorruption
-        ? damagedFile(file.path, error.message)
-        : error;
+      const cause = requireDamage(error);
+      for (const [id, each] of this.#files) {
+        if (each !== file) continue;
+        this.close(id);
+        this.#findings.set(id, cause);
+      }
     }
   }
 
@@ -79,12 +94,13 @@ export class FileCache implements Disposable {
     const idle = this.#files.entries().find(([, { writer, checkpointer }]) =>
       !writer.isInTransaction && !checkpointer.isWaiting
     );
-    const [id, { writer, checkpointer }] = idle ??
+    const [id, file] = idle ??
       this.#files.entries().next().value as [number, OpenFile];
+    const { writer, checkpointer } = file;
     writer.rollback();
     if (fileBytes(`${writer.connection.path}-wal`) > CLOSED_WAL_BYTES_MAX) {
-      checkpointer.tryTruncating(0);
+      this.#checkpoint(file, () => checkpointer.tryTruncating(0));
     }
-    this.close(id);
+    if (this.#files.has(id)) this.close(id);
   }
 }

@@ -55,8 +55,8 @@ export class OpenFile implements Disposable {
   }
 
   [Symbol.dispose](): void {
+    using _writer = this.writer;
     this.checkpointer.postpone();
     this.checkpointer.finish();
-    this.writer[Symbol.dispose]();
   }
 }

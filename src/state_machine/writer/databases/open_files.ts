@@ -37,6 +37,7 @@ export function openFiles(
     folder,
     catalog: place.catalog,
     replay: place.replay,
+    nowMs: parts.nowMs,
     untilDurable: parts.untilDurable,
   });
   return { databases, defaultFile };

@@ -46,6 +46,7 @@ export interface BatchOutcome {
   readonly blocked: Blocked | undefined;
   /** @see ApplyOutcome.awaitedFile */
   readonly awaitedFile?: string | undefined;
+  readonly awaitedDatabase?: number | undefined;
   readonly isDiskFull: boolean;
 }
 

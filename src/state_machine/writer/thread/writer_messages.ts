@@ -5,6 +5,7 @@
  * Results are sent as one string with a table of lengths, because cloning many small strings costs
  * more than applying the entries.
  */
+import type { Repair } from "../../../node/healing/copies_port.ts";
 import type {
   Blocked,
   DatabaseWrite,
@@ -64,6 +65,12 @@ export type WriterRequest =
   | { readonly kind: "staged"; readonly file: StagedFile }
   | { readonly kind: "retry"; readonly index: number }
   | { readonly kind: "decision"; readonly decision: Decision }
+  | {
+    readonly kind: "repair";
+    readonly id: number;
+    readonly database: number;
+    readonly repair: Repair;
+  }
   | { readonly kind: "sync"; readonly id: number }
   | { readonly kind: "stats"; readonly id: number }
   | { readonly kind: "close"; readonly id: number };
@@ -104,6 +111,7 @@ export type WriterReply =
     readonly writes?: readonly DatabaseWrite[] | undefined;
     readonly blocked: Blocked | undefined;
     readonly awaitedFile?: string | undefined;
+    readonly awaitedDatabase?: number | undefined;
     /** Whether a `long` message was sent during the batch. */
     readonly wasLong: boolean;
     readonly costMs: number;
@@ -112,7 +120,12 @@ export type WriterReply =
     readonly hasFreeSpace: boolean;
   }
   | { readonly kind: "long"; readonly report: LongWriteReport }
-  | { readonly kind: "stepped"; readonly id: number; readonly outcomes: readonly StepOutcome[] }
+  | {
+    readonly kind: "stepped";
+    readonly id: number;
+    readonly outcomes: readonly WriterStepOutcome[];
+  }
+  | { readonly kind: "repaired"; readonly id: number } & Repaired
   | { readonly kind: "synced"; readonly id: number } & Synced
   | { readonly kind: "stats"; readonly id: number; readonly stats: WriterStats }
   | { readonly kind: "closed"; readonly id: number; readonly catalog: CatalogRecord | undefined }
@@ -120,6 +133,14 @@ export type WriterReply =
   | { readonly kind: "blocked_by_readers"; readonly database: number }
   | { readonly kind: "quoted_string"; readonly quoted: string }
   | WriterFailure;
+
+/** `damaged` concerns the file of a named database. */
+export type WriterStepOutcome = StepOutcome | { readonly kind: "damaged"; readonly cause: string };
+
+export interface Repaired {
+  readonly isDone: boolean;
+  readonly changes: readonly CatalogChange[] | undefined;
+}
 
 export interface Synced {
   /** The durable index of the default database; undefined when the disk is full. */

@@ -9,8 +9,9 @@ import { runInBackground } from "../../../base/background.ts";
 import { FatalError } from "../../../base/errors.ts";
 import { InFlightMap } from "../../../base/in_flight_map.ts";
 import { unpackError } from "../../../base/packed_error.ts";
+import type { Repair } from "../../../node/healing/copies_port.ts";
 import type { WriterActivity } from "../../../node/ports.ts";
-import type { StepOutcome, TransactionStep } from "../../../node/transaction/step.ts";
+import type { TransactionStep } from "../../../node/transaction/step.ts";
 import type { Clock } from "../../../os/clock.ts";
 import { SystemClock } from "../../../os/deno_system_clock.ts";
 import type { LongWriteReport } from "../../runaway/supervisor.ts";
@@ -22,10 +23,12 @@ import {
   type BatchReply,
   type BatchRequest,
   readPlainReply,
+  type Repaired,
   type Synced,
   type WriterReply,
   type WriterRequest,
   type WriterStats,
+  type WriterStepOutcome,
 } from "./writer_messages.ts";
 import { startWorker } from "../../../os/deno_embedded_files.ts";
 
@@ -49,7 +52,8 @@ export function startWriterWorker(): Worker {
 export interface WriterPort {
   /** Applies a packed batch. The caller must not use `batch` afterward. */
   apply(batch: ArrayBuffer): Promise<AppliedReply>;
-  step(step: TransactionStep): Promise<StepOutcome>;
+  step(step: TransactionStep): Promise<WriterStepOutcome>;
+  repair(database: number, repair: Repair): Promise<Repaired>;
   /** @see Writer.sync */
   sync(): Promise<Synced>;
   stats(): Promise<WriterStats>;
@@ -138,6 +142,10 @@ export class WriterThread implements WriterPort {
     return this.ask("synced", (id) => ({ kind: "sync", id }));
   }
 
+  repair(database: number, repair: Repair): Promise<Repaired> {
+    return this.ask("repaired", (id) => ({ kind: "repair", id, database, repair }));
+  }
+
   async stats(): Promise<WriterStats> {
     return (await this.ask("stats", (id) => ({ kind: "stats", id }))).stats;
   }
@@ -150,7 +158,7 @@ export class WriterThread implements WriterPort {
     return reply as Promise<AppliedReply>;
   }
 
-  async step(step: TransactionStep): Promise<StepOutcome> {
+  async step(step: TransactionStep): Promise<WriterStepOutcome> {
     if (this.#gathering === undefined || this.#gathering.steps.length >= STEPS_TOGETHER_MAX) {
       const steps: TransactionStep[] = [];
       const reply = this.#enqueue(() => {
@@ -166,7 +174,7 @@ export class WriterThread implements WriterPort {
     if (!step.isConcurrent) this.#sendNext();
     const stepped = await reply;
     assert(stepped.kind === "stepped", "WriterThread: unexpected kind of reply");
-    return stepped.outcomes[place] as StepOutcome;
+    return stepped.outcomes[place] as WriterStepOutcome;
   }
 
   #enqueue(send: () => Promise<BatchReply>): Promise<BatchReply> {

@@ -101,6 +101,10 @@ function handle(request: WriterRequest): void {
     case "decision":
       if (request.decision.decision === "run") decidedIndex = request.decision.index;
       return require().databases.setDecision(request.decision);
+    case "repair": {
+      const { id, database, repair } = request;
+      return reply({ kind: "repaired", id, ...require().databases.repair(database, repair) });
+    }
     case "sync":
       return reply({
         kind: "synced",
@@ -253,6 +257,7 @@ function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
     writes: databases.takeWrites(),
     blocked,
     awaitedFile,
+    awaitedDatabase: outcome.awaitedDatabase,
     wasLong,
     costMs: Math.floor(nowMs() - batchStartedMs),
     isDiskFull,

@@ -1,0 +1,133 @@
+/**
+ * What the writer does with the entries of a named database that has no usable file (healing, V3). Apply
+ * waits at such an entry, so that a member's copy cannot become outdated on its way. It passes over the
+ * entry if a later one is known to replace or drop the file, or if the node has given up on a copy.
+ */
+import type { Repair } from "../../../node/healing/copies_port.ts";
+import { moveDurably } from "../../../os/files/deno_published_file.ts";
+import { laterEnds, removeLeftWal, removeSetAside, setAside } from "../../catalog/absent_files.ts";
+import {
+  type Catalog,
+  type CatalogChange,
+  type CatalogDatabase,
+  loadedAt,
+} from "../../catalog/catalog.ts";
+import { databaseFile } from "../../catalog/catalog_paths.ts";
+import { isPublished } from "../../catalog/new_files.ts";
+import { MISSING_FILE } from "../../file_damage.ts";
+import type { FileCache } from "./file_cache.ts";
+
+export interface OutagesOptions {
+  readonly folder: string;
+  readonly files: Pick<FileCache, "close">;
+  /** Changes the catalog, and tells the main thread. */
+  readonly record: (
+    catalog: Catalog,
+    kind: CatalogChange["kind"],
+    database: CatalogDatabase,
+  ) => void;
+}
+
+export class Outages {
+  readonly #options: OutagesOptions;
+  /** The databases for which a copy is on its way. */
+  readonly #held = new Set<number>();
+  /** The databases with an outage for which none is. */
+  readonly #passed = new Set<number>();
+  /** @see laterEnds */
+  readonly #ends: Map<number, number>;
+  /** The load or fork whose file no member has. */
+  #abandonedIndex = 0;
+
+  constructor(options: OutagesOptions, appliedIndex: number) {
+    this.#options = options;
+    this.#ends = laterEnds(options.folder, appliedIndex);
+  }
+
+  /** Decides on the entry at `index`, which may be the one that ends the outage. */
+  actionFor(catalog: Catalog, database: CatalogDatabase, index: number): "apply" | "wait" | "pass" {
+    const { id, outage } = database;
+    if (this.#held.has(id)) return "wait";
+    if (outage === undefined) return "apply";
+    if (index === outage.endIndex && isPublished(this.#pathOf(loadedAt(database, index)))) {
+      this.#options.record(catalog, "loaded", loadedAt(database, index));
+      return "apply";
+    }
+    return index <= outage.endIndex || this.#passed.has(id) ? "pass" : "wait";
+  }
+
+  /** Whether the load or fork at `index` is to be applied without its file. */
+  mayMiss(id: number, index: number): boolean {
+    return index === this.#abandonedIndex || index < (this.#ends.get(id) ?? 0);
+  }
+
+  /** Takes the database out of service. It need not be in the catalog yet. */
+  begin(catalog: Catalog, database: CatalogDatabase, cause: string): void {
+    const { id } = database;
+    this.#options.files.close(id);
+    setAside(this.#pathOf(database));
+    const outage = { cause, endIndex: this.#ends.get(id) ?? 0 };
+    this.#options.record(catalog, "lost", { ...database, outage });
+  }
+
+  /** The database has a new file, or is dropped. */
+  end(id: number): void {
+    this.#held.delete(id);
+    this.#passed.delete(id);
+  }
+
+  /** @see DatabaseCopiesPort.repair */
+  repair(catalog: Catalog, id: number, repair: Repair): boolean {
+    const [database, wasHeld] = [catalog.get(id), this.#held.has(id)];
+    if (repair.kind === "install") {
+      const isCurrent = wasHeld && repair.index >= (database?.lastIndex ?? 0);
+      if (isCurrent) this.#install(catalog, id, repair);
+      return isCurrent;
+    }
+    this.end(id);
+    if (repair.kind === "hold") this.#held.add(id);
+    else if (repair.kind === "dropped") this.#endAt(catalog, id, repair.index);
+    else {
+      if (database?.outage !== undefined) this.#passed.add(id);
+      this.#abandonedIndex = repair.missedIndex ?? this.#abandonedIndex;
+    }
+    return true;
+  }
+
+  #install(
+    catalog: Catalog,
+    id: number,
+    { path: from, fileIndex }: Repair & { readonly kind: "install" },
+  ): void {
+    const [database, path] = [catalog.get(id), this.#pathOf({ id, fileIndex })];
+    this.#options.files.close(id);
+    setAside(path);
+    removeLeftWal(path);
+    moveDurably(from, path);
+    this.end(id);
+    if (fileIndex > catalog.position.appliedIndex) this.#endAt(catalog, id, fileIndex);
+    else if (database !== undefined) {
+      // This node may have passed over a load.
+      const isLoaded = database.isLoaded || fileIndex !== database.fileIndex;
+      this.#options.record(catalog, "loaded", {
+        ...database,
+        fileIndex,
+        isLoaded,
+        outage: undefined,
+      });
+    }
+    for (const each of [path, ...database ? [this.#pathOf(database)] : []]) removeSetAside(each);
+  }
+
+  #endAt(catalog: Catalog, id: number, index: number): void {
+    const database = catalog.get(id);
+    this.#ends.set(id, index);
+    if (database !== undefined) {
+      this.begin(catalog, database, database.outage?.cause ?? MISSING_FILE);
+    }
+  }
+
+  #pathOf(database: Pick<CatalogDatabase, "id" | "fileIndex">): string {
+    return databaseFile(this.#options.folder, database).path;
+  }
+}
