@@ -159,6 +159,15 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "Peers sends no snapshot of a suspect database, not even an earlier export (V2)",
     ],
   },
+  V3: {
+    what: "Healing: a damaged, missing or missed file affects only its database",
+    tests: [
+      "members heal single databases (V3)",
+      "a single node serves the other databases, names the damaged one, and restores or drops it (V3)",
+      "apply waits at the entry of a missing database, and refuses a copy that lacks a passed entry (V3)",
+      "of the databases that a snapshot lacks, the receiver keeps those that it has in full (V3, D10)",
+    ],
+  },
   X1: {
     what: "Forwarded-write deduplication: a forwarded write is applied once",
     tests: [

@@ -1,6 +1,6 @@
 /**
  * Cuts the power of real nodes (cut_cluster.ts), with a new cluster for each seed. A seed
- * has `--rounds` activities. `--only databases` or `transfers` runs named_cuts.ts instead.
+ * has `--rounds` activities. `--only databases`, `transfers` or `healing` runs named_cuts.ts instead.
  *
  *   deno run -A tests/power_cuts/main.ts [--cuts 100] [--seed 1] [--nodes 3] [--mode ram|disk] [--only load,spill]
  *   deno run -A tests/power_cuts/main.ts --plant all|NAME,NAME [--cuts 100]
@@ -28,7 +28,7 @@ async function runCampaign(): Promise<void> {
   for (let seed = firstSeed, count = 0; count < cuts; seed++) {
     ok(count > 0 || seed < firstSeed + 2, "Such a cluster has none of these activities");
     const options = { seed, nodes, mode: mode ?? (seed % 2 === 0 ? "ram" : "disk") } as const;
-    await (only === "databases" || only === "transfers" ? runNamedCuts : runCuts)({
+    await (["databases", "transfers", "healing"].includes(`${only}`) ? runNamedCuts : runCuts)({
       ...options,
       activities: Array.from(
         { length: rounds },

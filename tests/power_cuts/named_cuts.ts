@@ -1,15 +1,26 @@
 /**
  * A node that loses power while it creates, forks, loads, writes and drops named databases, and takes
  * snapshots (D9). With the activity `transfers` it is a replica, which receives them from its leader (D10).
+ * With `healing` it is one of three voters, and fetches the files that it has lost or missed (V3).
  */
-import { deepStrictEqual, doesNotMatch, ok } from "node:assert/strict";
+import { deepStrictEqual, ok } from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { fileOf } from "../databases/damaged_files.ts";
 import { call, list, PROGRAM, run, untilCaughtUp } from "../databases/named_client.ts";
 import type { Call } from "../databases/named_main.ts";
 import { clearMemory, MODES } from "../loads/scene.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";
-import { eventually, type Member, TestCluster } from "../support/cluster.ts";
+import {
+  eventually,
+  get,
+  type Member,
+  STEADY_LEADER,
+  TestCluster,
+  untilFacts,
+} from "../support/cluster.ts";
 import { post } from "./activities.ts";
 import { chooseLoss, type CutOptions, pick } from "./cut_cluster.ts";
 import { PowerSupply } from "./power_supply.ts";
@@ -29,6 +40,18 @@ const TRANSFER_STEPS_MAX = {
   "state/*/databases*": 60,
   never: 1,
 };
+const HEALING_STEPS_MAX = {
+  "state/incoming/healing*": 12,
+  "state/databases": 10,
+  "state/databases*": 60,
+  "state/databases/*.sqlite": 12,
+  never: 1,
+};
+/** Runs under the recorder, which must see every change. */
+const DAMAGE = `const [path, kind] = Deno.args;
+  if (kind === "missing") Deno.removeSync(path);
+  else { const file = Deno.openSync(path, { write: true }); file.truncateSync(); file.syncSync(); }
+  Deno.openSync(path.replace(/[^/]*$/, "")).syncSync();`;
 const INSERT = "CREATE TABLE IF NOT EXISTS t(a); INSERT INTO t VALUES(randomblob(3000))";
 
 /** The number of rows by database. */
@@ -64,9 +87,8 @@ class Client {
     }
   }
 
-  /** An absent replica then needs a transfer: it lacks the file, or for the default database the log too. */
-  async load(entropy: SimEntropy): Promise<void> {
-    const database = pick(entropy, [0, ...Object.values(await list(this.#member)).slice(0, 1)]);
+  /** An absent replica then lacks the file. For the default database it lacks the log too, and needs a transfer. */
+  async load(database: number): Promise<void> {
     await call(this.#member, { kind: "script", database, sql: "PRAGMA user_version = 1" });
   }
 
@@ -107,9 +129,25 @@ async function leaveBehind(
     "the end of the process",
   );
   power.switchOn();
-  doesNotMatch(replica.node.log(), /\bERROR\b/);
   await client.work(entropy, 3);
-  await client.load(entropy);
+}
+
+/** Healing would hide the damage that a power cut has done to any other database. */
+function assertNoErrors({ node }: Member, damagedName: string | undefined): void {
+  const errors = node.log().split("\n").filter((line) => /\bERROR\b/.test(line));
+  deepStrictEqual(
+    errors.filter((line) => !line.includes(`stay in service database=${damagedName} `)),
+    [],
+  );
+}
+
+/** Reads go to the leader until then. */
+async function untilHealed(member: Member): Promise<void> {
+  for (const id of Object.values(await untilCaughtUp(member))) await run(member, id, "SELECT 1");
+  await untilFacts(
+    () => get(member, "/metrics"),
+    (text) => /^dust_databases_damaged 0$/m.test(text),
+  );
 }
 
 /** Like `runCuts`, on one node. */
@@ -123,20 +161,37 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
     flags,
     program: PROGRAM,
   });
-  const leader = activities.includes("transfers") ? await cluster.add("leader") : undefined;
+  const isHealing = activities.includes("healing");
+  const leader = activities.includes("databases")
+    ? undefined
+    : await cluster.add("leader", STEADY_LEADER);
+  if (isHealing) await cluster.add("other", STEADY_LEADER);
   const member = await cluster.add(
     "n0",
-    leader ? ["--raft-non-voter"] : [],
+    isHealing ? STEADY_LEADER : leader ? ["--raft-non-voter"] : [],
     power.environmentOf(0),
   );
   const [client, entropy] = [new Client(leader ?? member), new SimEntropy(seed)];
   const fork = () => new SimEntropy(entropy.below(2 ** 30));
+  let damagedName: string | undefined;
   try {
     for (const name of activities) {
       if (leader) await leaveBehind(member, client, { entropy: fork(), power });
+      assertNoErrors(member, damagedName);
+      if (leader && isHealing) {
+        const databases = Object.entries(await list(leader));
+        const own = databases.filter(([, id]) => existsSync(fileOf(member, id)));
+        const [name, id] = own.length > 0 ? pick(fork(), own) : [];
+        damagedName = name;
+        if (id !== undefined) {
+          const args = ["eval", DAMAGE, fileOf(member, id), pick(entropy, ["missing", "empty"])];
+          execFileSync(Deno.execPath(), args, { env: power.environmentOf(0) });
+          await client.load(pick(fork(), databases)[1]);
+        }
+      } else if (leader) await client.load(0);
       const [pattern, stepsMax] = pick(
         entropy,
-        Object.entries(leader ? TRANSFER_STEPS_MAX : STEPS_MAX),
+        Object.entries(isHealing ? HEALING_STEPS_MAX : leader ? TRANSFER_STEPS_MAX : STEPS_MAX),
       );
       power.arm({
         nodes: [0],
@@ -145,7 +200,7 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
         stallMs: 0,
       });
       const work = leader
-        ? cluster.restart(member).then(() => untilCaughtUp(member))
+        ? cluster.restart(member).then(() => untilHealed(member))
         : client.work(fork());
       await work.catch((error) => ok(power.isOff, error));
       onCut(name, power.isOff ? "during" : "after");
@@ -154,7 +209,7 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
         () => Promise.resolve(member.node.ended() !== undefined),
         "the end of the process",
       );
-      doesNotMatch(member.node.log(), /\bERROR\b/);
+      assertNoErrors(member, damagedName);
       // After a mere kill, the node passes over entries that a later cut may still take from their files.
       if (entropy.below(4) > 0) {
         power.disk.losePower(member.dataDirectory, chooseLoss(fork()));
@@ -162,6 +217,7 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
       }
       power.switchOn();
       await cluster.restart(member);
+      if (isHealing) await untilHealed(member);
       await client.check(member);
     }
   } catch (cause) {

@@ -31,7 +31,14 @@ const ROWS = [
     '? "normal" : "off"',
     '? "off" : "off"',
   ],
-  ["copy", "D3", SNAPSHOTS, `${STORAGE}/state_file.ts`, '? "FULL" : "OFF"', '? "OFF" : "OFF"'],
+  [
+    "copy",
+    "D3",
+    SNAPSHOTS,
+    `${STORAGE}/state_file.ts`,
+    '? "PRAGMA synchronous=FULL"',
+    '? "PRAGMA synchronous=OFF"',
+  ],
   ["checksum", "D3", SNAPSHOTS, `${STORAGE}/copy_checksum.ts`, "fsyncSync(file);", ""],
   [
     "generation_folder",

@@ -103,7 +103,10 @@ export class SimCalls {
     // Different members must often miss different files.
     const mayMiss = work.kind === "load" && work.call.step === "stage" &&
       this.#world.options.hasDatabases;
-    if (mayMiss && !this.#world.isCalm && this.#chance.happens(0.25)) {
+    if (
+      isFind && this.#world.isHealingSlow ||
+      mayMiss && !this.#world.isCalm && this.#chance.happens(0.25)
+    ) {
       back(lost);
       return promise;
     }

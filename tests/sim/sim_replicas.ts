@@ -111,6 +111,7 @@ export class SimReplicas {
 
   #sendState(to: NodeId, indexMin: LogIndex): void {
     const { node, peers, world } = this.#parts;
+    if (world.isHealingSlow) throw new OperatingError("not_ready", "the copy takes long");
     // A node that does not know its members yet may be called by a former member.
     if (!allMembers(node.loop.members.configuration).includes(to)) return;
     if (node.status.isLeader && node.status.appliedIndex < indexMin) {

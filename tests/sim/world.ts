@@ -47,6 +47,8 @@ export class World implements Disposable {
   readonly reference = new Reference();
   /** Once set, disks are fast and no faults occur. */
   isCalm = false;
+  /** While set, no copy of a database arrives, as if it were large. */
+  isHealingSlow = false;
   /** Whether divergence has been injected into any replica. */
   hasDiverged = false;
   /** Makes the next write need a run/abort decision. */

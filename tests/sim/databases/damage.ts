@@ -26,6 +26,7 @@ export class Damage {
     const { options, timeline } = this.#world;
     if (options.hasDatabases !== true) return;
     const meanMs = this.#chance.pick([0, 1500, 5000]) ?? 0;
+    this.#world.isHealingSlow = this.#chance.happens(0.4);
     const repeat = () =>
       void timeline.after(this.#chance.waitMs(meanMs), () => {
         if (this.#isOver) return;
@@ -39,6 +40,7 @@ export class Damage {
 
   end(): void {
     this.#isOver = true;
+    this.#world.isHealingSlow = false;
   }
 
   /** Whether these nodes may be without a good copy. A missed load or fork is no excuse. */
@@ -57,6 +59,7 @@ export class Damage {
     world.count("leadersLost");
     world.trace.note("lost", victim.id);
     victim.isLost = true;
+    world.isHealingSlow = false;
     world.kill(victim, "power");
   }
 

@@ -32,6 +32,16 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     find: "status.featureLevel < FEATURE_LEVEL_DATABASES",
     replace: "true",
   }),
+  bug("old_wal_beside_a_healed_file", "healing (V3)", {
+    in: "src/state_machine/writer/databases/outages.ts",
+    find: "removeLeftWal(path);",
+    replace: "",
+  }),
+  bug("staged_file_not_offered", "healing (V3)", {
+    in: "src/node/healing/copy_source.ts",
+    find: "sizeBytes > 0 ?",
+    replace: "false ?",
+  }),
   bug("load_staged_twice", "loads (S6)", {
     in: "src/node/load/load_leader.ts",
     find: 'isCode(error, "not_leader") ? deposed() : error',

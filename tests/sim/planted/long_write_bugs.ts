@@ -19,7 +19,7 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
   }),
   bug("lone_follower_gets_no_decision", "a write that is long only on a follower commits there", {
     in: "src/node/runaway/decisions.ts",
-    find: "writes.writeDecision(runOf(index))",
+    find: "writes.writeDecision(decision)",
     replace: "Promise.resolve(true)",
   }),
   bug("aborted_although_not_abortable", "no replica has committed a write that is aborted", {
