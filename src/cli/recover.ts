@@ -135,6 +135,7 @@ async function cutLog(
   const { kind, text } = await repairLog({
     directory,
     library: sqlite.library,
+    sqliteLibrary: values["sqlite-lib"] || undefined,
     ramDirectory: values["ram-dir"],
     clock: new DenoClock(),
     accepted,

@@ -10,8 +10,11 @@
  *   the database has applied    log that is kept    what is lost
  *   at most the prefix          the prefix          entries after the prefix
  *   more than the prefix        none                entries after the applied index
+ *
+ * With named databases, named_repair.ts applies the prefix at once, and no log is kept.
  */
-import { FatalError } from "../base/errors.ts";
+import { existsSync } from "node:fs";
+import { FatalError, isCode, isOutOfSpace } from "../base/errors.ts";
 import { nodeId } from "../base/ids.ts";
 import { type LogPrefix, readLogPrefix } from "../log/log_prefix.ts";
 import type { LogIdentity } from "../log/format/record.ts";
@@ -36,6 +39,7 @@ import {
 import { appliedState } from "../state_machine/system_tables/state_record.ts";
 import { rewriteWal } from "../data_directory/wal_rewrite.ts";
 import { membersByLog } from "../data_directory/members_in_log.ts";
+import { completeIndex, repairNamed } from "./named_repair.ts";
 import {
   finishRecovery,
   hasUnfinishedRecovery,
@@ -48,6 +52,8 @@ import {
 export interface LogRepairOptions {
   readonly directory: string;
   readonly library: Library;
+  /** The operator's choice of libsqlite3, if any. */
+  readonly sqliteLibrary: string | undefined;
   /** The directory of in-memory databases. */
   readonly ramDirectory: string;
   readonly clock: Clock;
@@ -70,7 +76,8 @@ const UNFINISHED = "an earlier recovery was interrupted: start the node to finis
 const UNINITIALIZED = "its initialization was interrupted: start the node to initialize it again";
 const WHOLE = "its log is intact, so there is nothing to cut";
 const WITH_NAMED =
-  "it has named databases, whose files only its log brings to one position: restore a backup";
+  "Each database also keeps the later writes that its file has. Later changes of settings are lost: " +
+  "repeat any revocation of tokens, and check dust db list.";
 const WITH_OTHERS =
   "its cluster has other members, which have all the data: start it with an empty directory and -join";
 
@@ -92,15 +99,13 @@ export async function repairLog(options: LogRepairOptions): Promise<LogRepairOut
       if (isUninitialized) return { kind: "refused", text: UNINITIALIZED };
       const found = await inspectDatabase(options, prefix);
       if (found === undefined) return { kind: "refused", text: WITH_OTHERS };
-      if (await fileSystem.exists(databasesFolder(directory))) {
-        return { kind: "refused", text: WITH_NAMED };
-      }
       const phrase = `lose what was written behind entry ${found.keptIndex}`;
       if (phrase !== accepted) {
         const text = `${prefix.damage.message}; later entries cannot be read. To proceed ` +
           `without them, add --accept-data-loss="${phrase}"`;
         return { kind: "refused", text };
       }
+      if (found.hasNamed) return await replaceAll(options, { prefix, found });
       await replaceLog(options, { prefix, found });
       const text =
         `The log now ends at entry ${found.keptIndex}. The old data is archived in recovered-*.`;
@@ -125,6 +130,7 @@ interface Kept {
   /** Whether the log prefix reaches the database's applied index and matches it. */
   readonly isInLog: boolean;
   readonly keptIndex: number;
+  readonly hasNamed?: boolean;
 }
 
 /**
@@ -133,8 +139,9 @@ interface Kept {
  */
 async function inspectDatabase(
   { directory: dataDirectory, library, ramDirectory, onLongStep }: LogRepairOptions,
-  { log }: LogPrefix,
+  prefix: LogPrefix,
 ): Promise<Kept | undefined> {
+  const { log } = prefix;
   const generation = listStates(dataDirectory).generations.at(-1) ?? 0;
   const onProgress = (): void => undefined;
   const state = inspectState(library, { dataDirectory, generation, onLongStep, onProgress });
@@ -159,9 +166,18 @@ async function inspectDatabase(
   const owner = { clusterId, nodeId: nodeId(row.nodeId), incarnation };
   const keptIndex = isInLog ? log.lastIndex : applied.index;
   const memory = findMemoryState(library, { ramDirectory, dataDirectory, clusterId, incarnation });
-  if (memory !== undefined && memory.record.appliedIndex > keptIndex) {
-    // Its indexes may depend on these extensions; without them it would appear corrupt.
-    loadExtensionList(library, { dataDirectory, list: memory.record.extensions });
+  const isInMemory = memory !== undefined && memory.record.appliedIndex > keptIndex;
+  // Its indexes may depend on these extensions; without them it would appear corrupt.
+  if (isInMemory) loadExtensionList(library, { dataDirectory, list: memory.record.extensions });
+  if (existsSync(databasesFolder(dataDirectory))) {
+    return {
+      ...{ state, identity: owner, self, isInLog: false, hasNamed: true },
+      memory: isInMemory ? memory.path : undefined,
+      snapshotPoint: { ...applied, generation },
+      keptIndex: completeIndex(dataDirectory, isInMemory ? memory.record : record, prefix),
+    };
+  }
+  if (isInMemory) {
     const snapshotPoint = { ...appliedState(memory), generation: RESCUED_GENERATION };
     const more = { snapshotPoint, isInLog: false, keptIndex: snapshotPoint.index };
     return { state, memory: memory.path, identity: owner, self, ...more };
@@ -202,7 +218,49 @@ async function replaceLog(
     const log = await SegmentedLog.create({ fileSystem, directory, identity, snapshotPoint });
     await log.close();
   }
-  const list = { path: joinPath(folder, PEERS_NAME), text: JSON.stringify([found.self]) };
+  await switchOver({ directory: path, clock }, found.self);
+}
+
+/** Builds a new state with named databases and an empty log, then switches to them. */
+async function replaceAll(
+  options: LogRepairOptions,
+  { prefix, found }: { readonly prefix: LogPrefix; readonly found: Kept },
+): Promise<LogRepairOutcome> {
+  const { identity, memory, snapshotPoint: { generation }, keptIndex } = found;
+  const [fileSystem, folder] = [new DenoFileSystem(), joinPath(options.directory, "recovery")];
+  const directory = joinPath(folder, "log");
+  await removeFolder(folder);
+  const lines = [
+    `Everything up to entry ${keptIndex} is kept. The old data is archived in recovered-*.`,
+    WITH_NAMED,
+  ];
+  try {
+    await fileSystem.makeDirectory(directory);
+    const { snapshotPoint, notes } = await repairNamed({
+      ...options,
+      folder,
+      prefix,
+      identity,
+      generation,
+      memory,
+    });
+    await (await SegmentedLog.create({ fileSystem, directory, identity, snapshotPoint })).close();
+    lines.push(...notes);
+  } catch (error) {
+    await removeFolder(folder);
+    if (!isOutOfSpace(error) && !isCode(error, "disk_full")) throw error;
+    return { kind: "refused", text: "the disk has no space for a copy of all databases" };
+  }
+  await switchOver(options, found.self);
+  return { kind: "repaired", text: lines.join("\n") };
+}
+
+async function switchOver(
+  { directory: path, clock }: Pick<LogRepairOptions, "directory" | "clock">,
+  self: ListedPeer,
+): Promise<void> {
+  const [fileSystem, folder] = [new DenoFileSystem(), joinPath(path, "recovery")];
+  const list = { path: joinPath(folder, PEERS_NAME), text: JSON.stringify([self]) };
   await replaceSmallFile(fileSystem, list);
   fileSystem.createSync(joinPath(folder, READY)).close();
   await fileSystem.syncDirectory(folder);
