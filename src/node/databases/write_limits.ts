@@ -19,6 +19,9 @@ const GROWING: ReadonlySet<string> = new Set([
   "WITH",
 ]);
 
+/** What each full MB adds to the time limit for the SQL of a load. */
+const SCRIPT_MS_PER_MB = 5_000;
+
 /** Caps the command's time limit in place. @returns the refusal, if it must not be proposed. */
 export function limitWrite(
   payload: Uint8Array,
@@ -28,10 +31,20 @@ export function limitWrite(
   const timeoutMs = view.getUint32(OFFSET.timeoutMs, LITTLE_ENDIAN) || Infinity;
   view.setUint32(
     OFFSET.timeoutMs,
-    Math.min(timeoutMs, database.settings.writeMsMax),
+    Math.min(timeoutMs, timeLimitMs(payload, database.settings)),
     LITTLE_ENDIAN,
   );
   return writeRefusal(database, sqlOf(payload));
+}
+
+/** The SQL of a load gets time for its size, or no large dump could be restored. */
+function timeLimitMs(payload: Uint8Array, { writeMsMax }: DatabaseSettings): number {
+  const megabytes = Math.floor(payload.length / 1e6);
+  if (megabytes === 0) return writeMsMax;
+  const reader = new CommandReader();
+  reader.open(payload);
+  if (!reader.nextStatement() || !reader.isScript) return writeMsMax;
+  return writeMsMax + megabytes * SCRIPT_MS_PER_MB;
 }
 
 /** Reads `writes` only if the database is blocked or full. */
