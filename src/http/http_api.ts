@@ -37,7 +37,9 @@ import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
 import { Uploads } from "./endpoints/uploads.ts";
 import { BodyReader } from "./request/request_body.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
-import { type QueueFailure, WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
+import { AccessGuard } from "./access_guard.ts";
+import type { QueueFailure, WriteQueueSettings } from "./write_queue.ts";
+import { WriteQueues } from "./write_queues.ts";
 import type { Traffic } from "../node/status/member_health.ts";
 
 /** The API's dependencies and settings. */
@@ -84,14 +86,14 @@ export class HttpApi {
   readonly #dispatcher: Dispatcher;
   readonly #bodies: BodyReader;
   readonly #sockets: SocketEndpoint;
-  readonly #queue: WriteQueue;
+  readonly #queue: WriteQueues;
 
   constructor(options: HttpApiOptions) {
     const { database, admin, clock, users } = options;
     const [counters, databases] = [this.#counters, database.named];
     this.#admin = admin;
     const responses = new Responses({ ...options, hasUsers: options.users !== undefined });
-    const queue = this.#queue = new WriteQueue({
+    const queue = this.#queue = new WriteQueues({
       database,
       clock,
       counters,
@@ -111,8 +113,12 @@ export class HttpApi {
       clusterId,
     });
     const { streamIdleMsMax: idleMsMax = STREAM_IDLE_MS_DEFAULT } = options;
+    const guard = new AccessGuard({ users, databases });
+    const data = guard.around(database);
     const pipelines = this.pipelines = new Pipelines({
       ...options,
+      database: data,
+      guard,
       host: database.streams,
       databases,
       nextId,
@@ -145,9 +151,10 @@ export class HttpApi {
       }),
       sockets: this.#sockets,
       counters,
+      guard,
       backup: new BackupEndpoint({ admin, databases, clock, responses, counters }),
       boot: new BootEndpoint({ admin, responses, counters, uploads }),
-      data: new DataEndpoints({ database, clock, dataResponses, bodies, counters, nextId }),
+      data: new DataEndpoints({ database: data, clock, dataResponses, bodies, counters, nextId }),
       queue: new QueueEndpoint({ admin, clock, responses, dataResponses, bodies, counters, queue }),
       hrana: new HranaEndpoint({ pipelines, clock, counters, responses, unread, bodies, users }),
       pipelines,
@@ -239,6 +246,7 @@ function routeTable(endpoints: {
   readonly namespaces: NamespaceEndpoints;
   readonly page: ConsoleOptions;
   readonly sockets: SocketEndpoint;
+  readonly guard: AccessGuard;
   readonly backup: BackupEndpoint;
   readonly boot: BootEndpoint;
   readonly counters: Counters;
@@ -253,7 +261,7 @@ function routeTable(endpoints: {
 }): Routes {
   const { responses, version, sockets, backup, boot, data, queue, hrana, load, admin, cluster } =
     endpoints;
-  const { pipelines } = endpoints;
+  const { pipelines, guard } = endpoints;
   const get = ["GET"];
   const post = ["POST"];
   const getAndPost = ["GET", "POST"];
@@ -295,7 +303,10 @@ function routeTable(endpoints: {
   const execute: Endpoint["handle"] = (each) =>
     each.options.queue ? queue.handle(each) : data.execute(each);
   return addDataRoutes(addPipelineRoutes(new Routes(), hrana), data, execute)
-    .prefix("/db/backup", { methods: get, handle: (each) => backup.handle(each) })
+    .prefix("/db/backup", {
+      methods: get,
+      handle: async (each) => guard.release(each, await backup.handle(each)),
+    })
     .prefix("/db/load", { methods: post, contentType, handle: (each) => load.handle(each) })
     .prefix("/db/sql", { methods: getAndPost, contentType, handle: (each) => data.sql(each) })
     .exact("/db/changes", {
@@ -328,7 +339,10 @@ function routeTable(endpoints: {
     })
     .exact("/health", { ...healthCheck, handle: () => responses.empty({ status: 200 }) })
     .exact("/version", { methods: get, handle: () => responses.text(`dust ${version}`) })
-    .exact("/dump", { methods: get, handle: (each) => backup.dump(each) })
+    .exact("/dump", {
+      methods: get,
+      handle: async (each) => guard.release(each, await backup.dump(each)),
+    })
     .exact("", root)
     .exact("/", root)
     .exact("/console", {

@@ -99,6 +99,13 @@ export const QUEUED_REQUEST_BYTES_MAX = 1024 * 1024;
 export const QUEUE_BYTES_MAX = 64 * 1024 * 1024;
 export const QUEUE_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
+/**
+ * The queues of all databases together, in bytes and in multiples of `--write-queue-capacity`. One
+ * database can take twice its limits, with the requests that wait for a slot, and a batch.
+ */
+export const ALL_QUEUES_BYTES_MAX = 4 * QUEUE_BYTES_MAX;
+export const ALL_QUEUES_CAPACITIES = 16;
+
 /** How many times the queue attempts a rejected batch, and the delay between attempts. */
 export const QUEUE_ATTEMPTS_MAX = 60;
 export const QUEUE_RETRY_DELAY_MS = 1_000;

@@ -3,7 +3,9 @@
  * entries. The queue is in memory only, so a write that the client did not wait for is lost if the
  * process is killed. A clean stop flushes the queue.
  *
- * Invariants: sequence numbers increase by one per request, and batches run one at a time, in
+ * Each database has a queue of its own (write_queues.ts).
+ *
+ * Invariants: sequence numbers increase with each request, and batches run one at a time, in
  * order. Every accepted request settles: it is written, or rejected QUEUE_ATTEMPTS_MAX times, or
  * its outcome is unknown, in which case a retry could write it twice. Every request that
  * fails, even by an SQL error, is reported and counted.
@@ -21,7 +23,6 @@ import type { NamedDatabase } from "../node/ports.ts";
 import type { Clock, Timer } from "../os/clock.ts";
 import type { CounterName, Counters } from "./counters.ts";
 import type { DatabasePort } from "./database_port.ts";
-import type { StatusTree } from "../telemetry/status_tree.ts";
 import {
   QUEUE_ATTEMPTS_MAX,
   QUEUE_BATCH_BYTES_MAX,
@@ -30,7 +31,6 @@ import {
   QUEUED_REQUEST_BYTES_MAX,
 } from "./limits.ts";
 import { BatchRefusal, errorsIn } from "./queue_results.ts";
-import { formatDuration } from "../base/duration.ts";
 import { EXPVAR } from "../telemetry/expvar.ts";
 import { findStatement } from "../sql_text/statements.ts";
 
@@ -98,7 +98,30 @@ const FAILED_ATTEMPT_COUNTERS: { readonly [Code in OperatingError["code"]]?: Cou
  */
 const NEEDS_OWN_ENTRY: ReadonlySet<string> = new Set(["BEGIN", "SAVEPOINT", "VACUUM"]);
 
-/** A node's write queue. */
+/** What the queues of all databases on a node have in common. */
+export interface SharedQueueState {
+  lastSequenceNumber: bigint;
+  /** Set while a batch waits for space on the leader, which a follower cannot otherwise see. */
+  spaceRefusal: OperatingError | undefined;
+}
+
+export interface WriteQueueOptions {
+  readonly database: DatabasePort;
+  readonly clock: Clock;
+  readonly settings: WriteQueueSettings;
+  readonly counters: Counters;
+  readonly onFailure: (failure: QueueFailure) => void;
+}
+
+export interface QueueRequest {
+  readonly text: BodyText;
+  readonly wait: boolean;
+  readonly timeoutMs: number;
+  readonly database?: NamedDatabase | undefined;
+  readonly credentials?: string | undefined;
+}
+
+/** The write queue of one database. */
 export class WriteQueue {
   readonly #database: DatabasePort;
   readonly #clock: Clock;
@@ -107,8 +130,7 @@ export class WriteQueue {
   readonly #onFailure: (failure: QueueFailure) => void;
   /** The requests that have left the queue, and have not settled. */
   #writing: readonly QueuedWrite[] = [];
-  /** Set while a batch waits for space on the leader, which a follower cannot otherwise see. */
-  #spaceRefusal: OperatingError | undefined;
+  readonly #shared: SharedQueueState;
   #queue: QueuedWrite[] = [];
   /** Total length of the queued statements, including requests with a reserved slot. */
   #characters = 0;
@@ -116,8 +138,6 @@ export class WriteQueue {
   readonly #blocked = new Map<() => void, number>();
   /** Slots granted to blocked requests that have not filled them yet. */
   #reserved = 0;
-  #nextSequenceNumber: bigint;
-  #lastWritten = 0n;
   #timer: Timer | undefined;
   #running = false;
   /** Accepted requests that have not settled, plus those that have failed during the shutdown. */
@@ -125,19 +145,13 @@ export class WriteQueue {
   #isStopping = false;
   #onIdle: (() => void) | undefined;
 
-  constructor(options: {
-    readonly database: DatabasePort;
-    readonly clock: Clock;
-    readonly settings: WriteQueueSettings;
-    readonly counters: Counters;
-    readonly onFailure: (failure: QueueFailure) => void;
-  }) {
+  constructor(options: WriteQueueOptions, shared: SharedQueueState) {
     this.#database = options.database;
     this.#clock = options.clock;
     this.#settings = options.settings;
     this.#counters = options.counters;
     this.#onFailure = options.onFailure;
-    this.#nextSequenceNumber = BigInt(this.#clock.wallMs()) * 1_000_000n;
+    this.#shared = shared;
   }
 
   /** From now on no batch waits for more requests. */
@@ -155,21 +169,16 @@ export class WriteQueue {
     this.#onIdle = resolve;
     await promise;
     timer.cancel();
-    const left = Map.groupBy([...this.#writing, ...this.#queue], ({ database }) => database?.id);
-    for (const each of left.values()) {
-      this.#report(each, "the node is stopping; their outcome is unknown");
-    }
+    this.#report(
+      [...this.#writing, ...this.#queue],
+      "the node is stopping; their outcome is unknown",
+    );
     return this.#unwrittenCount;
   }
 
-  /** The queue's section of /status. */
-  stats(): StatusTree {
-    return {
-      batch_size: this.#settings.batchSize,
-      max_size: this.#settings.capacity,
-      sequence_number: this.#lastWritten,
-      timeout: formatDuration(this.#settings.timeoutMs),
-    };
+  /** The number of the oldest request that has not settled. */
+  get oldestNumber(): bigint | undefined {
+    return (this.#writing[0] ?? this.#queue[0])?.sequenceNumber;
   }
 
   /**
@@ -179,13 +188,7 @@ export class WriteQueue {
    *   `overloaded` if no slot frees up within `timeoutMs`, or too many are waiting for one;
    *   the error of a database that is full or blocked.
    */
-  async submit(request: {
-    readonly text: BodyText;
-    readonly wait: boolean;
-    readonly timeoutMs: number;
-    readonly database?: NamedDatabase | undefined;
-    readonly credentials?: string | undefined;
-  }): Promise<QueuedWrite> {
+  async submit(request: QueueRequest): Promise<QueuedWrite> {
     if (request.text.length > QUEUED_REQUEST_BYTES_MAX) {
       throw new OperatingError(
         "too_large",
@@ -200,7 +203,7 @@ export class WriteQueue {
     const stats = summarizeStatements(sql);
     const check = isFlush
       ? undefined
-      : this.#spaceRefusal ?? this.#database.writeRefusal(request.database, sql);
+      : this.#shared.spaceRefusal ?? this.#database.writeRefusal(request.database, sql);
     const refusal = check instanceof Promise ? await check : check;
     if (refusal !== undefined) throw refusal;
     const characters = isFlush ? 0 : text.length - 2;
@@ -213,7 +216,7 @@ export class WriteQueue {
     // A failure that no client waits for must not become an unhandled rejection. `#settle` reports it.
     runInBackground(done.promise, requestFailure);
     const queued = {
-      sequenceNumber: ++this.#nextSequenceNumber,
+      sequenceNumber: ++this.#shared.lastSequenceNumber,
       addedMs: this.#clock.monotonicMs(),
       statements: isFlush ? "" : text.slice(1, -1),
       ...stats,
@@ -273,21 +276,6 @@ export class WriteQueue {
     }
   }
 
-  /**
-   * Waits until a request is written.
-   * @returns false if `timeoutMs` elapses first.
-   * @throws the error that its batch failed with.
-   */
-  async written(queued: QueuedWrite, options: { readonly timeoutMs: number }): Promise<boolean> {
-    const { promise, resolve } = Promise.withResolvers<"late">();
-    const timer = this.#clock.startTimer(options.timeoutMs, () => resolve("late"));
-    try {
-      return await Promise.race([queued.done.promise, promise]) !== "late";
-    } finally {
-      timer.cancel();
-    }
-  }
-
   #schedule(): void {
     const [first] = this.#queue;
     if (this.#running) return;
@@ -318,12 +306,11 @@ export class WriteQueue {
     let count = 0;
     let characters = 0;
     let statements = 0;
-    const { credentials, database } = this.#queue[0] ?? {};
+    const { credentials } = this.#queue[0] ?? {};
     for (const queued of this.#queue) {
       if (
         count > 0 &&
-        (queued.needsOwnEntry || queued.credentials !== credentials ||
-          queued.database?.id !== database?.id)
+        (queued.needsOwnEntry || queued.credentials !== credentials)
       ) break;
       characters += queued.statements.length;
       statements += queued.statementCount;
@@ -351,7 +338,7 @@ export class WriteQueue {
 
   async #settle(batch: readonly QueuedWrite[]): Promise<void> {
     const outcome = await this.#write(batch);
-    this.#spaceRefusal = undefined;
+    this.#shared.spaceRefusal = undefined;
     const [failure, errors] = outcome instanceof OperatingError
       ? [outcome, batch.map(() => outcome.message)]
       : [undefined, outcome];
@@ -362,8 +349,7 @@ export class WriteQueue {
     this.#writing = this.#writing.slice(batch.length);
     const error = errors.find((each) => each !== undefined);
     if (error !== undefined) this.#report(batch.filter((_, at) => errors[at] !== undefined), error);
-    for (const [at, { done, sequenceNumber, statementCount }] of batch.entries()) {
-      this.#lastWritten = sequenceNumber;
+    for (const [at, { done, statementCount }] of batch.entries()) {
       if (failure === undefined || !this.#isStopping) this.#unwrittenCount--;
       if (errors[at] === undefined) this.#counters.add("queued_executions_ok");
       // As in rqlite, a client that waits is not told of SQL errors.
@@ -376,7 +362,6 @@ export class WriteQueue {
     }
   }
 
-  /** The requests must be for one database. */
   #report(failed: readonly QueuedWrite[], error: string): void {
     const writes = failed.filter(({ statementCount }) => statementCount > 0);
     if (writes[0] === undefined) return;
@@ -417,11 +402,11 @@ export class WriteQueue {
         this.#counters.add(
           FAILED_ATTEMPT_COUNTERS[error.code] ?? "queued_executions_unknown_error",
         );
-        // The quota of one database must not hold up the queue of all.
+        // A retry would hold up the DELETE that could bring the database below its quota.
         if (PATTERNS.overQuota.test(error.message)) {
           return new BatchRefusal(error.code, error.message);
         }
-        this.#spaceRefusal = error.code === "disk_full" ? error : undefined;
+        this.#shared.spaceRefusal = error.code === "disk_full" ? error : undefined;
         if (!SAFE_TO_RETRY.has(error.code) || attempt === QUEUE_ATTEMPTS_MAX) return error;
       }
       await this.#clock.sleep(QUEUE_RETRY_DELAY_MS);

@@ -6,16 +6,19 @@ import { Counters } from "./counters.ts";
 import { FakeClock } from "../os/testing/fake_clock.ts";
 import { FakeDatabase } from "./testing/fake_database.ts";
 import {
+  ALL_QUEUES_CAPACITIES,
   QUEUE_ATTEMPTS_MAX,
   QUEUE_BATCH_BYTES_MAX,
   QUEUE_BYTES_MAX,
   QUEUE_RETRY_DELAY_MS,
   QUEUED_REQUEST_BYTES_MAX,
 } from "./limits.ts";
-import { WriteQueue, type WriteQueueSettings } from "./write_queue.ts";
+import type { WriteQueueSettings } from "./write_queue.ts";
+import { WriteQueues } from "./write_queues.ts";
+import type { NamedDatabase } from "../node/ports.ts";
 
 interface Setup {
-  readonly queue: WriteQueue;
+  readonly queue: WriteQueues;
   readonly database: FakeDatabase;
   readonly clock: FakeClock;
   readonly counters: Counters;
@@ -28,7 +31,7 @@ function setUp(settings: Partial<WriteQueueSettings> = {}): Setup {
   clock.advance(1_785_000_000_000);
   const counters = new Counters();
   const failures: string[] = [];
-  const queue = new WriteQueue({
+  const queue = new WriteQueues({
     database,
     clock,
     counters,
@@ -365,4 +368,21 @@ Deno.test("WriteQueue batches only requests with the same credentials, because t
   const sent = database.calls.map(({ argument }) => (argument as ExecuteRequest).credentials);
   deepStrictEqual(batches(database), ['["a","b"]', '["c"]', '["d"]']);
   deepStrictEqual(sent, ["x", undefined, "x"]);
+});
+
+Deno.test("WriteQueues writes to one database while the full queue of another is retried, and limits their total", async () => {
+  const { queue, database } = setUp({ batchSize: 1, capacity: 1 });
+  const submit = (id: number) =>
+    queue.submit({ text: '["a"]', ...now, database: { id } as NamedDatabase });
+  const { answer } = database;
+  const refuse = () => Promise.reject(new OperatingError("overloaded", "busy"));
+  database.answer = refuse;
+  await submit(1);
+  await submit(1);
+  database.answer = answer;
+  ok(await queue.written(await submit(2), now));
+  strictEqual(Object(queue.stats()).sequence_number, 0n);
+  database.answer = refuse;
+  for (let id = 2; id < ALL_QUEUES_CAPACITIES; id++) await submit(id);
+  await rejects(submit(99), { code: "overloaded" });
 });

@@ -40,8 +40,9 @@ import { descriptionOf, Outcomes } from "./outcomes.ts";
 
 export interface ConnectionOptions {
   readonly database: DataPort;
-  /** An HTTP thread has none, since it serves only the default database. */
+  /** An HTTP thread has neither of these two, since it serves only the default database. */
   readonly databases?: Pick<DatabasesPort, "refusal">;
+  readonly guard?: { check(client: Pick<QueryRequest, "database" | "credentials">): Promise<void> };
   readonly host: Pick<StreamsPort, "featureLevel" | "begin">;
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -118,6 +119,11 @@ export class HranaConnection {
   /** Why the caller's database refuses all statements, or else the writes in `sql`. */
   refusal({ database }: Caller, sql = ""): OperatingError | undefined {
     return database && this.#options.databases?.refusal(database.id, writesIn(sql));
+  }
+
+  /** @throws {OperatingError} if the caller has lost its access to a named database. */
+  checkAccess({ database, credentials }: Caller): Promise<void> | undefined {
+    return database && this.#options.guard?.check({ database: database.id, credentials });
   }
 
   /** Runs statements as one read or one log entry. An error is the last outcome. */

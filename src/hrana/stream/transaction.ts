@@ -146,6 +146,8 @@ export class HranaTransaction {
         access,
         credentials: caller.credentials,
       });
+      // The statement may have waited for its snapshot or for the lock. A commit has no rows.
+      if (this.#transaction.isOpen) await this.#connection.checkAccess(caller);
       this.#isOpen &&= this.#transaction.isOpen;
       return answerOf(results);
     } catch (error) {

@@ -16,7 +16,7 @@ import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
 import { historyStatus } from "../response/history_status.ts";
 import { prettyJson } from "../response/pretty_json.ts";
 import { JSON_TYPE, type Responses } from "../response/responses.ts";
-import type { WriteQueue } from "../write_queue.ts";
+import type { WriteQueues } from "../write_queues.ts";
 import type { MemberHealth } from "../../node/status/member_health.ts";
 
 /** The endpoints that run no SQL. */
@@ -24,7 +24,7 @@ export class AdminEndpoints {
   readonly #admin: AdminPort;
   readonly #responses: Responses;
   readonly #counters: Counters;
-  readonly #queue: WriteQueue;
+  readonly #queue: WriteQueues;
   readonly #httpStatus: { readonly [key: string]: StatusTree };
   readonly #commandLine: readonly string[];
 
@@ -32,7 +32,7 @@ export class AdminEndpoints {
     readonly admin: AdminPort;
     readonly responses: Responses;
     readonly counters: Counters;
-    readonly queue: WriteQueue;
+    readonly queue: WriteQueues;
     /** The `http` section of /status, except for the queue. */
     readonly httpStatus: { readonly [key: string]: StatusTree };
     /** What /debug/vars shows under `cmdline`. */

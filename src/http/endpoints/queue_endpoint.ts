@@ -9,7 +9,7 @@ import { idempotencyKey } from "../request/idempotency_key.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { DataResponses } from "../response/data_responses.ts";
 import type { Responses } from "../response/responses.ts";
-import type { WriteQueue } from "../write_queue.ts";
+import type { WriteQueues } from "../write_queues.ts";
 import { readStatements } from "./data_endpoints.ts";
 
 export interface QueueEndpointOptions {
@@ -19,7 +19,7 @@ export interface QueueEndpointOptions {
   readonly dataResponses: DataResponses;
   readonly bodies: BodyReader;
   readonly counters: Counters;
-  readonly queue: WriteQueue;
+  readonly queue: WriteQueues;
 }
 
 export class QueueEndpoint {
