@@ -121,6 +121,13 @@ groups:
           summary: "The Raft log or the database of {{ $labels.instance }} is corrupt"
           description: See "A file is damaged".
 
+      - alert: DustDatabaseWithoutCopy
+        expr: dust_databases_without_copy > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} finds no good copy of a damaged database"
+          description: See "A named database is damaged".
+
       - alert: DustQueuedWritesFailed
         expr: increase(dust_http_queued_executions_failed_total[15m]) > 0
         labels: { severity: warning }

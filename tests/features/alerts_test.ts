@@ -69,6 +69,7 @@ const CASES: readonly (readonly [alert: string | undefined, Series])[] = [
   ["DustTimeAhead", { dust_time_ahead_seconds: 61 }],
   ["DustFileDamaged", { dust_log_damaged: 1 }],
   ["DustFileDamaged", { dust_state_damaged: 1 }],
+  ["DustDatabaseWithoutCopy", { dust_databases_without_copy: 1 }],
   ["DustQueuedWritesFailed", { dust_http_queued_executions_failed_total: "0x15 1x4" }],
   ["DustBackupFailing", { dust_auto_backup_failing: 1 }],
   ["DustHistoryBehind", { dust_history_lag_seconds: 301 }],
