@@ -122,6 +122,8 @@ async function useClientCommands(site: SmokeSite, { url }: SmokeNode): Promise<v
   await site.run(["status", "--insecure", ...connection], /leader/i);
   await site.run(["backup", ...connection, "backup.sqlite"]);
   await site.run(["restore", ...connection, "backup.sqlite"]);
+  await site.run(["backup", ...connection, "--all", "all.tar"]);
+  await site.run(["restore", ...connection, "--all", "--yes", "all.tar"]);
   await site.run(
     ["shell", ...connection, ".export t.csv t", ".import t.csv u", "SELECT * FROM u"],
     /42/,

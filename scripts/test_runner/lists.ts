@@ -191,6 +191,7 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/databases/commands_test.ts": "commands for named databases",
   "tests/databases/api_test.ts": "",
   "tests/databases/healing_test.ts": "members heal single databases",
+  "tests/databases/archive_test.ts": "a tar file of all databases",
   "tests/cli/production_test.ts": "",
   "tests/orms/rollback_test.ts": "",
   "tests/api/libsql_transports_test.ts": "",

@@ -47,6 +47,8 @@ export interface RestoreSettings {
   readonly timeoutMs: number;
   /** Whether the cluster starts empty if the restore fails. */
   readonly continuesOnFailure: boolean;
+  /** Whether the cluster starts even if some named databases cannot be restored. */
+  readonly acceptsLoss: boolean;
   /** Whether the newest timestamped backup is restored if none has the plain name. */
   readonly timestamp: boolean;
   /** The file with the age secret keys that open an encrypted backup. */
@@ -130,6 +132,7 @@ const KEYS = [
   "identity_file",
   "timeout",
   "continue_on_failure",
+  "accept_loss",
   "cluster",
 ];
 const S3_KEYS = [
@@ -194,6 +197,7 @@ export function parseRestoreSettings(source: SettingsSource): RestoreSettings {
     return {
       timeoutMs,
       continuesOnFailure,
+      acceptsLoss: booleanField(file, "accept_loss"),
       // Any other value is ignored, as it was before restores used this key.
       timestamp: file.timestamp === true,
       identityPath: identityPathOf(file),
@@ -241,7 +245,7 @@ export function parseStorageUrl(
 export function defaultRestore(storage: StorageSettings): RestoreSettings {
   return {
     ...{ timeoutMs: TIMEOUT_MS_MAX, continuesOnFailure: false, timestamp: false, cluster: "" },
-    ...{ identityPath: undefined, storage },
+    ...{ acceptsLoss: false, identityPath: undefined, storage },
   };
 }
 

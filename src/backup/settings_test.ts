@@ -139,6 +139,7 @@ Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid sett
   deepStrictEqual(read({}), {
     timeoutMs: 600_000,
     continuesOnFailure: false,
+    acceptsLoss: false,
     timestamp: false,
     identityPath: undefined,
     cluster: "",
@@ -147,6 +148,7 @@ Deno.test("parseRestoreSettings() reads rqlite's files, and reports invalid sett
   deepStrictEqual(read({ timeout: "30s", continue_on_failure: true, identity_file: "/key" }), {
     timeoutMs: 30_000,
     continuesOnFailure: true,
+    acceptsLoss: false,
     timestamp: false,
     identityPath: "/key",
     cluster: "",

@@ -6,6 +6,8 @@ export const DEFAULT_NAME = "default";
 
 export const DATABASES_MAX = 20_000;
 
+const SHOWN_NAMES_MAX = 20;
+
 /** A client that drops the last segment of its URL sends these in the place of a name. */
 export const ROUTE_WORDS: ReadonlySet<string> = new Set(["db", "v1", "v2", "v3", "v3-protobuf"]);
 
@@ -61,4 +63,11 @@ export function noCopyText(name: string): string {
 
 function restoreAdvice(database: string): string {
   return `restore it with: ${suggestedCommand("restore", { database }, { path: "FILE" })}`;
+}
+
+/** "the database a" or "the databases a, b", for a message. A long list is cut short. */
+export function databasesText(names: readonly string[]): string {
+  const more = names.length > SHOWN_NAMES_MAX ? ` and ${names.length - SHOWN_NAMES_MAX} more` : "";
+  const shown = names.slice(0, SHOWN_NAMES_MAX).join(", ");
+  return `the database${names.length === 1 ? "" : "s"} ${shown}${more}`;
 }

@@ -97,7 +97,7 @@ export function db(
       return start(
         DROP,
         drop,
-        "Deletes a database. While a history has it, dust db fork --from brings it back.",
+        "Deletes a database. While a history has it, dust restore --db NAME --from SOURCE brings it back.",
       );
     default:
       return /^(--?help|-h)$/.test(verb)
@@ -173,5 +173,5 @@ async function fork(run: ClientRun<typeof FORK>): Promise<number> {
     client: run.client.forDatabase(source),
     values: { ...values, output: "", yes: true, "accept-loss": true },
   };
-  return show(await forkFrom(past, name, () => post(run, name, "create")));
+  return show(await forkFrom(past, name, JSON.parse(bodyOf(values))));
 }

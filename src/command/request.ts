@@ -215,8 +215,8 @@ export type ForwardedQuery = Omit<QueryRequest, "body" | "credentials">;
 
 /** The options of `GET /db/backup`. */
 export interface BackupRequest extends Pick<ExecuteRequest, "database"> {
-  /** A database file in WAL mode, a database file in rollback journal mode, or a SQL dump. */
-  readonly format: "binary" | "delete" | "sql";
+  /** A database file in WAL mode or in rollback journal mode, a SQL dump, or an archive. */
+  readonly format: "binary" | "delete" | "sql" | "tar";
   /** For `binary`: omit free pages. The file is then in rollback journal mode. */
   readonly vacuum: boolean;
   /** Compress with gzip. */
@@ -261,6 +261,9 @@ export interface Backup {
   readonly sizeBytes: number;
   /** The index of the last entry included in the backup. */
   readonly stateIndex: number;
+  /** For an archive: the named databases in its catalog, and those among them whose file it lacks. */
+  readonly names?: readonly string[];
+  readonly unavailable?: readonly string[];
 }
 
 /**

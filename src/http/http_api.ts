@@ -152,7 +152,7 @@ export class HttpApi {
       sockets: this.#sockets,
       counters,
       guard,
-      backup: new BackupEndpoint({ admin, databases, clock, responses, counters }),
+      backup: new BackupEndpoint({ admin, databases, users, clock, responses, counters }),
       boot: new BootEndpoint({ admin, responses, counters, uploads }),
       data: new DataEndpoints({ database: data, clock, dataResponses, bodies, counters, nextId }),
       queue: new QueueEndpoint({ admin, clock, responses, dataResponses, bodies, counters, queue }),

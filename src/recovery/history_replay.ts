@@ -8,7 +8,7 @@ import { assert, AssertionError } from "../base/assert.ts";
 import { FatalError, isCode, OperatingError } from "../base/errors.ts";
 import type { LogIndex } from "../base/ids.ts";
 import { APPLY_BATCH_ENTRIES_MAX } from "../base/limits.ts";
-import { DEFAULT_NAME } from "../base/named_database.ts";
+import { type DatabaseSettings, DEFAULT_NAME } from "../base/named_database.ts";
 import { databaseOf, DEFAULT_DATABASE, isForNamedDatabase } from "../command/database_id.ts";
 import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
 import {
@@ -41,9 +41,6 @@ import { ReplayedDatabases } from "./replayed_databases.ts";
 /** The cluster has finished each of these writes, so none is taken for hung before this. */
 const WRITE_MS_MAX = 24 * 3_600_000;
 
-const LOST_LOAD =
-  "The history lacks the file of a load or a fork; that database is restored as it was before";
-
 const RESULT = { format: "delete", vacuum: false, compress: false, tables: [] } as const;
 
 export interface HistoryReplayOptions {
@@ -51,6 +48,8 @@ export interface HistoryReplayOptions {
   readonly plan: RestorePlan;
   /** The name of the one database to restore. Without it, several make an archive. */
   readonly database?: string | undefined;
+  /** @see ReplayedDatabasesOptions */
+  readonly mayLoseCopies?: boolean;
   /** A directory for the work, which the caller deletes. */
   readonly folder: string;
   readonly sqliteLibrary: string | undefined;
@@ -73,6 +72,10 @@ export interface RestoredState {
   readonly next: TimedEntry | undefined;
   /** The named database that the entry after `index` writes to, if the replay has met one. */
   readonly nextDatabase?: string | undefined;
+  /** Of the chosen database, if it is a named one. */
+  readonly settings: DatabaseSettings | undefined;
+  /** The databases that an archive lacks, or has as they were before a load, because a copy is unusable. */
+  readonly lost: readonly string[];
   /** False if the history ends before a check that covers `index`. */
   readonly isChecked: boolean;
 }
@@ -88,12 +91,22 @@ interface OpenReplay extends ReplayOptions {
   readonly named: ReplayedDatabases;
 }
 
+export class AbsentDatabaseError extends WrongIndexError {}
+
 /** Another base may still lead to the target. */
 class UnusableBaseError extends Error {}
 
 /** The result is readable until `folder` is deleted. @throws {Error} as `withReplay`. */
-export function replayHistory(options: HistoryReplayOptions): Promise<RestoredState> {
-  return withReplay(options, (replay) => replay.restore());
+export async function replayHistory(options: HistoryReplayOptions): Promise<RestoredState> {
+  try {
+    return await withReplay(options, (replay) => replay.restore());
+  } catch (error) {
+    const isArchive = options.database === undefined &&
+      options.plan.history.databases.catalogs.length > 0;
+    if (!(error instanceof UnusableBaseError) || !isArchive) throw error;
+    // No base has all databases.
+    return await withReplay({ ...options, mayLoseCopies: true }, (replay) => replay.restore());
+  }
 }
 
 /**
@@ -112,6 +125,7 @@ export async function withReplay<Result>(
       return await replayFromBase({ ...options, plan, folder, includedIndex }, use);
     } catch (error) {
       if (!(error instanceof UnusableBaseError)) throw error;
+      await Deno.remove(folder, { recursive: true });
       const older = planFromOlderBase(plan);
       // If the results from two bases are damaged, the bases are not the cause.
       if (isCode(error.cause, "bad_request")) failedResultCount += 1;
@@ -120,7 +134,6 @@ export async function withReplay<Result>(
         reason: error.message,
         older: older.base.name,
       });
-      await Deno.remove(folder, { recursive: true });
       plan = older;
     }
   }
@@ -149,8 +162,8 @@ async function replayFromBase<Result>(
   const { library } = findLibrary({ path: sqliteLibrary });
   const path = prepareGeneration({ dataDirectory, generation: 1 });
   const named = new ReplayedDatabases(options);
-  await store.readBase(base, (database) => Deno.writeFile(path, database)).then(() =>
-    named.fetchBase()
+  await named.fetchBase().then(() =>
+    store.readBase(base, (database) => Deno.writeFile(path, database))
   ).catch((cause) => {
     const isUnusable = cause instanceof DamagedFileError || cause instanceof NotFoundError;
     throw isUnusable ? new UnusableBaseError(cause.message, { cause }) : cause;
@@ -233,7 +246,7 @@ export class HistoryReplay {
     if (name === DEFAULT_NAME) return DEFAULT_DATABASE;
     const database = named.find(name);
     if (database === undefined) {
-      throw new WrongIndexError(`the database ${name} did not exist at index ${index}`);
+      throw new AbsentDatabaseError(`the database ${name} did not exist at index ${index}`);
     }
     if (database.lost === undefined) return database.id;
     throw new Error(`it lacks the file that entry ${database.lost.index} loaded into ${name}`);
@@ -347,8 +360,15 @@ export class HistoryReplay {
     }));
     const findDecision = (index: LogIndex): Promise<Decision> => Promise.resolve(runOf(index));
     const options = { stateMachine, clock, maxWriteMs: WRITE_MS_MAX, findDecision };
-    const { appliedIndex, awaitedFile, diskFull } = await replayBatch(batch, options);
+    const { appliedIndex, awaitedFile, awaitedDatabase, diskFull } = await replayBatch(
+      batch,
+      options,
+    );
     if (diskFull) throw new OperatingError("disk_full", `${this.#options.folder} is full`);
+    const damaged = stateMachine.named.find(awaitedDatabase)?.name;
+    if (damaged !== undefined) {
+      throw new OperatingError("bad_request", `the copy of ${damaged} is damaged`);
+    }
     assert(awaitedFile === undefined, "HistoryReplay: a load within a segment");
     return entries.filter(({ index }) => index <= appliedIndex);
   }
@@ -400,12 +420,13 @@ export class HistoryReplay {
   }
 
   async #takeCopy(next: TimedEntry | undefined): Promise<Omit<RestoredState, "isChecked">> {
-    const { machine, plan, logger } = this.#options;
+    const { machine, plan } = this.#options;
     const { index, timeMs } = machine.applied;
     const [database, isWhole] = [this.databaseId, this.#options.database === undefined];
-    for (const { name, lost } of isWhole ? machine.named.list() : []) {
-      if (lost !== undefined) logger.error(LOST_LOAD, { database: name, index: lost.index });
-    }
+    const lost = machine.named.list().filter((each) => isWhole && each.lost !== undefined).map((
+      { name },
+    ) => name);
+    const settings = machine.named.find(database)?.settings;
     const { content, stateIndex } = await machine.backup({
       ...RESULT,
       isChecked: true,
@@ -414,7 +435,7 @@ export class HistoryReplay {
     });
     if (stateIndex > index) await content.cancel();
     this.#assertReached(stateIndex);
-    return { content, index, timeMs: timeMs || plan.base.timeMs, next };
+    return { content, index, timeMs: timeMs || plan.base.timeMs, next, settings, lost };
   }
 }
 

@@ -1,19 +1,22 @@
 /** The named databases in the replay of a history: fetches the copies that it needs, and checks their results. */
+import { rmSync } from "node:fs";
 import { NotFoundError } from "../backup/storage.ts";
 import { decodeCommand } from "../command/command_decoder.ts";
 import type { DatabaseCopy } from "../history/history_file.ts";
-import type { HistoryStore } from "../history/history_store.ts";
+import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
 import type { RestorePlan } from "../history/restore_plan.ts";
 import type { Check } from "../history/segment.ts";
 import type { DatabaseWrite, LogEntry, NamedList } from "../node/ports.ts";
 import { joinPath } from "../os/files/file_system.ts";
-import { decodeCatalog } from "../state_machine/catalog/catalog_format.ts";
+import type { CatalogDatabase } from "../state_machine/catalog/catalog.ts";
+import { decodeCatalog, encodeCatalog } from "../state_machine/catalog/catalog_format.ts";
 import {
   catalogPath,
   databasesFolder,
   fileNameOf,
 } from "../state_machine/catalog/catalog_paths.ts";
 import { makeFolder } from "../state_machine/storage/state_folders.ts";
+import type { Logger } from "../telemetry/logger.ts";
 
 export interface ReplayedDatabasesOptions {
   readonly store: HistoryStore;
@@ -22,6 +25,9 @@ export interface ReplayedDatabasesOptions {
   readonly folder: string;
   /** The one database to replay; undefined for all. */
   readonly database?: string | undefined;
+  /** Whether a database without a usable copy for the base counts as lost, instead of failing. */
+  readonly mayLoseCopies?: boolean;
+  readonly logger: Logger;
 }
 
 export class ReplayedDatabases {
@@ -47,20 +53,26 @@ export class ReplayedDatabases {
 
   /** Fetches what belongs to the plan's base. @throws as `HistoryStore.readBase` */
   async fetchBase(): Promise<void> {
-    const { store, plan: { base, history: { databases } } } = this.#options;
+    const { store, mayLoseCopies = false, plan: { base, history: { databases } } } = this.#options;
     const file = databases.catalogOf(base);
     if (file === undefined) return;
-    const bytes = await store.readCatalog(file);
-    makeFolder(this.#folder);
-    await Deno.writeFile(catalogPath(this.#folder, base.index), bytes);
-    for (const database of decodeCatalog(new TextDecoder().decode(bytes), file.name).databases) {
-      if (!this.isWanted(database.name)) continue;
-      const copy = databases.copyAt(database, base.build);
-      if (copy === undefined) {
-        throw new NotFoundError(`the copy of ${database.name} for ${base.name} is missing`);
-      }
-      await this.#fetch(copy);
+    const catalog = decodeCatalog(
+      new TextDecoder().decode(await store.readCatalog(file)),
+      file.name,
+    );
+    const listed: CatalogDatabase[] = [];
+    for (const database of catalog.databases) {
+      const isLost = this.isWanted(database.name) &&
+        !await this.#succeeds(this.#fetchAtBase(database), { mayFail: mayLoseCopies });
+      listed.push(
+        isLost ? { ...database, lost: { index: database.fileIndex, lastIndex: 0 } } : database,
+      );
     }
+    makeFolder(this.#folder);
+    await Deno.writeFile(
+      catalogPath(this.#folder, base.index),
+      encodeCatalog({ ...catalog, databases: listed }),
+    );
   }
 
   /** Such an entry must be the first of its batch. */
@@ -77,7 +89,9 @@ export class ReplayedDatabases {
     const command = decodeCommand(payload);
     const isCreate = command.kind === "create_database";
     if (isCreate && command.loadedFile === undefined) return;
-    if (this.isWanted(isCreate ? command.name : named.find(copy.id)?.name)) await this.#fetch(copy);
+    if (!this.isWanted(isCreate ? command.name : named.find(copy.id)?.name)) return;
+    // The writer marks the database as lost, until a later load or its drop.
+    await this.#succeeds(this.#fetch(copy), { mayFail: true });
   }
 
   onWritten(write: DatabaseWrite): void {
@@ -97,9 +111,39 @@ export class ReplayedDatabases {
     });
   }
 
+  async #fetchAtBase(database: CatalogDatabase): Promise<void> {
+    const { base, history } = this.#options.plan;
+    const copy = history.databases.copyAt(database, base.build);
+    if (copy === undefined) {
+      throw new NotFoundError(`the copy of ${database.name} for ${base.name} is missing`);
+    }
+    await this.#fetch(copy);
+  }
+
+  async #succeeds(
+    fetching: Promise<void>,
+    { mayFail }: { readonly mayFail: boolean },
+  ): Promise<boolean> {
+    try {
+      await fetching;
+      return true;
+    } catch (error) {
+      if (!mayFail || !(error instanceof DamagedFileError || error instanceof NotFoundError)) {
+        throw error;
+      }
+      this.#options.logger.warn("Cannot use the copy of a database", { reason: error.message });
+      return false;
+    }
+  }
+
   async #fetch(copy: DatabaseCopy): Promise<void> {
     makeFolder(this.#folder);
     const path = joinPath(this.#folder, fileNameOf(copy));
-    await this.#options.store.readBase(copy, (content) => Deno.writeFile(path, content));
+    await this.#options.store.readBase(copy, (content) => Deno.writeFile(path, content)).catch(
+      (error) => {
+        rmSync(path, { force: true });
+        throw error;
+      },
+    );
   }
 }

@@ -7,16 +7,13 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import { eventually } from "../support/cluster.ts";
 import { startNode } from "../support/process.ts";
+import { rowsInCluster } from "./backup_files.ts";
 import { startTenants, Tenants } from "./tenants.ts";
 
 const AT_THE_END = { default: "default", a: "a,last", fork: "a,own", back: "b" };
 
 async function assertAll(api: Tenants, expected: Record<string, string>): Promise<void> {
-  const found: Record<string, string> = { default: await api.rows() };
-  for (const { name } of (await api.json("GET /v1/namespaces")).namespaces) {
-    found[name] = await api.rows(name);
-  }
-  deepStrictEqual(found, expected);
+  deepStrictEqual(await rowsInCluster(api), expected);
 }
 
 async function goesBack(api: Tenants, history: string): Promise<void> {

@@ -134,8 +134,12 @@ Deno.test("suggested commands keep their target", async (t) => {
     const text = await run(`dust backup -H ${url} -u released:secret nightly.sqlite`);
     match(text, warning);
     deepStrictEqual(rowsOf(folder.file("nightly.sqlite"), "SELECT a FROM t"), [["default"]]);
-    await run(suggestion(text, "backup").replace("NAME", "a"));
-    deepStrictEqual(rowsOf(folder.file("FILE"), "SELECT a FROM t"), [["a"]]);
+    await run(suggestion(text, "backup"));
+    match(await run("tar tf FILE"), /^dust\/a\//);
+    await run(
+      suggestion(await run(`dust restore -H ${url} FILE`, 1)).replace("FILE", "--yes FILE"),
+    );
+    await assertRows("a");
     for (const words of ["--sql -", "'.backup shell.sqlite'", "'.dump shell.sql'"]) {
       const name = words.startsWith("'") ? "shell" : "backup";
       match(await run(`dust ${name} -H ${url} ${words} > output`), warning);

@@ -43,7 +43,7 @@ async function checkDump(content: AsyncIterable<Uint8Array>): Promise<void> {
 }
 
 /** The file must be in rollback mode, or SQLite leaves a -wal and a -shm file beside it. */
-function checkFile(path: string): void {
+export function checkFile(path: string): void {
   const header = readHead(path, HEADER_BYTES);
   if (header.length < HEADER_BYTES || !isDatabaseFile(header)) {
     throw new Error("it is not an SQLite database");

@@ -42,9 +42,11 @@ export interface ClientCommand<Flags extends FlagTable> {
   /** Its own flags, besides those of the connection. */
   readonly flags: Flags;
   /** For the message about status 401, such as `the "load" permission`. */
-  readonly needs: string;
+  readonly needs: string | ((values: FlagValues<Flags>) => string);
   /** The message for SIGINT and SIGTERM. */
   readonly interrupted: string | ((values: FlagValues<Flags>) => string);
+  /** @returns the message for flags that cannot be combined. */
+  readonly conflict?: (values: FlagValues<Flags>, client: NodeClient) => string | undefined;
   /** @returns the exit status. @throws {ClientError} */
   readonly run: (run: ClientRun<Flags>) => Promise<number>;
 }
@@ -96,6 +98,8 @@ export async function runClientCommand<Flags extends FlagTable>(
   if (typeof options === "string") return refuse(options);
   const client = createClient(options);
   if (typeof client === "string") return print(Deno.stderr, `dust ${name}: ${client}\n`, 1);
+  const conflict = command.conflict?.(values, client);
+  if (conflict !== undefined) return refuse(conflict);
   const run = { client, isNodeNamed: namesNode({ given, environment }), values, file, target };
   return await runReportingErrors(command, { ...run, progress: new ProgressLine() });
 }
@@ -118,8 +122,9 @@ async function runReportingErrors<Flags extends FlagTable>(
     if (!(error instanceof ClientError)) throw error;
     if (!(error instanceof PermissionError)) return fail(error.message, 1);
     if (error.reason !== undefined) return fail(`${client.address}: ${error.reason}`, 1);
+    const needs = typeof command.needs === "string" ? command.needs : command.needs(run.values);
     const cause = client.hasCredentials
-      ? `rejected the user or password, or the user lacks ${command.needs}`
+      ? `rejected the user or password, or the user lacks ${needs}`
       : "requires credentials; set DUST_USER to NAME:PASSWORD";
     return fail(`${client.address} ${cause}`, 1);
   } finally {

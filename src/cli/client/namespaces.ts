@@ -32,3 +32,8 @@ export async function listDatabases(client: NodeClient): Promise<readonly string
   }
   return names;
 }
+
+/** The usage error for `--all` beside the choice of a database. */
+export function conflictWithAll({ target: { database } }: NodeClient): string | undefined {
+  return database && `--all covers every database, but ${database} is selected`;
+}

@@ -67,8 +67,8 @@ export async function fetchDownload(
 export function omittedWarning({ target }: NodeConnection, { headers }: NodeResponse): string {
   const count = Number(headers.get("dust-omitted-databases") ?? 0);
   if (count === 0) return "";
-  const command = suggestedCommand("backup", { ...target, database: "NAME" }, { path: "FILE" });
+  const command = suggestedCommand("backup", target, { flags: { all: true }, path: "FILE" });
   return `Warning: this backup has only the default database, and leaves out ${count} named ` +
     `database${count === 1 ? "" : "s"}. --db default turns this warning off. ` +
-    `Save all with --auto-backup, or each with: ${command}\n`;
+    `Save all with: ${command}\n`;
 }

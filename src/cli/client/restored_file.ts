@@ -174,13 +174,7 @@ export async function upload(
     readonly progress: ProgressLine | undefined;
   },
 ): Promise<NodeResponse> {
-  if (file.kind === "encrypted") {
-    const command = suggestedCommand("restore", client.target, {
-      flags: { identity: "KEY_FILE" },
-      path: file.name,
-    });
-    throw new ClientError(`${file.name} is encrypted with age; load it with: ${command}`);
-  }
+  assertDecrypted(file, client);
   using watch = new LoadWatch({ client, file, progress });
   let isOpened = false;
   let readError: unknown;
@@ -213,6 +207,20 @@ export async function upload(
   }
 }
 
+/** @param flags those of the suggested command. @throws {ClientError} */
+export function assertDecrypted(
+  file: RestoredFile,
+  { target }: NodeConnection,
+  flags: { readonly all?: boolean } = {},
+): void {
+  if (file.kind !== "encrypted") return;
+  const command = suggestedCommand("restore", target, {
+    flags: { ...flags, identity: "KEY_FILE" },
+    path: file.name,
+  });
+  throw new ClientError(`${file.name} is encrypted with age; load it with: ${command}`);
+}
+
 /** Resolves to all of `chunks` once the first has arrived. */
 async function afterFirstChunk(
   chunks: AsyncGenerator<Uint8Array>,
@@ -240,7 +248,7 @@ async function* readChunks(file: RestoredFile, watch: LoadWatch): AsyncGenerator
 }
 
 /** Reads `input` to its end, and closes it. */
-async function* chunksOf(input: OpenFile): AsyncGenerator<Uint8Array> {
+export async function* chunksOf(input: OpenFile): AsyncGenerator<Uint8Array> {
   try {
     for (;;) {
       const buffer = new Uint8Array(CHUNK_BYTES);

@@ -21,8 +21,10 @@ const STDOUT_DESCRIPTOR = 1;
 export async function saveFile(
   path: string,
   content: AsyncIterable<Uint8Array>,
-  { verify, fileSystem = new DenoFileSystem() }: {
+  { verify, rename, fileSystem = new DenoFileSystem() }: {
     readonly verify?: Verify;
+    /** Called after `verify`. It may choose another name in the same folder. */
+    readonly rename?: (target: string) => string;
     readonly fileSystem?: Pick<FileSystem, "syncDirectory">;
   } = {},
 ): Promise<void> {
@@ -46,7 +48,7 @@ export async function saveFile(
   }
   // A program may have opened the old file during the download.
   assertNoJournal(target);
-  Deno.renameSync(unfinished.path, target);
+  Deno.renameSync(unfinished.path, rename?.(target) ?? target);
   // Without this, a power loss could undo the rename after the backup was reported as saved.
   await fileSystem.syncDirectory(parentPath(target));
 }

@@ -13,6 +13,8 @@ const POLL_MS = 200;
 type Flushed = NodeConnection & Partial<Pick<NodeClient, "database">>;
 
 export interface ClusterFlush {
+  /** Set if the client's database does not exist. */
+  readonly isAbsent?: true;
   readonly hasHistory: boolean;
   /** Why that history may lack writes; undefined if it has all, or if there is none. */
   readonly failure: string | undefined;
@@ -22,13 +24,16 @@ export interface ClusterFlush {
   readonly nowMs?: number | undefined;
 }
 
+class UnknownDatabaseError extends ClientError {}
+
 /** @throws {ClientError} if the node cannot be reached, or rejects the user. */
 export async function flushCluster(client: Flushed): Promise<ClusterFlush> {
   const response = await client.send({ method: "POST", path: "history/flush" });
   if (response.status === 404 && !response.text.includes("NAMESPACE")) {
     return await awaitOldNode(client);
   }
-  if (response.status === 401 || response.status === 404) throw statusError(response);
+  if (response.status === 404) throw new UnknownDatabaseError(statusError(response).message);
+  if (response.status === 401) throw statusError(response);
   if (!response.text.startsWith('{"cluster":')) return failed(statusError(response).message);
   const body = parseResponse(response.text);
   const served = textIn(body, "database") || DEFAULT_NAME;
@@ -43,6 +48,14 @@ export async function flushCluster(client: Flushed): Promise<ClusterFlush> {
     last: { clusterId: textIn(body, "cluster"), index: Number(textIn(body, "write_index")) },
     nowMs: Date.parse(textIn(body, "time")) || undefined,
   };
+}
+
+/** Like `flushCluster`, for a database that may be dropped. */
+export function flushEvenIfDropped(client: NodeClient): Promise<ClusterFlush> {
+  return flushCluster(client).catch(async (error) => {
+    if (!(error instanceof UnknownDatabaseError) || client.database === DEFAULT_NAME) throw error;
+    return { ...await flushCluster(client.forDatabase(DEFAULT_NAME)), isAbsent: true };
+  });
 }
 
 /** Like `flushCluster`, where the command goes on without the node. */

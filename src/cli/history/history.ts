@@ -4,7 +4,7 @@ import { TransientStorageError } from "../../backup/storage.ts";
 import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
-import { ClusterHistory, gapReason } from "../../history/cluster_history.ts";
+import { type ClusterHistory, gapReason } from "../../history/cluster_history.ts";
 import type { HistoryStore } from "../../history/history_store.ts";
 import { momentText } from "../../history/moment.ts";
 import { findCluster } from "../../history/restore_plan.ts";
@@ -17,7 +17,8 @@ import { HISTORY_FLAGS } from "./history_flags.ts";
 import { LastPage } from "./last_page.ts";
 import { type ListedWrite, listedWrite, statementTexts, writeJson } from "./listed_write.ts";
 import { CONNECTION_FLAGS } from "../client/connection_options.ts";
-import { DatabaseFilter } from "./database_filter.ts";
+import { CopyCheck } from "./copy_check.ts";
+import { DatabaseEntries } from "./database_entries.ts";
 
 const FLAGS = {
   ...HISTORY_FLAGS,
@@ -30,15 +31,18 @@ const USAGE = "Usage: dust history SOURCE [options]";
 const HELP =
   `Lists the ranges that dust restore --from can restore, and the writes in log order. SOURCE is the
 directory, URL or settings file that the nodes have as --history. No node is needed. A write is
-listed as it was submitted, even if it then failed.
+listed as it was submitted, even if it then failed. Without --grep, --since and --until, it also
+reads the copies of all databases.
 
-Exit status: 0 success, 1 a part is unreadable or nothing can be restored, 2 usage error.`;
+Exit status: 0 success, 1 a part is missing or unreadable, or nothing can be restored, 2 usage error.`;
 
 const INDEX_WIDTH_MIN = 7;
 
 interface Listing {
   readonly store: HistoryStore;
   readonly histories: readonly ClusterHistory[];
+  /** By cluster id. Empty if only some writes are listed. */
+  readonly checks: ReadonlyMap<string, CopyCheck>;
   readonly database: string;
   /** In lower case. */
   readonly wanted: string;
@@ -91,13 +95,19 @@ async function list(
     else report(error);
   };
   const isWhole = grep + since + until === "";
+  const checks = new Map(
+    (isWhole ? chosen : []).map((
+      each,
+    ) => [each.clusterId, new CopyCheck(each, { store, onDamage })]),
+  );
   const histories: ClusterHistory[] = [];
   for (const each of chosen) {
-    histories.push(isWhole ? await readableHistory(each, { store, onDamage }) : each);
+    histories.push(await checks.get(each.clusterId)?.readBases() ?? each);
   }
   const listing = {
     store,
     histories,
+    checks,
     database: db || DEFAULT_NAME,
     wanted: grep.toLowerCase(),
     sinceMs,
@@ -108,6 +118,7 @@ async function list(
   await (json
     ? printJson(listing)
     : printTable(listing, { isPaged: !isAll && Deno.stdout.isTerminal() }));
+  for (const check of checks.values()) check.finish();
   if (keyError !== undefined) throw keyError;
   const newest = histories.at(-1);
   if (newest?.ranges.length === 0) {
@@ -115,30 +126,6 @@ async function list(
       `nothing can be restored: cluster ${newest.clusterId} has no readable base copy`,
     );
   }
-}
-
-/** Reads the newest base and the first of each range, and leaves out those that are unreadable. */
-async function readableHistory(
-  listed: ClusterHistory,
-  { store, onDamage }: Pick<Listing, "store" | "onDamage">,
-): Promise<ClusterHistory> {
-  const bases = new Set(listed.bases);
-  let coveredIndex = -1;
-  for (const base of listed.bases) {
-    if (base.index <= coveredIndex && base !== listed.bases.at(-1)) continue;
-    try {
-      await store.readBase(base, (database) => database.pipeTo(new WritableStream()));
-      coveredIndex = listed.segmentsAfter(base.index).at(-1)?.last ?? base.index;
-    } catch (error) {
-      onDamage(error);
-      bases.delete(base);
-    }
-  }
-  return new ClusterHistory(listed.clusterId, [
-    ...bases,
-    ...listed.segments,
-    ...listed.databases.catalogs,
-  ]);
 }
 
 function rangesText(history: ClusterHistory): string {
@@ -209,23 +196,27 @@ async function printJson(listing: Listing): Promise<void> {
 /** The writes between the two times, a segment at a time. */
 async function* writesOf(
   history: ClusterHistory,
-  { store, database, sinceMs, untilMs, onDamage }: Listing,
+  { store, checks, database, sinceMs, untilMs, onDamage }: Listing,
 ): AsyncGenerator<readonly ListedWrite[]> {
-  const [{ segments }, filter] = [history, new DatabaseFilter(database, history, store)];
+  const [{ segments }, check] = [history, checks.get(history.clusterId)];
+  const needsNames = database !== DEFAULT_NAME || check !== undefined;
+  const owners = new DatabaseEntries(history, store, { needsNames });
   let listedIndex = 0;
   for (const [at, file] of segments.entries()) {
     const startMs = segments[at - 1]?.timeMs ?? 0;
     // A segment in which the time was set back (T1) may have writes of any time.
     const isOutside = startMs <= file.timeMs && (file.timeMs < sinceMs || startMs > untilMs);
-    if (isOutside && !filter.needsAll || file.last <= listedIndex) continue;
+    if (isOutside && !needsNames || file.last <= listedIndex) continue;
     try {
       const segment = await store.readSegment(file);
       assertChained(segment, { file, previous: segments[at - 1] });
       const { entries, aborts, last } = segment;
       const reasons = new Map(aborts.map(({ index, reason }) => [index, reason]));
-      yield (await filter.select(entries)).filter((entry) =>
-        entry.index > listedIndex && entry.timeMs >= sinceMs && entry.timeMs <= untilMs
-      ).map((entry) => listedWrite(entry, reasons.get(entry.index)));
+      const found = await owners.select(entries.filter(({ index }) => index > listedIndex));
+      await check?.follow(found.filter(({ entry }) => !reasons.has(entry.index)));
+      yield found.filter(({ name, entry }) =>
+        name === database && entry.timeMs >= sinceMs && entry.timeMs <= untilMs
+      ).map(({ entry }) => listedWrite(entry, reasons.get(entry.index)));
       listedIndex = last;
     } catch (error) {
       onDamage(error);

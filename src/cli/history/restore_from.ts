@@ -11,15 +11,28 @@ import {
   type Target,
 } from "../../history/restore_plan.ts";
 import { assertNoJournal } from "../../os/files/deno_journals.ts";
-import { replayHistory, type RestoredState } from "../../recovery/history_replay.ts";
+import {
+  AbsentDatabaseError,
+  type HistoryReplayOptions,
+  replayHistory,
+  type RestoredState,
+} from "../../recovery/history_replay.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
 import type { ClientRun } from "../client/client_command.ts";
-import { ClientError, fileError, withFile } from "../client/client_error.ts";
+import { ClientError, fileError, PermissionError, withFile } from "../client/client_error.ts";
+import type { Json } from "../client/exact_json.ts";
+import {
+  limitsOf,
+  NEW_EPOCH,
+  restoreDatabase,
+  type Settings,
+} from "../client/restored_database.ts";
 import { type IDENTITY_FLAGS, inspectFile, loadFile } from "../client/restored_file.ts";
 import { saveFile } from "../client/saved_file.ts";
 import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
-import { type ClusterFlush, flushCluster, tryFlushCluster } from "./cluster_flush.ts";
+import { type ClusterFlush, flushEvenIfDropped, tryFlushCluster } from "./cluster_flush.ts";
+import { findLastDrop } from "./database_entries.ts";
 import {
   confirms,
   historyError,
@@ -34,6 +47,12 @@ import { listedWrite, LOAD_TEXT, statementTexts } from "./listed_write.ts";
 
 type Run = ClientRun<typeof RESTORE_FROM_FLAGS & typeof IDENTITY_FLAGS>;
 
+interface Flushed {
+  readonly flush: ClusterFlush | undefined;
+  /** This machine's time just before `flush`. */
+  readonly startedMs: number;
+}
+
 const SHOWN_SQL_CHARACTERS_MAX = 200;
 
 /** Beyond this difference from the cluster's time (T1), this machine's clock is not used. */
@@ -47,32 +66,48 @@ export async function restoreFrom(run: Run): Promise<number> {
   return await (output === "" ? load(run) : save(run));
 }
 
-/** Rebuilds a past state, and loads it into the database `name`, which `create` makes. */
-export async function forkFrom<Created>(
-  run: Run,
-  name: string,
-  create: () => Promise<Created>,
-): Promise<Created> {
-  const { client, progress } = run;
+/**
+ * Creates the database `name` with a past state of the client's, and with its limits unless `given` has others.
+ * @returns its settings.
+ */
+export async function forkFrom(run: Run, name: string, given: Settings): Promise<Json> {
   assertOneTarget(run.values);
   const startedMs = Date.now();
-  let flush = await tryFlushCluster(client);
-  // The source may be dropped.
-  if (flush.failure !== undefined) flush = await tryFlushCluster(client.forDatabase(DEFAULT_NAME));
+  return await create(run, { name, given, startedMs, flush: await tryFlush(run) });
+}
+
+async function create(
+  run: Run,
+  { name, given, ...moment }: Flushed & { readonly name: string; readonly given: Settings },
+): Promise<Json> {
   using file = withFile("TMPDIR", () => new ScratchFile());
-  await rebuildInto(file, run, { flush, startedMs });
-  const created = await create();
-  await loadFile(client.forDatabase(name), {
-    ...inspectFile(file.path),
-    name: "the restored state",
-  }, progress).catch((cause) => {
-    if (!(cause instanceof ClientError)) throw cause;
+  const { settings } = await rebuildInto(file, run, moment);
+  const state = { ...inspectFile(file.path), name: "the restored state" };
+  const options = {
+    wanted: { ...limitsOf(settings), ...given },
+    current: undefined,
+    progress: run.progress,
+  };
+  return await restoreDatabase(run.client.forDatabase(name), state, options) ?? null;
+}
+
+async function bringBack(run: Run, moment: Flushed): Promise<number> {
+  const name = run.client.database;
+  await create(run, { ...moment, name, given: {} }).catch((cause) => {
+    if (!(cause instanceof PermissionError)) throw cause;
     throw new ClientError(
-      `created ${name}, but its load failed (${cause.message}); drop it before you try again`,
+      `${name} does not exist, and creating it needs the "databases" permission`,
       { cause },
     );
   });
-  return created;
+  return print(Deno.stderr, `Restored ${name} with its limits. ${NEW_EPOCH}\n`);
+}
+
+/** The client's database may be dropped or blocked. */
+async function tryFlush({ client }: Run): Promise<ClusterFlush> {
+  const flush = await tryFlushCluster(client);
+  if (flush.failure === undefined || flush.last !== undefined) return flush;
+  return await tryFlushCluster(client.forDatabase(DEFAULT_NAME));
 }
 
 function assertOneTarget({ at, before }: Run["values"]): void {
@@ -85,7 +120,9 @@ async function save(run: Run): Promise<number> {
   // TMPDIR is often small, and the place of the result must hold a database anyway.
   using folder = withFile(output, () => new ScratchFolder(resolve(output)));
   const startedMs = Date.now();
-  const flush = run.isNodeNamed ? await tryFlushCluster(run.client) : undefined;
+  const flush = run.isNodeNamed
+    ? await (run.client.database === DEFAULT_NAME ? tryFlushCluster(run.client) : tryFlush(run))
+    : undefined;
   const { content } = await rebuild(run, { flush, startedMs, folder: folder.path });
   try {
     await saveFile(output, content, { verify: () => Promise.resolve(assertNew(output)) });
@@ -100,15 +137,20 @@ function assertNew(output: string): void {
   withFile(output, () => assertNoJournal(output));
 }
 
+function assertMayAsk({ yes }: Run["values"]): void {
+  if (yes || Deno.stdin.isTerminal()) return;
+  throw new ClientError(
+    "this would replace the database of the cluster; confirm with --yes, or save a file with --output",
+  );
+}
+
 async function load(run: Run): Promise<number> {
   const { client, values: { yes }, progress } = run;
-  if (!yes && !Deno.stdin.isTerminal()) {
-    throw new ClientError(
-      "this would replace the database of the cluster; confirm with --yes, or save a file with --output",
-    );
-  }
+  if (client.database === DEFAULT_NAME) assertMayAsk(run.values);
   const startedMs = Date.now();
   const flush = await flushBeforeLoad(run);
+  if (flush.isAbsent) return await bringBack(run, { flush, startedMs });
+  assertMayAsk(run.values);
   using file = withFile("TMPDIR", () => new ScratchFile());
   await rebuildInto(file, run, { flush, startedMs });
   const name = client.database === DEFAULT_NAME ? "" : `${client.database} `;
@@ -145,18 +187,19 @@ async function load(run: Run): Promise<number> {
 async function rebuildInto(
   file: ScratchFile,
   run: Run,
-  { flush, startedMs }: { readonly flush: ClusterFlush; readonly startedMs: number },
-): Promise<void> {
+  { flush, startedMs }: Flushed,
+): Promise<Omit<RestoredState, "content">> {
   using folder = withFile("TMPDIR", () => new ScratchFolder());
-  const { content } = await rebuild(run, { flush, startedMs, folder: folder.path });
+  const { content, ...state } = await rebuild(run, { flush, startedMs, folder: folder.path });
   await writeStream(file.path, content).catch((error) => {
     throw fileError(file.path, error);
   });
+  return state;
 }
 
 async function flushBeforeLoad({ client, values, progress }: Run): Promise<ClusterFlush> {
   progress.start((seconds) => `the cluster is storing its last writes, ${seconds.toFixed(0)} s`);
-  const flush = await flushCluster(client);
+  const flush = await flushEvenIfDropped(client);
   progress.stop();
   if (flush.failure === undefined || values["accept-loss"]) return flush;
   throw lossError(`the cluster cannot store its last writes in the history (${flush.failure})`);
@@ -192,12 +235,7 @@ function checkEnd(plan: RestorePlan, last: ClusterFlush["last"], values: Run["va
 /** Replays the history in `folder`, and says which state it has reached. */
 async function rebuild(
   { client, values, progress }: Run,
-  { flush, startedMs, folder }: {
-    readonly flush: ClusterFlush | undefined;
-    /** This machine's time just before `flush`. */
-    readonly startedMs: number;
-    readonly folder: string;
-  },
+  { flush, startedMs, folder }: Flushed & { readonly folder: string },
 ): Promise<RestoredState> {
   const clusterMs = flush?.nowMs ?? startedMs;
   const isClockRight = Math.abs(clusterMs - startedMs) <= CLOCK_SKEW_MS_MAX;
@@ -216,7 +254,7 @@ async function rebuild(
         ? `reading the base copy, ${seconds.toFixed(0)} s`
         : `replayed ${Math.min(done, count)} of ${count} entries, ${seconds.toFixed(0)} s`
     );
-    const state = await replayHistory({
+    const state = await replayEvenIfDropped({
       ...{ ...TOOLS, store, plan, folder, sqliteLibrary: undefined },
       database: client.database,
       extensionPaths: values["extensions-path"],
@@ -234,6 +272,23 @@ async function rebuild(
     return state;
   } catch (error) {
     throw historyError(historyTarget({ client, values }), error);
+  }
+}
+
+/** The latest state of a dropped database is the one before its drop. */
+async function replayEvenIfDropped(
+  options: HistoryReplayOptions & { readonly database: string },
+): Promise<RestoredState> {
+  const { plan: { history, target }, store, database } = options;
+  try {
+    return await replayHistory(options);
+  } catch (error) {
+    if (!(error instanceof AbsentDatabaseError) || target.kind !== "latest") throw error;
+    const index = await findLastDrop(database, history, store);
+    if (index === undefined) throw error;
+    print(Deno.stderr, `Entry ${index} dropped ${database}; rebuilding the state before that.\n`);
+    const plan = planRestore([history], { target: { kind: "before", index }, cluster: "" });
+    return await replayHistory({ ...options, plan });
   }
 }
 

@@ -1,5 +1,8 @@
 /** The /db/backup endpoint, and /dump. */
+import type { Users } from "../../auth/users.ts";
 import { OperatingError } from "../../base/errors.ts";
+import { databasesText } from "../../base/named_database.ts";
+import type { Backup } from "../../command/request.ts";
 import type { DatabasesPort } from "../../node/client_ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { resultStream } from "../response/result_stream.ts";
@@ -22,6 +25,7 @@ const SQL_TYPE = "application/sql";
 export class BackupEndpoint {
   readonly #admin: AdminPort;
   readonly #databases: DatabasesPort;
+  readonly #users: Users | undefined;
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #stalls: DelayedCalls;
@@ -29,12 +33,14 @@ export class BackupEndpoint {
   constructor(options: {
     readonly admin: AdminPort;
     readonly databases: DatabasesPort;
+    readonly users: Users | undefined;
     readonly clock: Clock;
     readonly responses: Responses;
     readonly counters: Counters;
   }) {
     this.#admin = options.admin;
     this.#databases = options.databases;
+    this.#users = options.users;
     this.#responses = options.responses;
     this.#counters = options.counters;
     this.#stalls = new DelayedCalls({ clock: options.clock, delayMs: BACKUP_STALL_MS_MAX });
@@ -63,7 +69,8 @@ export class BackupEndpoint {
       const leaderUrl = await this.#admin.leaderUrlFor("weak", { timeoutMs });
       if (leaderUrl !== undefined) return this.#responses.toLeader(leaderUrl, exchange);
     }
-    const backup = await this.#admin.backup({
+    const isWhole = request.format === "tar";
+    const backup = isWhole ? await this.#archive(exchange) : await this.#admin.backup({
       ...request,
       ...exchange.database && { database: exchange.database.id },
     }, { isStale, timeoutMs });
@@ -77,8 +84,52 @@ export class BackupEndpoint {
     response.headers.append("Dust-Raft-Index", String(stateIndex));
     // A client that has selected no database may take this for a backup of everything.
     const isSelected = (exchange.database ?? exchange.databaseName) !== undefined;
-    const omitted = isSelected ? 0 : this.#databases.count;
+    const omitted = isSelected || isWhole ? 0 : this.#databases.count;
     if (omitted > 0) response.headers.append("Dust-Omitted-Databases", String(omitted));
+    if (backup.unavailable?.length) {
+      response.headers.append("Dust-Omitted-Databases", String(backup.unavailable.length));
+    }
     return response;
+  }
+
+  async #archive(exchange: Exchange): Promise<Backup> {
+    const { backup: request, noLeader: isStale, timeoutMs } = exchange.options;
+    if (exchange.database !== undefined) {
+      throw new OperatingError("bad_request", "fmt=tar saves all databases, so select none");
+    }
+    // Spares the node the copies. The check that counts is that of the archive's own list.
+    const known = isStale ? [] : await this.#databases.list();
+    await this.#assertMayBackUp(exchange, known.map(({ name }) => name));
+    const backup = await this.#admin.backup({ ...request, isWhole: true, isChecked: true }, {
+      isStale,
+      timeoutMs,
+    });
+    const { names = [], unavailable = [] } = backup;
+    try {
+      await this.#assertMayBackUp(exchange, names);
+      if (unavailable.length === 0 || new URLSearchParams(exchange.query).has("partial")) {
+        return backup;
+      }
+      throw new OperatingError(
+        "not_ready",
+        `This node has no good copy of ${
+          databasesText(unavailable)
+        }; the parameter partial saves the others`,
+      );
+    } catch (error) {
+      await backup.content.cancel();
+      throw error;
+    }
+  }
+
+  async #assertMayBackUp({ sender, client }: Exchange, names: readonly string[]): Promise<void> {
+    for (const name of names) {
+      if (await this.#users?.allows(sender?.credentials, ["backup"], client, { name }) === false) {
+        throw new OperatingError(
+          "unauthorized",
+          "fmt=tar needs the permission backup for every database",
+        );
+      }
+    }
   }
 }

@@ -143,7 +143,9 @@ function backupRequest(values: Values): BackupRequest {
   const requested = values.get("fmt")?.toLowerCase();
   const tables = (values.get("tables") ?? "").split(",").map((name) => name.trim());
   return {
-    format: requested === "sql" || requested === "delete" ? requested : "binary",
+    format: requested === "sql" || requested === "delete" || requested === "tar"
+      ? requested
+      : "binary",
     vacuum: values.has("vacuum"),
     compress: values.has("compress"),
     tables: tables.filter((name) => name !== ""),

@@ -20,11 +20,14 @@ import {
 import { AssertionError } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { FatalError, isCode } from "../../base/errors.ts";
+import { databasesText } from "../../base/named_database.ts";
 import { readingSettings } from "../../base/settings_file.ts";
 import type { SnapshotPoint } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { type FillOptions, fillState } from "../../state_machine/backup/restore_state.ts";
+import { prepareArchive } from "../../state_machine/backup/restored_archive.ts";
+import { isArchive } from "../../state_machine/cut/archive.ts";
 import {
   makeIncomingFolder,
   removeTransfers,
@@ -99,7 +102,9 @@ export async function restoreBackup(
   try {
     const here = await storageFor({ type: "file", folder, name: FETCHED_NAME }, tools);
     const source = { ...target, settings, identities, storage, folder, onFound, clock, logger };
-    const { name, bytes, clusterId } = await fetchBackup(source, here);
+    const { name, bytes, clusterId, lost = [] } = await fetchBackup(source, here);
+    const missing = isArchive(here.place) ? prepareArchive(here.place) : [];
+    checkLoss([...new Set([...lost, ...missing])], source);
     const snapshotPoint = await fillState({ ...target, from: here.place });
     EXPVAR.store.num_auto_restores += 1;
     logger.warn("Cluster initialized from a backup", { place, name, bytes });
@@ -117,6 +122,28 @@ export async function restoreBackup(
     return undefined;
   } finally {
     await removeUnused(folder);
+  }
+}
+
+/** @throws {Error} unless the settings accept a cluster without these databases, or with older data in them. */
+function checkLoss(
+  names: readonly string[],
+  { settings, onFound, logger }: Pick<SourceOptions, "settings" | "onFound" | "logger">,
+): void {
+  if (names.length === 0) return;
+  onFound();
+  if (!settings.acceptsLoss) {
+    throw new Error(
+      `it has no usable copy of ${
+        databasesText(names)
+      }; to restore the others, give -auto-restore a settings file with "accept_loss": true`,
+    );
+  }
+  for (const database of names) {
+    logger.error(
+      "A database has no usable copy; it is left out, or restored as it was before its last load",
+      { database },
+    );
   }
 }
 

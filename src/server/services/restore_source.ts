@@ -34,6 +34,8 @@ export interface RestoreSource {
   readonly database: ReadableStream<Uint8Array>;
   /** The cluster whose history it is; undefined for a backup. */
   readonly clusterId: string | undefined;
+  /** @see RestoredState.lost */
+  readonly lost?: readonly string[];
 }
 
 /** @throws {Error} as `BackupStorage.read` and `replayHistory` do. */
@@ -99,7 +101,7 @@ async function replayLatest(
   const { clusterId, name } = plan.base;
   logger.warn("Replaying a history", { base: name, segments: plan.segments.length });
   const replay = { store, plan, sqliteLibrary, extensionPaths, folder, clock, logger };
-  const { content, index, timeMs, isChecked } = await replayHistory(replay);
+  const { content, index, timeMs, isChecked, lost } = await replayHistory(replay);
   logger.warn("Replayed the history", { index, time: momentText(timeMs), checked: isChecked });
-  return { name, database: content, clusterId };
+  return { name, database: content, clusterId, lost };
 }

@@ -6,12 +6,15 @@
  * Memory use is independent of the database size. Each step deletes its input, so at most two files
  * exist at a time. None is synced: that would hold up the log's syncs, and a restart deletes them.
  */
-import { rmSync } from "node:fs";
+import { renameSync, rmSync } from "node:fs";
 import type { BackupRequest } from "../../command/request.ts";
 import { serveJob } from "../../os/deno_worker_thread.ts";
+import { joinPath, parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { packArchive } from "../cut/archive.ts";
+import { DEFAULT_FILE } from "../cut/cut_target.ts";
 import { asRefusal } from "../thread_errors.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
@@ -35,7 +38,15 @@ export async function makeBackup({ library: location, path, request }: BackupJob
   removeSystemTables(library, path);
   const made = transform(library, path, request);
   if (request.format !== "sql") fillVectorIndexes(library, made);
-  return request.compress ? await compress(made) : made;
+  const result = request.format === "tar" ? packAlone(made) : made;
+  return request.compress ? await compress(result) : result;
+}
+
+/** The archive of a cluster that has never had a named database has one part, and no catalog. */
+function packAlone(path: string): string {
+  renameSync(path, joinPath(parentPath(path), DEFAULT_FILE));
+  packArchive(path, parentPath(path), [DEFAULT_FILE]);
+  return path;
 }
 
 /**

@@ -76,7 +76,8 @@ export class Backups {
   ): Promise<Backup> {
     return this.#inFolder(live, async (folder, end) => {
       const copyBytes = liveFileBytes(live.path);
-      const isPlain = request.format !== "sql" && !request.vacuum && !request.compress;
+      const isPlain = request.format !== "sql" && request.format !== "tar" && !request.vacuum &&
+        !request.compress;
       assertBackupSpace(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
       const path = joinPath(folder, FILE_NAME);
       const state = await this.#copy(path, request.database);
@@ -92,10 +93,17 @@ export class Backups {
   makeArchive(live: LiveState, { compress }: BackupRequest): Promise<Backup> {
     return this.#inFolder(live, async (folder, end) => {
       const path = joinPath(folder, "archive");
-      const { catalog } = await this.#cut({ purpose: "backup", compress, path, folder });
+      const { catalog, unavailable } = await this.#cut({
+        purpose: "backup",
+        compress,
+        path,
+        folder,
+      });
       return {
         ...this.#download(compress ? `${path}.gz` : path, end),
         stateIndex: catalog.position.appliedIndex,
+        names: catalog.databases.map(({ name }) => name),
+        unavailable: unavailable.map(({ name }) => name),
       };
     });
   }

@@ -45,7 +45,8 @@ export function findCatalog(
   const catalog = readCatalog(catalogPath(folder, index));
   if (replay === undefined) return withOutages(folder, catalog);
   const missing = catalog.databases.find((database) =>
-    (replay.database ?? database.name) === database.name && !names.has(fileNameOf(database))
+    (replay.database ?? database.name) === database.name && database.lost === undefined &&
+    !names.has(fileNameOf(database))
   );
   if (missing === undefined) return catalog;
   const { path } = databaseFile(folder, missing);

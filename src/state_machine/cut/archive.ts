@@ -13,16 +13,21 @@ import type { SkipPoint } from "../../node/ports.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 
+/** The last part. */
+export const CATALOG_PART = "catalog";
+
 const BLOCK_BYTES = 512;
 /** Offsets in the block before each part. */
 const FIELD = { mode: 100, size: 124, time: 136, checksum: 148, type: 156, magic: 257 } as const;
 /** A larger size is a binary number, as in GNU tar. */
 const OCTAL_SIZE_END = 8 ** 11;
-const NAME = new RegExp(`^${ARCHIVE_FOLDER}(?:[\\w-]+/)?(\\w[\\w.-]*)\0`);
+const NAME = new RegExp(`^${ARCHIVE_FOLDER}(?:([\\w-]+)/)?(\\w[\\w.-]*)\0`);
 const PIECE_BYTES = 1024 * 1024;
 
 interface Part {
   readonly name: string;
+  /** Its folder, which has the name of its database; undefined for the default one and the catalog. */
+  readonly database?: string | undefined;
   /** Of its content. */
   readonly offset: number;
   readonly sizeBytes: number;
@@ -68,17 +73,7 @@ export function isArchive(path: string): boolean {
 export function unpackArchive(path: string, folder: string): void {
   using archive = opened(path, "r+");
   const buffer = new Uint8Array(PIECE_BYTES);
-  const parts: Part[] = [];
-  let offset = 0;
-  for (
-    let part;
-    (part = partAt(archive.descriptor, offset));
-    offset = part.offset + padded(part.sizeBytes)
-  ) parts.push(part);
-  if (offset + 2 * BLOCK_BYTES !== fileBytes(path)) {
-    throw new OperatingError("bad_request", "the archive of databases is truncated or was altered");
-  }
-  for (const part of parts.reverse()) {
+  for (const part of listParts(path).toReversed()) {
     using file = opened(joinPath(folder, part.name), "w");
     for (const piece of piecesOf(archive.descriptor, part, buffer)) {
       writeAll(file.descriptor, piece);
@@ -86,6 +81,83 @@ export function unpackArchive(path: string, folder: string): void {
     ftruncateSync(archive.descriptor, part.offset - BLOCK_BYTES);
   }
   rmSync(path);
+}
+
+/** @throws {OperatingError} `bad_request` unless the archive is complete. */
+export function listParts(path: string): readonly Part[] {
+  using archive = opened(path, "r");
+  const parts: Part[] = [];
+  let offset = 0;
+  for (
+    let part;
+    (part = partAt(archive.descriptor, offset));
+    offset = part.offset + padded(part.sizeBytes)
+  ) parts.push(part);
+  if (offset + 2 * BLOCK_BYTES !== fileBytes(path)) throw truncated();
+  return parts;
+}
+
+/** For a part that fits in memory. */
+export function readPart(path: string, part: Part): Uint8Array {
+  using archive = opened(path, "r");
+  const bytes = new Uint8Array(part.sizeBytes);
+  let at = 0;
+  for (const piece of piecesOf(archive.descriptor, part, new Uint8Array(PIECE_BYTES))) {
+    bytes.set(piece, at);
+    at += piece.length;
+  }
+  return bytes;
+}
+
+export function replaceLastPart(path: string, last: Part, bytes: Uint8Array): void {
+  using archive = opened(path, "a");
+  ftruncateSync(archive.descriptor, last.offset - BLOCK_BYTES);
+  const end = new Uint8Array(padded(bytes.length) - bytes.length + 2 * BLOCK_BYTES);
+  for (const piece of [headOf(last.name, bytes.length), bytes, end]) {
+    writeAll(archive.descriptor, piece);
+  }
+}
+
+/**
+ * Reads an archive in one pass. Content that the caller has not read is skipped.
+ * @throws {OperatingError} `bad_request` unless the archive is complete.
+ */
+export async function* streamParts(
+  archive: AsyncIterator<Uint8Array>,
+): AsyncGenerator<Part & { readonly content: AsyncIterable<Uint8Array> }> {
+  let rest: Uint8Array = new Uint8Array(0);
+  let offset = 0;
+  const hasMore = async (): Promise<boolean> => {
+    while (rest.length === 0) {
+      const { done, value } = await archive.next();
+      if (done === true) return false;
+      rest = value;
+    }
+    return true;
+  };
+  async function* readTo(end: number): AsyncGenerator<Uint8Array> {
+    while (offset < end) {
+      if (!await hasMore()) throw truncated();
+      const piece = rest.subarray(0, end - offset);
+      [rest, offset] = [rest.subarray(piece.length), offset + piece.length];
+      yield piece;
+    }
+  }
+  for (;;) {
+    const [start, head] = [offset, new Uint8Array(BLOCK_BYTES)];
+    for await (const piece of readTo(start + BLOCK_BYTES)) {
+      head.set(piece, offset - piece.length - start);
+    }
+    const part = parseHead(head, start);
+    if (part !== undefined) yield { ...part, content: readTo(part.offset + part.sizeBytes) };
+    for await (const _ of readTo(start + BLOCK_BYTES + padded(part?.sizeBytes ?? BLOCK_BYTES)));
+    if (part === undefined) break;
+  }
+  if (await hasMore()) throw truncated();
+}
+
+function truncated(): OperatingError {
+  return new OperatingError("bad_request", "the archive of databases is truncated or was altered");
 }
 
 function padded(sizeBytes: number): number {
@@ -113,13 +185,17 @@ function headOf(name: string, sizeBytes: number): Uint8Array {
 function partAt(descriptor: number, offset: number): Part | undefined {
   const head = new Uint8Array(BLOCK_BYTES);
   readSync(descriptor, head, 0, BLOCK_BYTES, offset);
+  return parseHead(head, offset);
+}
+
+function parseHead(head: Uint8Array, offset: number): Part | undefined {
   const text = new TextDecoder("latin1").decode(head);
-  const [, name] = NAME.exec(text) ?? [];
+  const [, database, name] = NAME.exec(text) ?? [];
   const sizeBytes = head[FIELD.size] === 0x80
     ? Number(new DataView(head.buffer).getBigUint64(FIELD.size + 4))
     : parseInt(text.slice(FIELD.size), 8);
   return name !== undefined && sizeBytes >= 0
-    ? { name, offset: offset + BLOCK_BYTES, sizeBytes }
+    ? { name, database, offset: offset + BLOCK_BYTES, sizeBytes }
     : undefined;
 }
 

@@ -22,12 +22,11 @@ import { assertIntact, checkDatabase } from "../integrity/database_check.ts";
 import { liveFileBytes } from "../storage/spill.ts";
 import { copyPages } from "../storage/state_file.ts";
 import { generationPath, type GenerationPlace, makeFolder } from "../storage/state_folders.ts";
-import { isArchive, packArchive, type PartEnd, unpackArchive } from "./archive.ts";
+import { CATALOG_PART, isArchive, packArchive, type PartEnd, unpackArchive } from "./archive.ts";
 import type { CutJob, CutWork } from "./cut_reader.ts";
 import { type CutChoice, type CutTarget, DEFAULT_FILE } from "./cut_target.ts";
 
 const STEP_PAGES = 256;
-const CATALOG_NAME = "catalog";
 
 export interface ExportJob extends CutJob, Omit<CutTarget, keyof CutChoice> {
   readonly catalog: CatalogRecord;
@@ -78,11 +77,11 @@ export const EXPORT: CutWork<ExportJob, number, readonly SkipPoint[]> = {
       ? catalog.databases.filter(({ id }) => !indexes.has(id))
       : [];
     for (const each of lacking) writeBytes(databaseFile(folder, each).path, new Uint8Array(0));
-    writeBytes(joinPath(folder, CATALOG_NAME), encodeCatalog(catalog));
+    writeBytes(joinPath(folder, CATALOG_PART), encodeCatalog(catalog));
     const names = [...databases, ...lacking].map((database) =>
       `${database.name}/${fileNameOf(database)}`
     );
-    const ends = packArchive(path, folder, [...names, DEFAULT_FILE, CATALOG_NAME]);
+    const ends = packArchive(path, folder, [...names, DEFAULT_FILE, CATALOG_PART]);
     if (job.compress === true) await compress(path);
     return databases.map(({ lastIndex }, at) => ({ index: lastIndex, ...ends[at] as PartEnd }));
   },
@@ -102,8 +101,8 @@ export function unpackGeneration(
   makeFolder(folder);
   unpackArchive(path, folder);
   renameSync(joinPath(folder, DEFAULT_FILE), path);
-  const catalog = readCatalog(joinPath(folder, CATALOG_NAME));
-  rmSync(joinPath(folder, CATALOG_NAME));
+  const catalog = readCatalog(joinPath(folder, CATALOG_PART));
+  rmSync(joinPath(folder, CATALOG_PART));
   const paths = readdirSync(folder).map((name) => joinPath(folder, name));
   for (const each of paths) if (fileBytes(each) > 0) prepare(each);
   for (const each of [path, ...paths]) syncPath(each);

@@ -1,0 +1,77 @@
+/** Named databases in a history: dropped ones, and copies that are truncated or gone. */
+import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { startNode } from "../support/process.ts";
+import { rowsAfterAutoRestore } from "./backup_files.ts";
+import { Tenants } from "./tenants.ts";
+
+/** Runs `check` while the last matching file is truncated, and while it is gone. */
+async function withDamage(dir: string, pattern: RegExp, check: () => Promise<void>): Promise<void> {
+  const name = readdirSync(dir).sort(new Intl.Collator("en", { numeric: true }).compare).findLast((
+    each,
+  ) => pattern.test(each));
+  ok(name, `${readdirSync(dir)}`);
+  const path = `${dir}/${name}`;
+  const bytes = Deno.readFileSync(path);
+  Deno.truncateSync(path, bytes.length - 20);
+  await check();
+  Deno.removeSync(path);
+  await check();
+  Deno.writeFileSync(path, bytes);
+}
+
+for (const hasBase of [false, true]) {
+  Deno.test(`the loss of a fork's only copy is a failure, ${hasBase ? "before" : "after"} the last base`, async () => {
+    using folder = new TemporaryFolder();
+    const dir = folder.path;
+    await using node = await startNode({ flags: ["--history", dir] });
+    const api = new Tenants(node);
+    await api.write("default", "CREATE TABLE t(a)");
+    await api.create("a");
+    await api.manage("a/fork/fork");
+    await api.json("POST /history/flush");
+    const body = await (await api.fetch("GET /db/backup")).bytes();
+    if (hasBase) await (await fetch(`${node.url}/db/load`, { method: "POST", body })).text();
+    await api.write("fork", "INSERT INTO t VALUES('own')");
+    await api.json("POST /history/flush");
+    await node.stop("SIGTERM");
+    await api.dust(`history ${dir}`);
+    await withDamage(dir, /_database_2_/, async () => {
+      match(await api.dust(`history ${dir}`, 1), /the database fork: /);
+      await rejects(rowsAfterAutoRestore({ dir }), /the database fork;.*accept_loss/);
+      deepStrictEqual(await rowsAfterAutoRestore({ dir }, { accept_loss: true }), {
+        default: "",
+        a: "a",
+      });
+    });
+    if (!hasBase) return;
+    await withDamage(
+      dir,
+      /_catalog_/,
+      async () => match(await api.dust(`history ${dir}`, 1), /catalog/),
+    );
+  });
+}
+
+Deno.test("a dropped database comes back without an index, and with its limits", async () => {
+  using folder = new TemporaryFolder();
+  await using node = await startNode({ flags: ["--history", folder.path] });
+  const api = new Tenants(node);
+  const stateOf = async (name: string) => {
+    const { max_db_size, max_write_time } = await api.json(`GET /v1/namespaces/${name}/config`);
+    return `${await api.rows(name)} ${max_db_size} ${max_write_time}`;
+  };
+  await api.create("a", { max_db_size: 500_000 });
+  await api.manage("a/config", { max_write_time: "9s", block_reads: true });
+  await api.json("DELETE /v1/namespaces/a");
+  await api.dust(`restore --db a --from ${folder.path}`);
+  strictEqual(await stateOf("a"), "a 500000 9s");
+  match(await api.dust(`restore --db a --from ${folder.path}`, 1), /--yes/);
+  await api.write("a", "INSERT INTO t VALUES('again')");
+  await api.json("DELETE /v1/namespaces/a");
+  await api.dust(`db fork a b --from ${folder.path} --max-write-time 2s`);
+  strictEqual(await stateOf("b"), "a,again 500000 2s");
+  match(await api.dust(`restore --db never --from ${folder.path}`, 1), /did not exist/);
+  strictEqual(await api.dust("db list"), "b\n");
+});
