@@ -1,15 +1,25 @@
 /**
  * Automatic backups (`--auto-backup`). After each interval, the leader takes a backup if the
  * database has changed since the last one. A failed backup is retried, and never stops the node.
+ *
+ * A backup that lacks an unavailable database is stored, but counts as failed. It expires no other
+ * backup, and overwrites none that may have that database.
  */
 import { AssertionError } from "../base/assert.ts";
 import { formatDuration } from "../base/duration.ts";
 import { isCode, notLeader } from "../base/errors.ts";
+import { databasesText } from "../base/named_database.ts";
 import type { Backup, BackupRequest } from "../command/request.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { encrypt } from "./encryption.ts";
-import { type FormerBackup, keepFormerBackup, markOwner, type NewOwner } from "./former_backup.ts";
+import {
+  type FormerBackup,
+  keepFormerBackup,
+  keepOwnBackup,
+  markOwner,
+  type NewOwner,
+} from "./former_backup.ts";
 import { Retention } from "./retention.ts";
 import { backupName, type BackupSettings } from "./settings.ts";
 import { type BackupStorage, TransientStorageError } from "./storage.ts";
@@ -40,6 +50,10 @@ export interface BackupSource {
   nowMs(): number;
   /** @throws {Error} if no backup can be taken at the moment. */
   backup(request: BackupRequest): Promise<Backup>;
+  /** The Raft term. Within one term, no other node stores a backup. */
+  term?(): number;
+  /** The names of the databases that this node cannot copy at the moment. */
+  unavailable?(): readonly string[];
 }
 
 /** Runs the backup schedule. One per process. */
@@ -58,6 +72,12 @@ export class AutoBackup {
   #saved: { readonly name: string; readonly checkedMs: number } | undefined;
   /** Whether writing the owner mark last failed. Credentials may cover only the backup's name. */
   #lacksMark = false;
+  /** Set if the last backup that this node has saved lacks databases. */
+  #partial: {
+    readonly names: ReadonlySet<string>;
+    readonly term: number | undefined;
+    readonly error: string;
+  } | undefined;
   #savedCount = 0;
   #failedCount = 0;
   #lastBytes = 0;
@@ -88,7 +108,8 @@ export class AutoBackup {
   async run(source: BackupSource, stop: AbortSignal): Promise<void> {
     const { intervalMs } = this.#settings;
     while (!stop.aborted) {
-      const pauseMs = this.#lastError === "" ? intervalMs : Math.min(intervalMs, RETRY_MS);
+      const isStored = this.#lastError === "" || this.#lastError === this.#partial?.error;
+      const pauseMs = isStored ? intervalMs : Math.min(intervalMs, RETRY_MS);
       await this.#sleep(pauseMs, stop);
       if (!stop.aborted) await this.#save(source, stop);
     }
@@ -148,29 +169,44 @@ export class AutoBackup {
     try {
       const writtenIndex = await source.writtenIndex();
       if (writtenIndex !== undefined) EXPVAR.store.num_provider_checks += 1;
+      if (this.#partial?.names.isSubsetOf(new Set(source.unavailable?.())) === false) {
+        this.#savedIndex = 0;
+      }
       if (writtenIndex !== undefined && writtenIndex <= this.#savedIndex) {
         await this.#checkSaved(signal);
       }
       if ((writtenIndex ?? 0) <= this.#savedIndex) {
         if (writtenIndex !== undefined) EXPVAR.uploader.num_uploads_skipped += 1;
         // Clear any earlier error: there is nothing to save, or another node now takes the backups.
-        this.#lastError = "";
+        this.#lastError = writtenIndex === undefined ? "" : this.#partial?.error ?? "";
         return;
       }
-      const wallMs = source.nowMs();
+      const [wallMs, term] = [source.nowMs(), source.term?.()];
       // Check its integrity: this backup replaces a good one, and may become the only copy.
       const checked = { tables: [], isChecked: true } as const;
       const request = { format: "binary", vacuum, compress, ...checked } as const;
-      const { content, stateIndex } = await source.backup(request).catch((error) => {
-        EXPVAR.store.num_provider_provides_fail += 1;
-        throw error;
-      });
+      const { content, stateIndex, unavailable = [] } = await source.backup(request).catch(
+        (error) => {
+          EXPVAR.store.num_provider_provides_fail += 1;
+          throw error;
+        },
+      );
       EXPVAR.store.num_provider_provides += 1;
       const name = this.#settings.timestamp
         ? this.#nameAt(wallMs)
         : backupName(this.#settings.storage);
       const owner = { name, clusterId: source.clusterId, signal };
-      const former = await this.#claimName(owner, wallMs).catch(async (error) => {
+      const lacked = this.#partial?.term === term ? this.#partial?.names : undefined;
+      const lost = unavailable.filter((each) => lacked?.has(each) !== true);
+      // A save that fails may still have replaced the backup.
+      this.#partial &&= {
+        ...this.#partial,
+        names: this.#partial.names.intersection(new Set(unavailable)),
+      };
+      const former = await this.#claimName(owner, wallMs).then(async (found) => {
+        if (found === "own") await this.#keepLastCopy(owner, { lost, wallMs });
+        return found;
+      }).catch(async (error) => {
         await content.cancel();
         throw error;
       });
@@ -182,6 +218,14 @@ export class AutoBackup {
       if (ifAbsent) await this.#mark(owner);
       this.#savedIndex = stateIndex;
       this.#saved = { name, checkedMs: this.#clock.monotonicMs() };
+      this.#partial = undefined;
+      if (unavailable.length > 0) {
+        const error = `this node has no good copy of ${
+          databasesText(unavailable)
+        }; the others are saved in ${name}`;
+        this.#partial = { names: new Set(unavailable), term, error };
+        throw new Error(error);
+      }
       this.#savedCount += 1;
       EXPVAR.uploader.num_uploads_ok += 1;
       EXPVAR.uploader.total_upload_bytes += this.#lastBytes;
@@ -234,7 +278,7 @@ export class AutoBackup {
   async #claimName(owner: NewOwner, wallMs: number): Promise<FormerBackup> {
     await this.#retention?.mark(owner);
     // A timestamped name is new. Without a mark, this node would copy its own backup every time.
-    if (this.#settings.timestamp || (this.#lacksMark && this.#savedCount > 0)) return "own";
+    if (this.#settings.timestamp || (this.#lacksMark && this.#lastBytes > 0)) return "own";
     const formerName = this.#nameAt(wallMs);
     const former = await keepFormerBackup(this.#storage, { ...owner, formerName });
     if (former === "copied") {
@@ -246,6 +290,23 @@ export class AutoBackup {
     }
     if (former === "copied" || former === "absent") await this.#mark(owner);
     return former;
+  }
+
+  /** @param lost the databases that the stored backup may have, and that the next one lacks. */
+  async #keepLastCopy(
+    owner: NewOwner,
+    { lost, wallMs }: { readonly lost: readonly string[]; readonly wallMs: number },
+  ): Promise<void> {
+    if (lost.length === 0 || this.#settings.timestamp) return;
+    const formerName = this.#nameAt(wallMs);
+    if (!await keepOwnBackup(this.#storage, { ...owner, formerName })) return;
+    this.#logger.warn(
+      "Copied the last backup before overwriting it with one that lacks databases",
+      {
+        as: formerName,
+        lacks: databasesText(lost),
+      },
+    );
   }
 
   /** A failure does not stop the backup. The next leader just copies this cluster's backup once. */

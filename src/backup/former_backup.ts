@@ -62,6 +62,19 @@ export async function keepFormerBackup(
   return "copied";
 }
 
+/** Copies this cluster's own backup to `formerName`. @returns false if there is none. @throws {Error} */
+export async function keepOwnBackup(
+  storage: Storage,
+  { name, formerName, signal }: NewOwner & { readonly formerName: string },
+): Promise<boolean> {
+  const context = `cannot copy the last backup to ${formerName}, so it is not overwritten`;
+  const former = await explain(context, tryRead(storage, { name, signal }));
+  if (former === "absent") return false;
+  if (former === "denied") throw new Error(`${context}: access is denied`);
+  await explain(context, storage.save(former, { name: formerName, signal, ifAbsent: true }));
+  return true;
+}
+
 /** Writes the owner mark. @throws {Error} when it cannot be written, or not read back. */
 export async function markOwner(storage: Storage, owner: NewOwner): Promise<void> {
   await storage.save(new Blob([owner.clusterId]).stream(), markOf(owner));

@@ -5,9 +5,17 @@
  */
 import type { NamedDatabase } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
-import type { BaseFile, CatalogFile, DatabaseCopy, HistoryFile, NewFile } from "./history_file.ts";
+import type {
+  BaseFile,
+  CatalogFile,
+  DatabaseCopy,
+  DatabaseNote,
+  HistoryFile,
+  NewFile,
+} from "./history_file.ts";
 import {
   type HistorySource,
+  isAvailable,
   nextWriteMs,
   type Position,
   type StateCopy,
@@ -20,6 +28,14 @@ import type { StoredFiles } from "./stored_files.ts";
  * done. On an overloaded machine the base is at a later index, and the range begins there.
  */
 const COPY_WAIT_MS_MAX = 1_000;
+
+/** Each takes one of the node's few slots for backups until it is stored. */
+const LOADED_COPIES_MAX = 2;
+
+interface Loaded extends Pick<NamedDatabase, "id" | "fileIndex"> {
+  /** Undefined if the copy failed. `saveDatabase` then makes another. */
+  readonly copy: Promise<Omit<StateCopy, "timeMs"> | undefined>;
+}
 
 interface Prepared {
   readonly position: Position;
@@ -36,6 +52,8 @@ export class BaseCopies {
   readonly #store: HistoryStore;
   readonly #clock: Clock;
   #prepared: Prepared | undefined;
+  readonly #loaded: Loaded[] = [];
+  readonly #saving = new Set<Loaded>();
 
   constructor(options: {
     readonly source: HistorySource;
@@ -68,6 +86,52 @@ export class BaseCopies {
     timer.cancel();
   }
 
+  /** Copies a named database that was just loaded or forked. The caller holds back its writes until this resolves. */
+  async prepareLoaded({ id, fileIndex }: NamedDatabase): Promise<void> {
+    if (this.#loaded.length + this.#saving.size >= LOADED_COPIES_MAX) return;
+    const { promise: copied, resolve } = Promise.withResolvers<void>();
+    const copy = Promise.allSettled([this.#source.copyDatabase?.(id, () => resolve())])
+      .then(([outcome]) => outcome.status === "fulfilled" ? outcome.value : undefined);
+    this.#loaded.push({ id, fileIndex, copy });
+    const timer = this.#clock.startTimer(COPY_WAIT_MS_MAX, resolve);
+    await Promise.race([copied, copy]);
+    timer.cancel();
+  }
+
+  /** Whether a copy of `prepareLoaded` waits for `saveLoaded`. */
+  get hasLoaded(): boolean {
+    return this.#loaded.length > 0;
+  }
+
+  /** Stores the oldest copy of `prepareLoaded`, even if its database is dropped by now. */
+  async saveLoaded(): Promise<void> {
+    const loaded = this.#loaded.shift();
+    if (loaded === undefined) return;
+    this.#saving.add(loaded);
+    try {
+      const [{ id, fileIndex }, copy] = [loaded, await loaded.copy];
+      if (copy === undefined) return;
+      const latest = this.#source.named?.find(id)?.fileIndex ?? fileIndex;
+      // A copy that began late may be of the next load's file.
+      if (latest > fileIndex && copy.index >= latest) return await copy.content.cancel();
+      await this.#save(
+        { kind: "database", ...this.#owner, id, fileIndex, index: copy.index },
+        copy.content,
+      );
+    } finally {
+      this.#saving.delete(loaded);
+    }
+  }
+
+  /** Whether the copy of a load up to `indexMax` is still on its way to the storage. */
+  isStoringLoad(indexMax: number): boolean {
+    return [...this.#loaded, ...this.#saving].some(({ fileIndex }) => fileIndex <= indexMax);
+  }
+
+  async discardLoaded(): Promise<void> {
+    for (const { copy } of this.#loaded.splice(0)) await (await copy)?.content.cancel();
+  }
+
   /** Deletes the prepared copy, unless it is past `indexMax`. */
   async discard(indexMax: number): Promise<void> {
     const prepared = this.#prepared;
@@ -94,11 +158,11 @@ export class BaseCopies {
     return await this.#store.saveBase({ kind: "base", ...this.#owner, index, timeMs }, content);
   }
 
-  /** Stores one named database as it is now, unless it is dropped or loaded meanwhile. */
+  /** Stores one named database as it is now, unless it is dropped, loaded or found damaged meanwhile. */
   async saveDatabase({ id, fileIndex }: NamedDatabase): Promise<void> {
     const isSame = (): boolean => this.#source.named?.find(id)?.fileIndex === fileIndex;
     const copy = await this.#source.copyDatabase?.(id).catch((error) => {
-      if (isSame()) throw error;
+      if (isSame() && isAvailable(this.#source, id)) throw error;
       return undefined;
     });
     if (copy === undefined || !isSame()) return await copy?.content.cancel();
@@ -124,14 +188,17 @@ export class BaseCopies {
     await this.#save({ kind: "catalog", ...this.#owner, index }, catalog);
     for (const id of this.files?.databases.undroppedIds ?? []) {
       if (named.ids.has(id) || id > named.lastId) continue;
-      const note = await this.#store.saveNote({
-        kind: "dropped",
-        clusterId: this.#source.clusterId,
-        index,
-        id,
-      });
-      this.files?.onStored(note);
+      await this.#note({ kind: "dropped", index, id });
     }
+    for (const database of named.unavailable) {
+      if (this.files?.databases.copyAt(database, this.#owner.build) !== undefined) continue;
+      await this.#note({ kind: "lacks", index, id: database.id });
+    }
+  }
+
+  async #note(note: Pick<DatabaseNote, "kind" | "index" | "id">): Promise<void> {
+    const saved = await this.#store.saveNote({ ...note, clusterId: this.#source.clusterId });
+    this.files?.onStored(saved);
   }
 
   async #save(

@@ -68,13 +68,28 @@ export class ClusterHistory {
    */
   unneeded(cutoffMs: number): readonly HistoryFile[] {
     const oldest = this.bases.findLast(({ timeMs }) => timeMs <= cutoffMs)?.index ?? 0;
+    const held = [
+      ...new Set(
+        this.databases.lackedBy({ index: oldest }).flatMap((id) =>
+          this.lastBaseWith(id, oldest)?.index ?? []
+        ),
+      ),
+    ];
+    const first = Math.min(oldest, ...held);
     return [
-      ...this.bases.filter(({ index }) => index < oldest),
-      ...this.segments.filter(({ last }) => last <= oldest),
+      ...this.bases.filter(({ index }) => index < oldest && !held.includes(index)),
+      ...this.segments.filter(({ last }) => last <= first),
       ...this.#contained,
-      ...this.databases.unneeded(oldest),
+      ...this.databases.unneeded(oldest, held),
       ...this.rekeys.filter(({ index }) => index <= (this.bases.at(-1)?.index ?? 0)),
     ];
+  }
+
+  /** The last base up to `indexMax` for which a named database was not unavailable. */
+  lastBaseWith(id: number, indexMax: number): BaseFile | undefined {
+    return this.bases.findLast((base) =>
+      base.index <= indexMax && !this.databases.lackedBy(base).includes(id)
+    );
   }
 
   /** The position of the first segment that ends after `index`. */

@@ -13,6 +13,7 @@
  *   dust2_CLUSTER_INDEX_catalog_BUILD.gz               the catalog of the base at INDEX
  *   dust2_CLUSTER_INDEX_database_ID_FILE_BUILD.gz      one database after its entry INDEX; entry FILE made its file
  *   dust2_CLUSTER_INDEX_dropped_ID                     a note that the base at INDEX no longer has it
+ *   dust2_CLUSTER_INDEX_lacks_ID                       a note that it was unavailable for that base; 0.5.0 ignores it
  *
  * TIME is the replicated time (T1) after the last entry, in Unix milliseconds. An encrypted file also
  * ends in `.age`.
@@ -73,8 +74,8 @@ export interface DatabaseCopy
   readonly kind: "database";
 }
 
-export interface DropFile extends Omit<RekeyFile, "kind">, Pick<NamedDatabase, "id"> {
-  readonly kind: "dropped";
+export interface DatabaseNote extends Omit<RekeyFile, "kind">, Pick<NamedDatabase, "id"> {
+  readonly kind: "dropped" | "lacks";
 }
 
 export type HistoryFile =
@@ -84,7 +85,7 @@ export type HistoryFile =
   | RekeyFile
   | CatalogFile
   | DatabaseCopy
-  | DropFile;
+  | DatabaseNote;
 
 /** A file that has no name yet. */
 export type NewFile<File> = File extends HistoryFile ? Omit<File, "name"> : never;
@@ -96,7 +97,7 @@ const START = /^dust(\d+)_([0-9a-f]{32})_(.+)$/;
 const BASE = /^(\d+)_base_(\d+)_([0-9a-f]{8})\.gz(?:\.age)?$/;
 const SEGMENT = /^(\d+)_(log|load)_(\d+)_(\d+)_(\d+)_([0-9a-f]{16})\.gz(?:\.age)?$/;
 const NAMED =
-  /^(\d+)_(?:(?:catalog|database_(\d+)_(\d+))_([0-9a-f]{8})\.gz(?:\.age)?|dropped_(\d+))$/;
+  /^(\d+)_(?:(?:catalog|database_(\d+)_(\d+))_([0-9a-f]{8})\.gz(?:\.age)?|(dropped|lacks)_(\d+))$/;
 const REKEY = /^(\d+)_rekey$/;
 const LINK = /^continues_([0-9a-f]{32})$/;
 
@@ -108,9 +109,9 @@ export function fileName(
   if (file.kind === "continues") return `${start}_continues_${file.predecessor}`;
   if (file.kind === "rekey") return `${start}_${file.index}_rekey`;
   const ending = isEncrypted ? ".gz.age" : ".gz";
-  if (file.kind === "catalog" || file.kind === "database" || file.kind === "dropped") {
+  if (file.kind === "catalog" || "id" in file) {
     const named = `dust${FORMAT_NAMED}_${file.clusterId}_${file.index}_${file.kind}`;
-    if (file.kind === "dropped") return `${named}_${file.id}`;
+    if (!("build" in file)) return `${named}_${file.id}`;
     return `${named}_${
       file.kind === "database" ? `${file.id}_${file.fileIndex}_` : ""
     }${file.build}${ending}`;
@@ -158,10 +159,12 @@ function parseNamed(
   file: Pick<HistoryFile, "name" | "clusterId">,
   rest: string,
 ): HistoryFile | undefined {
-  const [, index, id, fileIndex, build, droppedId] = NAMED.exec(rest) ?? [];
+  const [, index, id, fileIndex, build, note, notedId] = NAMED.exec(rest) ?? [];
   if (index === undefined) return undefined;
   const common = { ...file, index: Number(index) };
-  if (build === undefined) return { kind: "dropped", ...common, id: Number(droppedId) };
+  if (build === undefined) {
+    return { kind: note === "lacks" ? note : "dropped", ...common, id: Number(notedId) };
+  }
   if (id === undefined) return { kind: "catalog", ...common, build };
   return { kind: "database", ...common, build, id: Number(id), fileIndex: Number(fileIndex) };
 }

@@ -12,7 +12,7 @@ import type { BaseCopies } from "./base_copies.ts";
 import { ClusterHistory } from "./cluster_history.ts";
 import type { DatabaseFiles } from "./database_files.ts";
 import type { HistoryFile } from "./history_file.ts";
-import { type HistorySource, nextWriteMs, type Position } from "./history_source.ts";
+import { type HistorySource, isAvailable, nextWriteMs, type Position } from "./history_source.ts";
 import type { HistoryStore } from "./history_store.ts";
 import type { Listings } from "./listings.ts";
 import { type RestorableWindow, restorableWindow } from "./restorable_window.ts";
@@ -117,7 +117,18 @@ export class HistoryLeader {
   }
 
   get needsBase(): boolean {
-    return this.#baseReason() !== undefined || this.#uncopiedDatabases().length > 0;
+    return this.#options.bases.hasLoaded || this.#baseReason() !== undefined ||
+      this.#uncopiedDatabases().length > 0;
+  }
+
+  /** The names of the databases that need a copy, which this node cannot make. */
+  get unavailable(): readonly string[] {
+    const [{ databases }, base] = [this.#files, this.#files.bases.at(-1)];
+    if (base === undefined) return [];
+    const { named } = this.#options.source;
+    return (named?.faults() ?? []).flatMap(({ id }) => named?.find(id) ?? [])
+      .filter((each) => databases.lacks(each, base) || databases.lackedBy(base).includes(each.id))
+      .map(({ name }) => name);
   }
 
   get needsMaintenance(): boolean {
@@ -152,6 +163,10 @@ export class HistoryLeader {
   async maintain(): Promise<void> {
     const { store, bases, listings, logger } = this.#options;
     const reason = this.#baseReason();
+    // A run of loads must not keep a due base waiting.
+    if (reason === undefined && bases.hasLoaded) {
+      return await bases.saveLoaded().finally(() => this.#uncopied = undefined);
+    }
     if (reason !== undefined) {
       await listings.saveLink();
       // A copy from before the wanted index is of use only if it makes more moments restorable.
@@ -217,7 +232,9 @@ export class HistoryLeader {
       this.#uncopied = {
         version: named.version,
         files,
-        list: named.list().filter((each) => files.lacks(each, base)),
+        list: named.list().filter((each) =>
+          files.lacks(each, base) && isAvailable(this.#options.source, each.id)
+        ),
       };
     }
     return this.#uncopied.list;
@@ -238,6 +255,9 @@ export class HistoryLeader {
     // A second base at one index would be no better than the first.
     if (source.applied().index <= base.index) return undefined;
     if (this.#incompleteIndex === base.index) return "a file was lost";
+    if (this.#files.databases.lackedBy(base).some((id) => isAvailable(source, id))) {
+      return "an unavailable database is back, or was dropped";
+    }
     if (this.#files.rekeyIndex > 0 || base.build !== this.#baseTag) {
       return "the recipients or the build of SQLite have changed";
     }

@@ -12,7 +12,8 @@ import { formatDuration } from "../base/duration.ts";
 import { OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import { requestFailure } from "../base/internal_errors.ts";
-import type { DatabaseWrite, HistoryPort } from "../node/ports.ts";
+import { databasesText } from "../base/named_database.ts";
+import type { DatabaseWrite, HistoryPort, NamedDatabase } from "../node/ports.ts";
 import type { HistoryHealth } from "../node/status/member_health.ts";
 import type { Clock } from "../os/clock.ts";
 import type { Logger } from "../telemetry/logger.ts";
@@ -20,7 +21,7 @@ import { BaseCopies } from "./base_copies.ts";
 import { ClusterHistory, type Range } from "./cluster_history.ts";
 import { HistoryLeader } from "./history_leader.ts";
 import { historyMetricsText } from "./history_metrics.ts";
-import type { HistorySource } from "./history_source.ts";
+import { type HistorySource, isAvailable } from "./history_source.ts";
 import type { HistoryStore } from "./history_store.ts";
 import { Listings } from "./listings.ts";
 import type { RestorableWindow } from "./restorable_window.ts";
@@ -190,6 +191,7 @@ export class HistoryService implements HistoryPort {
   async close(timeoutMs: number): Promise<void> {
     await this.flush(timeoutMs);
     this.#options.stop.abort();
+    await this.#bases.discardLoaded();
     await this.#bases.discard(Infinity);
   }
 
@@ -210,13 +212,25 @@ export class HistoryService implements HistoryPort {
     if (source.leaderTerm() !== undefined) await this.#bases.prepare();
   }
 
+  /** A load or a fork has given a named database its file. Writes to it wait until this resolves. */
+  async onDatabaseLoaded(database: NamedDatabase): Promise<void> {
+    const { source, stop } = this.#options;
+    if (source.leaderTerm() !== undefined && !stop.signal.aborted) {
+      await this.#bases.prepareLoaded(database);
+    }
+  }
+
   health(): HistoryHealth & RestorableWindow {
     const { store, clock } = this.#options;
     // Followers take a lag of 0 to mean that every applied write is stored.
     this.#sample();
     const sinceMs = Math.min(this.#checks[0]?.atMs ?? Infinity, this.#unrestorableMs);
     const lagMs = sinceMs === Infinity ? 0 : Math.max(1, Math.round(clock.monotonicMs() - sinceMs));
-    const lastError = Object.values(this.#tasks).find(({ error }) => error !== "")?.error ?? "";
+    const unavailable = this.#leader?.unavailable ?? [];
+    const lastError = Object.values(this.#tasks).find(({ error }) => error !== "")?.error ??
+      (unavailable.length === 0
+        ? ""
+        : `this node has no good copy of ${databasesText(unavailable)} to store`);
     return { destination: store.place, ...this.#stored, lagMs, lastError };
   }
 
@@ -251,6 +265,7 @@ export class HistoryService implements HistoryPort {
   #changeRole(term: number | undefined): void {
     this.#term = term;
     this.#leader = this.#bases.files = undefined;
+    if (term === undefined) runInBackground(this.#bases.discardLoaded(), requestFailure);
     this.#unrestorableMs = Infinity;
     for (const task of Object.values(this.#tasks)) task.error = "";
   }
@@ -399,6 +414,8 @@ export class HistoryService implements HistoryPort {
       this.#want(index);
       await this.#until(() => isStored() || entries.failureCount > failureCount, CONFIRM_MS_MAX);
       if (!isStored()) throw new Error(entries.error || "the node has stopped storing entries");
+      // No listing would miss the copy of a database that is dropped by now.
+      await this.#until(() => !this.#bases.isStoringLoad(index), CONFIRM_MS_MAX);
     }
     while (!await this.#isListed(({ last }) => last >= index, index)) {
       // The leader stores a base once it knows of a loss.
@@ -415,7 +432,10 @@ export class HistoryService implements HistoryPort {
     const { ranges, bases, databases } = new ClusterHistory(clusterId, files);
     const base = bases.at(-1);
     const isLacking = base &&
-      named?.list().some((each) => each.fileIndex <= loadedIndex && databases.lacks(each, base));
+      named?.list().some((each) =>
+        each.fileIndex <= loadedIndex && databases.lacks(each, base) &&
+        isAvailable(this.#options.source, each.id)
+      );
     return ranges.some(isWanted) && isLacking !== true;
   }
 

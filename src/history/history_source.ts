@@ -32,6 +32,7 @@ export interface StateCopy extends Position {
     readonly lastId: number;
     /** Those that were copied. */
     readonly databases: readonly NamedDatabase[];
+    readonly unavailable: readonly NamedDatabase[];
     open(database: NamedDatabase): ReadableStream<Uint8Array>;
   };
 }
@@ -63,10 +64,15 @@ export interface HistorySource {
     isStored: (database: NamedDatabase) => boolean,
   ): Promise<StateCopy>;
   readonly named?: NamedList;
-  /** Copies one named database. */
-  copyDatabase?(id: number): Promise<Omit<StateCopy, "timeMs">>;
+  /** Copies one named database. @param onCopied as for `copyState`. */
+  copyDatabase?(id: number, onCopied?: () => void): Promise<Omit<StateCopy, "timeMs">>;
   /** The leader's report, if it has one. @throws {OperatingError} */
   askLeader(): Promise<Pick<MemberHealth, "appliedIndex" | "history"> | undefined>;
+}
+
+/** Whether this node can copy a named database. A dropped one needs no copy, and counts as available. */
+export function isAvailable({ named }: HistorySource, id: number): boolean {
+  return named?.hasFault(id) !== true;
 }
 
 /** The time of the first applied write after `index`, if the log has one soon after it. */

@@ -12,7 +12,7 @@ import {
   type BaseFile,
   type CatalogFile,
   type DatabaseCopy,
-  type DropFile,
+  type DatabaseNote,
   fileName,
   type HistoryFile,
   type LinkFile,
@@ -112,7 +112,7 @@ export class HistoryStore {
   }
 
   /** Stores a file of which only the name matters. */
-  saveNote(file: NewFile<LinkFile | RekeyFile | DropFile>): Promise<HistoryFile> {
+  saveNote(file: NewFile<LinkFile | RekeyFile | DatabaseNote>): Promise<HistoryFile> {
     return this.#save(file, new Blob(["\n"]).stream(), this.#options.storage);
   }
 

@@ -9,6 +9,7 @@ import { FatalError, isCode, OperatingError } from "../base/errors.ts";
 import type { LogIndex } from "../base/ids.ts";
 import { APPLY_BATCH_ENTRIES_MAX } from "../base/limits.ts";
 import { type DatabaseSettings, DEFAULT_NAME } from "../base/named_database.ts";
+import { decodeCommand } from "../command/command_decoder.ts";
 import { databaseOf, DEFAULT_DATABASE, isForNamedDatabase } from "../command/database_id.ts";
 import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
 import {
@@ -314,7 +315,7 @@ export class HistoryReplay {
       const at = machine.applied.index + 1 - first;
       if (this.#copy === undefined && excluded !== undefined && first + at >= excluded) {
         const entry = entries[at];
-        const id = entry !== undefined && isWrite(entry) ? databaseOf(entry.payload) : undefined;
+        const id = entry && writtenDatabase(entry);
         const copy = await this.#takeCopy(entries.slice(at).find(this.#isOwnWrite));
         this.#copy = { ...copy, nextDatabase: machine.named.find(id)?.name };
       }
@@ -387,7 +388,7 @@ export class HistoryReplay {
   readonly #isOwnWrite = (entry: TimedEntry): boolean => {
     const { machine, database: name = DEFAULT_NAME } = this.#options;
     const id = name === DEFAULT_NAME ? DEFAULT_DATABASE : machine.named.find(name)?.id;
-    return isWrite(entry) && databaseOf(entry.payload) === id;
+    return id !== undefined && writtenDatabase(entry) === id;
   };
 
   /** The copy that follows a load may have later writes too. */
@@ -437,6 +438,14 @@ export class HistoryReplay {
     this.#assertReached(stateIndex);
     return { content, index, timeMs: timeMs || plan.base.timeMs, next, settings, lost };
   }
+}
+
+/** The id of the database that an entry writes to or loads. A create that replaces a file is a load. */
+function writtenDatabase(entry: TimedEntry): number | undefined {
+  if (isWrite(entry)) return databaseOf(entry.payload);
+  if (entry.kind !== "normal" || !isForNamedDatabase(entry.payload)) return undefined;
+  const command = decodeCommand(entry.payload);
+  return command.kind === "create_database" ? command.replaces : undefined;
 }
 
 function isPast(target: Target, { index, timeMs }: TimedEntry): boolean {

@@ -114,10 +114,16 @@ export class ReplayedDatabases {
   async #fetchAtBase(database: CatalogDatabase): Promise<void> {
     const { base, history } = this.#options.plan;
     const copy = history.databases.copyAt(database, base.build);
-    if (copy === undefined) {
+    if (copy !== undefined) return await this.#fetch(copy);
+    const last = history.lastBaseWith(database.id, base.index);
+    if (last?.index === base.index) {
       throw new NotFoundError(`the copy of ${database.name} for ${base.name} is missing`);
     }
-    await this.#fetch(copy);
+    const end = last && (history.segmentsAfter(last.index).at(-1)?.last ?? last.index);
+    const advice = end !== undefined && end < base.index
+      ? `; its latest state is --before ${end + 1}`
+      : "";
+    throw new NotFoundError(`${database.name} was unavailable for ${base.name}${advice}`);
   }
 
   async #succeeds(

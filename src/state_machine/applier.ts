@@ -10,6 +10,7 @@ import type {
   ApplyEntry,
   ApplyOutcome,
   Decision,
+  NamedDatabase,
   StateMachineStats,
   WrittenListener,
 } from "../node/ports.ts";
@@ -46,6 +47,8 @@ export interface ApplierOptions {
 export class Applier {
   applied: AppliedState;
   onWritten: WrittenListener | undefined;
+  /** Called after a load or a fork of a named database. Its next write waits for the result. */
+  onDatabaseLoaded: ((database: NamedDatabase) => Promise<void>) | undefined;
   readonly costs: ApplyCosts = new ApplyCosts(() => this.#knownBytes);
   readonly written = new WrittenTableSet();
   readonly #options: ApplierOptions;
@@ -102,7 +105,7 @@ export class Applier {
   }
 
   /** The writer itself installs the file of a named database, when its entry comes again (S6). */
-  #handOverFile({ awaitedFile: name = "", awaitedDatabase }: ApplyOutcome): boolean {
+  #handOverFile({ awaitedFile: name = "", awaitedDatabase, appliedIndex }: ApplyOutcome): boolean {
     if (awaitedDatabase === undefined || !this.#options.loads.stagedNames.includes(name)) {
       return false;
     }
@@ -111,6 +114,9 @@ export class Applier {
       if (!this.#current.isClosed) {
         this.#current.threads.writer.notify({ kind: "staged", file: { name, path } });
       }
+      const { onDatabaseLoaded: onLoaded } = this;
+      this.#current.database.watchedLoad = onLoaded &&
+        { id: awaitedDatabase, index: appliedIndex + 1, onLoaded };
     });
     runInBackground(handed, this.#options.onFatal);
     return true;

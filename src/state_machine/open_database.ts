@@ -8,7 +8,7 @@ import { assertDefined } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
 import { FatalError, isCode, OperatingError } from "../base/errors.ts";
 import { DEFAULT_DATABASE } from "../command/database_id.ts";
-import type { ApplyEntry, ApplyOutcome, SkipPoint } from "../node/ports.ts";
+import type { ApplyEntry, ApplyOutcome, NamedDatabase, SkipPoint } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { CatalogRecord } from "./catalog/catalog.ts";
 import type { DatabaseFile } from "./catalog/catalog_paths.ts";
@@ -44,7 +44,16 @@ interface DatabaseOptions {
 /** Called with each reply of the writer, in the order of the batches. */
 type OutcomeOf = (reply: AppliedReply) => ApplyOutcome;
 
+/** The entry at `index` will give a new file to the named database `id`. */
+interface WatchedLoad {
+  readonly id: number;
+  readonly index: number;
+  /** Called before any later entry is sent. The next write to that database waits for the result. */
+  readonly onLoaded: (database: NamedDatabase) => Promise<void>;
+}
+
 export class OpenDatabase {
+  watchedLoad: WatchedLoad | undefined;
   readonly live: LiveState;
   readonly threads: Threads;
   readonly #options: DatabaseOptions;
@@ -66,7 +75,7 @@ export class OpenDatabase {
 
   /** Sends a batch to the writer, after all earlier ones. */
   async apply(entries: readonly ApplyEntry[], outcomeOf: OutcomeOf): Promise<ApplyOutcome> {
-    const mayMeetCut = this.#cuts.running.size > 0 ||
+    const mayMeetCut = this.#cuts.running.size > 0 || this.watchedLoad !== undefined ||
       this.#batchGate.isClosed && this.#options.named.hasCatalog;
     if (mayMeetCut || isLarge(entries) || entries.some(isCompareEntry)) {
       return await this.#applyAlone(entries, outcomeOf);
@@ -77,31 +86,48 @@ export class OpenDatabase {
 
   /**
    * Later batches wait until this one is sent. After a compare entry, nothing is sent until the
-   * digest thread has opened a read transaction on the state as of that entry.
+   * digest thread has opened a read transaction on the state as of that entry. The batch is also
+   * split after the watched load.
    */
   #applyAlone(entries: readonly ApplyEntry[], outcomeOf: OutcomeOf): Promise<ApplyOutcome> {
     const { promise: outcome, resolve } = Promise.withResolvers<ApplyOutcome>();
     const send = async (batch: ArrayBuffer) => outcomeOf(await this.threads.writer.apply(batch));
     const sent = this.#batchGate.closeFor(async () => {
-      const compareAt = entries.findLastIndex(isCompareEntry);
-      if (compareAt < 0 || !this.threads.comparisons) {
-        return resolve(send(await this.#pack(entries)));
+      const { comparisons } = this.threads;
+      const compare = comparisons && entries.findLast(isCompareEntry);
+      let results: ApplyOutcome["results"] = [];
+      const joined = (last: ApplyOutcome): ApplyOutcome =>
+        results.length === 0 ? last : { ...last, results: [...results, ...last.results] };
+      for (let rest = entries; rest.length > 0;) {
+        const at = rest.findIndex((entry) =>
+          entry === compare || entry.index === this.watchedLoad?.index
+        );
+        const stop = rest[at];
+        if (stop === undefined) return resolve(send(await this.#pack(rest)).then(joined));
+        const part = joined(await send(await this.#pack(rest.slice(0, at + 1))));
+        if (part.appliedIndex !== stop.index) return resolve(part);
+        [results, rest] = [part.results, rest.slice(at + 1)];
+        if (rest.length === 0) resolve(part);
+        if (stop !== compare) this.#afterLoad();
+        else {
+          await comparisons?.begin(stop, {
+            files: this.#options.named.files(),
+            hasFault: (id) => this.#options.named.hasFault(id),
+            cuts: this.#cuts,
+          });
+        }
       }
-      const first = await send(await this.#pack(entries.slice(0, compareAt + 1)));
-      if (first.appliedIndex !== entries[compareAt]?.index) return resolve(first);
-      const rest = entries.slice(compareAt + 1);
-      if (rest.length === 0) resolve(first);
-      await this.threads.comparisons.begin(entries[compareAt], {
-        files: this.#options.named.files(),
-        hasFault: (id) => this.#options.named.hasFault(id),
-        cuts: this.#cuts,
-      });
-      if (rest.length === 0) return;
-      const second = await send(await this.#pack(rest));
-      resolve({ ...second, results: [...first.results, ...second.results] });
     });
     runInBackground(sent, this.#options.onFatal);
     return outcome;
+  }
+
+  #afterLoad(): void {
+    const [load, { named, onFatal }] = [this.watchedLoad, this.#options];
+    this.watchedLoad = undefined;
+    const database = named.find(load?.id);
+    if (load === undefined || database?.fileIndex !== load.index) return;
+    runInBackground(this.#cuts.holdWrites(load.id, load.onLoaded(database)), onFatal);
   }
 
   async #pack(entries: readonly ApplyEntry[]): Promise<ArrayBuffer> {

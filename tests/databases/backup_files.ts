@@ -9,7 +9,7 @@ import { Tenants } from "./tenants.ts";
 /** The column `a` of the table `t`, by database. */
 export function rowsInTar(path: string): Record<string, string> {
   using folder = new TemporaryFolder();
-  execFileSync("tar", ["xf", path, "-C", folder.path]);
+  execFileSync("tar", ["xf", path, "-C", folder.path], { stdio: "pipe" });
   const files = readdirSync(folder.file("dust"), { recursive: true }).map(String);
   return Object.fromEntries(
     files.filter((name) => name.endsWith(".sqlite")).map((name) => [

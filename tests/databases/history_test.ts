@@ -75,3 +75,25 @@ Deno.test("a dropped database comes back without an index, and with its limits",
   match(await api.dust(`restore --db never --from ${folder.path}`, 1), /did not exist/);
   strictEqual(await api.dust("db list"), "b\n");
 });
+
+Deno.test("the first write after a fork or a load can be undone", async () => {
+  using folder = new TemporaryFolder();
+  await using node = await startNode({ flags: ["--history", folder.path] });
+  const api = new Tenants(node);
+  await api.create("a");
+  const body = await (await api.fetch("GET /d/a/db/backup")).bytes();
+  const load = async () =>
+    await (await fetch(`${node.url}/d/b/db/load`, { method: "POST", body })).text();
+  for (const giveFile of [() => api.manage("a/fork/b"), load]) {
+    await api.json("POST /history/flush");
+    await giveFile();
+    await api.dust(
+      `undo ${await api.write("b", "DELETE FROM t")} --db b --from ${folder.path} --yes`,
+    );
+    strictEqual(await api.rows("b"), "a");
+  }
+  await api.manage("a/fork/brief");
+  await api.json("DELETE /v1/namespaces/brief");
+  await api.dust(`restore --db brief --from ${folder.path}`);
+  strictEqual(await api.rows("brief"), "a");
+});

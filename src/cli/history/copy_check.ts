@@ -90,12 +90,13 @@ export class CopyCheck {
     }
     for (const [name, index] of this.#uncopied) {
       // The copies of the newest base are checked already.
-      if (index <= (bases.at(-1)?.index ?? 0)) continue;
-      onDamage(
-        new Error(
-          `the database ${name}: the copy after its load or fork at index ${index} is missing, or is still being stored`,
-        ),
-      );
+      const next = bases.find((base) => base.index >= index);
+      if (next !== undefined) this.#onReplaced(name, next.index);
+      else {onDamage(
+          new Error(
+            `the database ${name}: the copy after its load or fork at index ${index} is missing, or is still being stored`,
+          ),
+        );}
     }
   }
 
@@ -114,10 +115,14 @@ export class CopyCheck {
     const file = databases.catalogOf(base);
     for (const database of file === undefined ? [] : (await readCatalog(store, file)).databases) {
       const copy = databases.copyAt(database, base.build);
+      const isNoted = databases.lackedBy(base).includes(database.id);
+      const message = `the database ${database.name}: ${
+        isNoted ? `it was unavailable for ${base.name}` : `its copy for ${base.name} is missing`
+      }`;
       if (copy !== undefined) await this.#readCopy(copy, database.name);
-      else {onDamage(
-          new Error(`the database ${database.name}: its copy for ${base.name} is missing`),
-        );}
+      else if (isNoted && base !== this.#history.bases.at(-1)) {
+        print(Deno.stderr, `Warning: ${message}.\n`);
+      } else onDamage(new Error(message));
     }
   }
 

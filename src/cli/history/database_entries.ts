@@ -67,6 +67,7 @@ export class DatabaseEntries {
       return ["drop", name];
     }
     if (command.kind !== "create_database") return undefined;
+    if (command.replaces !== undefined) return ["write", this.#names.get(command.replaces)];
     if (this.#taken.has(command.name) || this.#taken.size >= DATABASES_MAX) return undefined;
     this.#names.set(++this.#lastId, command.name);
     this.#taken.add(command.name);

@@ -25,12 +25,13 @@ export function listedWrite(entry: TimedEntry, abortReason: string | undefined):
   const command = decodeCommand(entry.payload);
   if (command.kind !== "execute") {
     const sql = `-- the database is ${command.kind === "drop_database" ? "dropped" : "created"}`;
-    const statements = [{ sql, positional: [], named: [] }];
+    const isLoad = command.kind === "create_database" && command.replaces !== undefined;
+    const statements = isLoad ? [] : [{ sql, positional: [], named: [] }];
     return {
       index: entry.index,
       timeMs: entry.timeMs,
       statements,
-      isLoad: false,
+      isLoad,
       undoneIndex: undefined,
       abortReason,
     };

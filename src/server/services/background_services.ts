@@ -67,6 +67,8 @@ export class BackgroundServices {
       backups.run({
         clusterId: status.clusterId.toHex(),
         nowMs: () => writes.timeMs,
+        term: () => status.term,
+        unavailable: () => stateMachine.named.faults().map(({ name }) => name),
         writtenIndex: async () => {
           if (!status.isLeader || !status.isReady) return undefined;
           return Math.max(

@@ -84,6 +84,7 @@ export async function historyOpener(
       intervalMs: settings.intervalMs,
       isBucket: settings.storage.type !== "file",
     });
+    node.data.stateMachine.onDatabaseLoaded((database) => service.onDatabaseLoaded(database));
     if (node.data.health.record.quarantine === undefined) await service.open();
     return service;
   };
@@ -107,8 +108,11 @@ function sourceOf(
     nowMs: () => writes.timeMs,
     named: stateMachine.named,
     copyState: (onCopied, omits) => copyState(stateMachine, { onCut: onCopied, omits }),
-    copyDatabase: async (database) => {
-      const { content, stateIndex } = await stateMachine.backup({ ...BASE_REQUEST, database });
+    copyDatabase: async (database, onCopied) => {
+      const { content, stateIndex } = await stateMachine.backup(
+        { ...BASE_REQUEST, database },
+        onCopied,
+      );
       return { content, index: stateIndex };
     },
     askLeader: async () => {
@@ -136,13 +140,13 @@ async function copyState(
     }
     await content.cancel();
   }
-  const { catalog, content, databases, open } = await stateMachine.backupBase(choice);
+  const { catalog, content, databases, unavailable, open } = await stateMachine.backupBase(choice);
   const { position: { appliedIndex: index, lastTimeMs: timeMs }, lastId } = catalog;
   const ids = new Set(catalog.databases.map(({ id }) => id));
   return {
     content,
     index,
     timeMs,
-    named: { catalog: encodeCatalog(catalog), ids, lastId, databases, open },
+    named: { catalog: encodeCatalog(catalog), ids, lastId, databases, unavailable, open },
   };
 }

@@ -39,8 +39,7 @@ const FILE_NAME = "db.sqlite";
 let lastFolderNumber = 0;
 
 /** Gzipped copies. `content` is the default database, whose end deletes the others too. */
-export interface BaseBackup
-  extends Pick<Backup, "content">, Omit<ExportedCut, "skipPoints" | "unavailable"> {
+export interface BaseBackup extends Pick<Backup, "content">, Omit<ExportedCut, "skipPoints"> {
   open(database: NamedDatabase): Backup["content"];
 }
 
@@ -111,7 +110,7 @@ export class Backups {
   /** For the history of a cluster with named databases. @throws as `make`. */
   makeBase(live: LiveState, choice: CutChoice): Promise<BaseBackup> {
     return this.#inFolder(live, async (folder, end) => {
-      const { catalog, databases } = await this.#cut({
+      const { catalog, databases, unavailable } = await this.#cut({
         ...choice,
         purpose: "base",
         path: "",
@@ -120,7 +119,13 @@ export class Backups {
       const pathOf = (name: string): string => joinPath(folder, `${name}.gz`);
       const open = (database: NamedDatabase): Backup["content"] =>
         fileStream(pathOf(fileNameOf(database)), () => Promise.resolve());
-      return { catalog, databases, open, content: fileStream(pathOf(DEFAULT_FILE), end) };
+      return {
+        catalog,
+        databases,
+        unavailable,
+        open,
+        content: fileStream(pathOf(DEFAULT_FILE), end),
+      };
     });
   }
 

@@ -13,6 +13,13 @@ import type { CutJob, CutService, FinishedCut } from "./cut_reader.ts";
 export class Cuts {
   readonly running = new Set<Pick<Cut<CutJob, unknown>, "pin">>();
 
+  /** Makes the writes to one database wait, as for a cut, until `copied` resolves. */
+  async holdWrites(id: number, copied: Promise<void>): Promise<void> {
+    const hold = { pin: (ids: readonly number[]) => ids.includes(id) ? copied : Promise.resolve() };
+    this.running.add(hold);
+    await copied.finally(() => this.running.delete(hold));
+  }
+
   async pin(entries: readonly LogEntry[]): Promise<void> {
     const ids = entries.filter(({ kind }) => kind === "normal").map(({ payload }) =>
       touchedDatabase(payload)
