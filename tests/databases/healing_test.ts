@@ -172,6 +172,24 @@ Deno.test("members heal single databases (V3)", async (t) => {
   );
 });
 
+Deno.test("the last good copy returns after an endless write that the others have passed over (V3, A4)", async () => {
+  await using cluster = await TestCluster.start(3, { flags: FLAGS });
+  const [first, second, holder] = cluster.members as [Member, Member, Member];
+  await api(holder).create("a", { max_write_time: "1s" });
+  for (const member of cluster.members) strictEqual(await api(member).rows("a"), "a");
+  await Promise.all(cluster.members.map(({ node }) => node.stop("SIGTERM")));
+  for (const member of [first, second]) DAMAGES.page(fileOf(member, 1));
+  await Promise.all([first, second].map((member) => cluster.restart(member)));
+  const leader = await cluster.leader();
+  const endless =
+    "UPDATE t SET a = (WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n)";
+  match(await api(leader).send("POST /d/a/db/execute", [endless]), /may or may not take effect/);
+  await api(leader).send("POST /snapshot?trailing_logs=1");
+  await cluster.restart(holder);
+  for (const member of cluster.members) await untilStored(member, 1, "a");
+  await api(leader).write("a", UPDATE);
+});
+
 for (const kind of ["fork", "load of the default database"]) {
   Deno.test(`two followers that have each missed another ${kind} serve all writes without the leader (V3, S6)`, async () => {
     const program = `${import.meta.dirname}/../support/faulty_main.ts`;

@@ -91,7 +91,7 @@ function run(world: World, settings: RunSettings): RunOutcome {
   clients.begin();
   transactions.begin();
   tenants.begin();
-  damage.begin();
+  damage.begin(tenants);
   if (advance(settings.isShort ? options.stormMs : options.durationMs)) {
     nemesis.end();
     operator.end();

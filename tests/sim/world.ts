@@ -47,7 +47,7 @@ export class World implements Disposable {
   readonly reference = new Reference();
   /** Once set, disks are fast and no faults occur. */
   isCalm = false;
-  /** While set, no copy of a database arrives, as if it were large. */
+  /** While set, no copy of a database arrives, as if it were large. The other faults begin afterward. */
   isHealingSlow = false;
   /** Whether divergence has been injected into any replica. */
   hasDiverged = false;
@@ -100,7 +100,7 @@ export class World implements Disposable {
   /** Whether the run is in a lull, with no new faults. */
   get isLull(): boolean {
     const { stormMs, lullMs } = this.options;
-    return this.timeline.nowMs % (stormMs + lullMs) >= stormMs;
+    return this.isHealingSlow || this.timeline.nowMs % (stormMs + lullMs) >= stormMs;
   }
 
   /** A machine's real folder, in runs with real SQLite. */

@@ -6,7 +6,10 @@ import { testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
 import type { Chance } from "../chance.ts";
 import type { World } from "../world.ts";
 import { OpenDatabases } from "./open_databases.ts";
+import { runInBackground } from "../../../src/base/background.ts";
+import type { Tenants } from "./tenants.ts";
 
+const LOAD_MS = 400;
 const KINDS = ["deleted", "emptied", "halved", "header", "table"] as const;
 const LOSS_POLL_MS = 300;
 
@@ -22,11 +25,13 @@ export class Damage {
     this.#chance = world.stream("damage");
   }
 
-  begin(): void {
+  begin(tenants: Tenants): void {
     const { options, timeline } = this.#world;
     if (options.hasDatabases !== true) return;
     const meanMs = this.#chance.pick([0, 1500, 5000]) ?? 0;
-    this.#world.isHealingSlow = this.#chance.happens(0.4);
+    this.#world.isHealingSlow = this.#chance.happens(0.4) && options.voters >= 3;
+    this.#loadWhileSlow(tenants);
+    timeline.after(options.stormMs * 0.7, () => void (this.#world.isHealingSlow = false));
     const repeat = () =>
       void timeline.after(this.#chance.waitMs(meanMs), () => {
         if (this.#isOver) return;
@@ -35,7 +40,10 @@ export class Damage {
       });
     // Divergence can be told only while a majority has all its files.
     if (meanMs > 0 && options.divergenceMs === 0) repeat();
-    timeline.after(this.#chance.within(options.stormMs / 4, options.stormMs), () => this.#lose());
+    timeline.after(
+      this.#chance.within(options.stormMs / 4, options.stormMs * 0.6),
+      () => this.#lose(),
+    );
   }
 
   end(): void {
@@ -46,6 +54,19 @@ export class Damage {
   /** Whether these nodes may be without a good copy. A missed load or fork is no excuse. */
   mayLack(database: number, group: readonly NodeId[]): boolean {
     return this.#holders.get(database)?.some((id) => group.includes(id)) === false;
+  }
+
+  /** So many loads and forks that each follower misses one before the leader is lost. */
+  #loadWhileSlow(tenants: Tenants): void {
+    const world = this.#world;
+    if (!world.isHealingSlow) return;
+    const leader = world.leader();
+    const database = parseInt(this.#chance.pick(["0", ...world.reference.listAt()]) ?? "");
+    const kind = this.#chance.happens(database === 0 ? 0.8 : 0.3) ? "fork" : "sql";
+    leader?.enter(() =>
+      runInBackground(tenants.request(leader, kind, database), (error) => leader.failed(error))
+    );
+    world.timeline.after(this.#chance.waitMs(LOAD_MS), () => this.#loadWhileSlow(tenants));
   }
 
   /** The leader is the one node that has every file. */
