@@ -246,14 +246,14 @@ class Inspection {
     { fileCount, damages, notes, lastIndex }: NamedInspection,
     log: SegmentedLog | undefined,
   ): void {
-    for (const { file, offset, reason } of damages) {
-      this.#add("damaged", "state", reason, { file, offset: offset ?? null });
+    for (const { offset = null, reason: text, ...place } of damages) {
+      this.#parts.push({ part: "state", status: "damaged", text, ...place, offset });
     }
     if (damages.length === 0) {
       this.#add("ok", "state", `the catalog and ${fileCount} files of named databases are intact`);
     }
     for (const note of notes) this.#add("note", "state", note);
-    this.#isLegible &&= damages.length === 0;
+    this.#isLegible &&= damages.every(({ database }) => database !== undefined);
     this.#isAmnesic ||= lastIndex > (log?.lastIndex ?? Infinity);
   }
 

@@ -1,14 +1,15 @@
 /**
  * The advice in a `dust check` report. In a cluster the other members have every acknowledged
  * write, so a damaged member is replaced, never repaired. A single node has the only copy, so the
- * advice never removes anything before the data is safe.
+ * advice never removes anything before the data is safe. Damage to a named database does not stop a node.
  */
 import { shellWord } from "../base/shell_word.ts";
-import type { InspectionReport } from "./inspection_report.ts";
+import { canStart, damagedDatabases, type InspectionReport } from "./inspection_report.ts";
 
 /** The steps to take, in order. Empty if the node is intact. */
 export function adviceFor(report: Omit<InspectionReport, "advice">): readonly string[] {
   if (report.verdict === "whole") return [];
+  if (canStart(report)) return healingAdvice(report);
   const { directory, state } = report;
   const keep = `Move ${directory} aside, and delete it once the node is healthy again.`;
   const never = report.verdict === "amnesic"
@@ -43,4 +44,18 @@ export function adviceFor(report: Omit<InspectionReport, "advice">): readonly st
     ];
   }
   return voters > 1 ? [...never, keep, joinAgain, majority] : [...never, alone, ...cut];
+}
+
+function healingAdvice(report: Omit<InspectionReport, "advice">): readonly string[] {
+  const start = `Start the node as it is: only ${
+    damagedDatabases(report).join(", ")
+  } is affected, and the other databases work.`;
+  const restore =
+    "restore it with dust restore --db NAME BACKUP, or drop it with dust db drop NAME.";
+  return report.state?.members.length === 1
+    ? [start, `No other node has a copy of a damaged database: ${restore}`]
+    : [
+      start,
+      `The node fetches a damaged database from another member. If none has a good copy, ${restore}`,
+    ];
 }

@@ -17,6 +17,8 @@ export interface PartReport {
   readonly file: string | null;
   /** The byte offset of the damage; null if unknown. */
   readonly offset: number | null;
+  /** Set if the damage is confined to one named database: its name, or else that of its file. */
+  readonly database?: string;
 }
 
 export interface ReportedLog {
@@ -60,6 +62,18 @@ export interface InspectionReport {
 
 /** The format version that is written, and the only one that is accepted. */
 export const REPORT_FORMAT = 1;
+
+/** The named databases whose files are damaged or missing. */
+export function damagedDatabases({ parts }: Pick<InspectionReport, "parts">): readonly string[] {
+  return [...new Set(parts.flatMap(({ database }) => database ?? []))];
+}
+
+/** Whether the node's data lets it start, if need be without some named databases (healing, V3). */
+export function canStart({ verdict, parts }: Pick<InspectionReport, "verdict" | "parts">): boolean {
+  if (verdict !== "damaged") return verdict === "whole";
+  const damages = parts.filter(({ part, status }) => status === "damaged" && part !== "recovery");
+  return damages.length > 0 && damages.every(({ database }) => database !== undefined);
+}
 
 /** The node's name, if its data reveals it. */
 export function nameOf(

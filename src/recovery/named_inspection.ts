@@ -5,12 +5,15 @@ import { matchesLog } from "../node/log/history_check.ts";
 import type { AppliedState, LogPort } from "../node/ports.ts";
 import { joinPath } from "../os/files/file_system.ts";
 import type { Library } from "../sqlite/library.ts";
+import { laterEnds } from "../state_machine/catalog/absent_files.ts";
 import type { CatalogRecord } from "../state_machine/catalog/catalog.ts";
 import {
   catalogPath,
   databasesFolder,
   fileNameOf,
+  idInName,
   indexInName,
+  setAsidePath,
 } from "../state_machine/catalog/catalog_paths.ts";
 import { appliedStateOf } from "../state_machine/catalog/named_databases.ts";
 import { newestCatalogIndex, readCatalog } from "../state_machine/catalog/saved_catalogs.ts";
@@ -25,8 +28,13 @@ import { appliedState } from "../state_machine/system_tables/state_record.ts";
 
 type FileState = NonNullable<StateInspection["state"]>;
 
+interface NamedDamage extends StateDamage {
+  /** @see PartReport.database */
+  readonly database?: string;
+}
+
 export interface NamedInspection {
-  readonly damages: readonly StateDamage[];
+  readonly damages: readonly NamedDamage[];
   readonly notes: readonly string[];
   /** Those that were inspected, and the newest entry in any of them. */
   readonly fileCount: number;
@@ -56,13 +64,31 @@ export async function inspectNamed(
   if (log !== undefined && !await isInLog(appliedStateOf(catalog), log)) {
     return unusable(file, `the log does not continue the catalog at entry ${index}`);
   }
-  const [damages, notes]: [StateDamage[], string[]] = [[], []];
+  const [damages, notes]: [NamedDamage[], string[]] = [[], []];
   let lastIndex = index;
   const known = new Map(catalog.databases.map((database) => [fileNameOf(database), database]));
   // These were created or loaded since the catalog was saved.
-  const newer = names.filter((name) => name.endsWith(".sqlite") && indexInName(name) > index);
-  for (const name of [...known.keys(), ...newer]) {
+  const newer = names.flatMap((name) => /^(.*\.sqlite)(\.damaged)?$/.exec(name)?.[1] ?? [])
+    .filter((name) => indexInName(name) > index);
+  // A start passes over the entries of a file that a later entry drops or replaces.
+  const ends = laterEnds(folder, index);
+  const needed = [...new Set([...known.keys(), ...newer])].filter((name) =>
+    indexInName(name) >= (ends.get(idInName(name)) ?? 0)
+  );
+  const titles = new Map(catalog.databases.map(({ id, name }) => [id, name]));
+  for (const name of needed) {
     const path = joinPath(staged.has(name) ? stagedFolder(place) : folder, name);
+    const database = titles.get(idInName(name)) ?? name;
+    const label = `database ${database}`;
+    if (!existsSync(path) && existsSync(setAsidePath(path))) {
+      damages.push({
+        database,
+        file: path,
+        offset: undefined,
+        reason: `${label}: the file was set aside as ${setAsidePath(name)}`,
+      });
+      continue;
+    }
     const found = inspectState(library, place, path);
     const expected = {
       catalog,
@@ -73,12 +99,13 @@ export async function inspectNamed(
     const all = reason === undefined
       ? found.damages
       : [...found.damages, { file: path, offset: undefined, reason }];
-    const label = `database ${known.get(name)?.name ?? name}`;
-    damages.push(...all.map((damage) => ({ ...damage, reason: `${label}: ${damage.reason}` })));
+    damages.push(
+      ...all.map((damage) => ({ ...damage, database, reason: `${label}: ${damage.reason}` })),
+    );
     notes.push(...found.notes.map((note) => `${label}: ${note}`));
     lastIndex = Math.max(lastIndex, found.state?.record.appliedIndex ?? 0);
   }
-  return { fileCount: known.size + newer.length, damages, notes, lastIndex };
+  return { fileCount: needed.length, damages, notes, lastIndex };
 }
 
 async function problemWithHistory(

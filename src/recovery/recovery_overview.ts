@@ -2,7 +2,13 @@
  * The text that `dust recover` prints: a table of the surviving nodes and the recovery options.
  */
 import { adviceFor } from "./inspection_advice.ts";
-import { type InspectionReport, nameOf, titleOf } from "./inspection_report.ts";
+import {
+  canStart,
+  damagedDatabases,
+  type InspectionReport,
+  nameOf,
+  titleOf,
+} from "./inspection_report.ts";
 import {
   conditionOf,
   isUsable,
@@ -53,10 +59,36 @@ export function overview(reports: readonly InspectionReport[]): string {
     unusableNodeLines(report, { hasOthers })
   );
   // With a single directory it is unknown whether other nodes have its data: give general advice.
-  const advice = reports.length === 1 ? reports.flatMap(adviceFor) : [];
+  const advice = reports.length === 1
+    ? reports.filter((each) => !canStart(each)).flatMap(adviceFor)
+    : [];
+  const partial = reports.filter(canStart).flatMap((report) => databaseLines(report, plan));
   const phrase = advice.length > 0 ? advice.map((sentence) => `  ${sentence}`) : planLines(plan);
   const resorts = trustCandidates(reports).flatMap((report) => trustLines(reports, report));
-  return `${[...table, "", ...damaged, ...phrase, ...resorts].join("\n")}\n`;
+  return `${[...table, "", ...damaged, ...partial, ...phrase, ...resorts].join("\n")}\n`;
+}
+
+/** Explains what becomes of a node's damaged named databases. */
+function databaseLines(report: InspectionReport, plan: RecoveryPlan): readonly string[] {
+  const [title, names] = [titleOf(report), damagedDatabases(report).join(", ")];
+  if (names === "") return [];
+  const first = `${title} has no good copy of: ${names}.`;
+  if (plan.kind === "not_needed") {
+    return [
+      first,
+      ...adviceFor(report).map((sentence) => `  ${sentence}`),
+    ];
+  }
+  if (plan.kind === "impossible" || plan.newest !== report) return [first];
+  const files = new Set(
+    report.parts.flatMap(({ database, file }) => database === undefined ? [] : `    ${file}`),
+  );
+  return [
+    first,
+    `  The new cluster gets only the files of ${title}. If another node has a good copy, first replace each file below and`,
+    "  its -wal file with that node's, and run this command again. Otherwise restore or drop the database afterward.",
+    ...files,
+  ];
 }
 
 /** Explains why a node cannot take part, and what to do with it if others can recover. */
@@ -109,7 +141,7 @@ function planLines(plan: RecoveryPlan): readonly string[] {
     ];
   }
   const phrase = lossConfirmationPhrase(plan, undefined);
-  const loss = phrase === undefined
+  const loss = !plan.isLossy
     ? ["Fewer than a majority are missing, so that log has every acknowledged write."]
     : [
       `A majority of the voters cannot be read (${plan.missing.join(", ")}), so writes that were`,

@@ -5,9 +5,16 @@
  * Every acknowledged write is on a majority of the voters. If fewer than a majority are missing,
  * the newest surviving log has all of them (Raft paper, 5.4.1). Otherwise the missing nodes may
  * have had more, and there is no way to know. A node that is damaged or has lost its log (amnesia,
- * D5) counts as missing, because nothing can be read from it.
+ * D5) counts as missing, because nothing can be read from it. Damage to named databases alone
+ * does not count, but the new cluster has only the files of the node that creates it.
  */
-import { type InspectionReport, nameOf, titleOf } from "./inspection_report.ts";
+import {
+  canStart,
+  damagedDatabases,
+  type InspectionReport,
+  nameOf,
+  titleOf,
+} from "./inspection_report.ts";
 
 /** An entry of raft/peers.json. */
 export interface PeerEntry {
@@ -73,10 +80,14 @@ export function planRecovery(reports: readonly InspectionReport[]): RecoveryPlan
   return { kind: "possible", newest, missing, isLossy };
 }
 
-/** The phrase that `--accept-data-loss` must match; undefined if nothing would be lost. */
+/**
+ * The phrase that `--accept-data-loss` must match; undefined if nothing would be lost.
+ * @param founder the one of `peers` that creates the new cluster.
+ */
 export function lossConfirmationPhrase(
   plan: RecoveryPlan,
   peers: readonly PeerEntry[] | undefined,
+  founder?: InspectionReport,
 ): string | undefined {
   if (plan.kind !== "possible") return undefined;
   const newest = titleOf(plan.newest);
@@ -85,7 +96,11 @@ export function lossConfirmationPhrase(
     ...(plan.isLossy ? plan.missing : []),
     ...(withoutNewest ? [newest] : []),
   ];
-  return losers.length === 0 ? undefined : `lose what only ${losers.join(", ")} had`;
+  const losses = [
+    ...losers.length === 0 ? [] : [`what only ${losers.join(", ")} had`],
+    ...damagedDatabases(founder ?? plan.newest).map((name) => `the database ${name}`),
+  ];
+  return losses.length === 0 ? undefined : `lose ${losses.join(" and ")}`;
 }
 
 /**
@@ -129,7 +144,8 @@ export function peersFor(
     }
     peers.push(peer);
   }
-  const phrase = lossConfirmationPhrase(plan, peers);
+  const founder = newestOf(reports.filter((each) => peers.some(({ id }) => id === nameOf(each))));
+  const phrase = lossConfirmationPhrase(plan, peers, founder);
   if (phrase === undefined || phrase === request.accepted) return { kind: "write", peers };
   return {
     kind: "refused",
@@ -198,16 +214,16 @@ export function isUsable(report: InspectionReport): boolean {
   return isVoting(report) && !report.isQuarantined;
 }
 
-/** Whether the node can vote once started: its data is intact and it was not removed. */
+/** Whether the node can vote once started: its log and default database are intact and it was not removed. */
 function isVoting(report: InspectionReport): boolean {
-  return report.verdict === "whole" && report.log !== null && report.state !== null &&
+  return canStart(report) && report.log !== null && report.state !== null &&
     !report.isRemoved;
 }
 
 /** The node's condition in one word. */
 export function conditionOf(report: InspectionReport): string {
-  if (report.verdict !== "whole") return report.verdict;
-  return report.isRemoved ? "removed" : report.isQuarantined ? "quarantined" : "whole";
+  if (!canStart(report)) return report.verdict;
+  return report.isRemoved ? "removed" : report.isQuarantined ? "quarantined" : report.verdict;
 }
 
 function majorityOf(half: readonly number[]): number {

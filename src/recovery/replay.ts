@@ -46,8 +46,9 @@ export async function replayLog(options: ReplayOptions): Promise<void> {
     if (diskFull) throw new FatalError(74, "Cannot recover: the disk is full");
     const next = entries[appliedIndex + 1 - from];
     // The other databases are recovered without one whose file is damaged or missing.
-    if (awaitedFile === "" && awaitedDatabase !== undefined) {
-      await stateMachine.copies.repair(awaitedDatabase, { kind: "release" });
+    if (awaitedFile !== undefined && awaitedDatabase) {
+      const missed = awaitedFile === "" ? {} : { missedIndex: appliedIndex + 1 };
+      await stateMachine.copies.repair(awaitedDatabase, { kind: "release", ...missed });
     } else if (awaitedFile !== undefined && next !== undefined) {
       await load(next, awaitedFile, options);
     }

@@ -51,7 +51,6 @@ for (const { title, flags = [], hasSnapshot, losesLog, losesPower, expected } of
     await api.write("default", "CREATE TABLE t AS SELECT 'default' a");
     const epoch = await api.create("a");
     for (const name of ["b", "loaded", "dropped"]) await api.create(name);
-    await api.json("DELETE /v1/namespaces/dropped");
     if (hasSnapshot) match(await api.send("POST /snapshot"), /^20/);
     for (const value of ["early", "late"]) {
       for (const name of ["a", "b", "default"]) {
@@ -60,6 +59,7 @@ for (const { title, flags = [], hasSnapshot, losesLog, losesPower, expected } of
     }
     const body = await (await api.fetch("GET /d/a/db/backup")).bytes();
     await (await fetch(`${api.node.url}/d/loaded/db/load`, { method: "POST", body })).text();
+    await api.json("DELETE /v1/namespaces/dropped");
     await api.create("new");
     strictEqual(await api.rows("new"), "new");
     await member.node.stop("SIGKILL");
