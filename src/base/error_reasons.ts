@@ -28,6 +28,8 @@ const REASONS = {
   crashed: ["internal", "statement aborted: it hung or crashed a node"],
   /** There is no other voter to take over as the leader. */
   no_peer: ["internal", "cannot find peer"],
+  /** A drop has come first. It also takes the stored results of the database's writes (X1). */
+  no_database: ["bad_request", "The database does not exist"],
   /** A write was sent as a query. */
   write_refused: ["bad_request", "attempt to change database via query operation"],
   /** A body is JSON, but not an array of statements. */

@@ -179,9 +179,27 @@ export interface UseExtensionsCommand {
   readonly extensions: string;
 }
 
+/** A client's idempotency key (X2) for a change of the catalog. */
+export interface CatalogKey {
+  /** A hash of the user and the key. */
+  readonly id: string;
+  /** A hash of the request, which a retry must repeat. */
+  readonly hash: string;
+}
+
+/** Makes a change of the catalog apply once. Needs feature level 6. The names are keys in the log. */
+export type CatalogRequestId =
+  /** With `isLookup`, the command only asks for the key's stored result. */
+  | CatalogKey & { readonly isLookup?: boolean }
+  /** A node's own id (X1). No entry up to `afterIndex` has it. */
+  | { readonly id: string; readonly afterIndex: number };
+
+export type CatalogCommand = CreateDatabaseCommand | ConfigureDatabaseCommand | DropDatabaseCommand;
+
 /** Creates a named database, which gets the next id. Needs feature level 5. */
 export interface CreateDatabaseCommand {
   readonly kind: "create_database";
+  readonly request?: CatalogRequestId | undefined;
   readonly name: string;
   /** A random value. A retry has the same, and succeeds although the name is taken. */
   readonly nonce: string;
@@ -200,6 +218,7 @@ export interface CreateDatabaseCommand {
 
 export interface ConfigureDatabaseCommand {
   readonly kind: "configure_database";
+  readonly request?: CatalogRequestId | undefined;
   readonly id: number;
   readonly settings: Partial<DatabaseSettings>;
 }
@@ -207,6 +226,7 @@ export interface ConfigureDatabaseCommand {
 /** Later commands for this database fail, except a repeat of this one. Needs feature level 5. */
 export interface DropDatabaseCommand {
   readonly kind: "drop_database";
+  readonly request?: CatalogRequestId | undefined;
   readonly id: number;
 }
 

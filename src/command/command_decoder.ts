@@ -60,7 +60,11 @@ export function decodeCommand(payload: Uint8Array): Command {
     case KIND.configureDatabase:
       return { ...parseJson(decodeText(reader), "body"), kind: "configure_database" };
     case KIND.dropDatabase:
-      return { kind: "drop_database", id: reader.droppedId };
+      return {
+        kind: "drop_database",
+        id: reader.droppedId,
+        ...reader.from < reader.to && { request: parseJson(decodeText(reader), "request id") },
+      };
     default:
       return decodeExecute(reader);
   }

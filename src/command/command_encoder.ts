@@ -114,6 +114,7 @@ export class CommandEncoder {
       case "drop_database":
         this.#header({ kind: KIND.dropDatabase, flags: 0 });
         this.#uint32(command.id);
+        if (command.request !== undefined) this.#text(JSON.stringify(command.request));
         break;
       default:
         unreachable(command);

@@ -25,7 +25,7 @@
  *   use_extensions   u32 length, extension list
  *   retain_changes   u64 time of the oldest events to keep
  *   create_database, configure_database   u32 length, JSON of its fields
- *   drop_database   u32 id
+ *   drop_database   u32 id; if it has a request id, u32 length and its JSON
  *
  * A command with an unknown flag comes from a newer build and is rejected.
  */

@@ -216,6 +216,8 @@ export class CommandReader {
         this.#expectNoFlags();
         this.#readTime(from);
         this.droppedId = this.#view.getUint32(this.#take(4), LITTLE_ENDIAN);
+        this.from = this.to = this.#at;
+        if (this.#at < this.#to) this.#takeRange();
         return this.#expectEnd();
       case KIND.createDatabase:
       case KIND.configureDatabase:

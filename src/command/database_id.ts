@@ -1,6 +1,7 @@
 /** Which database a command is for. Commands of the default database and of the cluster name none. */
 import { assert } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { ReasonError } from "../base/error_reasons.ts";
+import type { OperatingError } from "../base/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 import { entryTooLarge } from "./command_encoder.ts";
 import {
@@ -46,7 +47,7 @@ export function isForNamedDatabase(payload: Uint8Array): boolean {
 }
 
 export function unknownDatabase(): OperatingError {
-  return new OperatingError("bad_request", "The database does not exist");
+  return new ReasonError("no_database");
 }
 
 function runsOffset(command: DataView): number {

@@ -3,7 +3,7 @@
  * to the node, and from the node to the threads that run SQL.
  */
 import type { DatabaseSettings } from "../base/named_database.ts";
-import type { Statement } from "./command.ts";
+import type { CatalogKey, Statement } from "./command.ts";
 import type { ConnectionState } from "./connection_state.ts";
 import type { Value } from "./value.ts";
 
@@ -247,7 +247,13 @@ export interface LoadRequest extends
   readonly signal: AbortSignal;
 }
 
-export interface CreateRequest extends Pick<ExecuteRequest, "credentials"> {
+/** The sender of a create, a fork, a change of settings or a drop. */
+export interface CatalogClient extends Pick<ExecuteRequest, "credentials"> {
+  /** It has no effect below feature level 6. */
+  readonly key?: CatalogKey | undefined;
+}
+
+export interface CreateRequest extends CatalogClient {
   readonly name: string;
   readonly settings: DatabaseSettings;
 }

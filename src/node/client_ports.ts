@@ -1,9 +1,11 @@
 /** The interfaces through which both protocols run SQL. Expected failures are `OperatingError`s. */
 import type { OperatingError } from "../base/errors.ts";
+import type { DatabaseSettings } from "../base/named_database.ts";
 import type { Eventual } from "../base/when_known.ts";
 import type { ConfigureDatabaseCommand, DropDatabaseCommand } from "../command/command.ts";
 import type { Results } from "../command/hrana/result_records.ts";
 import type {
+  CatalogClient,
   CreateRequest,
   DatabaseResponse,
   ExecuteRequest,
@@ -50,15 +52,30 @@ export interface DatabasesPort {
   assertOpen(database: NamedDatabase): void;
   /** Why the database refuses everything, or else the SQL in `writes`, as far as this node knows. */
   refusal(id: number, writes: Iterable<string>): OperatingError | undefined;
+  /**
+   * Waits until this node knows the settings as of the entry at `index`. A read can see that entry
+   * earlier: the writer reports only whole batches, and a file may be ahead of apply (D9).
+   */
+  untilKnown(index: number): Promise<void>;
   list(): Promise<readonly NamedDatabase[]>;
   usedBytes(id: number | undefined): Promise<number>;
-  create(request: CreateRequest): Promise<void>;
-  fork(request: ForkRequest): Promise<void>;
+  create(request: CreateRequest): Promise<CatalogResult>;
+  fork(request: ForkRequest): Promise<CatalogResult>;
   change(
     command: ConfigureDatabaseCommand | DropDatabaseCommand,
-    credentials: string | undefined,
-  ): Promise<void>;
+    client: CatalogClient | undefined,
+  ): Promise<CatalogResult>;
+  /** @returns false if there is no such database, and no earlier attempt with the key has dropped it. */
+  drop(name: string, client: CatalogClient): Promise<boolean>;
+  /** The result that is stored for the client's key. @throws {OperatingError} that result, or `key_reused`. */
+  recall(client: CatalogClient): Promise<CatalogResult>;
 }
+
+/**
+ * A database's settings after a request, or after its first attempt; null after a drop. Undefined if the
+ * catalog stores no result for the request.
+ */
+export type CatalogResult = DatabaseSettings | null | undefined;
 
 /** What the streams of libSQL clients need. Its members throw `not_ready` during startup. */
 export interface StreamsPort {

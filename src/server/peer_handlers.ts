@@ -8,6 +8,7 @@ import { logIndex, type NodeId, nodeId } from "../base/ids.ts";
 import { requestFailure } from "../base/internal_errors.ts";
 import { decodeGenesis } from "../command/genesis.ts";
 import { isSameIdentity } from "../command/member_table.ts";
+import { AccessGuard } from "../http/access_guard.ts";
 import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
 import type { ProgressReport } from "../node/ports.ts";
 import type { NodeStatus } from "../node/status/node_status.ts";
@@ -80,6 +81,13 @@ export class PeerHandlers implements PeerServices {
 
   get #cluster(): ClusterNode | undefined {
     return this.#options.cluster();
+  }
+
+  get #guard(): AccessGuard {
+    return new AccessGuard({
+      users: this.#options.access.users,
+      databases: this.#require().parts.database.named,
+    });
   }
 
   receive(message: Message): void {
@@ -325,6 +333,7 @@ export class PeerHandlers implements PeerServices {
       return await this.#require().parts.database.acceptForwardedWrite(
         write,
         this.#options.access.authorizeWrite,
+        this.#guard,
       );
     } catch (error) {
       throw isCode(error, "not_ready") ? notLeader({ cause: error }) : requestFailure(error);
@@ -343,6 +352,7 @@ export class PeerHandlers implements PeerServices {
       from: caller.nodeId,
       signal,
       authorize,
+      guard: this.#guard,
       credentials: request.credentials,
     });
     return { kind: "forward", answer };

@@ -37,10 +37,35 @@ async function restoresLongSql(api: Tenants): Promise<void> {
   match(await api.send("POST /d/dump/db/load", `${ENDLESS};`), /timeout/);
 }
 
+async function restoresItsBackup(api: Tenants, name: string): Promise<void> {
+  await api.create(name, { max_db_size: "1 MB" });
+  const backUp = async () => await (await api.fetch(`GET /d/${name}/db/backup`)).bytes();
+  const load = async (body: Uint8Array<ArrayBuffer>) =>
+    await (await fetch(`${api.node.url}/d/${name}/db/load`, { method: "POST", body })).text();
+  await api.write(name, "CREATE TABLE big AS SELECT zeroblob(3000000)");
+  const full = await backUp();
+  await api.write(name, "DROP TABLE big");
+  const sparse = await backUp();
+  ok(sparse.length > 3_000_000);
+  await api.write(name, "DELETE FROM t");
+  strictEqual(await load(sparse), '{"results":[]}');
+  match(await load(full), /max_db_size/);
+  // This pragma makes the SQL run on a copy of the file.
+  const sql = "\nPRAGMA writable_schema=ON; INSERT INTO t VALUES(1);";
+  await api.json(`POST /d/${name}/db/load`, sql);
+  strictEqual(await api.rows(name), `${name},1`);
+}
+
 Deno.test("a named database", async (t) => {
   await using cluster = await TestCluster.start(2, { flags: STEADY_LEADER });
   const [leader, follower] = cluster.members.map(({ node }) => new Tenants(node, {}));
   ok(leader && follower);
   await t.step("takes queued writes while another is locked", () => queuesApart(follower));
   await t.step("gives a dump more time than max_write_time", () => restoresLongSql(follower));
+  for (const [name, api] of Object.entries({ leader, follower })) {
+    await t.step(
+      `loads a file whose free pages exceed its quota, on the ${name}`,
+      () => restoresItsBackup(api, name),
+    );
+  }
 });

@@ -5,7 +5,10 @@ import { request } from "node:http";
 import { text } from "node:stream/consumers";
 import { createClient } from "@libsql/client/ws";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { sleep } from "../support/process.ts";
+import { testUnless } from "../../src/base/testing/skip.ts";
+import { LoopDisk, reasonAgainstLoopDisk } from "../crash/loop_disk.ts";
+import { eventually, type TestCluster } from "../support/cluster.ts";
+import { sleep, startNode } from "../support/process.ts";
 import { KEY, startTenants, Tenants, token } from "./tenants.ts";
 
 const READ = "SELECT a FROM t";
@@ -103,6 +106,32 @@ async function behindTheLock(leader: Tenants, api: Tenants, name: string): Promi
   assertRefused(await Promise.all(answers));
 }
 
+/** A follower whose disk is frozen applies nothing, and forwards its reads. */
+async function whenForwarded(leader: Tenants, cluster: TestCluster): Promise<void> {
+  await using disk = await LoopDisk.make(128);
+  const flags = [...cluster.members[2]?.flags ?? [], "--on-disk"];
+  await using node = await startNode({ nodeId: "n4", dataDirectory: `${disk.path}/data`, flags });
+  const client = new Tenants(node, token({ id: "far", epoch: await leader.create("far") }));
+  await client.write("far", WRITE);
+  await client.rows("far");
+  await using _ = await disk.freeze();
+  const index = await leader.write("far", WRITE);
+  await eventually(
+    async () => /far/.test(await client.send("POST /d/far/db/query", [READ])),
+    "a forwarded read",
+  );
+  await leader.manage("far/config", { block_reads: true });
+  assertRefused(
+    await Promise.all([READ, WRITE].map((sql) => client.send("POST /d/far/db/request", [sql]))),
+  );
+  await leader.manage("far/config", { block_reads: false });
+  const waiting = client.send(`POST /d/far/db/query?min_index=${index + 30}`, [READ]);
+  await sleep(500);
+  await leader.manage("far/config", { revoke_tokens: true });
+  for (let count = 0; count < 30; count++) await leader.write("far", SECRET);
+  assertRefused([await waiting]);
+}
+
 Deno.test("a client that has lost its access is refused", async (t) => {
   using folder = new TemporaryFolder();
   await using cluster = await startTenants(folder);
@@ -113,10 +142,14 @@ Deno.test("a client that has lost its access is refused", async (t) => {
   for (const setting of ["revoke_tokens", "block_reads"]) {
     await t.step(`if its body arrives after ${setting}`, () => withALateBody(leader, setting));
   }
-  for (const [name, api] of Object.entries({ leader })) {
+  for (const [name, api] of Object.entries({ leader, follower })) {
     await t.step(
       `if it has waited for the lock, on the ${name}`,
       () => behindTheLock(leader, api, name),
     );
   }
+  await t.step({
+    ...testUnless(await reasonAgainstLoopDisk(), "if a follower forwards its read"),
+    fn: () => whenForwarded(leader, cluster),
+  });
 });

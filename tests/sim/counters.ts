@@ -39,6 +39,7 @@ export interface Counters {
   databasesCreated: number;
   databasesForked: number;
   databasesDropped: number;
+  databasesConfigured: number;
   filesAhead: number;
   walsCut: number;
   filesDamaged: number;
@@ -139,6 +140,7 @@ export function noCounters(): Counters {
     databasesCreated: 0,
     databasesForked: 0,
     databasesDropped: 0,
+    databasesConfigured: 0,
     filesAhead: 0,
     walsCut: 0,
     filesDamaged: 0,

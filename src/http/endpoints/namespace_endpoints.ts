@@ -6,12 +6,13 @@ import {
   DEFAULT_NAME,
   INITIAL_SETTINGS,
 } from "../../base/named_database.ts";
-import { decodeBody } from "../../command/request.ts";
+import { type CatalogClient, decodeBody } from "../../command/request.ts";
 import type { NamedDatabase } from "../../node/ports.ts";
 import type { Entropy } from "../../os/entropy.ts";
 import type { DatabaseAccessOptions } from "../database_access.ts";
 import type { Exchange } from "../exchange.ts";
 import { readDatabaseSettings, settingsJson } from "../request/database_settings.ts";
+import { catalogKey } from "../request/idempotency_key.ts";
 import { unknownNamespace } from "../request/namespace.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
@@ -20,6 +21,13 @@ import type { Responses } from "../response/responses.ts";
 const PATH = /^\/v1\/namespaces(?:\/([^/]+)(?:\/(create|config|stats)|\/(fork)\/([^/]+))?)?\/?$/;
 const PAGE_LENGTH_MAX = 1_000;
 const EPOCH_BYTES = 12;
+const CHANGES: ReadonlySet<string> = new Set(["POST create", "POST fork", "POST config", "DELETE"]);
+
+/** The body and the sender of a call. Both are empty if it changes nothing. */
+interface Change {
+  readonly body: string;
+  readonly client: CatalogClient;
+}
 
 export interface NamespaceEndpointsOptions extends DatabaseAccessOptions {
   readonly responses: Responses;
@@ -54,17 +62,26 @@ export class NamespaceEndpoints {
     if (name === undefined) {
       return call === "GET" ? await this.#list(exchange) : responses.empty({ status: 405 });
     }
-    const credentials = exchange.sender?.credentials;
+    const { body, client } = CHANGES.has(call)
+      ? await this.#readChange(exchange, [call, name, target])
+      : { body: "", client: {} };
     if (call === "POST create") {
-      const settings = await this.#newSettings(exchange, INITIAL_SETTINGS);
-      await databases.create({ name, settings, credentials });
-      return settingsJson(settings);
+      const settings = this.#newSettings(body, INITIAL_SETTINGS);
+      return settingsJson(await databases.create({ name, settings, ...client }) ?? settings);
+    }
+    if (call === "DELETE" && name !== DEFAULT_NAME) {
+      return await databases.drop(name, client)
+        ? {}
+        : responses.refusal(404, unknownNamespace(name));
     }
     const database = await databases.latest(name);
     if (database === undefined && name !== DEFAULT_NAME) {
-      return responses.refusal(404, unknownNamespace(name));
+      const earlier = await databases.recall(client);
+      return earlier ? settingsJson(earlier) : responses.refusal(404, unknownNamespace(name));
     }
-    if (call === "POST fork") return await this.#fork(exchange, database, target);
+    if (call === "POST fork") {
+      return await this.#fork(exchange, database, { name: target, body, client });
+    }
     if (call === "GET stats") {
       return { storage_bytes_used: await databases.usedBytes(database?.id) };
     }
@@ -76,16 +93,14 @@ export class NamespaceEndpoints {
     }
     if (call === "GET config") return settingsJson(database.settings);
     if (call === "POST config") {
-      const settings = await this.#readSettings(exchange);
-      await databases.change(
+      const settings = readDatabaseSettings(body, this.#newEpoch());
+      const result = await databases.change(
         { kind: "configure_database", id: database.id, settings },
-        credentials,
+        client,
       );
-      return settingsJson({ ...database.settings, ...settings });
+      return settingsJson(result ?? { ...database.settings, ...settings });
     }
-    if (call !== "DELETE") return responses.empty({ status: 405 });
-    await databases.change({ kind: "drop_database", id: database.id }, credentials);
-    return {};
+    return responses.empty({ status: 405 });
   }
 
   async #list({ query }: Exchange): Promise<object> {
@@ -109,37 +124,36 @@ export class NamespaceEndpoints {
   async #fork(
     exchange: Exchange,
     source: NamedDatabase | undefined,
-    name: string,
+    { name, body, client }: Change & { readonly name: string },
   ): Promise<object> {
     const { databases, users } = this.#options;
-    const credentials = exchange.sender?.credentials;
-    if (await users?.allows(credentials, ["backup"], exchange.client, source) === false) {
+    if (await users?.allows(client.credentials, ["backup"], exchange.client, source) === false) {
       throw new OperatingError("unauthorized", "A fork needs the permission backup for its source");
     }
     const { sizeBytesMax, writeMsMax } = source?.settings ?? INITIAL_SETTINGS;
-    const settings = await this.#newSettings(exchange, {
+    const settings = this.#newSettings(body, {
       ...INITIAL_SETTINGS,
       sizeBytesMax,
       writeMsMax,
     });
     // It completes even if a proxy gives up on the response.
     const { signal } = new AbortController();
-    await databases.fork({ database: source?.id, name, settings, credentials, signal });
-    return settingsJson(settings);
+    return settingsJson(
+      await databases.fork({ database: source?.id, name, settings, ...client, signal }) ?? settings,
+    );
   }
 
-  async #newSettings(
-    exchange: Exchange,
-    initial: typeof INITIAL_SETTINGS,
-  ): Promise<DatabaseSettings> {
-    return { ...initial, ...await this.#readSettings(exchange), epoch: this.#newEpoch() };
+  #newSettings(body: string, initial: typeof INITIAL_SETTINGS): DatabaseSettings {
+    const epoch = this.#newEpoch();
+    return { ...initial, ...readDatabaseSettings(body, epoch), epoch };
   }
 
-  async #readSettings({ request }: Exchange): Promise<Partial<DatabaseSettings>> {
+  async #readChange({ request, sender }: Exchange, call: readonly string[]): Promise<Change> {
     const { bodies } = this.#options;
     const { text, sizeBytes } = await bodies.read(request);
     bodies.release(sizeBytes);
-    return readDatabaseSettings(decodeBody(text), this.#newEpoch());
+    const body = decodeBody(text);
+    return { body, client: { ...sender, key: await catalogKey(request, [...call, body]) } };
   }
 
   #newEpoch(): string {

@@ -60,7 +60,7 @@ const EVENTS = new Framing({
 });
 
 export interface SubscriptionEndpointsOptions {
-  readonly databases: Pick<DatabasesPort, "assertOpen">;
+  readonly databases: Pick<DatabasesPort, "assertOpen" | "untilKnown">;
   readonly subscriptions: SubscriptionsPort;
   readonly responses: Responses;
   readonly unread: UnreadResponses;
@@ -173,7 +173,10 @@ export class SubscriptionEndpoints {
       pull: async (controller) => {
         unread.hold(abort, 0);
         try {
-          const bytes = framing.bytes(await subscription.next());
+          const message = await subscription.next();
+          // A live query may see an entry early. Change events are read only up to the applied index.
+          if (database !== undefined) await databases.untilKnown(indexIn(message.lines));
+          const bytes = framing.bytes(message);
           if (isOver) return;
           if (database !== undefined) databases.assertOpen(database);
           const leftMs = untilMs - clock.wallMs();
@@ -192,6 +195,10 @@ export class SubscriptionEndpoints {
       },
     }, { highWaterMark: 0 });
   }
+}
+
+function indexIn(line: string): number {
+  return Number(/^\{"index":(\d+),"results"/.exec(line)?.[1] ?? 0);
 }
 
 function reasonJson(error: OperatingError): string {

@@ -3,6 +3,7 @@
  * only once. The key's syntax is defined in command/deduplication.ts.
  */
 import { parseAuthorization } from "../../auth/credentials.ts";
+import type { CatalogKey } from "../../command/command.ts";
 import type { ExecuteRequest } from "../../command/request.ts";
 import { checkIdempotencyKey } from "../../command/deduplication.ts";
 import type { ClientRequest } from "../exchange.ts";
@@ -21,4 +22,24 @@ export function idempotencyKey(
   checkIdempotencyKey(key);
   const user = parseAuthorization(request.headers.get("authorization") ?? undefined)?.name;
   return { idempotencyKey: key, ...(user === undefined ? {} : { idempotencyUser: user }) };
+}
+
+/** The key of a request that changes the catalog, whose `content` a retry must repeat. @throws as `idempotencyKey` */
+export async function catalogKey(
+  request: ClientRequest,
+  content: readonly string[],
+): Promise<CatalogKey | undefined> {
+  const { idempotencyKey: key, idempotencyUser: user = "" } = idempotencyKey(request) ?? {};
+  return key === undefined
+    ? undefined
+    : { id: await hashOf([user, key]), hash: await hashOf(content) };
+}
+
+/** The catalog stores it, so it must not change. */
+async function hashOf(parts: readonly string[]): Promise<string> {
+  const digest = await crypto.subtle.digest(
+    "SHA-256",
+    new TextEncoder().encode(JSON.stringify(parts)),
+  );
+  return new Uint8Array(digest, 0, 16).toHex();
 }

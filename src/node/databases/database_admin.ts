@@ -1,19 +1,27 @@
 /** Finds, creates, forks, configures and drops named databases, for the clients of any node. */
-import { OperatingError } from "../../base/errors.ts";
+import { hasReason } from "../../base/error_reasons.ts";
+import { failureOf, OperatingError } from "../../base/errors.ts";
+import { logIndex } from "../../base/ids.ts";
 import { blockedText, nameProblem, nameTakenText } from "../../base/named_database.ts";
 import type { Eventual } from "../../base/when_known.ts";
 import type {
-  Command,
+  CatalogCommand,
   ConfigureDatabaseCommand,
   DropDatabaseCommand,
 } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { DEFAULT_DATABASE, unknownDatabase } from "../../command/database_id.ts";
-import { FEATURE_LEVEL_DATABASES } from "../../command/feature_level.ts";
+import { FEATURE_LEVEL_DATABASES, FEATURE_LEVEL_REQUEST_IDS } from "../../command/feature_level.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../command/hrana/own_statements.ts";
-import type { CreateRequest, ForkRequest } from "../../command/request.ts";
-import type { DatabasesPort, DataPort } from "../client_ports.ts";
+import type {
+  CatalogClient,
+  CreateRequest,
+  DatabaseResponse,
+  ForkRequest,
+} from "../../command/request.ts";
+import type { CatalogResult, DatabasesPort, DataPort } from "../client_ports.ts";
 import type { Forwarding } from "../forwarding/forwarding.ts";
+import { FORWARD_TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { Loads } from "../load/loads.ts";
 import type { Node } from "../node.ts";
 import type { NamedDatabase, NamedList, QueryPort } from "../ports.ts";
@@ -25,12 +33,15 @@ import { writeRefusal } from "./write_limits.ts";
  */
 const SETTLE_MS = 100;
 
+/** How long the response to such a change waits for this node to apply it. */
+const OWN_APPLY_MS_MAX = 3_000;
+
 const USED_BYTES =
   "SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
 
 export interface DatabaseAdminOptions extends Pick<DataPort, "query"> {
   /** @throws {OperatingError} `not_ready` during startup. */
-  readonly opened: () => Pick<Node, "status"> & {
+  readonly opened: () => Pick<Node, "status" | "reads"> & {
     readonly stateMachine: QueryPort;
     readonly forwarding: Forwarding;
     readonly loads: Loads;
@@ -93,6 +104,10 @@ export class DatabaseAdmin implements DatabasesPort {
     }
   }
 
+  untilKnown(index: number): Promise<void> {
+    return this.#options.opened().reads.untilApplied(logIndex(index), FORWARD_TIMEOUT_MS_DEFAULT);
+  }
+
   async list(): Promise<readonly NamedDatabase[]> {
     await this.#options.catchUp();
     return this.#list.list();
@@ -109,35 +124,74 @@ export class DatabaseAdmin implements DatabasesPort {
     return Number(values[0]?.[0]);
   }
 
-  async create({ name, settings, credentials }: CreateRequest): Promise<void> {
+  async create({ name, settings, ...client }: CreateRequest): Promise<CatalogResult> {
     this.#assertMayCreate(name);
     const { foreignKeys } = await this.#options.opened().stateMachine.stats();
-    await this.#write({
+    return await this.#write({
       kind: "create_database",
       name,
       nonce: settings.epoch,
       foreignKeys,
       settings,
-    }, credentials);
+    }, client).then(resultOf);
   }
 
-  async fork(request: ForkRequest): Promise<void> {
+  async fork(request: ForkRequest): Promise<CatalogResult> {
     const { name } = request;
     this.#assertMayCreate(name);
     // The copy must have all acknowledged writes, so this node catches up in any case.
-    if (await this.latest(name) !== undefined) {
+    const isTaken = await this.latest(name) !== undefined;
+    // In this order, a name that an earlier attempt has taken is never reported as an error.
+    const earlier = await this.recall(request);
+    if (earlier !== undefined) return earlier;
+    if (isTaken) {
       throw new OperatingError("bad_request", nameTakenText(name));
     }
-    await this.#options.opened().loads.fork(request);
+    // A node never repeats a fork, which therefore needs no id of its own.
+    const key = this.#hasRequestIds ? request.key : undefined;
+    return await resultOf(await this.#options.opened().loads.fork({ ...request, key }));
   }
 
   async change(
     command: ConfigureDatabaseCommand | DropDatabaseCommand,
-    credentials: string | undefined,
-  ): Promise<void> {
-    await this.#write(command, credentials);
-    await this.#options.opened().status.clock.sleep(SETTLE_MS);
-    await this.#options.catchUp();
+    client: CatalogClient = {},
+  ): Promise<CatalogResult> {
+    const response = await this.#write(command, client);
+    const { status, reads } = this.#options.opened();
+    await status.clock.sleep(SETTLE_MS);
+    // The change has taken effect, even if this node cannot apply it now.
+    await failureOf(reads.untilApplied(logIndex(response.raftIndex), OWN_APPLY_MS_MAX));
+    return await resultOf(response);
+  }
+
+  async drop(name: string, client: CatalogClient): Promise<boolean> {
+    // A node with a full disk may be unable to catch up, so it first tries the id that it knows.
+    // Only a command with a request id reports that this id is outdated.
+    const known = this.#hasRequestIds ? this.#list.find(name) : undefined;
+    return await this.#tryDrop(known, client) ||
+      await this.#tryDrop(await this.latest(name), client) ||
+      await this.recall(client) !== undefined;
+  }
+
+  async #tryDrop(database: NamedDatabase | undefined, client: CatalogClient): Promise<boolean> {
+    if (database === undefined) return false;
+    const failure = await failureOf(
+      this.change({ kind: "drop_database", id: database.id }, client),
+    );
+    if (failure !== undefined && !hasReason(failure, "no_database")) throw failure;
+    return failure === undefined;
+  }
+
+  async recall({ key, credentials }: CatalogClient): Promise<CatalogResult> {
+    if (key === undefined || !this.isInUse || !this.#hasRequestIds) return undefined;
+    // Only the writer has the stored results. A drop gets there even on a full disk.
+    const request = { ...key, isLookup: true };
+    return await this.#send({ kind: "drop_database", id: DEFAULT_DATABASE, request }, credentials)
+      .then(resultOf);
+  }
+
+  get #hasRequestIds(): boolean {
+    return this.#options.opened().status.featureLevel >= FEATURE_LEVEL_REQUEST_IDS;
   }
 
   get #list(): NamedList {
@@ -154,15 +208,31 @@ export class DatabaseAdmin implements DatabasesPort {
     );
   }
 
-  /** Each of these commands may be repeated. */
-  async #write(command: Command, credentials: string | undefined): Promise<void> {
-    const payload = encodeCommand(command);
-    await this.#options.opened().forwarding.write({
-      payload,
+  /** Below feature level 6 a command has no id, and a retry may apply it again after a later change. */
+  async #write(
+    command: CatalogCommand,
+    { key, credentials }: CatalogClient,
+  ): Promise<DatabaseResponse> {
+    // This node may not have applied the rise of the level yet.
+    if (!this.#hasRequestIds) await this.#options.catchUp();
+    if (!this.#hasRequestIds) return await this.#send(command, credentials);
+    const { status, forwarding } = this.#options.opened();
+    const request = key ?? { id: forwarding.newRequestId(), afterIndex: status.commitIndex };
+    return await this.#send({ ...command, request }, credentials);
+  }
+
+  #send(command: CatalogCommand, credentials: string | undefined): Promise<DatabaseResponse> {
+    return this.#options.opened().forwarding.write({
+      payload: encodeCommand(command),
       format: 0,
+      // A session would have to be opened in the default database, which a full disk prevents.
       hasIdempotencyKey: true,
       timeoutMs: undefined,
       credentials,
     });
   }
+}
+
+async function resultOf({ results }: DatabaseResponse): Promise<CatalogResult> {
+  return JSON.parse(typeof results === "string" ? results : await new Response(results).text())[0];
 }

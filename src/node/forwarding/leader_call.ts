@@ -2,6 +2,7 @@
  * The one way to have the leader do something: waits for a leader, calls it, gives up on a node that
  * is no longer the leader, and tries the next one where that is safe, all within one deadline.
  */
+import { hasReason, PATTERNS } from "../../base/error_reasons.ts";
 import { type ErrorCode, isCode, notLeader, OperatingError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { NO_NODE } from "../../raft/types.ts";
@@ -180,5 +181,7 @@ export function deadlineError({ leaderId }: Pick<NodeStatus, "leaderId">): Opera
 
 /** Whether this attempt had no effect. That says nothing about earlier attempts. */
 function isRefusal(error: unknown): boolean {
-  return error instanceof OperatingError && REFUSALS.has(error.code);
+  return error instanceof OperatingError &&
+    (REFUSALS.has(error.code) || PATTERNS.blocked.test(error.message) ||
+      hasReason(error, "no_database"));
 }

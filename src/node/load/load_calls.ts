@@ -1,6 +1,6 @@
 /** The calls between nodes during a load (S6). Nodes of feature level 1 lack them. */
 import type { NodeId } from "../../base/ids.ts";
-import type { CreateDatabaseCommand } from "../../command/command.ts";
+import type { CatalogKey, CreateDatabaseCommand } from "../../command/command.ts";
 import type { DatabaseResponse, ResultFormat } from "../../command/request.ts";
 
 /** Asks the leader to load an upload that the node `source` has. */
@@ -9,12 +9,16 @@ export interface RunLoad {
   readonly source: number;
   readonly uploadId: string;
   readonly sizeBytes: number;
+  /** @see Upload.freeBytes */
+  readonly freeBytes?: number | undefined;
   /** A file has been prepared. */
   readonly content: "file" | "sql";
   readonly database?: number | undefined;
   /** For a fork: the new database that gets the file. */
   readonly creates?:
-    | Required<Pick<CreateDatabaseCommand, "name" | "foreignKeys" | "settings">>
+    | Required<Pick<CreateDatabaseCommand, "name" | "foreignKeys" | "settings">> & {
+      readonly request?: CatalogKey | undefined;
+    }
     | undefined;
   readonly format: ResultFormat;
   /** How long SQL may run; 0 for the default. */

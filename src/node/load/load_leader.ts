@@ -93,7 +93,7 @@ export class LoadLeader implements NodeObserver {
     const file = { name, source: load.source, sizeBytes: load.sizeBytes };
     try {
       if (load.content === "sql") return await this.#loadSql(load, file, abort);
-      this.#assertFits(load, file);
+      this.#assertFits(load, load);
       const refusal = await this.#replicate(file, abort.signal);
       return await writes.commit(await this.#restoreOf(load, name) ?? entryOf(load, { name }), {
         format: load.format,
@@ -168,12 +168,15 @@ export class LoadLeader implements NodeObserver {
     }
   }
 
-  #assertFits({ database }: RunLoad, { sizeBytes }: Pick<Source, "sizeBytes">): void {
+  #assertFits(
+    { database }: RunLoad,
+    { sizeBytes, freeBytes = 0 }: Pick<RunLoad, "sizeBytes" | "freeBytes">,
+  ): void {
     const settings = this.#options.named?.find(database)?.settings;
     if (settings?.blocksWrites === true) {
       throw new OperatingError("bad_request", blockedText("Writes", settings));
     }
-    const refusal = settings && quotaRefusal(sizeBytes, settings);
+    const refusal = settings && quotaRefusal(sizeBytes - freeBytes, settings);
     if (refusal !== undefined) throw refusal;
   }
 

@@ -7,6 +7,8 @@ export interface Upload {
   /** 32 hex digits. */
   readonly id: string;
   readonly sizeBytes: number;
+  /** Of a prepared file: the size of its free pages, which do not count toward a quota. */
+  readonly freeBytes?: number;
 }
 
 /** Controls a slow step of a load. */
@@ -82,6 +84,8 @@ export type ScriptOutcome =
     readonly kind: "ran";
     readonly results: string;
     readonly sizeBytes: number;
+    /** @see Upload.freeBytes */
+    readonly freeBytes?: number;
     /** The last entry that had changed the database when it was copied. */
     readonly lastWriteIndex: number;
   };

@@ -69,7 +69,7 @@ export class Loads implements NodeObserver {
         expectedBytes,
         (onProgress) => files.receive(id, content, { expectedBytes, signal, onProgress }),
       );
-      const { sizeBytes } = kind === "sql" ? received : await progress.during(
+      const { sizeBytes, freeBytes } = kind === "sql" ? received : await progress.during(
         "checking",
         received.sizeBytes,
         (onProgress) => files.prepare(received, { signal, onProgress }),
@@ -78,7 +78,15 @@ export class Loads implements NodeObserver {
         ? undefined
         : { user, key, checksum: `${received.sizeBytes} ${checksum.value}` };
       const { database, format, timeoutMs } = request;
-      const run = { source: status.id, uploadId: id, sizeBytes, format, timeoutMs, idempotency };
+      const run = {
+        source: status.id,
+        uploadId: id,
+        sizeBytes,
+        freeBytes,
+        format,
+        timeoutMs,
+        idempotency,
+      };
       return await this.#runOnLeader({ step: "run", content: kind, database, ...run }, request);
     } finally {
       this.#count--;
@@ -110,7 +118,7 @@ export class Loads implements NodeObserver {
       return await this.#runOnLeader({
         step: "run",
         content: "file",
-        creates: { name, foreignKeys, settings },
+        creates: { name, foreignKeys, settings, request: request.key },
         ...run,
       }, request);
     } finally {

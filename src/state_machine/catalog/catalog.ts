@@ -15,6 +15,7 @@ import { nonceText, type OpenSession } from "../system_tables/dedup_store.ts";
 import type { Position } from "../system_tables/state_record.ts";
 import type { ApplyBatch } from "../writer/thread/apply_batch.ts";
 import { UNIX_MS_MAX } from "../writer/entries/client_write.ts";
+import { CatalogRequests, type RequestsRecord } from "./catalog_requests.ts";
 
 export interface CatalogDatabase extends NamedDatabase {
   /** That of its create command. */
@@ -38,6 +39,7 @@ export interface CatalogRecord {
   readonly members: Uint8Array;
   readonly sessions: readonly OpenSession[];
   readonly retention?: SharedRetention | undefined;
+  readonly requests?: RequestsRecord;
   readonly lastId: number;
   readonly databases: readonly CatalogDatabase[];
 }
@@ -59,6 +61,7 @@ export class Catalog {
   members: Uint8Array;
   sessions: readonly OpenSession[];
   retention: SharedRetention | undefined;
+  readonly requests: CatalogRequests;
   #lastId: number;
   readonly #byId = new Map<number, CatalogDatabase>();
   readonly #byName = new Map<string, CatalogDatabase>();
@@ -70,6 +73,7 @@ export class Catalog {
     this.members = record.members;
     this.sessions = record.sessions;
     this.retention = record.retention;
+    this.requests = new CatalogRequests(record.requests);
     this.#lastId = record.lastId;
     for (const database of record.databases) this.add({ ...database });
   }
@@ -89,13 +93,14 @@ export class Catalog {
       }),
     )
       .filter(({ lastIndex }) => lastIndex > 0);
-    const position = { ...this.position };
+    const [position, requests] = [{ ...this.position }, this.requests.capture()];
     return {
       position,
       configuration,
       members,
       sessions,
       retention,
+      ...requests && { requests },
       lastId: this.#lastId,
       databases,
     };

@@ -113,8 +113,8 @@ export class LoadFiles implements LoadPort {
 
   async prepare({ id }: Upload, control: LoadControl): Promise<Upload> {
     const path = this.#uploadPath(id);
-    await this.#prepare({ path, script: undefined }, control);
-    return { id, sizeBytes: fileBytes(path) };
+    const { freeBytes } = await this.#prepare({ path, script: undefined }, control);
+    return { id, sizeBytes: fileBytes(path), freeBytes };
   }
 
   async runScript(
@@ -125,9 +125,9 @@ export class LoadFiles implements LoadPort {
     await this.#copyTo(path, options.database);
     const script = { path: this.#uploadPath(upload.id), format: options.format };
     const reply = await this.#prepareCopy({ path, script }, options);
-    const { results, lastWriteIndex } = reply;
+    const { results, lastWriteIndex, freeBytes } = reply;
     if (reply.kind === "script_failed") return { kind: "failed", results };
-    return { kind: "ran", results, lastWriteIndex, sizeBytes: fileBytes(path) };
+    return { kind: "ran", results, lastWriteIndex, freeBytes, sizeBytes: fileBytes(path) };
   }
 
   async copyDatabase(

@@ -17,6 +17,8 @@ export interface PrepareReply {
   readonly kind: "prepared" | "script_failed";
   readonly results: string;
   readonly lastWriteIndex: number;
+  /** The size of the prepared file's free pages. */
+  readonly freeBytes: number;
 }
 
 /** Each thread creates its own view. */

@@ -26,8 +26,15 @@ export function prepare({ library, path, script, control }: PrepareJob): Prepare
   const { isFailed, ...outcome } = script === undefined
     ? { isFailed: false, results: "[]", lastWriteIndex: 0 }
     : runScript(file, { ...script, random: newRandomSource() });
-  if (!isFailed) prepareFile(file);
-  return { kind: isFailed ? "script_failed" : "prepared", ...outcome };
+  if (isFailed) return { kind: "script_failed", ...outcome, freeBytes: 0 };
+  prepareFile(file);
+  using connection = file.open();
+  const numberOf = (pragma: string): number => Number(connection.query(`PRAGMA ${pragma}`)[0]?.[0]);
+  return {
+    kind: "prepared",
+    ...outcome,
+    freeBytes: numberOf("freelist_count") * numberOf("page_size"),
+  };
 }
 
 function newRandomSource(): RandomSource {

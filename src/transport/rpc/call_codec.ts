@@ -104,9 +104,17 @@ const LOAD_CALLS: { readonly [Step in LoadCall["step"]]: Reader<LoadStep<Step>> 
     source: count,
     uploadId: (value) => fileName(`0-${text(value)}`).slice(2),
     sizeBytes: count,
+    freeBytes: optional(count),
     content: oneOf("file", "sql"),
     database: optional(count),
-    creates: optional(object({ name: text, foreignKeys: flag, settings })),
+    creates: optional(
+      object({
+        name: text,
+        foreignKeys: flag,
+        settings,
+        request: optional(object({ id: text, hash: text })),
+      }),
+    ),
     format: count,
     timeoutMs: duration,
     idempotency: optional(object({ user: text, key: text, checksum: text })),

@@ -45,10 +45,18 @@ export class Reference implements Disposable {
   /** The files that damage.ts has damaged at some time. */
   readonly damagedPaths = new Set<string>();
   readonly #seen = new Set<number>();
+  /** The epochs of all creates, forks and changes of settings so far, also of those that have failed. */
+  readonly #attempted = new Set<string>();
+  readonly #epochs: { database: number; index: number; epoch: string | undefined }[] = [];
   #index = 0;
 
   rowsAt(database: number, index = Infinity): string | undefined {
     return this.tenants[database]?.versions.findLast((each) => each.index <= index)?.rows;
+  }
+
+  epochAt(database: number, index: number): string | undefined {
+    return this.#epochs.findLast((each) => each.database === database && each.index <= index)
+      ?.epoch;
   }
 
   /** The named databases, as `ID NAME`. */
@@ -70,9 +78,18 @@ export class Reference implements Disposable {
     if (this.#seen.has(index) || kind !== "normal" || payload.length === 0) return;
     this.#seen.add(this.#index = index);
     const command = decodeCommand(payload);
+    const epoch = "settings" in command ? command.settings?.epoch : undefined;
+    if (epoch !== undefined) {
+      // Only the first entry of a request counts (X1).
+      if (this.#attempted.has(epoch)) return;
+      this.#attempted.add(epoch);
+    }
+    if (command.kind === "configure_database" && this.rowsAt(command.id, index) !== undefined) {
+      this.#setEpoch(command.id, epoch);
+    }
     if (command.kind === "drop_database") this.#set(command.id, undefined);
     if (command.kind === "create_database") {
-      const { name, settings, loadedFile } = command;
+      const { name, loadedFile } = command;
       const restore = command.replaces === undefined ? undefined : this.#loadOf(loadedFile ?? "");
       if (restore !== undefined) {
         if (this.rowsAt(restore.database) === undefined) return;
@@ -81,7 +98,7 @@ export class Reference implements Disposable {
       }
       if (this.listAt().some((each) => each.endsWith(` ${name}`))) return;
       const rows = loadedFile === undefined ? "" : this.#loadOf(loadedFile)?.rows;
-      this.done.set(Number(settings?.epoch), this.tenants.length);
+      this.#setEpoch(this.tenants.length, epoch);
       this.tenants.push({ name, versions: [{ index, rows }] });
     }
     if (command.kind !== "execute" || isFailed) return;
@@ -102,6 +119,11 @@ export class Reference implements Disposable {
 
   #loadOf(name: string): TenantRequest | undefined {
     return this.loads.get(parseStagedName(name)?.uploadId);
+  }
+
+  #setEpoch(database: number, epoch: string | undefined): void {
+    this.done.set(Number(epoch), database);
+    this.#epochs.push({ database, index: this.#index, epoch });
   }
 
   #set(database: number, rows: string | undefined): void {

@@ -1,5 +1,5 @@
 /**
- * Clients that create, fork, load, write and drop databases through any node. They do not wait for each
+ * Clients that create, fork, load, configure, write and drop databases through any node. They do not wait for each
  * other. An acknowledged request must have taken effect on its own database, and a refused one on none.
  */
 import type { Database } from "../../../src/node/database.ts";
@@ -9,7 +9,6 @@ import type { Chance } from "../chance.ts";
 import type { SimProcess } from "../sim_process.ts";
 import { bodyOf } from "../transactions.ts";
 import type { World } from "../world.ts";
-import { unknownDatabase } from "../../../src/command/database_id.ts";
 import { OpenDatabases } from "./open_databases.ts";
 import { TABLE, type TenantRequest, writeOf } from "./reference.ts";
 import { notLeader, OperatingError } from "../../../src/base/errors.ts";
@@ -20,7 +19,16 @@ import { contentOf } from "../../../src/state_machine/testing/fixtures.ts";
 
 const ARRIVAL_MS = 200;
 const NAMES = ["a", "b", "c", "d", "e"];
-const WEIGHTS = { create: 4, fork: 3, drop: 2, file: 1, sql: 1, transaction: 3, write: 16 };
+const WEIGHTS = {
+  create: 4,
+  fork: 3,
+  drop: 2,
+  configure: 6,
+  file: 1,
+  sql: 1,
+  transaction: 3,
+  write: 16,
+};
 type Kind = keyof typeof WEIGHTS;
 const KINDS = Object.entries(WEIGHTS).flatMap(([kind, count]) =>
   Array<Kind>(count).fill(kind as Kind)
@@ -30,6 +38,7 @@ const COUNTERS = {
   create: "databasesCreated",
   fork: "databasesForked",
   drop: "databasesDropped",
+  configure: "databasesConfigured",
   file: "loadsAcked",
   sql: "loadsAcked",
   transaction: "lockedCommits",
@@ -54,6 +63,7 @@ export class Tenants {
     if (options.hasDatabases !== true) return;
     timeline.after(this.#chance.waitMs(ARRIVAL_MS), () => {
       if (this.#isOver) return;
+      this.#compareSettings();
       const process = this.#chance.pick(this.#world.running())?.process;
       process?.enter(() => runInBackground(this.#act(process), (error) => process.failed(error)));
       this.begin();
@@ -68,12 +78,8 @@ export class Tenants {
   check(): void {
     const { judge, reference } = this.#world;
     for (const { request: { id, database }, kind, refusal } of this.#answers) {
-      // A drop also takes the stored answer that the retry of a forwarded write needs (X1).
       const isGone = reference.rowsAt(database) === undefined;
-      if (kind === "write" && isGone && refusal?.message === unknownDatabase().message) continue;
       const on = reference.done.get(id);
-      // Likewise, the retry of a create may find the name taken by the successor of its own database.
-      if (kind === "create" && on !== undefined && reference.rowsAt(on) === undefined) continue;
       const isRight = kind === "drop"
         ? refusal !== undefined || isGone
         : refusal !== undefined
@@ -86,7 +92,25 @@ export class Tenants {
         `${kind} ${id} for ${database} took effect on ${on}; its answer: ${refusal ?? "done"}`,
       );
     }
+    this.#compareSettings();
     this.#compareReplicas();
+  }
+
+  /** Each request sets an epoch of its own, so one that applies twice brings an old epoch back. */
+  #compareSettings(): void {
+    const { judge, reference } = this.#world;
+    for (const { id: node, process } of this.#world.running()) {
+      const catalog = process?.database instanceof OpenDatabases
+        ? process.database.capture()
+        : undefined;
+      if (catalog === undefined) continue;
+      for (const { id, settings: { epoch } } of catalog.databases) {
+        const expected = reference.epochAt(id, catalog.position.appliedIndex);
+        if (epoch !== expected) {
+          judge.fail(`on node ${node}, database ${id} has the epoch ${epoch}, not ${expected}`);
+        }
+      }
+    }
   }
 
   /** This includes the system tables of the named databases. */
@@ -119,7 +143,7 @@ export class Tenants {
     const kind = this.#chance.pick(KINDS) ?? "write";
     const database = parseInt(this.#chance.pick(["0", ...reference.listAt()]) ?? "");
     // clients.ts has tables of its own in the default database.
-    if (database === 0 && (kind === "drop" || kind === "file")) return;
+    if (database === 0 && (kind === "drop" || kind === "file" || kind === "configure")) return;
     if (kind === "transaction" && process.node?.status.isLeader !== true) return;
     await this.request(process, kind, database);
   }
@@ -172,11 +196,17 @@ export class Tenants {
     this.#world.reference.loads.set(signal, request);
     switch (kind) {
       case "create":
-        return await node.named.create(made);
+        return void await node.named.create(made);
       case "fork":
-        return await node.named.fork({ ...made, database, signal });
+        return void await node.named.fork({ ...made, database, signal });
+      case "configure":
+        return void await node.named.change({
+          kind: "configure_database",
+          id: database,
+          settings: made.settings,
+        }, undefined);
       case "drop":
-        return await node.named.change({ kind: "drop_database", id: database }, undefined);
+        return void await node.named.change({ kind: "drop_database", id: database }, undefined);
       case "write":
         return await node.execute({
           database,

@@ -17,6 +17,16 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     find: "await this.latest(name) !== undefined",
     replace: "this.#list.find(name) !== undefined",
   }),
+  bug("catalog_change_applied_twice", "forwarded-write deduplication (X1)", {
+    in: "src/state_machine/writer/databases/catalog_editor.ts",
+    find: "if (known !== undefined) return known;",
+    replace: "",
+  }),
+  bug("retried_write_refused_after_a_drop", "forwarded-write deduplication (X1)", {
+    in: "src/node/forwarding/leader_call.ts",
+    find: 'hasReason(error, "no_database")',
+    replace: "false",
+  }),
   bug("fork_without_its_file", "loads (S6)", {
     in: "src/state_machine/writer/databases/catalog_editor.ts",
     find: "name && this.staged?.path",

@@ -9,8 +9,9 @@ import {
   healingText,
   nameTakenText,
 } from "../../../base/named_database.ts";
-import type { CreateDatabaseCommand } from "../../../command/command.ts";
+import type { CatalogCommand, CreateDatabaseCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
+import { CommandReader } from "../../../command/command_reader.ts";
 import { unknownDatabase } from "../../../command/database_id.ts";
 import type { EntryResult } from "../../../node/ports.ts";
 import {
@@ -95,10 +96,31 @@ export class CatalogEditor {
 
   apply(catalog: Catalog, batch: ApplyBatch, at: number): Outcome {
     const command = decodeCommand(batch.bytes.subarray(batch.from(at), batch.to(at)));
-    if (command.kind === "create_database") {
-      return this.#create(catalog, command, catalog.positionAfter(batch, at));
-    }
-    assert("id" in command, "CatalogEditor: another kind of command");
+    assert(
+      command.kind === "create_database" || "id" in command,
+      "CatalogEditor: another kind of command",
+    );
+    const [{ request }, position] = [command, catalog.positionAfter(batch, at)];
+    if (request === undefined) return this.#run(catalog, command, position);
+    const stamp = { index: batch.index(at), timeMs: batch.open(at, new CommandReader()).nowMs };
+    const known = catalog.requests.find(request, stamp);
+    if (known !== undefined) return known;
+    // No id is used twice, so this result need not be stored.
+    if ("id" in command && catalog.get(command.id) === undefined) return NO_DATABASE;
+    const outcome = this.#run(catalog, command, position);
+    if (typeof outcome === "object" && "awaitedFile" in outcome) return outcome;
+    // The result has the database's settings after the command, or null after a drop.
+    const database = "id" in command ? catalog.get(command.id) : catalog.named(command.name);
+    // A fork whose file only this node lacks has succeeded, and every catalog must store the same.
+    const isDone = !(typeof outcome === "object" && "error" in outcome) ||
+      outcome.code === "outcome_unknown";
+    const result = isDone ? JSON.stringify([database?.settings ?? null]) : outcome;
+    catalog.requests.remember(request, stamp, result);
+    return typeof outcome === "string" ? result : outcome;
+  }
+
+  #run(catalog: Catalog, command: CatalogCommand, position: Position): Outcome {
+    if (command.kind === "create_database") return this.#create(catalog, command, position);
     const database = catalog.get(command.id);
     if (database === undefined) return command.kind === "drop_database" ? "[]" : NO_DATABASE;
     if (command.kind === "drop_database") return this.#record(catalog, "dropped", database);
