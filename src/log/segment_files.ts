@@ -49,6 +49,7 @@ export class SegmentFiles {
   readonly #segmentSizeBytes: number;
   readonly #reserveBytes: number;
   readonly #preparer: SegmentPreparer;
+  readonly spare: SegmentPreparer;
   readonly #writer = new FrameWriter();
   #published: Segment[];
   #pending: Segment[] = [];
@@ -68,6 +69,12 @@ export class SegmentFiles {
     this.#segmentSizeBytes = segmentSizeBytes;
     this.#reserveBytes = Math.min(RESERVE_BYTES, Math.floor(segmentSizeBytes / 8));
     this.#preparer = new SegmentPreparer({ fileSystem, directory, sizeBytes: segmentSizeBytes });
+    this.spare = new SegmentPreparer({
+      fileSystem,
+      directory,
+      sizeBytes: segmentSizeBytes,
+      purpose: "spare",
+    });
     this.#published = [...options.segments];
   }
 
@@ -112,6 +119,7 @@ export class SegmentFiles {
   /** @throws {FatalError} if background preallocation hit a disk error. */
   assertHealthy(): void {
     this.#preparer.assertHealthy();
+    this.spare.assertHealthy();
   }
 
   /**
@@ -237,6 +245,7 @@ export class SegmentFiles {
   /** Closes all handles. Pending segments are lost, as in a crash. */
   async close(): Promise<void> {
     await this.#preparer.close();
+    await this.spare.close();
     for (const segment of [...this.#published, ...this.#pending]) {
       segment.closeWriter();
       segment.closeReader();

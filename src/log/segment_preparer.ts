@@ -14,9 +14,12 @@ import { PREPARE_CHUNK_BYTES } from "./limits.ts";
 
 /** The suffix of the log's temporary files, which are removed at startup. */
 export const TEMPORARY_SUFFIX = ".tmp";
-/** A file is preallocated only if the free space is at least this many times its size. */
-const FREE_FACTOR = 2;
-const PREPARED_NAME = `prepared${TEMPORARY_SUFFIX}`;
+/** A file is preallocated only if the free space is at least `freeFactor` times its size. */
+const PURPOSES = {
+  segment: { name: `prepared${TEMPORARY_SUFFIX}`, freeFactor: 2 },
+  /** It only holds space (node/log/drop_reserve.ts), and must leave enough for writes. */
+  spare: { name: `spare${TEMPORARY_SUFFIX}`, freeFactor: 4 },
+};
 
 /** A zero-filled file under a temporary name, owned by the caller of `take`. */
 export interface PreparedFile {
@@ -29,6 +32,7 @@ export class SegmentPreparer {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
   readonly #sizeBytes: number;
+  readonly #purpose: typeof PURPOSES.segment;
   #ready: PreparedFile | undefined;
   #running: Promise<void> | undefined;
   #failure: unknown;
@@ -38,7 +42,9 @@ export class SegmentPreparer {
     readonly fileSystem: FileSystem;
     readonly directory: string;
     readonly sizeBytes: number;
+    readonly purpose?: keyof typeof PURPOSES;
   }) {
+    this.#purpose = PURPOSES[options.purpose ?? "segment"];
     this.#fileSystem = options.fileSystem;
     this.#directory = options.directory;
     this.#sizeBytes = options.sizeBytes;
@@ -54,8 +60,12 @@ export class SegmentPreparer {
    */
   start(): void {
     if (this.#isClosed || this.#ready !== undefined || this.#running !== undefined) return;
-    this.#running = this.#prepare();
-    runInBackground(this.#running, (error) => {
+    this.#run(this.#prepare());
+  }
+
+  #run(work: Promise<void>): void {
+    this.#running = work;
+    runInBackground(work, (error) => {
       this.#failure = error;
     });
   }
@@ -84,10 +94,20 @@ export class SegmentPreparer {
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.settled();
+    await this.#remove();
+  }
+
+  /** Starts removing the file, if one is ready. */
+  discard(): void {
+    if (this.#ready === undefined || this.#running !== undefined) return;
+    this.#run(this.#remove().finally(() => this.#running = undefined));
+  }
+
+  async #remove(): Promise<void> {
     if (this.#ready === undefined) return;
     this.#ready.file.close();
     this.#ready = undefined;
-    await this.#fileSystem.remove(joinPath(this.#directory, PREPARED_NAME));
+    await this.#fileSystem.remove(joinPath(this.#directory, this.#purpose.name));
   }
 
   async #prepare(): Promise<void> {
@@ -107,8 +127,8 @@ export class SegmentPreparer {
   async #prepareFile(): Promise<PreparedFile | undefined> {
     // On a nearly full disk, this file would make other writes fail, only to be discarded itself.
     const freeBytes = await this.#fileSystem.freeBytes(this.#directory);
-    if (freeBytes < FREE_FACTOR * this.#sizeBytes) return undefined;
-    const path = joinPath(this.#directory, PREPARED_NAME);
+    if (freeBytes < this.#purpose.freeFactor * this.#sizeBytes) return undefined;
+    const path = joinPath(this.#directory, this.#purpose.name);
     const file = await this.#fileSystem.create(path);
     try {
       const piece = new Uint8Array(Math.min(PREPARE_CHUNK_BYTES, this.#sizeBytes));
@@ -122,6 +142,6 @@ export class SegmentPreparer {
       if (error instanceof OperatingError) await this.#fileSystem.remove(path);
       throw error;
     }
-    return { name: PREPARED_NAME, file, sizeBytes: this.#sizeBytes };
+    return { name: this.#purpose.name, file, sizeBytes: this.#sizeBytes };
   }
 }

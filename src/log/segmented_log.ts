@@ -240,6 +240,10 @@ export class SegmentedLog implements LogPort, VerifiableLog {
     }
   }
 
+  get spare(): NonNullable<LogPort["spare"]> {
+    return this.#files.spare;
+  }
+
   /** Starts a new segment at the next write, space permitting, so the current one can be purged. */
   cut(): void {
     this.#files.cut();

@@ -66,6 +66,8 @@ export interface SnapshotPoint {
  * concurrently with other methods.
  */
 export interface LogPort {
+  /** A file that only holds disk space. Both calls work in the background, and may be repeated. */
+  readonly spare?: { start(): void; discard(): void };
   /** The log holds `[firstIndex, lastIndex]`. When it is empty, `firstIndex` is `lastIndex + 1`. */
   readonly firstIndex: LogIndex;
   readonly lastIndex: LogIndex;

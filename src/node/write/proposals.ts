@@ -13,6 +13,7 @@ import { InFlightMap } from "../../base/in_flight_map.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX } from "../../base/limits.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ResultFormat } from "../../command/request.ts";
+import { isDrop } from "../log/drop_reserve.ts";
 import type { EntryResult } from "../ports.ts";
 
 /** The result of a write. */
@@ -85,6 +86,10 @@ export class Proposals {
 
   get hasQueued(): boolean {
     return this.#queue.length > 0;
+  }
+
+  get hasQueuedDrop(): boolean {
+    return this.#queue.some(isDrop);
   }
 
   /** Whether the next queued write is urgent. */
@@ -183,11 +188,13 @@ export class Proposals {
     });
   }
 
-  /** Rejects all queued writes except urgent ones. */
+  /** Rejects all queued writes except urgent ones and drops. */
   refuseQueued(error: OperatingError): void {
-    const refused = this.#queue.filter(({ isUrgent }) => isUrgent !== true);
-    if (refused.length === 0) return;
-    this.#queue = this.#queue.filter(({ isUrgent }) => isUrgent === true);
+    const { kept = [], refused = [] } = Object.groupBy(
+      this.#queue,
+      (each) => each.isUrgent === true || isDrop(each) ? "kept" : "refused",
+    );
+    this.#queue = kept;
     this.refuse(refused, error);
   }
 

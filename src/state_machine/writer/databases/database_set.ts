@@ -33,6 +33,8 @@ import type { Writer } from "../writer.ts";
 export interface DatabaseSetOptions {
   readonly defaultFile: OpenFile;
   readonly files: FileCache;
+  /** Watches the disk of the named databases, which also has the log. */
+  readonly spaceGuard: OpenFile["spaceGuard"];
   /** That of the named databases. */
   readonly folder: string;
   readonly catalog: CatalogRecord | undefined;
@@ -143,6 +145,13 @@ export class DatabaseSet implements Disposable {
   rollback(transactionId: number): void {
     this.#default.rollback(transactionId);
     this.#options.files.rollback(transactionId);
+  }
+
+  /** Whether to accept new writes. An entry that finds the disk full would also block the drop that frees it. */
+  hasFreeSpace(): boolean {
+    const { defaultFile, spaceGuard } = this.#options;
+    return defaultFile.spaceGuard.hasFreeSpace() &&
+      (this.#catalog === undefined || spaceGuard.hasFreeSpace());
   }
 
   /** @see OpenFile.maintain */

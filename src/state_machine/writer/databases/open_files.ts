@@ -31,9 +31,18 @@ export function openFiles(
 ): { readonly databases: DatabaseSet; readonly defaultFile: OpenFile } {
   const folder = databasesFolder(place.dataDirectory);
   const defaultFile = openDefault(place, parts);
+  const spaceGuard = new FreeSpaceGuard({
+    directory: folder,
+    isRam: false,
+    nowMs: parts.nowMs,
+    walBytes: () => 0,
+    stateBytes: () => 0,
+    stateBytesMax: Infinity,
+  });
   const databases = new DatabaseSet({
     defaultFile,
-    files: namedFiles(place, parts),
+    files: namedFiles(place, parts, spaceGuard),
+    spaceGuard,
     folder,
     catalog: place.catalog,
     replay: place.replay,
@@ -67,16 +76,9 @@ function openDefault(place: Place, parts: ThreadParts): OpenFile {
 function namedFiles(
   { dataDirectory, gate, cacheBytes: limitBytes }: Place,
   parts: ThreadParts,
+  spaceGuard: FreeSpaceGuard,
 ): FileCache {
   const temporaryFolder = { path: joinPath(dataDirectory, "state"), isBesideDatabase: true };
-  const spaceGuard = new FreeSpaceGuard({
-    directory: databasesFolder(dataDirectory),
-    isRam: false,
-    nowMs: parts.nowMs,
-    walBytes: () => 0,
-    stateBytes: () => 0,
-    stateBytesMax: Infinity,
-  });
   const open = ({ id, path }: DatabaseFile): OpenFile =>
     new OpenFile({ ...parts, path, synchronous: "normal", temporaryFolder }, {
       spaceGuard,

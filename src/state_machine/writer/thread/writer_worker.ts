@@ -244,7 +244,7 @@ function handleSteps(id: number, batch: ArrayBuffer): BatchReply {
 }
 
 function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
-  const { databases, defaultFile: { writer, spaceGuard } } = require();
+  const { databases, defaultFile: { writer } } = require();
   const answers = packResults(outcome.answers);
   const { blocked, awaitedFile, isDiskFull } = outcome;
   return {
@@ -261,7 +261,7 @@ function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
     wasLong,
     costMs: Math.floor(nowMs() - batchStartedMs),
     isDiskFull,
-    hasFreeSpace: spaceGuard.hasFreeSpace(),
+    hasFreeSpace: databases.hasFreeSpace(),
   };
 }
 
@@ -304,7 +304,7 @@ function state(): WriterState {
 }
 
 function stats(): WriterStats {
-  const { defaultFile: { writer, spaceGuard }, path } = require();
+  const { databases, defaultFile: { writer }, path } = require();
   const { lastWriteIndex, foreignKeys, resultChain, lastTimeMs } = writer.record;
   return {
     databaseBytes: fileBytes(path),
@@ -314,7 +314,7 @@ function stats(): WriterStats {
     foreignKeys,
     resultChain: entryChainText(resultChain),
     lastTimeMs,
-    hasFreeSpace: spaceGuard.hasFreeSpace(),
+    hasFreeSpace: databases.hasFreeSpace(),
   };
 }
 
