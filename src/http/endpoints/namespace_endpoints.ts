@@ -153,7 +153,7 @@ export class NamespaceEndpoints {
     const { text, sizeBytes } = await bodies.read(request);
     bodies.release(sizeBytes);
     const body = decodeBody(text);
-    return { body, client: { ...sender, key: await catalogKey(request, [...call, body]) } };
+    return { body, client: { ...sender, key: catalogKey(request, [...call, body]) } };
   }
 
   #newEpoch(): string {

@@ -2,6 +2,7 @@
  * Reads the `Idempotency-Key` header. Idempotency keys (X2) ensure that a retried write is applied
  * only once. The key's syntax is defined in command/deduplication.ts.
  */
+import { createHash } from "node:crypto";
 import { parseAuthorization } from "../../auth/credentials.ts";
 import type { CatalogKey } from "../../command/command.ts";
 import type { ExecuteRequest } from "../../command/request.ts";
@@ -25,21 +26,15 @@ export function idempotencyKey(
 }
 
 /** The key of a request that changes the catalog, whose `content` a retry must repeat. @throws as `idempotencyKey` */
-export async function catalogKey(
+export function catalogKey(
   request: ClientRequest,
   content: readonly string[],
-): Promise<CatalogKey | undefined> {
+): CatalogKey | undefined {
   const { idempotencyKey: key, idempotencyUser: user = "" } = idempotencyKey(request) ?? {};
-  return key === undefined
-    ? undefined
-    : { id: await hashOf([user, key]), hash: await hashOf(content) };
+  return key === undefined ? undefined : { id: hashOf([user, key]), hash: hashOf(content) };
 }
 
 /** The catalog stores it, so it must not change. */
-async function hashOf(parts: readonly string[]): Promise<string> {
-  const digest = await crypto.subtle.digest(
-    "SHA-256",
-    new TextEncoder().encode(JSON.stringify(parts)),
-  );
-  return new Uint8Array(digest, 0, 16).toHex();
+function hashOf(parts: readonly string[]): string {
+  return createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, 32);
 }

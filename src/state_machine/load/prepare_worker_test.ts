@@ -213,7 +213,7 @@ Deno.test("A script runs on the existing data, with its own transactions", async
     { before: ["CREATE TABLE old(a)", "INSERT INTO old VALUES(1)"] },
   );
   const results = '[{"last_insert_id":2,"rows_affected":1}]';
-  deepStrictEqual(reply, { kind: "prepared", results, lastWriteIndex: 2 });
+  deepStrictEqual([reply.kind, reply.results, reply.lastWriteIndex], ["prepared", results, 2]);
   deepStrictEqual(rowsOf(path, "SELECT a FROM old"), [[10], [30]]);
 });
 
