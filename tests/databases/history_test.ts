@@ -97,3 +97,22 @@ Deno.test("the first write after a fork or a load can be undone", async () => {
   await api.dust(`restore --db brief --from ${folder.path}`);
   strictEqual(await api.rows("brief"), "a");
 });
+
+Deno.test("the listing passes over a create or a drop that repeats an Idempotency-Key", async () => {
+  using folder = new TemporaryFolder();
+  await using node = await startNode({ flags: ["--history", folder.path] });
+  const api = new Tenants(node);
+  const [creator, dropper] = [
+    api.as({ "idempotency-key": "1" }),
+    api.as({ "idempotency-key": "2" }),
+  ];
+  await creator.manage("a/create");
+  await dropper.json("DELETE /v1/namespaces/a");
+  await creator.manage("a/create");
+  await api.create("b");
+  await api.create("a");
+  await dropper.json("DELETE /v1/namespaces/a");
+  await api.json("POST /history/flush");
+  const listed = await api.dust(`history ${folder.path} --db a`);
+  deepStrictEqual(listed.match(/created|dropped|'\w'/g)?.join(), "created,dropped,created,'a'");
+});

@@ -1,8 +1,10 @@
 /** Finds the database of each entry in a history. An entry has its id, which follows from all earlier creates. */
-import { assertDefined } from "../../base/assert.ts";
+import { assert, assertDefined } from "../../base/assert.ts";
 import { DATABASES_MAX, DEFAULT_NAME } from "../../base/named_database.ts";
+import type { CatalogCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { changesCatalog, kindByteOf } from "../../command/command_format.ts";
+import { CommandReader } from "../../command/command_reader.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ClusterHistory } from "../../history/cluster_history.ts";
 import type { CatalogFile } from "../../history/history_file.ts";
@@ -10,6 +12,7 @@ import type { HistoryStore } from "../../history/history_store.ts";
 import { isWrite, type TimedEntry } from "../../history/segment.ts";
 import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
 import { decodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
+import { CatalogRequests } from "../../state_machine/catalog/catalog_requests.ts";
 
 /** A write or a load, or the entry that has created or dropped a database. */
 export interface DatabaseEntry {
@@ -26,6 +29,7 @@ export class DatabaseEntries {
   #names = new Map<number, string>();
   #taken = new Set<string>();
   #lastId = 0;
+  #requests = new CatalogRequests();
   /** The names are known as of this entry. */
   #index: number;
 
@@ -60,6 +64,11 @@ export class DatabaseEntries {
     if (index <= this.#index || !changesCatalog(kindByteOf(payload))) return undefined;
     this.#index = index;
     const command = decodeCommand(payload);
+    assert(
+      command.kind === "create_database" || "id" in command,
+      "DatabaseEntries: another kind of command",
+    );
+    if (!this.#admits(command, entry)) return undefined;
     if (command.kind === "drop_database") {
       const name = this.#names.get(command.id);
       this.#names.delete(command.id);
@@ -74,9 +83,23 @@ export class DatabaseEntries {
     return ["create", command.name];
   }
 
+  /** Whether the command runs, by the rule of `CatalogEditor.apply`. A repeated request does not. */
+  #admits(command: CatalogCommand, { index, payload }: TimedEntry): boolean {
+    const { request } = command;
+    if (request === undefined) return true;
+    const reader = new CommandReader();
+    reader.open(payload);
+    const stamp = { index, timeMs: reader.nowMs };
+    if (this.#requests.find(request, stamp) !== undefined) return false;
+    if ("id" in command && !this.#names.has(command.id)) return false;
+    this.#requests.remember(request, stamp, "[]");
+    return true;
+  }
+
   async #readCatalog(): Promise<void> {
     const file = assertDefined(this.#catalogs.shift(), "DatabaseEntries: no catalog");
-    const { databases, lastId } = await readCatalog(this.#store, file);
+    const { databases, lastId, requests } = await readCatalog(this.#store, file);
+    this.#requests = new CatalogRequests(requests);
     this.#names = new Map(databases.map(({ id, name }) => [id, name]));
     this.#taken = new Set(this.#names.values());
     [this.#lastId, this.#index] = [lastId, Math.max(this.#index, file.index)];
