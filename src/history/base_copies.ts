@@ -24,10 +24,10 @@ import type { HistoryStore } from "./history_store.ts";
 import type { StoredFiles } from "./stored_files.ts";
 
 /**
- * By then a copy has normally begun its read transaction, so it has no later write even if it is not
- * done. On an overloaded machine the base is at a later index, and the range begins there.
+ * How long writes wait for a copy to begin its read transaction, which takes as long as the start of a
+ * thread. After that the base is at a later index, and the range begins there.
  */
-const COPY_WAIT_MS_MAX = 1_000;
+const COPY_WAIT_MS_MAX = 5_000;
 
 /** Each takes one of the node's few slots for backups until it is stored. */
 const LOADED_COPIES_MAX = 2;

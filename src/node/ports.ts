@@ -189,7 +189,7 @@ export interface HistoryPort {
   readonly heldIndex: LogIndex | undefined;
   /** Resolves once the entries up to `index` are stored, or after `timeoutMs`. */
   untilStored(index: LogIndex, timeoutMs: number): Promise<void>;
-  /** A load (S6) has replaced the database. Apply waits until this resolves, for a second at most. */
+  /** A load (S6) has replaced the database. Apply waits until this resolves, for five seconds at most. */
   onLoaded(): Promise<void>;
 }
 

@@ -144,13 +144,11 @@ export class OpenDatabase {
   }
 
   copy(target: CopyTarget, database?: number): Promise<CopiedState> {
-    const { named, host } = this.#options;
-    const { lastIndex = 0 } = named.find(database) ?? {};
-    return this.whileCopying(database, async (from) => {
-      const copied = await host.copyOnThread({ library: this.live.location, from, ...target });
-      if (copied.index >= lastIndex) return copied;
-      throw new DamagedFile(from, staleFileText(copied.index, lastIndex));
-    });
+    const library = this.live.location;
+    return this.whileCopying(
+      database,
+      (from) => this.#options.host.copyOnThread({ library, from, ...target }),
+    );
   }
 
   /**
@@ -171,8 +169,8 @@ export class OpenDatabase {
     return named.copyFailure(id);
   }
 
-  /** Runs `work`, which reads a whole database from the given path. */
-  async whileCopying<Result>(
+  /** Runs `work`, which copies a database from the given path, and returns the last entry of the copy. */
+  async whileCopying<Result extends { readonly index: number }>(
     database: number | undefined,
     work: (path: string) => Promise<Result>,
   ): Promise<Result> {
@@ -180,7 +178,10 @@ export class OpenDatabase {
     const gate = new ReadGate(this.threads.readGate.memory, database);
     gate.beginCopy();
     try {
-      return await this.keepFileFor(work(path));
+      const { lastIndex = 0 } = this.#options.named.find(database) ?? {};
+      const copied = await this.keepFileFor(work(path));
+      if (copied.index >= lastIndex) return copied;
+      throw new DamagedFile(path, staleFileText(copied.index, lastIndex));
     } catch (error) {
       throw path === this.live.path ? this.#reported(error) : await this.explain(database, error);
     } finally {

@@ -46,6 +46,7 @@ Deno.test("a single node serves the other databases, names the damaged one, and 
       match(await api(member).send(`POST /d/${name}/db/${route}`, [sql]), refusal);
     }
     match(await api(member).send(`GET /d/${name}/db/backup`), refusal);
+    match(await api(member).send(`POST /d/${name}/db/execute?queue`, [UPDATE]), refusal);
     await api(member).write("good", UPDATE);
   }
   deepStrictEqual(Object.keys(await faultsOf(member)).sort(), names.toSorted());
@@ -70,6 +71,23 @@ Deno.test("a single node serves the other databases, names the damaged one, and 
   await cluster.restart(member);
   strictEqual(await api(member).rows("write-page"), "write-page!");
   deepStrictEqual(await faultsOf(member), {});
+});
+
+Deno.test("a fork or large SQL that is the first to meet the damage names it, and spreads nothing (V3)", async () => {
+  await using cluster = await TestCluster.start(1, { flags: [...FLAGS, "--http-max-body=10000"] });
+  const member = await cluster.leader();
+  const names = ["fork", "sql"].flatMap((first) => KINDS.map(([kind]) => `${first}-${kind}`));
+  for (const name of names) await api(member).create(name);
+  await member.node.stop("SIGTERM");
+  [...KINDS, ...KINDS].forEach(([, damage], at) => damage(fileOf(member, at + 1)));
+  await cluster.restart(member);
+  const loader = api(member).as({ "content-type": "text/plain" });
+  for (const name of names) {
+    const answer = name.startsWith("fork")
+      ? await api(member).send(`POST /v1/namespaces/${name}/fork/copy`, {})
+      : await loader.send(`POST /d/${name}/db/load`, `${UPDATE};`.repeat(1000));
+    match(answer, new RegExp(`^503 .*database ${name} is damaged`));
+  }
 });
 
 Deno.test("a drop deletes the files at once, and a replay does not miss them (D9)", async () => {

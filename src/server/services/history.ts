@@ -111,7 +111,7 @@ function sourceOf(
     copyDatabase: async (database, onCopied) => {
       const { content, stateIndex } = await stateMachine.backup(
         { ...BASE_REQUEST, database },
-        onCopied,
+        { onBegun: onCopied },
       );
       return { content, index: stateIndex };
     },
@@ -130,9 +130,9 @@ async function copyState(
 ): Promise<StateCopy> {
   if (!stateMachine.named.hasCatalog) {
     let copied: CopiedState | undefined;
-    const { content, stateIndex } = await stateMachine.backup(BASE_REQUEST, (state) => {
-      copied = state;
-      choice.onCut();
+    const { content, stateIndex } = await stateMachine.backup(BASE_REQUEST, {
+      onBegun: choice.onCut,
+      onCopied: (state) => copied = state,
     });
     // The first named database may have been created meanwhile.
     if (copied?.needsCatalog !== true) {

@@ -20,6 +20,7 @@ import {
   DEFAULT_FILE,
   type ExportedCut,
 } from "../cut/cut_target.ts";
+import type { CopyTarget } from "../storage/copy_worker.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
 import { assertBackupSpace } from "./backup_space.ts";
 import type { makeBackup } from "./backup_worker.ts";
@@ -43,9 +44,16 @@ export interface BaseBackup extends Pick<Backup, "content">, Omit<ExportedCut, "
   open(database: NamedDatabase): Backup["content"];
 }
 
+export interface CopyListener {
+  /** Called once later writes can no longer get into the copy. */
+  readonly onBegun?: (() => void) | undefined;
+  /** Called once the live file is no longer read. */
+  readonly onCopied?: (state: CopiedState) => void;
+}
+
 /** One instance per state machine. */
 export class Backups {
-  readonly #copy: (path: string, database?: number) => Promise<CopiedState>;
+  readonly #copy: (target: CopyTarget, database?: number) => Promise<CopiedState>;
   readonly #cut: (target: CutTarget) => Promise<ExportedCut>;
   readonly #downloads: BackupDownloads;
   /** The backups whose files are still being written. */
@@ -55,8 +63,8 @@ export class Backups {
 
   constructor(options: {
     readonly clock: Clock;
-    /** Copies the current state of the live file to `path`, which must not exist. */
-    readonly copy: (path: string, database?: number) => Promise<CopiedState>;
+    /** Copies the current state of a database. */
+    readonly copy: (target: CopyTarget, database?: number) => Promise<CopiedState>;
     readonly cut: (target: CutTarget) => Promise<ExportedCut>;
   }) {
     this.#cut = options.cut;
@@ -65,13 +73,13 @@ export class Backups {
   }
 
   /**
-   * Makes a backup. `onCopied` is called once the live file is no longer read.
+   * Makes a backup.
    * @throws {OperatingError} `overloaded`, `disk_full` or `bad_request`; no files are left behind.
    */
   make(
     live: LiveState,
     request: BackupRequest,
-    onCopied?: (state: CopiedState) => void,
+    { onBegun, onCopied }: CopyListener = {},
   ): Promise<Backup> {
     return this.#inFolder(live, async (folder, end) => {
       const copyBytes = liveFileBytes(live.path);
@@ -79,7 +87,13 @@ export class Backups {
         !request.compress;
       assertBackupSpace(folder, copyBytes * (isPlain ? 1 : FILES_AT_ONCE));
       const path = joinPath(folder, FILE_NAME);
-      const state = await this.#copy(path, request.database);
+      const begun = new Int32Array(new SharedArrayBuffer(4));
+      const [, state] = await Promise.all([
+        onBegun && Promise.resolve(Atomics.waitAsync(begun, 0, 0).value).then(onBegun),
+        this.#copy({ to: "file", path, begun }, request.database).finally(() =>
+          Atomics.notify(begun, 0)
+        ),
+      ]);
       onCopied?.(state);
       const worker = new URL("./backup_worker.ts", import.meta.url);
       const job = { library: live.location, path, request };

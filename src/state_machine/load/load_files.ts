@@ -47,7 +47,7 @@ export interface LoadFilesOptions {
   readonly clock: Clock;
   readonly live: () => LiveState;
   /** @see OpenDatabase.whileCopying */
-  readonly whileCopying: <Result>(
+  readonly whileCopying: <Result extends { readonly index: number }>(
     database: number | undefined,
     work: (path: string) => Promise<Result>,
   ) => Promise<Result>;
@@ -126,7 +126,13 @@ export class LoadFiles implements LoadPort {
     const script = { path: this.#uploadPath(upload.id), format: options.format };
     const reply = await this.#prepareCopy({ path, script }, options);
     const { results, lastWriteIndex, freeBytes } = reply;
-    if (reply.kind === "script_failed") return { kind: "failed", results };
+    if (reply.kind === "script_failed") {
+      // Damage is not the result of a statement.
+      const failure = new OperatingError("bad_request", results);
+      const explained = await this.#options.explain(options.database, failure);
+      if (explained !== failure) throw explained;
+      return { kind: "failed", results };
+    }
     return { kind: "ran", results, lastWriteIndex, freeBytes, sizeBytes: fileBytes(path) };
   }
 

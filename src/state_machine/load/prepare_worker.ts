@@ -53,11 +53,13 @@ function failure(error: unknown): OperatingError {
 /** Copies a replicated database, for a script or a fork. */
 function copy(
   job: { readonly library: LibraryLocation; readonly from: string; readonly to: string },
-): { readonly foreignKeys: boolean } {
+): { readonly foreignKeys: boolean; readonly index: number } {
   const library = openLibrary(job.library);
   // An earlier job may have left a limit.
   setMemoryLimit(library, Infinity);
-  return { foreignKeys: copyState(library, { ...job, isDurable: false }).record.foreignKeys };
+  const { foreignKeys, appliedIndex: index } =
+    copyState(library, { ...job, isDurable: false }).record;
+  return { foreignKeys, index };
 }
 
 export type PrepareService = { readonly run: typeof prepare; readonly copy: typeof copy };

@@ -38,7 +38,12 @@ export type CopyTarget =
   /** A new generation, which is verified and made durable. */
   | ({ readonly to: "generation"; readonly cacheBytes?: number | undefined } & GenerationPlace)
   /** A live file, or a self-contained one to send. It must not exist, and is not synced. */
-  | { readonly to: "file" | "export"; readonly path: string }
+  | {
+    readonly to: "file" | "export";
+    readonly path: string;
+    /** Shared memory that is notified once later writes can no longer get into the copy. */
+    readonly begun?: Int32Array<SharedArrayBuffer>;
+  }
   /** A named database for another member (healing, V3). It is verified, and not synced. */
   | { readonly to: "member"; readonly path: string }
   /** No copy: `from` is a named database, and is verified. One that was received is also synced. */
@@ -79,7 +84,14 @@ function run(library: Library, request: CopyRequest): ReturnType<typeof readStat
     case "file":
     case "export": {
       const isSelfContained = request.to === "export";
-      return copyState(library, { from, to: request.path, isDurable: false, isSelfContained });
+      const onBegun = (): unknown => request.begun && Atomics.notify(request.begun, 0);
+      return copyState(library, {
+        from,
+        to: request.path,
+        isDurable: false,
+        isSelfContained,
+        onBegun,
+      });
     }
     case "member": {
       const state = copyState(library, { from, to: request.path, isDurable: false });

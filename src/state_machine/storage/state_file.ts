@@ -75,7 +75,7 @@ function genesisChain(identity: InitialIdentity): EntryChain {
  */
 export function copyState(
   library: Library,
-  options: CopyOptions & { readonly from: string },
+  options: CopyOptions & { readonly from: string; readonly onBegun?: () => void },
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
   using source = Connection.open(library, { path: options.from, mode: "readwrite" });
   setSwitches(source, { noCheckpointOnClose: true });
@@ -84,6 +84,7 @@ export function copyState(
   source.exec("BEGIN");
   // This read fixes the point in time.
   const state = readState(source);
+  options.onBegun?.();
   const { done } = copyPages(source, options).next();
   assert(done === true, "copyState: the backup did not finish in one step");
   return state;
