@@ -19,8 +19,8 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
   }),
   bug("lone_follower_gets_no_decision", "a write that is long only on a follower commits there", {
     in: "src/node/runaway/decisions.ts",
-    find: "writes.writeDecision(decision)",
-    replace: "Promise.resolve(true)",
+    find: "failureOf(writes.writeDecision(decision))",
+    replace: "Promise.resolve(undefined)",
   }),
   bug("aborted_although_not_abortable", "no replica has committed a write that is aborted", {
     in: "src/node/runaway/decision_rule.ts",
