@@ -120,7 +120,9 @@ export class SimCalls {
           signal: new AbortController().signal,
         });
         answer.then((done) => {
-          if (process.isAlive && this.#passes(to) !== undefined) back(() => resolve(done));
+          if (process.isAlive && this.#passes(to) !== undefined) {
+            back(() => resolve(this.#carried(done, process)));
+          }
         }, (error) => {
           if (!(error instanceof OperatingError)) process.failed(error);
           else if (process.isAlive && this.#passes(to) !== undefined) back(() => reject(error));
@@ -128,6 +130,32 @@ export class SimCalls {
       });
     });
     return promise;
+  }
+
+  /** A streamed response fails if its sender has died, as its connection does. */
+  #carried(response: DatabaseResponse, sender: SimProcess): DatabaseResponse {
+    if (typeof response.results === "string") return response;
+    const reader = response.results.getReader();
+    const unlessDead = <Result>(work: Promise<Result>) =>
+      new Promise<Result>((resolve, reject) => {
+        let isSettled = false;
+        work.finally(() => isSettled = true).then(resolve, reject);
+        const poll = () => {
+          if (!sender.isAlive) {
+            reject(new OperatingError("outcome_unknown", "the connection is lost"));
+          } else if (!isSettled) this.#process.plan(100, poll);
+        };
+        this.#process.plan(100, poll);
+      });
+    const results = new ReadableStream<Uint8Array>({
+      pull: async (controller) => {
+        const { done, value } = await unlessDead(reader.read());
+        if (done) controller.close();
+        else controller.enqueue(value);
+      },
+      cancel: () => unlessDead(reader.cancel()),
+    }, { highWaterMark: 0 });
+    return { ...response, results };
   }
 
   /** The latency of a message; undefined if it is lost. */

@@ -21,6 +21,7 @@ import { simThreads, STATS } from "./sim_threads.ts";
 import { SqliteDatabase } from "./sqlite_database.ts";
 import {
   generationFile,
+  notSimulated,
   readWhole,
   type SimDatabase,
   STATE_DIRECTORY,
@@ -92,6 +93,7 @@ export class SimHost implements Host {
     const bytes = request.to === "nowhere" ? this.read(request.from) : this.#database.content();
     this.#transfers.delete(request.from);
     if ("path" in request) this.#transfers.set(request.path, bytes);
+    else if (request.to === "check") notSimulated();
     else await writeDurably(fileSystem, generationFile(request.generation), bytes);
     return { ...appliedOf(stateIn(bytes)), timeMs: 0 };
   }

@@ -13,7 +13,7 @@ import type {
   ReadSnapshot,
   StateDigest,
 } from "../../src/node/ports.ts";
-import type { StepOutcome, TransactionStep } from "../../src/node/transaction/step.ts";
+import type { TransactionStep } from "../../src/node/transaction/step.ts";
 import type { Clock } from "../../src/os/clock.ts";
 import { type FileSystem, joinPath, parentPath } from "../../src/os/files/file_system.ts";
 import type { PendingWrite } from "../../src/state_machine/runaway/pending_write.ts";
@@ -22,6 +22,7 @@ import type {
   AppliedReply,
   Repaired,
   WriterRequest,
+  WriterStepOutcome,
 } from "../../src/state_machine/writer/thread/writer_messages.ts";
 import type { Chance } from "./chance.ts";
 import type { Counters } from "./counters.ts";
@@ -101,7 +102,7 @@ export interface SimDatabase {
   sync?(): Promise<number>;
   capture?(): CatalogRecord | undefined;
   digest?(): StateDigest | undefined;
-  runStep?(step: TransactionStep): StepOutcome;
+  runStep?(step: TransactionStep): WriterStepOutcome;
   openSnapshot?(): ReadSnapshot;
   /** Idempotent. */
   close(): void;

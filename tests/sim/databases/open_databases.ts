@@ -3,7 +3,7 @@ import { assert } from "../../../src/base/assert.ts";
 import { crc32c } from "../../../src/base/crc32c.ts";
 import type { Repair } from "../../../src/node/healing/copies_port.ts";
 import type { ApplyEntry, StateDigest } from "../../../src/node/ports.ts";
-import type { StepOutcome, TransactionStep } from "../../../src/node/transaction/step.ts";
+import type { TransactionStep } from "../../../src/node/transaction/step.ts";
 import { fileBytes } from "../../../src/os/files/deno_disk_space.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { SqliteError } from "../../../src/sqlite/errors.ts";
@@ -16,6 +16,7 @@ import { openFiles } from "../../../src/state_machine/writer/databases/open_file
 import type {
   Repaired,
   WriterRequest,
+  WriterStepOutcome,
 } from "../../../src/state_machine/writer/thread/writer_messages.ts";
 import type { ModelState } from "../model_state.ts";
 import {
@@ -216,7 +217,7 @@ export class OpenDatabases implements SimDatabase {
     return repaired;
   }
 
-  runStep(step: TransactionStep): StepOutcome {
+  runStep(step: TransactionStep): WriterStepOutcome {
     return this.#opened.databases.runStep(step);
   }
 
