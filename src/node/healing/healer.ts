@@ -137,6 +137,8 @@ export class Healer implements NodeObserver {
     job.awaited = awaited;
     this.#runningCount += 1;
     const ended = this.#attempt(id, job, signal).then((pauseMs) => {
+      // A copy that was not read to its end would stay on the member.
+      job.abort?.abort();
       job.abort = undefined;
       job.dueMs = this.#nowMs + pauseMs;
       this.#runningCount -= 1;
