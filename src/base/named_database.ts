@@ -62,7 +62,8 @@ export function noCopyText(name: string): string {
 }
 
 function restoreAdvice(database: string): string {
-  return `restore it with: ${suggestedCommand("restore", { database }, { path: "FILE" })}`;
+  return `restore it with: ${suggestedCommand("restore", { database }, { path: "FILE" })}` +
+    " (a history has newer data: give --from HISTORY instead of the file)";
 }
 
 /** "the database a" or "the databases a, b", for a message. A long list is cut short. */

@@ -13,6 +13,7 @@ import {
   fileNameOf,
   idInName,
   indexInName,
+  isCatalogName,
   setAsidePath,
 } from "../state_machine/catalog/catalog_paths.ts";
 import { appliedStateOf } from "../state_machine/catalog/named_databases.ts";
@@ -41,7 +42,7 @@ export interface NamedInspection {
   readonly lastIndex: number;
 }
 
-/** @returns undefined if a start with this default database would need no catalog. */
+/** @returns undefined if the node has never had a named database. */
 export async function inspectNamed(
   library: Library,
   place: InspectedPlace,
@@ -49,7 +50,11 @@ export async function inspectNamed(
 ): Promise<NamedInspection | undefined> {
   const [folder, staged] = [databasesFolder(place.dataDirectory), new Set(stagedNames(place))];
   const names = staged.size > 0 || !existsSync(folder) ? [...staged] : readdirSync(folder);
-  const index = newestCatalogIndex(names, state.record);
+  // The snapshot of a node in memory may be older than its first catalog, whose files a replay uses too.
+  const [first] = state.record.needsCatalog
+    ? []
+    : names.filter(isCatalogName).map(indexInName).sort((a, b) => a - b);
+  const index = newestCatalogIndex(names, state.record) ?? first;
   if (index === undefined) {
     return state.record.needsCatalog && unusable(folder, "the catalog of databases is missing");
   }

@@ -37,6 +37,7 @@ export const ResultCode = {
   CONSTRAINT_FOREIGNKEY: 787,
   /** A constraint failed under OR ROLLBACK. Added by build/patches/06-statement-rollback.patch. */
   CONSTRAINT_ROLLBACK: 25619,
+  IOERR_SHORT_READ: 522,
   IOERR_WRITE: 778,
   IOERR_SHMSIZE: 4874,
 } as const;

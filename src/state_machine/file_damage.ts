@@ -1,7 +1,7 @@
 /** Tells the damage of one database's file (healing, V3) from the failures of a statement or a node. */
 import { FatalError, messageOf } from "../base/errors.ts";
 import { fileExists } from "../os/files/deno_plain_file.ts";
-import { SqliteError } from "../sqlite/errors.ts";
+import { ResultCode, SqliteError } from "../sqlite/errors.ts";
 import type { DatabaseFile } from "./catalog/catalog_paths.ts";
 
 /** A finding about a named database, as plain data. */
@@ -12,6 +12,7 @@ export interface FileDamage extends DatabaseFile {
 }
 
 export const MISSING_FILE = "the file is missing";
+export const TRUNCATED_FILE = "the file or its WAL was truncated or deleted while in use";
 
 /** A file is corrupt or missing, or does not belong to the log (D9). It is fatal unless it is caught. */
 export class DamagedFile extends FatalError {
@@ -28,10 +29,12 @@ export class DamagedFile extends FatalError {
 /** Returns what is wrong with the file, or undefined if the error has another cause. */
 export function damageIn(error: unknown): string | undefined {
   if (error instanceof DamagedFile) return error.finding;
-  if (error instanceof FatalError && error.isStateDamaged) {
-    return damageIn(error.cause) ?? error.message;
+  if (error instanceof FatalError) {
+    return damageIn(error.cause) ?? (error.isStateDamaged ? error.message : undefined);
   }
-  return error instanceof SqliteError && error.isCorruption ? error.message : undefined;
+  if (!(error instanceof SqliteError)) return undefined;
+  if (error.extendedCode === ResultCode.IOERR_SHORT_READ) return TRUNCATED_FILE;
+  return error.isCorruption ? error.message : undefined;
 }
 
 /** Like `damageIn`. @throws the error if it has another cause. */
@@ -48,9 +51,9 @@ export function openChecked<Opened>(path: string, open: () => Opened): Opened {
   } catch (error) {
     if (!fileExists(path)) throw new DamagedFile(path, MISSING_FILE);
     const isDamage = error instanceof SqliteError
-      ? error.isCorruption || error.class === "result"
+      ? damageIn(error) !== undefined || error.class === "result"
       : error instanceof FatalError && error.exitStatus === 65;
-    throw isDamage ? new DamagedFile(path, messageOf(error)) : error;
+    throw isDamage ? new DamagedFile(path, damageIn(error) ?? messageOf(error)) : error;
   }
 }
 

@@ -90,6 +90,34 @@ Deno.test("a fork or large SQL that is the first to meet the damage names it, an
   }
 });
 
+Deno.test("a WAL that is truncated or deleted under a running node stops only its database (V3)", async () => {
+  using folder = new TemporaryFolder();
+  await using cluster = await TestCluster.start(1, { flags: FLAGS });
+  const member = await cluster.leader();
+  for (const name of ["cut", "deleted", "good"]) await api(member).create(name);
+  // The writer must not have the pages in its cache.
+  await member.node.stop("SIGTERM");
+  await cluster.restart(member);
+  for (const name of ["cut", "deleted"]) await api(member).write(name, "SELECT 1");
+  Deno.truncateSync(`${fileOf(member, 1)}-wal`);
+  match(await api(member).send("POST /d/cut/db/execute", [UPDATE]), /database cut is damaged/);
+  DAMAGES.wal(fileOf(member, 2));
+  match(await api(member).dust(`backup --all ${folder.file("all")}`, 1), /cut, deleted/);
+  // The writer would append to a file that no start can find.
+  match(await api(member).send("POST /d/deleted/db/execute", [UPDATE]), /^503 .*database deleted/);
+  await api(member).write("good", UPDATE);
+});
+
+Deno.test("dust check reads named databases that are newer than the snapshot of a node in memory", async () => {
+  await using cluster = await TestCluster.start(1, { flags: FLAGS });
+  const member = await cluster.leader();
+  await api(member).create("a");
+  await member.node.stop("SIGKILL");
+  await api(member).dust(`check ${member.dataDirectory}`);
+  DAMAGES.page(fileOf(member, 1));
+  match(await api(member).dust(`check ${member.dataDirectory}`, 1), /database 1-\d+\.sqlite/);
+});
+
 Deno.test("a drop deletes the files at once, and a replay does not miss them (D9)", async () => {
   await using cluster = await TestCluster.start(1, { flags: FLAGS });
   const member = await cluster.leader();

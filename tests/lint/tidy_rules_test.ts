@@ -111,12 +111,12 @@ Deno.test("checkThreads() finds exactly what a thread loads transitively", () =>
   const files = {
     "src/state_machine/writer/thread/writer_worker.ts":
       'import { a } from "./a.ts";\nimport type { c } from "./c.ts";',
-    "src/state_machine/writer/a.ts":
+    "src/state_machine/writer/thread/a.ts":
       'import { b } from "node:fs";\nimport { d } from "node:buffer";',
-    "src/state_machine/writer/c.ts": 'import { e } from "node:crypto";',
+    "src/state_machine/writer/thread/c.ts": 'import { e } from "node:crypto";',
   };
   deepStrictEqual(findings(checkThreads, files), [
-    "src/state_machine/writer/a.ts:1 node:fs is loaded by a thread that every node has",
+    "src/state_machine/writer/thread/a.ts:1 node:fs is loaded by a thread that every node has",
   ]);
 });
 

@@ -9,7 +9,7 @@ import { FakeClock } from "../../os/testing/fake_clock.ts";
 import { encodeConfiguration } from "../../raft/membership/configuration.ts";
 import type { ApplyEntry, LogEntry, LogPort, StateMachinePort } from "../ports.ts";
 import type { ExposedNode } from "../testing/exposed_node.ts";
-import { makeTestNode, NO_CRASHES } from "../testing/fakes.ts";
+import { makeTestNode, NO_CRASHES, NO_NAMED } from "../testing/fakes.ts";
 
 const APPLY_TIMEOUT_MS = 5_000;
 const CONFIGURATION = encodeConfiguration({
@@ -69,6 +69,7 @@ function stateMachine(): StateMachinePort {
     applied,
     hasFreeSpace: true,
     crashes: NO_CRASHES,
+    named: NO_NAMED,
     pollWriter: () => "idle",
     readers: { setQueryTimeMs: () => {} },
     pending: {

@@ -23,6 +23,7 @@ import {
   memoryEntry,
   MemoryLog,
   MemoryStateMachine,
+  NO_NAMED,
   QUIET_PEERS,
   settle,
 } from "../testing/fakes.ts";
@@ -105,6 +106,7 @@ class Follower {
     this.watch = new ReplicaWatch({
       ...this.node,
       stateMachine: {
+        named: NO_NAMED,
         comparison: (index) => Promise.resolve(this.hasDigests ? digestAt(index) : undefined),
       },
       health,

@@ -25,6 +25,7 @@ import type {
   LogPort,
   LongWrite,
   LongWriteLimits,
+  NamedList,
   PeersPort,
   Shortage,
   SnapshotOutcome,
@@ -264,12 +265,7 @@ export class MemoryStateMachine {
   readonly decisions: string[] = [];
   readonly pending = this;
   readonly readers = this;
-  readonly named = {
-    lastLoadIndex: 0,
-    faults: (): [] => [],
-    lastIndexOf: (): undefined => undefined,
-    watch: (): void => {},
-  };
+  readonly named = NO_NAMED;
   crashes = NO_CRASHES;
   extensions = NO_EXTENSIONS;
   isReading = false;
@@ -496,3 +492,11 @@ export async function settle(): Promise<void> {
 function chainAt(index: number): string {
   return index.toString(16).padStart(16, "0");
 }
+
+/** The list of a node without named databases. */
+export const NO_NAMED: NamedList = {
+  ...{ hasCatalog: false, lastIndex: 0, version: 0, lastLoadIndex: 0 },
+  ...{ find: () => undefined, list: () => [], lastIndexOf: () => undefined, watch: () => {} },
+  ...{ faults: () => [], hasFault: () => false, isHealing: () => false },
+  ...{ refusal: () => undefined, setNoCopy: () => {} },
+};

@@ -2,7 +2,7 @@
 import { OperatingError } from "../../base/errors.ts";
 import { healingText, noCopyText } from "../../base/named_database.ts";
 import type { DatabaseFault } from "../../node/ports.ts";
-import type { FileDamage } from "../file_damage.ts";
+import { type FileDamage, MISSING_FILE, TRUNCATED_FILE } from "../file_damage.ts";
 import type { CatalogDatabase } from "./catalog.ts";
 
 interface Fault extends DatabaseFault {
@@ -47,9 +47,11 @@ export class DatabaseFaults {
   /** @returns whether that is news. */
   add({ id, name }: CatalogDatabase, { cause, hasFailedRequest = false }: FileDamage): boolean {
     const known = this.#byId.get(id);
-    if (known !== undefined && !(known.isUsable && hasFailedRequest)) return false;
+    // The writer would go on with a deleted file that it has open.
+    const isUsable = !hasFailedRequest && cause !== MISSING_FILE && cause !== TRUNCATED_FILE;
+    if (known !== undefined && (isUsable || !known.isUsable)) return false;
     const hasNoCopy = known?.hasNoCopy ?? false;
-    this.#byId.set(id, { id, name, cause, hasNoCopy, isUsable: !hasFailedRequest, endIndex: 0 });
+    this.#byId.set(id, { id, name, cause, hasNoCopy, isUsable, endIndex: 0 });
     return true;
   }
 

@@ -13,6 +13,7 @@ import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
+import { damageIn, MISSING_FILE } from "../file_damage.ts";
 import { asFatal } from "../thread_errors.ts";
 import { configureForChecks, scanTable, setCheckCache, tablesToScan } from "./database_check.ts";
 import {
@@ -108,10 +109,8 @@ async function scanFile(
     if (!(error instanceof SqliteError)) throw error;
     const isMissing = request.id !== DEFAULT_DATABASE && fileBytes(request.path) === 0;
     const damage = isMissing
-      ? "the file is missing or empty"
-      : error.isUnreadable
-      ? error.message
-      : undefined;
+      ? MISSING_FILE
+      : damageIn(error) ?? (error.isUnreadable ? error.message : undefined);
     return { damage, isComplete: false };
   }
 }

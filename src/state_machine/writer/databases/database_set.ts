@@ -19,7 +19,7 @@ import {
 import { databaseFile } from "../../catalog/catalog_paths.ts";
 import { saveFirstCatalog } from "../../catalog/new_files.ts";
 import { isDiskFull } from "../../disk_full.ts";
-import { DamagedFile, requireDamage, staleFileText } from "../../file_damage.ts";
+import { DamagedFile, requireDamage, staleFileText, TRUNCATED_FILE } from "../../file_damage.ts";
 import { isSound } from "../../runaway/writer_failure.ts";
 import { positionOf } from "../../system_tables/state_record.ts";
 import type { ApplyBatch } from "../thread/apply_batch.ts";
@@ -199,7 +199,8 @@ export class DatabaseSet implements Disposable {
     const cause = requireDamage(error);
     const isOther = error instanceof DamagedFile
       ? error.path === this.#default.connection.path
-      : this.current !== this.#default && isSound({ writer: this.current, nowMs });
+      : cause !== TRUNCATED_FILE && this.current !== this.#default &&
+        isSound({ writer: this.current, nowMs });
     if (isOther) throw error;
     this.current = this.#default;
     files.close(id);
