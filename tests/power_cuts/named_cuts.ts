@@ -199,6 +199,7 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
         step: 1 + entropy.below(stepsMax),
         stallMs: 0,
       });
+      const stopped = leader && member.node;
       const work = leader
         ? cluster.restart(member).then(() => untilHealed(member))
         : client.work(fork());
@@ -209,7 +210,8 @@ export async function runNamedCuts({ seed, mode, activities, onCut }: CutOptions
         () => Promise.resolve(member.node.ended() !== undefined),
         "the end of the process",
       );
-      assertNoErrors(member, damagedName);
+      // A start that the cut has ended leaves the log of the previous process, which is checked above.
+      if (member.node !== stopped) assertNoErrors(member, damagedName);
       // After a mere kill, the node passes over entries that a later cut may still take from their files.
       if (entropy.below(4) > 0) {
         power.disk.losePower(member.dataDirectory, chooseLoss(fork()));
