@@ -190,6 +190,7 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/undo/command_test.ts": "",
   "tests/databases/commands_test.ts": "commands for named databases",
   "tests/databases/api_test.ts": "",
+  "tests/databases/cut_test.ts": "keep their order",
   "tests/databases/healing_test.ts": "members heal single databases",
   "tests/databases/archive_test.ts": "a tar file of all databases",
   "tests/cli/production_test.ts": "",

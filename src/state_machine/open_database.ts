@@ -62,6 +62,8 @@ export class OpenDatabase {
   /** Copies of the file that are in progress. */
   readonly #copies = new Set<Promise<unknown>>();
   readonly #cuts = new Cuts();
+  /** The last outcome of `#applyAlone`, while it is pending. A later reply can arrive with it, and must not overtake it. */
+  #lastAlone: Promise<ApplyOutcome> | undefined;
 
   constructor(options: DatabaseOptions) {
     this.#options = options;
@@ -77,8 +79,15 @@ export class OpenDatabase {
   async apply(entries: readonly ApplyEntry[], outcomeOf: OutcomeOf): Promise<ApplyOutcome> {
     const mayMeetCut = this.#cuts.running.size > 0 || this.watchedLoad !== undefined ||
       this.#batchGate.isClosed && this.#options.named.hasCatalog;
-    if (mayMeetCut || isLarge(entries) || entries.some(isCompareEntry)) {
-      return await this.#applyAlone(entries, outcomeOf);
+    if (mayMeetCut || this.#lastAlone || isLarge(entries) || entries.some(isCompareEntry)) {
+      const both = this.#lastAlone = Promise.all([
+        this.#lastAlone,
+        this.#applyAlone(entries, outcomeOf),
+      ])
+        .then(([, outcome]) => outcome);
+      const outcome = await both;
+      if (this.#lastAlone === both) this.#lastAlone = undefined;
+      return outcome;
     }
     if (this.#batchGate.isClosed) await this.#batchGate.wait();
     return outcomeOf(await this.threads.writer.apply(packBatch(entries)));

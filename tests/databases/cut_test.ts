@@ -227,3 +227,27 @@ Deno.test("of the databases that a snapshot lacks, the receiver keeps those that
   deepStrictEqual(receiver.machine.named.faults().map(({ name }) => name), ["d2"]);
   for (const id of [1, 3]) deepStrictEqual(await receiver.rows(id, "SELECT a FROM t"), [1]);
 });
+
+Deno.test("the outcomes of batches keep their order when the writer's replies arrive together", async () => {
+  await using replica = await Replica.start([1]);
+  const compare = command({ kind: "compare", plan: { verifiedMs: {} } });
+  // The node then abstains, and the writer gets the next batch at once.
+  replica.machine.named.failRequest(1, "damaged");
+  for (let round = 0; round < 40; round++) {
+    await replica.machine.apply([compare(replica.index + 1)]);
+    const [first, order] = [replica.index + 1, [] as number[]];
+    const outcomes = [];
+    for (const [at, draft] of [insert(0), round % 2 ? compare : insert(0)].entries()) {
+      outcomes.push(
+        replica.machine.apply([draft(first + at)]).then(({ appliedIndex }) =>
+          order.push(appliedIndex)
+        ),
+      );
+      for (let turn = 0; turn < 50; turn++) await Promise.resolve();
+    }
+    // A busy main thread finds both replies waiting.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+    await Promise.all(outcomes);
+    deepStrictEqual(order, [first, first + 1]);
+  }
+});
