@@ -29,7 +29,7 @@ export interface ExportedCut {
   readonly catalog: CatalogRecord;
   /** Those that were copied. */
   readonly databases: readonly NamedDatabase[];
-  /** Those that are damaged or missing on this node. The catalog still lists them. */
+  /** The databases that are damaged or missing on this node. The catalog still lists them. */
   readonly unavailable: readonly NamedDatabase[];
   readonly skipPoints: readonly SkipPoint[];
 }

@@ -39,7 +39,7 @@ export interface StagedFile {
 }
 
 export interface CatalogEditorOptions {
-  /** That of the named databases. */
+  /** The folder of the named databases. */
   readonly folder: string;
   readonly files: Pick<FileCache, "close">;
   readonly defaultWriter: Writer;
@@ -83,7 +83,7 @@ export class CatalogEditor {
     );
   }
 
-  /** Those since the last call; undefined for none, unless the catalog is new. */
+  /** Returns the changes since the last call; undefined for none, unless the catalog is new. */
   takeChanges(): readonly CatalogChange[] | undefined {
     const changes = this.#changes;
     this.#changes = undefined;

@@ -35,7 +35,7 @@ export interface DatabaseSetOptions {
   readonly files: FileCache;
   /** Watches the disk of the named databases, which also has the log. */
   readonly spaceGuard: OpenFile["spaceGuard"];
-  /** That of the named databases. */
+  /** The folder of the named databases. */
   readonly folder: string;
   readonly catalog: CatalogRecord | undefined;
   readonly replay?: ReplayScope | undefined;
@@ -85,7 +85,7 @@ export class DatabaseSet implements Disposable {
     return this.#catalog?.capture();
   }
 
-  /** Those since the last call; undefined for none, and without a catalog. */
+  /** Returns the writes since the last call; undefined for none, and without a catalog. */
   takeWrites(): readonly DatabaseWrite[] | undefined {
     const writes = this.#writes;
     this.#writes = undefined;
