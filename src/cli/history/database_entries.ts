@@ -24,7 +24,7 @@ export interface DatabaseEntry {
 /** To know the named databases, it must get every segment, in order. */
 export class DatabaseEntries {
   readonly #store: HistoryStore;
-  /** The copies that are not read yet. Each makes up for a gap before it. */
+  /** The catalogs that are not read yet. Each makes up for a gap before it. */
   readonly #catalogs: CatalogFile[];
   #names = new Map<number, string>();
   #taken = new Set<string>();
