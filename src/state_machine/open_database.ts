@@ -95,8 +95,8 @@ export class OpenDatabase {
 
   /**
    * Later batches wait until this one is sent. After a compare entry, nothing is sent until the
-   * digest thread has opened a read transaction on the state as of that entry. The batch is also
-   * split after the watched load.
+   * digest thread has opened a read transaction on the state as of that entry. The watched load is
+   * the last of its batch: a long write behind it would get no decision until this has returned.
    */
   #applyAlone(entries: readonly ApplyEntry[], outcomeOf: OutcomeOf): Promise<ApplyOutcome> {
     const { promise: outcome, resolve } = Promise.withResolvers<ApplyOutcome>();

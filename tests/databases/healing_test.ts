@@ -266,3 +266,31 @@ for (const kind of ["fork", "load of the default database"]) {
     }
   });
 }
+
+Deno.test("a long write right after a load gets its decision, on a node with a history (A4, S6)", async () => {
+  using folder = new TemporaryFolder();
+  Deno.mkdirSync(folder.file("history"));
+  const flags = [...FLAGS, "--history", folder.file("history")];
+  await using cluster = await TestCluster.start(1, { flags });
+  const member = await cluster.leader();
+  for (const name of ["a", "b"]) await api(member).create(name);
+  const body = await (await api(member).fetch("GET /d/a/db/backup")).bytes();
+  await api(member).write("a", UPDATE);
+  const endless = (limit: string) =>
+    api(member).send(`POST /d/b/db/execute?db_timeout=${limit}`, [
+      "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n",
+    ]);
+  const commitIndex = async () =>
+    Number(/^dust_raft_commit_index (\d+)/m.exec(await get(member, "/metrics"))?.[1]);
+  const load = () =>
+    fetch(`${member.node.url}/d/a/db/load`, { method: "POST", body }).then((sent) => sent.text());
+  // The first write holds up apply, so that the next two entries are in one batch.
+  const answers = [];
+  for (const send of [() => endless("4s"), load, () => endless("200ms")]) {
+    const before = await commitIndex();
+    answers.push(send());
+    await eventually(async () => await commitIndex() > before, "the next entry");
+  }
+  match(`${(await Promise.all(answers))[2]}`, /execute timeout/);
+  strictEqual(await api(member).rows("a"), "a");
+});
