@@ -14,6 +14,7 @@ import { databaseOf, DEFAULT_DATABASE, isForNamedDatabase } from "../command/dat
 import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
 import {
   planFromOlderBase,
+  planRestore,
   type RestorePlan,
   type Target,
   WrongIndexError,
@@ -29,6 +30,7 @@ import { NO_NODE } from "../raft/types.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 import type { Library } from "../sqlite/library.ts";
 import { findLibrary } from "../sqlite/loader.ts";
+import type { EarlierFile } from "../state_machine/backup/restored_archive.ts";
 import type { StateMachine } from "../state_machine/state_machine.ts";
 import { openStateMachine } from "../state_machine/storage/open_state.ts";
 import { prepareGeneration } from "../state_machine/storage/state_folders.ts";
@@ -37,7 +39,7 @@ import type { Logger } from "../telemetry/logger.ts";
 import { buildOf, buildText, mayReplay } from "../data_directory/build_record.ts";
 import { installExtensions } from "../data_directory/extension_files.ts";
 import { replayBatch } from "./replay.ts";
-import { ReplayedDatabases } from "./replayed_databases.ts";
+import { type Divergence, divergenceText, ReplayedDatabases } from "./replayed_databases.ts";
 
 /** The cluster has finished each of these writes, so none is taken for hung before this. */
 const WRITE_MS_MAX = 24 * 3_600_000;
@@ -77,6 +79,8 @@ export interface RestoredState {
   readonly settings: DatabaseSettings | undefined;
   /** The databases that an archive lacks, or has as they were before a load, because a copy is unusable. */
   readonly lost: readonly string[];
+  /** The databases whose files in an archive must not be used. See `replayTrusted`. */
+  readonly diverged: readonly Divergence[];
   /** False if the history ends before a check that covers `index`. */
   readonly isChecked: boolean;
 }
@@ -108,6 +112,19 @@ export async function replayHistory(options: HistoryReplayOptions): Promise<Rest
     // No base has all databases.
     return await withReplay({ ...options, mayLoseCopies: true }, (replay) => replay.restore());
   }
+}
+
+/** Rebuilds a diverged database's last state that matches the cluster's hashes, as a file in `folder`. */
+export function replayTrusted(
+  options: HistoryReplayOptions,
+  { id, name, fileIndex, trustedIndex }: Divergence,
+): Promise<EarlierFile> {
+  const target = { kind: "before", index: trustedIndex + 1 } as const;
+  const plan = planRestore([options.plan.history], { target, cluster: "" });
+  return withReplay({ ...options, plan, database: name }, async (replay) => {
+    await replay.advance(trustedIndex);
+    return { id, fileIndex, lastIndex: replay.lastIndex, path: await replay.exportFile() };
+  });
 }
 
 /**
@@ -253,6 +270,12 @@ export class HistoryReplay {
     throw new Error(`it lacks the file that entry ${database.lost.index} loaded into ${name}`);
   }
 
+  /** The last entry that the chosen database has. */
+  get lastIndex(): number {
+    const { named, applied } = this.#options.machine;
+    return named.find(this.databaseId)?.lastIndex ?? applied.index;
+  }
+
   /** The path of the chosen database's live file. */
   async livePath(): Promise<string> {
     const { machine } = this.#options;
@@ -284,10 +307,11 @@ export class HistoryReplay {
       while (machine.applied.index < end) {
         (await applyBatch()).filter(this.#isOwnWrite).forEach(onWrite);
       }
-      if (end < file.last) return;
+      if (end < file.last) break;
       this.#segment = undefined;
       this.#assertEntries(file.entryChain);
     }
+    this.#assertNotDiverged();
   }
 
   /** Copies the state at the plan's target. */
@@ -378,11 +402,21 @@ export class HistoryReplay {
     if (check === undefined) return;
     const { index, resultChain } = this.#options.machine.applied;
     this.#assertEntries(check.entryChain);
-    const { named } = this.#options;
-    if (named.isWanted(DEFAULT_NAME) && resultChain !== check.resultChain || !named.check(check)) {
+    const { named, machine } = this.#options;
+    if (named.isWanted(DEFAULT_NAME) && resultChain !== check.resultChain) {
       throw new Error(`the replay up to entry ${index} gives other results than the cluster had`);
     }
+    const [divergence] = named.check(check, machine.named);
+    // Until the copy is taken, a load or a drop may still end the divergence.
+    if (divergence && this.#copy !== undefined) throw new Error(divergenceText(divergence));
     this.#isUnchecked = false;
+  }
+
+  #assertNotDiverged(): void {
+    const { machine, named, database: name } = this.#options;
+    const database = machine.named.find(name);
+    const divergence = database && named.divergenceOf(database);
+    if (divergence !== undefined) throw new Error(divergenceText(divergence));
   }
 
   readonly #isOwnWrite = (entry: TimedEntry): boolean => {
@@ -421,12 +455,14 @@ export class HistoryReplay {
   }
 
   async #takeCopy(next: TimedEntry | undefined): Promise<Omit<RestoredState, "isChecked">> {
-    const { machine, plan } = this.#options;
+    this.#assertNotDiverged();
+    const { machine, named, plan } = this.#options;
     const { index, timeMs } = machine.applied;
     const [database, isWhole] = [this.databaseId, this.#options.database === undefined];
     const lost = machine.named.list().filter((each) => isWhole && each.lost !== undefined).map((
       { name },
     ) => name);
+    const diverged = machine.named.list().flatMap((each) => named.divergenceOf(each) ?? []);
     const settings = machine.named.find(database)?.settings;
     const { content, stateIndex } = await machine.backup({
       ...RESULT,
@@ -436,7 +472,7 @@ export class HistoryReplay {
     });
     if (stateIndex > index) await content.cancel();
     this.#assertReached(stateIndex);
-    return { content, index, timeMs: timeMs || plan.base.timeMs, next, settings, lost };
+    return { content, index, timeMs: timeMs || plan.base.timeMs, next, settings, lost, diverged };
   }
 }
 

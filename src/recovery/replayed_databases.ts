@@ -6,7 +6,7 @@ import type { DatabaseCopy } from "../history/history_file.ts";
 import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
 import type { RestorePlan } from "../history/restore_plan.ts";
 import type { Check } from "../history/segment.ts";
-import type { DatabaseWrite, LogEntry, NamedList } from "../node/ports.ts";
+import type { DatabaseWrite, LogEntry, NamedDatabase, NamedList } from "../node/ports.ts";
 import { joinPath } from "../os/files/file_system.ts";
 import type { CatalogDatabase } from "../state_machine/catalog/catalog.ts";
 import { decodeCatalog, encodeCatalog } from "../state_machine/catalog/catalog_format.ts";
@@ -30,12 +30,26 @@ export interface ReplayedDatabasesOptions {
   readonly logger: Logger;
 }
 
+/** A named database whose replay gives other results than the cluster had, as after a silent change of the leader's file. */
+export interface Divergence extends Pick<CatalogDatabase, "id" | "name" | "fileIndex"> {
+  /** The results match up to this entry. */
+  readonly trustedIndex: number;
+}
+
+export function divergenceText({ name, trustedIndex }: Divergence): string {
+  return `the replay of the database ${name} gives other results than the cluster had; ` +
+    `its latest state that matches is --before ${trustedIndex + 1}`;
+}
+
 export class ReplayedDatabases {
   readonly #options: ReplayedDatabasesOptions;
   readonly #folder: string;
   readonly #loads: Map<number, DatabaseCopy>;
   /** By id, the last write that no check has covered. */
   readonly #unchecked = new Map<number, DatabaseWrite>();
+  /** By id, the index of the fetched copy or of the last check that has matched. */
+  readonly #trusted = new Map<number, number>();
+  readonly #diverged = new Map<number, Divergence>();
 
   constructor(options: ReplayedDatabasesOptions) {
     this.#options = options;
@@ -103,12 +117,28 @@ export class ReplayedDatabases {
     this.#unchecked.delete(id);
   }
 
-  /** @returns false if a result differs from the cluster's. */
-  check({ databases = [] }: Check): boolean {
-    return databases.every(([id, index, resultChain]) => {
-      const own = this.#unchecked.get(id);
-      return own?.index !== index || this.#unchecked.delete(id) && own.resultChain === resultChain;
-    });
+  /** Compares the results with the cluster's. @returns the databases that differ for the first time. */
+  check({ index: checkIndex, databases = [] }: Check, named: NamedList): readonly Divergence[] {
+    const found: Divergence[] = [];
+    for (const [id, index, resultChain] of databases) {
+      const [own, database] = [this.#unchecked.get(id), named.find(id)];
+      if (own?.index !== index) continue;
+      this.#unchecked.delete(id);
+      if (own.resultChain === resultChain) this.#trusted.set(id, checkIndex);
+      else if (database !== undefined && this.divergenceOf(database) === undefined) {
+        const [{ name, fileIndex }, { base }] = [database, this.#options.plan];
+        const trustedIndex = Math.max(this.#trusted.get(id) ?? 0, fileIndex, base.index);
+        found.push({ id, name, fileIndex, trustedIndex });
+      }
+    }
+    for (const each of found) this.#diverged.set(each.id, each);
+    return found;
+  }
+
+  /** A load replaces the file, and so ends a divergence. */
+  divergenceOf({ id, fileIndex }: NamedDatabase): Divergence | undefined {
+    const divergence = this.#diverged.get(id);
+    return divergence?.fileIndex === fileIndex ? divergence : undefined;
   }
 
   async #fetchAtBase(database: CatalogDatabase): Promise<void> {
@@ -151,5 +181,6 @@ export class ReplayedDatabases {
         throw error;
       },
     );
+    this.#trusted.set(copy.id, copy.index);
   }
 }

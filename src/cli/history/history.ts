@@ -7,7 +7,7 @@ import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
 import { type ClusterHistory, gapReason } from "../../history/cluster_history.ts";
 import type { HistoryStore } from "../../history/history_store.ts";
 import { momentText } from "../../history/moment.ts";
-import { findCluster } from "../../history/restore_plan.ts";
+import { findCluster, planRestore } from "../../history/restore_plan.ts";
 import { assertChained } from "../../history/segment.ts";
 import { ClientError } from "../client/client_error.ts";
 import { IDENTITY_FLAGS } from "../client/restored_file.ts";
@@ -19,6 +19,7 @@ import { type ListedWrite, listedWrite, statementTexts, writeJson } from "./list
 import { CONNECTION_FLAGS } from "../client/connection_options.ts";
 import { CopyCheck } from "./copy_check.ts";
 import { DatabaseEntries } from "./database_entries.ts";
+import { checkReplay } from "./replay_check.ts";
 
 const FLAGS = {
   ...HISTORY_FLAGS,
@@ -32,9 +33,13 @@ const HELP =
   `Lists the ranges that dust restore --from can restore, and the writes in log order. SOURCE is the
 directory, URL or settings file that the nodes have as --history. No node is needed. A write is
 listed as it was submitted, even if it then failed. Without --grep, --since and --until, it also
-reads the copies of all databases.
+reads the copies of all databases. Only --replay shows that their writes can be replayed.
 
-Exit status: 0 success, 1 a part is missing or unreadable, or nothing can be restored, 2 usage error.`;
+Exit status: 0 success, 1 a part is missing or unreadable, nothing can be restored, or the replay
+fails, 2 usage error.`;
+
+const NOT_REPLAYED =
+  "This checks only the files. To check the results of the writes too, add --replay.\n\n";
 
 const INDEX_WIDTH_MIN = 7;
 
@@ -77,9 +82,10 @@ export async function history(argv: readonly string[]): Promise<number> {
 
 async function list(
   source: string,
-  { grep, since, until, json, all: isAll, cluster, identity, db }: FlagValues<typeof FLAGS>,
+  values: FlagValues<typeof FLAGS>,
   report: Listing["onDamage"],
 ): Promise<void> {
+  const { grep, since, until, json, all: isAll, cluster, identity, db, replay } = values;
   const sinceMs = since === "" ? -Infinity : timeOf(since, Date.now());
   // The table shows whole seconds, so a time copied from it includes that second.
   const secondMs = /:\d\d:\d\d(?![.,\d])/.test(until) ? 999 : 0;
@@ -114,7 +120,9 @@ async function list(
     untilMs,
     onDamage,
   };
-  if (isWhole && !json) print(Deno.stdout, histories.map(rangesText).join(""));
+  if (isWhole && !json) {
+    print(Deno.stdout, histories.map(rangesText).join("") + (replay ? "" : NOT_REPLAYED));
+  }
   await (json
     ? printJson(listing)
     : printTable(listing, { isPaged: !isAll && Deno.stdout.isTerminal() }));
@@ -126,6 +134,9 @@ async function list(
       `nothing can be restored: cluster ${newest.clusterId} has no readable base copy`,
     );
   }
+  if (!replay) return;
+  const plan = planRestore(all, { target: { kind: "latest" }, cluster });
+  await checkReplay({ store, plan, extensionPaths: values["extensions-path"] }, report);
 }
 
 function rangesText(history: ClusterHistory): string {

@@ -79,5 +79,7 @@ export async function confirms(question: string): Promise<boolean> {
   return /^y(es)?$/i.test(new TextDecoder().decode(answer.subarray(0, count)).trim());
 }
 
+export const CHECKED = "The results of the replay match the cluster's hashes.";
+
 export const UNCHECKED =
   "Warning: the history ends before a hash of the cluster that covers the last writes.";

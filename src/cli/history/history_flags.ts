@@ -24,6 +24,15 @@ export const HISTORY_FLAGS = {
   }),
   "json": switchFlag({ group: HISTORY, description: "Print JSON, with nothing shortened" }),
   "cluster": CLUSTER_FLAG,
+  "replay": switchFlag({
+    group: HISTORY,
+    description: "Also rebuild all databases in TMPDIR, and compare the results with the cluster's",
+  }),
+  "extensions-path": listFlag({
+    group: HISTORY,
+    placeholder: "PATH,...",
+    description: "The SQLite extensions that the cluster had",
+  }),
 } as const;
 
 export const RESTORE_FROM_FLAGS = {
@@ -56,11 +65,7 @@ export const RESTORE_FROM_FLAGS = {
     description: "Replace the database even if it has writes that the history lacks",
   }),
   "cluster": CLUSTER_FLAG,
-  "extensions-path": listFlag({
-    group: HISTORY,
-    placeholder: "PATH,...",
-    description: "The SQLite extensions that the cluster had",
-  }),
+  "extensions-path": HISTORY_FLAGS["extensions-path"],
 } as const;
 
 export const UNDO_FLAGS = {

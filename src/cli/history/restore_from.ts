@@ -34,6 +34,7 @@ import { print } from "../print.ts";
 import { type ClusterFlush, flushEvenIfDropped, tryFlushCluster } from "./cluster_flush.ts";
 import { findLastDrop } from "./database_entries.ts";
 import {
+  CHECKED,
   confirms,
   historyError,
   historyTarget,
@@ -293,7 +294,7 @@ async function replayEvenIfDropped(
 }
 
 function stateText({ index, timeMs, next, isChecked }: RestoredState): string {
-  const proof = isChecked ? "The results of the replay match the cluster's hashes." : UNCHECKED;
+  const proof = isChecked ? CHECKED : UNCHECKED;
   const lines = [`Rebuilt the state after index ${index} (${momentText(timeMs)}). ${proof}`];
   if (next !== undefined) {
     const [sql = ""] = statementTexts(listedWrite(next, undefined), "");

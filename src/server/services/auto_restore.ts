@@ -25,6 +25,7 @@ import { readingSettings } from "../../base/settings_file.ts";
 import type { SnapshotPoint } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
+import { type Divergence, divergenceText } from "../../recovery/replayed_databases.ts";
 import { type FillOptions, fillState } from "../../state_machine/backup/restore_state.ts";
 import { prepareArchive } from "../../state_machine/backup/restored_archive.ts";
 import { isArchive } from "../../state_machine/cut/archive.ts";
@@ -102,9 +103,12 @@ export async function restoreBackup(
   try {
     const here = await storageFor({ type: "file", folder, name: FETCHED_NAME }, tools);
     const source = { ...target, settings, identities, storage, folder, onFound, clock, logger };
-    const { name, bytes, clusterId, lost = [] } = await fetchBackup(source, here);
-    const missing = isArchive(here.place) ? prepareArchive(here.place) : [];
-    checkLoss([...new Set([...lost, ...missing])], source);
+    const { name, bytes, clusterId, lost = [], diverged = [], earlier } = await fetchBackup(
+      source,
+      here,
+    );
+    const missing = isArchive(here.place) ? prepareArchive(here.place, earlier) : [];
+    checkLoss([...new Set([...lost, ...missing])], diverged, source);
     const snapshotPoint = await fillState({ ...target, from: here.place });
     EXPVAR.store.num_auto_restores += 1;
     logger.warn("Cluster initialized from a backup", { place, name, bytes });
@@ -128,15 +132,22 @@ export async function restoreBackup(
 /** @throws {Error} unless the settings accept a cluster without these databases, or with older data in them. */
 function checkLoss(
   names: readonly string[],
+  diverged: readonly Divergence[],
   { settings, onFound, logger }: Pick<SourceOptions, "settings" | "onFound" | "logger">,
 ): void {
-  if (names.length === 0) return;
+  const reasons = diverged.map(divergenceText);
+  if (names.length > 0) reasons.push(`it has no usable copy of ${databasesText(names)}`);
+  if (reasons.length === 0) return;
   onFound();
   if (!settings.acceptsLoss) {
-    throw new Error(
-      `it has no usable copy of ${
-        databasesText(names)
-      }; to restore the others, give -auto-restore a settings file with "accept_loss": true`,
+    const advice =
+      'to restore the others, give -auto-restore a settings file with "accept_loss": true';
+    throw new Error([...reasons, advice].join("; "));
+  }
+  for (const { name: database, trustedIndex: index } of diverged) {
+    logger.error(
+      "The replay of a database gives other results than the cluster had; its writes after this index are left out",
+      { database, index },
     );
   }
   for (const database of names) {

@@ -10,7 +10,13 @@ import { planRestore } from "../../history/restore_plan.ts";
 import { incompleteReason } from "../../os/files/deno_journals.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { EXPVAR } from "../../telemetry/expvar.ts";
-import { type HistoryReplayOptions, replayHistory } from "../../recovery/history_replay.ts";
+import {
+  type HistoryReplayOptions,
+  replayHistory,
+  replayTrusted,
+} from "../../recovery/history_replay.ts";
+import type { Divergence } from "../../recovery/replayed_databases.ts";
+import type { EarlierFile } from "../../state_machine/backup/restored_archive.ts";
 import { isDirectory, type ListedHistory, listHistory } from "./history_location.ts";
 
 /** The backup has a journal beside it. No retry can help. */
@@ -36,6 +42,9 @@ export interface RestoreSource {
   readonly clusterId: string | undefined;
   /** @see RestoredState.lost */
   readonly lost?: readonly string[];
+  readonly diverged?: readonly Divergence[];
+  /** With `accept_loss`, the files that replace those of the diverged databases. */
+  readonly earlier?: readonly EarlierFile[];
 }
 
 /** @throws {Error} as `BackupStorage.read` and `replayHistory` do. */
@@ -101,7 +110,11 @@ async function replayLatest(
   const { clusterId, name } = plan.base;
   logger.warn("Replaying a history", { base: name, segments: plan.segments.length });
   const replay = { store, plan, sqliteLibrary, extensionPaths, folder, clock, logger };
-  const { content, index, timeMs, isChecked, lost } = await replayHistory(replay);
+  const { content, index, timeMs, isChecked, lost, diverged } = await replayHistory(replay);
   logger.warn("Replayed the history", { index, time: momentText(timeMs), checked: isChecked });
-  return { name, database: content, clusterId, lost };
+  const earlier: EarlierFile[] = [];
+  if (options.settings.acceptsLoss) {
+    for (const each of diverged) earlier.push(await replayTrusted(replay, each));
+  }
+  return { name, database: content, clusterId, lost, diverged, earlier };
 }

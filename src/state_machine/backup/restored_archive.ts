@@ -1,6 +1,7 @@
 /** Prepares a downloaded archive for the start of a new cluster (restore_state.ts). */
 import { renameSync } from "node:fs";
 import { OperatingError } from "../../base/errors.ts";
+import type { NamedDatabase } from "../../node/ports.ts";
 import { joinPath, parentPath } from "../../os/files/file_system.ts";
 import { decodeCatalog, encodeCatalog } from "../catalog/catalog_format.ts";
 import { fileNameOf } from "../catalog/catalog_paths.ts";
@@ -12,14 +13,31 @@ import {
   unpackArchive,
 } from "../cut/archive.ts";
 import { DEFAULT_FILE } from "../cut/cut_target.ts";
+import { editArchive } from "./archive_edit.ts";
+
+/** An earlier state of a named database, with its system tables. */
+export interface EarlierFile extends Pick<NamedDatabase, "id" | "fileIndex" | "lastIndex"> {
+  readonly path: string;
+}
 
 /**
  * Removes the databases without a file from the archive's catalog. An archive that has only the default
  * database is replaced by that file.
+ * @param earlier files that are moved into the archive, in place of those that it has.
  * @returns the names of the removed databases.
  * @throws {Error} if the archive is damaged.
  */
-export function prepareArchive(path: string): readonly string[] {
+export function prepareArchive(
+  path: string,
+  earlier: readonly EarlierFile[] = [],
+): readonly string[] {
+  const replacements = new Map(earlier.map((file) => [fileNameOf(file), file]));
+  if (earlier.length > 0) {
+    editArchive(path, (name, partPath) => {
+      const file = replacements.get(name);
+      if (file !== undefined) renameSync(file.path, partPath);
+    });
+  }
   const parts = listParts(path);
   const last = parts.at(-1);
   if (parts.length === 1 && last?.name === DEFAULT_FILE) {
@@ -31,9 +49,14 @@ export function prepareArchive(path: string): readonly string[] {
   const catalog = decodeCatalog(new TextDecoder().decode(readPart(path, last)), "its catalog");
   const files = new Set(parts.map(({ name }) => name));
   const { databases = [], missing = [] } = Object.groupBy(
-    catalog.databases,
+    catalog.databases.map((each) => ({
+      ...each,
+      lastIndex: (replacements.get(fileNameOf(each)) ?? each).lastIndex,
+    })),
     (database) => files.has(fileNameOf(database)) ? "databases" : "missing",
   );
-  if (missing.length > 0) replaceLastPart(path, last, encodeCatalog({ ...catalog, databases }));
+  if (missing.length + earlier.length > 0) {
+    replaceLastPart(path, last, encodeCatalog({ ...catalog, databases }));
+  }
   return missing.map(({ name }) => name);
 }

@@ -1,0 +1,68 @@
+/** A history whose leader had a silently changed row in one named database. */
+import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { rowsOf } from "../../src/state_machine/testing/loads.ts";
+import { TestCluster } from "../support/cluster.ts";
+import { rowsAfterAutoRestore } from "./backup_files.ts";
+import { fileOf } from "./damaged_files.ts";
+import { Tenants } from "./tenants.ts";
+
+function flipBit(path: string): void {
+  rowsOf(path, "PRAGMA wal_checkpoint(TRUNCATE)");
+  const bytes = readFileSync(path);
+  bytes.write("U", bytes.indexOf("unpaid"));
+  writeFileSync(path, bytes);
+}
+
+Deno.test("a database whose replay gives other results does not stop the restore of the others", async () => {
+  using folder = new TemporaryFolder();
+  using outputs = new TemporaryFolder();
+  const dir = folder.path;
+  await using cluster = await TestCluster.start(1, { flags: ["--history", dir] });
+  const member = await cluster.leader();
+  const api = new Tenants(member.node);
+  const flush = () => api.json("POST /history/flush");
+  const restored = async (name: string) => {
+    await api.dust(`restore --db ${name} --from ${dir} --output ${outputs.file(name)}`);
+    return `${rowsOf(outputs.file(name), "SELECT a FROM t")}`;
+  };
+  await api.write("default", "CREATE TABLE t(a)");
+  await flush();
+  await api.create("bad");
+  await api.write("bad", "INSERT INTO t VALUES('unpaid')");
+  await api.manage("bad/fork/fork");
+  await api.create("good");
+  await flush();
+  await member.node.stop("SIGTERM");
+  for (const id of [1, 2]) flipBit(fileOf(member, id));
+  await cluster.restart(member);
+  for (const sql of ["DELETE FROM t WHERE a = 'unpaid'", "INSERT INTO t VALUES('later')"]) {
+    for (const name of ["bad", "fork", "good", "default"]) await api.write(name, sql);
+    await flush();
+  }
+  strictEqual(await api.rows("bad"), "bad,Unpaid,later");
+
+  const expected = { default: "later", good: "good,later", bad: "bad,unpaid" };
+  deepStrictEqual(await rowsAfterAutoRestore({ dir }, { accept_loss: true }), {
+    ...expected,
+    fork: "bad,unpaid",
+  });
+  await rejects(
+    rowsAfterAutoRestore({ dir }, { continue_on_failure: true }),
+    /database bad gives other results.*accept_loss/s,
+  );
+  strictEqual(await restored("good"), expected.good);
+  match(await api.dust(`history ${dir}`), /add --replay/);
+  match(await api.dust(`history ${dir} --replay`, 1), /database bad gives.*database fork gives/s);
+
+  const refusal = await api.dust(`restore --db bad --from ${dir} --yes`, 1);
+  const [before] = /--before \d+/.exec(refusal) ?? [];
+  ok(before, refusal);
+  await api.dust(`restore --db bad --from ${dir} --yes ${before}`);
+  await api.json("DELETE /v1/namespaces/fork");
+  await api.dust(`undo ${await api.write("bad", "DELETE FROM t")} --db bad --from ${dir} --yes`);
+  strictEqual(await restored("bad"), expected.bad);
+  match(await api.dust(`history ${dir} --replay`), /match the cluster's hashes/);
+  deepStrictEqual(await rowsAfterAutoRestore({ dir }), expected);
+});
