@@ -82,6 +82,10 @@ export class ChaosNode {
       .map((line) => `${this.site.name} logged ${line.slice(0, 500)}`);
   }
 
+  get dataDirectory(): string {
+    return `${this.site.folder}/${this.site.name}-${this.#life}`;
+  }
+
   get url(): string {
     return `${this.site.scheme}://${this.advertisedHttpAddress}`;
   }
@@ -113,7 +117,7 @@ export class ChaosNode {
       ...(options.join === undefined
         ? []
         : ["--join", options.join, "--join-attempts", JOIN_ATTEMPTS, "--join-interval", "1s"]),
-      `${folder}/${name}-${this.#life}`,
+      this.dataDirectory,
     ];
     const log = Deno.openSync(this.#logPath, { append: true, create: true });
     const child = new Deno.Command(command, {

@@ -56,7 +56,7 @@ export async function runChaos(
   using production = options.isPlain ? undefined : await prepareProduction(folder);
   const noProxy = options.isPlain ? "the nodes are plain" : missingProxy("haproxy");
   if (noProxy !== undefined) print(`No proxy: ${noProxy}`);
-  const run = { minutes, canTrace: reason === undefined, hasProxy: noProxy === undefined };
+  const run = { ...options, canTrace: reason === undefined, hasProxy: noProxy === undefined };
   const cluster = new ChaosCluster(folder, modes, production);
   const history = new History();
   const { liveness } = history;
@@ -159,10 +159,19 @@ function summary(history: History, nemesis: Nemesis): string {
 function tooFew(
   { counts }: History,
   nemesis: Nemesis,
-  run: { readonly minutes: number; readonly canTrace: boolean; readonly hasProxy: boolean },
+  run: {
+    readonly minutes: number;
+    readonly canTrace: boolean;
+    readonly hasProxy: boolean;
+    readonly hasDatabases?: boolean;
+  },
 ): readonly string[] {
-  const { diskFaults, ...faults } = nemesis.counts;
-  const all = { ...faults, ...(run.canTrace ? { diskFaults } : {}) };
+  const { diskFaults, damagedFiles, ...faults } = nemesis.counts;
+  const all = {
+    ...faults,
+    ...run.canTrace && { diskFaults },
+    ...run.hasDatabases && { damagedFiles },
+  };
   const rounds = Math.floor(run.minutes / 2);
   const floors: Record<string, number> = {
     acknowledged: 50 * run.minutes,

@@ -3,7 +3,9 @@
  * and only faults that actually occurred are counted. Faults may overlap, and a majority need not
  * be alive at all times, but no acknowledged write may depend on a disk that is discarded.
  */
+import { existsSync, readdirSync } from "node:fs";
 import { delayDisk, type DISK_DELAYS } from "../crash/tracer.ts";
+import { DAMAGES } from "../databases/damaged_files.ts";
 import type { ChaosCluster } from "./chaos_cluster.ts";
 import type { ChaosNode } from "./chaos_node.ts";
 import { HELD_LINK, SICK_LINKS } from "../support/link_proxy.ts";
@@ -48,6 +50,8 @@ export interface FaultCounts {
   transfers: number;
   replacements: number;
   snapshots: number;
+  /** Files of named databases that were deleted or emptied (V3). */
+  damagedFiles: number;
 }
 
 export class Nemesis {
@@ -70,6 +74,7 @@ export class Nemesis {
     transfers: 0,
     replacements: 0,
     snapshots: 0,
+    damagedFiles: 0,
   };
   readonly #cluster: ChaosCluster;
   readonly #random: SeededRandom;
@@ -154,13 +159,27 @@ export class Nemesis {
     await victim.kill("SIGKILL");
     this.counts.kills += 1;
     if (isLeader) this.counts.leaderKills += 1;
+    this.#damageFiles(victim);
     await this.#sleep(100, 3000);
     this.#start(victim);
+  }
+
+  /** Each named database is damaged on one node only, so that a good copy remains. */
+  #damageFiles(stopped: ChaosNode): void {
+    const [{ nodes }, folder] = [this.#cluster, `${stopped.dataDirectory}/state/databases`];
+    for (const name of existsSync(folder) ? readdirSync(folder) : []) {
+      const id = parseInt(name);
+      if (!name.endsWith(".sqlite") || nodes[id % nodes.length] !== stopped) continue;
+      DAMAGES[id % 2 === 0 ? "missing" : "empty"](`${folder}/${name}`);
+      this.#note(`damage of ${name} on ${stopped.site.name}`);
+      this.counts.damagedFiles += 1;
+    }
   }
 
   async #blackout(): Promise<void> {
     await Promise.all(this.#cluster.nodes.map((node) => node.kill("SIGKILL")));
     this.counts.blackouts += 1;
+    for (const node of this.#cluster.nodes) this.#damageFiles(node);
     await this.#sleep(50, 500);
     for (const node of this.#cluster.nodes) this.#start(node);
     await this.#sleep(2000, 4000);

@@ -4,6 +4,7 @@ import type { ChaosCluster } from "./chaos_cluster.ts";
 
 const DATABASES_MAX = 8;
 const REQUEST_MS_MAX = 10_000;
+const HEALING_MS_MAX = 10_000;
 
 /** For each row that was sent, whether it is known to be there. */
 type Rows = Map<number, boolean>;
@@ -38,8 +39,13 @@ export class TenantClient {
         if (this.#dropped.has(name)) this.anomalies.push(`${name} is back`);
       }
       for (const name of this.#known.keys()) {
-        if (!await this.#check(name, directUrl)) {
+        // This read may be the first to find a damaged file.
+        const untilMs = performance.now() + HEALING_MS_MAX;
+        while (!await this.#check(name, directUrl)) {
+          await sleep(100);
+          if (performance.now() < untilMs) continue;
           this.anomalies.push(`${directUrl} cannot read ${name}`);
+          break;
         }
       }
     }
