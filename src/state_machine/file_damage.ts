@@ -12,7 +12,7 @@ export interface FileDamage extends DatabaseFile {
 }
 
 export const MISSING_FILE = "the file is missing";
-export const TRUNCATED_FILE = "the file or its WAL was truncated or deleted while in use";
+export const TRUNCATED_FILE = "the file or its WAL was truncated, replaced or deleted while in use";
 
 /** A file is corrupt or missing, or does not belong to the log (D9). It is fatal unless it is caught. */
 export class DamagedFile extends FatalError {

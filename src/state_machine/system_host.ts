@@ -32,10 +32,7 @@ import {
 import { WriterMailbox } from "./writer/thread/writer_mailbox.ts";
 import type { WriterState } from "./writer/thread/writer_messages.ts";
 import { startWriterWorker, WriterThread } from "./writer/thread/writer_thread.ts";
-
-const QUOTED_STRING =
-  "A libSQL client's write has a name in double quotes that is no column, so it " +
-  "was used as a string; --strict-quotes makes that an error";
+import { logNotice, type WriterNotice } from "./writer/writer_notice.ts";
 
 export interface SystemOptions extends StateMachineOptions {
   readonly crashes: CrashRecords;
@@ -165,7 +162,7 @@ async function openWriter(
   const listener = {
     onBlockedByReaders,
     onLongWrite: (report: LongWriteReport) => pending.onReport(report),
-    onQuotedString: (name: string) => logger?.warn(QUOTED_STRING, { name }),
+    onNotice: (notice: WriterNotice) => logger && logNotice(logger, notice),
     onEntryAtFault: () => crashes.onWriterFailed(),
     onFatal,
   };

@@ -34,11 +34,15 @@ export function renameFile(from: string, to: string): void {
 }
 
 export function fileExists(path: string): boolean {
+  return inodeOf(path) !== undefined;
+}
+
+/** Undefined if the file is missing. */
+export function inodeOf(path: string): number | undefined {
   try {
-    Deno.statSync(path);
-    return true;
+    return Deno.statSync(path).ino ?? 0;
   } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return false;
+    if (error instanceof Deno.errors.NotFound) return undefined;
     throw error;
   }
 }

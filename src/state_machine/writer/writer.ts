@@ -60,6 +60,7 @@ import { WriteMonitor } from "../runaway/write_monitor.ts";
 import { type TemporaryFolder, TemporaryStorage } from "./space/temporary_storage.ts";
 import { Vacuum } from "./entries/vacuum.ts";
 import { WriterContext } from "./writer_context.ts";
+import type { WriterNotice } from "./writer_notice.ts";
 
 /** SQLite's `synchronous` setting. `off` is for files that need not survive a power cut. */
 export type Synchronous = "off" | "normal" | "full";
@@ -85,8 +86,7 @@ export interface WriterOptions {
   readonly poisonIndexes?: readonly number[] | undefined;
   /** Set if `path` is the staged file of this name, so that its entry can be applied (S6). */
   readonly loadedFile?: string;
-  /** @see QuoteWatch */
-  readonly onQuotedString?: (quoted: string) => void;
+  readonly onNotice?: (notice: WriterNotice) => void;
   /** Overrides `ENTRY_MEMORY_BYTES`, for tests. */
   readonly entryMemoryBytes?: number;
   /** Free space for the database and its WAL. Defaults to that of the file system. */
@@ -153,9 +153,10 @@ export class Writer implements Disposable {
       savepoints: new Savepoints(this.#session),
       monitor: new WriteMonitor(this.connection, { ...options, supervisor, freeBytes, temporary }),
       nowMs: options.nowMs,
+      notify: (notice) => options.onNotice?.(notice),
       record,
     });
-    const statements = new StatementRunner(this.#context, new QuoteWatch(options.onQuotedString));
+    const statements = new StatementRunner(this.#context, new QuoteWatch());
     const entries = new EntryRunner(this.#context, statements);
     this.#dedup = new DedupStore(this.#context);
     this.#changes = new CdcStore(this.#context);

@@ -17,6 +17,7 @@ import type { WriteMonitor } from "../runaway/write_monitor.ts";
 import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
 import { APPLY_VERSION_FIRST } from "../../command/command_format.ts";
 import { WrittenTableSet } from "./entries/written_tables.ts";
+import type { WriterNotice } from "./writer_notice.ts";
 
 export class WriterContext {
   readonly session: SqlSession;
@@ -31,6 +32,7 @@ export class WriterContext {
   readonly written = new WrittenTableSet();
   /** A monotonic clock in milliseconds, for `timings` and statement costs only. */
   readonly nowMs: () => number;
+  readonly notify: (notice: WriterNotice) => void;
   record: StateRecord;
   /** Those of the current entry's apply version (F3). */
   rules: ApplyRules = applyRulesOf(APPLY_VERSION_FIRST);
@@ -67,6 +69,7 @@ export class WriterContext {
     readonly savepoints: Savepoints;
     readonly monitor: WriteMonitor;
     readonly nowMs: () => number;
+    readonly notify: WriterContext["notify"];
     readonly record: StateRecord;
   }) {
     this.session = options.session;
@@ -77,6 +80,7 @@ export class WriterContext {
     this.savepoints = options.savepoints;
     this.monitor = options.monitor;
     this.nowMs = options.nowMs;
+    this.notify = options.notify;
     this.record = options.record;
   }
 

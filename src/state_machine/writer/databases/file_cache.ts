@@ -24,12 +24,13 @@ export class FileCache implements Disposable {
     this.#capacity = capacity;
   }
 
-  /** The result is valid until the next call. @throws what `open` throws. */
+  /** The result is valid until the next call. @throws {DamagedFile}, or what `open` throws. */
   use(file: DatabaseFile): OpenFile {
     const found = this.#files.get(file.id) ?? this.#add(file);
     this.#files.delete(file.id);
     this.#files.set(file.id, found);
     this.#used.add(found);
+    found.checkNames();
     return found;
   }
 

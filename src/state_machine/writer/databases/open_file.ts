@@ -1,10 +1,15 @@
 /** One database's file on the writer thread: its writer, and the upkeep of its WAL. */
 import { fileBytes } from "../../../os/files/deno_disk_space.ts";
+import { inodeOf } from "../../../os/files/deno_plain_file.ts";
+import { DamagedFile, TRUNCATED_FILE } from "../../file_damage.ts";
 import type { ReadGate } from "../../reader/read_gate.ts";
 import { BackgroundCheckpoint } from "../space/background_checkpoint.ts";
 import type { FreeSpaceGuard } from "../space/free_space_guard.ts";
 import { WalCheckpointer } from "../space/wal_checkpointer.ts";
 import { Writer, type WriterOptions } from "../writer.ts";
+
+/** How often a file in use is checked for still having its name. */
+export const NAMES_CHECK_MS = 100;
 
 export interface Upkeep {
   readonly spaceGuard: FreeSpaceGuard;
@@ -17,6 +22,9 @@ export class OpenFile implements Disposable {
   readonly writer: Writer;
   readonly checkpointer: WalCheckpointer;
   readonly spaceGuard: FreeSpaceGuard;
+  readonly #nowMs: () => number;
+  readonly #inodes: string;
+  #checkedMs: number;
 
   /** @throws as the constructor of `Writer`. */
   constructor(
@@ -26,6 +34,9 @@ export class OpenFile implements Disposable {
     const { library, path, synchronous, nowMs, sleepMs } = options;
     const writer = this.writer = new Writer({ ...options, freeBytes: () => spaceGuard.freeBytes });
     this.spaceGuard = spaceGuard;
+    this.#nowMs = nowMs;
+    this.#inodes = inodesOf(path);
+    this.#checkedMs = nowMs();
     this.checkpointer = new WalCheckpointer({
       connection: writer.connection,
       fitCache: () => {
@@ -44,6 +55,14 @@ export class OpenFile implements Disposable {
     });
   }
 
+  /** SQLite would go on writing to a file that no start can find. @throws {DamagedFile} */
+  checkNames(): void {
+    const [nowMs, { path }] = [this.#nowMs(), this.writer.connection];
+    if (nowMs - this.#checkedMs < NAMES_CHECK_MS) return;
+    if (inodesOf(path) !== this.#inodes) throw new DamagedFile(path, TRUNCATED_FILE);
+    this.#checkedMs = nowMs;
+  }
+
   /** Maintains the WAL and the ballast. @returns whether it must be called again soon. */
   maintain(): boolean {
     if (this.writer.isInTransaction) return false;
@@ -59,4 +78,8 @@ export class OpenFile implements Disposable {
     this.checkpointer.postpone();
     this.checkpointer.finish();
   }
+}
+
+function inodesOf(path: string): string {
+  return `${inodeOf(path)} ${inodeOf(`${path}-wal`)}`;
 }

@@ -25,6 +25,7 @@ import { logIndex } from "../../../base/ids.ts";
 import type { Blocked, Decision, EntryResult, Shortage } from "../../../node/ports.ts";
 import { widenJournal } from "../../../sqlite/page_cache.ts";
 import { ENTRY_WRITE_BYTES } from "../../determinism/replicated_limits.ts";
+import { DamagedFile, openChecked, staleFileText } from "../../file_damage.ts";
 import type { SharedRetention } from "../../system_tables/cdc_retention.ts";
 import type { ApplyBatch } from "../thread/apply_batch.ts";
 import type { CdcStore } from "../../system_tables/cdc_store.ts";
@@ -96,6 +97,7 @@ export class BatchRunner {
   readonly #commit: InternalStatement;
   readonly #rollback: InternalStatement;
   readonly #noOperation: InternalStatement;
+  readonly #storedIndex: InternalStatement;
   readonly #reader = new CommandReader();
   readonly #write: ClientWrite;
   /** Entries that crashed or hung earlier processes. None runs before its decision. */
@@ -141,6 +143,7 @@ export class BatchRunner {
     this.#commit = session.own("COMMIT");
     this.#rollback = session.own("ROLLBACK");
     this.#noOperation = session.own("SELECT 1 WHERE 0");
+    this.#storedIndex = session.ownLazily("SELECT max(applied_index) FROM sqlite_dust_state");
     this.#write = new ClientWrite({ ...options, reader: this.#reader });
   }
 
@@ -336,7 +339,8 @@ export class BatchRunner {
   }
 
   #start(): void {
-    this.#begin.run();
+    this.#lock();
+    if (this.shared?.sessions !== undefined) this.#checkStoredIndex();
     widenJournal(this.#context.session.connection);
     if (this.#mustReload) {
       this.#mustReload = false;
@@ -346,11 +350,29 @@ export class BatchRunner {
     if (this.shared !== undefined) this.#adopt(this.shared);
   }
 
+  #lock(): void {
+    try {
+      this.#begin.run();
+    } catch (error) {
+      const { notify, session: { connection: { path } } } = this.#context;
+      if (causeOf(error).kind === "busy") notify({ kind: "locked", path });
+      throw error;
+    }
+  }
+
   #adopt({ position, sessions, retention }: SharedState): void {
     const { record } = this.#context;
     if (sessions !== undefined) this.#dedup.adopt(sessions);
     if (position.appliedIndex > record.appliedIndex) this.#stateWriter.adopt(record, position);
     if (retention !== undefined) this.#changes.adopt(retention, this.#committed.appliedIndex);
+  }
+
+  /** The next commit would hide that another program has restored a named database. @throws {DamagedFile} */
+  #checkStoredIndex(): void {
+    const { path } = this.#context.session.connection;
+    const index = openChecked(path, () => this.#storedIndex.number());
+    if (index === this.#committed.appliedIndex) return;
+    throw new DamagedFile(path, staleFileText(index, this.#committed.appliedIndex));
   }
 
   #finish(): void {

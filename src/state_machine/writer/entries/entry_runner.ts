@@ -201,6 +201,10 @@ export class EntryRunner {
       return "[]";
     }
     savepoints.rollback("entry");
+    if (!isSame && this.#command.lastWriteIndexMax !== undefined) {
+      const index = this.#context.record.appliedIndex + 1;
+      this.#context.notify({ kind: "other_results", index, path: session.connection.path });
+    }
     return isViolated
       ? { error: FOREIGN_KEY_MESSAGE }
       : { error: reasonText("transaction_conflict"), code: "conflict" };

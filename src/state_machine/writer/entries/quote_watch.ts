@@ -10,20 +10,15 @@ const BUFFER = allocate(64);
 
 export class QuoteWatch {
   readonly #reported = new Set<string>();
-  readonly #report: ((quoted: string) => void) | undefined;
-
-  constructor(report: ((quoted: string) => void) | undefined) {
-    this.#report = report;
-  }
 
   /** Call after each statement that has succeeded. */
-  check(statement: Statement, { session, settings }: WriterContext): void {
+  check(statement: Statement, { session, settings, notify }: WriterContext): void {
     const length = session.connection.library.symbols.dust_take_quoted?.(BUFFER) ?? 0;
     if (length === 0 || !settings.hasConnection || this.#reported.size >= REPORTS_MAX) return;
     const quoted = new TextDecoder().decode(BUFFER.subarray(0, length), { stream: true });
     // It may also stem from loading the schema.
     if (this.#reported.has(quoted) || !statement.sql.includes(quoted)) return;
     this.#reported.add(quoted);
-    this.#report?.(quoted);
+    notify({ kind: "quoted_string", name: quoted });
   }
 }

@@ -22,6 +22,7 @@ import type { WriterFailure } from "../../runaway/writer_failure.ts";
 import type { StagedFile } from "../databases/catalog_editor.ts";
 import type { Synchronous } from "../writer.ts";
 import type { CatalogChange } from "../../catalog/catalog.ts";
+import type { WriterNotice } from "../writer_notice.ts";
 
 /** Entries (apply_batch.ts) or steps (step_batch.ts). The buffer is transferred. */
 export interface BatchRequest {
@@ -131,7 +132,7 @@ export type WriterReply =
   | { readonly kind: "closed"; readonly id: number; readonly catalog: CatalogRecord | undefined }
   /** Reads have blocked WAL truncation for too long. The oldest should be interrupted. */
   | { readonly kind: "blocked_by_readers"; readonly database: number }
-  | { readonly kind: "quoted_string"; readonly quoted: string }
+  | { readonly kind: "notice"; readonly notice: WriterNotice }
   | WriterFailure;
 
 /** `damaged` concerns the file of a named database. */

@@ -16,6 +16,7 @@ import type { Clock } from "../../../os/clock.ts";
 import { SystemClock } from "../../../os/deno_system_clock.ts";
 import type { LongWriteReport } from "../../runaway/supervisor.ts";
 import type { Watchdog } from "../../runaway/watchdog.ts";
+import type { WriterNotice } from "../writer_notice.ts";
 import { packSteps } from "./step_batch.ts";
 import { WriterMailbox } from "./writer_mailbox.ts";
 import {
@@ -94,7 +95,7 @@ export class WriterThread implements WriterPort {
     listener: {
       /** Called when reads block WAL truncation. */
       readonly onBlockedByReaders: (database: number) => void;
-      readonly onQuotedString?: (quoted: string) => void;
+      readonly onNotice?: (notice: WriterNotice) => void;
       readonly onLongWrite: (report: LongWriteReport) => void;
       /** Called before `onFatal` if the running entries caused the failure. */
       readonly onEntryAtFault: () => void;
@@ -113,7 +114,7 @@ export class WriterThread implements WriterPort {
     this.#onFatal = listener.onFatal;
     this.#worker.onmessage = ({ data }: MessageEvent<WriterReply>) => {
       if (data.kind === "blocked_by_readers") listener.onBlockedByReaders(data.database);
-      else if (data.kind === "quoted_string") listener.onQuotedString?.(data.quoted);
+      else if (data.kind === "notice") listener.onNotice?.(data.notice);
       else if (data.kind === "long") listener.onLongWrite(data.report);
       else if (data.kind === "fatal") {
         if (data.isEntryAtFault) listener.onEntryAtFault();

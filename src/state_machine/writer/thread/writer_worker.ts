@@ -146,7 +146,7 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
       batchStartedMs += nowMs() - heldMs;
     },
     watch: new WriterHeartbeat(request.watch),
-    onQuotedString: (quoted) => reply({ kind: "quoted_string", quoted }),
+    onNotice: (notice) => reply({ kind: "notice", notice }),
     poisonIndexes: request.poisonIndexes,
     onBlockedByReaders: (database) => reply({ kind: "blocked_by_readers", database }),
   });
