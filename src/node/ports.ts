@@ -266,7 +266,7 @@ export interface NamedList {
   find(key: string | number | undefined): NamedDatabase | undefined;
   /** In the order of their creation. */
   list(): readonly NamedDatabase[];
-  /** The last entry of any database, also the default one; undefined without a catalog. */
+  /** The last entry of any database, also the default one; undefined for an unknown id. */
   lastIndexOf(id: number | undefined): number | undefined;
   /** Leaves out the databases that a later entry is known to replace or to drop. */
   faults(): readonly DatabaseFault[];

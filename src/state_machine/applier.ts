@@ -63,6 +63,7 @@ export class Applier {
     this.#options = options;
     const { live, threads } = this.#current = options.current;
     this.applied = appliedState(threads.opened);
+    options.named.onOpened(live.path, this.applied.index);
     this.#knownBytes = options.host.liveFileBytes(live.path);
   }
 
@@ -76,6 +77,7 @@ export class Applier {
 
   onSwitched(): void {
     this.applied = appliedState(this.#current.threads.opened, this.applied);
+    this.#options.named.onOpened(this.#current.live.path, this.applied.index);
     this.#knownBytes = this.#options.host.liveFileBytes(this.#current.live.path);
     this.onWritten?.("schema", { isSwitch: true });
   }
@@ -132,12 +134,12 @@ export class Applier {
   }
 
   readonly #outcomeOf = (reply: AppliedReply): ApplyOutcome => {
-    const { state, blocked, changes, writes } = reply;
+    const { state, blocked } = reply;
     if (state.index !== this.applied.index) {
       this.applied = appliedState(state, this.applied);
       this.costs.record(state.index, reply.costMs);
     }
-    if (changes !== undefined || writes !== undefined) this.#onNamedApplied(reply);
+    this.#followCatalog(reply);
     this.onWritten?.(reply.written);
     if (reply.written === "schema") this.written.addSchema();
     else this.written.add(reply.written);
@@ -157,7 +159,7 @@ export class Applier {
     };
   };
 
-  #onNamedApplied(reply: Pick<AppliedReply, "changes" | "writes">): void {
+  #followCatalog(reply: Pick<AppliedReply, "changes" | "writes">): void {
     const { named, onFatal, current: { database, threads, live } } = this.#options;
     const { index, featureLevel = 0 } = this.applied;
     named.onApplied(index, reply);
@@ -176,7 +178,7 @@ export class Applier {
     return this.#current.use(async ({ threads: { writer } }) => {
       if (this.#current.isClosed) return false;
       const repaired = await writer.repair(id, repair);
-      if (repaired.changes !== undefined) this.#onNamedApplied(repaired);
+      this.#followCatalog(repaired);
       return repaired.isDone;
     });
   }

@@ -1,6 +1,7 @@
 /** Sends each read to the threads of the current database. During a switch, reads wait. */
 import { isCode, OperatingError } from "../base/errors.ts";
 import type { LogIndex } from "../base/ids.ts";
+import { DEFAULT_DATABASE } from "../command/database_id.ts";
 import {
   type ChangesRequest,
   isTransferred,
@@ -8,6 +9,7 @@ import {
   type QueryRequest,
 } from "../command/request.ts";
 import type { QueryOutcome, ReadersPort, ReadSnapshot, ShortReadOutcome } from "../node/ports.ts";
+import type { DatabaseFile } from "./catalog/catalog_paths.ts";
 import type { NamedDatabases } from "./catalog/named_databases.ts";
 import { staleFileText } from "./file_damage.ts";
 import type { Gate } from "./gate.ts";
@@ -53,7 +55,7 @@ export class Readers implements ReadersPort {
     const lastIndex = named?.lastIndex ?? 0;
     try {
       const done = outcome ??
-        await pool.query(request, options, this.#named.fileOf(request.database));
+        await pool.query(request, options, this.#namedFile(request.database));
       if (
         named !== undefined && done.kind === "answer" && done.index > 0 && done.index < lastIndex
       ) {
@@ -86,7 +88,7 @@ export class Readers implements ReadersPort {
     const { pool } = this.#database().threads;
     if (request.kind !== "stream") return await pool.changes(request);
     const isApplied = request.untilIndex <= this.#appliedIndex();
-    return await pool.changes({ ...request, isApplied }, this.#named.fileOf(request.database));
+    return await pool.changes({ ...request, isApplied }, this.#namedFile(request.database));
   }
 
   cancelQuery(id: number): void {
@@ -109,6 +111,11 @@ export class Readers implements ReadersPort {
 
   async openSnapshot(database?: number): Promise<ReadSnapshot> {
     if (this.#gate.isClosed) await this.#gate.wait();
-    return await this.#database().threads.snapshots.open(this.#named.fileOf(database));
+    return await this.#database().threads.snapshots.open(this.#namedFile(database));
+  }
+
+  /** A reader keeps the default database open, so its requests name no file. */
+  #namedFile(id = DEFAULT_DATABASE): DatabaseFile | undefined {
+    return id === DEFAULT_DATABASE ? undefined : this.#named.fileOf(id);
   }
 }

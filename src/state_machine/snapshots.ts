@@ -56,10 +56,9 @@ export class Snapshots {
     const { named, applier, current: { gate } } = this.#options;
     if (gate.isClosed) await gate.wait();
     const isOnDisk = this.#current.live.mode === "disk";
-    if (!isOnDisk && !named.hasCatalog) {
-      const copied = await this.#copyToGeneration();
-      // The first named database may have been created meanwhile.
-      if (copied.needsCatalog !== true) return copied;
+    if (!isOnDisk) {
+      const plain = await named.plainCopy(() => this.#copyToGeneration());
+      if (plain !== undefined) return plain;
       if (gate.isClosed) await gate.wait();
     }
     const { applied } = applier;
@@ -101,12 +100,11 @@ export class Snapshots {
   /** @see SnapshotPort.exportState */
   async exportState(): Promise<StateExport> {
     const { named, host } = this.#options;
-    if (!named.hasCatalog) {
-      const exported = await this.exportDatabase(DEFAULT_DATABASE);
-      // The first named database may have been created meanwhile.
-      if (exported.needsCatalog !== true) return exported;
-      await host.removeUnused(exported.path);
-    }
+    const plain = await named.plainCopy(
+      () => this.exportDatabase(DEFAULT_DATABASE),
+      ({ path }) => host.removeUnused(path),
+    );
+    if (plain !== undefined) return plain;
     const path = this.#outgoingPath();
     const folder = `${path}.parts`;
     try {

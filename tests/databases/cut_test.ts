@@ -183,7 +183,7 @@ Deno.test("a scan names the database whose index is corrupt", async () => {
   const { machine } = replica;
   strictEqual((await machine.scan())?.isComplete, true);
   notStrictEqual(machine.verifiedAgeMs, undefined);
-  const path = `${machine.named.fileOf(2)?.path}`;
+  const path = machine.named.fileOf(2).path;
   await replica.rows(2, "PRAGMA wal_checkpoint(TRUNCATE)");
   await changeBytes(path, "original", "replaced");
   strictEqual((await machine.scan())?.isComplete, false);
@@ -205,7 +205,7 @@ for (const range of [undefined, { kind: "next", sizeBytes: 1e6 } as const]) {
     await using replica = await Replica.start([1, 2], "INSERT INTO t VALUES(1)");
     await replica.machine.snapshot();
     await replica.machine.close();
-    DAMAGES.page(`${replica.machine.named.fileOf(1)?.path}`);
+    DAMAGES.page(replica.machine.named.fileOf(1).path);
     replica.machine = await openNode(replica.folder.path, "disk");
     strictEqual(await replica.digest(range), undefined);
     deepStrictEqual(replica.machine.named.faults().map(({ name }) => name), ["d1"]);
@@ -219,7 +219,7 @@ Deno.test("of the databases that a snapshot lacks, the receiver keeps those that
   await using sender = await Replica.start([1, 2, 3], "INSERT INTO t VALUES(1)");
   await using receiver = await Replica.start([1, 2, 3], "INSERT INTO t VALUES(1)");
   await sender.apply(command({ kind: "raise_level", level: FEATURE_LEVEL_HEALING }), insert(2));
-  for (const id of [1, 2]) DAMAGES.missing(`${sender.machine.named.fileOf(id)?.path}`);
+  for (const id of [1, 2]) DAMAGES.missing(sender.machine.named.fileOf(id).path);
   const { generation } = await receiver.machine.stageFile(
     (await sender.machine.exportState()).path,
   );

@@ -128,18 +128,15 @@ async function copyState(
   stateMachine: StateMachine,
   choice: Required<CutChoice>,
 ): Promise<StateCopy> {
-  if (!stateMachine.named.hasCatalog) {
+  const plain = await stateMachine.named.plainCopy(async () => {
     let copied: CopiedState | undefined;
     const { content, stateIndex } = await stateMachine.backup(BASE_REQUEST, {
       onBegun: choice.onCut,
       onCopied: (state) => copied = state,
     });
-    // The first named database may have been created meanwhile.
-    if (copied?.needsCatalog !== true) {
-      return { content, index: stateIndex, timeMs: copied?.timeMs ?? 0 };
-    }
-    await content.cancel();
-  }
+    return { ...copied, content, index: stateIndex };
+  }, ({ content }) => content.cancel());
+  if (plain) return { content: plain.content, index: plain.index, timeMs: plain.timeMs ?? 0 };
   const { catalog, content, databases, unavailable, open } = await stateMachine.backupBase(choice);
   const { position: { appliedIndex: index, lastTimeMs: timeMs }, lastId } = catalog;
   const ids = new Set(catalog.databases.map(({ id }) => id));

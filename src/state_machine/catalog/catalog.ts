@@ -12,7 +12,7 @@ import type { NamedDatabase } from "../../node/ports.ts";
 import { CHANGES_KEPT_MS } from "../determinism/replicated_limits.ts";
 import type { SharedRetention } from "../system_tables/cdc_retention.ts";
 import { nonceText, type OpenSession } from "../system_tables/dedup_store.ts";
-import type { Position } from "../system_tables/state_record.ts";
+import { type Position, positionOf, type StateRecord } from "../system_tables/state_record.ts";
 import type { ApplyBatch } from "../writer/thread/apply_batch.ts";
 import { UNIX_MS_MAX } from "../writer/entries/client_write.ts";
 import { CatalogRequests, type RequestsRecord } from "./catalog_requests.ts";
@@ -171,6 +171,18 @@ export class Catalog {
     this.configuration = batch.configuration(at)?.slice() ?? this.configuration;
     const members = batch.members(at);
     if (members !== undefined) this.#setMembers(members.slice());
+  }
+
+  /**
+   * Takes the position and the members from a file that has had every entry, so that no entry is hashed
+   * twice. The sessions and the retention stay in that file until another database needs them.
+   */
+  moveTo(
+    file: Pick<Catalog, "configuration" | "members"> & { readonly record: StateRecord },
+  ): void {
+    Object.assign(this.position, positionOf(file.record));
+    this.configuration = file.configuration;
+    this.members = file.members;
   }
 
   /** By the rule of `DedupStore.openSession`, which gives the entry's result. */

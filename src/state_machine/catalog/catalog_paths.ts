@@ -9,7 +9,7 @@
 import type { NamedDatabase } from "../../node/ports.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 
-/** What a thread needs to open a named database. */
+/** What a thread needs to open a database. The default database has id 0. */
 export interface DatabaseFile {
   readonly id: number;
   readonly path: string;

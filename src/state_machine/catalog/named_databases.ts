@@ -1,4 +1,7 @@
-/** The main thread's list of the named databases, and their part in a snapshot. The writer has the catalog. */
+/**
+ * The main thread's view of the writer's catalog: the file and the last entry of every database, with the
+ * default one as id 0. Also the part of the named databases in a snapshot.
+ */
 import { rmSync, statSync } from "node:fs";
 import { assert } from "../../base/assert.ts";
 import { entryChainText } from "../../base/entry_chain.ts";
@@ -16,6 +19,7 @@ import type {
 } from "../../node/ports.ts";
 import type { FileDamage } from "../file_damage.ts";
 import type { ScannedFile } from "../integrity/state_scan_worker.ts";
+import type { CopiedState } from "../storage/copied_state.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
 import type { AppliedReply } from "../writer/thread/writer_messages.ts";
 import { withOutages } from "./absent_files.ts";
@@ -39,7 +43,8 @@ export class NamedDatabases implements NamedList {
   readonly #byId = new Map<number, CatalogDatabase>();
   readonly #byName = new Map<string, CatalogDatabase>();
   readonly #listeners: ((write: DatabaseWrite) => void)[] = [];
-  #defaultIndex: number | undefined;
+  #defaultFile: DatabaseFile = { id: DEFAULT_DATABASE, path: "" };
+  #defaultIndex = 0;
   #saved: CatalogRecord | undefined;
   /** The catalogs of staged generations. */
   readonly #staged = new Map<number, CatalogRecord>();
@@ -55,9 +60,32 @@ export class NamedDatabases implements NamedList {
     return [...this.#byId.values()];
   }
 
-  /** @returns undefined for the default database. @throws {OperatingError} for one that is unknown or out of service. */
-  fileOf(id = DEFAULT_DATABASE): DatabaseFile | undefined {
-    if (id === DEFAULT_DATABASE) return undefined;
+  /** Call whenever a writer has opened the default database at `path`, and starts after entry `index`. */
+  onOpened(path: string, index: number): void {
+    this.#defaultFile = { id: DEFAULT_DATABASE, path };
+    this.#defaultIndex = this.#appliedIndex = index;
+  }
+
+  /**
+   * Chooses the format of a snapshot, a transfer or a base. Until the first named database is created, that
+   * is a plain copy of the default database, which `copy` makes.
+   * @returns undefined if the caller must use the format with a catalog.
+   */
+  async plainCopy<Copy extends Pick<CopiedState, "needsCatalog">>(
+    copy: () => Promise<Copy>,
+    discard?: (copied: Copy) => Promise<void>,
+  ): Promise<Copy | undefined> {
+    if (this.hasCatalog) return undefined;
+    const copied = await copy();
+    // The first named database may have been created meanwhile.
+    if (copied.needsCatalog !== true) return copied;
+    await discard?.(copied);
+    return undefined;
+  }
+
+  /** @throws {OperatingError} for a database that is unknown or out of service. */
+  fileOf(id = DEFAULT_DATABASE): DatabaseFile {
+    if (id === DEFAULT_DATABASE) return this.#defaultFile;
     const database = this.#byId.get(id);
     if (database === undefined) throw unknownDatabase();
     const refusal = this.refusal(id);
@@ -157,12 +185,13 @@ export class NamedDatabases implements NamedList {
   /** Takes over what a batch has done, whose last entry is `index`. */
   onApplied(
     index: number,
-    { changes = [], writes = [] }: Pick<AppliedReply, "changes" | "writes">,
+    { changes, writes }: Pick<AppliedReply, "changes" | "writes">,
   ): void {
-    this.hasCatalog = true;
-    this.#defaultIndex ??= index;
+    // The writer lists no writes while the default database gets every entry.
+    if (!this.hasCatalog) this.#defaultIndex = index;
+    this.hasCatalog ||= changes !== undefined;
     this.#appliedIndex = index;
-    for (const { kind, database } of changes) {
+    for (const { kind, database } of changes ?? []) {
       this.version += 1;
       if (kind === "dropped") {
         this.#byId.delete(database.id);
@@ -174,7 +203,7 @@ export class NamedDatabases implements NamedList {
       }
       this.#notify({ id: database.id, index, tables: "schema", sizeBytes: database.sizeBytes });
     }
-    for (const write of writes) {
+    for (const write of writes ?? []) {
       const database = this.#byId.get(write.id);
       if (database !== undefined && write.index > database.lastIndex) {
         [database.lastIndex, database.sizeBytes] = [write.index, write.sizeBytes];
@@ -209,7 +238,6 @@ export class NamedDatabases implements NamedList {
     this.#saved = saved;
     this.hasCatalog = saved !== undefined;
     this.lastIndex = this.#appliedIndex = this.#savedIndex;
-    this.#defaultIndex = saved?.position.appliedIndex;
     this.version += 1;
     this.#byId.clear();
     this.#byName.clear();

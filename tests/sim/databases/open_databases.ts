@@ -73,7 +73,7 @@ export class OpenDatabases implements SimDatabase {
   }
 
   get state(): ModelState {
-    const { position, configuration } = this.#opened.databases.applied;
+    const { position, configuration } = this.#opened.databases.catalog;
     return {
       index: logIndex(position.appliedIndex),
       term: term(position.appliedTerm),

@@ -39,6 +39,7 @@ export interface StagedFile {
 }
 
 export interface CatalogEditorOptions {
+  readonly catalog: Catalog;
   /** The folder of the named databases. */
   readonly folder: string;
   readonly files: Pick<FileCache, "close">;
@@ -72,18 +73,20 @@ export class CatalogEditor {
   /** Lets the entry that has awaited this file be applied. */
   staged: StagedFile | undefined;
   readonly outages: Outages;
+  readonly #catalog: Catalog;
   readonly #options: CatalogEditorOptions;
   #changes: CatalogChange[] | undefined;
 
-  constructor(options: CatalogEditorOptions, appliedIndex: number) {
+  constructor(options: CatalogEditorOptions) {
+    this.#catalog = options.catalog;
     this.#options = options;
     this.outages = new Outages(
-      { ...options, record: (...change) => this.#record(...change) },
-      appliedIndex,
+      { ...options, record: (_catalog, ...change) => this.#record(...change) },
+      options.catalog.position.appliedIndex,
     );
   }
 
-  /** Returns the changes since the last call; undefined for none, unless the catalog is new. */
+  /** Returns the changes since the last call; undefined for none, unless the catalog file is new. */
   takeChanges(): readonly CatalogChange[] | undefined {
     const changes = this.#changes;
     this.#changes = undefined;
@@ -94,37 +97,39 @@ export class CatalogEditor {
     this.#changes ??= [];
   }
 
-  apply(catalog: Catalog, batch: ApplyBatch, at: number): Outcome {
+  apply(batch: ApplyBatch, at: number): Outcome {
     const command = decodeCommand(batch.bytes.subarray(batch.from(at), batch.to(at)));
     assert(
       command.kind === "create_database" || "id" in command,
       "CatalogEditor: another kind of command",
     );
-    const [{ request }, position] = [command, catalog.positionAfter(batch, at)];
-    if (request === undefined) return this.#run(catalog, command, position);
+    const [{ request }, position] = [command, this.#catalog.positionAfter(batch, at)];
+    if (request === undefined) return this.#run(command, position);
     const stamp = { index: batch.index(at), timeMs: batch.open(at, new CommandReader()).nowMs };
-    const known = catalog.requests.find(request, stamp);
+    const known = this.#catalog.requests.find(request, stamp);
     if (known !== undefined) return known;
     // No id is used twice, so this result need not be stored.
-    if ("id" in command && catalog.get(command.id) === undefined) return NO_DATABASE;
-    const outcome = this.#run(catalog, command, position);
+    if ("id" in command && this.#catalog.get(command.id) === undefined) return NO_DATABASE;
+    const outcome = this.#run(command, position);
     if (typeof outcome === "object" && "awaitedFile" in outcome) return outcome;
     // The result has the database's settings after the command, or null after a drop.
-    const database = "id" in command ? catalog.get(command.id) : catalog.named(command.name);
+    const database = "id" in command
+      ? this.#catalog.get(command.id)
+      : this.#catalog.named(command.name);
     // A fork whose file only this node lacks has succeeded, and every catalog must store the same.
     const isDone = !(typeof outcome === "object" && "error" in outcome) ||
       outcome.code === "outcome_unknown";
     const result = isDone ? JSON.stringify([database?.settings ?? null]) : outcome;
-    catalog.requests.remember(request, stamp, result);
+    this.#catalog.requests.remember(request, stamp, result);
     return typeof outcome === "string" ? result : outcome;
   }
 
-  #run(catalog: Catalog, command: CatalogCommand, position: Position): Outcome {
-    if (command.kind === "create_database") return this.#create(catalog, command, position);
-    const database = catalog.get(command.id);
+  #run(command: CatalogCommand, position: Position): Outcome {
+    if (command.kind === "create_database") return this.#create(command, position);
+    const database = this.#catalog.get(command.id);
     if (database === undefined) return command.kind === "drop_database" ? "[]" : NO_DATABASE;
-    if (command.kind === "drop_database") return this.#record(catalog, "dropped", database);
-    return this.#record(catalog, "configured", {
+    if (command.kind === "drop_database") return this.#record("dropped", database);
+    return this.#record("configured", {
       ...database,
       settings: { ...database.settings, ...command.settings },
     });
@@ -132,12 +137,11 @@ export class CatalogEditor {
 
   /** Gives a new file to the database of the first entry without an answer. */
   load(
-    catalog: Catalog,
     batch: ApplyBatch,
     { answers, name }: Pick<BatchOutcome, "answers"> & { readonly name: string },
   ): Outcome {
     const old = assertDefined(
-      catalog.get(batch.database(answers.length)),
+      this.#catalog.get(batch.database(answers.length)),
       "CatalogEditor: no database to load",
     );
     const { library } = this.#options.defaultWriter.connection;
@@ -145,46 +149,50 @@ export class CatalogEditor {
       publishStaged(
         library,
         { staged, statePath: this.#pathOf(old), path },
-        () => applyLoadEntry(library, { path: staged, name }, { batch, answers, shared: catalog }),
+        () =>
+          applyLoadEntry(library, { path: staged, name }, {
+            batch,
+            answers,
+            shared: this.#catalog,
+          }),
       );
-    return this.#publish(catalog, loadedAt(old, batch.index(answers.length)), { name, make });
+    return this.#publish(loadedAt(old, batch.index(answers.length)), { name, make });
   }
 
   /** Whether a replay passes over this entry's database. A lost one returns with the file of a later load. */
-  leavesOut(catalog: Catalog, batch: ApplyBatch, at: number): boolean {
+  leavesOut(batch: ApplyBatch, at: number): boolean {
     if (this.#options.replay === undefined) return false;
-    const database = catalog.get(batch.database(at));
+    const database = this.#catalog.get(batch.database(at));
     if (!this.#isWanted(database?.name ?? DEFAULT_NAME)) return true;
     if (database?.lost === undefined) return false;
     const loaded = loadedAt(database, batch.index(at));
     if (!isPublished(this.#pathOf(loaded))) return true;
-    this.#record(catalog, "loaded", loaded);
+    this.#record("loaded", loaded);
     return false;
   }
 
-  #create(catalog: Catalog, command: CreateDatabaseCommand, position: Position): Outcome {
+  #create(command: CreateDatabaseCommand, position: Position): Outcome {
     const { name, nonce, replaces } = command;
     if (replaces !== undefined) {
-      const old = catalog.get(replaces);
+      const old = this.#catalog.get(replaces);
       if (old === undefined) return NO_DATABASE;
-      return this.#makeFile(catalog, loadedAt(old, position.appliedIndex), { command, position });
+      return this.#makeFile(loadedAt(old, position.appliedIndex), { command, position });
     }
-    const present = catalog.named(name);
+    const present = this.#catalog.named(name);
     if (present !== undefined) {
       return present.nonce === nonce ? "[]" : { error: nameTakenText(name), code: "bad_request" };
     }
-    if (catalog.size >= DATABASES_MAX) {
+    if (this.#catalog.size >= DATABASES_MAX) {
       return {
         error: `Cannot create a database: a cluster holds at most ${DATABASES_MAX}`,
         code: "conflict",
       };
     }
-    return this.#makeFile(catalog, catalog.plan(command), { command, position });
+    return this.#makeFile(this.#catalog.plan(command), { command, position });
   }
 
   /** The file gets new system tables, so no earlier file is needed. */
   #makeFile(
-    catalog: Catalog,
     database: CatalogDatabase,
     { command, position }: { readonly command: CreateDatabaseCommand; readonly position: Position },
   ): Outcome {
@@ -194,14 +202,13 @@ export class CatalogEditor {
     const make = (path: string, staged?: string): void =>
       createDatabaseFile(library, { path, staged }, {
         record: { ...firstRecord(position, { clusterId, foreignKeys }), extensions },
-        identity: { clusterId, configuration: catalog.configuration },
+        identity: { clusterId, configuration: this.#catalog.configuration },
       });
-    return this.#publish(catalog, database, { name, make });
+    return this.#publish(database, { name, make });
   }
 
   /** Records a database with a new file. `name` is that of the staged file that `make` needs, if any. */
   #publish(
-    catalog: Catalog,
     database: CatalogDatabase,
     { name, make }: {
       readonly name: string | undefined;
@@ -209,19 +216,19 @@ export class CatalogEditor {
     },
   ): Outcome {
     const { id, fileIndex: index } = database;
-    const [old, path] = [catalog.get(id), this.#pathOf(database)];
+    const [old, path] = [this.#catalog.get(id), this.#pathOf(database)];
     const kind = old === undefined ? "created" : "loaded";
     const miss = (cause: string): EntryResult => {
-      this.outages.begin(catalog, database, cause);
+      this.outages.begin(this.#catalog, database, cause);
       return passedOver(database);
     };
     if (!this.#isWanted(database.name) || isPublished(path)) {
-      return this.#record(catalog, kind, database);
+      return this.#record(kind, database);
     }
     if (name !== undefined && this.staged?.name !== name) {
       if (this.#options.replay !== undefined) {
         const lost = { index, lastIndex: old?.lost?.lastIndex ?? old?.lastIndex ?? 0 };
-        return this.#record(catalog, kind, { ...old ?? database, lost });
+        return this.#record(kind, { ...old ?? database, lost });
       }
       if (!this.outages.mayMiss(id, index)) return { awaitedFile: name, awaitedDatabase: id };
       return miss(`this node has not received the file of entry ${index}`);
@@ -231,14 +238,14 @@ export class CatalogEditor {
     } catch (error) {
       return miss(requireDamage(error));
     }
-    return this.#record(catalog, kind, database);
+    return this.#record(kind, database);
   }
 
-  #record(catalog: Catalog, kind: CatalogChange["kind"], database: CatalogDatabase): EntryResult {
+  #record(kind: CatalogChange["kind"], database: CatalogDatabase): EntryResult {
     if (kind !== "configured") this.#options.files.close(database.id);
     if (kind !== "configured" && kind !== "lost") this.outages.end(database.id);
-    if (kind === "dropped") catalog.remove(database);
-    else catalog.add(database);
+    if (kind === "dropped") this.#catalog.remove(database);
+    else this.#catalog.add(database);
     (this.#changes ??= []).push({ kind, database });
     return "[]";
   }

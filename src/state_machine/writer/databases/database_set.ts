@@ -1,7 +1,7 @@
 /**
  * All databases of a node, on the writer thread. Gives each run of consecutive entries to its
  * database, in log order, and passes over those that a file already has (D9). The cluster's own entries go
- * to the default database, whose state row stands for the catalog until a second one is created.
+ * to the default database.
  */
 import { entryChainText, isSameEntryChain } from "../../../base/entry_chain.ts";
 import type { FatalError } from "../../../base/errors.ts";
@@ -37,6 +37,7 @@ export interface DatabaseSetOptions {
   readonly spaceGuard: OpenFile["spaceGuard"];
   /** The folder of the named databases. */
   readonly folder: string;
+  /** The stored catalog. Without one, the default database's state row has the same content. */
   readonly catalog: CatalogRecord | undefined;
   readonly replay?: ReplayScope | undefined;
   readonly nowMs: () => number;
@@ -48,10 +49,12 @@ type Answers = BatchOutcome["answers"];
 export class DatabaseSet implements Disposable {
   /** The writer that was used last, and so the one that a failure concerns. */
   current: Writer;
+  readonly catalog: Catalog;
   readonly editor: CatalogEditor;
   readonly #options: DatabaseSetOptions;
   readonly #default: Writer;
-  #catalog: Catalog | undefined;
+  /** False while the default database has had every entry, and its state row stores the catalog. */
+  #hasCatalogFile = false;
   #writes: DatabaseWrite[] | undefined;
   /** Kept here, because the entry's file may not be open. */
   #decision: Decision | undefined;
@@ -61,31 +64,39 @@ export class DatabaseSet implements Disposable {
     this.#options = options;
     this.#default = this.current = options.defaultFile.writer;
     const { folder, files, replay } = options;
-    const { appliedIndex } = options.catalog?.position ?? this.#default.record;
-    this.editor = new CatalogEditor(
-      { folder, files, replay, defaultWriter: this.#default },
-      appliedIndex,
+    const { record, configuration, members } = this.#default;
+    const catalog = this.catalog = new Catalog(
+      options.catalog ??
+        {
+          position: positionOf(record),
+          configuration,
+          members,
+          sessions: [],
+          lastId: 0,
+          databases: [],
+        },
     );
-    if (options.catalog === undefined) return;
-    this.#assertSameHistory(this.#default, this.#useCatalog(options.catalog));
-  }
-
-  /** The node's position and members. */
-  get applied(): Pick<Catalog, "position" | "configuration" | "members"> {
-    const { record: position, configuration, members } = this.#default;
-    return this.#catalog ?? { position, configuration, members };
+    this.editor = new CatalogEditor({
+      catalog,
+      folder,
+      files,
+      replay,
+      defaultWriter: this.#default,
+    });
+    this.#assertSameHistory(this.#default);
+    if (options.catalog !== undefined) this.#onCatalogFile();
   }
 
   get appliedIndex(): number {
-    return (this.#catalog?.position ?? this.#default.record).appliedIndex;
+    return this.catalog.position.appliedIndex;
   }
 
-  /** @see Catalog.capture */
+  /** Returns the catalog to store or send, or undefined if the default database's file is enough. */
   capture(): CatalogRecord | undefined {
-    return this.#catalog?.capture();
+    return this.#hasCatalogFile ? this.catalog.capture() : undefined;
   }
 
-  /** Returns the writes since the last call; undefined for none, and without a catalog. */
+  /** Returns the writes since the last call. None are listed while the default database has every entry. */
   takeWrites(): readonly DatabaseWrite[] | undefined {
     const writes = this.#writes;
     this.#writes = undefined;
@@ -123,7 +134,7 @@ export class DatabaseSet implements Disposable {
         return { kind: "ended", reason: "its database was dropped", isDiskFull: false };
       }
       if (!step.isConcurrent) file.checkpointer.postpone();
-      return file.writer.runStep(step, this.#catalog?.get(id)?.settings.writeMsMax);
+      return file.writer.runStep(step, this.catalog.get(id)?.settings.writeMsMax);
     } catch (error) {
       if (!isDiskFull(error)) return { kind: "damaged", cause: this.#confirmDamage(id, error) };
       return { kind: "ended", reason: "the disk is full", isDiskFull: true };
@@ -134,7 +145,7 @@ export class DatabaseSet implements Disposable {
   repair(id: number, repair: Repair): Repaired {
     let isDone = false;
     try {
-      isDone = this.#catalog !== undefined && this.editor.outages.repair(this.#catalog, id, repair);
+      isDone = this.editor.outages.repair(this.catalog, id, repair);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
     }
@@ -151,7 +162,7 @@ export class DatabaseSet implements Disposable {
   hasFreeSpace(): boolean {
     const { defaultFile, spaceGuard } = this.#options;
     return defaultFile.spaceGuard.hasFreeSpace() &&
-      (this.#catalog === undefined || spaceGuard.hasFreeSpace());
+      (!this.#hasCatalogFile || spaceGuard.hasFreeSpace());
   }
 
   /** @see OpenFile.maintain */
@@ -168,7 +179,7 @@ export class DatabaseSet implements Disposable {
   /** The position after the consecutive entries of one database. Any entry may end an outage. */
   #endOfRun(batch: ApplyBatch, from: number): number {
     const id = batch.database(from);
-    if (changesCatalog(batch.kind(from)) || this.#catalog?.get(id)?.outage) return from + 1;
+    if (changesCatalog(batch.kind(from)) || this.catalog.get(id)?.outage) return from + 1;
     let to = from + 1;
     while (to < batch.count && batch.database(to) === id && !changesCatalog(batch.kind(to))) to++;
     return to;
@@ -181,9 +192,8 @@ export class DatabaseSet implements Disposable {
     } catch (error) {
       const id = batch.database(answers.length);
       const cause = this.#confirmDamage(id, error);
-      const catalog = this.#requireCatalog();
       this.#options.untilDurable?.(batch.index(to - 1), undefined);
-      this.editor.outages.begin(catalog, catalog.get(id) as CatalogDatabase, cause);
+      this.editor.outages.begin(this.catalog, this.catalog.get(id) as CatalogDatabase, cause);
       const length = this.appliedIndex + 1 - batch.index(0);
       return outcomeOf(Array.from({ length }, (_, at) => answers[at]));
     }
@@ -209,11 +219,11 @@ export class DatabaseSet implements Disposable {
 
   /** @returns undefined if the next entry's database has a file that may take it. */
   #withoutFile(batch: ApplyBatch, answers: Answers): BatchOutcome | undefined {
-    const [catalog, at] = [this.#catalog, answers.length];
-    const database = catalog?.get(batch.database(at));
-    if (catalog === undefined || database === undefined) return undefined;
+    const at = answers.length;
+    const database = this.catalog.get(batch.database(at));
+    if (database === undefined) return undefined;
     const [{ id }, index] = [database, batch.index(at)];
-    const action = this.editor.outages.actionFor(catalog, database, index);
+    const action = this.editor.outages.actionFor(this.catalog, database, index);
     if (action === "apply") return undefined;
     if (action === "pass") (this.#writes ??= []).push({ id, index, tables: [], sizeBytes: 0 });
     return this.#settle(
@@ -239,11 +249,11 @@ export class DatabaseSet implements Disposable {
     let file: OpenFile | undefined;
     try {
       if (changesCatalog(batch.kind(at))) {
-        const catalog = this.#requireCatalog();
+        this.#ensureCatalogFile();
         this.current = this.#default;
-        return this.#settle(batch, answers, this.editor.apply(catalog, batch, at));
+        return this.#settle(batch, answers, this.editor.apply(batch, at));
       }
-      if (this.#catalog !== undefined && this.editor.leavesOut(this.#catalog, batch, at)) {
+      if (this.#hasCatalogFile && this.editor.leavesOut(batch, at)) {
         return outcomeOf(this.#pass(batch, answers, { to }));
       }
       const outcome = this.#withoutFile(batch, answers);
@@ -273,7 +283,10 @@ export class DatabaseSet implements Disposable {
     if (this.#retriedIndex === this.appliedIndex + 1) writer.retry(this.#retriedIndex);
     const outcome = writer.apply(batch, run.answers, run.to);
     if (outcome.isDiskFull) spaceGuard.releaseBallast();
-    if (this.#catalog === undefined) return outcome;
+    if (!this.#hasCatalogFile) {
+      this.catalog.moveTo(writer);
+      return outcome;
+    }
     for (let at = run.answers.length; at < outcome.answers.length; at++) this.#advance(batch, at);
     if (outcome.answers.length > run.answers.length) {
       this.#report(batch.database(run.answers.length), { hasRun: true });
@@ -281,11 +294,7 @@ export class DatabaseSet implements Disposable {
     const { answers, awaitedFile: name } = outcome;
     if (name === undefined || writer === this.#default) return outcome;
     try {
-      return this.#settle(
-        batch,
-        answers,
-        this.editor.load(this.#catalog, batch, { answers, name }),
-      );
+      return this.#settle(batch, answers, this.editor.load(batch, { answers, name }));
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       return { ...outcomeOf(answers), isDiskFull: true };
@@ -294,7 +303,7 @@ export class DatabaseSet implements Disposable {
 
   /** Notes that the current database has the last entry. */
   #report(id: number, { hasRun }: { readonly hasRun: boolean }): void {
-    const [writer, database] = [this.current, this.#catalog?.get(id)];
+    const [writer, database] = [this.current, this.catalog.get(id)];
     if (database !== undefined) {
       database.sizeBytes = database.settings.sizeBytesMax > 0 ? writer.quotaBytes() : 0;
     }
@@ -314,6 +323,7 @@ export class DatabaseSet implements Disposable {
     { to, result }: { readonly to: number; readonly result?: EntryResult },
   ): Answers {
     this.#options.untilDurable?.(batch.index(to - 1), undefined);
+    this.#ensureCatalogFile();
     const all = [...answers];
     for (let at = answers.length; at < to; at++) {
       this.#advance(batch, at);
@@ -323,14 +333,14 @@ export class DatabaseSet implements Disposable {
   }
 
   #advance(batch: ApplyBatch, at: number): void {
-    const catalog = this.#requireCatalog();
-    catalog.advance(batch, at);
-    this.#assertSameHistory(this.current, catalog);
+    this.catalog.advance(batch, at);
+    this.#assertSameHistory(this.current);
     // A snapshot moves the default database to the entry of any other.
-    this.#assertSameHistory(this.#default, catalog);
+    this.#assertSameHistory(this.#default);
   }
 
-  #assertSameHistory(writer: Writer, { position }: Catalog): void {
+  #assertSameHistory(writer: Writer): void {
+    const { position } = this.catalog;
     const { appliedIndex, entryChain } = writer.record;
     if (
       appliedIndex !== position.appliedIndex || isSameEntryChain(entryChain, position.entryChain)
@@ -343,7 +353,7 @@ export class DatabaseSet implements Disposable {
     const { defaultFile, files, folder } = this.#options;
     this.current = this.#default;
     if (id === DEFAULT_DATABASE) return defaultFile;
-    const database = this.#catalog?.get(id);
+    const database = this.catalog.get(id);
     if (database === undefined) return undefined;
     const file = files.use(databaseFile(folder, database));
     const { appliedIndex } = file.writer.record;
@@ -359,31 +369,23 @@ export class DatabaseSet implements Disposable {
       file.writer.rollback();
       file.checkpointer.checkpointAtStartup();
     }
-    file.writer.follow(this.#requireCatalog());
+    file.writer.follow(this.catalog);
     this.current = file.writer;
     return file;
   }
 
-  #requireCatalog(): Catalog {
-    if (this.#catalog !== undefined) return this.#catalog;
-    const { record, configuration, members } = this.#default;
-    const first = {
-      position: positionOf(record),
-      configuration,
-      members,
-      ...this.#default.sharedState(),
-      lastId: 0,
-      databases: [],
-    };
-    saveFirstCatalog(this.#options.folder, first);
+  /** Call before an entry that the default database does not get. */
+  #ensureCatalogFile(): void {
+    if (this.#hasCatalogFile) return;
+    Object.assign(this.catalog, this.#default.sharedState());
+    saveFirstCatalog(this.#options.folder, this.catalog.capture());
     this.editor.onFirstCatalog();
-    return this.#useCatalog(first);
+    this.#onCatalogFile();
   }
 
-  #useCatalog(record: CatalogRecord): Catalog {
-    this.#catalog = new Catalog(record);
-    this.#default.follow({ position: this.#catalog.position });
-    return this.#catalog;
+  #onCatalogFile(): void {
+    this.#hasCatalogFile = true;
+    this.#default.follow({ position: this.catalog.position });
   }
 }
 

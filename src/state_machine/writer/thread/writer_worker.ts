@@ -282,7 +282,7 @@ function maintain(): void {
 
 function state(): WriterState {
   const { databases, defaultFile: { writer } } = require();
-  const { position, configuration, members } = databases.applied;
+  const { position, configuration, members } = databases.catalog;
   const { appliedIndex, appliedTerm, entryChain, lastTimeMs, featureLevel } = position;
   const isNew = configuration !== configurationSent;
   configurationSent = configuration;
