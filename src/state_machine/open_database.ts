@@ -11,7 +11,6 @@ import { DEFAULT_DATABASE } from "../command/database_id.ts";
 import type { ApplyEntry, ApplyOutcome, NamedDatabase, SkipPoint } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { CatalogRecord } from "./catalog/catalog.ts";
-import type { DatabaseFile } from "./catalog/catalog_paths.ts";
 import type { NamedDatabases } from "./catalog/named_databases.ts";
 import type { CutTarget, ExportedCut } from "./cut/cut_target.ts";
 import { Cut, Cuts } from "./cut/cuts.ts";
@@ -78,7 +77,7 @@ export class OpenDatabase {
   /** Sends a batch to the writer, after all earlier ones. */
   async apply(entries: readonly ApplyEntry[], outcomeOf: OutcomeOf): Promise<ApplyOutcome> {
     const mayMeetCut = this.#cuts.running.size > 0 || this.watchedLoad !== undefined ||
-      this.#batchGate.isClosed && this.#options.named.hasCatalog;
+      this.#batchGate.isClosed;
     if (mayMeetCut || this.#lastAlone || isLarge(entries) || entries.some(isCompareEntry)) {
       const both = this.#lastAlone = Promise.all([
         this.#lastAlone,
@@ -89,7 +88,6 @@ export class OpenDatabase {
       if (this.#lastAlone === both) this.#lastAlone = undefined;
       return outcome;
     }
-    if (this.#batchGate.isClosed) await this.#batchGate.wait();
     return outcomeOf(await this.threads.writer.apply(packBatch(entries)));
   }
 
@@ -149,7 +147,7 @@ export class OpenDatabase {
 
   /** @throws {OperatingError} for a database that is unknown or out of service. */
   pathOf(database: number | undefined): string {
-    return (this.#options.named.fileOf(database) ?? this.live).path;
+    return this.#options.named.fileOf(database).path;
   }
 
   copy(target: CopyTarget, database?: number): Promise<CopiedState> {
@@ -169,7 +167,7 @@ export class OpenDatabase {
     const mayBeDamage = error instanceof FatalError || isCode(error, "internal") ||
       isCode(error, "bad_request");
     if (id === undefined || id === DEFAULT_DATABASE || !mayBeDamage) return error;
-    const file = named.fileOf(id) as DatabaseFile;
+    const file = named.fileOf(id);
     const request = { library: this.live.location, from: file.path, to: "check" } as const;
     const cause = damageIn(error) ??
       await this.keepFileFor(host.copyOnThread(request)).then(() => undefined, damageIn);

@@ -88,7 +88,7 @@ Deno.test("an export has every database as of one entry, while they are written 
   let isDone = false;
   const exporting = sender.machine.exportState().finally(() => isDone = true);
   const outgoing = () => readdirSync(sender.folder.file("data/state/outgoing"));
-  while (outgoing().length === 0) await sender.apply(...all.map(insert));
+  do await sender.apply(...all.map(insert)); while (outgoing().length === 0);
   await sender.apply(
     ...all.slice(0, -1).map(insert),
     command({ kind: "drop_database", id: IDS.length }),
