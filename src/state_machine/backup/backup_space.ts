@@ -9,10 +9,13 @@ import { BACKUP_RESERVE_BYTES, BACKUP_RESERVE_SHARE } from "../limits.ts";
 /** @throws {OperatingError} `disk_full` */
 export function assertBackupSpace(folder: string, neededBytes: number): void {
   if (neededBytes <= availableBackupBytes(folder)) return;
-  const { freeBytes } = spaceOf(folder);
+  const { freeBytes, totalBytes } = spaceOf(folder);
   throw new OperatingError(
     "disk_full",
-    `Cannot make backup: it needs ${neededBytes} bytes of temporary space, and ${freeBytes} are free in ${folder}`,
+    `Cannot make backup: it needs ${neededBytes} bytes of temporary space and must leave ` +
+      `${
+        reserveBytes(totalBytes)
+      } bytes for writes, but only ${freeBytes} bytes are free in ${folder}`,
   );
 }
 
@@ -21,5 +24,9 @@ export function availableBackupBytes(folder: string): number {
   const { freeBytes, totalBytes } = spaceOf(folder);
   // Some file systems do not report their size.
   if (totalBytes === 0) return Infinity;
-  return freeBytes - Math.min(BACKUP_RESERVE_BYTES, totalBytes * BACKUP_RESERVE_SHARE);
+  return freeBytes - reserveBytes(totalBytes);
+}
+
+function reserveBytes(totalBytes: number): number {
+  return Math.min(BACKUP_RESERVE_BYTES, Math.ceil(totalBytes * BACKUP_RESERVE_SHARE));
 }
