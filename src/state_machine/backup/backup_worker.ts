@@ -9,21 +9,25 @@
 import { renameSync, rmSync } from "node:fs";
 import type { BackupRequest } from "../../command/request.ts";
 import { serveJob } from "../../os/deno_worker_thread.ts";
+import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { joinPath, parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
+import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
-import { packArchive } from "../cut/archive.ts";
+import { CATALOG_PART, isArchive, packArchive } from "../cut/archive.ts";
 import { DEFAULT_FILE } from "../cut/cut_target.ts";
 import { asRefusal } from "../thread_errors.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
+import { editArchive } from "./archive_edit.ts";
 import { BackupFile, compress } from "./backup_file.ts";
+import { assertBackupSpace } from "./backup_space.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { removeSystemTables } from "./user_copy.ts";
 import { fillVectorIndexes } from "./vector_indexes.ts";
 
-/** `path` is the copy to convert. It is alone in its folder. */
+/** `path` is the copy to convert, or an archive to vacuum. It is alone in its folder. */
 export interface BackupJob {
   readonly library: LibraryLocation;
   readonly path: string;
@@ -33,6 +37,12 @@ export interface BackupJob {
 /** @returns the path of the backup. */
 export async function makeBackup({ library: location, path, request }: BackupJob): Promise<string> {
   const library = openLibrary(location);
+  if (isArchive(path)) {
+    editArchive(path, (name, partPath) => {
+      if (name !== CATALOG_PART) vacuumPart(library, partPath, request);
+    });
+    return request.compress ? await compress(path) : path;
+  }
   if (request.isChecked === true) checkDatabase(library, { path });
   if (request.isReplica === true) return request.compress ? await compress(path) : path;
   removeSystemTables(library, path);
@@ -40,6 +50,16 @@ export async function makeBackup({ library: location, path, request }: BackupJob
   if (request.format !== "sql") fillVectorIndexes(library, made);
   const result = request.format === "tar" ? packAlone(made) : made;
   return request.compress ? await compress(result) : result;
+}
+
+function vacuumPart(library: Library, path: string, request: BackupRequest): void {
+  assertBackupSpace(parentPath(path), fileBytes(path));
+  try {
+    renameSync(transform(library, path, request), path);
+  } catch (error) {
+    // Its schema may need a function that Dust lacks. It then keeps its free pages, and fails no other database.
+    if (!(error instanceof SqliteError) || error.class !== "result") throw error;
+  }
 }
 
 /** The archive of a cluster that has never had a named database has one part, and no catalog. */

@@ -95,23 +95,25 @@ export class Backups {
         ),
       ]);
       onCopied?.(state);
-      const worker = new URL("./backup_worker.ts", import.meta.url);
-      const job = { library: live.location, path, request };
-      const made = await runOnThread<typeof makeBackup>(worker, job);
-      return { ...this.#download(made, end), stateIndex: state.index };
+      return {
+        ...this.#download(await convert(live, path, request), end),
+        stateIndex: state.index,
+      };
     });
   }
 
   /** All databases in one tar file. @throws as `make`. */
-  makeArchive(live: LiveState, { compress }: BackupRequest): Promise<Backup> {
+  makeArchive(live: LiveState, request: BackupRequest): Promise<Backup> {
+    const { compress, vacuum } = request;
     return this.#inFolder(live, async (folder, end) => {
       const path = joinPath(folder, "archive");
       const { catalog, unavailable } = await this.#cut({
         purpose: "backup",
-        compress,
+        compress: compress && !vacuum,
         path,
         folder,
       });
+      if (vacuum) await convert(live, path, request);
       return {
         ...this.#download(compress ? `${path}.gz` : path, end),
         stateIndex: catalog.position.appliedIndex,
@@ -184,4 +186,10 @@ export class Backups {
     };
     return { folder, end };
   }
+}
+
+/** @returns the path of the result. */
+function convert(live: LiveState, path: string, request: BackupRequest): Promise<string> {
+  const worker = new URL("./backup_worker.ts", import.meta.url);
+  return runOnThread<typeof makeBackup>(worker, { library: live.location, path, request });
 }
