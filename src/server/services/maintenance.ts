@@ -20,7 +20,7 @@ export class MaintainedDatabase implements MaintenanceSource {
   writtenAfter(index: number): ReturnType<Required<MaintenanceSource>["writtenAfter"]> {
     const { named } = this.#database.require().stateMachine;
     const written = named.list().filter(({ lastIndex, settings }) =>
-      lastIndex > index && !settings.blocksWrites
+      lastIndex > index && !settings.blocksWrites && !settings.blocksReads
     );
     return {
       databases: written.map(({ id }) => new MaintainedDatabase(this.#database, id)),
