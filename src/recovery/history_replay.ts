@@ -75,6 +75,8 @@ export interface RestoredState {
   readonly next: TimedEntry | undefined;
   /** The named database that the entry after `index` writes to, if the replay has met one. */
   readonly nextDatabase?: string | undefined;
+  /** The id of the chosen database. */
+  readonly database: number;
   /** Of the chosen database, if it is a named one. */
   readonly settings: DatabaseSettings | undefined;
   /** The databases that an archive lacks, or has as they were before a load, because a copy is unusable. */
@@ -472,7 +474,16 @@ export class HistoryReplay {
     });
     if (stateIndex > index) await content.cancel();
     this.#assertReached(stateIndex);
-    return { content, index, timeMs: timeMs || plan.base.timeMs, next, settings, lost, diverged };
+    return {
+      content,
+      index,
+      timeMs: timeMs || plan.base.timeMs,
+      next,
+      database,
+      settings,
+      lost,
+      diverged,
+    };
   }
 }
 

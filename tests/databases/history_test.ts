@@ -1,7 +1,8 @@
 /** Named databases in a history: dropped ones, and copies that are truncated or gone. */
-import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import { startNode } from "../support/process.ts";
 import { rowsAfterAutoRestore } from "./backup_files.ts";
 import { Tenants } from "./tenants.ts";
@@ -115,4 +116,28 @@ Deno.test("the listing passes over a create or a drop that repeats an Idempotenc
   await api.json("POST /history/flush");
   const listed = await api.dust(`history ${folder.path} --db a`);
   deepStrictEqual(listed.match(/created|dropped|'\w'/g)?.join(), "created,dropped,created,'a'");
+});
+
+Deno.test("the restore of a name that was created again points to the dropped database", async () => {
+  using folder = new TemporaryFolder();
+  using outputs = new TemporaryFolder();
+  await using node = await startNode({ flags: ["--history", folder.path] });
+  const api = new Tenants(node);
+  const restore = (name: string) =>
+    api.dust(`restore --db a --from ${folder.path} --output ${outputs.file(name)}`);
+  await api.json("POST /history/flush");
+  await api.create("a");
+  doesNotMatch(await restore("first"), /dropped/);
+  await api.json("DELETE /v1/namespaces/a");
+  await api.manage("a/create");
+  for (const name of ["before-base", "after-base"]) {
+    const text = await restore(name);
+    const [, words] = /dropped an earlier database.*: dust (.* --output) /.exec(text) ?? [];
+    ok(words, text);
+    await api.dust(`${words} ${outputs.file(`${name}.old`)}`);
+    strictEqual(`${rowsOf(outputs.file(`${name}.old`), "SELECT a FROM t")}`, "a");
+    // A load of the default database is followed by a base.
+    const body = await (await api.fetch("GET /db/backup")).bytes();
+    await (await fetch(`${node.url}/db/load`, { method: "POST", body })).text();
+  }
 });

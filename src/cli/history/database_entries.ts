@@ -111,27 +111,37 @@ export async function readCatalog(store: HistoryStore, file: CatalogFile): Promi
   return decodeCatalog(new TextDecoder().decode(await store.readCatalog(file)), file.name);
 }
 
-/** @returns the index of the last entry that dropped a database of this name, if the history has one. */
+/**
+ * @param currentId that of the database that has the name now. To spare reading the whole history, the
+ * search then begins at the last base that has an earlier one, or else at the base before its creation.
+ * @returns the index of the last entry that dropped a database of this name, if one is found.
+ */
 export async function findLastDrop(
   database: string,
-  history: ClusterHistory,
-  store: HistoryStore,
+  { history, store }: { readonly history: ClusterHistory; readonly store: HistoryStore },
+  currentId?: number,
 ): Promise<number | undefined> {
-  let knownIndex = 0;
+  let [startIndex, endIndex] = [0, Infinity];
   for (const file of history.databases.catalogs.toReversed()) {
-    if (!(await readCatalog(store, file)).databases.some(({ name }) => name === database)) continue;
-    knownIndex = file.index;
-    break;
+    const found = (await readCatalog(store, file)).databases.find(({ name }) => name === database);
+    if (found === undefined) {
+      if (currentId !== undefined) startIndex ||= file.index;
+    } else if (found.id === currentId) endIndex = file.index;
+    else {
+      startIndex = file.index;
+      break;
+    }
   }
   const entries = new DatabaseEntries(history, store, { needsNames: true });
   let index: number | undefined;
-  for (const file of history.segments.filter(({ last }) => last > knownIndex)) {
+  for (const file of history.segments) {
+    if (file.last <= startIndex || file.first > endIndex) continue;
     for (
       const { entry, kind, name } of await entries.select((await store.readSegment(file)).entries)
     ) {
-      if (name === database) {
-        index = kind === "drop" ? entry.index : kind === "create" ? undefined : index;
-      }
+      if (name !== database) continue;
+      if (kind === "drop") index = entry.index;
+      else if (kind === "create" && currentId === undefined) index = undefined;
     }
   }
   return index;

@@ -1,8 +1,9 @@
 /** `dust restore --from`: rebuilds a past state from a history, and saves or loads it. */
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
+import { AssertionError } from "../../base/assert.ts";
 import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { suggestedCommand } from "../../base/suggested_command.ts";
+import { type CommandTarget, suggestedCommand } from "../../base/suggested_command.ts";
 import { momentText } from "../../history/moment.ts";
 import {
   isPastEnd,
@@ -260,9 +261,9 @@ async function rebuild(
       database: client.database,
       extensionPaths: values["extensions-path"],
       onProgress: (index) => done = index - plan.base.index,
-    });
+    }, historyTarget({ client, values }));
     progress.stop();
-    print(Deno.stderr, stateText(state) + warning);
+    print(Deno.stderr, stateText(state) + warning + (state.hint ?? ""));
     if (target.kind === "before" && client.target.database === undefined && state.nextDatabase) {
       print(
         Deno.stderr,
@@ -279,18 +280,38 @@ async function rebuild(
 /** The latest state of a dropped database is the one before its drop. */
 async function replayEvenIfDropped(
   options: HistoryReplayOptions & { readonly database: string },
-): Promise<RestoredState> {
+  command: CommandTarget,
+): Promise<RestoredState & { readonly hint?: string }> {
   const { plan: { history, target }, store, database } = options;
   try {
-    return await replayHistory(options);
+    const state = await replayHistory(options);
+    if (target.kind !== "latest" || database === DEFAULT_NAME) return state;
+    return { ...state, hint: await earlierDatabaseHint(options, state.database, command) };
   } catch (error) {
     if (!(error instanceof AbsentDatabaseError) || target.kind !== "latest") throw error;
-    const index = await findLastDrop(database, history, store);
+    const index = await findLastDrop(database, { history, store });
     if (index === undefined) throw error;
     print(Deno.stderr, `Entry ${index} dropped ${database}; rebuilding the state before that.\n`);
     const plan = planRestore([history], { target: { kind: "before", index }, cluster: "" });
     return await replayHistory({ ...options, plan });
   }
+}
+
+/** Returns "" unless a dropped database had the name before the one with this id. */
+async function earlierDatabaseHint(
+  { plan: { history }, store, database }: HistoryReplayOptions & { readonly database: string },
+  id: number,
+  command: CommandTarget,
+): Promise<string> {
+  const index = await findLastDrop(database, { history, store }, id).catch((error) => {
+    if (error instanceof AssertionError) throw error;
+    // The restore does not need the older files, which may be damaged or need another key.
+    return undefined;
+  });
+  if (index === undefined) return "";
+  const flags = { before: String(index), output: `${database}-before-${index}.sqlite` };
+  const save = suggestedCommand("restore", command, { flags });
+  return `Entry ${index} dropped an earlier database named ${database}. To save that one, run: ${save}\n`;
 }
 
 function stateText({ index, timeMs, next, isChecked }: RestoredState): string {
