@@ -21,12 +21,13 @@ import { OverlayFileSystem } from "../os/files/overlay_file_system.ts";
 import type { Library } from "../sqlite/library.ts";
 import {
   findRamState,
+  type InspectedPlace,
   inspectState,
   listStates,
   type StateInspection,
 } from "../state_machine/integrity/state_inspection.ts";
 import { PROGRESS_FILE_NAME } from "../state_machine/runaway/progress_file.ts";
-import { holdsOnlyMarker } from "../state_machine/storage/state_folders.ts";
+import { generationPath, holdsOnlyMarker } from "../state_machine/storage/state_folders.ts";
 import { BUILD_RECORD_NAMES, buildText, readBuildRecord } from "../data_directory/build_record.ts";
 import { earlierAppliedMax } from "../data_directory/replay_guard.ts";
 import { adviceFor } from "./inspection_advice.ts";
@@ -39,7 +40,7 @@ import {
   type ReportedState,
 } from "./inspection_report.ts";
 import { membersByLog } from "../data_directory/members_in_log.ts";
-import { inspectNamed, type NamedInspection } from "./named_inspection.ts";
+import { type FileState, type InspectedFile, listNamedFiles } from "./named_inspection.ts";
 import { hasUnfinishedRecovery, readPeersFile } from "./quorum_recovery.ts";
 
 /** The files in `state/` that a node keeps. */
@@ -204,21 +205,16 @@ class Inspection {
   }
 
   async #inspectDatabase(log: SegmentedLog | undefined): Promise<ReportedState | null> {
-    const { directory: dataDirectory, library, onLongStep, onProgress } = this.#options;
+    const { directory: dataDirectory, onLongStep, onProgress } = this.#options;
     const { generations, others } = listStates(dataDirectory);
     const generation = log?.snapshotPoint.generation ?? generations.at(-1);
     if (generation === undefined) return null;
     const place = { dataDirectory, generation, onLongStep, onProgress };
-    const found = inspectState(library, place);
-    for (const { file, offset, reason } of found.damages) {
-      this.#add("damaged", "state", reason, { file, offset: offset ?? null });
-    }
-    const problem = log === undefined ? undefined : await this.#problemWithHistory(found, log);
-    if (problem !== undefined) {
-      this.#add("damaged", "state", problem, { file: found.path, offset: null });
-    } else if (found.damages.length === 0) this.#add("ok", "state", stateText(found, generation));
+    const { problem, ...found } = await this.#inspectFile(place, {
+      path: generationPath(place),
+      problemWithHistory: (state) => log && this.#problemWithHistory(state, log),
+    });
     this.#isLegible = log !== undefined && problem === undefined && found.isLegible;
-    for (const note of found.notes) this.#add("note", "state", note);
     const leftovers = [
       ...generations.filter((each) => each !== generation),
       ...others.filter((name) =>
@@ -233,8 +229,7 @@ class Inspection {
       );
     }
     if (found.state === undefined) return null;
-    const named = await inspectNamed(library, place, { state: found.state, log });
-    if (named !== undefined) this.#addNamed(named, log);
+    await this.#inspectNamed(place, found.state, log);
     const { identity, record: { appliedIndex } } = found.state;
     // If the log does not match the database, its membership changes cannot be applied to it.
     const known = problem === undefined ? log : undefined;
@@ -242,28 +237,58 @@ class Inspection {
     return { cluster: identity.clusterId.toHex(), appliedIndex, ...members };
   }
 
-  #addNamed(
-    { fileCount, damages, notes, lastIndex }: NamedInspection,
+  async #inspectNamed(
+    place: InspectedPlace,
+    state: FileState,
     log: SegmentedLog | undefined,
-  ): void {
-    for (const { offset = null, reason: text, ...place } of damages) {
-      this.#parts.push({ part: "state", status: "damaged", text, ...place, offset });
+  ): Promise<void> {
+    const files = await listNamedFiles(place, { state, log });
+    if (files === undefined) return;
+    if ("reason" in files) {
+      this.#isLegible = false;
+      return this.#add("damaged", "state", files.reason, { file: files.file, offset: null });
     }
-    if (damages.length === 0) {
-      this.#add("ok", "state", `the catalog and ${fileCount} files of named databases are intact`);
+    let isIntact = true;
+    for (const file of files) {
+      const found = await this.#inspectFile(place, file);
+      isIntact &&= found.damages.length === 0;
+      this.#isAmnesic ||= (found.state?.record.appliedIndex ?? 0) > (log?.lastIndex ?? Infinity);
     }
-    for (const note of notes) this.#add("note", "state", note);
-    this.#isLegible &&= damages.every(({ database }) => database !== undefined);
-    this.#isAmnesic ||= lastIndex > (log?.lastIndex ?? Infinity);
+    if (isIntact) {
+      this.#add(
+        "ok",
+        "state",
+        `the catalog and ${files.length} files of named databases are intact`,
+      );
+    }
+  }
+
+  /** Checks the file of any database, and reports the findings. */
+  async #inspectFile(
+    place: InspectedPlace,
+    { path, database, problemWithHistory }: InspectedFile,
+  ): Promise<StateInspection & { readonly problem: string | undefined }> {
+    const found = inspectState(this.#options.library, place, path);
+    const problem = found.state && await problemWithHistory(found.state);
+    const damages = [...found.damages];
+    if (problem !== undefined) damages.push({ file: path, offset: undefined, reason: problem });
+    const label = database === undefined ? "" : `database ${database}: `;
+    for (const { file, offset = null, reason } of damages) {
+      const where = { file, offset, ...database !== undefined && { database } };
+      this.#parts.push({ part: "state", status: "damaged", text: label + reason, ...where });
+    }
+    if (damages.length === 0 && database === undefined) {
+      this.#add("ok", "state", stateText(found, place.generation));
+    }
+    for (const note of found.notes) this.#add("note", "state", label + note);
+    return { ...found, damages, problem };
   }
 
   /** Applies the startup check (D4), atomic snapshot install (S2) and hash chain (S3) rules. */
   async #problemWithHistory(
-    { state }: StateInspection,
+    { record, identity }: FileState,
     log: SegmentedLog,
   ): Promise<string | undefined> {
-    if (state === undefined) return undefined;
-    const { record, identity } = state;
     if (identity.clusterId.toHex() !== log.identity.clusterId.toHex()) {
       return "the database and the log belong to different clusters";
     }

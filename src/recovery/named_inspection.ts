@@ -1,12 +1,11 @@
-/** The part of `dust check` for the catalog and the named databases (D9). It changes nothing. */
+/** Checks the catalog (D9) for `dust check`, and lists the files of the named databases. It changes nothing. */
 import { existsSync, readdirSync } from "node:fs";
 import { FatalError } from "../base/errors.ts";
 import { matchesLog } from "../node/log/history_check.ts";
 import type { AppliedState, LogPort } from "../node/ports.ts";
 import { joinPath } from "../os/files/file_system.ts";
-import type { Library } from "../sqlite/library.ts";
 import { laterEnds } from "../state_machine/catalog/absent_files.ts";
-import type { CatalogRecord } from "../state_machine/catalog/catalog.ts";
+import type { CatalogDatabase, CatalogRecord } from "../state_machine/catalog/catalog.ts";
 import {
   catalogPath,
   databasesFolder,
@@ -14,40 +13,35 @@ import {
   idInName,
   indexInName,
   isCatalogName,
-  setAsidePath,
 } from "../state_machine/catalog/catalog_paths.ts";
 import { appliedStateOf } from "../state_machine/catalog/named_databases.ts";
 import { newestCatalogIndex, readCatalog } from "../state_machine/catalog/saved_catalogs.ts";
 import { stagedFolder, stagedNames } from "../state_machine/catalog/staged_catalog.ts";
+import type { StateDamage, StateInspection } from "../state_machine/integrity/state_inspection.ts";
+import { findAppliedMax } from "../state_machine/runaway/crash_records.ts";
 import {
-  type InspectedPlace,
-  inspectState,
-  type StateDamage,
-  type StateInspection,
-} from "../state_machine/integrity/state_inspection.ts";
+  type GenerationPlace,
+  livePath,
+  loadsFolder,
+} from "../state_machine/storage/state_folders.ts";
 import { appliedState } from "../state_machine/system_tables/state_record.ts";
+import { laterLoads } from "./later_loads.ts";
 
-type FileState = NonNullable<StateInspection["state"]>;
+export type FileState = NonNullable<StateInspection["state"]>;
 
-interface NamedDamage extends StateDamage {
-  /** @see PartReport.database */
+export interface InspectedFile {
+  readonly path: string;
+  /** Absent for the default database. @see PartReport.database */
   readonly database?: string;
+  /** Returns why the file does not belong to the log, or undefined if it does. */
+  problemWithHistory(state: FileState): Promise<string | undefined> | undefined;
 }
 
-export interface NamedInspection {
-  readonly damages: readonly NamedDamage[];
-  readonly notes: readonly string[];
-  /** Those that were inspected, and the newest entry in any of them. */
-  readonly fileCount: number;
-  readonly lastIndex: number;
-}
-
-/** @returns undefined if the node has never had a named database. */
-export async function inspectNamed(
-  library: Library,
-  place: InspectedPlace,
+/** @returns the catalog's damage if it is unusable; undefined if the node has never had a named database. */
+export async function listNamedFiles(
+  place: GenerationPlace,
   { state, log }: { readonly state: FileState; readonly log: LogPort | undefined },
-): Promise<NamedInspection | undefined> {
+): Promise<readonly InspectedFile[] | StateDamage | undefined> {
   const [folder, staged] = [databasesFolder(place.dataDirectory), new Set(stagedNames(place))];
   const names = staged.size > 0 || !existsSync(folder) ? [...staged] : readdirSync(folder);
   // The snapshot of a node in memory may be older than its first catalog, whose files a replay uses too.
@@ -69,48 +63,40 @@ export async function inspectNamed(
   if (log !== undefined && !await isInLog(appliedStateOf(catalog), log)) {
     return unusable(file, `the log does not continue the catalog at entry ${index}`);
   }
-  const [damages, notes]: [NamedDamage[], string[]] = [[], []];
-  let lastIndex = index;
+  const loaded = log === undefined || staged.size > 0 ? [] : await loadedSince(catalog, place, log);
   const known = new Map(catalog.databases.map((database) => [fileNameOf(database), database]));
   // These were created or loaded since the catalog was saved.
   const newer = names.flatMap((name) => /^(.*\.sqlite)(\.damaged)?$/.exec(name)?.[1] ?? [])
     .filter((name) => indexInName(name) > index);
   // A start passes over the entries of a file that a later entry drops or replaces.
   const ends = laterEnds(folder, index);
-  const needed = [...new Set([...known.keys(), ...newer])].filter((name) =>
-    indexInName(name) >= (ends.get(idInName(name)) ?? 0)
-  );
-  const titles = new Map(catalog.databases.map(({ id, name }) => [id, name]));
-  for (const name of needed) {
-    const path = joinPath(staged.has(name) ? stagedFolder(place) : folder, name);
-    const database = titles.get(idInName(name)) ?? name;
-    const label = `database ${database}`;
-    if (!existsSync(path) && existsSync(setAsidePath(path))) {
-      damages.push({
-        database,
-        file: path,
-        offset: undefined,
-        reason: `${label}: the file was set aside as ${setAsidePath(name)}`,
-      });
-      continue;
-    }
-    const found = inspectState(library, place, path);
-    const expected = {
-      catalog,
-      lastIndex: known.get(name)?.lastIndex,
-      clusterId: state.identity.clusterId,
-    };
-    const reason = found.state && await problemWithHistory(found.state, expected, log);
-    const all = reason === undefined
-      ? found.damages
-      : [...found.damages, { file: path, offset: undefined, reason }];
-    damages.push(
-      ...all.map((damage) => ({ ...damage, database, reason: `${label}: ${damage.reason}` })),
-    );
-    notes.push(...found.notes.map((note) => `${label}: ${note}`));
-    lastIndex = Math.max(lastIndex, found.state?.record.appliedIndex ?? 0);
-  }
-  return { fileCount: needed.length, damages, notes, lastIndex };
+  const needed = [...new Set([...known.keys(), ...newer, ...loaded.map(fileNameOf)])].filter((
+    name,
+  ) => indexInName(name) >= (ends.get(idInName(name)) ?? 0));
+  const titles = new Map([...catalog.databases, ...loaded].map(({ id, name }) => [id, name]));
+  const { clusterId } = state.identity;
+  return needed.map((name) => ({
+    path: joinPath(staged.has(name) ? stagedFolder(place) : folder, name),
+    database: titles.get(idInName(name)) ?? name,
+    problemWithHistory: (found) =>
+      problemWithHistory(found, { catalog, clusterId, lastIndex: known.get(name)?.lastIndex }, log),
+  }));
+}
+
+/** The databases that were loaded or forked after the catalog, and that no staged file (S6) can bring back. */
+async function loadedSince(
+  catalog: CatalogRecord,
+  { dataDirectory }: GenerationPlace,
+  log: LogPort,
+): Promise<readonly CatalogDatabase[]> {
+  const upTo = Math.min(findAppliedMax(dataDirectory) ?? log.hardState.commit, log.lastIndex);
+  return (await laterLoads(catalog, log, upTo)).filter(
+    ({ database, stagedName, isConditional }) => {
+      const wal = joinPath(databasesFolder(dataDirectory), `${fileNameOf(database)}-wal`);
+      const staged = livePath(joinPath(loadsFolder(dataDirectory), stagedName));
+      return (!isConditional || existsSync(wal)) && !existsSync(staged);
+    },
+  ).map(({ database }) => database);
 }
 
 async function problemWithHistory(
@@ -139,6 +125,6 @@ async function isInLog(applied: AppliedState, log: LogPort): Promise<boolean> {
   return applied.index <= log.lastIndex && await matchesLog(applied, log);
 }
 
-function unusable(file: string, reason: string): NamedInspection {
-  return { fileCount: 0, damages: [{ file, offset: undefined, reason }], notes: [], lastIndex: 0 };
+function unusable(file: string, reason: string): StateDamage {
+  return { file, offset: undefined, reason };
 }

@@ -112,6 +112,26 @@ Deno.test("a log is cut beside damaged databases, and a fork whose file is gone"
   await assertLacks(api, ["aside", "header", "page", "fork"]);
 });
 
+Deno.test("dust check finds the deleted file of a fork or a load that no saved catalog names", async () => {
+  await using cluster = await TestCluster.start(1);
+  const [member, api] = [cluster.members[0] as Member, await fill(cluster)];
+  for (const name of ["replayed", "loaded"]) await api.create(name);
+  for (const name of ["gone", "fork"]) await api.manage(`good/fork/${name}`);
+  await api.json("DELETE /v1/namespaces/gone");
+  const body = await (await api.fetch("GET /d/good/db/backup")).bytes();
+  await (await fetch(`${api.node.url}/d/loaded/db/load`, { method: "POST", body })).text();
+  await member.node.stop("SIGKILL");
+  rmSync(`${member.dataDirectory}/state/loads`, { recursive: true });
+  strictEqual((await dust("check", member.dataDirectory)).code, 0);
+  const folder = `${member.dataDirectory}/state/databases`;
+  for (const name of readdirSync(folder)) {
+    if (/^[679]-/.test(name)) rmSync(`${folder}/${name}`);
+  }
+  const { code, stdout } = await dust("check", member.dataDirectory);
+  strictEqual(code, 1);
+  match(stdout, /database fork: the file is missing[^]*only fork, loaded is affected/);
+});
+
 Deno.test("a node that lacks some databases can be trusted", async () => {
   await using cluster = await TestCluster.start(1);
   const [member, api] = [cluster.members[0] as Member, await fill(cluster)];

@@ -20,6 +20,7 @@ import {
   rmSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
+import { basename } from "node:path";
 import { AssertionError } from "../../base/assert.ts";
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { logIndex, term } from "../../base/ids.ts";
@@ -32,6 +33,7 @@ import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { checkpoint } from "../../sqlite/wal.ts";
 import { readWalFile } from "../../sqlite/wal_file.ts";
+import { setAsidePath } from "../catalog/catalog_paths.ts";
 import { findCopyDamage } from "../storage/copy_checksum.ts";
 import { checkStateFile } from "./database_check.ts";
 import { loadExtensionList } from "../extensions/extensions.ts";
@@ -128,7 +130,11 @@ export function inspectState(
 ): StateInspection {
   const sizeBytes = sizeOf(path);
   if (sizeBytes === undefined) {
-    const damage = { file: path, offset: undefined, reason: "the file is missing" };
+    const aside = setAsidePath(path);
+    const reason = sizeOf(aside) === undefined
+      ? "the file is missing"
+      : `the file was set aside as ${basename(aside)}`;
+    const damage = { file: path, offset: undefined, reason };
     const base = { path, sizeBytes: 0, hasWal: false, state: undefined, isLegible: false };
     return { ...base, damages: [damage], notes: [] };
   }
