@@ -214,10 +214,9 @@ export class OpenDatabase {
       const job = await this.#betweenBatches(async () => {
         const catalog = await this.captureCatalog(pending);
         const databases = catalog.databases.filter((database) => omits?.(database) !== true);
-        const files = [
-          { id: DEFAULT_DATABASE, path: this.live.path },
-          ...named.files(databases.filter(({ id, outage }) => !outage && !named.refusal(id))),
-        ];
+        const files = named.files(
+          databases.filter(({ id, outage }) => !outage && !named.refusal(id)),
+        );
         const shared = { library: this.live.location, gate: this.threads.readGate.memory };
         await cut.begin({
           ...shared,

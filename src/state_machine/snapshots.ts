@@ -197,14 +197,17 @@ export class Snapshots {
       const place = { dataDirectory: live.dataDirectory, generation: this.#generation };
       const path = isCopy ? generationPath(place) : live.path;
       const startedMs = clock.monotonicMs();
-      const [own] = await scans.scan([{ id: DEFAULT_DATABASE, path }], isCopy ? place : undefined);
-      // A generation that is no longer current may have been deleted during the scan.
-      if (own === undefined || place.generation !== this.#generation) return undefined;
-      const isComplete = own.damage === undefined && await named.scan((files) =>
-        scans.scan(files)
-      ) && own.isComplete;
-      if (isComplete) this.verifiedMs = startedMs;
-      return { ...own, isComplete, path, isCopy };
+      const scanned = await named.scan(async (files) => {
+        const results = await scans.scan(
+          files.with(0, { id: DEFAULT_DATABASE, path }),
+          isCopy ? place : undefined,
+        );
+        // A generation that is no longer current may have been deleted while it was read.
+        const isOutdated = results.length === 1 && place.generation !== this.#generation;
+        return isOutdated ? [] : results;
+      });
+      if (scanned?.isComplete) this.verifiedMs = startedMs;
+      return scanned && { ...scanned, path, isCopy };
     });
   }
 

@@ -45,8 +45,8 @@ class Replica implements AsyncDisposable {
     return applyOnThread(this.machine, drafts.map((draft, at) => draft(this.index + 1 + at)));
   }
 
-  async rows(id: number, sql: string) {
-    return rowsOf((this.machine.named.fileOf(id) ?? await this.machine.stats()).path, sql).flat();
+  rows(id: number, sql: string) {
+    return rowsOf(this.machine.named.fileOf(id).path, sql).flat();
   }
 
   async restart(generation = 1): Promise<void> {
@@ -104,7 +104,7 @@ Deno.test("an export has every database as of one entry, while they are written 
   for (const id of all) {
     const expected = [];
     for (let at = first + id; at <= index; at += all.length) expected.push(at);
-    deepStrictEqual(await receiver.rows(id, "SELECT a FROM t"), expected);
+    deepStrictEqual(receiver.rows(id, "SELECT a FROM t"), expected);
   }
 });
 
@@ -142,7 +142,7 @@ Deno.test("an export does not wait for the decision on a long write (D10)", asyn
   strictEqual((await machine.exportState()).index, index);
   strictEqual((await undecided).appliedIndex, index);
   await replica.apply(long);
-  deepStrictEqual(await replica.rows(1, "SELECT a FROM t"), [20_000_000]);
+  deepStrictEqual(replica.rows(1, "SELECT a FROM t"), [20_000_000]);
 });
 
 Deno.test("each kind of check finds one wrong row in any database (V1)", async () => {
@@ -184,7 +184,7 @@ Deno.test("a scan names the database whose index is corrupt", async () => {
   strictEqual((await machine.scan())?.isComplete, true);
   notStrictEqual(machine.verifiedAgeMs, undefined);
   const path = machine.named.fileOf(2).path;
-  await replica.rows(2, "PRAGMA wal_checkpoint(TRUNCATE)");
+  replica.rows(2, "PRAGMA wal_checkpoint(TRUNCATE)");
   await changeBytes(path, "original", "replaced");
   strictEqual((await machine.scan())?.isComplete, false);
   match(
@@ -225,7 +225,7 @@ Deno.test("of the databases that a snapshot lacks, the receiver keeps those that
   );
   await receiver.machine.activateGeneration(generation);
   deepStrictEqual(receiver.machine.named.faults().map(({ name }) => name), ["d2"]);
-  for (const id of [1, 3]) deepStrictEqual(await receiver.rows(id, "SELECT a FROM t"), [1]);
+  for (const id of [1, 3]) deepStrictEqual(receiver.rows(id, "SELECT a FROM t"), [1]);
 });
 
 Deno.test("the outcomes of batches keep their order when the writer's replies arrive together", async () => {

@@ -136,17 +136,19 @@ export class NamedDatabases implements NamedList {
     return this.refusal(id) ?? new OperatingError("quarantined", noCopyText(database.name));
   }
 
-  /** Scans the files that are here. @returns whether all databases were found intact. */
+  /** Scans the files that are here. @returns the default database's result, which is complete only if all are intact. */
   async scan(
     run: (files: readonly DatabaseFile[]) => Promise<readonly ScannedFile[]>,
-  ): Promise<boolean> {
+  ): Promise<ScannedFile | undefined> {
     const databases = this.list().filter(({ outage }) => outage === undefined);
-    const [files, known] = [this.files(databases), new Set(this.faults().map(({ id }) => id))];
-    const scans = files.length === 0 ? [] : await run(files);
-    let isComplete = true;
-    for (const [at, file] of files.entries()) {
+    const known = new Set(this.faults().map(({ id }) => id));
+    const [own, ...scans] = await run(this.files(databases));
+    if (own === undefined) return undefined;
+    let { isComplete } = own;
+    for (const [at, database] of databases.entries()) {
+      const file = databaseFile(this.#folder, database);
       const [scanned, now] = [scans[at], this.#byId.get(file.id)];
-      if (now?.fileIndex !== databases[at]?.fileIndex || now?.outage !== undefined) continue;
+      if (now?.fileIndex !== database.fileIndex || now.outage !== undefined) continue;
       if (scanned?.damage !== undefined) this.onDamage({ ...file, cause: scanned.damage });
       else if (scanned?.isComplete !== true) isComplete = false;
       // REINDEX can repair a file.
@@ -155,12 +157,15 @@ export class NamedDatabases implements NamedList {
         this.version += 1;
       }
     }
-    return isComplete && this.faults().length === 0;
+    return { ...own, isComplete: isComplete && this.faults().length === 0 };
   }
 
-  /** By id. */
+  /** The default database's file, and then those of `databases`, by id. */
   files(databases = this.list()): readonly DatabaseFile[] {
-    return databases.map((database) => databaseFile(this.#folder, database));
+    return [
+      this.#defaultFile,
+      ...databases.map((database) => databaseFile(this.#folder, database)),
+    ];
   }
 
   find(key: string | number = DEFAULT_DATABASE): CatalogDatabase | undefined {

@@ -4,13 +4,13 @@
  */
 import { assertDefined } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
-import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
-import { type FileDamage, openChecked, requireDamage } from "../file_damage.ts";
+import { type FileDamage, openChecked } from "../file_damage.ts";
+import { visitFiles, visitInSlices } from "../file_visits.ts";
 import { BUSY_TIMEOUT_MS, NAMED_READER_CACHE_KIB } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { readState, type StateRecord } from "../system_tables/state_record.ts";
@@ -94,10 +94,9 @@ export function cutService<Job extends CutJob, Part, Result>(
   const damages: FileDamage[] = [];
   let current: Job | undefined;
 
-  function leaveOut(file: DatabaseFile, error: unknown): void {
-    if (file.id === DEFAULT_DATABASE) throw error;
-    damages.push({ ...file, cause: requireDamage(error) });
-    parts.delete(file.id);
+  function leaveOut(damage: FileDamage): void {
+    damages.push(damage);
+    parts.delete(damage.id);
   }
 
   function* read(library: Library, file: DatabaseFile, job: Job): Generator<void, void, void> {
@@ -106,8 +105,6 @@ export function cutService<Job extends CutJob, Part, Result>(
     try {
       using pinned = pinFile(library, file, job.index);
       parts.set(file.id, yield* work.read(pinned, job));
-    } catch (error) {
-      leaveOut(file, error);
     } finally {
       gate.endCopy();
     }
@@ -132,7 +129,12 @@ export function cutService<Job extends CutJob, Part, Result>(
   return {
     beginCut: (job) => {
       const library = openLibrary((current = job).library);
-      for (const file of job.files) waiting.set(file.id, read(library, file, job));
+      for (const file of job.files) {
+        waiting.set(
+          file.id,
+          visitInSlices([file], leaveOut, () => read(library, file, job)),
+        );
+      }
     },
     pin,
     stepCut: () => {
@@ -145,13 +147,8 @@ export function cutService<Job extends CutJob, Part, Result>(
     },
     finishCut: async () => {
       const job = assertDefined(current, "finishCut: no cut");
-      for (const file of job.files.filter(({ id }) => parts.has(id))) {
-        try {
-          work.check?.(file, parts.get(file.id) as Part, job);
-        } catch (error) {
-          leaveOut(file, error);
-        }
-      }
+      const files = job.files.filter(({ id }) => parts.has(id));
+      visitFiles(files, leaveOut, (file) => work.check?.(file, parts.get(file.id) as Part, job));
       return { result: await work.finish(parts, job), damages };
     },
     endCut: () => begun.forEach((reading) => reading.return()),

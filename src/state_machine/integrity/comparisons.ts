@@ -10,6 +10,7 @@ import { CHECKED_DATABASES_MAX, type CheckRange } from "../../command/check_plan
 import type { CompareCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { LogEntry, StateDigest } from "../../node/ports.ts";
 import { WorkerThread } from "../../os/deno_worker_thread.ts";
 import type { LibraryLocation } from "../../sqlite/library_location.ts";
@@ -23,8 +24,8 @@ import { WantedDigest } from "./wanted_digest.ts";
 
 const DIGEST_WORKER = new URL("./digest_worker.ts", import.meta.url);
 
-/** The named databases at a compare entry. */
-interface Named {
+/** All databases at a compare entry, by id. */
+interface Databases {
   readonly files: readonly DatabaseFile[];
   readonly hasFault: (id: number) => boolean;
   readonly cuts: Cuts;
@@ -62,7 +63,10 @@ export class Comparisons {
    * Starts a digest of the current state, whose last applied entry is this one.
    * @returns a promise that resolves when entries may be applied again.
    */
-  begin({ index, payload }: Pick<LogEntry, "index" | "payload">, named: Named): Promise<void> {
+  begin(
+    { index, payload }: Pick<LogEntry, "index" | "payload">,
+    databases: Databases,
+  ): Promise<void> {
     if (this.#wanted.isStopped) return Promise.resolve();
     this.#thread ??= this.#start();
     this.#wanted.set(index);
@@ -75,14 +79,15 @@ export class Comparisons {
     const { range, omitted } = (decodeCommand(payload) as CompareCommand).plan ?? {};
     this.#abortCuts();
     const omittedIds = new Set(omitted);
-    const files = named.files.filter(({ id }) => !omittedIds.has(id));
+    const files = databases.files.filter(({ id }) => !omittedIds.has(id));
     const reached = filesIn(range, files);
     // A damaged database is healed alone (V3), and must not make this whole replica differ.
-    if ((range === undefined ? files : reached.files).some(({ id }) => named.hasFault(id))) {
+    if ((range === undefined ? files : reached.files).some(({ id }) => databases.hasFault(id))) {
       return Promise.resolve(running.digest.resolve(undefined));
     }
-    const whole = range === undefined && files.length > 0
-      ? this.#beginCut(index, { ...named, files })
+    // Too many files to hold open at once may follow the default one, so a cut reads them.
+    const whole = range === undefined && files.length > 1
+      ? this.#beginCut(index, { ...databases, files: files.slice(1) })
       : undefined;
     const own = this.#thread.call("compare", { index, range, ...reached })
       .finally(running.pinned.resolve);
@@ -108,7 +113,7 @@ export class Comparisons {
     await Promise.all([thread?.call("close", undefined), ...this.#cuts.values()]);
   }
 
-  #beginCut(index: number, { files, cuts }: Named): Promise<Digest | undefined> {
+  #beginCut(index: number, { files, cuts }: Databases): Promise<Digest | undefined> {
     const { location: library, gate } = this.#options;
     const cut = new Cut<CutJob, Digest>(DIGEST_WORKER, cuts);
     const digest = digestOfCut(cut, { library, gate, index, files }, this.#options).finally(() =>
@@ -164,9 +169,12 @@ function filesIn(
   all: readonly DatabaseFile[],
 ): { readonly files: readonly DatabaseFile[]; readonly nextId: number | undefined } {
   const files = all.filter(({ id }) =>
-    range?.kind === "next" ? id >= (range.from?.database ?? 0) : range?.databases?.includes(id)
+    range?.kind === "next"
+      ? id >= (range.from?.database ?? 0)
+      : id === DEFAULT_DATABASE || range?.databases?.includes(id)
   );
-  return { files: files.slice(0, CHECKED_DATABASES_MAX), nextId: files[CHECKED_DATABASES_MAX]?.id };
+  const count = CHECKED_DATABASES_MAX + (files[0]?.id === DEFAULT_DATABASE ? 1 : 0);
+  return { files: files.slice(0, count), nextId: files[count]?.id };
 }
 
 /** Whether an entry requests a digest of the state at its index. */

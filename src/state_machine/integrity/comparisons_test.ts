@@ -98,7 +98,7 @@ function expectedAt(index: number): { readonly content: string; readonly resultC
   return { content: slice.value, resultChain: String(resultChain) };
 }
 
-const NO_NAMED = { files: [], hasFault: () => false, cuts: new Cuts() };
+const NO_NAMED = { files: [{ id: 0, path: "" }], hasFault: () => false, cuts: new Cuts() };
 
 async function comparison(machine: StateMachine, index: number): Promise<StateDigest | undefined> {
   ok(machine.comparison !== undefined);

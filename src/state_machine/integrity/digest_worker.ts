@@ -10,6 +10,7 @@
 import { assert } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
 import type { CheckRange } from "../../command/check_plan.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { StateDigest } from "../../node/ports.ts";
 import { SystemClock } from "../../os/deno_system_clock.ts";
 import { serveThread } from "../../os/deno_worker_thread.ts";
@@ -18,20 +19,14 @@ import { SqliteError } from "../../sqlite/errors.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
-import { cutService, pinFile, type PinnedFile } from "../cut/cut_reader.ts";
-import { DamagedFile, type FileDamage, requireDamage } from "../file_damage.ts";
-import {
-  BUSY_TIMEOUT_MS,
-  DIGEST_PAUSE_FACTOR,
-  DIGEST_SLICE_BYTES,
-  READER_CACHE_KIB,
-} from "../limits.ts";
+import { cutService, pinFile } from "../cut/cut_reader.ts";
+import type { FileDamage } from "../file_damage.ts";
+import { visitFiles } from "../file_visits.ts";
+import { BUSY_TIMEOUT_MS, DIGEST_PAUSE_FACTOR, READER_CACHE_KIB } from "../limits.ts";
 import { ReadGate } from "../reader/read_gate.ts";
 import { asFatal } from "../thread_errors.ts";
-import { combineDigests, type Digest, unreadableDigest } from "./combined_digest.ts";
-import { digestNamedRange, WHOLE_DIGEST } from "./named_digests.ts";
-import { digestRange } from "./range_digest.ts";
-import { digestState } from "./state_digest.ts";
+import { unreadableDigest } from "./combined_digest.ts";
+import { type DigestedFile, digestedFile, digestFiles, WHOLE_DIGEST } from "./file_digests.ts";
 import { WantedDigest } from "./wanted_digest.ts";
 
 const STATE = "SELECT applied_index, result_chain FROM sqlite_dust_state";
@@ -79,12 +74,12 @@ interface DigestRequest {
   /** The last applied entry. */
   readonly index: number;
   readonly range: CheckRange | undefined;
-  /** The named databases that the range may reach, and the one after them. */
+  /** The databases that the range may reach, and the one after them. */
   readonly files: readonly DatabaseFile[];
   readonly nextId: number | undefined;
 }
 
-/** Apply pauses until `onPinned`. @returns undefined if the digest was canceled. */
+/** Apply pauses until `onPinned`. @returns undefined if the digest was canceled, or a named database is damaged. */
 function compare(request: DigestRequest): Omit<StateDigest, "index"> | undefined {
   assert(opened !== undefined, "digest_worker: not open");
   const { connection, gate } = opened;
@@ -93,9 +88,6 @@ function compare(request: DigestRequest): Omit<StateDigest, "index"> | undefined
     return computeDigest(opened, request);
   } catch (error) {
     if (isCode(error, "not_ready")) return undefined;
-    const file = error instanceof DamagedFile &&
-      request.files.find(({ path }) => path === error.path);
-    if (file) return void main.notify("onDamage", { ...file, cause: requireDamage(error) });
     if (!(error instanceof SqliteError)) throw error;
     return error.isUnreadable ? unreadableDigest(error) : undefined;
   } finally {
@@ -109,7 +101,12 @@ function computeDigest(
 ): ReturnType<typeof compare> {
   using cpuClock = new SystemClock("thread_cpu");
   const cpuBeforeMs = cpuClock.nowMs();
-  const shouldCancel = (): boolean => gate.isClosed || !wanted.is(index);
+  let isDamaged = false;
+  const onDamage = (damage: FileDamage): void => {
+    isDamaged = true;
+    main.notify("onDamage", damage);
+  };
+  const shouldCancel = (): boolean => isDamaged || gate.isClosed || !wanted.is(index);
   if (shouldCancel()) return undefined;
   connection.exec("BEGIN");
   const [[appliedIndex, resultChain] = []] = connection.query(STATE);
@@ -117,19 +114,23 @@ function computeDigest(
   if (Number(appliedIndex) > index) return undefined;
   assert(appliedIndex === index, "digest_worker: the state is not at the requested index");
   using held = new DisposableStack();
-  const named = files.map((file) => {
-    held.use(new ReadGate(gate.memory, file.id).beginCheck());
-    return held.use(pinFile(connection.library, file, index));
+  const pinned: DigestedFile[] = [];
+  visitFiles(files, onDamage, (file) => {
+    // The default database stays open, which keeps the pause of apply short.
+    if (file.id === DEFAULT_DATABASE) {
+      pinned.push({ ...file, connection, resultChain: String(resultChain) });
+    } else {
+      held.use(new ReadGate(gate.memory, file.id).beginCheck());
+      pinned.push(digestedFile(held.use(pinFile(connection.library, file, index))));
+    }
   });
+  if (isDamaged) return undefined;
   main.notify("onPinned", index);
-  using slices = digestAll({ connection, resultChain: String(resultChain) }, range, {
-    named,
-    nextId,
-  });
+  using slices = digestFiles(pinned, { range, nextId }, onDamage);
   for (;;) {
     const startMs = performance.now();
     const slice = slices.next();
-    if (slice.done === true) {
+    if (slice.done === true && !isDamaged) {
       const cpuMs = cpuClock.nowMs() - cpuBeforeMs;
       return { ...slice.value, ...range && { cpuMs } };
     }
@@ -137,27 +138,6 @@ function computeDigest(
     const pauseMs = (performance.now() - startMs) * DIGEST_PAUSE_FACTOR;
     wanted.pause(index, pauseMs);
   }
-}
-
-function* digestAll(
-  { connection, resultChain }: { readonly connection: Connection; readonly resultChain: string },
-  range: CheckRange | undefined,
-  { named, nextId }: { readonly named: readonly PinnedFile[]; readonly nextId: number | undefined },
-): Generator<void, Digest, void> {
-  if (range === undefined) {
-    return {
-      resultChain,
-      content: yield* digestState(connection, { sliceBytes: DIGEST_SLICE_BYTES }),
-    };
-  }
-  if (range.kind === "next" && range.from?.database !== undefined) {
-    return yield* digestNamedRange(named, range, { leftBytes: range.sizeBytes, nextId });
-  }
-  const { leftBytes = 0, ...rows } = yield* digestRange(connection, range);
-  const own = { resultChain, ...rows };
-  if (named.length === 0 || own.next !== undefined) return own;
-  const others = yield* digestNamedRange(named, range, { leftBytes, nextId });
-  return { ...combineDigests([own, others]), next: others.next };
 }
 
 const service = {

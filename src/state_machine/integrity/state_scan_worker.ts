@@ -13,7 +13,8 @@ import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
-import { damageIn, MISSING_FILE } from "../file_damage.ts";
+import { DamagedFile, damageIn, type FileDamage, MISSING_FILE } from "../file_damage.ts";
+import { visitFiles } from "../file_visits.ts";
 import { asFatal } from "../thread_errors.ts";
 import { configureForChecks, scanTable, setCheckCache, tablesToScan } from "./database_check.ts";
 import {
@@ -31,13 +32,13 @@ import type { GenerationPlace } from "../storage/state_folders.ts";
 
 export interface ScanRequest {
   readonly library: LibraryLocation;
-  /** The default database, or the named ones. */
+  /** By id, so the default database is first. */
   readonly files: readonly DatabaseFile[];
-  /** The generation, if the file is its durable copy; undefined for a live file. */
+  /** The generation, if the default database's file is its durable copy; undefined for a live file. */
   readonly copy: GenerationPlace | undefined;
   /** Shared memory of the read gate (reader/read_gate.ts). */
   readonly gate: SharedArrayBuffer;
-  /** One cell; 1 stops the scan. */
+  /** Two cells: 1 stops the scan while it reads the default database, or a named one. */
   readonly stop: SharedArrayBuffer;
   /** The loaded SQLite extensions. A copy made with other extensions cannot be verified. */
   readonly extensions: string;
@@ -54,24 +55,52 @@ export interface ScannedFile {
   readonly owedMs?: number;
 }
 
-const RUNNING = 0;
+/** Returns the mismatch, if any. */
+type ChecksumCheck = (throttle: ScanThrottle) => string | undefined;
 
+const RUNNING = 0;
+const INCOMPLETE: ScannedFile = { damage: undefined, isComplete: false };
+
+/** @returns a result for each file that the scan has reached, in their order. */
 export async function scan(request: ScanRequest): Promise<readonly ScannedFile[]> {
   const library = openLibrary(request.library);
+  const { files, copy } = request;
   const scanned: ScannedFile[] = [];
-  for (const file of request.files) {
-    scanned.push(await scanFile(library, { ...request, ...file }));
-    if (Atomics.load(new Int32Array(request.stop), 0) !== RUNNING) break;
+  const onDamage = ({ cause }: Pick<FileDamage, "cause">): void => {
+    scanned.push({ damage: cause, isComplete: false });
+  };
+  const verifyCopy = copy && await checksumCheck(copy);
+  let isStopped = false;
+  try {
+    visitFiles(files, onDamage, (file) => {
+      if (isStopped) return;
+      const isDefault = file.id === DEFAULT_DATABASE;
+      const stop = new Int32Array(request.stop).subarray(isDefault ? 0 : 1);
+      scanned.push(
+        scanFile(library, { ...request, ...file }, {
+          stop,
+          verifyCopy: isDefault ? verifyCopy : undefined,
+        }),
+      );
+      isStopped = Atomics.load(stop, 0) !== RUNNING;
+    });
+  } catch (error) {
+    if (!(error instanceof DamagedFile)) throw error;
+    onDamage({ cause: error.finding });
   }
   return scanned;
 }
 
-async function scanFile(
+/** @throws {DamagedFile} */
+function scanFile(
   library: Library,
   request: ScanRequest & DatabaseFile,
-): Promise<ScannedFile> {
-  const gate = request.copy === undefined ? new ReadGate(request.gate, request.id) : undefined;
-  const stop = new Int32Array(request.stop);
+  { stop, verifyCopy }: {
+    readonly stop: Int32Array<SharedArrayBuffer>;
+    readonly verifyCopy: ChecksumCheck | undefined;
+  },
+): ScannedFile {
+  const gate = verifyCopy === undefined ? new ReadGate(request.gate, request.id) : undefined;
   const isLarge = request.id !== DEFAULT_DATABASE || fileBytes(request.path) > SCAN_LARGE_BYTES;
   const throttle = new ScanThrottle({
     gate,
@@ -80,8 +109,8 @@ async function scanFile(
     nowMs: () => performance.now(),
     waitMs: (durationMs) => void Atomics.wait(stop, 0, RUNNING, durationMs),
   });
-  const changed = await checksumMismatch(request, throttle);
-  if (changed !== undefined) return { damage: changed, isComplete: false };
+  const changed = verifyCopy?.(throttle);
+  if (changed !== undefined) throw new DamagedFile(request.path, changed);
   try {
     using connection = Connection.open(library, {
       path: request.path,
@@ -92,16 +121,13 @@ async function scanFile(
     setCheckCache(connection, request);
     configureForChecks(connection);
     const [[extensions] = []] = connection.query("SELECT extensions FROM sqlite_dust_state");
-    if (extensions !== request.extensions) {
-      return { damage: undefined, isComplete: false };
-    }
+    if (extensions !== request.extensions) return INCOMPLETE;
     setProgressHandler(connection, SCAN_STEPS, () => throttle.shouldContinue());
     let isComplete = true;
     for (const table of tablesToScan(connection)) {
       const scanned = scanWithRetries(connection, { table, throttle, gate });
-      if (scanned?.damage !== undefined || throttle.isStopped) {
-        return { damage: scanned?.damage, isComplete: false };
-      }
+      if (scanned?.damage !== undefined) throw new DamagedFile(request.path, scanned.damage);
+      if (throttle.isStopped) return INCOMPLETE;
       if (scanned === undefined) isComplete = false;
     }
     return { damage: undefined, isComplete, ...throttle.owedMs > 0 && { owedMs: throttle.owedMs } };
@@ -111,28 +137,27 @@ async function scanFile(
     const damage = isMissing
       ? MISSING_FILE
       : damageIn(error) ?? (error.isUnreadable ? error.message : undefined);
-    return { damage, isComplete: false };
+    if (damage === undefined) return INCOMPLETE;
+    throw new DamagedFile(request.path, damage);
   }
 }
 
 /**
- * Verifies the checksum of a durable copy. A missing copy is no longer in use and passes. This must
+ * Returns the check of a durable copy. A missing copy is no longer in use and passes. The check must
  * run before SQLite opens the file (SQLite owns its files, S1).
  */
-async function checksumMismatch(
-  { copy }: ScanRequest,
-  throttle: ScanThrottle,
-): Promise<string | undefined> {
-  if (copy === undefined) return undefined;
+async function checksumCheck(copy: GenerationPlace): Promise<ChecksumCheck> {
   // Imported lazily: with its Node.js dependencies, the module costs the thread 2 MB.
   const { findCopyDamage } = await import("../storage/copy_checksum.ts");
-  try {
-    return findCopyDamage(copy, () => throttle.pauseIfDue());
-  } catch (error) {
-    // SQLite will hit any other system error too, when it opens the file.
-    if (error instanceof Error && "code" in error) return undefined;
-    throw error;
-  }
+  return (throttle) => {
+    try {
+      return findCopyDamage(copy, () => throttle.pauseIfDue());
+    } catch (error) {
+      // SQLite will hit any other system error too, when it opens the file.
+      if (error instanceof Error && "code" in error) return undefined;
+      throw error;
+    }
+  };
 }
 
 /**

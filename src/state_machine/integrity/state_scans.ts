@@ -2,7 +2,6 @@
  * Runs integrity scans of state files, one at a time, each on its own thread
  * (state_scan_worker.ts).
  */
-import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { runOnThread } from "../../os/deno_worker_thread.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import type { GenerationPlace } from "../storage/state_folders.ts";
@@ -15,17 +14,16 @@ export type StateScansOptions = Omit<ScanRequest, "files" | "copy" | "stop">;
 /** One instance per live file, on the main thread. */
 export class StateScans {
   readonly #options: StateScansOptions;
-  readonly #stop = new Int32Array(new SharedArrayBuffer(4));
+  readonly #stop = new Int32Array(new SharedArrayBuffer(8));
   #running: Promise<unknown> = Promise.resolve();
   #isClosed = false;
-  #isNamed = false;
 
   constructor(options: StateScansOptions) {
     this.#options = options;
   }
 
   /**
-   * Scans whole files. For a durable copy, `copy` identifies its generation.
+   * Scans whole files. For a durable copy of the default database, `copy` identifies its generation.
    * @returns a result for each file that it has reached; none after `close`.
    * @throws {FatalError} if the thread fails.
    */
@@ -36,7 +34,6 @@ export class StateScans {
     await this.#running;
     if (this.#isClosed) return [];
     Atomics.store(this.#stop, 0, 0);
-    this.#isNamed = files[0]?.id !== DEFAULT_DATABASE;
     const request = { ...this.#options, files, copy, stop: this.#stop.buffer };
     const source = new URL("./state_scan_worker.ts", import.meta.url);
     const scanned = runOnThread<typeof scan>(source, request);
@@ -46,9 +43,10 @@ export class StateScans {
 
   /** Stops a scan of the default database, which would keep the space of a deleted file in use. */
   cancel(): void {
-    if (this.#isNamed && !this.#isClosed) return;
-    Atomics.store(this.#stop, 0, STOPPED);
-    Atomics.notify(this.#stop, 0);
+    for (const cell of this.#isClosed ? [0, 1] : [0]) {
+      Atomics.store(this.#stop, cell, STOPPED);
+      Atomics.notify(this.#stop, cell);
+    }
   }
 
   /** Also prevents new scans. Idempotent. */
