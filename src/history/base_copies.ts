@@ -47,7 +47,7 @@ interface Prepared {
 
 export class BaseCopies {
   /** Set by the leader. A base leaves out the named databases that are stored already. */
-  files: Pick<StoredFiles, "databases" | "onStored"> | undefined;
+  files: Pick<StoredFiles, "bases" | "databases" | "onStored"> | undefined;
   readonly #source: HistorySource;
   readonly #store: HistoryStore;
   readonly #clock: Clock;
@@ -211,9 +211,11 @@ export class BaseCopies {
 
   #copyState(onCopied: () => void): Promise<StateCopy> {
     const { build } = this.#owner;
+    const isTrusted =
+      (this.#source.divergenceIndex?.() ?? 0) <= (this.files?.bases.at(-1)?.index ?? 0);
     return this.#source.copyState(
       onCopied,
-      (database) => this.files?.databases.copyAt(database, build) !== undefined,
+      (database) => isTrusted && this.files?.databases.copyAt(database, build) !== undefined,
     );
   }
 

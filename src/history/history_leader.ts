@@ -254,6 +254,7 @@ export class HistoryLeader {
     if (!this.#hasRange) return "the history has a gap";
     // A second base at one index would be no better than the first.
     if (source.applied().index <= base.index) return undefined;
+    if ((source.divergenceIndex?.() ?? 0) > base.index) return "a replica had diverged";
     if (this.#incompleteIndex === base.index) return "a file was lost";
     if (this.#files.databases.lackedBy(base).some((id) => isAvailable(source, id))) {
       return "an unavailable database is back, or was dropped";

@@ -64,6 +64,8 @@ export interface HistorySource {
     isStored: (database: NamedDatabase) => boolean,
   ): Promise<StateCopy>;
   readonly named?: NamedList;
+  /** Hashes and copies from before this entry may stem from a leader that had diverged (V1). */
+  divergenceIndex?(): number;
   /** Copies one named database. @param onCopied as for `copyState`. */
   copyDatabase?(id: number, onCopied?: () => void): Promise<Omit<StateCopy, "timeMs">>;
   /** The leader's report, if it has one. @throws {OperatingError} */

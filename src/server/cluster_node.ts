@@ -122,7 +122,7 @@ export async function openClusterNode(options: ClusterNodeOptions): Promise<Clus
     maxWriteMs: raft.maxWriteMs,
   });
   const { status, writes, gauges } = node;
-  const history = await options.openHistory?.({ status, writes, gauges, data, port });
+  const history = await options.openHistory?.({ status, writes, gauges, health, data, port });
   const isTrusted = (): boolean => health.mayRead;
   const parts = { ...options, ...node, log, stateMachine, health, isTrusted, peers, history };
   const cluster = new ClusterNode(node, parts);

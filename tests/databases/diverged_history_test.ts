@@ -1,9 +1,9 @@
 /** A history whose leader had a silently changed row in one named database. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { rowsOf } from "../../src/state_machine/testing/loads.ts";
-import { TestCluster } from "../support/cluster.ts";
+import { eventually, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import { rowsAfterAutoRestore } from "./backup_files.ts";
 import { fileOf } from "./damaged_files.ts";
 import { Tenants } from "./tenants.ts";
@@ -65,4 +65,27 @@ Deno.test("a database whose replay gives other results does not stop the restore
   strictEqual(await restored("bad"), expected.bad);
   match(await api.dust(`history ${dir} --replay`), /match the cluster's hashes/);
   deepStrictEqual(await rowsAfterAutoRestore({ dir }), expected);
+});
+
+Deno.test("after a diverged leader, its successor stores all databases again (V1)", async () => {
+  using folder = new TemporaryFolder();
+  const dir = folder.path;
+  await using cluster = await TestCluster.start(3, { flags: [...STEADY_LEADER, "--history", dir] });
+  const leader = await cluster.leader();
+  const api = new Tenants(leader.node);
+  await api.write("default", "CREATE TABLE t(a)");
+  await api.create("bad");
+  await api.manage("bad/fork/idle");
+  await api.json("POST /history/flush");
+  const copy = `${dir}/${readdirSync(dir).find((name) => name.includes("_database_2_"))}`;
+  // It stands for a copy of wrong rows, which no later write replaces.
+  writeFileSync(copy, "");
+  rowsOf(fileOf(leader, 1), "INSERT INTO t VALUES('other')");
+  const index = await api.write("bad", "UPDATE t SET a = a || '!'");
+  await api.json("POST /history/flush");
+  const hasNewBase = () =>
+    readdirSync(dir).some((name) => Number(/_(\d+)_base_/.exec(name)?.[1]) > index);
+  await eventually(() => /until it is re-seeded/.test(leader.node.log()), "the quarantine");
+  await eventually(hasNewBase, "a new base");
+  deepStrictEqual(await rowsAfterAutoRestore({ dir }), { default: "", bad: "bad!", idle: "bad" });
 });

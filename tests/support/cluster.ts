@@ -232,7 +232,10 @@ export async function untilFacts<Facts>(
 }
 
 /** Waits until `isSo` holds. @throws {Error} on timeout. */
-export async function eventually(isSo: () => Promise<boolean>, what: string): Promise<void> {
+export async function eventually(
+  isSo: () => boolean | Promise<boolean>,
+  what: string,
+): Promise<void> {
   const untilMs = performance.now() + SETTLE_MS_MAX;
   // The pause grows, because each poll takes processor time from the nodes.
   for (let pauseMs = 20; performance.now() < untilMs; pauseMs = Math.min(pauseMs + 5, LOOK_MS)) {

@@ -61,6 +61,8 @@ export class ReplicaHealth {
    * retained: this node's snapshot would leave that copy without the later entries.
    */
   awaitsCopy = false;
+  /** The last check result that has found another member to have diverged, but not this node; 0 for none. */
+  divergenceIndex = 0;
   #record: HealthRecord;
   #isUndecided = false;
   #areSnapshotsBlocked = false;

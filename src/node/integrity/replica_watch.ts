@@ -344,7 +344,9 @@ export class ReplicaWatch implements NodeObserver {
     } else if (result.kind === "decided" && result.diverged.length > 0) {
       this.#alarm({ kind: "diverged", index, members: result.diverged });
       builds?.onDiverged(result.diverged, clock.monotonicMs());
-      if (!result.diverged.includes(status.id)) return;
+      const isAmongThem = result.diverged.includes(status.id);
+      health.divergenceIndex = isAmongThem ? 0 : verdictIndex;
+      if (!isAmongThem) return;
       const isAllowed = health.mayQuarantine(status.id, configuration);
       this.#maybeQuarantine({ index, verdictIndex }, { isAllowed });
     }

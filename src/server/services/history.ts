@@ -3,6 +3,7 @@ import { notLeader } from "../../base/errors.ts";
 import type { Config } from "../../config/config.ts";
 import { HistoryService } from "../../history/history_service.ts";
 import type { HistorySource, StateCopy } from "../../history/history_source.ts";
+import type { ReplicaHealth } from "../../node/integrity/replica_health.ts";
 import type { Node } from "../../node/node.ts";
 import { DecisionScan } from "../../node/runaway/decision_scan.ts";
 import type { Clock } from "../../os/clock.ts";
@@ -37,6 +38,7 @@ const BASE_REQUEST = {
 interface OpenedNode extends Pick<Node, "status" | "writes" | "gauges"> {
   readonly data: OpenedData;
   readonly port: PeerPort;
+  readonly health: Pick<ReplicaHealth, "divergenceIndex">;
 }
 
 /** Creates the service for a node that is open and has not started. */
@@ -91,7 +93,7 @@ export async function historyOpener(
 }
 
 function sourceOf(
-  { data, port, status, writes, gauges }: OpenedNode,
+  { data, port, status, writes, gauges, health }: OpenedNode,
   identity: Pick<HistorySource, "clusterId" | "ancestors" | "build">,
 ): HistorySource {
   const { log, stateMachine } = data;
@@ -107,6 +109,7 @@ function sourceOf(
     leaderTerm: () => status.isLeader && status.isReady ? status.term : undefined,
     nowMs: () => writes.timeMs,
     named: stateMachine.named,
+    divergenceIndex: () => health.divergenceIndex,
     copyState: (onCopied, omits) => copyState(stateMachine, { onCut: onCopied, omits }),
     copyDatabase: async (database, onCopied) => {
       const { content, stateIndex } = await stateMachine.backup(
