@@ -192,6 +192,7 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/databases/api_test.ts": "",
   "tests/databases/cut_test.ts": "keep their order",
   "tests/databases/healing_test.ts": "members heal single databases",
+  "tests/databases/other_programs_test.ts": "set back",
   "tests/databases/archive_test.ts": "a tar file of all databases",
   "tests/cli/production_test.ts": "",
   "tests/orms/rollback_test.ts": "",

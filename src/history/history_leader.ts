@@ -227,7 +227,7 @@ export class HistoryLeader {
       this.#files.databases,
       this.#files.bases.at(-1),
     ];
-    if (named?.hasCatalog !== true || base === undefined) return [];
+    if (named === undefined || base === undefined) return [];
     if (this.#uncopied?.version !== named.version || this.#uncopied.files !== files) {
       this.#uncopied = {
         version: named.version,

@@ -279,9 +279,8 @@ export class HistoryReplay {
   }
 
   /** The path of the chosen database's live file. */
-  async livePath(): Promise<string> {
-    const { machine } = this.#options;
-    return (machine.named.fileOf(this.databaseId) ?? await machine.stats()).path;
+  get livePath(): string {
+    return this.#options.machine.named.fileOf(this.databaseId).path;
   }
 
   /** @returns the path of a copy of the chosen database. */

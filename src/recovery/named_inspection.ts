@@ -5,7 +5,7 @@ import { matchesLog } from "../node/log/history_check.ts";
 import type { AppliedState, LogPort } from "../node/ports.ts";
 import { joinPath } from "../os/files/file_system.ts";
 import { laterEnds } from "../state_machine/catalog/absent_files.ts";
-import type { CatalogDatabase, CatalogRecord } from "../state_machine/catalog/catalog.ts";
+import type { CatalogRecord } from "../state_machine/catalog/catalog.ts";
 import {
   catalogPath,
   databasesFolder,
@@ -25,7 +25,7 @@ import {
   loadsFolder,
 } from "../state_machine/storage/state_folders.ts";
 import { appliedState } from "../state_machine/system_tables/state_record.ts";
-import { laterLoads } from "./later_loads.ts";
+import { type LaterLoad, laterLoads } from "./later_loads.ts";
 
 export type FileState = NonNullable<StateInspection["state"]>;
 
@@ -88,7 +88,7 @@ async function loadedSince(
   catalog: CatalogRecord,
   { dataDirectory }: GenerationPlace,
   log: LogPort,
-): Promise<readonly CatalogDatabase[]> {
+): Promise<readonly LaterLoad["database"][]> {
   const upTo = Math.min(findAppliedMax(dataDirectory) ?? log.hardState.commit, log.lastIndex);
   return (await laterLoads(catalog, log, upTo)).filter(
     ({ database, stagedName, isConditional }) => {

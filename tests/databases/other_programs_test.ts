@@ -2,8 +2,9 @@
 import { doesNotMatch, match, strictEqual } from "node:assert/strict";
 import { copyFileSync, renameSync } from "node:fs";
 import { createClient } from "@libsql/client/http";
-import { backup, DatabaseSync } from "node:sqlite";
-import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { Backup } from "../../src/sqlite/backup.ts";
+import { Connection } from "../../src/sqlite/connection.ts";
+import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { NAMES_CHECK_MS } from "../../src/state_machine/writer/databases/open_file.ts";
 import { eventually, type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
@@ -15,17 +16,22 @@ const UPDATE = "UPDATE t SET a = a || '!'";
 
 const api = ({ node }: Member) => new Tenants(node, {});
 
-async function copyDatabase(from: string, to: string): Promise<void> {
-  using source = new DatabaseSync(from, { readOnly: true });
-  await backup(source, to);
+const open = (path: string) => Connection.open(testLibrary(), { path, mode: "create" });
+
+/** As `.backup` and `.restore` of sqlite3 do it. */
+function copyDatabase(from: string, to: string): void {
+  using source = open(from);
+  using target = open(to);
+  using backup = new Backup({ source, target });
+  strictEqual(backup.step(-1), "done");
 }
 
-const REPLACEMENTS: Record<string, (old: string, path: string) => unknown> = {
+const REPLACEMENTS: Record<string, (old: string, path: string) => void> = {
   restored: copyDatabase,
-  foreign: async (_, path) => {
-    using source = new DatabaseSync(":memory:");
+  foreign: (old, path) => {
+    using source = open(`${old}.plain`);
     source.exec("CREATE TABLE t(a)");
-    await backup(source, path);
+    copyDatabase(source.path, path);
   },
   moved: renameSync,
   copied: (old, path) => {
@@ -43,10 +49,10 @@ Deno.test("a file that is set back or deleted under a running node takes no furt
   for (const [at, [name, replace]] of Object.entries(REPLACEMENTS).entries()) {
     await t.step(name, async () => {
       await api(member).create(name);
-      await copyDatabase(fileOf(member, at + 2), folder.file(name));
+      copyDatabase(fileOf(member, at + 2), folder.file(name));
       await api(member).write(name, UPDATE);
       strictEqual(await api(member).rows(name), `${name}!`);
-      await replace(folder.file(name), fileOf(member, at + 2));
+      replace(folder.file(name), fileOf(member, at + 2));
       await sleep(2 * NAMES_CHECK_MS);
       match(
         await api(member).send(`POST /d/${name}/db/execute`, [UPDATE]),
@@ -62,7 +68,7 @@ Deno.test("the log names a locked file, and its write goes on afterward", async 
   const member = await cluster.leader();
   await api(member).create("a");
   await api(member).rows("a");
-  using other = new DatabaseSync(fileOf(member, 1));
+  using other = open(fileOf(member, 1));
   other.exec("BEGIN IMMEDIATE");
   const written = api(member).write("a", UPDATE);
   await eventually(
@@ -89,7 +95,7 @@ Deno.test("a follower logs a transaction that it cannot repeat, because the lead
   await commit();
   strictEqual(await api(follower).rows("a"), "a!");
   doesNotMatch(follower.node.log(), report);
-  using other = new DatabaseSync(fileOf(leader, 1));
+  using other = open(fileOf(leader, 1));
   other.exec("INSERT INTO t VALUES('other')");
   await commit();
   await eventually(() => report.test(follower.node.log()), "the log line");

@@ -1,18 +1,15 @@
 /** Finds the database of each entry in a history. An entry has its id, which follows from all earlier creates. */
-import { assert, assertDefined } from "../../base/assert.ts";
-import { DATABASES_MAX, DEFAULT_NAME } from "../../base/named_database.ts";
-import type { CatalogCommand } from "../../command/command.ts";
-import { decodeCommand } from "../../command/command_decoder.ts";
+import { assertDefined } from "../../base/assert.ts";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { changesCatalog, kindByteOf } from "../../command/command_format.ts";
-import { CommandReader } from "../../command/command_reader.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ClusterHistory } from "../../history/cluster_history.ts";
 import type { CatalogFile } from "../../history/history_file.ts";
 import type { HistoryStore } from "../../history/history_store.ts";
 import { isWrite, type TimedEntry } from "../../history/segment.ts";
+import { DatabaseNames } from "../../recovery/database_names.ts";
 import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
 import { decodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
-import { CatalogRequests } from "../../state_machine/catalog/catalog_requests.ts";
 
 /** A write or a load, or the entry that has created or dropped a database. */
 export interface DatabaseEntry {
@@ -26,10 +23,7 @@ export class DatabaseEntries {
   readonly #store: HistoryStore;
   /** The catalogs that are not read yet. Each makes up for a gap before it. */
   readonly #catalogs: CatalogFile[];
-  #names = new Map<number, string>();
-  #taken = new Set<string>();
-  #lastId = 0;
-  #requests = new CatalogRequests();
+  #names = new DatabaseNames();
   /** The names are known as of this entry. */
   #index: number;
 
@@ -63,46 +57,14 @@ export class DatabaseEntries {
     }
     if (index <= this.#index || !changesCatalog(kindByteOf(payload))) return undefined;
     this.#index = index;
-    const command = decodeCommand(payload);
-    assert(
-      command.kind === "create_database" || "id" in command,
-      "DatabaseEntries: another kind of command",
-    );
-    if (!this.#admits(command, entry)) return undefined;
-    if (command.kind === "drop_database") {
-      const name = this.#names.get(command.id);
-      this.#names.delete(command.id);
-      this.#taken.delete(name ?? "");
-      return ["drop", name];
-    }
-    if (command.kind !== "create_database") return undefined;
-    if (command.replaces !== undefined) return ["write", this.#names.get(command.replaces)];
-    if (this.#taken.has(command.name) || this.#taken.size >= DATABASES_MAX) return undefined;
-    this.#names.set(++this.#lastId, command.name);
-    this.#taken.add(command.name);
-    return ["create", command.name];
-  }
-
-  /** Whether the command runs, by the rule of `CatalogEditor.apply`. A repeated request does not. */
-  #admits(command: CatalogCommand, { index, payload }: TimedEntry): boolean {
-    const { request } = command;
-    if (request === undefined) return true;
-    const reader = new CommandReader();
-    reader.open(payload);
-    const stamp = { index, timeMs: reader.nowMs };
-    if (this.#requests.find(request, stamp) !== undefined) return false;
-    if ("id" in command && !this.#names.has(command.id)) return false;
-    this.#requests.remember(request, stamp, "[]");
-    return true;
+    const change = this.#names.follow(entry);
+    return change && [change.kind === "replace" ? "write" : change.kind, change.name];
   }
 
   async #readCatalog(): Promise<void> {
     const file = assertDefined(this.#catalogs.shift(), "DatabaseEntries: no catalog");
-    const { databases, lastId, requests } = await readCatalog(this.#store, file);
-    this.#requests = new CatalogRequests(requests);
-    this.#names = new Map(databases.map(({ id, name }) => [id, name]));
-    this.#taken = new Set(this.#names.values());
-    [this.#lastId, this.#index] = [lastId, Math.max(this.#index, file.index)];
+    this.#names = new DatabaseNames(await readCatalog(this.#store, file));
+    this.#index = Math.max(this.#index, file.index);
   }
 }
 

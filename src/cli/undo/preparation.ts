@@ -74,7 +74,7 @@ export async function prepareUndo(
         if (span.load !== undefined) return;
         isChecked = replay.isChecked;
         step = "comparing rows";
-        prepared = await planFrom(await states.result(replay), { tables: values.table, folder });
+        prepared = await planFrom(states.result(replay), { tables: values.table, folder });
       });
     }
     progress.stop();

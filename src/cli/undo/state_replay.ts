@@ -99,14 +99,14 @@ export class StateReplay {
   }
 
   /** The files last while the replay of the last span is open. */
-  async result(replay: HistoryReplay): Promise<ReplayedStates> {
+  result(replay: HistoryReplay): ReplayedStates {
     const write = assertDefined(this.#write, "StateReplay: no write");
     const before = assertDefined(this.#before, "StateReplay: no state before the write");
     const after = assertDefined(this.#after, "StateReplay: no state after the write");
     // The rows that it has renumbered would look changed.
     const isVacuum = write.statements.every(({ sql }) => firstKeyword(sql) === "VACUUM") &&
       !write.isLoad;
-    const states = { before, after, now: await replay.livePath() };
+    const states = { before, after, now: replay.livePath };
     return { write, states, written: isVacuum ? [] : this.#written, later: this.#later };
   }
 

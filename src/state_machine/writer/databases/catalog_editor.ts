@@ -81,8 +81,7 @@ export class CatalogEditor {
     this.#catalog = options.catalog;
     this.#options = options;
     this.outages = new Outages(
-      { ...options, record: (_catalog, ...change) => this.#record(...change) },
-      options.catalog.position.appliedIndex,
+      { ...options, record: (...change) => this.#record(...change) },
     );
   }
 
@@ -219,7 +218,7 @@ export class CatalogEditor {
     const [old, path] = [this.#catalog.get(id), this.#pathOf(database)];
     const kind = old === undefined ? "created" : "loaded";
     const miss = (cause: string): EntryResult => {
-      this.outages.begin(this.#catalog, database, cause);
+      this.outages.begin(database, cause);
       return passedOver(database);
     };
     if (!this.#isWanted(database.name) || isPublished(path)) {

@@ -145,7 +145,7 @@ export class DatabaseSet implements Disposable {
   repair(id: number, repair: Repair): Repaired {
     let isDone = false;
     try {
-      isDone = this.editor.outages.repair(this.catalog, id, repair);
+      isDone = this.editor.outages.repair(id, repair);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
     }
@@ -193,7 +193,7 @@ export class DatabaseSet implements Disposable {
       const id = batch.database(answers.length);
       const cause = this.#confirmDamage(id, error);
       this.#options.untilDurable?.(batch.index(to - 1), undefined);
-      this.editor.outages.begin(this.catalog, this.catalog.get(id) as CatalogDatabase, cause);
+      this.editor.outages.begin(this.catalog.get(id) as CatalogDatabase, cause);
       const length = this.appliedIndex + 1 - batch.index(0);
       return outcomeOf(Array.from({ length }, (_, at) => answers[at]));
     }
@@ -223,7 +223,7 @@ export class DatabaseSet implements Disposable {
     const database = this.catalog.get(batch.database(at));
     if (database === undefined) return undefined;
     const [{ id }, index] = [database, batch.index(at)];
-    const action = this.editor.outages.actionFor(this.catalog, database, index);
+    const action = this.editor.outages.actionFor(database, index);
     if (action === "apply") return undefined;
     if (action === "pass") (this.#writes ??= []).push({ id, index, tables: [], sizeBytes: 0 });
     return this.#settle(

@@ -18,11 +18,11 @@ import { MISSING_FILE } from "../../file_damage.ts";
 import type { FileCache } from "./file_cache.ts";
 
 export interface OutagesOptions {
+  readonly catalog: Catalog;
   readonly folder: string;
   readonly files: Pick<FileCache, "close">;
   /** Changes the catalog, and tells the main thread. */
   readonly record: (
-    catalog: Catalog,
     kind: CatalogChange["kind"],
     database: CatalogDatabase,
   ) => void;
@@ -39,18 +39,18 @@ export class Outages {
   /** The load or fork whose file no member has. */
   #abandonedIndex = 0;
 
-  constructor(options: OutagesOptions, appliedIndex: number) {
+  constructor(options: OutagesOptions) {
     this.#options = options;
-    this.#ends = laterEnds(options.folder, appliedIndex);
+    this.#ends = laterEnds(options.folder, options.catalog.position.appliedIndex);
   }
 
   /** Decides on the entry at `index`, which may be the one that ends the outage. */
-  actionFor(catalog: Catalog, database: CatalogDatabase, index: number): "apply" | "wait" | "pass" {
+  actionFor(database: CatalogDatabase, index: number): "apply" | "wait" | "pass" {
     const { id, outage } = database;
     if (this.#held.has(id)) return "wait";
     if (outage === undefined) return "apply";
     if (index === outage.endIndex && isPublished(this.#pathOf(loadedAt(database, index)))) {
-      this.#options.record(catalog, "loaded", loadedAt(database, index));
+      this.#options.record("loaded", loadedAt(database, index));
       return "apply";
     }
     return index <= outage.endIndex || this.#passed.has(id) ? "pass" : "wait";
@@ -62,12 +62,12 @@ export class Outages {
   }
 
   /** Takes the database out of service. It need not be in the catalog yet. */
-  begin(catalog: Catalog, database: CatalogDatabase, cause: string): void {
+  begin(database: CatalogDatabase, cause: string): void {
     const { id } = database;
     this.#options.files.close(id);
     setAside(this.#pathOf(database));
     const outage = { cause, endIndex: this.#ends.get(id) ?? 0 };
-    this.#options.record(catalog, "lost", { ...database, outage });
+    this.#options.record("lost", { ...database, outage });
   }
 
   /** The database has a new file, or is dropped. */
@@ -77,16 +77,16 @@ export class Outages {
   }
 
   /** @see DatabaseCopiesPort.repair */
-  repair(catalog: Catalog, id: number, repair: Repair): boolean {
-    const [database, wasHeld] = [catalog.get(id), this.#held.has(id)];
+  repair(id: number, repair: Repair): boolean {
+    const [database, wasHeld] = [this.#options.catalog.get(id), this.#held.has(id)];
     if (repair.kind === "install") {
       const isCurrent = wasHeld && repair.index >= (database?.lastIndex ?? 0);
-      if (isCurrent) this.#install(catalog, id, repair);
+      if (isCurrent) this.#install(id, repair);
       return isCurrent;
     }
     this.end(id);
     if (repair.kind === "hold") this.#held.add(id);
-    else if (repair.kind === "dropped") this.#endAt(catalog, id, repair.index);
+    else if (repair.kind === "dropped") this.#endAt(id, repair.index);
     else {
       if (database?.outage !== undefined) this.#passed.add(id);
       this.#abandonedIndex = repair.missedIndex ?? this.#abandonedIndex;
@@ -95,21 +95,20 @@ export class Outages {
   }
 
   #install(
-    catalog: Catalog,
     id: number,
     { path: from, fileIndex }: Repair & { readonly kind: "install" },
   ): void {
-    const [database, path] = [catalog.get(id), this.#pathOf({ id, fileIndex })];
+    const [database, path] = [this.#options.catalog.get(id), this.#pathOf({ id, fileIndex })];
     this.#options.files.close(id);
     setAside(path);
     removeLeftWal(path);
     moveDurably(from, path);
     this.end(id);
-    if (fileIndex > catalog.position.appliedIndex) this.#endAt(catalog, id, fileIndex);
+    if (fileIndex > this.#options.catalog.position.appliedIndex) this.#endAt(id, fileIndex);
     else if (database !== undefined) {
       // This node may have passed over a load.
       const isLoaded = database.isLoaded || fileIndex !== database.fileIndex;
-      this.#options.record(catalog, "loaded", {
+      this.#options.record("loaded", {
         ...database,
         fileIndex,
         isLoaded,
@@ -119,11 +118,11 @@ export class Outages {
     for (const each of [path, ...database ? [this.#pathOf(database)] : []]) removeSetAside(each);
   }
 
-  #endAt(catalog: Catalog, id: number, index: number): void {
-    const database = catalog.get(id);
+  #endAt(id: number, index: number): void {
+    const database = this.#options.catalog.get(id);
     this.#ends.set(id, index);
     if (database !== undefined) {
-      this.begin(catalog, database, database.outage?.cause ?? MISSING_FILE);
+      this.begin(database, database.outage?.cause ?? MISSING_FILE);
     }
   }
 
