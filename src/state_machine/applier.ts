@@ -38,7 +38,7 @@ export interface ApplierOptions {
   readonly named: NamedDatabases;
   readonly pending: PendingWrite;
   readonly loads: Pick<LoadFiles, "stagedNames" | "claim">;
-  readonly crashes: Pick<CrashRecords, "onBlocked" | "onAborted">;
+  readonly crashes: Pick<CrashRecords, "onApplied" | "onBlocked" | "onAborted">;
   readonly host: Pick<Host, "liveFileBytes">;
   readonly clock: Clock;
   readonly onFatal: (error: unknown) => void;
@@ -138,6 +138,7 @@ export class Applier {
     if (state.index !== this.applied.index) {
       this.applied = appliedState(state, this.applied);
       this.costs.record(state.index, reply.costMs);
+      if (!this.#current.isClosed) this.#options.crashes.onApplied(state.index);
     }
     this.#followCatalog(reply);
     this.onWritten?.(reply.written);

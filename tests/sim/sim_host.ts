@@ -32,6 +32,7 @@ import {
 export const CRASHES = {
   ...NO_CRASHES,
   onBlocked: () => {},
+  onApplied: () => {},
   onAborted: () => {},
   mayAbort: () => false,
   [Symbol.dispose]: () => {},

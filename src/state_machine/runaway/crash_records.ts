@@ -2,7 +2,7 @@
  * This node's part of the crash-loop breaker (A4b): finds the entry that crashes it.
  *
  * After a crash, the entries that were running are suspects and run one at a time. A suspect that
- * crashes `CRASHES_MAX` processes alone, or hangs one, is poison: the node does not run it again,
+ * crashes `CRASHES_MAX` processes in a row alone, or hangs one, is poison: the node does not run it again,
  * and waits for the cluster's decision (node/runaway/crash_loop_breaker.ts). An orderly exit for
  * another reason, such as SIGTERM or a failed disk, does not count as a crash.
  */
@@ -128,6 +128,12 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     this.#blocked = { index, statement: sqlOf(payload) };
     const text = "A write hung or repeatedly crashed this node; waiting for the cluster's decision";
     this.#options.logger.error(text, this.#blocked);
+  }
+
+  /** A replay may be killed at the same slow entry again, although a process has got past it in between. */
+  onApplied(index: number): void {
+    const { crashCount, suspects } = this.#notes;
+    if (crashCount > 0 && index >= suspects.last) this.#note({ crashCount: 0 });
   }
 
   onAborted(index: number): void {

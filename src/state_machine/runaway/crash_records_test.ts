@@ -79,6 +79,21 @@ Deno.test("CrashRecords blames no entry when crashes occur in different ones", a
   deepStrictEqual(await directory.poison(), []);
 });
 
+Deno.test("CrashRecords counts only the crashes since the entry was last applied", async () => {
+  using directory = await Directory.make();
+  const applyUpTo = async (index: number) => {
+    using records = await directory.open();
+    records.onApplied(index);
+  };
+  await directory.crashIn(7);
+  await applyUpTo(7);
+  await directory.crashIn(7);
+  deepStrictEqual(await directory.poison(), []);
+  await applyUpTo(6);
+  await directory.crashIn(7);
+  deepStrictEqual((await directory.poison()).length, 1);
+});
+
 Deno.test("CrashRecords counts an exit only when the writer blames the entry", async () => {
   using directory = await Directory.make();
   for (let count = 0; count < 3; count++) await directory.crashIn(5, 5, exit);
