@@ -4,6 +4,7 @@ import { readdirSync, statSync } from "node:fs";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import { eventually, get, type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import { sleep } from "../support/process.ts";
 import { DAMAGES, fileOf } from "./damaged_files.ts";
 import { Tenants } from "./tenants.ts";
 
@@ -293,4 +294,22 @@ Deno.test("a long write right after a load gets its decision, on a node with a h
   }
   match(`${(await Promise.all(answers))[2]}`, /execute timeout/);
   strictEqual(await api(member).rows("a"), "a");
+});
+
+Deno.test("a member that answers late is not taken to have no copy (V3)", async () => {
+  await using cluster = await TestCluster.start(2, { flags: FLAGS });
+  const [holder, member] = cluster.members as [Member, Member];
+  await api(holder).create("a");
+  await untilStored(member, 1, "a");
+  Deno.kill(holder.node.pid, "SIGSTOP");
+  try {
+    DAMAGES.missing(fileOf(member, 1));
+    match(await api(member).send("GET /d/a/db/backup?noleader"), /^503 .*database a is damaged/);
+    await sleep(3_000);
+    doesNotMatch(member.node.log(), /no running member/);
+    await eventually(() => /no running member/.test(member.node.log()), "the advice to restore");
+  } finally {
+    Deno.kill(holder.node.pid, "SIGCONT");
+  }
+  await untilStored(member, 1, "a");
 });

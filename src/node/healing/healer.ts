@@ -70,6 +70,8 @@ interface Job {
   betterLeaders: readonly NodeId[];
   /** Whether every member has answered that it has no copy. */
   isHopeless: boolean;
+  /** Since when every search has found no copy; Infinity if the last has not. */
+  noCopyMs: number;
   /** What apply was waiting for when the last attempt began. */
   awaited: AwaitedLoad | undefined;
   reported: string;
@@ -161,6 +163,7 @@ export class Healer implements NodeObserver {
     const kinds = [...answers.values()];
     const hasNoCopy = source === undefined && !kinds.includes("later");
     job.isHopeless = hasNoCopy && !kinds.includes(undefined);
+    job.noCopyMs = hasNoCopy ? Math.min(job.noCopyMs, this.#nowMs) : Infinity;
     // Dust 0.5.0 does not answer, and runs only with all its files.
     const isMixed = status.featureLevel < FEATURE_LEVEL_HEALING;
     job.betterLeaders = [...answers.keys()].filter((member) => isMixed && !answers.get(member));
@@ -169,7 +172,9 @@ export class Healer implements NodeObserver {
       return hasNoCopy ? await this.#onFileNotFound(need, answers) : RETRY_MS;
     }
     if (!job.isHopeless && this.#nowMs - job.sinceMs < PATIENCE_MS) return RETRY_MS;
-    const isFinal = job.isHopeless || hasNoCopy && !isMixed;
+    // The operator must not be told to restore only because a member is busy or starting.
+    const isFinal = job.isHopeless ||
+      !isMixed && this.#nowMs - job.noCopyMs > SOURCE_SILENCE_MS_MAX;
     named.setNoCopy(id, { hasNoCopy: isFinal });
     if (isFinal) this.#report(job, id, { kind: "no_copy", detail: "" });
     await this.#release(need);
@@ -293,6 +298,7 @@ function newJob(nowMs: number): Job {
     fetchingMs: Infinity,
     betterLeaders: [],
     isHopeless: false,
+    noCopyMs: Infinity,
     awaited: undefined,
     reported: "",
   };
