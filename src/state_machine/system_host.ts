@@ -20,7 +20,7 @@ import type { PendingWrite } from "./runaway/pending_write.ts";
 import type { LongWriteReport } from "./runaway/supervisor.ts";
 import { NO_ENTRY, Watchdog, WriterHeartbeat } from "./runaway/watchdog.ts";
 import { StateMachine, type StateMachineOptions } from "./state_machine.ts";
-import { copyOnThread } from "./storage/copy_thread.ts";
+import { CopyThreads } from "./storage/copy_thread.ts";
 import { liveFileBytes } from "./storage/spill.ts";
 import {
   adoptFile,
@@ -46,11 +46,12 @@ export interface SystemOptions extends StateMachineOptions {
 
 export function startStateMachine(options: SystemOptions): Promise<StateMachine> {
   const unusedWriters = [options.writer];
+  const copies = new CopyThreads(options.clock);
   return StateMachine.start(options, {
     startThreads: (live, pending, onDamage) =>
-      startThreads({ ...options, live, writer: unusedWriters.pop() }, pending, onDamage),
+      startThreads({ ...options, live, copies, writer: unusedWriters.pop() }, pending, onDamage),
     openLoads: (parts) => new LoadFiles(parts),
-    copyOnThread,
+    copyOnThread: (request) => copies.run(request),
     liveFileBytes,
     requireFile,
     outgoingPath,
@@ -61,7 +62,7 @@ export function startStateMachine(options: SystemOptions): Promise<StateMachine>
 }
 
 async function startThreads(
-  options: SystemOptions,
+  options: SystemOptions & { readonly copies: CopyThreads },
   pending: PendingWrite,
   onDamage: (damage: FileDamage) => void,
 ): Promise<Threads> {
@@ -123,6 +124,7 @@ async function startThreads(
       );
     },
     close: async ({ isClean }) => {
+      options.copies.endIdle();
       shortReads.close();
       await outsideReaders?.close();
       snapshots.close();

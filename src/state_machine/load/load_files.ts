@@ -21,6 +21,7 @@ import type {
 } from "../../node/load/load_port.ts";
 import type { ApplyEntry } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
+import { ReusedThread } from "../../os/deno_reused_thread.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { joinPath } from "../../os/files/file_system.ts";
@@ -34,8 +35,9 @@ import {
   syncPathAsync,
 } from "../storage/state_folders.ts";
 import type { InstallJob } from "./install_worker.ts";
-import { installOnThread, PrepareThreads } from "./load_threads.ts";
+import { installOnThread, PREPARE_WORKER } from "./load_threads.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
+import type { PrepareService } from "./prepare_worker.ts";
 import { assertLoadSpace, writeUpload } from "./upload_file.ts";
 
 const FILE_NAME = "db.sqlite";
@@ -64,7 +66,7 @@ export interface LoadFilesOptions {
 export class LoadFiles implements LoadPort {
   readonly #options: LoadFilesOptions;
   readonly #dataDirectory: string;
-  readonly #threads: PrepareThreads;
+  readonly #threads: ReusedThread<PrepareService>;
   readonly #staged: Set<string>;
   /** Staged files that `install` has begun to change. */
   readonly #changed = new Set<string>();
@@ -75,7 +77,7 @@ export class LoadFiles implements LoadPort {
 
   constructor(options: LoadFilesOptions) {
     this.#options = options;
-    this.#threads = new PrepareThreads(options.clock);
+    this.#threads = new ReusedThread(PREPARE_WORKER, options.clock);
     this.#dataDirectory = options.live().dataDirectory;
     const folder = loadsFolder(this.#dataDirectory);
     this.#staged = new Set(existsSync(folder) ? readdirSync(folder) : []);

@@ -1,7 +1,7 @@
 /**
  * Worker thread that makes one copy of the replicated database with SQLite's backup API (Q15;
  * SQLite owns its files, S1), or verifies one copy received from another node. Copies, checks and
- * their fsyncs must not block the writer or a reader. The thread handles one request or one cut, and exits.
+ * their fsyncs must not block the writer or a reader. A thread handles one cut, or one request at a time.
  */
 import { rmSync, truncateSync } from "node:fs";
 import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
