@@ -313,3 +313,22 @@ Deno.test("a member that answers late is not taken to have no copy (V3)", async 
   }
   await untilStored(member, 1, "a");
 });
+
+Deno.test("a follower's writes apply once after the restore of a database without a copy (V3, X1)", async () => {
+  using folder = new TemporaryFolder();
+  await using cluster = await TestCluster.start(2, { flags: FLAGS });
+  const leader = await cluster.leader();
+  const follower = api(cluster.others(leader)[0] as Member);
+  for (const name of ["a", "b"]) await follower.create(name);
+  await follower.dust(`backup --db a ${folder.file("backup")}`);
+  for (const member of cluster.members) DAMAGES.missing(fileOf(member, 1));
+  match(await api(leader).send("GET /d/a/db/backup"), /database a is damaged/);
+  await follower.dust(`restore --db a ${folder.file("backup")}`);
+  await Promise.all([..."abab"].map(async (name) => {
+    for (let count = 0; count < 3; count++) await follower.write(name, UPDATE);
+  }));
+  for (const member of cluster.members) {
+    await untilStored(member, 1, "a!!!!!!");
+    await untilStored(member, 2, "b!!!!!!");
+  }
+});

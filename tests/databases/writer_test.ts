@@ -4,6 +4,7 @@ import { existsSync } from "node:fs";
 import { logIndex } from "../../src/base/ids.ts";
 import { fileBytes } from "../../src/os/files/deno_disk_space.ts";
 import { EPOCH_MS, type TestWriterOptions } from "../../src/state_machine/testing/fixtures.ts";
+import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import { firstStep } from "../../src/state_machine/testing/transactions.ts";
 import { command, creation, write, WriterNode } from "./writer_node.ts";
 
@@ -166,4 +167,32 @@ Deno.test("a node does not start without its catalog (D9)", async () => {
     /catalog-7 is corrupt/,
   );
   throws(() => node.restart(() => Deno.removeSync(catalog)), /catalog of databases .* is missing/);
+});
+
+Deno.test("a forwarded write does not run again after the restore of a damaged database (X1, V3)", () => {
+  using node = nodeWithThree();
+  const open = (bootNonce: bigint) =>
+    command({ kind: "open_session", nodeId: 1, bootNonce, seenIndex: node.databases.appliedIndex });
+  const forwarded = (bootNonce: bigint) =>
+    write(1, INSERT, {
+      retry: {
+        kind: "session",
+        nodeId: 1,
+        bootNonce,
+        sequence: 1,
+        lowestOutstanding: 1,
+        format: 0,
+      },
+    });
+  const rows = () => rowsOf(`${node.paths.get(1)}`, "SELECT a FROM t");
+  node.apply(open(1n), forwarded(1n));
+  deepStrictEqual(rows(), [[1]]);
+  node.apply(
+    command({ kind: "create_database", name: "d1", nonce: "new", foreignKeys: false, replaces: 1 }),
+    write(1, "CREATE TABLE t(a)"),
+  );
+  match(JSON.stringify(node.apply(forwarded(1n)).answers), /session_refused/);
+  deepStrictEqual(rows(), []);
+  node.apply(open(2n), forwarded(2n));
+  deepStrictEqual(rows(), [[1]]);
 });

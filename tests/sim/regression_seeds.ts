@@ -109,6 +109,11 @@ export const REGRESSION_SEEDS: readonly RegressionSeed[] = [
     found:
       "a load was staged twice after a failed handover, which ended a member (planted: load_staged_twice)",
   },
+  {
+    seed: 4941,
+    hasDatabases: true,
+    found: "a forwarded write ran again after a restore",
+  },
   { seed: 615, hasDatabases: true, found: "planted: upload_discarded_while_staged" },
   {
     seed: 1392,

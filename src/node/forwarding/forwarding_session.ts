@@ -16,12 +16,15 @@ export interface DeduplicatedWrite {
   name(format: ResultFormat): SessionName;
   /** Releases the id when the caller no longer waits for the result. */
   end(): void;
+  /** The database does not know its session. The next write opens another. */
+  onRefused(): void;
 }
 
 /** One per process. */
 export class ForwardingSession {
   readonly #nodeId: () => number;
-  readonly #bootNonce: bigint;
+  /** Random at first. Each later session of this process takes the next value. */
+  #bootNonce: bigint;
   /** Writes `open_session` to the log through the leader. */
   readonly #open: (
     session: { readonly nodeId: number; readonly bootNonce: bigint },
@@ -63,23 +66,26 @@ export class ForwardingSession {
         "Cannot forward write: too many forwarded writes are in flight",
       );
     }
-    const sequence = ++this.#sequence;
+    const [sequence, bootNonce] = [++this.#sequence, this.#bootNonce];
     this.#outstanding.add(sequence);
     return {
       name: (format) => ({
         kind: "session",
         nodeId: this.#nodeId(),
-        bootNonce: this.#bootNonce,
+        bootNonce,
         sequence,
         lowestOutstanding: this.#lowest(sequence),
         format,
       }),
       end: () => void this.#outstanding.delete(sequence),
+      onRefused: () => this.#abandon(bootNonce),
     };
   }
 
-  /** Called when the cluster does not know the session. The next write reopens it. */
-  forget(): void {
+  /** Outstanding writes keep the old session. Its results are gone, so under a new one they could run twice. */
+  #abandon(bootNonce: bigint): void {
+    if (bootNonce !== this.#bootNonce) return;
+    this.#bootNonce = BigInt.asUintN(64, bootNonce + 1n);
     this.#opening = undefined;
     this.#isOpen = false;
   }

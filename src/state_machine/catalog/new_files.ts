@@ -11,6 +11,7 @@ import { parentPath } from "../../os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { publishStaged } from "../load/staged_file.ts";
+import { closeSessions, type OpenSession } from "../system_tables/dedup_store.ts";
 import { createState } from "../system_tables/state_record.ts";
 import { removeLeftWal } from "./absent_files.ts";
 import type { CatalogRecord } from "./catalog.ts";
@@ -36,12 +37,13 @@ export function isPublished(path: string): boolean {
 export function createDatabaseFile(
   library: Library,
   { path, staged }: { readonly path: string; readonly staged: string | undefined },
-  state: Parameters<typeof createState>[1],
+  state: Parameters<typeof createState>[1] & { readonly closedSessions: readonly OpenSession[] },
 ): void {
   const write = (unfinished: string): void => {
     using connection = Connection.open(library, { path: unfinished, mode: "create" });
     connection.exec("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF");
     createState(connection, state);
+    closeSessions(connection, state.closedSessions);
     // A later change of the mode would have to wait for readers.
     if (staged === undefined) connection.exec("PRAGMA journal_mode=WAL");
   };

@@ -18,6 +18,7 @@ import { entryChainText, nextEntryChain } from "../../base/entry_chain.ts";
 import { FLAG } from "../../command/command_format.ts";
 import type { CommandReader } from "../../command/command_reader.ts";
 import type { EntryResult } from "../../node/ports.ts";
+import type { Connection } from "../../sqlite/connection.ts";
 import type { ReadValue } from "../../sqlite/values.ts";
 import {
   KEPT_ANSWER_BYTES_MAX,
@@ -72,6 +73,16 @@ const NO_KEYS: KeyRange = {
   lastNumber: 0,
   totalBytes: 0,
 };
+
+const ADD_SESSION = "INSERT INTO sqlite_dust_session VALUES(?, ?, ?, 0, ?)";
+
+/** Makes a new file refuse the writes of these sessions, which a lost file may have applied already. */
+export function closeSessions(connection: Connection, sessions: readonly OpenSession[]): void {
+  for (const { nodeId, openedIndex } of sessions) {
+    // No process has this nonce, and `adopt` keeps the row until the node opens another session.
+    connection.query(ADD_SESSION, nodeId, "", openedIndex, openedIndex);
+  }
+}
 
 /** One per writer. */
 export class DedupStore {
@@ -352,7 +363,7 @@ class Statements {
     this.sessionCount = own("SELECT count(*) FROM sqlite_dust_session");
     this.idlestSession = own(`SELECT node_id FROM sqlite_dust_session
       ORDER BY used_index, node_id LIMIT 1`);
-    this.addSession = own("INSERT INTO sqlite_dust_session VALUES(?, ?, ?, 0, ?)");
+    this.addSession = own(ADD_SESSION);
     this.raiseLowest = own(`UPDATE sqlite_dust_session SET lowest=?, used_index=?
       WHERE node_id=?`);
     this.dropSession = own("DELETE FROM sqlite_dust_session WHERE node_id=?");

@@ -202,6 +202,7 @@ export class CatalogEditor {
       createDatabaseFile(library, { path, staged }, {
         record: { ...firstRecord(position, { clusterId, foreignKeys }), extensions },
         identity: { clusterId, configuration: this.#catalog.configuration },
+        closedSessions: command.replaces === undefined ? [] : this.#catalog.sessions,
       });
     return this.#publish(database, { name, make });
   }
