@@ -8,7 +8,7 @@
  */
 import { fileURLToPath } from "node:url";
 import { formatAuthorization } from "../src/auth/credentials.ts";
-import { USER_VARIABLE } from "../src/cli/client/connection_options.ts";
+import { USER_VARIABLE } from "../src/client/connection_options.ts";
 import { prepareLibrary } from "../src/sqlite/loader.ts";
 import { runtimeOptions } from "./executable/parts.ts";
 

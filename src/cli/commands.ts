@@ -73,7 +73,7 @@ export const COMMANDS: ReadonlyMap<string | undefined, Command> = new Map(Object
     migrate: {
       usage: "migrate [options] DIR",
       summary: "Apply the pending SQL migrations of a folder",
-      load: async () => (await import("./migrate/migrate.ts")).migrate,
+      load: async () => (await import("./migrate.ts")).migrate,
       unlessDirectory: "migrate",
     },
     db: {

@@ -2,10 +2,10 @@
 import { sizeText } from "../base/size_text.ts";
 import { switchFlag } from "../config/flag.ts";
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
-import { ClientError } from "./client/client_error.ts";
-import { elementsOf, type Json, memberOf, plainText } from "./client/exact_json.ts";
-import type { NodeClient } from "./client/node_client.ts";
-import { fetchJson, statusError } from "./client/responses.ts";
+import { ClientError } from "../client/client_error.ts";
+import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
+import type { NodeClient } from "../client/node_client.ts";
+import { fetchJson, statusError } from "../client/responses.ts";
 import { print } from "./print.ts";
 
 const FLAGS = {

@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import fc from "fast-check";
 import { quoteName } from "../../src/base/quote_name.ts";
 import { assertProperty } from "../../src/base/testing/property.ts";
-import { createClient } from "../../src/cli/client/node_client.ts";
+import { createClient } from "../../src/client/node_client.ts";
 import { runDotCommand } from "../../src/cli/shell/shell_commands.ts";
 import { ShellSession } from "../../src/cli/shell/shell_session.ts";
 import { foldName } from "../../src/import/table_reader.ts";

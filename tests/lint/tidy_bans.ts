@@ -32,7 +32,7 @@ const IMPURE_NAMES: ReadonlySet<string> = new Set([
 /** Where `Deno.*` may be used. */
 const MACHINE_ALLOWED = new RegExp(
   "^(src/os/(\\w+/)?deno_[a-z_]+\\.ts|src/(sqlite|transport|discovery|server|cli|console)/.*|" +
-    "src/(data_directory|recovery|http_threads)/.*|" +
+    "src/(data_directory|recovery|http_threads|client|migrate|undo)/.*|" +
     "src/state_machine/[\\w/]+/[a-z_]*worker\\.ts|src/http/server/(server|deno_websocket)\\.ts|scripts/.*|main\\.ts)$",
 );
 

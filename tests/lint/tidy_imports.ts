@@ -33,7 +33,7 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["maintenance", ["base", "telemetry", "os"]],
   ["discovery", ["base", "telemetry", "os", "config", "auth", "transport"]],
   ["node", ["base", "raft", "command", "telemetry", "os", "sql_text"]],
-  ["history", ["base", "command", "telemetry", "os", "backup", "node"]],
+  ["history", ["base", "command", "telemetry", "os", "backup", "node", "sql_text"]],
   ["subscriptions", ["base", "command", "telemetry", "os", "node", "sql_text"]],
   ["log", ["base", "telemetry", "os", "node"]],
   ["state_machine", ["base", "command", "telemetry", "os", "node", "sqlite", "sql_text"]],
@@ -45,14 +45,22 @@ const PARTS: readonly (readonly [string, readonly string[]])[] = [
   ["recovery", [...DATABASE, "raft", "log", "history", "backup", "transport", "data_directory"]],
 ];
 
+/** What the commands do, apart from parsing and printing. */
+const TOOLS: typeof PARTS = [
+  ["import", ["base"]],
+  ["hrana_client", ["base"]],
+  ["client", ["base", "os", "config", "auth", "hrana_client"]],
+  ["migrate", [...DATABASE, "sql_text", "hrana", "import", "hrana_client", "client"]],
+  ["undo", [...DATABASE, "sql_text", "history", "recovery", "client", "migrate"]],
+];
+
 /** Each folder of src/, and the folders that it may import. */
 const FOLDERS: ReadonlyMap<string, readonly string[]> = new Map([
   ...PARTS,
   ["console", ["base", "import", "hrana_client", "sql_text"]],
   ["server", PARTS.map(([name]) => name)],
-  ["import", ["base"]],
-  ["hrana_client", ["base"]],
-  ["cli", [...PARTS.map(([name]) => name), "server", "import", "hrana_client"]],
+  ...TOOLS,
+  ["cli", [...[...PARTS, ...TOOLS].map(([name]) => name), "server"]],
 ]);
 
 /** Adapters depend only on the node's interfaces. */

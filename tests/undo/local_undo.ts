@@ -1,8 +1,8 @@
 /** Plans and runs an undo on SQLite files, without a node. */
 import { deepStrictEqual } from "node:assert/strict";
-import { undoneIndexOf } from "../../src/cli/history/undo_mark.ts";
-import { noLaterWrites, noteSql } from "../../src/cli/undo/plan/later_writes.ts";
-import { planUndo, type UndoPlan } from "../../src/cli/undo/plan/undo_plan.ts";
+import { undoneIndexOf } from "../../src/history/undo_mark.ts";
+import { noLaterWrites, noteSql } from "../../src/undo/plan/later_writes.ts";
+import { planUndo, type UndoPlan } from "../../src/undo/plan/undo_plan.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 

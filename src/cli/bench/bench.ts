@@ -18,10 +18,10 @@ import {
   type Workload,
 } from "./bench_workload.ts";
 import { print } from "../print.ts";
-import { withTlsAdvice } from "../client/node_client.ts";
-import { ClientError } from "../client/client_error.ts";
-import { CONNECTION_FLAGS, senderOf } from "../client/connection_options.ts";
-import { refusalIn } from "../client/responses.ts";
+import { withTlsAdvice } from "../../client/node_client.ts";
+import { ClientError } from "../../client/client_error.ts";
+import { CONNECTION_FLAGS, senderOf } from "../../client/connection_options.ts";
+import { refusalIn } from "../../client/responses.ts";
 
 const LOAD = "Load";
 const OUTPUT = "Output";

@@ -2,7 +2,7 @@
 import { isCode } from "../../base/errors.ts";
 import { ARCHIVE_FOLDER, isArchiveHead } from "../../command/parsing/file_head.ts";
 import { isCompressed, unpack } from "../../os/unpacked_stream.ts";
-import { fileError, withFile } from "./client_error.ts";
+import { fileError, withFile } from "../../client/client_error.ts";
 import type { RestoredFile } from "./restored_file.ts";
 
 /** Enough gzip for the header of the first part. */

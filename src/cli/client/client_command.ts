@@ -5,9 +5,9 @@
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagTable, type FlagValues, parseFlags } from "../../config/flag_parser.ts";
 import { print } from "../print.ts";
-import { ClientError, PermissionError } from "./client_error.ts";
-import { CONNECTION_FLAGS, connectionOptions, namesNode } from "./connection_options.ts";
-import { createClient, type NodeClient } from "./node_client.ts";
+import { ClientError, PermissionError } from "../../client/client_error.ts";
+import { CONNECTION_FLAGS, connectionOptions, namesNode } from "../../client/connection_options.ts";
+import { createClient, type NodeClient } from "../../client/node_client.ts";
 import { ProgressLine } from "./progress_line.ts";
 import { exitOnSignals } from "./scratch_file.ts";
 

@@ -1,12 +1,12 @@
 /** Gives a named database the data and the settings of a backup, and creates it if necessary. */
 import type { DatabaseSettings } from "../../base/named_database.ts";
 import { settingsJson } from "../../http/request/database_settings.ts";
-import { ClientError } from "./client_error.ts";
-import { formatExactJson, type Json } from "./exact_json.ts";
-import { callNamespaces, checkedName } from "./namespaces.ts";
-import type { NodeClient } from "./node_client.ts";
+import { ClientError } from "../../client/client_error.ts";
+import { formatExactJson, type Json } from "../../client/exact_json.ts";
+import { callNamespaces, checkedName } from "../../client/namespaces.ts";
+import type { NodeClient } from "../../client/node_client.ts";
 import type { ProgressLine } from "./progress_line.ts";
-import { parseResponse, statusError } from "./responses.ts";
+import { parseResponse, statusError } from "../../client/responses.ts";
 import { loadFile, type RestoredFile } from "./restored_file.ts";
 
 /** As in the body of /v1/namespaces/NAME/config. */

@@ -8,12 +8,12 @@ import { suggestedCommand } from "../../base/suggested_command.ts";
 import { textFlag } from "../../config/flag.ts";
 import { incompleteReason } from "../../os/files/deno_journals.ts";
 import { isCompressed } from "../../os/unpacked_stream.ts";
-import { ClientError, fileError, withFile } from "./client_error.ts";
-import { elementsOf, type Json, memberOf, plainText } from "./exact_json.ts";
+import { ClientError, fileError, withFile } from "../../client/client_error.ts";
+import { elementsOf, type Json, memberOf, plainText } from "../../client/exact_json.ts";
 import { LoadWatch } from "./load_watch.ts";
-import type { NodeRequest, NodeResponse } from "./node_client.ts";
+import type { NodeRequest, NodeResponse } from "../../client/node_client.ts";
 import type { ProgressLine } from "./progress_line.ts";
-import { fetchOk, type NodeConnection, parseResponse } from "./responses.ts";
+import { fetchOk, type NodeConnection, parseResponse } from "../../client/responses.ts";
 import { readHead } from "./scratch_file.ts";
 
 const CHUNK_BYTES = 256 * 1024;

@@ -1,10 +1,10 @@
 /** Has a running cluster store all its writes in its history, and learns whether it did. */
 import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { ClientError } from "../client/client_error.ts";
-import { type Json, memberOf, plainText } from "../client/exact_json.ts";
-import { type NodeConnection, parseResponse, statusError } from "../client/responses.ts";
+import { ClientError } from "../../client/client_error.ts";
+import { type Json, memberOf, plainText } from "../../client/exact_json.ts";
+import { type NodeConnection, parseResponse, statusError } from "../../client/responses.ts";
 import { TOOLS } from "./history_access.ts";
-import type { NodeClient } from "../client/node_client.ts";
+import type { NodeClient } from "../../client/node_client.ts";
 
 /** Longer than the default interval of a bucket. */
 const OLD_NODE_WAIT_MS_MAX = 15_000;

@@ -5,7 +5,7 @@ import { ClusterHistory } from "../../history/cluster_history.ts";
 import type { BaseFile, CatalogFile, DatabaseCopy } from "../../history/history_file.ts";
 import type { HistoryStore } from "../../history/history_store.ts";
 import { print } from "../print.ts";
-import { type DatabaseEntry, readCatalog } from "./database_entries.ts";
+import { type DatabaseEntry, readCatalog } from "../../recovery/database_entries.ts";
 
 export interface CopyCheckOptions {
   readonly store: HistoryStore;

@@ -9,16 +9,21 @@ import type { HistoryStore } from "../../history/history_store.ts";
 import { momentText } from "../../history/moment.ts";
 import { findCluster, planRestore } from "../../history/restore_plan.ts";
 import { assertChained } from "../../history/segment.ts";
-import { ClientError } from "../client/client_error.ts";
+import { ClientError } from "../../client/client_error.ts";
 import { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { print } from "../print.ts";
 import { historyError, openSource, timeOf } from "./history_access.ts";
 import { HISTORY_FLAGS } from "./history_flags.ts";
 import { LastPage } from "./last_page.ts";
-import { type ListedWrite, listedWrite, statementTexts, writeJson } from "./listed_write.ts";
-import { CONNECTION_FLAGS } from "../client/connection_options.ts";
+import {
+  type ListedWrite,
+  listedWrite,
+  statementTexts,
+  writeJson,
+} from "../../history/listed_write.ts";
+import { CONNECTION_FLAGS } from "../../client/connection_options.ts";
 import { CopyCheck } from "./copy_check.ts";
-import { DatabaseEntries } from "./database_entries.ts";
+import { DatabaseEntries } from "../../recovery/database_entries.ts";
 import { checkReplay } from "./replay_check.ts";
 
 const FLAGS = {

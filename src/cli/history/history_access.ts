@@ -13,8 +13,8 @@ import {
 } from "../../server/services/history_location.ts";
 import { escapeControls } from "../../telemetry/log_text.ts";
 import { Logger } from "../../telemetry/logger.ts";
-import { ClientError } from "../client/client_error.ts";
-import type { NodeClient } from "../client/node_client.ts";
+import { ClientError } from "../../client/client_error.ts";
+import type { NodeClient } from "../../client/node_client.ts";
 import { readIdentities } from "../client/restored_file.ts";
 import { print } from "../print.ts";
 

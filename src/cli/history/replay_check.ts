@@ -3,7 +3,7 @@ import { databasesText } from "../../base/named_database.ts";
 import { type HistoryReplayOptions, replayHistory } from "../../recovery/history_replay.ts";
 import { divergenceText } from "../../recovery/replayed_databases.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
-import { withFile } from "../client/client_error.ts";
+import { withFile } from "../../client/client_error.ts";
 import { ScratchFolder } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
 import { CHECKED, TOOLS, UNCHECKED } from "./history_access.ts";

@@ -20,8 +20,8 @@ import {
 } from "../../recovery/history_replay.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
 import type { ClientRun } from "../client/client_command.ts";
-import { ClientError, fileError, PermissionError, withFile } from "../client/client_error.ts";
-import type { Json } from "../client/exact_json.ts";
+import { ClientError, fileError, PermissionError, withFile } from "../../client/client_error.ts";
+import type { Json } from "../../client/exact_json.ts";
 import {
   limitsOf,
   NEW_EPOCH,
@@ -33,7 +33,7 @@ import { saveFile } from "../client/saved_file.ts";
 import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
 import { type ClusterFlush, flushEvenIfDropped, tryFlushCluster } from "./cluster_flush.ts";
-import { findLastDrop } from "./database_entries.ts";
+import { findLastDrop } from "../../recovery/database_entries.ts";
 import {
   CHECKED,
   confirms,
@@ -45,7 +45,7 @@ import {
   UNCHECKED,
 } from "./history_access.ts";
 import type { RESTORE_FROM_FLAGS } from "./history_flags.ts";
-import { listedWrite, LOAD_TEXT, statementTexts } from "./listed_write.ts";
+import { listedWrite, LOAD_TEXT, statementTexts } from "../../history/listed_write.ts";
 
 type Run = ClientRun<typeof RESTORE_FROM_FLAGS & typeof IDENTITY_FLAGS>;
 

@@ -4,7 +4,7 @@ import { linesOf } from "../../base/text_lines.ts";
 import type { SqlValue } from "../../import/sql_value.ts";
 import { plural, type TableWriter } from "../../import/table_reader.ts";
 import { EXPORT_FORMATS, type ExportFormat, tableWriter } from "../../import/table_writer.ts";
-import { CanceledError, ClientError } from "../client/client_error.ts";
+import { CanceledError, ClientError } from "../../client/client_error.ts";
 import { expandHome, firstArgument, singleArgument } from "./command_arguments.ts";
 import { download } from "./download.ts";
 import { withoutErrorPrefix } from "../../hrana_client/hrana_client.ts";

@@ -10,10 +10,10 @@ import { ImportError, scanTableFile, type TableFile } from "../../import/table_f
 import { plural } from "../../import/table_reader.ts";
 import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
 import { escapeControls } from "../../telemetry/log_text.ts";
-import { ClientError, fileError, PermissionError } from "../client/client_error.ts";
-import { elementsOf, memberOf, plainText } from "../client/exact_json.ts";
+import { ClientError, fileError, PermissionError } from "../../client/client_error.ts";
+import { elementsOf, memberOf, plainText } from "../../client/exact_json.ts";
 import { megabytes } from "../client/progress_line.ts";
-import { parseResponse, statusError } from "../client/responses.ts";
+import { parseResponse, statusError } from "../../client/responses.ts";
 import { loadFile } from "../client/restored_file.ts";
 import { expandHome } from "./command_arguments.ts";
 import { ImportInput, SpoolFile } from "./import_files.ts";

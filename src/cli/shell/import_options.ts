@@ -3,7 +3,7 @@ import { choiceFlag, countFlag, type Flag, switchFlag, textFlag } from "../../co
 import { formatFlags } from "../../config/flag_help.ts";
 import { parseFlags } from "../../config/flag_parser.ts";
 import type { ImportOptions } from "../../import/table_reader.ts";
-import { ClientError } from "../client/client_error.ts";
+import { ClientError } from "../../client/client_error.ts";
 import { splitArguments } from "./command_arguments.ts";
 
 export interface ImportArguments {

@@ -10,7 +10,7 @@ import {
   type Json,
   memberOf,
   plainText,
-} from "../client/exact_json.ts";
+} from "../../client/exact_json.ts";
 
 /** The output formats of `.mode`. */
 export const RESULT_MODES = ["box", "column", "csv", "json", "line"] as const;

@@ -6,9 +6,9 @@
  */
 import { print } from "../print.ts";
 import { processVersion } from "../version.ts";
-import { ClientError, withFile } from "../client/client_error.ts";
-import { createClient, type NodeClient } from "../client/node_client.ts";
-import { refusalIn } from "../client/responses.ts";
+import { ClientError, withFile } from "../../client/client_error.ts";
+import { createClient, type NodeClient } from "../../client/node_client.ts";
+import { refusalIn } from "../../client/responses.ts";
 import { ProgressLine } from "../client/progress_line.ts";
 import { dotCommandNames, runDotCommand } from "./shell_commands.ts";
 import { historyPath, ShellHistory } from "./shell_history.ts";

@@ -6,7 +6,7 @@ import {
   CONNECTION_FLAGS,
   type ConnectionOptions,
   connectionOptions,
-} from "../client/connection_options.ts";
+} from "../../client/connection_options.ts";
 
 const OTHER = "Other";
 

@@ -7,10 +7,10 @@
 import type { ExistingColumn } from "../../import/import_script.ts";
 import { mainKeyword } from "../../sql_text/statements.ts";
 import { controlOf } from "../../sql_text/transaction_scope.ts";
-import { ClientError } from "../client/client_error.ts";
+import { ClientError } from "../../client/client_error.ts";
 import type { ProgressLine } from "../client/progress_line.ts";
-import type { NodeConnection } from "../client/responses.ts";
-import { type Json, memberOf, plainText } from "../client/exact_json.ts";
+import type { NodeConnection } from "../../client/responses.ts";
+import { type Json, memberOf, plainText } from "../../client/exact_json.ts";
 import { findErrorOffset, formatLocation } from "./error_location.ts";
 import { formatTable, type ResultMode, type ResultTable, tableOf } from "./result_text.ts";
 import { ShellStatement, type StatementPart } from "./shell_statement.ts";

@@ -7,10 +7,10 @@
  */
 import { HranaClient, withoutErrorPrefix } from "../../hrana_client/hrana_client.ts";
 import { controlOf, type Scope, scopeAfter } from "../../sql_text/transaction_scope.ts";
-import { ClientError } from "../client/client_error.ts";
-import { type Json, memberOf } from "../client/exact_json.ts";
-import { openStream } from "../client/hrana_stream.ts";
-import { type NodeConnection } from "../client/responses.ts";
+import { ClientError } from "../../client/client_error.ts";
+import { type Json, memberOf } from "../../client/exact_json.ts";
+import { openStream } from "../../client/hrana_stream.ts";
+import { type NodeConnection } from "../../client/responses.ts";
 import { fromHranaResult } from "./hrana_values.ts";
 
 export type TransactionState = "none" | "open" | "failed";

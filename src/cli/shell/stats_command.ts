@@ -1,7 +1,7 @@
 /** `.stats`: the statements that have cost the node most. */
-import { ClientError } from "../client/client_error.ts";
-import { elementsOf, type Json, JsonNumber, memberOf, plainText } from "../client/exact_json.ts";
-import { fetchJson, fetchOk } from "../client/responses.ts";
+import { ClientError } from "../../client/client_error.ts";
+import { elementsOf, type Json, JsonNumber, memberOf, plainText } from "../../client/exact_json.ts";
+import { fetchJson, fetchOk } from "../../client/responses.ts";
 import type { ShellSession } from "./shell_session.ts";
 
 const COUNT_DEFAULT = 10;

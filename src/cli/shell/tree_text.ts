@@ -3,7 +3,7 @@
  * `.expvar`.
  */
 import { escapeControls } from "../../telemetry/log_text.ts";
-import { isJsonObject, type Json, plainText } from "../client/exact_json.ts";
+import { isJsonObject, type Json, plainText } from "../../client/exact_json.ts";
 
 const INDENT = "  ";
 

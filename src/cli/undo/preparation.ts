@@ -9,7 +9,7 @@ import { withReplay } from "../../recovery/history_replay.ts";
 import { findLibrary, prepareLibrary } from "../../sqlite/loader.ts";
 import { escapeControls } from "../../telemetry/log_text.ts";
 import type { ClientRun } from "../client/client_command.ts";
-import { ClientError } from "../client/client_error.ts";
+import { ClientError } from "../../client/client_error.ts";
 import type { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { type ClusterFlush, flushCluster, tryFlushCluster } from "../history/cluster_flush.ts";
 import {
@@ -20,11 +20,11 @@ import {
   UNCHECKED,
 } from "../history/history_access.ts";
 import type { UNDO_FLAGS } from "../history/history_flags.ts";
-import type { ListedWrite } from "../history/listed_write.ts";
+import type { ListedWrite } from "../../history/listed_write.ts";
 import { print } from "../print.ts";
-import type { plan as planOnThread } from "./plan/plan_worker.ts";
-import type { UndoJob, UndoPlan } from "./plan/undo_plan.ts";
-import { type ReplayedStates, spansFrom, StateReplay } from "./state_replay.ts";
+import type { plan as planOnThread } from "../../undo/plan/plan_worker.ts";
+import type { UndoJob, UndoPlan } from "../../undo/plan/undo_plan.ts";
+import { type ReplayedStates, spansFrom, StateReplay } from "../../undo/state_replay.ts";
 
 type Run = ClientRun<typeof UNDO_FLAGS & typeof IDENTITY_FLAGS>;
 
@@ -141,7 +141,7 @@ async function planFrom(
   const files = { scriptPath: `${folder}/undo.sql`, skippedPath: `${folder}/skipped.sql` };
   const isUndo = write.undoneIndex !== undefined;
   const job = { index: write.index, states, written, isUndo, later, tables, ...files };
-  const worker = new URL("./plan/plan_worker.ts", import.meta.url);
+  const worker = new URL("../../undo/plan/plan_worker.ts", import.meta.url);
   const plan = await runOnThread<typeof planOnThread>(worker, {
     library: findLibrary().location,
     job,

@@ -1,8 +1,8 @@
 /** What an undo would change, for its user. */
 import { sanitizeText } from "../../telemetry/log_text.ts";
-import { statementTexts } from "../history/listed_write.ts";
-import { ACTIONS, ALREADY_UNDONE } from "./plan/table_change.ts";
-import type { TablePlan, UndoPlan } from "./plan/undo_plan.ts";
+import { statementTexts } from "../../history/listed_write.ts";
+import { ACTIONS, ALREADY_UNDONE } from "../../undo/plan/table_change.ts";
+import type { TablePlan, UndoPlan } from "../../undo/plan/undo_plan.ts";
 import type { PreparedUndo } from "./preparation.ts";
 
 const LINE_CHARACTERS_MAX = 200;

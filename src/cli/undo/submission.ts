@@ -1,12 +1,12 @@
 /** Sends an undo's script to /db/load. An idempotency key (X2) makes it safe to send it again. */
 import { escapeControls } from "../../telemetry/log_text.ts";
-import { ClientError, PermissionError } from "../client/client_error.ts";
-import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
+import { ClientError, PermissionError } from "../../client/client_error.ts";
+import { elementsOf, type Json, memberOf, plainText } from "../../client/exact_json.ts";
 import type { ProgressLine } from "../client/progress_line.ts";
-import { type NodeConnection, parseResponse } from "../client/responses.ts";
+import { type NodeConnection, parseResponse } from "../../client/responses.ts";
 import { inspectFile, upload } from "../client/restored_file.ts";
 import { TOOLS } from "../history/history_access.ts";
-import { newUndoKey } from "../history/undo_mark.ts";
+import { newUndoKey } from "../../history/undo_mark.ts";
 import type { PreparedUndo } from "./preparation.ts";
 
 /** Together longer than an election. */

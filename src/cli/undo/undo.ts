@@ -4,7 +4,7 @@ import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";
 import { escapeControls } from "../../telemetry/log_text.ts";
 import { type ClientRun, runClientCommand } from "../client/client_command.ts";
-import { ClientError, fileError, withFile } from "../client/client_error.ts";
+import { ClientError, fileError, withFile } from "../../client/client_error.ts";
 import { megabytes } from "../client/progress_line.ts";
 import { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { saveFile } from "../client/saved_file.ts";

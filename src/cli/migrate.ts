@@ -1,0 +1,154 @@
+/** `dust migrate DIR`: compares a folder of migrations with the database's records, and applies the rest. */
+import { DEFAULT_NAME } from "../base/named_database.ts";
+import { choiceFlag, type Flag, switchFlag, textFlag } from "../config/flag.ts";
+import { type ClientRun, runClientCommand } from "./client/client_command.ts";
+import { ClientError } from "../client/client_error.ts";
+import { listDatabases } from "../client/namespaces.ts";
+import { print } from "./print.ts";
+import { BaselineError } from "../migrate/baseline_advice.ts";
+import { readDatabaseState } from "../migrate/database_state.ts";
+import { LAYOUTS } from "../migrate/layouts/layouts.ts";
+import { MigrationFolder } from "../migrate/migration_folder.ts";
+import { planMigrations } from "../migrate/migration_plan.ts";
+import { writeRecords } from "../migrate/migration_records.ts";
+import { applyMigration } from "../migrate/migration_run.ts";
+
+const group = "Migrations";
+
+const BASELINE_FLAG: Flag<string | undefined> = {
+  ...switchFlag({
+    group,
+    description:
+      "Record the files as applied, without running them; with --baseline=NAME, up to that one",
+  }),
+  defaultValue: undefined,
+  parse: (text) => text,
+};
+
+const LAYOUT_NAMES = LAYOUTS.map(({ name }) => name);
+
+const LAYOUT_FLAG: Flag<string> = {
+  ...choiceFlag({
+    group,
+    description: `The tool whose rules apply: ${LAYOUT_NAMES.join(", ")}`,
+    choices: ["auto", ...LAYOUT_NAMES],
+    initial: "auto",
+  }),
+  placeholder: "NAME",
+};
+
+const FOREIGN_KEYS_FLAG: Flag<boolean | undefined> = {
+  ...switchFlag({
+    group,
+    description: "Begin each file with foreign keys on; if false, off and without a check",
+    defaultText: "as in the tool",
+  }),
+  defaultValue: undefined,
+};
+
+const FLAGS = {
+  "dry-run": switchFlag({ group, description: "Only list what is pending" }),
+  "all": switchFlag({ group, description: "Migrate every database but the default one, in turn" }),
+  "layout": LAYOUT_FLAG,
+  "to": textFlag({ group, description: "Apply no file after this one", placeholder: "NAME" }),
+  "baseline": BASELINE_FLAG,
+  "adopt": switchFlag({
+    group,
+    on: true,
+    description: "Skip the files that another tool has recorded",
+  }),
+  "out-of-order": switchFlag({
+    group,
+    description: "Also apply files that are older than an applied one",
+  }),
+  "foreign-keys": FOREIGN_KEYS_FLAG,
+  "strict-quotes": switchFlag({
+    group,
+    on: true,
+    description: "An unknown name in double quotes is an error, not a string",
+  }),
+} as const;
+
+const HELP =
+  `Applies the pending files of DIR by the rules of their tool, each completely or not at all.
+
+Exit status: 0 success, 1 failure, 2 usage error.`;
+
+/** Runs the command. @returns the exit status. */
+export function migrate(
+  argv: readonly string[],
+  environment: Readonly<Record<string, string>>,
+): Promise<number> {
+  const command = {
+    ...{ name: "migrate", takesFile: true, operand: "DIR" as const, help: HELP, flags: FLAGS, run },
+    needs: 'the "query" and "execute" permissions' +
+      (argv.includes("--all") ? ', or "databases"' : ""),
+    interrupted: "interrupted; it is safe to run this again",
+  };
+  return runClientCommand(command, argv, environment);
+}
+
+async function run({ client, values, file }: ClientRun<typeof FLAGS>): Promise<number> {
+  if (values.to !== "" && (values.baseline ?? "false") !== "false") {
+    throw new ClientError("--to and --baseline cannot be combined");
+  }
+  const folder = new MigrationFolder(file);
+  if (!values.all) return await migrateOne(folder, { client, values }, "");
+  if (client.database !== DEFAULT_NAME) throw new ClientError("--all and --db cannot be combined");
+  const names = await listDatabases(client);
+  if (names.length === 0) {
+    throw new ClientError("the cluster has only the default database; leave out --all");
+  }
+  const failed: string[] = [];
+  for (const [at, name] of names.entries()) {
+    const label = `[${at + 1}/${names.length}] ${name}: `;
+    await migrateOne(folder, { client: client.forDatabase(name), values }, label).catch((error) => {
+      if (!(error instanceof ClientError)) throw error;
+      failed.push(name);
+      const target = error instanceof BaselineError
+        ? `; for that, pass --db=${name} in place of --all`
+        : "";
+      print(Deno.stderr, `${label}${error.message}${target}\n`);
+    });
+  }
+  if (failed.length === 0) return 0;
+  throw new ClientError(
+    `failed in ${failed.join(", ")}; another run continues where each has stopped`,
+  );
+}
+
+/** @param label begins each line of output. */
+async function migrateOne(
+  folder: MigrationFolder,
+  { client, values }: Pick<ClientRun<typeof FLAGS>, "client" | "values">,
+  label: string,
+): Promise<number> {
+  const isDry = values["dry-run"];
+  // Scripts read stdout, which has one line per migration.
+  const report = (line: string): number => print(Deno.stderr, `${label}${line}\n`);
+  const { oldNames, recorded, steps } = planMigrations(folder, {
+    database: await readDatabaseState(client),
+    layout: LAYOUTS.find(({ name }) => name === values.layout),
+    foreignKeys: values["foreign-keys"],
+    baseline: values.baseline ?? "false",
+    to: values.to,
+    isDry,
+    adopts: values.adopt,
+    allowsOutOfOrder: values["out-of-order"],
+    report,
+  });
+  const say = (line: string): number => print(Deno.stdout, `${label}${line}\n`);
+  if (!isDry) await writeRecords(recorded, oldNames, client);
+  if (recorded.length + steps.length === 0) return say("nothing to apply");
+  for (const { name } of recorded) say(`${isDry ? "would record" : "recorded"} ${name}`);
+  const options = {
+    client,
+    hasStrictQuotes: values["strict-quotes"],
+    allowsViolations: values["foreign-keys"] === false,
+    note: (text: string) => report(`note: ${text}`),
+  };
+  for (const step of steps) {
+    say(isDry ? `pending ${step.migration.name}` : await applyMigration(step, options));
+  }
+  return 0;
+}

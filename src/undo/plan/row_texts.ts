@@ -1,0 +1,92 @@
+/** Staged rows as SQL: for the script, and for people. */
+import { quoteName } from "../../base/quote_name.ts";
+import type { Connection } from "../../sqlite/connection.ts";
+import { literalOf } from "../../state_machine/backup/sql_literal.ts";
+import { type Action, ACTIONS, type Field, type TableChange } from "./table_change.ts";
+
+/** SQLite needs many times a statement's length to compile it. */
+const STATEMENT_LENGTH = 64 * 1024;
+
+export interface RowText {
+  /** The statement that would undo this row alone, without any check. */
+  readonly sql: string;
+  /** Its conflict; "" for none. */
+  readonly reason: string;
+}
+
+/** The statements that create and fill the stage, with the values that the script needs. */
+export function* stageStatements(now: Connection, change: TableChange): Generator<string> {
+  yield change.createStage();
+  for (const action of ACTIONS) {
+    const columns = ["action", ...neededColumns(change, action)];
+    const head = `INSERT INTO ${change.stage}(${columns}) VALUES\n`;
+    using rows = now.prepare(`SELECT ${columns} FROM ${change.stage} WHERE action = '${action}'`);
+    let values = "";
+    while (rows.step()) {
+      values += `${values === "" ? "" : ",\n"}(${columns.map((_, at) => literalOf(rows, at))})`;
+      if (values.length < STATEMENT_LENGTH) continue;
+      yield `${head}${values};\n`;
+      values = "";
+    }
+    if (values !== "") yield `${head}${values};\n`;
+  }
+}
+
+function neededColumns(
+  { fields, key, updated, rowid }: TableChange,
+  action: Action,
+): readonly string[] {
+  const sides = { insert: ["old"], update: ["old", "new"], delete: ["new"] } as const;
+  const needed = action === "update" && key.length > 0
+    ? [...new Set([...key, ...updated])]
+    : fields;
+  return sides[action].flatMap((side) => [
+    ...rowid === undefined ? [] : [`${side}_rowid`],
+    ...needed.map((field) => field[side]),
+  ]);
+}
+
+export function* rowTexts(
+  now: Connection,
+  change: TableChange,
+  part: "stage" | "skipped",
+): Generator<RowText> {
+  using rows = now.prepare(`SELECT * FROM ${change[part]}`);
+  const positions = new Map(rows.columnNames().map((name, at) => [name, at]));
+  const at = (column: string): number => positions.get(column) ?? -1;
+  while (rows.step()) {
+    yield {
+      sql: statementOf(
+        change,
+        rows.columnText(at("action")),
+        (column) => literalOf(rows, at(column)),
+      ),
+      reason: part === "skipped" ? rows.columnText(at("reason")) : "",
+    };
+  }
+}
+
+function statementOf(
+  change: TableChange,
+  action: string,
+  valueOf: (column: string) => string,
+): string {
+  const { fields, key, updated, rowid } = change;
+  const table = quoteName(change.name);
+  if (action === "insert") {
+    const list = (textOf: (field: Field) => string): string => fields.map(textOf).join(", ");
+    return `INSERT INTO ${table}(${list(({ quoted }) => quoted)}) VALUES(${
+      list(({ old }) => valueOf(old))
+    });`;
+  }
+  const [known, operator] = key.length > 0 ? [key, "="] : [fields, "IS"];
+  const where = known.map((field) => `${field.quoted} ${operator} ${valueOf(field.new)}`).join(
+    " AND ",
+  );
+  if (action === "delete") return `DELETE FROM ${table} WHERE ${where};`;
+  const values = updated.filter((field) => valueOf(field.old) !== valueOf(field.new))
+    .map(({ quoted, old }) => `${quoted} = ${valueOf(old)}`);
+  return `UPDATE ${table} SET ${
+    values.join(", ") || `${rowid} = ${valueOf("old_rowid")}`
+  } WHERE ${where};`;
+}
