@@ -178,7 +178,7 @@ async function listsAPage(scene: Scene): Promise<void> {
   );
   const page = await scene.screen("history history");
   ok(page.split("\n").length <= 24, page);
-  match(page, /0 = 100\r\nThe newest 17 of \d+ statements/);
+  match(page, /0 = 100\r\nThe newest 15 of \d+ statements/);
   match(await scene.screen("history history --all"), /CREATE TABLE orders[^]*0 = 100\r\n$/);
   doesNotMatch(await scene.screen("history history --grep '0 = 100'"), /The newest/);
 }
@@ -260,7 +260,7 @@ Deno.test("dust undo", async (t) => {
   });
   await t.step("warns if no hash covers the replay", () => warnsWithoutAHash(scene));
   await t.step(
-    "reverses DROP TABLE, and no other change of the schema",
+    "reverses DROP TABLE, and no change of the schema that lost nothing",
     () => followsTheSchema(scene),
   );
   await t.step({

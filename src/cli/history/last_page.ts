@@ -1,7 +1,7 @@
 /** The newest lines of `dust history`, as many as a terminal shows at once. */
 
-/** For the ranges, the headings and the prompt. */
-const OTHER_ROWS = 7;
+/** For the ranges, the note on --replay, the headings and the prompt. */
+const OTHER_ROWS = 9;
 const ROWS_MIN = 10;
 const COLUMNS_DEFAULT = 80;
 
