@@ -2,10 +2,11 @@
 import type { Statement } from "../command/command.ts";
 import { decodeCommand } from "../command/command_decoder.ts";
 import { Real, type Value } from "../command/value.ts";
-import type { TimedEntry } from "./segment.ts";
+import { quotedEnd, tokensOf, unquote } from "../sql_text/tokenizer.ts";
 import { escapeControls, sanitizeText } from "../telemetry/log_text.ts";
-import { undoComment, undoneIndexOf } from "./undo_mark.ts";
 import { momentText } from "./moment.ts";
+import type { TimedEntry } from "./segment.ts";
+import { undoComment, type UndoneRange, undoneRangeOf } from "./undo_mark.ts";
 
 export const LOAD_TEXT = "-- load of a database file";
 
@@ -15,8 +16,12 @@ export interface ListedWrite {
   /** Empty for the load of a database file. */
   readonly statements: readonly Statement[];
   readonly isLoad: boolean;
+  /** Set if it creates or drops its database. */
+  readonly isOfCatalog?: boolean;
   /** Set if it is an undo. */
-  readonly undoneIndex: number | undefined;
+  readonly undone: UndoneRange | undefined;
+  /** Its idempotency key, or "". */
+  readonly key: string;
   /** Why the cluster aborted it, if it did. */
   readonly abortReason: string | undefined;
 }
@@ -32,27 +37,29 @@ export function listedWrite(entry: TimedEntry, abortReason: string | undefined):
       timeMs: entry.timeMs,
       statements,
       isLoad,
-      undoneIndex: undefined,
+      isOfCatalog: !isLoad,
+      undone: undefined,
+      key: "",
       abortReason,
     };
   }
   const isLoad = command.options.loadedFile !== undefined;
   const statements = isLoad ? [] : command.statements;
   const key = command.retry?.kind === "key" ? command.retry.key : "";
-  const undoneIndex = undoneIndexOf(statements.length === 1 ? statements[0]?.sql ?? "" : key);
-  return { index: entry.index, timeMs: entry.timeMs, statements, isLoad, undoneIndex, abortReason };
+  const undone = undoneRangeOf(statements.length === 1 ? statements[0]?.sql ?? "" : key);
+  return { index: entry.index, timeMs: entry.timeMs, statements, isLoad, undone, key, abortReason };
 }
 
-/** One text per statement that contains `wanted`, which is in lower case. */
+/** One text per statement that contains `wanted`, which is in lower case. Its SQL may be spelled otherwise. */
 export function statementTexts(write: ListedWrite, wanted: string): readonly string[] {
   const has = (text: string): boolean => text.toLowerCase().includes(wanted);
-  const undo = write.undoneIndex === undefined ? undefined : undoComment(write.undoneIndex);
+  const undo = write.undone === undefined ? undefined : undoComment(write.undone);
   if (write.isLoad) return [undo === undefined ? LOAD_TEXT : `${undo}  ${LOAD_TEXT}`].filter(has);
   const end = write.abortReason === undefined
     ? ""
     : sanitizeText(`  -- aborted: ${write.abortReason}`);
   return write.statements.filter(({ sql, positional, named }) =>
-    has(sql) ||
+    has(sql) || hasInAnySpelling(sql, wanted) ||
     [...positional, ...named.map(({ value }) => value)].some((value) =>
       has(typeof value === "string" ? value : literalOf(value))
     )
@@ -66,7 +73,32 @@ export function statementTexts(write: ListedWrite, wanted: string): readonly str
   });
 }
 
-export function writeJson(write: ListedWrite, clusterId: string): string {
+/** An ORM sends `delete from "main"."orders"` for `DELETE FROM orders`. */
+function hasInAnySpelling(sql: string, wanted: string): boolean {
+  // Most SQL lacks one of the words, and need not be tokenized.
+  const text = sql.toLowerCase();
+  if (wanted.match(/\w+/g)?.every((word) => word === "main" || text.includes(word)) !== true) {
+    return false;
+  }
+  const plain = plainSpelling(wanted);
+  // A closing quote or a space ends the name, so "orders" does not find orders_archive.
+  const [start, end] = [/^[\s"'`[]/.test(wanted) ? " " : "", /[\s"'`\]]$/.test(wanted) ? " " : ""];
+  return plain !== "" && ` ${plainSpelling(text)} `.includes(start + plain + end);
+}
+
+/** The tokens with one space between them, and without quotes, comments and `main.`. */
+function plainSpelling(sql: string): string {
+  const words: string[] = [];
+  for (const { kind, text, from } of tokensOf(sql)) {
+    const isQuoted = kind === "quoted_name" || kind === "string";
+    if (text === "." && words.at(-1) === "main") words.pop();
+    else words.push(isQuoted && quotedEnd(sql, from) === undefined ? text.slice(1) : unquote(text));
+  }
+  return words.join(" ");
+}
+
+/** @param rows becomes the member of that name. */
+export function writeJson(write: ListedWrite, clusterId: string, rows?: object | null): string {
   const statements = write.statements.map(({ sql, positional, named }) => {
     const pairs = named.map(({ name, value }) => `${jsonText(name)}:${jsonOf(value)}`);
     return `{"sql":${jsonText(sql)},"parameters":[${positional.map(jsonOf).join()}],` +
@@ -75,8 +107,9 @@ export function writeJson(write: ListedWrite, clusterId: string): string {
   const aborted = write.abortReason === undefined
     ? ""
     : `,"aborted":${jsonText(write.abortReason)}`;
+  const counts = rows === undefined ? "" : `,"rows":${jsonText(rows)}`;
   return `{"cluster":"${clusterId}","index":${write.index},"time":"${momentText(write.timeMs)}",` +
-    `"statements":[${statements.join()}]${write.isLoad ? ',"load":true' : ""}${aborted}}`;
+    `"statements":[${statements.join()}]${write.isLoad ? ',"load":true' : ""}${aborted}${counts}}`;
 }
 
 function literalOf(value: Value): string {
@@ -94,8 +127,8 @@ function jsonOf(value: Value): string {
 }
 
 /** JSON.stringify leaves DEL, C1 controls and bidirectional overrides as they are. */
-function jsonText(text: string): string {
-  return JSON.stringify(text).replace(
+function jsonText(value: unknown): string {
+  return JSON.stringify(value).replace(
     /[^ -~]/gu,
     (character) =>
       escapeControls(character) === character ? character : character.split("")

@@ -1,16 +1,23 @@
 /** How a history tells an undo: by its first line, or by its idempotency key if it was a load. */
 
-const MARK = /^(?:-- dust undo |dust-undo-)(\d+)/;
+const MARK = /^(?:-- dust undo (\d+)(?: to (\d+))?|dust-undo-(\d+)(?:-to-(\d+))?)/;
 
-export function undoComment(index: number): string {
-  return `-- dust undo ${index}`;
+/** The first and the last of the writes that an undo reverses. */
+export interface UndoneRange {
+  readonly first: number;
+  readonly last: number;
 }
 
-export function newUndoKey(index: number): string {
-  return `dust-undo-${index}-${crypto.randomUUID()}`;
+export function undoComment({ first, last }: UndoneRange): string {
+  return `-- dust undo ${first}${last > first ? ` to ${last}` : ""}`;
 }
 
-/** The write that the undo with this SQL or key reverses; undefined for any other text. */
-export function undoneIndexOf(text: string): number | undefined {
-  return Number(MARK.exec(text)?.[1]) || undefined;
+export function undoKey({ first, last }: UndoneRange, nonce: string): string {
+  return `dust-undo-${first}${last > first ? `-to-${last}` : ""}-${nonce}`;
+}
+
+/** The writes that the undo with this SQL or key reverses; undefined for any other text. */
+export function undoneRangeOf(text: string): UndoneRange | undefined {
+  const [first, last] = MARK.exec(text)?.slice(1).filter(Boolean).map(Number) ?? [];
+  return first ? { first, last: last ?? first } : undefined;
 }

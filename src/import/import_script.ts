@@ -1,8 +1,9 @@
 /** The second pass of an import: turns a scanned file into SQL. */
+import { foldName } from "../base/same_name.ts";
 import { booleanText, numberText, storedNumber } from "./column_type.ts";
 import { blobText } from "./sql_value.ts";
 import { changedError, type Column, ImportError, type TableFile } from "./table_file.ts";
-import { type Blank, type Cell, cellText, foldName, plural, type Row } from "./table_reader.ts";
+import { type Blank, type Cell, cellText, plural, type Row } from "./table_reader.ts";
 import { quoteName } from "../base/quote_name.ts";
 
 export interface ExistingColumn {

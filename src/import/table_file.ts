@@ -2,6 +2,7 @@
  * The first pass of an import: detects the format of a CSV, TSV or JSON file, validates it, and
  * infers its columns. This folder uses only web APIs, because the console runs it in a browser.
  */
+import { foldName } from "../base/same_name.ts";
 import { type ColumnType, numberText, TypeInference } from "./column_type.ts";
 import { csvReader } from "./csv_reader.ts";
 import { exportedCsvReader, NotExportedError } from "./exported_csv.ts";
@@ -10,7 +11,6 @@ import { chooseArray, readWrapper, textOfArray, type WrappedArray } from "./json
 import {
   type Cell,
   cellText,
-  foldName,
   type ImportOptions,
   plural,
   type Row,

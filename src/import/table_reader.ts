@@ -1,4 +1,5 @@
 /** The interfaces between a file format and an import or export, and the rules for column names. */
+import { foldName } from "../base/same_name.ts";
 import type { Literal, SqlValue } from "./sql_value.ts";
 import { FormatError } from "./text_chunks.ts";
 
@@ -66,11 +67,6 @@ const COLUMNS_MAX = 2000;
 /** Text as it is, and any other value as an SQL literal. */
 export function cellText(value: NonNullable<Cell>): string {
   return typeof value === "object" ? value.sql : String(value);
-}
-
-/** SQLite compares names without regard to case, for ASCII letters only. */
-export function foldName(name: string): string {
-  return name.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
 }
 
 /** Appends a column name. @throws {FormatError} if a table could not have that column. */

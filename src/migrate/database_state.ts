@@ -26,7 +26,7 @@ export interface DatabaseState {
 }
 
 /** Also matches the tables of tools that have no layout here, and most that a user has renamed. */
-const TOOL_TABLE =
+export const TOOL_TABLE =
   /(?:^|_)migrations?(?:$|_)|migrations?history|schema_?(?:version|history|revision)|^(?:goose_|alembic_version$|databasechangelog$|sequelizemeta$)/i;
 
 /** @throws {ClientError} */

@@ -11,6 +11,10 @@ import { APPLY_BATCH_ENTRIES_MAX } from "../base/limits.ts";
 import { type DatabaseSettings, DEFAULT_NAME } from "../base/named_database.ts";
 import { decodeCommand } from "../command/command_decoder.ts";
 import { databaseOf, DEFAULT_DATABASE, isForNamedDatabase } from "../command/database_id.ts";
+import { buildOf, buildText, mayReplay } from "../data_directory/build_record.ts";
+import { installExtensions } from "../data_directory/extension_files.ts";
+import type { ClusterHistory } from "../history/cluster_history.ts";
+import type { SegmentFile } from "../history/history_file.ts";
 import { DamagedFileError, type HistoryStore } from "../history/history_store.ts";
 import {
   planFromOlderBase,
@@ -31,13 +35,12 @@ import { SqliteError } from "../sqlite/errors.ts";
 import type { Library } from "../sqlite/library.ts";
 import { findLibrary } from "../sqlite/loader.ts";
 import type { EarlierFile } from "../state_machine/backup/restored_archive.ts";
+import type { Recording } from "../state_machine/recording/change_recorder.ts";
 import type { StateMachine } from "../state_machine/state_machine.ts";
 import { openStateMachine } from "../state_machine/storage/open_state.ts";
 import { prepareGeneration } from "../state_machine/storage/state_folders.ts";
 import { WrittenTableSet } from "../state_machine/writer/entries/written_tables.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import { buildOf, buildText, mayReplay } from "../data_directory/build_record.ts";
-import { installExtensions } from "../data_directory/extension_files.ts";
 import { replayBatch } from "./replay.ts";
 import { type Divergence, divergenceText, ReplayedDatabases } from "./replayed_databases.ts";
 
@@ -53,6 +56,8 @@ export interface HistoryReplayOptions {
   readonly database?: string | undefined;
   /** @see ReplayedDatabasesOptions */
   readonly mayLoseCopies?: boolean;
+  /** Call `advance` up to the entry before its first. */
+  readonly recording?: Recording;
   /** A directory for the work, which the caller deletes. */
   readonly folder: string;
   readonly sqliteLibrary: string | undefined;
@@ -199,7 +204,7 @@ async function replayFromBase<Result>(
     ramDirectory: joinPath(dataDirectory, "memory"),
     identity: { clusterId: Uint8Array.fromHex(base.clusterId), incarnation: new Uint8Array(0) },
     lastIndex: base.index,
-    replay: { database: options.database },
+    replay: { database: options.database, recording: options.recording },
     verifyHistory: () => Promise.resolve(false),
     onDamagedCopy: () => Promise.resolve(),
     onFatal: failure.reject,
@@ -238,11 +243,14 @@ export class HistoryReplay {
   #isUnchecked = false;
   /** The one that `advance` has stopped in. */
   #segment: Segment | undefined;
+  /** What `advance` reads. */
+  #segments: readonly SegmentFile[];
   /** Of the named database. */
   readonly #written = new WrittenTableSet();
 
   constructor(options: OpenReplay) {
     const { machine, named } = this.#options = options;
+    this.#segments = options.plan.segments;
     machine.named.watch((write) => {
       const database = machine.named.find(write.id);
       // Once the copy is taken, only a check can vouch for the writes in it.
@@ -297,10 +305,21 @@ export class HistoryReplay {
       : this.#written.take();
   }
 
+  /** The last entry that was applied. */
+  get index(): number {
+    return this.#options.machine.applied.index;
+  }
+
+  /** Lets `advance` go on with a newer listing of the same history. */
+  extend(history: ClusterHistory): void {
+    this.#segments = history.segmentsAfter(this.index);
+    this.#segment = undefined;
+  }
+
   /** Applies the entries up to `last`, whatever the plan's target. */
   async advance(last: number, onWrite: (entry: TimedEntry) => void = () => {}): Promise<void> {
-    const { store, plan, machine } = this.#options;
-    for (const file of plan.segments) {
+    const { store, machine } = this.#options;
+    for (const file of this.#segments) {
       const end = Math.min(file.last, last);
       if (machine.applied.index >= end) continue;
       this.#segment ??= await store.readSegment(file);

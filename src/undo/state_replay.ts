@@ -1,31 +1,28 @@
 /**
- * Replays the history to the states before a write, after it and now. The current state comes from the
- * history too, so that planning an undo costs the cluster nothing.
+ * Replays the history from the first bad write to its end, and records what each write changes. The current
+ * state comes from the history too, so that planning an undo costs the cluster nothing.
  */
 import { assertDefined } from "../base/assert.ts";
 import { DEFAULT_DATABASE } from "../command/database_id.ts";
-import { gapReason } from "../history/cluster_history.ts";
+import { type ClusterHistory, gapReason } from "../history/cluster_history.ts";
 import type { HistoryStore } from "../history/history_store.ts";
-import { planRestore, type RestorePlan, WrongIndexError } from "../history/restore_plan.ts";
-import type { WrittenTables } from "../node/ports.ts";
-import type { HistoryReplay } from "../recovery/history_replay.ts";
-import { firstKeyword } from "../sql_text/statements.ts";
 import { type ListedWrite, listedWrite } from "../history/listed_write.ts";
-import { type LaterWrites, noLaterWrites, noteSql } from "./plan/later_writes.ts";
-import { refusal, type StatePaths } from "./plan/states.ts";
+import { planRestore, type RestorePlan, WrongIndexError } from "../history/restore_plan.ts";
+import type { TimedEntry } from "../history/segment.ts";
+import type { UndoneRange } from "../history/undo_mark.ts";
+import type { HistoryReplay } from "../recovery/history_replay.ts";
+import type { Recording } from "../state_machine/recording/change_recorder.ts";
+import type { UndoJob } from "./plan/undo_plan.ts";
+import type { RecordedLoad } from "./recorded_changes.ts";
+import { rangeOf, refusal } from "./undone_writes.ts";
+
+const SHOWN_WRITES_MAX = 3;
 
 /** A part of the history that has no gap. */
 export interface Span {
   readonly plan: RestorePlan;
   /** The large undo that follows it, as a load (S6); undefined for the last span. */
   readonly load: ListedWrite | undefined;
-}
-
-export interface ReplayedStates {
-  readonly write: ListedWrite;
-  readonly states: StatePaths;
-  readonly written: WrittenTables;
-  readonly later: LaterWrites;
 }
 
 /**
@@ -42,7 +39,7 @@ export async function spansFrom(plan: RestorePlan, store: HistoryStore): Promise
   const entry = file && (await store.readSegment(file)).entries[0];
   const load = entry && listedWrite(entry, undefined);
   const next = history.ranges.find(({ first }) => first > range.last);
-  if (load?.undoneIndex === undefined) throw refusal(gap);
+  if (load?.undone === undefined) throw refusal(gap);
   if (next === undefined) throw new Error(`it has no base copy after entry ${load.index} yet`);
   const other = history.segments.find(({ kind, first }) =>
     kind === "load" && first > load.index && first <= next.first
@@ -57,69 +54,94 @@ export async function spansFrom(plan: RestorePlan, store: HistoryStore): Promise
 
 /** Pass it the replay of each span, in order. */
 export class StateReplay {
-  readonly #index: number;
-  readonly #later = noLaterWrites();
-  #databaseId = DEFAULT_DATABASE;
+  readonly recording: Recording;
+  /** The first few bad writes. */
+  readonly shown: ListedWrite[] = [];
+  readonly #bad: ReadonlySet<number>;
+  readonly #unseen: Set<number>;
+  readonly #undos = new Map<number, UndoneRange>();
+  readonly #loads: RecordedLoad[] = [];
+  readonly #started = new Set<Span>();
+  #databaseId: number | undefined;
   #before: string | undefined;
-  #after: string | undefined;
-  #write: ListedWrite | undefined;
-  #written: WrittenTables = "schema";
+  /** The load that has ended the previous span. */
+  #gap: Omit<RecordedLoad, "after"> | undefined;
 
-  constructor(index: number) {
-    this.#index = index;
+  constructor(bad: ReadonlySet<number>, recording: Recording) {
+    this.#bad = bad;
+    this.#unseen = new Set(bad);
+    this.recording = recording;
   }
 
-  async run(replay: HistoryReplay, { plan: { base }, load }: Span): Promise<void> {
-    const index = this.#index;
+  async run(replay: HistoryReplay, span: Span): Promise<void> {
+    const { load, plan: { history, base } } = span;
+    await replay.advance(this.recording.fromIndex - 1);
+    // A second attempt from an older base would record the same writes again.
+    if (this.#started.has(span)) throw new Error(`${base.name} is damaged`);
+    this.#started.add(span);
     if (this.#before === undefined) {
-      await replay.advance(index - 1);
+      await replay.advance(rangeOf({ bad: this.#bad }).first - 1, this.#onWrite);
       this.#before = await replay.exportFile();
-      replay.takeWritten();
       this.#databaseId = replay.databaseId;
-      if (load?.index === index && this.#databaseId === DEFAULT_DATABASE) {
-        this.#write = load;
-        return;
-      }
-      await replay.advance(index, (entry) => this.#write = listedWrite(entry, undefined));
-      this.#written = replay.takeWritten();
     }
-    if (this.#write === undefined) {
-      throw new WrongIndexError(
-        `entry ${index} is not a write of this database (--db selects another)`,
-      );
+    if (this.#gap !== undefined) await this.#endLoad(replay, this.#gap);
+    await this.advance(replay, history, Infinity);
+    if (load === undefined) return this.#assertAllSeen();
+    if (this.#databaseId === DEFAULT_DATABASE) this.#onWrite(load);
+    this.#gap = { index: load.index, before: await replay.exportFile() };
+  }
+
+  /** Applies the entries up to `last`. The load of a named database leaves no gap, but replaces its file. */
+  async advance(replay: HistoryReplay, history: ClusterHistory, last: number): Promise<void> {
+    const copies = [...history.databases.byLoad().values()].sort((a, b) =>
+      a.fileIndex - b.fileIndex
+    );
+    for (const { id, fileIndex: index, index: copyIndex } of copies) {
+      if (id !== this.#databaseId || index <= replay.index || index > last) continue;
+      await replay.advance(index - 1, this.#onWrite);
+      if (replay.index < index - 1) break;
+      const before = await replay.exportFile();
+      await replay.advance(copyIndex, this.#onWrite);
+      if (replay.index >= index) await this.#endLoad(replay, { index, before });
     }
-    assertNoLoad(this.#write);
-    if (this.#after === undefined && base.index > index) {
-      throw refusal(`it was a load, after which the history resumes only at index ${base.index}`);
-    }
-    this.#after ??= await replay.exportFile();
-    await replay.advance(Infinity, (entry) => this.#noteLater(listedWrite(entry, undefined)));
+    await replay.advance(last, this.#onWrite);
     if (replay.databaseId !== this.#databaseId) throw refusal("its database was dropped since");
-    if (load !== undefined) this.#noteLater(load);
   }
 
   /** The files last while the replay of the last span is open. */
-  result(replay: HistoryReplay): ReplayedStates {
-    const write = assertDefined(this.#write, "StateReplay: no write");
-    const before = assertDefined(this.#before, "StateReplay: no state before the write");
-    const after = assertDefined(this.#after, "StateReplay: no state after the write");
-    // The rows that it has renumbered would look changed.
-    const isVacuum = write.statements.every(({ sql }) => firstKeyword(sql) === "VACUUM") &&
-      !write.isLoad;
-    const states = { before, after, now: replay.livePath };
-    return { write, states, written: isVacuum ? [] : this.#written, later: this.#later };
+  result(replay: HistoryReplay): Pick<UndoJob, "writes" | "changes" | "states"> {
+    const before = assertDefined(this.#before, "StateReplay: no state before the writes");
+    return {
+      writes: { bad: this.#bad, undos: this.#undos },
+      changes: { path: this.recording.path, loads: this.#loads },
+      states: { before, now: replay.livePath },
+    };
   }
 
-  #noteLater(write: ListedWrite): void {
-    assertNoLoad(write);
-    for (const { sql } of write.statements) noteSql(this.#later, sql);
-    if (!write.isLoad || write.undoneIndex === undefined) return;
-    this.#later.undone.add(write.undoneIndex);
-    this.#later.mayRenumber = true;
+  async #endLoad(replay: HistoryReplay, load: Omit<RecordedLoad, "after">): Promise<void> {
+    const isMixed = replay.index > load.index &&
+      this.#bad.values().some((each) => each >= load.index && each <= replay.index);
+    if (isMixed) {
+      throw refusal(
+        `entry ${load.index} was a load, after which the history resumes only at index ${replay.index}`,
+      );
+    }
+    this.#loads.push({ ...load, after: await replay.exportFile() });
   }
-}
 
-/** Except for a large undo. The load of a named database leaves no gap that would show it. */
-function assertNoLoad({ isLoad, undoneIndex, index }: ListedWrite): void {
-  if (isLoad && undoneIndex === undefined) throw refusal(`entry ${index} loaded a database file`);
+  readonly #onWrite = (entry: TimedEntry | ListedWrite): void => {
+    const write = "statements" in entry ? entry : listedWrite(entry, undefined);
+    const { index, isLoad, undone } = write;
+    if (undone !== undefined) this.#undos.set(index, undone);
+    else if (isLoad) throw refusal(`entry ${index} loaded a database file`);
+    if (this.#unseen.delete(index) && this.shown.length < SHOWN_WRITES_MAX) this.shown.push(write);
+  };
+
+  #assertAllSeen(): void {
+    const [index] = this.#unseen;
+    if (index === undefined) return;
+    throw new WrongIndexError(
+      `entry ${index} is not a write of this database (--db selects another)`,
+    );
+  }
 }

@@ -1,6 +1,7 @@
 /**
  * Prints the time and peak memory of undoing a DELETE on three nodes, beside `dust restore --output`
- * plus loading those rows as SQL, and the longest wait of another client's writes. Needs GNU time.
+ * plus loading those rows as SQL, and the longest wait of another client's writes. It also compares the
+ * undo of many writes with that of one write of the same rows. Needs GNU time.
  *
  *   deno run -A tests/figures/undo.ts [MEGABYTES [DELETED_ROWS...]]
  *
@@ -18,6 +19,7 @@ import { printRow } from "./table.ts";
 
 const ROWS_PER_MB = 5_000;
 const ROWS_PER_INSERT = 500;
+const JOB_WRITES = 2_000;
 const NEIGHBORS = 10;
 const PROBE = "INSERT INTO other SELECT count(*) FROM orders WHERE id = 1 RETURNING a";
 const SUM = "SELECT count(*), sum(customer), sum(unicode(note)) FROM orders";
@@ -86,6 +88,21 @@ const dust = (name: string, ...words: readonly string[]) =>
 await dust("restore", folder.file("db"));
 Deno.env.set("TMPDIR", Deno.env.get("UNDO_TMPDIR") ?? folder.path);
 const sum = await values(leader, SUM);
+const timeUndo = async (...words: readonly string[]): Promise<number> => {
+  const { seconds } = await dust("undo", ...words, "--from", source, "--yes");
+  strictEqual(await values(leader, SUM), sum);
+  return seconds;
+};
+await untilStored(leader, source);
+const one = await timeUndo(
+  `${await writeIndex(leader, `DELETE FROM orders WHERE id <= ${JOB_WRITES}`)}`,
+);
+for (let id = 1; id <= JOB_WRITES; id++) {
+  await writeIndex(leader, `DELETE FROM orders WHERE id = ${id}`);
+}
+const many = await timeUndo("--grep", "DELETE FROM orders WHERE id =");
+printRow("One write, s", `${JOB_WRITES} writes, s`, "Ratio");
+printRow(one, many, (many / one).toFixed(2));
 printRow(
   "Rows",
   "Restore, s",

@@ -7,6 +7,7 @@ import { eventually, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import { freePort, isReady } from "../support/process.ts";
 import { prepareProduction } from "../support/production.ts";
 import { missingProxy, startProxy } from "../support/proxies.ts";
+import { DRIZZLE_PACKAGES } from "./migration_tools.ts";
 import {
   type Database,
   migrateGenerated,
@@ -14,8 +15,6 @@ import {
   NodeProject,
   withDatabase,
 } from "./node_project.ts";
-
-const PACKAGES = ["drizzle-orm@0.45.4", "drizzle-kit@0.31.11", "@libsql/client@0.18.0"];
 
 /** How each dialect changes a column. Dropping the parent table must not delete its children. */
 const COLUMN_CHANGES = { turso: /ALTER COLUMN "name" TO "name"/, sqlite: /DROP TABLE `users`/ };
@@ -140,7 +139,7 @@ Deno.test({
   ...needingNode("Drizzle creates, relates, migrates from three instances at once, and cascades"),
   fn: async (test) => {
     using project = new NodeProject();
-    await project.install(PACKAGES);
+    await project.install(DRIZZLE_PACKAGES);
     for (const dialect of ["turso", "sqlite"] as const) {
       await test.step(dialect, () => withDatabase((each) => exercise(project, dialect, each)));
     }

@@ -4,6 +4,7 @@
  * WebAssembly build of the same engine, through the adapter.
  */
 import { match, strictEqual } from "node:assert/strict";
+import { engineProgram, PRISMA_PACKAGES } from "./migration_tools.ts";
 import {
   type Database,
   migrateGenerated,
@@ -11,15 +12,6 @@ import {
   NodeProject,
   withDatabase,
 } from "./node_project.ts";
-
-const PACKAGES = [
-  "prisma@7.10.1",
-  "@prisma/client@7.10.1",
-  "@prisma/adapter-libsql@7.10.1",
-  "@prisma/driver-adapter-utils@7.10.1",
-  // The version of the engines that this release of Prisma names.
-  "@prisma/schema-engine-wasm@8.1.0-1.d1b3f377ca835d73fd50954a5e22128b9ebdd6b8",
-];
 
 /** The variables turn off the update check, and the download of an engine that it does not use. */
 const GENERATE = "CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/false prisma generate";
@@ -54,22 +46,7 @@ function schema(nameType: string): string {
 /** Writes and prints a migration to the current schema, which that many instances then apply. */
 function migrationProgram(url: string, migrators: number): string {
   return `
-    import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
-    import { PrismaLibSql } from "@prisma/adapter-libsql";
-    import { bindMigrationAwareSqlAdapterFactory } from "@prisma/driver-adapter-utils";
-    import * as bindings from "@prisma/schema-engine-wasm/schema_engine_bg";
-    const wasm = readFileSync("node_modules/@prisma/schema-engine-wasm/schema_engine_bg.wasm");
-    const { instance } = await WebAssembly.instantiate(wasm, { "./schema_engine_bg.js": bindings });
-    bindings.__wbg_set_wasm(instance.exports);
-    instance.exports.__wbindgen_start();
-    const content = readFileSync("schema.prisma", "utf8");
-    const schema = { files: [{ path: "schema.prisma", content }] };
-    const filters = { externalTables: [], externalEnums: [] };
-    const newEngine = () => bindings.SchemaEngine.new(
-      { datamodels: [["schema.prisma", content]] },
-      () => {},
-      bindMigrationAwareSqlAdapterFactory(new PrismaLibSql({ url: "${url}" })),
-    );
+    ${engineProgram({ url })}
     const { stdout: script } = await (await newEngine()).diff({
       from: { tag: "schemaDatasource", ...schema, configDir: "." },
       to: { tag: "schemaDatamodel", ...schema },
@@ -146,7 +123,7 @@ Deno.test({
   ...needingNode("Prisma creates, relates, migrates from three instances at once, and cascades"),
   fn: async () => {
     using project = new NodeProject();
-    await project.install(PACKAGES);
+    await project.install(PRISMA_PACKAGES);
     await withDatabase((database) => exercise(project, database));
     await project.run(`for n in 0 1; do
       install -D migrations/$n prisma/migrations/2026010100000$n''_step/migration.sql

@@ -42,12 +42,6 @@ function indexed(module: string): string {
     INSERT INTO f(rowid, body, title) SELECT * FROM doc; ${TRIGGERS}`;
 }
 
-function after(writes: readonly string[]): LocalDatabase {
-  const database = new LocalDatabase();
-  for (const sql of writes) database.write(sql);
-  return database;
-}
-
 const INDEPENDENT: Record<string, readonly string[]> = {
   "cascades and triggers": [
     OUTBOX,
@@ -123,7 +117,7 @@ for (const [name, writes] of Object.entries(INDEPENDENT)) {
   Deno.test(
     pinnedOnly(`An undo gives what plain SQLite has without the write, once: ${name}`),
     () => {
-      using database = after(writes);
+      using database = new LocalDatabase(writes);
       const { script, conflicts } = database.plan(2);
       deepStrictEqual(conflicts, []);
       const index = database.write(script);
@@ -190,7 +184,7 @@ const CONFLICTS: readonly (readonly [string[], string[], string])[] = [
       "UPDATE log SET a = 9",
       "DELETE FROM log WHERE b = 2; INSERT INTO log VALUES(9, 'other')",
     ],
-    ["log: the row was changed or deleted later, and has no key to find it by"],
+    ["log: the row was deleted later"],
     "",
   ],
   [
@@ -210,7 +204,7 @@ for (const [writes, expected, rest] of CONFLICTS) {
       `A conflict is skipped, and fails an earlier script: ${writes.slice(1).join(", then ")}`,
     ),
     () => {
-      using database = after(writes.slice(0, 2));
+      using database = new LocalDatabase(writes.slice(0, 2));
       const early = database.plan(2);
       database.write(`${writes[2]}`);
       throws(() => database.write(early.script), /constraint failed/);
@@ -226,23 +220,12 @@ for (const [writes, expected, rest] of CONFLICTS) {
 
 Deno.test(pinnedOnly("An undo is refused where the schema or a virtual table prevents it"), () => {
   const cases: [RegExp, ...string[]][] = [
-    [/changed the schema \(table orders\)/, SHOP, "ALTER TABLE orders DROP note"],
+    [/changed the schema \(table orders\)/, SHOP, "ALTER TABLE orders RENAME note TO n"],
     [/changed the schema \(table t\)/, SHOP, "CREATE TABLE t(a)"],
     [/changed the schema \(index item_order\)/, SHOP, "DROP INDEX item_order"],
-    [/user_version/, SHOP, "PRAGMA user_version=2; DELETE FROM item"],
+    [/user_version/, SHOP, "PRAGMA user_version=2"],
     [/name of table item is in use again/, SHOP, "DROP TABLE item", "CREATE TABLE item(a)"],
-    [
-      /table item was dropped or renamed later/,
-      SHOP,
-      "DELETE FROM item",
-      "ALTER TABLE item RENAME TO i",
-    ],
-    [
-      /column note of table orders/,
-      SHOP,
-      "DELETE FROM orders",
-      "ALTER TABLE orders RENAME note TO n",
-    ],
+    [/table item was dropped later/, SHOP, "DELETE FROM item", "DROP TABLE item"],
     [
       /virtual table f/,
       indexed("fts5(body, title, content='', contentless_delete=1)"),
@@ -251,7 +234,7 @@ Deno.test(pinnedOnly("An undo is refused where the schema or a virtual table pre
     [/virtual table f/, indexed("fts5(body, title, content='')"), "DROP TABLE f"],
   ];
   for (const [reason, ...writes] of cases) {
-    using database = after(writes);
+    using database = new LocalDatabase(writes);
     throws(() => database.plan(2), reason);
   }
 });
@@ -264,7 +247,7 @@ Deno.test(
     CREATE TABLE k(name TEXT PRIMARY KEY); INSERT INTO k VALUES('z'), ('y'), ('x')`;
     const next =
       "INSERT INTO orders(id) VALUES(9); INSERT INTO a VALUES(NULL); INSERT INTO outbox SELECT rowid || name FROM k";
-    using database = after([
+    using database = new LocalDatabase([
       schema,
       "DELETE FROM orders; DROP TABLE a; REPLACE INTO k VALUES('z'); DELETE FROM k WHERE name = 'y'",
     ]);
@@ -277,25 +260,25 @@ Deno.test(
 Deno.test(
   pinnedOnly("An undo of some tables keeps the others, and their full-text indexes right"),
   () => {
-    using database = after([
+    using database = new LocalDatabase([
       OUTBOX + indexed(`${INDEXES[3]}`),
       "DELETE FROM orders; DELETE FROM doc",
     ]);
-    const { script, leftOut } = database.plan(2, ["ORDERS", "item", "doc"]);
+    const { script, leftOut } = database.plan(2, { tables: ["ORDERS", "item", "doc"] });
     database.write(script);
     deepStrictEqual(leftOut, ["outbox"]);
     deepStrictEqual(database.rows("SELECT (SELECT count(*) FROM outbox), rowid FROM f('fox')"), [[
       3,
       1,
     ]]);
-    throws(() => database.plan(2, ["order"]), /--table names order,/);
+    throws(() => database.plan(2, { tables: ["order"] }), /--table names order,/);
   },
 );
 
 Deno.test(pinnedOnly("An undo's script takes the same steps, however large its tables are"), () => {
   const stepsWith = (rowCount: number): number => {
     const numbers = `FROM generate_series(100, ${rowCount})`;
-    using database = after([
+    using database = new LocalDatabase([
       `${SHOP} ${LOG} ${
         indexed(`${INDEXES[0]}`)
       } CREATE TABLE w(a TEXT, b INT, v, PRIMARY KEY(a, b)) WITHOUT ROWID;

@@ -14,7 +14,7 @@ import { exitOnSignals } from "./scratch_file.ts";
 const NOUNS = {
   FILE: "file",
   DIR: "folder",
-  INDEX: "index",
+  "INDEX...": "index",
   NAME: "name",
   "SOURCE NAME": "source",
 } as const;
@@ -26,6 +26,8 @@ export interface ClientRun<Flags extends FlagTable> {
   readonly values: FlagValues<Flags>;
   /** The FILE argument; "" if the command takes none. */
   readonly file: string;
+  /** All arguments that are no options. */
+  readonly operands?: readonly string[];
   /** The NAME of `SOURCE NAME`. */
   readonly target?: string | undefined;
   readonly progress: ProgressLine;
@@ -46,7 +48,11 @@ export interface ClientCommand<Flags extends FlagTable> {
   /** The message for SIGINT and SIGTERM. */
   readonly interrupted: string | ((values: FlagValues<Flags>) => string);
   /** @returns the message for flags that cannot be combined. */
-  readonly conflict?: (values: FlagValues<Flags>, client: NodeClient) => string | undefined;
+  readonly conflict?: (
+    values: FlagValues<Flags>,
+    client: NodeClient,
+    operands: readonly string[],
+  ) => string | undefined;
   /** @returns the exit status. @throws {ClientError} */
   readonly run: (run: ClientRun<Flags>) => Promise<number>;
 }
@@ -83,24 +89,31 @@ export async function runClientCommand<Flags extends FlagTable>(
   const stray = isReplaced ? undefined : instead?.flags.find((flag) => given.has(flag));
   if (stray !== undefined) return refuse(`Flag -${stray} needs -${instead?.flag}`);
   const [file = "", target] = operands;
-  const excess = operands[takesFile ? operand.split(" ").length : 0];
+  const isList = operand === "INDEX...";
+  const excess = isList ? undefined : operands[takesFile ? operand.split(" ").length : 0];
   if (excess !== undefined) {
     return refuse(
       `Unexpected argument: ${excess}${takesFile && !isInterleaved ? "; FILE must come last" : ""}`,
     );
   }
-  if (takesFile && file === "") return refuse(`No ${NOUNS[operand]} given`);
+  if (takesFile && !isList && file === "") return refuse(`No ${NOUNS[operand]} given`);
   if (operand === "SOURCE NAME" && !target) return refuse("No name given for the new database");
-  if (operand === "INDEX" && !/^[1-9]\d{0,14}$/.test(file)) {
-    return refuse(`Not an index: ${file}; dust history lists them`);
-  }
+  const wrong = operands.find((each) => isList && !/^[1-9]\d{0,14}$/.test(each));
+  if (wrong !== undefined) return refuse(`Not an index: ${wrong}; dust history lists them`);
   const options = connectionOptions({ values, given, environment });
   if (typeof options === "string") return refuse(options);
   const client = createClient(options);
   if (typeof client === "string") return print(Deno.stderr, `dust ${name}: ${client}\n`, 1);
-  const conflict = command.conflict?.(values, client);
+  const conflict = command.conflict?.(values, client, operands);
   if (conflict !== undefined) return refuse(conflict);
-  const run = { client, isNodeNamed: namesNode({ given, environment }), values, file, target };
+  const run = {
+    client,
+    isNodeNamed: namesNode({ given, environment }),
+    values,
+    file,
+    target,
+    operands,
+  };
   return await runReportingErrors(command, { ...run, progress: new ProgressLine() });
 }
 

@@ -2,28 +2,24 @@
 import { IdentityError } from "../../backup/encryption.ts";
 import { TransientStorageError } from "../../backup/storage.ts";
 import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { ClientError, withFile } from "../../client/client_error.ts";
+import { CONNECTION_FLAGS } from "../../client/connection_options.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
 import { type ClusterHistory, gapReason } from "../../history/cluster_history.ts";
-import type { HistoryStore } from "../../history/history_store.ts";
+import { type ListedWrite, statementTexts, writeJson } from "../../history/listed_write.ts";
 import { momentText } from "../../history/moment.ts";
 import { findCluster, planRestore } from "../../history/restore_plan.ts";
-import { assertChained } from "../../history/segment.ts";
-import { ClientError } from "../../client/client_error.ts";
+import { type WriteListing, writesOf } from "../../recovery/write_listing.ts";
+import { sanitizeText } from "../../telemetry/log_text.ts";
+import { countRows, type RowCounts, totalRows } from "../../undo/row_counts.ts";
 import { IDENTITY_FLAGS } from "../client/restored_file.ts";
+import { ScratchFolder } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
-import { historyError, openSource, timeOf } from "./history_access.ts";
+import { CopyCheck } from "./copy_check.ts";
+import { filterOf, historyError, openSource, TOOLS } from "./history_access.ts";
 import { HISTORY_FLAGS } from "./history_flags.ts";
 import { LastPage } from "./last_page.ts";
-import {
-  type ListedWrite,
-  listedWrite,
-  statementTexts,
-  writeJson,
-} from "../../history/listed_write.ts";
-import { CONNECTION_FLAGS } from "../../client/connection_options.ts";
-import { CopyCheck } from "./copy_check.ts";
-import { DatabaseEntries } from "../../recovery/database_entries.ts";
 import { checkReplay } from "./replay_check.ts";
 
 const FLAGS = {
@@ -37,8 +33,8 @@ const USAGE = "Usage: dust history SOURCE [options]";
 const HELP =
   `Lists the ranges that dust restore --from can restore, and the writes in log order. SOURCE is the
 directory, URL or settings file that the nodes have as --history. No node is needed. A write is
-listed as it was submitted, even if it then failed. Without --grep, --since and --until, it also
-reads the copies of all databases. Only --replay shows that their writes can be replayed.
+listed as it was submitted, even if it then failed. Without a filter, it also reads the copies of
+all databases. Only --replay shows that their writes can be replayed.
 
 Exit status: 0 success, 1 a part is missing or unreadable, nothing can be restored, or the replay
 fails, 2 usage error.`;
@@ -48,18 +44,19 @@ const NOT_REPLAYED =
 
 const INDEX_WIDTH_MIN = 7;
 
-interface Listing {
-  readonly store: HistoryStore;
+interface Listing extends WriteListing {
   readonly histories: readonly ClusterHistory[];
   /** By cluster id. Empty if only some writes are listed. */
   readonly checks: ReadonlyMap<string, CopyCheck>;
-  readonly database: string;
-  /** In lower case. */
-  readonly wanted: string;
-  readonly sinceMs: number;
-  readonly untilMs: number;
-  /** Reports a file that cannot be read. The others are still listed. */
-  readonly onDamage: (error: unknown) => void;
+  /** Set if the rows of each write are counted. */
+  readonly counting: RowCounting | undefined;
+}
+
+interface RowCounting {
+  readonly rowsMin: number;
+  readonly extensionPaths: readonly string[];
+  /** With the copies of named databases, which a checked history lacks. */
+  readonly histories: readonly ClusterHistory[];
 }
 
 /** Runs the command. @returns the exit status. */
@@ -91,11 +88,8 @@ async function list(
   report: Listing["onDamage"],
 ): Promise<void> {
   const { grep, since, until, json, all: isAll, cluster, identity, db, replay } = values;
-  const sinceMs = since === "" ? -Infinity : timeOf(since, Date.now());
-  // The table shows whole seconds, so a time copied from it includes that second.
-  const secondMs = /:\d\d:\d\d(?![.,\d])/.test(until) ? 999 : 0;
-  const untilMs = until === "" ? Infinity : timeOf(until, Date.now()) + secondMs;
-  if (sinceMs > untilMs) throw new ClientError("--since is later than --until");
+  const { "min-rows": rowsMin, "extensions-path": extensionPaths } = values;
+  const filter = filterOf(values);
   const { store, histories: all } = await openSource(source, identity);
   const chosen = cluster === "" ? all : [findCluster(all, cluster)];
   // After a change of recipients a key opens only some files. Only the last of the others is named.
@@ -105,7 +99,7 @@ async function list(
     if (error instanceof IdentityError) keyError = error;
     else report(error);
   };
-  const isWhole = grep + since + until === "";
+  const isWhole = grep + since + until === "" && rowsMin === 0;
   const checks = new Map(
     (isWhole ? chosen : []).map((
       each,
@@ -120,9 +114,8 @@ async function list(
     histories,
     checks,
     database: db || DEFAULT_NAME,
-    wanted: grep.toLowerCase(),
-    sinceMs,
-    untilMs,
+    ...filter,
+    counting: values.rows || rowsMin > 0 ? { rowsMin, extensionPaths, histories: all } : undefined,
     onDamage,
   };
   if (isWhole && !json) {
@@ -141,7 +134,7 @@ async function list(
   }
   if (!replay) return;
   const plan = planRestore(all, { target: { kind: "latest" }, cluster });
-  await checkReplay({ store, plan, extensionPaths: values["extensions-path"] }, report);
+  await checkReplay({ store, plan, extensionPaths }, report);
 }
 
 function rangesText(history: ClusterHistory): string {
@@ -170,11 +163,11 @@ async function printTable(
     if (histories.length > 1) print(Deno.stdout, `Cluster ${history.clusterId}\n`);
     print(Deno.stdout, row("INDEX", "TIME", "SQL"));
     const page = isPaged ? new LastPage() : undefined;
-    for await (const writes of writesOf(history, listing)) {
-      const rows = writes.flatMap((write) =>
-        statementTexts(write, wanted).map((sql) =>
-          row(String(write.index), momentText(write.timeMs).replace(/\.\d+/, ""), sql)
-        )
+    for await (const writes of shownWrites(history, listing)) {
+      const rows = writes.flatMap(({ write, rows: counts }) =>
+        [...statementTexts(write, wanted), ...counts === undefined ? [] : [rowsText(counts)]].map((
+          sql,
+        ) => row(String(write.index), momentText(write.timeMs).replace(/\.\d+/, ""), sql))
       );
       if (page === undefined) print(Deno.stdout, rows.join(""));
       else page.add(rows);
@@ -185,7 +178,7 @@ async function printTable(
 
 /** One document, with one write per line. */
 async function printJson(listing: Listing): Promise<void> {
-  const { histories, wanted } = listing;
+  const { histories } = listing;
   const ranges = histories.flatMap((history) =>
     history.ranges.map((range) => ({
       ...{ cluster: history.clusterId, first_index: range.first, last_index: range.last },
@@ -196,11 +189,8 @@ async function printJson(listing: Listing): Promise<void> {
   print(Deno.stdout, `{"ranges":${JSON.stringify(ranges)},"writes":[`);
   let separator = "\n";
   for (const history of histories) {
-    for await (const writes of writesOf(history, listing)) {
-      const lines = writes.filter((write) =>
-        wanted === "" || statementTexts(write, wanted).length > 0
-      )
-        .map((write) => writeJson(write, history.clusterId));
+    for await (const writes of shownWrites(history, listing)) {
+      const lines = writes.map(({ write, rows }) => writeJson(write, history.clusterId, rows));
       if (lines.length === 0) continue;
       print(Deno.stdout, separator + lines.join(",\n"));
       separator = ",\n";
@@ -209,33 +199,48 @@ async function printJson(listing: Listing): Promise<void> {
   print(Deno.stdout, "\n]}\n");
 }
 
-/** The writes between the two times, a segment at a time. */
-async function* writesOf(
+interface ShownWrite {
+  readonly write: ListedWrite;
+  /** Undefined without `--rows`, and null if the history cannot replay the write. */
+  readonly rows: RowCounts | null | undefined;
+}
+
+/** The writes that pass all filters, a segment at a time. */
+async function* shownWrites(
   history: ClusterHistory,
-  { store, checks, database, sinceMs, untilMs, onDamage }: Listing,
-): AsyncGenerator<readonly ListedWrite[]> {
-  const [{ segments }, check] = [history, checks.get(history.clusterId)];
-  const needsNames = database !== DEFAULT_NAME || check !== undefined;
-  const owners = new DatabaseEntries(history, store, { needsNames });
-  let listedIndex = 0;
-  for (const [at, file] of segments.entries()) {
-    const startMs = segments[at - 1]?.timeMs ?? 0;
-    // A segment in which the time was set back (T1) may have writes of any time.
-    const isOutside = startMs <= file.timeMs && (file.timeMs < sinceMs || startMs > untilMs);
-    if (isOutside && !needsNames || file.last <= listedIndex) continue;
-    try {
-      const segment = await store.readSegment(file);
-      assertChained(segment, { file, previous: segments[at - 1] });
-      const { entries, aborts, last } = segment;
-      const reasons = new Map(aborts.map(({ index, reason }) => [index, reason]));
-      const found = await owners.select(entries.filter(({ index }) => index > listedIndex));
-      await check?.follow(found.filter(({ entry }) => !reasons.has(entry.index)));
-      yield found.filter(({ name, entry }) =>
-        name === database && entry.timeMs >= sinceMs && entry.timeMs <= untilMs
-      ).map(({ entry }) => listedWrite(entry, reasons.get(entry.index)));
-      listedIndex = last;
-    } catch (error) {
-      onDamage(error);
-    }
+  listing: Listing,
+): AsyncGenerator<readonly ShownWrite[]> {
+  const { checks, counting } = listing;
+  const check = checks.get(history.clusterId);
+  using folder = counting && withFile("TMPDIR", () => new ScratchFolder());
+  using counts = counting && folder &&
+    await countRows(findCluster(counting.histories, history.clusterId), listing, {
+      ...TOOLS,
+      folder: folder.path,
+      extensionPaths: counting.extensionPaths,
+    });
+  const rowsMin = counting?.rowsMin ?? 0;
+  const unknown: number[] = [];
+  for await (const writes of writesOf(history, { ...listing, follow: check?.follow.bind(check) })) {
+    const all = writes.map((write) => ({ write, rows: counts?.of(write) }));
+    for (const { write, rows } of all) if (rows === null && rowsMin > 0) unknown.push(write.index);
+    yield all.filter(({ rows }) => totalRows(rows ?? {}) >= rowsMin);
   }
+  if (unknown.length === 0) return;
+  print(
+    Deno.stderr,
+    `Warning: --min-rows leaves out loads and writes that cannot be replayed: ${unknown.length} of the indexes ${
+      unknown[0]
+    } to ${unknown.at(-1)}.\n`,
+  );
+}
+
+function rowsText(rows: RowCounts | null): string {
+  const tables = Object.entries(rows ?? {}).map(([table, counts]) => {
+    const parts = Object.entries(counts).flatMap(([kind, count]) =>
+      count > 0 ? [`${count} ${kind}`] : []
+    );
+    return `${sanitizeText(table)}: ${parts.join(", ")}`;
+  });
+  return `-- ${rows === null ? "its rows are unknown" : tables.join("; ") || "no rows"}`;
 }

@@ -3,9 +3,12 @@ import { IdentityError } from "../../backup/encryption.ts";
 import { assertDefined, AssertionError } from "../../base/assert.ts";
 import { FatalError } from "../../base/errors.ts";
 import { type CommandTarget, suggestedCommand } from "../../base/suggested_command.ts";
+import { ClientError } from "../../client/client_error.ts";
+import type { NodeClient } from "../../client/node_client.ts";
 import { momentText, parseMoment } from "../../history/moment.ts";
 import { WrongIndexError } from "../../history/restore_plan.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
+import type { WriteFilter } from "../../recovery/write_listing.ts";
 import {
   type ListedHistory,
   listHistory,
@@ -13,8 +16,6 @@ import {
 } from "../../server/services/history_location.ts";
 import { escapeControls } from "../../telemetry/log_text.ts";
 import { Logger } from "../../telemetry/logger.ts";
-import { ClientError } from "../../client/client_error.ts";
-import type { NodeClient } from "../../client/node_client.ts";
 import { readIdentities } from "../client/restored_file.ts";
 import { print } from "../print.ts";
 
@@ -48,6 +49,18 @@ export function timeOf(text: string, nowMs: number): number {
     print(Deno.stderr, `${text} has no time zone, so UTC is assumed: ${momentText(timeMs)}\n`);
   }
   return timeMs;
+}
+
+/** @throws {ClientError} */
+export function filterOf(
+  { grep, since, until }: Readonly<Record<"grep" | "since" | "until", string>>,
+): WriteFilter {
+  const sinceMs = since === "" ? -Infinity : timeOf(since, Date.now());
+  // The table shows whole seconds, so a time copied from it includes that second.
+  const secondMs = /:\d\d:\d\d(?![.,\d])/.test(until) ? 999 : 0;
+  const untilMs = until === "" ? Infinity : timeOf(until, Date.now()) + secondMs;
+  if (sinceMs > untilMs) throw new ClientError("--since is later than --until");
+  return { wanted: grep.toLowerCase(), sinceMs, untilMs };
 }
 
 type HistoryTarget = CommandTarget & Required<Pick<CommandTarget, "history">>;

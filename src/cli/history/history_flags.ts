@@ -1,6 +1,7 @@
 /** The flags of `dust history`, `dust restore --from` and `dust undo`. */
 import { countFlag, type Flag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { MOMENT_FORMS, parseMoment } from "../../history/moment.ts";
+import { type ColumnValue, parseColumnValue } from "../../undo/column_values.ts";
 
 const HISTORY = "History";
 
@@ -14,10 +15,22 @@ export const HISTORY_FLAGS = {
   "grep": textFlag({
     group: HISTORY,
     placeholder: "TEXT",
-    description: "Only statements whose SQL or parameters contain TEXT, in any case",
+    description:
+      "Only statements whose SQL or parameters contain TEXT, in any case, quoting or spacing",
   }),
   "since": momentFlag("Only writes at or after this time"),
   "until": momentFlag("Only writes at or before this time"),
+  "rows": switchFlag({
+    group: HISTORY,
+    description: "Replay the writes in TMPDIR, and show how many rows each changed in each table",
+  }),
+  "min-rows": countFlag({
+    group: HISTORY,
+    initial: 0,
+    min: 1,
+    description: "Like --rows, but only writes that changed at least this many",
+    defaultText: "",
+  }),
   "all": switchFlag({
     group: HISTORY,
     description: "At a terminal, list all writes and not only a page of the newest",
@@ -68,11 +81,34 @@ export const RESTORE_FROM_FLAGS = {
   "extensions-path": HISTORY_FLAGS["extensions-path"],
 } as const;
 
+const SET_FLAG: Flag<readonly ColumnValue[]> = {
+  ...listFlag({
+    group: HISTORY,
+    placeholder: "TABLE.COLUMN=EXPR",
+    description: "The value of a column in the rows that return; may be repeated",
+  }),
+  defaultValue: [],
+  expected: "TABLE.COLUMN=EXPR, with one SQL expression",
+  parse: (text, earlier) => {
+    const value = parseColumnValue(text);
+    return value && [...Array.isArray(earlier) ? earlier : [], value];
+  },
+};
+
 export const UNDO_FLAGS = {
   "from": {
     ...RESTORE_FROM_FLAGS.from,
     description: "Directory, URL or settings file of the cluster's history",
   },
+  "grep": {
+    ...HISTORY_FLAGS.grep,
+    description: "Undo the writes that dust history lists with this --grep",
+    // An unset variable in a script must not widen the undo to all writes.
+    expected: "some text",
+    parse: (text: string): string | undefined => text.trim() === "" ? undefined : text,
+  },
+  "since": momentFlag("Undo the writes at or after this time"),
+  "until": HISTORY_FLAGS.until,
   "table": {
     ...listFlag({
       group: HISTORY,
@@ -85,6 +121,11 @@ export const UNDO_FLAGS = {
       return names.includes("") ? undefined : [...Array.isArray(earlier) ? earlier : [], ...names];
     },
   },
+  "set": SET_FLAG,
+  "keep-later": switchFlag({
+    group: HISTORY,
+    description: "Where a later write changed the same value, keep it and undo the other columns",
+  }),
   "skip-conflicts": switchFlag({
     group: HISTORY,
     description: "Undo the rows without a conflict, and save the others to a file",

@@ -32,7 +32,11 @@ import { type IDENTITY_FLAGS, inspectFile, loadFile } from "../client/restored_f
 import { saveFile } from "../client/saved_file.ts";
 import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
-import { type ClusterFlush, flushEvenIfDropped, tryFlushCluster } from "./cluster_flush.ts";
+import {
+  type ClusterFlush,
+  flushEvenIfDropped,
+  tryFlushCluster,
+} from "../../client/cluster_flush.ts";
 import { findLastDrop } from "../../recovery/database_entries.ts";
 import {
   CHECKED,

@@ -1,68 +1,88 @@
 /** What an undo would change, for its user. */
-import { sanitizeText } from "../../telemetry/log_text.ts";
-import { statementTexts } from "../../history/listed_write.ts";
-import { ACTIONS, ALREADY_UNDONE } from "../../undo/plan/table_change.ts";
+import { type ListedWrite, statementTexts } from "../../history/listed_write.ts";
+import { escapeControls, sanitizeText } from "../../telemetry/log_text.ts";
+import { ACTIONS } from "../../undo/plan/table_change.ts";
 import type { TablePlan, UndoPlan } from "../../undo/plan/undo_plan.ts";
-import type { PreparedUndo } from "./preparation.ts";
+import { totalsOf } from "../../undo/undo_application.ts";
+import type { UndoSession } from "../../undo/undo_session.ts";
 
 const LINE_CHARACTERS_MAX = 200;
 const SHOWN_STATEMENTS_MAX = 3;
 
-export interface Totals {
-  /** Rows, and objects of the schema. */
-  readonly changeCount: number;
-  readonly conflictCount: number;
-  /** Whether everything is as it was before the write. */
-  readonly isDone: boolean;
-}
-
-export function totalsOf({ tables, created, dropped }: UndoPlan): Totals {
-  const reasons = tables.flatMap((table) => [...table.reasons]);
-  const changeCount = created.length + dropped.length +
-    sum(tables.flatMap(({ counts }) => Object.values(counts)));
-  return {
-    changeCount,
-    conflictCount: sum(reasons.map(([, count]) => count)),
-    isDone: changeCount === 0 && reasons.every(([reason]) => reason === ALREADY_UNDONE),
-  };
-}
-
-export function previewText({ write, plan }: PreparedUndo): string {
-  const { created, dropped, tables, leftOut } = plan;
-  const first = write.statements.slice(0, SHOWN_STATEMENTS_MAX);
-  const sql = statementTexts({ ...write, statements: first }, "").join("; ");
-  const size = write.statements.length > 1 ? `, of ${write.statements.length} statements` : "";
+export function previewText(
+  { shown, indexes }: Pick<UndoSession, "shown" | "indexes">,
+  plan: UndoPlan,
+): string {
+  const { created, dropped, addedColumns, kept, tables, leftOut, notes } = plan;
   const lines = [
-    `Write ${write.index}${size}: ${sql}`,
+    ...indexes.length > 1
+      ? [`${indexes.length} writes, from ${indexes[0]} to ${indexes.at(-1)}`]
+      : [],
+    ...shown.map(writeLine),
+    ...indexes.length > shown.length ? ["..."] : [],
     ...created.map(({ type, name }) => `create ${type} ${name}`),
+    ...addedColumns.map((name) => `add column ${name}`),
     ...totalsOf(plan).isDone ? [nothingText(plan)] : tables.flatMap(tableLines),
     ...dropped.map(({ type, name }) => `drop ${type} ${name}`),
     ...leftOut.map((name) => `${name}: stays as it is, although the write changed it`),
+    ...kept.length > 0 ? ["The rest of the migration stays:"] : [],
+    ...kept.map(({ change, type, name }) => `  it ${change} ${type} ${name}`),
   ];
-  if (tables.some(({ counts }) => counts.update > 0)) {
-    lines.push("A value also goes back if a later write has stored the same value again.");
-  }
-  return lines.map((line) => `${shortened(line)}\n`).join("");
+  return [...lines.map(shortened), ...notes.map(escapeControls)].map((line) => `${line}\n`).join(
+    "",
+  );
+}
+
+/** Only the conflicts. */
+export function conflictsText({ tables }: UndoPlan): string {
+  return tables.filter(({ reasons }) => reasons.size > 0)
+    .flatMap((table) => [`${table.name}: skipped`, ...conflictLines(table)])
+    .map((line) => `${shortened(line)}\n`).join("");
+}
+
+function writeLine(write: ListedWrite): string {
+  const first = write.statements.slice(0, SHOWN_STATEMENTS_MAX);
+  const sql = statementTexts({ ...write, statements: first }, "").join("; ");
+  const size = write.statements.length > 1 ? `, of ${write.statements.length} statements` : "";
+  return `Write ${write.index}${size}: ${sql}`;
 }
 
 function nothingText({ tables, leftOut }: UndoPlan): string {
+  if (tables.some(({ contested }) => contested.size > 0)) {
+    return "Nothing to undo: all its values were changed later, and stay.";
+  }
   if (tables.length > 0) return "Nothing to undo: its rows are already as they were before.";
   return `Nothing to undo: it changed no row${leftOut.length > 0 ? " of these tables" : ""}.`;
 }
 
-function tableLines({ name, counts, reasons, rows, conflicts }: TablePlan): readonly string[] {
-  const conflictCount = sum([...reasons.values()]);
+function tableLines(table: TablePlan): readonly string[] {
+  const { name, counts, reasons, rows, touchedCount, undoneCount } = table;
+  const conflictCount = reasons.values().reduce((total, each) => total + each, 0);
   const parts = ACTIONS.filter((action) => counts[action] > 0).map((action) =>
     `${action} ${counted(counts[action], "row")}`
   );
   if (conflictCount > 0) parts.push(counted(conflictCount, "conflict"));
+  const touched =
+    `later writes touched ${counted(touchedCount, "row")} without changing the undone values; ` +
+    "a value also goes back if they stored it again";
   return [
     `${name}: ${parts.join(", ") || "no change"}`,
     ...rows.map(({ sql }) => `  ${sql}`),
+    ...undoneCount > 0 ? [`  ${counted(undoneCount, "row")} already as before`] : [],
+    ...touchedCount > 0 ? [`  ${touched}`] : [],
+    ...conflictLines(table),
+  ];
+}
+
+function conflictLines({ reasons, conflicts, contested }: TablePlan): readonly string[] {
+  return [
     ...[...reasons].flatMap(([reason, count]) => [
       `  ${counted(count, "conflict")}: ${reason}`,
       ...conflicts.filter((each) => each.reason === reason).map(({ sql }) => `    ${sql}`),
     ]),
+    ...[...contested].map(([column, count]) =>
+      `  column ${column}: changed later in ${counted(count, "row")}`
+    ),
   ];
 }
 
@@ -74,8 +94,4 @@ function shortened(line: string): string {
   const characters = [...sanitizeText(line)];
   const end = characters.length > LINE_CHARACTERS_MAX ? "..." : "";
   return characters.slice(0, LINE_CHARACTERS_MAX).join("") + end;
-}
-
-function sum(numbers: readonly number[]): number {
-  return numbers.reduce((total, each) => total + each, 0);
 }

@@ -1,13 +1,12 @@
 /** Sends an undo's script to /db/load. An idempotency key (X2) makes it safe to send it again. */
-import { escapeControls } from "../../telemetry/log_text.ts";
 import { ClientError, PermissionError } from "../../client/client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "../../client/exact_json.ts";
-import type { ProgressLine } from "../client/progress_line.ts";
 import { type NodeConnection, parseResponse } from "../../client/responses.ts";
+import { escapeControls } from "../../telemetry/log_text.ts";
+import type { Submit } from "../../undo/undo_application.ts";
+import type { ProgressLine } from "../client/progress_line.ts";
 import { inspectFile, upload } from "../client/restored_file.ts";
 import { TOOLS } from "../history/history_access.ts";
-import { newUndoKey } from "../../history/undo_mark.ts";
-import type { PreparedUndo } from "./preparation.ts";
 
 /** Together longer than an election. */
 const ATTEMPTS_MAX = 6;
@@ -16,14 +15,14 @@ const RETRY_MS = 1_000;
 const UNKNOWN =
   "The database holds either all or none of the undo; run the command again to see which";
 
-/** @returns the index of the undo's entry. @throws {ClientError} */
+/** @see Submit. @throws {ClientError} */
 export async function submitUndo(
   client: NodeConnection,
-  { scriptPath, write }: PreparedUndo,
+  { path, key }: Parameters<Submit>[0],
   progress: ProgressLine,
-): Promise<string> {
-  const file = { ...inspectFile(scriptPath), name: "the undo" };
-  const options = { path: "db/load?raft_index", progress, idempotencyKey: newUndoKey(write.index) };
+): ReturnType<Submit> {
+  const file = { ...inspectFile(path), name: "the undo" };
+  const options = { path: "db/load?raft_index", progress, idempotencyKey: key };
   const send = async (): Promise<Json> => {
     const response = parseResponse((await upload(client, file, options)).text);
     const error = memberOf(response, "error");
@@ -41,17 +40,14 @@ export async function submitUndo(
   }
 }
 
-function indexIn(response: Json, { isRetry }: { readonly isRetry: boolean }): string {
+function indexIn(response: Json, { isRetry }: { readonly isRetry: boolean }): number | undefined {
   const [result] = elementsOf(memberOf(response, "results"));
   if (result === undefined) throw new ClientError(`the response has no result. ${UNKNOWN}`);
   const error = memberOf(result, "error");
-  if (error === undefined) return plainText(memberOf(response, "raft_index"));
+  if (error === undefined) return Number(plainText(memberOf(response, "raft_index")));
   const text = escapeControls(plainText(error));
   // A script that is too large for an entry runs before its key is looked up.
   if (isRetry) throw new ClientError(`${text}. ${UNKNOWN}`);
-  if (!text.includes("constraint failed")) throw new ClientError(`${text}; nothing was changed`);
-  throw new ClientError(
-    "a write since the preview conflicts with the undo; nothing was changed. Run the command again, " +
-      "and pause such writes if they keep coming",
-  );
+  if (text.includes("constraint failed")) return undefined;
+  throw new ClientError(`${text}; nothing was changed`);
 }

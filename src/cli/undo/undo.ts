@@ -1,19 +1,34 @@
-/** `dust undo`: reverses one write of a history in the running cluster, and keeps the later writes. */
+/** `dust undo`: reverses writes of a history in the running cluster, and keeps the later writes. */
 import { existsSync } from "node:fs";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";
-import { escapeControls } from "../../telemetry/log_text.ts";
-import { type ClientRun, runClientCommand } from "../client/client_command.ts";
 import { ClientError, fileError, withFile } from "../../client/client_error.ts";
+import { escapeControls } from "../../telemetry/log_text.ts";
+import type { UndoPlan } from "../../undo/plan/undo_plan.ts";
+import { applyUndo, totalsOf } from "../../undo/undo_application.ts";
+import {
+  type UndoOptions,
+  UndoRefusal,
+  type UndoSession,
+  withUndo,
+} from "../../undo/undo_session.ts";
+import { type ClientRun, runClientCommand } from "../client/client_command.ts";
 import { megabytes } from "../client/progress_line.ts";
 import { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { saveFile } from "../client/saved_file.ts";
 import { ScratchFolder } from "../client/scratch_file.ts";
-import { confirms } from "../history/history_access.ts";
+import {
+  confirms,
+  filterOf,
+  historyError,
+  historyTarget,
+  openSource,
+  TOOLS,
+  UNCHECKED,
+} from "../history/history_access.ts";
 import { UNDO_FLAGS } from "../history/history_flags.ts";
 import { print } from "../print.ts";
-import { type PreparedUndo, prepareUndo } from "./preparation.ts";
-import { counted, previewText, totalsOf } from "./preview.ts";
+import { conflictsText, counted, previewText } from "./preview.ts";
 import { submitUndo } from "./submission.ts";
 
 const FLAGS = { ...UNDO_FLAGS, ...IDENTITY_FLAGS } as const;
@@ -21,11 +36,14 @@ const FLAGS = { ...UNDO_FLAGS, ...IDENTITY_FLAGS } as const;
 type Run = ClientRun<typeof FLAGS>;
 
 const HELP =
-  `Reverses the write that dust history lists as INDEX, and keeps all later writes. Shows what would
-change, asks, and then sends one atomic write that first checks every value that it changes. It works
-on three copies of the database in TMPDIR.
+  `Reverses the writes that dust history lists as INDEX, or with the same --grep, --since and --until,
+and keeps all others. Shows what would change, asks, and then sends one atomic write that first checks
+every value that it changes. It works on two copies of the database in TMPDIR.
 
 Exit status: 0 success or nothing to undo, 1 a conflict or failure, 2 usage error.`;
+
+const KEEP_LATER =
+  "To keep the later values, as of a timestamp, and undo the other columns, add --keep-later";
 
 /** Runs the command. @returns the exit status. */
 export function undo(
@@ -35,7 +53,8 @@ export function undo(
   const command = {
     name: "undo",
     takesFile: true,
-    operand: "INDEX",
+    operand: "INDEX...",
+    conflict: usageProblem,
     help: HELP,
     flags: FLAGS,
     needs: 'the "load" permission',
@@ -45,13 +64,25 @@ export function undo(
   return runClientCommand(command, argv, environment);
 }
 
-async function run(command: Run): Promise<number> {
-  const { from, output, yes, "dry-run": isDry, "skip-conflicts": maySkip } = command.values;
-  const isApplied = !isDry && output === "";
-  if (from === "") return print(Deno.stderr, "No history given: add --from SOURCE\n", 2);
-  if (isDry && output !== "") {
-    return print(Deno.stderr, "--dry-run and --output cannot be combined\n", 2);
+function usageProblem(
+  { from, grep, since, until, output, "dry-run": isDry }: Run["values"],
+  _client: unknown,
+  indexes: readonly string[],
+): string | undefined {
+  if (indexes.length === 0 && grep + since === "") {
+    return "No index given, and neither --grep nor --since";
   }
+  if (indexes.length > 0 && grep + since + until !== "") {
+    return "INDEX cannot be combined with --grep, --since or --until";
+  }
+  if (from === "") return "No history given: add --from SOURCE";
+  return isDry && output !== "" ? "--dry-run and --output cannot be combined" : undefined;
+}
+
+async function run(command: Run): Promise<number> {
+  const { client, values, progress, operands = [] } = command;
+  const { output, yes } = values;
+  const isApplied = !values["dry-run"] && output === "";
   if (existsSync(output)) throw new ClientError(`${output} exists; choose another --output`);
   if (isApplied && !yes && !Deno.stdin.isTerminal()) {
     throw new ClientError(
@@ -59,26 +90,77 @@ async function run(command: Run): Promise<number> {
     );
   }
   using folder = withFile("TMPDIR", () => new ScratchFolder());
-  const prepared = await prepareUndo(command, { folder: folder.path, isApplied });
-  const { changeCount, conflictCount, isDone } = totalsOf(prepared.plan);
-  print(Deno.stdout, previewText(prepared));
-  if (isDone) return 0;
-  if (conflictCount > 0 && (!maySkip || changeCount === 0)) {
-    const advice = changeCount === 0 ? "" : ". To undo the rest, add --skip-conflicts";
-    if (maySkip && !isDry) await saveSkipped(prepared);
-    throw new ClientError(`${counted(conflictCount, "conflict")}; nothing was changed${advice}`);
-  }
-  warnOfSize(prepared);
-  if (isDry) return 0;
-  if (isApplied && !yes && !await confirms(`Apply this to ${command.client.address}?`)) {
-    throw new ClientError("canceled; nothing was changed");
-  }
-  if (conflictCount > 0) await saveSkipped(prepared);
-  return await deliver(command, prepared);
+  const options: UndoOptions = {
+    client,
+    isApplied,
+    cluster: values.cluster,
+    selection: operands.length > 0 ? operands.map(Number) : filterOf(values),
+    choices: {
+      tables: values.table,
+      values: values.set,
+      keepsLater: values["keep-later"],
+      skipsLate: isApplied && values["skip-conflicts"],
+    },
+    replay: { ...TOOLS, folder: folder.path, extensionPaths: values["extensions-path"] },
+    list: () => openSource(values.from, values.identity),
+    onStep: (describe) => progress.start((seconds) => `${describe()}, ${seconds.toFixed(0)} s`),
+  };
+  return await withUndo(options, (session) => preview(command, session)).catch((error) => {
+    throw explained(command, error);
+  });
 }
 
-function warnOfSize({ scriptPath }: PreparedUndo): void {
-  const { size } = Deno.statSync(scriptPath);
+/** Where an undo is not possible, a restore is. */
+function explained(command: Run, error: unknown): unknown {
+  const target = historyTarget(command);
+  if (error instanceof UndoRefusal) {
+    const { first, last } = error.range;
+    const flags = { before: String(first), output: "before.sqlite" };
+    return new ClientError(
+      `cannot undo ${first}${last > first ? ` to ${last}` : ""}: ${
+        escapeControls(error.message)
+      }. To save the database as it was before:\n` +
+        `  ${suggestedCommand("restore", target, { flags })}\n` +
+        "Without --output, that takes the cluster back, and discards all later writes.",
+    );
+  }
+  if (error instanceof Error && !(error instanceof ClientError)) {
+    error.message = error.message.replace(
+      "--before",
+      () => `${suggestedCommand("restore", target)} --before`,
+    );
+  }
+  return historyError(target, error);
+}
+
+async function preview(command: Run, session: UndoSession): Promise<number> {
+  const { output, "dry-run": isDry, "skip-conflicts": maySkip } = command.values;
+  const plan = await session.plan();
+  const { changeCount, conflictCount, isDone } = totalsOf(plan);
+  command.progress.stop();
+  for (const text of session.warnings) print(Deno.stderr, `Warning: ${text}.\n`);
+  if (!session.isChecked) print(Deno.stderr, `${UNCHECKED}\n`);
+  print(Deno.stdout, previewText(session, plan));
+  if (isDone) return 0;
+  if (conflictCount > 0 && (!maySkip || changeCount === 0)) {
+    if (maySkip && !isDry) await saveSkipped(session, plan);
+    throw new ClientError([
+      `${counted(conflictCount, "conflict")}; nothing was changed`,
+      ...plan.tables.some(({ mergeableCount }) => mergeableCount > 0) ? [KEEP_LATER] : [],
+      ...changeCount > 0 ? ["To undo the rest, add --skip-conflicts"] : [],
+    ].join(". "));
+  }
+  warnOfSize(plan);
+  if (isDry) return 0;
+  if (output === "") return await apply(command, session, plan);
+  if (conflictCount > 0) await saveSkipped(session, plan);
+  await save(plan.script.path, output);
+  const restore = suggestedCommand("restore", session.target, { path: output });
+  return print(Deno.stderr, `Saved. To apply it: ${restore}\n`);
+}
+
+function warnOfSize({ script }: UndoPlan): void {
+  const { size } = Deno.statSync(script.path);
   if (size <= BODY_BYTES_DEFAULT) return;
   print(
     Deno.stderr,
@@ -88,37 +170,67 @@ function warnOfSize({ scriptPath }: PreparedUndo): void {
   );
 }
 
-async function deliver(
-  { client, progress, values: { output } }: Run,
-  prepared: PreparedUndo,
+async function apply(
+  { client, progress, values }: Run,
+  session: UndoSession,
+  shown: UndoPlan,
 ): Promise<number> {
-  if (output === "") {
-    const index = await submitUndo(client, prepared, progress);
-    return print(Deno.stderr, `Undone, by write ${index}.\n`);
+  if (!values.yes && !await confirms(`Apply this to ${client.address}?`)) {
+    throw new ClientError("canceled; nothing was changed");
   }
-  await save(prepared.scriptPath, output);
-  const command = suggestedCommand("restore", prepared.target, { path: output });
-  return print(Deno.stderr, `Saved. To apply it: ${command}\n`);
+  // If the folder is read-only, that must show before anything changes.
+  const saved = totalsOf(shown).conflictCount > 0 ? await saveSkipped(session, shown) : undefined;
+  const { index, plan, failure } = await applyUndo(session, shown, {
+    submit: (script) => submitUndo(client, script, progress),
+    hasWaited: !values.yes,
+  });
+  progress.stop();
+  const { conflictCount } = totalsOf(plan);
+  print(Deno.stderr, `Undone, by write ${index}.\n`);
+  if (plan !== shown && (conflictCount > 0 || saved !== undefined)) {
+    print(Deno.stdout, conflictsText(plan));
+    print(
+      Deno.stderr,
+      `Skipped ${counted(conflictCount, "row")} in all, with the writes since the preview.\n`,
+    );
+    await (saved === undefined ? saveSkipped(session, plan) : save(plan.skippedPath, saved));
+  }
+  if (failure !== undefined) {
+    throw new ClientError(
+      `the undo is applied, but the writes that came during it are not checked (${
+        escapeControls(failure)
+      }). ` +
+        "To see which rows are left, run the command again with --dry-run",
+    );
+  }
+  if (plan.overwritten.length === 0) return 0;
+  throw new ClientError(
+    "the undo is applied, but writes just before it conflict with these of its changes; check those rows:" +
+      plan.overwritten.map(({ sql }) => `\n  ${escapeControls(sql)}`).join(""),
+  );
 }
 
+/** @returns the name of the file. */
 async function saveSkipped(
-  { write: { index }, skippedPath, target, plan }: PreparedUndo,
-): Promise<void> {
+  { indexes: [index], target }: UndoSession,
+  plan: UndoPlan,
+): Promise<string> {
   let name = `undo-${index}-skipped.sql`;
   for (let number = 2; existsSync(name); number++) name = `undo-${index}-skipped-${number}.sql`;
-  await save(skippedPath, name);
+  await save(plan.skippedPath, name);
   const command = suggestedCommand("restore", target, { path: name });
   print(
     Deno.stderr,
     `Saved the skipped rows as ${name}\nAfter you edit them, apply them with: ${command}\n`,
   );
-  if (plan.skippedTriggers.length === 0) return;
+  if (plan.skippedTriggers.length === 0) return name;
   const names = escapeControls(plan.skippedTriggers.join(", "));
   print(
     Deno.stderr,
     `Warning: that file may fire the triggers ${names}. The undo reverses what triggers wrote even for ` +
       "skipped rows, so a total that they keep would count such a row twice; correct it in the file.\n",
   );
+  return name;
 }
 
 async function save(source: string, target: string): Promise<void> {

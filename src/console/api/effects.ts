@@ -1,7 +1,7 @@
 /** Says what else deleting a row or editing a cell does, through foreign keys and triggers. */
+import { isSameName } from "../../base/same_name.ts";
 import { tokensOf } from "../../sql_text/tokenizer.ts";
 import { counted } from "../parts/notices.tsx";
-import { isSameName } from "../sql/table_sql.ts";
 import { textOf } from "../sql/values.ts";
 import { query } from "./connection.ts";
 import { countRelatedRows, type Effect, type RowChange } from "./related_rows.ts";

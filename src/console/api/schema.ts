@@ -1,7 +1,8 @@
 /** Reads the database's tables and views. */
+import { isSameName } from "../../base/same_name.ts";
 import { messageOf } from "../../base/errors.ts";
 import { quoteText } from "../sql/statements.ts";
-import { type Column, type ForeignKey, isSameName, type Table } from "../sql/table_sql.ts";
+import type { Column, ForeignKey, Table } from "../sql/table_sql.ts";
 import { textOf, type Value } from "../sql/values.ts";
 import { query } from "./connection.ts";
 

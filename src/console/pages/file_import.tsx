@@ -1,10 +1,11 @@
 /** Imports CSV, TSV or JSON into a table, after a preview. It reads files as the shell does. */
 import type { VNode } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
+import { foldName } from "../../base/same_name.ts";
 import { messageOf } from "../../base/errors.ts";
 import { importNotes, importScript, type ImportTarget } from "../../import/import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "../../import/table_file.ts";
-import { type Cell, cellText, foldName, type ImportOptions } from "../../import/table_reader.ts";
+import { type Cell, cellText, type ImportOptions } from "../../import/table_reader.ts";
 import { load } from "../api/http.ts";
 import { readSchema, type SchemaEntry } from "../api/schema.ts";
 import { Grid } from "../parts/grid.tsx";

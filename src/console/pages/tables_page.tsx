@@ -1,11 +1,11 @@
 /** The Tables page: the list of tables and views, the rows and structure of one, and the import. */
 import type { VNode } from "preact";
+import { isSameName } from "../../base/same_name.ts";
 import { query } from "../api/connection.ts";
 import type { SchemaEntry } from "../api/schema.ts";
 import { useLoaded } from "../parts/hooks.ts";
 import { ErrorText, Needs } from "../parts/notices.tsx";
 import { quoteText } from "../sql/statements.ts";
-import { isSameName } from "../sql/table_sql.ts";
 import { textOf } from "../sql/values.ts";
 import { FileImport } from "./file_import.tsx";
 import type { PageProps } from "./page.ts";

@@ -1,6 +1,5 @@
 /** The SQL with which the Tables page reads and changes rows. */
 import { quoteName } from "../../base/quote_name.ts";
-import { foldName } from "../../import/table_reader.ts";
 import { quoteText } from "./statements.ts";
 import { blobBytes } from "./value_kinds.ts";
 import { literalOf, NULL, type Value } from "./values.ts";
@@ -52,11 +51,6 @@ const BLOB = /^x'[0-9a-f]*'$/i;
 const COMPARISON = /^(<=|>=|<>|!=|=|<|>)\s*(.*)$/s;
 /** Unlike `=` and `!=`, these work with NULL. */
 const OPERATORS: Readonly<Record<string, string>> = { "=": "IS", "!=": "IS NOT", "<>": "IS NOT" };
-
-/** SQLite ignores the case of ASCII letters only. */
-export function isSameName(left: string, right: string): boolean {
-  return left.length === right.length && foldName(left) === foldName(right);
-}
 
 /** The expressions that identify a row; empty if nothing does, as in a view. */
 export function keysOf({ kind, hasRowid, columns }: Table): readonly string[] {

@@ -15,8 +15,7 @@
 
 #define DUST_CHANGES_KEPT (1<<20)   /* A larger buffer is given back */
 
-static void dustPut(const void *z, sqlite3_int64 n){
-  struct DustChanges *p = &dustChanges;
+static void dustPut(struct DustChanges *p, const void *z, sqlite3_int64 n){
   sqlite3_int64 nNew = p->n + n;
   if( nNew>p->nAlloc && nNew<=p->nMax ){
     sqlite3_int64 nAlloc = nNew<(1<<15) ? (1<<16) : 2*nNew;
@@ -34,76 +33,78 @@ static void dustPut(const void *z, sqlite3_int64 n){
   p->n = nNew;
 }
 
-static void dustPutBytes(const void *z, int n){
+static void dustPutBytes(struct DustChanges *p, const void *z, int n){
   unsigned int nByte = z==0 ? 0 : (unsigned int)n;
-  if( z==0 && n>0 ) dustChanges.isOom = 1;
-  dustPut(&nByte, 4);
-  dustPut(z, nByte);
+  if( z==0 && n>0 ) p->isOom = 1;
+  dustPut(p, &nByte, 4);
+  dustPut(p, z, nByte);
 }
 
-static void dustPutValue(int rc, sqlite3_value *pVal, int isReal){
+static void dustPutValue(struct DustChanges *p, int rc, sqlite3_value *pVal, int isReal){
   int type = pVal ? sqlite3_value_type(pVal) : SQLITE_NULL;
   unsigned char code;
-  if( rc==SQLITE_NOMEM ) dustChanges.isOom = 1;
+  if( rc==SQLITE_NOMEM ) p->isOom = 1;
   /* A REAL without a fraction is stored as an integer. */
   if( isReal && type==SQLITE_INTEGER ) type = SQLITE_FLOAT;
   code = (unsigned char)type;
-  dustPut(&code, 1);
+  dustPut(p, &code, 1);
   if( type==SQLITE_INTEGER ){
     sqlite3_int64 i = sqlite3_value_int64(pVal);
-    dustPut(&i, 8);
+    dustPut(p, &i, 8);
   }else if( type==SQLITE_FLOAT ){
     double r = sqlite3_value_double(pVal);
-    dustPut(&r, 8);
+    dustPut(p, &r, 8);
   }else if( type!=SQLITE_NULL ){
     /* Text as well, in UTF-8: sqlite3_value_text() would copy it, to put a zero behind it. */
     const void *z = sqlite3_value_blob(pVal);
-    dustPutBytes(z, sqlite3_value_bytes(pVal));
+    dustPutBytes(p, z, sqlite3_value_bytes(pVal));
   }
 }
 
+static void dustFileChange(sqlite3*, int, const char*, sqlite3_int64, sqlite3_int64);
+
+/* pArg is 0 if only change_file.c needs the hook. */
 static void dustChange(
   void *pArg, sqlite3 *db, int op, const char *zDb, const char *zTab, sqlite3_int64 iOld, sqlite3_int64 iNew
 ){
+  struct DustChanges *p = &dustChanges;
   Table *pTab = db->pPreUpdate->pTab;
-  sqlite3_int64 nBefore = dustChanges.n;
+  sqlite3_int64 nBefore = p->n;
   unsigned char head[2];
   unsigned int i, nCol = 0;
-  (void)pArg;
-  /* Temporary tables, those of virtual tables, and SQLite's own and ours are nobody else's. */
-  if( zDb!=db->aDb[0].zDbSName || (pTab->tabFlags & TF_Shadow)!=0 ) return;
-  if( sqlite3_strnicmp(zTab, "sqlite_", 7)==0 ) return;
-  if( nBefore>dustChanges.nMax ) return;
+  if( zDb!=db->aDb[0].zDbSName || sqlite3_strnicmp(zTab, "sqlite_", 7)==0 ) return;
+  if( db==dustFile.db ) dustFileChange(db, op, zTab, iOld, iNew);
+  if( pArg==0 || (pTab->tabFlags & TF_Shadow)!=0 || nBefore>p->nMax ) return;
   head[0] = (unsigned char)op;
   head[1] = HasRowid(pTab) ? 1 : 0;
-  dustPut(head, 2);
-  dustPutBytes(zTab, sqlite3Strlen30(zTab));
-  dustPut(&iOld, 8);
-  dustPut(&iNew, 8);
+  dustPut(p, head, 2);
+  dustPutBytes(p, zTab, sqlite3Strlen30(zTab));
+  dustPut(p, &iOld, 8);
+  dustPut(p, &iNew, 8);
   for(i=0; i<(unsigned int)pTab->nCol; i++) nCol += (pTab->aCol[i].colFlags & COLFLAG_VIRTUAL)==0;
-  dustPut(&nCol, 4);
+  dustPut(p, &nCol, 4);
   for(i=0; i<(unsigned int)pTab->nCol; i++){
     Column *pCol = &pTab->aCol[i];
     int isReal = pCol->affinity==SQLITE_AFF_REAL;
     sqlite3_value *pVal = 0;
     if( pCol->colFlags & COLFLAG_VIRTUAL ) continue;
-    dustPutBytes(pCol->zCnName, sqlite3Strlen30(pCol->zCnName));
+    dustPutBytes(p, pCol->zCnName, sqlite3Strlen30(pCol->zCnName));
     if( op!=SQLITE_INSERT ){
       int rc = sqlite3_preupdate_old(db, (int)i, &pVal);
-      dustPutValue(rc, pVal, isReal);
+      dustPutValue(p, rc, pVal, isReal);
     }
     pVal = 0;
     if( op!=SQLITE_DELETE ){
       int rc = sqlite3_preupdate_new(db, (int)i, &pVal);
-      dustPutValue(rc, pVal, isReal);
+      dustPutValue(p, rc, pVal, isReal);
     }
   }
   /* At the end: the calls above forget it. It ends the statement, as anywhere else. */
-  if( dustChanges.isOom ) sqlite3OomFault(db);
+  if( p->isOom ) sqlite3OomFault(db);
 }
 
 void dust_changes_capture(sqlite3 *db, int isOn){
-  sqlite3_preupdate_hook(db, isOn ? dustChange : 0, 0);
+  sqlite3_preupdate_hook(db, isOn || db==dustFile.db ? dustChange : 0, isOn ? db : 0);
 }
 
 void dust_changes_begin(int nMax){

@@ -14,4 +14,6 @@ export const PREDECESSORS: readonly string[] = [
   "68f63cfc9be425b6",
   // With the rowid hook, in Dust 0.4.0.
   "b34c876cabef8e92",
+  // With footprints, in Dust 0.5.0.
+  "11341ba8ba6edb26",
 ];

@@ -24,6 +24,7 @@ const C_FILES = [
   "void_calls.c",
   "memory_limit.c",
   "change_capture.c",
+  "change_file.c",
   "cached_vfs.c",
   "page_cache.c",
   "quoted_strings.c",

@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "11341ba8ba6edb26",
+  id: "26cc5210298c373a",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "11341ba8ba6edb26f01251eb8471d66f4664b8c0ecbd641cab4d99630bd79647",
+  sha256: "26cc5210298c373a45e0238e57c41f49a339d8013e2c21407b5efb5d8b508074",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

@@ -42,6 +42,7 @@ export interface Column {
   readonly type: string;
   /** The SQL of its DEFAULT. */
   readonly initial: string;
+  readonly isRequired: boolean;
   readonly isKey: boolean;
   readonly hidden: number;
 }
@@ -62,10 +63,11 @@ export function hasTable(connection: Connection, name: string): boolean {
 /** Uses the PRAGMA statement, because a user table can shadow the table-valued pragma function. */
 export function columnsOf(connection: Connection, table: string): readonly Column[] {
   return connection.query(`PRAGMA main.table_xinfo(${quoteName(table)})`)
-    .map(([, name, type, , initial, key, hidden]) => ({
+    .map(([, name, type, notNull, initial, key, hidden]) => ({
       name: String(name),
       type: String(type),
       initial: String(initial ?? "NULL"),
+      isRequired: notNull !== 0,
       isKey: key !== 0,
       hidden: Number(hidden),
     }));

@@ -10,11 +10,12 @@ import { CommandReader } from "../../command/command_reader.ts";
 import { decodeMemberTable } from "../../command/member_table.ts";
 import type { NamedDatabase } from "../../node/ports.ts";
 import { CHANGES_KEPT_MS } from "../determinism/replicated_limits.ts";
+import type { Recording } from "../recording/change_recorder.ts";
 import type { SharedRetention } from "../system_tables/cdc_retention.ts";
 import { nonceText, type OpenSession } from "../system_tables/dedup_store.ts";
 import { type Position, positionOf, type StateRecord } from "../system_tables/state_record.ts";
-import type { ApplyBatch } from "../writer/thread/apply_batch.ts";
 import { UNIX_MS_MAX } from "../writer/entries/client_write.ts";
+import type { ApplyBatch } from "../writer/thread/apply_batch.ts";
 import { CatalogRequests, type RequestsRecord } from "./catalog_requests.ts";
 
 export interface CatalogDatabase extends NamedDatabase {
@@ -47,6 +48,8 @@ export interface CatalogRecord {
 /** The replay of a history runs only the entries of `database`, or of all if that is undefined. */
 export interface ReplayScope {
   readonly database: string | undefined;
+  /** Where the changes of `database` are recorded. */
+  readonly recording?: Recording | undefined;
 }
 
 export interface CatalogChange {

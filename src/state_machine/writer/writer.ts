@@ -21,22 +21,12 @@ import type { Library } from "../../sqlite/library.ts";
 import { hasPageCounts, resizeCache } from "../../sqlite/page_cache.ts";
 import { setLimits, setLookaside, setSwitches } from "../../sqlite/settings.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
-import type { ApplyBatch } from "./thread/apply_batch.ts";
-import {
-  type BatchHost,
-  type BatchOutcome,
-  BatchRunner,
-  type SharedState,
-  type UntilDurable,
-} from "./entries/batch_runner.ts";
-import type { WriterHeartbeat } from "../runaway/watchdog.ts";
-import { CdcStore } from "../system_tables/cdc_store.ts";
-import { BASE_CACHE_BYTES } from "./space/cache_size.ts";
-import { EntryRunner } from "./entries/entry_runner.ts";
 import {
   installDeterministicMath,
   installWriterFunctions,
 } from "../determinism/deterministic_functions.ts";
+import { RandomSource } from "../determinism/random_source.ts";
+import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import {
   BUSY_PAUSE_MS,
   BUSY_TIMEOUT_MS,
@@ -44,21 +34,32 @@ import {
   WRITER_SLOT_BYTES,
   WRITER_SLOTS,
 } from "../limits.ts";
-import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
-import { RandomSource } from "../determinism/random_source.ts";
-import { DedupStore } from "../system_tables/dedup_store.ts";
-import { QuoteWatch } from "./entries/quote_watch.ts";
-import { Savepoints } from "./entries/savepoints.ts";
-import { SerialOrder } from "./transactions/serial_order.ts";
-import { OpenTransaction } from "./transactions/open_transaction.ts";
+import { ChangeRecorder, type Recording } from "../recording/change_recorder.ts";
+import { type Supervisor, UNSUPERVISED } from "../runaway/supervisor.ts";
+import type { WriterHeartbeat } from "../runaway/watchdog.ts";
+import { WriteMonitor } from "../runaway/write_monitor.ts";
 import { installLocalFunctions } from "../sql/local_functions.ts";
 import { SqlSession } from "../sql/sql_session.ts";
+import { CdcStore } from "../system_tables/cdc_store.ts";
+import { DedupStore } from "../system_tables/dedup_store.ts";
 import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
+import {
+  type BatchHost,
+  type BatchOutcome,
+  BatchRunner,
+  type SharedState,
+  type UntilDurable,
+} from "./entries/batch_runner.ts";
+import { EntryRunner } from "./entries/entry_runner.ts";
+import { QuoteWatch } from "./entries/quote_watch.ts";
+import { Savepoints } from "./entries/savepoints.ts";
 import { StatementRunner } from "./entries/statement_runner.ts";
-import { type Supervisor, UNSUPERVISED } from "../runaway/supervisor.ts";
-import { WriteMonitor } from "../runaway/write_monitor.ts";
-import { type TemporaryFolder, TemporaryStorage } from "./space/temporary_storage.ts";
 import { Vacuum } from "./entries/vacuum.ts";
+import { BASE_CACHE_BYTES } from "./space/cache_size.ts";
+import { type TemporaryFolder, TemporaryStorage } from "./space/temporary_storage.ts";
+import type { ApplyBatch } from "./thread/apply_batch.ts";
+import { OpenTransaction } from "./transactions/open_transaction.ts";
+import { SerialOrder } from "./transactions/serial_order.ts";
 import { WriterContext } from "./writer_context.ts";
 import type { WriterNotice } from "./writer_notice.ts";
 
@@ -86,6 +87,8 @@ export interface WriterOptions {
   readonly poisonIndexes?: readonly number[] | undefined;
   /** Set if `path` is the staged file of this name, so that its entry can be applied (S6). */
   readonly loadedFile?: string;
+  /** Set in the replay of a history, if it needs the changed rows. */
+  readonly recording?: Recording | undefined;
   readonly onNotice?: (notice: WriterNotice) => void;
   /** Overrides `ENTRY_MEMORY_BYTES`, for tests. */
   readonly entryMemoryBytes?: number;
@@ -155,6 +158,7 @@ export class Writer implements Disposable {
       nowMs: options.nowMs,
       notify: (notice) => options.onNotice?.(notice),
       record,
+      recorder: options.recording && new ChangeRecorder(this.#session, options.recording),
     });
     const statements = new StatementRunner(this.#context, new QuoteWatch());
     const entries = new EntryRunner(this.#context, statements);

@@ -2,21 +2,22 @@
  * State shared by the parts of the writer while they apply entries. One per writer, used on one
  * thread. Invariant: `record` is what the state row will contain when the open transaction commits.
  */
+import { APPLY_VERSION_FIRST } from "../../command/command_format.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { statementCosts } from "../../telemetry/statement_counters.ts";
+import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
 import type { RandomSource } from "../determinism/random_source.ts";
-import { ConnectionSettings } from "../sql/connection_settings.ts";
-import { JsonWriter } from "../results/json_writer.ts";
 import { ResultDigest } from "../integrity/result_digest.ts";
-import { Rowids } from "./transactions/rowids.ts";
-import type { Savepoints } from "./entries/savepoints.ts";
-import type { SerialOrder } from "./transactions/serial_order.ts";
+import type { ChangeRecorder } from "../recording/change_recorder.ts";
+import { JsonWriter } from "../results/json_writer.ts";
+import type { WriteMonitor } from "../runaway/write_monitor.ts";
+import { ConnectionSettings } from "../sql/connection_settings.ts";
 import { shapeOfStatement, type SqlSession } from "../sql/sql_session.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
-import type { WriteMonitor } from "../runaway/write_monitor.ts";
-import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
-import { APPLY_VERSION_FIRST } from "../../command/command_format.ts";
+import type { Savepoints } from "./entries/savepoints.ts";
 import { WrittenTableSet } from "./entries/written_tables.ts";
+import { Rowids } from "./transactions/rowids.ts";
+import type { SerialOrder } from "./transactions/serial_order.ts";
 import type { WriterNotice } from "./writer_notice.ts";
 
 export class WriterContext {
@@ -30,6 +31,7 @@ export class WriterContext {
   readonly digest = new ResultDigest();
   readonly json = new JsonWriter();
   readonly written = new WrittenTableSet();
+  readonly recorder: ChangeRecorder | undefined;
   /** A monotonic clock in milliseconds, for `timings` and statement costs only. */
   readonly nowMs: () => number;
   readonly notify: (notice: WriterNotice) => void;
@@ -71,6 +73,7 @@ export class WriterContext {
     readonly nowMs: () => number;
     readonly notify: WriterContext["notify"];
     readonly record: StateRecord;
+    readonly recorder: ChangeRecorder | undefined;
   }) {
     this.session = options.session;
     this.settings = new ConnectionSettings(options.session);
@@ -82,6 +85,7 @@ export class WriterContext {
     this.nowMs = options.nowMs;
     this.notify = options.notify;
     this.record = options.record;
+    this.recorder = options.recorder;
   }
 
   addCost(statement: Statement, run: { readonly startedMs: number; readonly rows: number }): void {

@@ -3,10 +3,12 @@
  * A skipped row may make others fail, so the dry run repeats until one passes.
  */
 import type { Connection } from "../../sqlite/connection.ts";
-import { SqliteError } from "../../sqlite/errors.ts";
+import { refusal } from "../undone_writes.ts";
 import { type KeyCheck, keyChecks } from "./foreign_keys.ts";
+import type { PlanContext } from "./plan_context.ts";
+import type { References } from "./references.ts";
 import { type Around, check, checkRows, type Reversal, reversalOf } from "./reversal.ts";
-import { countOf, refusal, type States } from "./states.ts";
+import { countOf, statementFailure } from "./states.ts";
 import type { TableChange } from "./table_change.ts";
 
 /** A chain of rows that each need the next would take a run for each. */
@@ -24,15 +26,20 @@ interface Conflicts {
  * @throws {OperatingError} a refusal.
  */
 export function dryRun(
-  states: States,
+  context: PlanContext,
   changes: readonly TableChange[],
-  { steps, onPassed }: { readonly steps: readonly Around[]; readonly onPassed: () => void },
+  { steps, references, onPassed }: {
+    readonly steps: readonly Around[];
+    readonly references: readonly References[];
+    readonly onPassed: () => void;
+  },
 ): string {
-  const { now } = states;
+  const { now } = context.states;
   for (let count = 1;; count++) {
+    skipWrongReferences(references, changes);
     now.exec("SAVEPOINT dry_run");
     const run = new Run(now);
-    run.all(changes, { steps, keys: keyChecks(states, changes) });
+    run.all(changes, { steps, keys: keyChecks(context, changes) });
     const [first] = run.conflicts;
     if (first === undefined) onPassed();
     now.exec("ROLLBACK TO dry_run; RELEASE dry_run");
@@ -46,6 +53,18 @@ export function dryRun(
       change.skip(reason, `id IN (SELECT value FROM json_each('[${ids}]'))`);
     }
   }
+}
+
+/** Children come first, because a parent may be right once they are skipped. */
+function skipWrongReferences(
+  references: readonly References[],
+  changes: readonly TableChange[],
+): void {
+  for (let count = 1; count <= RUNS_MAX; count++) {
+    const skipping = references.filter((each) => each.skipChildren(changes));
+    if (skipping.length === 0 && !references.some((each) => each.skipParents(changes))) return;
+  }
+  throw refusal("each conflict leads to another (its parent has a conflict)");
 }
 
 class Run {
@@ -81,7 +100,7 @@ class Run {
 
   #passes({ start, insert }: Reversal): boolean {
     this.#now.exec("SAVEPOINT attempt");
-    const failure = failureOf(() =>
+    const failure = statementFailure(() =>
       this.#exec(insert === undefined ? start : `${start}${insert};\n`)
     );
     this.#now.exec(`${failure === undefined ? "" : "ROLLBACK TO attempt;"} RELEASE attempt`);
@@ -93,7 +112,7 @@ class Run {
     using one = this.#now.prepare(`${insert} AND id = ?`);
     const byFailure = Map.groupBy(
       this.#ids(`SELECT id FROM ${change.stage}`),
-      (id) => failureOf(() => one.all(id)),
+      (id) => statementFailure(() => one.all(id)),
     );
     byFailure.delete(undefined);
     if (byFailure.size === 0) {
@@ -102,13 +121,10 @@ class Run {
     for (const [reason = "", ids] of byFailure) this.conflicts.push({ change, reason, ids });
   }
 
-  #checkKey({ change, orphans, causes, abandoned, reason }: KeyCheck): void {
-    const report = (text: string, ids: readonly number[]): void => {
-      if (ids.length > 0) this.conflicts.push({ change, reason: text, ids });
-    };
-    if (abandoned !== undefined) report("its parent has a conflict", this.#ids(abandoned));
+  #checkKey({ change, orphans, causes, reason }: KeyCheck): void {
     const count = countOf(this.#now, orphans);
-    if (count > 0) report(reason, this.#ids(causes));
+    const ids = count > 0 ? this.#ids(causes) : [];
+    if (ids.length > 0) this.conflicts.push({ change, reason, ids });
     this.sql += check(`count(*) <= ${count} FROM (${orphans})`);
   }
 
@@ -122,16 +138,5 @@ class Run {
   #exec(sql: string): void {
     this.#now.exec(sql);
     this.sql += sql;
-  }
-}
-
-/** The message of a statement's own error. */
-function failureOf(run: () => void): string | undefined {
-  try {
-    run();
-    return undefined;
-  } catch (error) {
-    if (error instanceof SqliteError && error.class === "result") return error.message;
-    throw error;
   }
 }

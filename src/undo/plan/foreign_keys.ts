@@ -4,19 +4,21 @@
  * writes wait. A row that had no parent before the write needs none after the undo.
  */
 import { quoteName } from "../../base/quote_name.ts";
+import { isSameName } from "../../base/same_name.ts";
 import type { Connection } from "../../sqlite/connection.ts";
-import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
 import {
   allTables,
   columnsOf,
   hasTable,
   type Table,
 } from "../../state_machine/backup/table_schema.ts";
-import { BEFORE, isSameName, type States } from "./states.ts";
-import { allOf, ALREADY_UNDONE, collate, type TableChange } from "./table_change.ts";
-import { shapeOf, uniqueKeys } from "./table_shape.ts";
+import { shapeOf, uniqueKeys } from "../../state_machine/recording/table_shape.ts";
+import type { Lineage } from "../lineage/lineage.ts";
+import type { PlanContext } from "./plan_context.ts";
+import { BEFORE } from "./states.ts";
+import { allOf, collate, findChange, type TableChange } from "./table_change.ts";
 
-interface ForeignKey {
+export interface ForeignKey {
   readonly child: string;
   readonly parent: string;
   readonly parts: readonly {
@@ -36,31 +38,49 @@ export interface KeyCheck {
   /** A query for the ids of the staged rows that cause new ones. */
   readonly causes: string;
   readonly reason: string;
-  /** A query for the ids of rows whose parent is skipped. A stranger may have its key. */
-  readonly abandoned?: string | undefined;
 }
 
-export function keyChecks(states: States, changes: readonly TableChange[]): readonly KeyCheck[] {
-  const changeOf = (table: string): TableChange | undefined =>
-    changes.find(({ name }) => isSameName(name, table));
-  const tables = allTables(states.now);
+export function keyChecks(
+  context: PlanContext,
+  changes: readonly TableChange[],
+): readonly KeyCheck[] {
   const checks: KeyCheck[] = [];
-  for (const key of tables.flatMap(({ name }) => foreignKeysOf(states.now, name, tables))) {
-    const [child, parent] = [changeOf(key.child), changeOf(key.parent)];
+  for (const key of foreignKeysIn(context.states.now)) {
+    const [child, parent] = [findChange(changes, key.child), findChange(changes, key.parent)];
     if (child && (child.has("insert") || key.parts.some(({ from }) => mayUpdate(child, from)))) {
-      checks.push(childCheck(states, key, { child, parent }));
+      checks.push(childCheck(context, key, child));
     }
     if (parent && (parent.has("delete") || key.parts.some(({ to }) => mayUpdate(parent, to)))) {
-      checks.push(parentCheck(states, key, { parent, number: checks.length }));
+      checks.push(parentCheck(context, key, { parent, number: checks.length }));
     }
   }
   return checks;
 }
 
-function foreignKeysOf(
+export function foreignKeysIn(state: Connection): readonly ForeignKey[] {
+  const tables = allTables(state);
+  return tables.flatMap(({ name }) => foreignKeysOf(state, name, tables));
+}
+
+/** The key with the names that its tables and columns had before the bad writes. */
+export function earlierKey(lineage: Lineage, { child, parent, parts }: ForeignKey): ForeignKey {
+  return {
+    child: lineage.earlierName(child),
+    parent: lineage.earlierName(parent) || parent,
+    parts: parts.map((part) => (
+      {
+        ...part,
+        from: lineage.earlierName(child, part.from),
+        to: lineage.earlierName(parent, part.to) || part.to,
+      }
+    )),
+  };
+}
+
+export function foreignKeysOf(
   now: Connection,
   child: string,
-  tables: readonly Table[],
+  tables: readonly Table[] = allTables(now),
 ): readonly ForeignKey[] {
   const rows = now.query(`PRAGMA main.foreign_key_list(${quoteName(child)})`);
   return [...Map.groupBy(rows, ([id]) => id).values()].map((columns) => {
@@ -78,7 +98,7 @@ function foreignKeysOf(
 }
 
 /** SQLite accepts a key whose parent table or columns do not exist. */
-function hasSide(state: Connection, key: ForeignKey, side: "parent" | "child"): boolean {
+export function hasSide(state: Connection, key: ForeignKey, side: "parent" | "child"): boolean {
   const columns = columnsOf(state, key[side]);
   return key.parts.every(({ from, to }) =>
     columns.some(({ name }) => isSameName(name, side === "child" ? from : to))
@@ -91,31 +111,24 @@ function mayUpdate({ fields, updated }: TableChange, column: string): boolean {
   return field === undefined ? updated.length > 0 : updated.includes(field);
 }
 
-function childCheck(
-  states: States,
-  key: ForeignKey,
-  { child, parent }: { readonly child: TableChange; readonly parent: TableChange | undefined },
-): KeyCheck {
+function childCheck(context: PlanContext, key: ForeignKey, child: TableChange): KeyCheck {
   const rows = child.rows("old");
-  const orphans = `SELECT ${valuesOf(key)} FROM ${rows} WHERE ${isOrphan(key, states.now, "main")}`;
-  const among = (values: string): string =>
-    `SELECT s.id FROM ${rows} WHERE (${childColumns(key)}) IN (${values})`;
-  const old = key.parts.map(({ to }) =>
-    parent?.fields.find(({ name }) => isSameName(name, to))?.old
-  );
+  const orphans = `SELECT ${valuesOf(key)} FROM ${rows} WHERE ${
+    isOrphan(key, context.states.now, "main")
+  }`;
   return {
     change: child,
     before: "",
     orphans,
-    causes: among(newOrphans(states, key, orphans)),
+    causes: `SELECT s.id FROM ${rows} WHERE (${childColumns(key)}) IN (${
+      newOrphans(context, key, orphans)
+    })`,
     reason: `its parent in ${key.parent} is gone`,
-    abandoned: old.includes(undefined) ? undefined : among(`SELECT ${old} FROM ${parent?.skipped}
-      WHERE action = 'insert' AND reason <> ${textLiteral(ALREADY_UNDONE)}`),
   };
 }
 
 function parentCheck(
-  states: States,
+  context: PlanContext,
   key: ForeignKey,
   { parent, number }: { readonly parent: TableChange; readonly number: number },
 ): KeyCheck {
@@ -124,7 +137,7 @@ function parentCheck(
   const names = key.parts.map((part, at) => `v${at}${collate(part)}`);
   const orphans = `SELECT ${valuesOf(key)} FROM main.${quoteName(key.child)} t ` +
     `WHERE (${childColumns(key)}) IN (SELECT ${names} FROM ${keys}) AND ${
-      isOrphan(key, states.now, "main")
+      isOrphan(key, context.states.now, "main")
     }`;
   return {
     change: parent,
@@ -132,7 +145,7 @@ function parentCheck(
       parent.rows("new")
     };\n`,
     orphans,
-    causes: `SELECT id FROM ${keys} WHERE (${names}) IN (${newOrphans(states, key, orphans)})`,
+    causes: `SELECT id FROM ${keys} WHERE (${names}) IN (${newOrphans(context, key, orphans)})`,
     reason: `a row of ${key.child} refers to it`,
   };
 }
@@ -158,7 +171,12 @@ function isOrphan(key: ForeignKey, state: Connection, schema: string): string {
 }
 
 /** The values that more of the `orphans` have than before the write. */
-function newOrphans({ before }: States, key: ForeignKey, orphans: string): string {
+function newOrphans(
+  { states: { before }, lineage }: PlanContext,
+  current: ForeignKey,
+  orphans: string,
+): string {
+  const key = earlierKey(lineage, current);
   if (!hasSide(before, key, "child")) return orphans;
   const names = key.parts.map((_, at) => `v${at}`);
   return `SELECT ${names} FROM (SELECT *, 1 AS weight FROM (${orphans}) UNION ALL

@@ -33,10 +33,7 @@ export function checkRows(now: Connection, change: TableChange): string {
   const { stage, table, rowid, key, fields } = change;
   const none = (condition: string): string =>
     check(`NOT EXISTS(SELECT 1 FROM ${stage} s WHERE ${condition})`);
-  const isAsLeft = key.length === 0 ? change.equals("new") : change.holds("new");
-  const values = change.has("update") || change.has("delete")
-    ? none(`action <> 'insert' AND NOT ${change.exists("new", isAsLeft)}`)
-    : "";
+  const values = change.has("update") || change.has("delete") ? none(change.isChanged()) : "";
   if (key.length > 0 || !change.has("insert")) return values;
   // Had this script run before, the rows would be at their old rowids or at the end.
   const [[last] = []] = now.query(`SELECT ifnull(max(${rowid}), 0) FROM ${table}`);
@@ -77,12 +74,9 @@ export function reversalOf(
 }
 
 function deleteRows(change: TableChange, condition: string): string {
-  const names = change.rowid === undefined
-    ? change.key.map(({ quoted }) => quoted)
-    : [change.rowid];
-  const found = names.map((name) => `t.${name}`);
-  const rows = `SELECT ${found} FROM ${change.rows("new")} WHERE ${condition}`;
-  return `DELETE FROM ${change.table} WHERE (${names}) IN (${rows});\n`;
+  const { table, locator } = change;
+  const rows = `SELECT ${locator} FROM ${change.rows("new")} WHERE ${condition}`;
+  return `DELETE FROM ${table} AS t WHERE (${locator}) IN (${rows});\n`;
 }
 
 function updateRows(change: TableChange): string {

@@ -49,9 +49,9 @@ function neededColumns(
 export function* rowTexts(
   now: Connection,
   change: TableChange,
-  part: "stage" | "skipped",
+  source: string,
 ): Generator<RowText> {
-  using rows = now.prepare(`SELECT * FROM ${change[part]}`);
+  using rows = now.prepare(`SELECT * FROM ${source}`);
   const positions = new Map(rows.columnNames().map((name, at) => [name, at]));
   const at = (column: string): number => positions.get(column) ?? -1;
   while (rows.step()) {
@@ -61,7 +61,7 @@ export function* rowTexts(
         rows.columnText(at("action")),
         (column) => literalOf(rows, at(column)),
       ),
-      reason: part === "skipped" ? rows.columnText(at("reason")) : "",
+      reason: positions.has("reason") ? rows.columnText(at("reason")) : "",
     };
   }
 }
@@ -71,7 +71,7 @@ function statementOf(
   action: string,
   valueOf: (column: string) => string,
 ): string {
-  const { fields, key, updated, rowid } = change;
+  const { fields, key, rowid } = change;
   const table = quoteName(change.name);
   if (action === "insert") {
     const list = (textOf: (field: Field) => string): string => fields.map(textOf).join(", ");
@@ -84,9 +84,10 @@ function statementOf(
     " AND ",
   );
   if (action === "delete") return `DELETE FROM ${table} WHERE ${where};`;
-  const values = updated.filter((field) => valueOf(field.old) !== valueOf(field.new))
+  const values = fields.filter((field) => valueOf(field.old) !== valueOf(field.new))
     .map(({ quoted, old }) => `${quoted} = ${valueOf(old)}`);
   return `UPDATE ${table} SET ${
-    values.join(", ") || `${rowid} = ${valueOf("old_rowid")}`
+    values.join(", ") ||
+    (rowid ? `${rowid} = ${valueOf("old_rowid")}` : `${key[0]?.quoted} = ${key[0]?.quoted}`)
   } WHERE ${where};`;
 }

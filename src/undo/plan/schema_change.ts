@@ -1,78 +1,113 @@
 /** The part of an undo that concerns the schema: dropped tables, triggers and AUTOINCREMENT. */
 import { quoteName } from "../../base/quote_name.ts";
+import { isSameName } from "../../base/same_name.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { dumpSettings, terminated } from "../../state_machine/backup/sql_dump.ts";
 import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
+import { columnsOf, hasTable, HIDDEN } from "../../state_machine/backup/table_schema.ts";
 import {
-  allTables,
-  hasTable,
-  shadowsOf,
-  type Table,
-} from "../../state_machine/backup/table_schema.ts";
+  objectsOf,
+  type SchemaObject,
+  USER_OBJECTS,
+} from "../../state_machine/recording/schema_objects.ts";
+import type { ChangedObject } from "../lineage/schema_history.ts";
+import { refusal } from "../undone_writes.ts";
+import type { PlanContext } from "./plan_context.ts";
 import { type Around, check } from "./reversal.ts";
-import { isSameName, refusal, type States } from "./states.ts";
-
-const USER_OBJECTS = "main.sqlite_schema WHERE name NOT LIKE 'sqlite\\_%' ESCAPE '\\'";
-
-export interface SchemaObject extends Table {
-  readonly type: string;
-  readonly table: string;
-}
+import { statementFailure, type States } from "./states.ts";
+import type { TableChange } from "./table_change.ts";
 
 export interface SchemaChange {
-  /** What the write has dropped, and is still missing. */
+  /** The tables that bad writes have dropped and that are still missing, with their indexes and triggers. */
   readonly created: readonly SchemaObject[];
-  /** What the write, itself an undo, has created. */
+  /** What a bad write, itself an undo, has created. */
   readonly dropped: readonly SchemaObject[];
+  /** The other changes of the bad writes, which stay. */
+  readonly kept: readonly (SchemaObject & { readonly change: "created" | "dropped" | "changed" })[];
 }
 
-/** In the order of their creation, and without shadow tables. */
-export function objectsOf(state: Connection): readonly SchemaObject[] {
-  const shadows = new Set(allTables(state).flatMap((table) => shadowsOf(state, table)));
-  return state.query(`SELECT type, name, tbl_name, sql FROM ${USER_OBJECTS} ORDER BY rowid`)
-    .map((row) => row.map(String))
-    .map(([type = "", name = "", table = "", sql = ""]) => ({ type, name, table, sql }))
-    .filter(({ table }) => !shadows.has(table));
-}
-
-/** @throws {OperatingError} a refusal, for any change but that of DROP TABLE or of an undo. */
-export function findSchemaChange(
-  states: States,
-  { isUndo, isChosen }: { readonly isUndo: boolean; readonly isChosen: (table: string) => boolean },
-): SchemaChange {
-  const [before, after, now] = [
-    objectsOf(states.before),
-    objectsOf(states.after),
+/** @throws {OperatingError} a refusal. */
+export function findSchemaChange({ states, lineage, isChosen }: PlanContext): SchemaChange {
+  const { history, writes } = lineage;
+  const [removed, added, now] = [
+    [...history.removed.values()],
+    [...history.added.values()],
     objectsOf(states.now),
   ];
-  const [gone, added] = [without(before, after), without(after, before)];
-  const isOfDropped = ({ table }: SchemaObject): boolean =>
-    gone.some(({ type, name }) => type === "table" && isSameName(name, table));
-  const other = isUndo ? undefined : added[0] ?? gone.find((each) => !isOfDropped(each));
-  if (other !== undefined) throw refusal(`it changed the schema (${other.type} ${other.name})`);
-  for (const pragma of ["PRAGMA user_version", "PRAGMA application_id"]) {
-    if (`${states.before.query(pragma)}` !== `${states.after.query(pragma)}`) {
-      throw refusal(`it changed the schema (${pragma})`);
-    }
-  }
-  const created = without(gone, now).filter(({ table }) => isChosen(table));
-  // Triggers have names of their own.
-  const isPresent = ({ type, name }: SchemaObject): boolean =>
-    now.some((each) =>
-      isSameName(each.name, name) && (each.type === "trigger") === (type === "trigger")
-    );
-  const taken = created.find(isPresent);
-  if (taken !== undefined) throw refusal(`the name of ${taken.type} ${taken.name} is in use again`);
-  const dropped = added.filter((each) => isChosen(each.table) && isPresent(each));
-  return { created, dropped };
+  const lost = lineage.lostTables.filter(isChosen);
+  const tables = lost.map(({ last }) => last.version.object);
+  const taken = tables.find((table, at) => isAmong(table, [...now, ...tables.slice(0, at)]));
+  if (taken !== undefined) throw refusal(`the name of table ${taken.name} is in use again`);
+  const returns = (object: ChangedObject): boolean => {
+    const table = lineage.table(object.table);
+    if (
+      table === undefined || !isChosen(table) || object.type === "table" || isAmong(object, now)
+    ) return false;
+    // An application may have created the same table again, without its indexes and triggers.
+    const isEmptyCopy = table.rebuilds.size === 0 &&
+      history.removed.has(table.last.version.object.sql);
+    return lost.includes(table) || isEmptyCopy || writes.undos.has(object.write);
+  };
+  const created = [...tables, ...removed.filter(returns)];
+  const dropped = added.filter((object) => {
+    const table = lineage.table(object.table);
+    return writes.undos.has(object.write) && table && isChosen(table) && isAmong(object, now) &&
+      !isAmong(object, removed);
+  });
+  const kept = [
+    ...added.filter((each) => !dropped.includes(each))
+      .map((
+        each,
+      ) => ({ ...each, change: isAmong(each, removed) ? "changed" : "created" } as const)),
+    ...removed.filter((each) => ![added, created, now].some((others) => isAmong(each, others)))
+      .map((each) => ({ ...each, change: "dropped" } as const)),
+  ];
+  return { created, dropped, kept };
 }
 
-function without(
-  all: readonly SchemaObject[],
-  others: readonly SchemaObject[],
-): readonly SchemaObject[] {
-  const known = new Set(others.map(({ sql }) => terminated(sql)));
-  return all.filter(({ sql }) => !known.has(terminated(sql)));
+/** Triggers have names of their own. */
+function isAmong({ type, name }: SchemaObject, objects: readonly SchemaObject[]): boolean {
+  return objects.some((each) =>
+    isSameName(each.name, name) && (each.type === "trigger") === (type === "trigger")
+  );
+}
+
+/** A trigger that names a table which is gone or renamed would fail every write. @throws {OperatingError} a refusal. */
+export function assertTriggersCompile(now: Connection, created: readonly SchemaObject[]): void {
+  for (
+    const name of new Set(created.flatMap(({ type, table }) => type === "trigger" ? [table] : []))
+  ) {
+    const table = `main.${quoteName(name)}`;
+    const columns = columnsOf(now, name).filter(({ hidden }) => hidden === HIDDEN.no).map((each) =>
+      quoteName(each.name)
+    );
+    for (
+      const sql of [
+        `INSERT INTO ${table} DEFAULT VALUES`,
+        `UPDATE ${table} SET (${columns}) = (${columns})`,
+        `DELETE FROM ${table}`,
+      ]
+    ) {
+      const failure = statementFailure(() => now.prepare(sql).finalize());
+      if (failure !== undefined) {
+        throw refusal(`a trigger of table ${name} no longer works (${failure})`);
+      }
+    }
+  }
+}
+
+/** What such a trigger keeps elsewhere lacks the undone rows. */
+export function noteNewTriggers(
+  { states, notes }: PlanContext,
+  changes: readonly TableChange[],
+): void {
+  const before = objectsOf(states.before);
+  for (const trigger of triggersOn(states.now, changes.map(({ name }) => name))) {
+    if (isAmong(trigger, before)) continue;
+    notes.add(
+      `Warning: the newer trigger ${trigger.name} does not fire for the rows of ${trigger.table}.`,
+    );
+  }
 }
 
 /** A later trigger or foreign key would be unknown to the script. */
@@ -82,7 +117,10 @@ export function checkSchema(now: Connection): string {
 }
 
 export function createObjects({ before }: States, objects: readonly SchemaObject[]): string {
-  return objects.flatMap((each) => [terminated(each.sql), ...dumpSettings(before, each)]).join("");
+  return objects.flatMap((
+    each,
+  ) => [terminated(each.sql), ...hasTable(before, each.name) ? dumpSettings(before, each) : []])
+    .join("");
 }
 
 export function dropObjects(objects: readonly SchemaObject[]): string {
@@ -96,24 +134,32 @@ export function triggersOn(now: Connection, tables: readonly string[]): SchemaOb
   );
 }
 
-/** What the triggers did is part of the difference. They come back in their order, in which they fire. */
-export function suspendTriggers(now: Connection, tables: readonly string[]): Around {
+/** What the triggers did is undone like any change. They come back in their order, in which they fire. */
+export function suspendTriggers(
+  now: Connection,
+  tables: readonly string[],
+  firing: readonly SchemaObject[],
+): Around {
   const triggers = triggersOn(now, tables);
   return {
-    before: dropObjects(triggers),
-    after: triggers.map(({ sql }) => terminated(sql)).join(""),
+    before: dropObjects(triggers.filter((each) => !isAmong(each, firing))),
+    after: dropObjects(firing) + triggers.map(({ sql }) => terminated(sql)).join(""),
   };
 }
 
 /** Raises the counters that the write has reset. None is lowered, so no id is given out twice. */
-export function restoreSequences({ before, now }: States, tables: readonly string[]): string {
+export function restoreSequences(
+  { states: { before, now }, lineage }: PlanContext,
+  tables: readonly string[],
+): string {
   const read = (state: Connection, table: string): bigint => {
     if (!hasTable(state, "sqlite_sequence")) return 0n;
     const sql = "SELECT CAST(seq AS INTEGER) FROM main.sqlite_sequence WHERE name = ?";
     return BigInt(String(state.query(sql, table)[0]?.[0] ?? 0));
   };
-  return tables.filter((table) => read(before, table) > read(now, table)).map((table) => {
-    const [name, last] = [textLiteral(table), read(before, table)];
+  const earlier = (table: string): bigint => read(before, lineage.earlierName(table));
+  return tables.filter((table) => earlier(table) > read(now, table)).map((table) => {
+    const [name, last] = [textLiteral(table), earlier(table)];
     return `DELETE FROM main.sqlite_sequence WHERE name = ${name} AND seq < ${last};\n` +
       `INSERT INTO main.sqlite_sequence SELECT ${name}, ${last} WHERE ${name} NOT IN (SELECT name FROM main.sqlite_sequence);\n`;
   }).join("");

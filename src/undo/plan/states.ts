@@ -1,14 +1,13 @@
-/** The three states that an undo compares: before the write, after it, and now. */
-import { OperatingError } from "../../base/errors.ts";
+/** The local copies on which an undo is planned: the state before the first bad write, and the current one. */
 import { Connection } from "../../sqlite/connection.ts";
+import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { installDeterministicMath } from "../../state_machine/determinism/deterministic_functions.ts";
 
-/** The names of the earlier states within the connection `now`. */
+/** The name of the earlier state within the connection `now`. */
 export const BEFORE = "state_before";
-export const AFTER = "state_after";
 
-export type StatePaths = Readonly<Record<"before" | "after" | "now", string>>;
+export type StatePaths = Readonly<Record<"before" | "now", string>>;
 
 /** `now` is in a transaction that never commits. */
 export type States = Readonly<Record<keyof StatePaths, Connection>>;
@@ -21,11 +20,10 @@ export function openStates(library: Library, paths: StatePaths): States & Dispos
     connection.exec("PRAGMA synchronous=OFF; PRAGMA temp_store=FILE; PRAGMA foreign_keys=OFF");
     return connection;
   };
-  const [before, after, now] = [open(paths.before), open(paths.after), open(paths.now)];
+  const [before, now] = [open(paths.before), open(paths.now)];
   now.query(`ATTACH ? AS ${BEFORE}`, paths.before);
-  now.query(`ATTACH ? AS ${AFTER}`, paths.after);
   now.exec("BEGIN");
-  return Object.assign(stack.move(), { before, after, now });
+  return Object.assign(stack.move(), { before, now });
 }
 
 export function countOf(connection: Connection, select: string): number {
@@ -36,13 +34,13 @@ export function hasRows(connection: Connection, select: string): boolean {
   return connection.query(`${select} LIMIT 1`).length > 0;
 }
 
-/** SQLite ignores the case of ASCII letters only. */
-export function isSameName(one: string, other: string): boolean {
-  const fold = (name: string): string => name.replace(/[A-Z]+/g, (text) => text.toLowerCase());
-  return one.length === other.length && fold(one) === fold(other);
-}
-
-/** The write cannot be undone, with or without its conflicts. */
-export function refusal(reason: string): OperatingError {
-  return new OperatingError("conflict", reason);
+/** The message of a statement's own error. */
+export function statementFailure(run: () => void): string | undefined {
+  try {
+    run();
+    return undefined;
+  } catch (error) {
+    if (error instanceof SqliteError && error.class === "result") return error.message;
+    throw error;
+  }
 }

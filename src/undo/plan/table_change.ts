@@ -1,17 +1,19 @@
 /**
- * The rows that a write has changed in one table. They are kept in a temporary table, the stage, so
+ * The rows that the bad writes have changed in one table. They are kept in a temporary table, the stage, so
  * that their number does not matter for memory. The undo's script creates the same stage:
  *
  *   action               what the undo does to the row
- *   old_rowid, old0...   the row before the write
- *   new_rowid, new0...   the row after it
+ *   old_rowid, old0...   the row as it must become
+ *   new_rowid, new0...   the row as it is
  *
  * In all SQL of this folder, `s` is a row of the stage and `t` a row of the table.
  */
 import { quoteName } from "../../base/quote_name.ts";
+import { isSameName } from "../../base/same_name.ts";
 import type { Connection } from "../../sqlite/connection.ts";
+import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
+import type { Shape } from "../../state_machine/recording/table_shape.ts";
 import { countOf, hasRows } from "./states.ts";
-import type { Shape } from "./table_shape.ts";
 
 export const ACTIONS = ["insert", "update", "delete"] as const;
 export type Action = typeof ACTIONS[number];
@@ -21,9 +23,6 @@ export interface Field extends Readonly<Record<"name" | "quoted" | "old" | "new"
   /** Set if it is part of the key. */
   readonly collation: string | undefined;
 }
-
-/** The conflict of a row that needs no undo. */
-export const ALREADY_UNDONE = "the row is already as it was before the write";
 
 export class TableChange {
   readonly #now: Connection;
@@ -37,6 +36,8 @@ export class TableChange {
   readonly key: readonly Field[];
   /** The columns that the write has updated in any row. */
   updated: readonly Field[] = [];
+  /** The columns whose values all rows to insert have from the recording. */
+  recorded: readonly Field[];
 
   constructor(
     now: Connection,
@@ -46,7 +47,7 @@ export class TableChange {
     this.#now = now;
     this.name = name;
     this.table = `main.${quoteName(name)}`;
-    this.stage = `dust_undo_${number}`;
+    this.stage = stageName(number);
     this.skipped = `${this.stage}_skipped`;
     this.rowid = shape.rowid;
     this.fields = shape.columns.map((column, at) => ({
@@ -56,6 +57,7 @@ export class TableChange {
       new: `new${at}`,
       collation: shape.key.find((part) => part.name === column.name)?.collation,
     }));
+    this.recorded = this.fields;
     this.key = this.fields.filter(({ collation }) => collation !== undefined);
   }
 
@@ -67,6 +69,17 @@ export class TableChange {
     return `CREATE TEMP TABLE ${this.stage}(id INTEGER PRIMARY KEY, action, old_rowid, new_rowid, ${
       columns.join(", ")
     });\n`;
+  }
+
+  createSkipped(): string {
+    return `CREATE TEMP TABLE ${this.skipped} AS SELECT *, '' AS reason FROM ${this.stage} WHERE 0;\n`;
+  }
+
+  /** The columns by which the table finds `t`. */
+  get locator(): readonly string[] {
+    return (this.rowid ? [this.rowid] : this.key.map(({ quoted }) => quoted)).map((name) =>
+      `t.${name}`
+    );
   }
 
   has(action: Action): boolean {
@@ -109,6 +122,21 @@ export class TableChange {
     return `EXISTS(SELECT 1 FROM ${this.table} t WHERE ${this.matches(side)} AND ${condition})`;
   }
 
+  /** The condition that the row of `s` is no longer as the plan has found it. */
+  isChanged(): string {
+    const isAsFound = this.key.length === 0 ? this.equals("new") : this.holds("new");
+    return `action <> 'insert' AND NOT ${this.exists("new", isAsFound)}`;
+  }
+
+  /** The condition that `s` needs a key that another row has and keeps. */
+  isKeyTaken(): string {
+    const moves = `NOT (${allOf(this.key.map(isUnchanged))})`;
+    const isFreed = `(${this.locator}) IN (SELECT ${this.locator} FROM ${
+      this.rows("new")
+    } WHERE ${moves})`;
+    return `action <> 'delete' AND ${moves} AND ${this.exists("old", `NOT ${isFreed}`)}`;
+  }
+
   /** The value that an updated row gets. */
   restoredValue(field: Field): string {
     const current = `t.${field.quoted}`;
@@ -117,15 +145,35 @@ export class TableChange {
       : current;
   }
 
-  /** Takes the rows for which `condition` holds out of the undo, as conflicts. */
-  skip(reason: string, condition: string): void {
-    const { stage, skipped } = this;
-    this.#now.query(
-      `INSERT INTO ${skipped} SELECT *, ? FROM ${stage} s WHERE ${condition}`,
-      reason,
-    );
-    this.#now.exec(`DELETE FROM ${stage} WHERE id IN (SELECT id FROM ${skipped})`);
+  /** Takes the rows for which `condition` holds out of the undo, as conflicts. @returns their number. */
+  skip(reason: string, condition: string): number {
+    this.#now.exec(this.skipSql(reason, condition));
+    return this.#now.changes;
   }
+
+  skipSql(reason: string, condition: string): string {
+    const { stage, skipped } = this;
+    return `INSERT INTO ${skipped} SELECT *, ${
+      textLiteral(reason)
+    } FROM ${stage} s WHERE ${condition};\n` +
+      `DELETE FROM ${stage} WHERE id IN (SELECT id FROM ${skipped});\n`;
+  }
+}
+
+export function stageName(number: number): string {
+  return `dust_undo_${number}`;
+}
+
+export function findChange(
+  changes: readonly TableChange[],
+  table: string,
+): TableChange | undefined {
+  return changes.find(({ name }) => isSameName(name, table));
+}
+
+/** What follows a column's name to give it the affinity of `type`. */
+export function affinityOf(type: string): string {
+  return /^(?:any)?$/i.test(type) ? "" : ` ${quoteName(type)}`;
 }
 
 /** The condition that two values have the same type and bytes. */

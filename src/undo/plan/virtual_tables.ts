@@ -3,69 +3,154 @@
  * stores its rows is undone through them, like any table. This file is about the other ones.
  */
 import { quoteName } from "../../base/quote_name.ts";
+import { isSameName } from "../../base/same_name.ts";
+import { tokensOf, unquote } from "../../sql_text/tokenizer.ts";
+import type { Connection } from "../../sqlite/connection.ts";
 import { fillStatement, isInSync } from "../../state_machine/backup/sql_dump.ts";
 import {
   allTables,
   contentOption,
   declaredColumns,
-  FULL_TEXT,
   hasTable,
   isInTable,
   moduleOf,
   optionOf,
-  shadowsOf,
-  SPATIAL,
   type Table,
 } from "../../state_machine/backup/table_schema.ts";
+import { type SchemaObject, storesRows } from "../../state_machine/recording/schema_objects.ts";
+import { DML_KEYWORDS } from "../../state_machine/sql/sql_keyword.ts";
+import { isKeptMigration, refusal } from "../undone_writes.ts";
+import type { PlanContext } from "./plan_context.ts";
 import type { Around } from "./reversal.ts";
-import { AFTER, BEFORE, hasRows, isSameName, refusal, type States } from "./states.ts";
-import type { TableChange } from "./table_change.ts";
+import { triggersOn } from "./schema_change.ts";
+import { BEFORE, countOf, hasRows, type States } from "./states.ts";
+import { findChange, type TableChange } from "./table_change.ts";
 
-export function storesRows(table: Table): boolean {
-  const module = moduleOf(table);
-  return module === undefined || SPATIAL.test(module) ||
-    FULL_TEXT.test(module) && contentOption(table) === undefined;
+export interface IndexStep extends Around {
+  /** Those that must fire during the undo. */
+  readonly triggers?: readonly SchemaObject[];
+  /** Checks the state that the dry run leaves. @throws {OperatingError} a refusal. */
+  readonly verify?: () => void;
+}
+
+interface Restored {
+  readonly changes: readonly TableChange[];
+  readonly created: readonly Table[];
 }
 
 /**
- * The SQL with which full-text indexes follow their external content. One that disagrees with its
- * content is left alone, unless the write has changed it.
+ * The SQL with which full-text indexes follow their external content. One that cannot follow is left
+ * alone, unless a bad write has changed it.
  * @throws {OperatingError} a refusal.
  */
-export function maintainIndexes(
-  states: States,
-  { changes, created, isWritten, isChosen }: {
-    readonly changes: readonly TableChange[];
-    readonly created: readonly Table[];
-    readonly isWritten: (table: string) => boolean;
-    readonly isChosen: (table: string) => boolean;
-  },
-): readonly Around[] {
-  const { now } = states;
+export function maintainIndexes(context: PlanContext, restored: Restored): readonly IndexStep[] {
+  const { lineage, notes, states: { now } } = context;
   return allTables(now).filter((table) => !storesRows(table)).flatMap((table) => {
-    const { name } = table;
+    const own = lineage.table(table.name);
+    const isChanged = own?.firstBad !== undefined && !isKeptMigration(lineage.writes, own.created);
     const content = contentOption(table) ?? "";
-    const change = changes.find((each) => isSameName(each.name, content));
-    const isChanged = (): boolean => isWritten(name) && hasChangedShadows(states, table);
-    if (content !== "") {
-      const isNew = created.some((each) => each.name === name || isSameName(each.name, content));
-      if (isNew) return [rebuild(states, table)];
-      if (change !== undefined && isInSync(now, table)) return [follow(states, table, change)];
-      if (change === undefined && isChanged() && isInSync(now, table)) {
-        return isInTable(now, table) ? [] : [rebuild(states, table)];
-      }
+    const steps = content === "" ? undefined : stepsFor(context, table, { ...restored, isChanged });
+    if (steps !== undefined) return steps;
+    if (isChanged && context.isChosen(own)) throw unreadable(table);
+    if (isChanged || findChange(restored.changes, content)) {
+      notes.add(
+        `Warning: the virtual table ${table.name} stays as it is. Fill it again if it must have the undone rows.`,
+      );
     }
-    if (!isChosen(name) || !isChanged()) return [];
-    throw refusal(
-      `it changed the virtual table ${name}, whose rows cannot be read back; ` +
-        "undo the other tables with --table, and then fill that one again",
-    );
+    return [];
   });
+}
+
+function unreadable({ name }: Table): Error {
+  return refusal(
+    `it changed the virtual table ${name}, whose rows cannot be read back; ` +
+      "undo the other tables with --table, and then fill that one again",
+  );
+}
+
+/** @returns undefined if it is unknown what the index must have. */
+function stepsFor(
+  context: PlanContext,
+  index: Table,
+  { changes, created, isChanged }: Restored & { readonly isChanged: boolean },
+): readonly IndexStep[] | undefined {
+  const { states, lineage, states: { now, before } } = context;
+  const [content, own] = [contentOption(index) ?? "", lineage.table(index.name)];
+  const change = findChange(changes, content);
+  const isNew = created.some(({ name }) => name === index.name || isSameName(name, content));
+  if (!isNew && !isChanged && change === undefined) return [];
+  const hadContent = !isInTable(now, index) || lineage.earlierName(content) !== "";
+  const earlier = hadContent ? lineage.earlier(own)?.version.object : undefined;
+  const triggers = insertTriggers(now, index);
+  // An index of some rows agrees with its content too, as long as that has no others.
+  const hasAllRows = !triggers.some(isConditional) &&
+    (earlier === undefined || isInSync(before, earlier));
+  if (!hasAllRows) {
+    const step = change && earlier && own && isChanged && context.isChosen(own) &&
+      fillByTriggers(states, index, { change, earlier, triggers });
+    return step ? [step] : undefined;
+  }
+  if (isNew) return [rebuild(states, index)];
+  if (!isInSync(now, index)) return undefined;
+  if (change !== undefined) return [follow(states, index, change)];
+  return isInTable(now, index) ? [] : [rebuild(states, index)];
+}
+
+/** The triggers that add the new rows of its content table to an index. */
+function insertTriggers(now: Connection, index: Table): readonly SchemaObject[] {
+  return triggersOn(now, [contentOption(index) ?? ""]).filter((trigger) =>
+    mentions(trigger, index) &&
+    tokensOf(trigger.sql).find(({ key }) => DML_KEYWORDS.has(key))?.key === "INSERT"
+  );
+}
+
+function isConditional({ sql }: SchemaObject): boolean {
+  return tokensOf(sql).some(({ key }) => key === "WHEN" || key === "WHERE");
+}
+
+function mentions({ sql }: SchemaObject, { name }: Table): boolean {
+  return tokensOf(sql).some(({ text }) => isSameName(unquote(text), name));
+}
+
+/** Lets the index's own triggers choose among deleted rows, and checks that it has the same ones as before. */
+function fillByTriggers(
+  { now, before }: States,
+  index: Table,
+  { change, earlier, triggers }: {
+    readonly change: TableChange;
+    readonly earlier: Table;
+    readonly triggers: readonly SchemaObject[];
+  },
+): IndexStep | undefined {
+  const others = allTables(now).filter(({ name }) => name !== index.name && name !== change.name);
+  const [sizes, oldSizes] = [`${index.name}_docsize`, `${earlier.name}_docsize`];
+  if (
+    change.has("update") || change.has("delete") || !hasTable(now, sizes) ||
+    !hasTable(before, oldSizes) ||
+    triggers.some((trigger) => others.some((table) => mentions(trigger, table)))
+  ) return undefined;
+  const [rows, oldRows] = [`main.${quoteName(sizes)}`, `${BEFORE}.${quoteName(oldSizes)}`].map((
+    table,
+  ) =>
+    `SELECT * FROM ${table} WHERE rowid IN (SELECT ${contentId(index)} FROM ${change.rows("old")})`
+  );
+  const total = (): number => countOf(now, `SELECT 1 FROM main.${quoteName(sizes)}`);
+  const totalBefore = total();
+  const verify = (): void => {
+    const isAsBefore = !hasRows(now, `${rows} EXCEPT ${oldRows}`) &&
+      total() - totalBefore === countOf(now, `${oldRows}`);
+    if (!isAsBefore) throw unreadable(index);
+  };
+  return { before: "", after: "", triggers, verify };
+}
+
+function contentId(index: Table): string {
+  return `t.${quoteName(optionOf(index, "content_rowid") ?? "rowid")}`;
 }
 
 function follow({ now }: States, table: Table, change: TableChange): Around {
   const index = `main.${quoteName(table.name)}`;
-  const id = `t.${quoteName(optionOf(table, "content_rowid") ?? "rowid")}`;
+  const id = contentId(table);
   const columns = declaredColumns(now, table.name).map(quoteName);
   return {
     before: `DELETE FROM ${index} WHERE rowid IN (SELECT ${id} FROM ${change.rows("new")});\n`,
@@ -81,14 +166,4 @@ function rebuild({ now }: States, table: Table): Around {
     ? `INSERT INTO ${name}(${name}) VALUES('delete-all');\n`
     : "";
   return { before, after: fillStatement(now, table) };
-}
-
-function hasChangedShadows({ before, after, now }: States, table: Table): boolean {
-  return shadowsOf(before, table).filter((shadow) => hasTable(before, shadow)).some((shadow) => {
-    const [old, next] = [BEFORE, AFTER].map((state) =>
-      `SELECT * FROM ${state}.${quoteName(shadow)}`
-    );
-    return !hasTable(after, shadow) || hasRows(now, `${old} EXCEPT ${next}`) ||
-      hasRows(now, `${next} EXCEPT ${old}`);
-  });
 }

@@ -1,4 +1,5 @@
 /** Opens the default database for the writer thread, and sets up how it opens the named ones. */
+import { DEFAULT_NAME } from "../../../base/named_database.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import { fileBytes } from "../../../os/files/deno_disk_space.ts";
 import { joinPath, parentPath } from "../../../os/files/file_system.ts";
@@ -6,12 +7,12 @@ import { type DatabaseFile, databasesFolder } from "../../catalog/catalog_paths.
 import { WRITER_FILES_MAX } from "../../limits.ts";
 import { ReadGate } from "../../reader/read_gate.ts";
 import { cacheBudgetBytes, cacheBytesFor } from "../space/cache_size.ts";
+import { FreeSpaceGuard, ramStateBytesMax } from "../space/free_space_guard.ts";
+import type { WriterRequest } from "../thread/writer_messages.ts";
+import type { WriterOptions } from "../writer.ts";
 import { DatabaseSet } from "./database_set.ts";
 import { FileCache } from "./file_cache.ts";
-import { FreeSpaceGuard, ramStateBytesMax } from "../space/free_space_guard.ts";
 import { OpenFile } from "./open_file.ts";
-import type { WriterOptions } from "../writer.ts";
-import type { WriterRequest } from "../thread/writer_messages.ts";
 
 type Place = Pick<
   WriterRequest & { readonly kind: "open" },
@@ -56,7 +57,8 @@ function openDefault(place: Place, parts: ThreadParts): OpenFile {
   const { path, dataDirectory, synchronous, isRam, cacheBytes: limitBytes } = place;
   const walBytes = (): number => fileBytes(`${path}-wal`);
   const temporaryFolder = { path: joinPath(dataDirectory, "state"), isBesideDatabase: !isRam };
-  const file = new OpenFile({ ...parts, path, synchronous, temporaryFolder }, {
+  const recording = place.replay?.database === DEFAULT_NAME ? place.replay.recording : undefined;
+  const file = new OpenFile({ ...parts, path, synchronous, temporaryFolder, recording }, {
     spaceGuard: new FreeSpaceGuard({
       directory: parentPath(path),
       isRam,
@@ -74,13 +76,14 @@ function openDefault(place: Place, parts: ThreadParts): OpenFile {
 }
 
 function namedFiles(
-  { dataDirectory, gate, cacheBytes: limitBytes }: Place,
+  { dataDirectory, gate, replay, cacheBytes: limitBytes }: Place,
   parts: ThreadParts,
   spaceGuard: FreeSpaceGuard,
 ): FileCache {
   const temporaryFolder = { path: joinPath(dataDirectory, "state"), isBesideDatabase: true };
+  const recording = replay?.recording;
   const open = ({ id, path }: DatabaseFile): OpenFile =>
-    new OpenFile({ ...parts, path, synchronous: "normal", temporaryFolder }, {
+    new OpenFile({ ...parts, path, synchronous: "normal", temporaryFolder, recording }, {
       spaceGuard,
       gate: new ReadGate(gate, id),
       cacheBytesFor: (sizes) =>

@@ -377,6 +377,7 @@ export class BatchRunner {
 
   #finish(): void {
     this.#commit.run();
+    this.#context.recorder?.commit();
     this.#committed = { ...this.#context.record };
     this.#configuration = this.#nextConfiguration ?? this.#configuration;
     this.#nextConfiguration = undefined;
@@ -404,6 +405,7 @@ export class BatchRunner {
     // statement clears it. If SQLite has rolled back by itself, the flag would otherwise fail the
     // next checkpoint.
     (session.connection.isAutocommit ? this.#noOperation : this.#rollback).run();
+    this.#context.recorder?.rollback();
     this.#dedup.forget();
     this.#context.record = { ...this.#committed };
     settings.end();
@@ -484,7 +486,11 @@ export class BatchRunner {
     if (this.#context.rules.isolatesQuotes) this.#context.settings.allowQuotedStrings();
     for (;;) {
       try {
+        const { recorder } = this.#context;
+        recorder?.beforeVacuum(batch.index(at));
         const failure = this.#watchedVacuum(batch.index(at), sql);
+        if (failure === undefined) recorder?.commit();
+        else recorder?.rollback();
         this.#start();
         answers[at] = this.#recordVacuum(batch, at, failure);
         this.#finish();

@@ -135,6 +135,7 @@ export class ClientWrite {
     const { digest, record } = context;
     const { index } = entry;
     this.begin();
+    context.recorder?.beginWrite(index);
     digest.open(record.resultChain, index);
     const isDeduplicated = this.#dedup.isDeduplicated(reader);
     context.isDeduplicated = isDeduplicated || reader.replay !== undefined;

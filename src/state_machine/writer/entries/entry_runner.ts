@@ -412,7 +412,7 @@ export class EntryRunner {
     if (info.createsTemporary && this.#isLast(info)) throw new StatementError(TEMPORARY_MESSAGE);
     // Every replica then lists the tables as a new connection would (schema reload, Q5).
     if (info.listsTables) session.reloadSchema();
-    if (this.#maybeEmulate(info, { isAutocommitted })) {
+    if (this.#maybeEmulate(statement, info, { isAutocommitted })) {
       this.#context.monitor.check();
       return this.#isRows ? this.#empty() : this.#counters(info, undefined);
     }
@@ -426,10 +426,19 @@ export class EntryRunner {
     const { format } = this.#options;
     const run = (): StatementOutcome =>
       this.#runner.run(statement, info, { format, number, isAutocommitted, isQuery });
-    const outcome = info.keyword === "DROP" ? settings.drop(run) : run();
+    const outcome = this.#recorded(
+      statement,
+      info,
+      info.keyword === "DROP" ? () => settings.drop(run) : run,
+    );
     const isVerified = isReplay && info.isDml && this.#context.rules.verifiesCounters === true;
     if (isVerified && outcome.rows !== undefined) this.#counters(info, undefined);
     return outcome.rows ?? this.#counters(info, outcome.seconds);
+  }
+
+  #recorded<Result>(statement: Statement, info: StatementInfo, run: () => Result): Result {
+    const { recorder } = this.#context;
+    return recorder === undefined ? run() : recorder.statement(statement, info, run);
   }
 
   /**
@@ -437,15 +446,17 @@ export class EntryRunner {
    * @returns false for all other statements.
    */
   #maybeEmulate(
-    { control, pragma, isOnlyStatement, alterColumn }: StatementInfo,
+    statement: Statement,
+    info: StatementInfo,
     { isAutocommitted }: { readonly isAutocommitted: boolean },
   ): boolean {
+    const { control, pragma, isOnlyStatement, alterColumn } = info;
     if (control !== undefined) {
       this.#user.run(control);
       return true;
     }
     if (alterColumn !== undefined) {
-      runAlterColumn(this.#context, alterColumn);
+      this.#recorded(statement, info, () => runAlterColumn(this.#context, alterColumn));
       return true;
     }
     const isShared = pragma?.name === "foreign_keys" && !this.#context.settings.hasConnection;
@@ -461,7 +472,7 @@ export class EntryRunner {
     if (isAutocommitted) {
       throw new StatementError("cannot empty the database outside of a transaction");
     }
-    emptyDatabase(this.#context.session);
+    this.#recorded(statement, info, () => emptyDatabase(this.#context.session));
     return true;
   }
 

@@ -1,7 +1,7 @@
 /** The columns through which an undo reads and writes a table, and those that identify a row. */
 import { quoteName } from "../../base/quote_name.ts";
 import type { Connection } from "../../sqlite/connection.ts";
-import { rowidName } from "../../state_machine/backup/rowid_name.ts";
+import { rowidName } from "../backup/rowid_name.ts";
 import {
   type Column,
   columnsOf,
@@ -10,7 +10,7 @@ import {
   HIDDEN,
   moduleOf,
   type Table,
-} from "../../state_machine/backup/table_schema.ts";
+} from "../backup/table_schema.ts";
 
 export interface KeyPart {
   readonly name: string;
@@ -19,7 +19,9 @@ export interface KeyPart {
 
 export interface Shape {
   /** Without generated columns. */
-  readonly columns: readonly Pick<Column, "name" | "type" | "initial">[];
+  readonly columns: readonly Pick<Column, "name" | "type" | "initial" | "isRequired">[];
+  /** The names of all columns, as `SELECT *` gives them. */
+  readonly shown: readonly string[];
   /** Empty if the table has no primary key. */
   readonly key: readonly KeyPart[];
   /** A name for the rowid, if the table has one that is none of its columns. */
@@ -32,18 +34,21 @@ export function shapeOf(connection: Connection, table: Table): Shape {
   const module = moduleOf(table);
   if (module !== undefined) {
     const declared = FULL_TEXT.test(module) ? declaredColumns(connection, table.name) : names;
-    return virtualShape(module.startsWith("rtree") ? declared : ["rowid", ...declared]);
+    const own = module.startsWith("rtree") ? declared : ["rowid", ...declared];
+    return { ...virtualShape(own), shown: declared };
   }
   const columns = all.filter(({ hidden }) => hidden === HIDDEN.no);
   const key = uniqueKeys(connection, table.name).find(({ isPrimary }) => isPrimary)?.parts;
   const alias = key === undefined ? all.find(({ isKey }) => isKey) : undefined;
-  if (alias !== undefined) return { columns, key: [binary(alias.name)], rowid: undefined };
-  return { columns, key: key ?? [], rowid: rowidName(connection, table.name, names) };
+  if (alias !== undefined) {
+    return { columns, shown: names, key: [binary(alias.name)], rowid: undefined };
+  }
+  return { columns, shown: names, key: key ?? [], rowid: rowidName(connection, table.name, names) };
 }
 
 /** The first column is the key. */
-function virtualShape(names: readonly string[]): Shape {
-  const columns = names.map((name) => ({ name, type: "", initial: "NULL" }));
+function virtualShape(names: readonly string[]): Omit<Shape, "shown"> {
+  const columns = names.map((name) => ({ name, type: "", initial: "NULL", isRequired: false }));
   return { columns, key: names.slice(0, 1).map(binary), rowid: undefined };
 }
 

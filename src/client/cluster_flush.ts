@@ -1,10 +1,10 @@
 /** Has a running cluster store all its writes in its history, and learns whether it did. */
-import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { ClientError } from "../../client/client_error.ts";
-import { type Json, memberOf, plainText } from "../../client/exact_json.ts";
-import { type NodeConnection, parseResponse, statusError } from "../../client/responses.ts";
-import { TOOLS } from "./history_access.ts";
-import type { NodeClient } from "../../client/node_client.ts";
+import { DEFAULT_NAME } from "../base/named_database.ts";
+import { DenoClock } from "../os/deno_clock.ts";
+import { ClientError } from "./client_error.ts";
+import { type Json, memberOf, plainText } from "./exact_json.ts";
+import type { NodeClient } from "./node_client.ts";
+import { type NodeConnection, parseResponse, statusError } from "./responses.ts";
 
 /** Longer than the default interval of a bucket. */
 const OLD_NODE_WAIT_MS_MAX = 15_000;
@@ -68,7 +68,7 @@ export function tryFlushCluster(client: Flushed): Promise<ClusterFlush> {
 
 /** A node before 0.4.0 stores its writes only after its interval. */
 async function awaitOldNode(client: NodeConnection): Promise<ClusterFlush> {
-  const { clock } = TOOLS;
+  const clock = new DenoClock();
   const untilMs = clock.monotonicMs() + OLD_NODE_WAIT_MS_MAX;
   for (let writeIndex = Infinity;;) {
     // A follower applies writes with a delay.

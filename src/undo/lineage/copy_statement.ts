@@ -1,0 +1,107 @@
+/** Parses the INSERT ... SELECT or CREATE TABLE ... AS SELECT with which a rebuild copies a table. */
+import { isSameName } from "../../base/same_name.ts";
+import { type Token, tokensOf, unquote } from "../../sql_text/tokenizer.ts";
+
+export interface CopyStatement {
+  readonly target: string;
+  /** Undefined if it names none. */
+  readonly columns: readonly string[] | undefined;
+  /** The first table after FROM. */
+  readonly source: string;
+  readonly items: readonly (SelectItem | "*")[];
+}
+
+export interface SelectItem {
+  /** That of the result column. */
+  readonly name: string;
+  /** Set if the value is that of this column of the source, unless that is NULL. */
+  readonly column: string | undefined;
+  /** All names in its expression. */
+  readonly mentions: readonly string[];
+}
+
+/** A token, or a list in parentheses. */
+interface Part extends Pick<Token, "kind" | "key" | "text"> {
+  readonly inner: Part[];
+}
+
+/** @returns undefined for any other statement. */
+export function parseCopy(sql: string): CopyStatement | undefined {
+  const parts = partsOf(sql);
+  const find = (from: number, ...keys: readonly string[]): number =>
+    parts.findIndex(({ key }, at) =>
+      at > from && keys.includes(key) && parts[at - 1]?.key !== "DISTINCT"
+    );
+  const intoAt = find(-1, "INTO", "TABLE");
+  const selectAt = find(intoAt, "SELECT");
+  const fromAt = find(selectAt, "FROM");
+  if (intoAt < 0 || selectAt < 0 || fromAt < 0) return undefined;
+  const head = parts.slice(intoAt + (parts[intoAt + 3]?.key === "EXISTS" ? 4 : 1), selectAt);
+  const [target, list] = withoutSchema(head);
+  const [source, ...after] = withoutSchema(parts.slice(fromAt + 1));
+  if (target === undefined || source === undefined) return undefined;
+  const aliases = [source, after[after[0]?.key === "AS" ? 1 : 0]].map(nameIn);
+  const items = parts.slice(selectAt + 1, fromAt).filter(({ key }) =>
+    key !== "DISTINCT" && key !== "ALL"
+  );
+  return {
+    target: nameIn(target),
+    columns: list?.key === "("
+      ? splitAtCommas(list.inner).map(([name]) => nameIn(name))
+      : undefined,
+    source: nameIn(source),
+    items: splitAtCommas(items).map((item) => itemOf(item, aliases)),
+  };
+}
+
+function partsOf(sql: string): readonly Part[] {
+  const open: Part[][] = [[]];
+  for (const token of tokensOf(sql)) {
+    const inner: Part[] = [];
+    if (token.key === ")") open.pop();
+    else open.at(-1)?.push({ ...token, inner });
+    if (token.key === "(") open.push(inner);
+  }
+  return open[0] ?? [];
+}
+
+function itemOf(parts: readonly Part[], aliases: readonly string[]): SelectItem | "*" {
+  if (parts.at(-1)?.key === "*") return "*";
+  const value = parts.at(-2)?.key === "AS" ? parts.slice(0, -2) : parts;
+  return { name: nameIn(parts.at(-1)), column: columnIn(value, aliases), mentions: namesIn(value) };
+}
+
+function columnIn(parts: readonly Part[], aliases: readonly string[]): string | undefined {
+  const [first, second, third] = parts;
+  if (parts.length === 1) {
+    return first?.key === "(" ? columnIn(first.inner, aliases) : namesIn(parts)[0];
+  }
+  if (parts.length === 2 && ["COALESCE", "IFNULL"].includes(first?.key ?? "")) {
+    return columnIn(splitAtCommas(second?.inner ?? [])[0] ?? [], aliases);
+  }
+  const isOwn = aliases.some((alias) => isSameName(alias, nameIn(first)));
+  return parts.length === 3 && second?.key === "." && isOwn ? nameIn(third) : undefined;
+}
+
+function namesIn(parts: readonly Part[]): readonly string[] {
+  return parts.flatMap((part) =>
+    part.kind === "word" || part.kind === "quoted_name" ? [nameIn(part)] : namesIn(part.inner)
+  );
+}
+
+function nameIn(part: Part | undefined): string {
+  return unquote(part?.text ?? "");
+}
+
+function withoutSchema(parts: readonly Part[]): readonly Part[] {
+  return parts.slice(parts[1]?.key === "." ? 2 : 0);
+}
+
+function splitAtCommas(parts: readonly Part[]): readonly (readonly Part[])[] {
+  const lists: Part[][] = [[]];
+  for (const part of parts) {
+    if (part.key === ",") lists.push([]);
+    else lists.at(-1)?.push(part);
+  }
+  return lists;
+}

@@ -1,0 +1,93 @@
+/** Decides what an undo does to one row. */
+import type { LogicalColumn } from "../lineage/logical_table.ts";
+import type { Action } from "../plan/table_change.ts";
+import type { BadChanges, CellOutcome, CellValue } from "./cell_history.ts";
+import type { TrackedRow } from "./row_history.ts";
+
+export const CHANGED_LATER = "a later write changed the same value";
+export const DELETED_LATER = "the row was deleted later";
+
+export interface RowReversal {
+  readonly action: Action;
+  /** By the number of the column: the row as it must become, and as the undo must find it. */
+  readonly old: readonly CellValue[];
+  readonly new: readonly CellValue[];
+  /** Its conflict, if it has one. */
+  readonly reason: string | undefined;
+  /** The numbers of the columns that a good write has changed after a bad one. */
+  readonly contested: readonly number[];
+  /** Whether the row can be undone with the later values of those columns. */
+  readonly isMergeable: boolean;
+  /** Whether a good write has updated it since, and may have stored a bad value again on purpose. */
+  readonly isTouched: boolean;
+}
+
+export interface MergeRules {
+  readonly keepsLater: boolean;
+  /** The columns of each key. A mix of old and later values in one would mean a third row. */
+  readonly keys: readonly (readonly LogicalColumn[])[];
+}
+
+/** @returns undefined if the row is as it should be. */
+export function reverseRow(
+  row: TrackedRow,
+  { keepsLater, keys }: MergeRules,
+): RowReversal | undefined {
+  const { values, existence, isPresent, oldRowid, lastGood } = row;
+  const cells = [...row.cells];
+  const { undo, conflict } = existence;
+  if (undo !== undefined && isPresent) {
+    const contested = cells.filter(([number, { since }]) =>
+      since > undo.first && values[number] !== undefined
+    )
+      .map(([number]) => number);
+    const reason = contested.length > 0 ? CHANGED_LATER : undefined;
+    const isTouched = lastGood > undo.first;
+    return {
+      action: "delete",
+      old: [],
+      new: values,
+      reason,
+      contested,
+      isMergeable: false,
+      isTouched,
+    };
+  }
+  const isDeleted = !isPresent && undo === undefined;
+  if (isDeleted && (conflict !== undefined || existence.since === 0)) return undefined;
+  // The values of a dropped column do not matter in a row that was then deleted on purpose.
+  const matters = (changes: BadChanges | undefined): boolean =>
+    changes !== undefined && (!isDeleted || changes.after !== undefined);
+  const contested = cells.filter(([, cell]) => matters(cell.conflict)).map(([number]) => number);
+  const undone = cells.filter(([, cell]) => matters(cell.undo));
+  if (undo === undefined && contested.length + undone.length === 0 && !(oldRowid && isPresent)) {
+    return undefined;
+  }
+  const isMergeable = !isDeleted &&
+    !keys.some((key) => isMixed(key.flatMap(({ number }) => row.cells.get(number) ?? [])));
+  const hasConflict = !isMergeable || contested.length > 0 && !keepsLater;
+  const [old, current] = [[...values], [...values]];
+  for (const [number, cell] of cells) {
+    const changes = hasConflict && cell.conflict || cell.undo;
+    if (changes === undefined) continue;
+    old[number] = changes.before;
+    // The statement for a skipped row shows which value the bad write has changed.
+    if (hasConflict && old[number] === current[number]) current[number] = changes.after;
+  }
+  return {
+    action: undo === undefined ? "update" : "insert",
+    old,
+    new: undo === undefined ? current : [],
+    reason: isDeleted ? DELETED_LATER : hasConflict ? CHANGED_LATER : undefined,
+    contested: isDeleted ? [] : contested,
+    isMergeable,
+    isTouched: undone.some(([, { undo }]) => undo?.after !== undefined && undo.first < lastGood),
+  };
+}
+
+/** Whether a good write has changed one part of a key while another had a bad value. */
+function isMixed(cells: readonly CellOutcome[]): boolean {
+  return cells.some(({ undo }) =>
+    undo !== undefined && cells.some(({ since }) => since > undo.first)
+  );
+}
