@@ -12,7 +12,7 @@ export interface CopyStatement {
 }
 
 export interface SelectItem {
-  /** That of the result column. */
+  /** The name of the result column. */
   readonly name: string;
   /** Set if the value is that of this column of the source, unless that is NULL. */
   readonly column: string | undefined;

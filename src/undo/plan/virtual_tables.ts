@@ -27,7 +27,7 @@ import { BEFORE, countOf, hasRows, type States } from "./states.ts";
 import { findChange, type TableChange } from "./table_change.ts";
 
 export interface IndexStep extends Around {
-  /** Those that must fire during the undo. */
+  /** The triggers that must fire during the undo. */
   readonly triggers?: readonly SchemaObject[];
   /** Checks the state that the dry run leaves. @throws {OperatingError} a refusal. */
   readonly verify?: () => void;

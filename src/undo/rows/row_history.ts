@@ -15,7 +15,7 @@ import { MOVE_KIND, type RowEvent } from "./event_store.ts";
 /** What has become of a row. Values and cells are by the number of their logical column. */
 export interface TrackedRow {
   readonly id: number;
-  /** That of its last event. */
+  /** The layout of the row's last event. */
   readonly layout: RowLayout;
   /** The last that it had. Those of columns that were added after its last event are unknown. */
   readonly values: readonly CellValue[];
