@@ -24,6 +24,7 @@ import { openLibrary } from "../sqlite/library_location.ts";
 import { databaseFile } from "../state_machine/catalog/catalog_paths.ts";
 import type { ConnectionBudget } from "../state_machine/connection_budget.ts";
 import { SHORT_READ_CHARACTERS_MAX } from "../state_machine/limits.ts";
+import { withIndexAtLeast } from "../state_machine/reader/answer_index.ts";
 import { ReadGate } from "../state_machine/reader/read_gate.ts";
 import type { SharedFile } from "../state_machine/reader/shared_file.ts";
 import { ShortReads } from "../state_machine/reader/short_reads.ts";
@@ -131,7 +132,6 @@ export class ThreadDatabase implements DataPort {
     return this.#receive(await main.call(kind, request));
   }
 
-  /** A file's own index stands still while other databases are written, so the answer gets the node's. */
   async #runHere(
     request: QueryRequest,
     options: { readonly unified: boolean },
@@ -141,9 +141,7 @@ export class ThreadDatabase implements DataPort {
       await (request.database
         ? this.#runNamed(request, options)
         : this.#reads?.query(request, options));
-    return isAnswerAt(outcome, 0) && outcome.index < appliedIndex
-      ? { ...outcome, index: logIndex(appliedIndex) }
-      : outcome;
+    return isAnswerAt(outcome, 0) ? withIndexAtLeast(outcome, logIndex(appliedIndex)) : outcome;
   }
 
   /**

@@ -19,3 +19,11 @@ Deno.test("DenoEntropy.below() returns every value below the limit and no other"
   throws(() => entropy.below(0), { name: "AssertionError" });
   throws(() => entropy.below(2 ** 32 + 1), { name: "AssertionError" });
 });
+
+Deno.test("DenoEntropy gives out no bytes twice, and does not change those that it has returned", () => {
+  const entropy = new DenoEntropy();
+  const values = Array.from({ length: 1_100 }, (_, at) => entropy.bytes(16 + at));
+  ok(values.every(({ length }, at) => length === 16 + at));
+  const ends = values.flatMap((value) => [value.slice(0, 8).toHex(), value.slice(-8).toHex()]);
+  strictEqual(new Set(ends).size, ends.length);
+});

@@ -5,7 +5,7 @@ import { type ConnectionBudget, CONNECTIONS_MIN, DESCRIPTORS_EACH } from "./conn
 
 /** How often the owner calls `tick`, and after how many ticks an unused connection closes. */
 export const CACHE_TICK_MS = 1_000;
-export const IDLE_TICKS_MAX = 15;
+export const IDLE_TICKS_MAX = 60;
 
 /** What SQLite does not count: the WAL index, functions, and the objects in JavaScript. */
 const UNCOUNTED_BYTES = 128 * 1024;

@@ -14,6 +14,7 @@ import type { NamedDatabases } from "./catalog/named_databases.ts";
 import { staleFileText } from "./file_damage.ts";
 import type { Gate } from "./gate.ts";
 import type { OpenDatabase } from "./open_database.ts";
+import { withIndexAtLeast } from "./reader/answer_index.ts";
 
 export class Readers implements ReadersPort {
   readonly #gate: Gate;
@@ -125,11 +126,4 @@ export class Readers implements ReadersPort {
   #namedFile(id = DEFAULT_DATABASE): DatabaseFile | undefined {
     return id === DEFAULT_DATABASE ? undefined : this.#named.fileOf(id);
   }
-}
-
-/** A file's own index stands still while other databases are written. */
-function withIndexAtLeast(outcome: QueryOutcome, index: LogIndex): QueryOutcome {
-  return outcome.kind === "answer" && outcome.index < index
-    ? Object.assign(outcome, { index })
-    : outcome;
 }

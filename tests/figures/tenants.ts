@@ -3,7 +3,8 @@
  * `--on-disk`. They take turns with the default database, and with PostgreSQL (postgres.ts), which has a
  * schema for each tenant. It then prints how long ten slow queries in one tenant delay another.
  *
- *   deno run -A tests/figures/tenants.ts [--rounds 3] [--seconds 3] [--no-postgres] [--checkout DIR] [WORK:TENANTS...]
+ *   deno run -A tests/figures/tenants.ts [--rounds 3] [--seconds 3] [--nodes 3] [--no-postgres] [--only-rates]
+ *     [--checkout DIR] [WORK:TENANTS...]
  *
  * WORK is read, insert or batch. With `--checkout`, the build of Dust in that folder takes turns too.
  */
@@ -20,7 +21,8 @@ import { median, medianRatio, printRow, rotated } from "./table.ts";
 
 const CLIENTS = 16;
 const ACCOUNTS = 100;
-const IDLE_MS = 45_000;
+const WARM_TENANTS_MAX = 2_000;
+const IDLE_MS = 80_000;
 
 /** `@` stands for the schema, and `:a` for an account. */
 const READ = "SELECT balance FROM @account WHERE id = :a";
@@ -57,11 +59,13 @@ const { values: options, positionals } = parseArgs({
   options: {
     rounds: { type: "string", default: "3" },
     seconds: { type: "string", default: "3" },
+    nodes: { type: "string", default: "3" },
+    "only-rates": { type: "boolean" },
     "no-postgres": { type: "boolean" },
     checkout: { type: "string" },
   },
 });
-const seconds = Number(options.seconds);
+const [seconds, nodeCount] = [Number(options.seconds), Number(options.nodes)];
 const works =
   (positionals.length > 0
     ? positionals
@@ -101,17 +105,23 @@ async function createTenants(server: Server): Promise<void> {
   }));
 }
 
-/** @param count 0 for the default database. */
-async function dustRate(server: Server, work: readonly string[], count: number): Promise<number> {
+/** @param count 0 for the default database. A warm-up first uses the tenants in turn, which opens their files. */
+async function dustRate(
+  server: Server,
+  work: readonly string[],
+  { count, isWarmUp }: { count: number; isWarmUp: boolean },
+): Promise<number> {
+  let unusedCount = isWarmUp ? Math.min(count, WARM_TENANTS_MAX) : 0;
   const texts = work.map((sql) => sql.replace("@", "").replace(":a", "?"));
   const startMs = performance.now();
   let doneCount = 0;
   await Promise.all(Array.from({ length: CLIENTS }, async () => {
     const connection = await openPipelines(server);
-    for (; performance.now() < startMs + 1000 * seconds; doneCount++) {
+    for (; unusedCount > 0 || performance.now() < startMs + 1000 * seconds; doneCount++) {
+      const tenant = unusedCount > 0 ? unusedCount-- : upTo(count);
       const request = hranaRequest(texts.map((sql): BenchStatement => [sql, upTo(ACCOUNTS)]));
       strictEqual(
-        await connection.send([request, CLOSE], count > 0 ? `/d/t${upTo(count)}` : ""),
+        await connection.send([request, CLOSE], count > 0 ? `/d/t${tenant}` : ""),
         undefined,
       );
     }
@@ -183,12 +193,12 @@ if (other !== undefined) {
   Deno.writeTextFileSync(`${other.folder}/schema`, sql.join(""));
   await other.run("psql", "-q", "-vON_ERROR_STOP=1", "-fschema");
 }
-await using cluster = await dust(3, ["--on-disk"]);
+await using cluster = await dust(nodeCount, ["--on-disk"]);
 await using checkout = options.checkout === undefined
   ? undefined
-  : await dust(3, ["--on-disk", "--http-threads=0"], resolve(options.checkout, "main.ts"));
+  : await dust(nodeCount, ["--on-disk", "--http-threads=0"], resolve(options.checkout, "main.ts"));
 const leaders = [cluster.leader, ...checkout ? [checkout.leader] : []];
-for (const leader of leaders) await createTenants(leader);
+await Promise.all(leaders.map(createTenants));
 printRow(
   ...["Work", "Tenants", "A second", "Ratio to the default", "Leader, MB", "PostgreSQL, a second"],
   ...checkout ? ["Ratio to the checkout", "The same for the default"] : [],
@@ -202,7 +212,7 @@ for (const { name, count } of works) {
   // Round 0 is the warm-up.
   for (let round = 0; round <= Number(options.rounds); round++) {
     for (const { leader, tenants, rates } of rotated(turns, round)) {
-      const rate = await dustRate(leader, work, tenants);
+      const rate = await dustRate(leader, work, { count: tenants, isWarmUp: round === 0 });
       if (round > 0) rates.push(rate);
       peakMb = Math.max(peakMb, residentMb(cluster.leader.pid).all);
     }
@@ -214,12 +224,14 @@ for (const { name, count } of works) {
     ...earlier.map((rates, at) => medianRatio(at === 0 ? named : alone, rates).toFixed(2)),
   );
 }
-await sleep(IDLE_MS);
-printRow("Build", "Idle leader, MB", "Beside ten slow queries: a scan, ms", "SELECT 1, ms");
-for (const leader of leaders) {
-  printRow(
-    leader === cluster.leader ? "This" : "Checkout",
-    residentMb(leader.pid).all,
-    ...await delaysMs(leader),
-  );
+if (!options["only-rates"]) {
+  await sleep(IDLE_MS);
+  printRow("Build", "Idle leader, MB", "Beside ten slow queries: a scan, ms", "SELECT 1, ms");
+  for (const leader of leaders) {
+    printRow(
+      leader === cluster.leader ? "This" : "Checkout",
+      residentMb(leader.pid).all,
+      ...await delaysMs(leader),
+    );
+  }
 }

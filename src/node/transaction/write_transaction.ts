@@ -69,7 +69,7 @@ export class WriteTransaction {
   #hasLock: boolean;
   /** Set by the first step with the lock. */
   #lastWriteIndexMax: number | undefined;
-  #last: Omit<RanStep, "results"> | undefined;
+  #last: RanStep | undefined;
   #hasOtherReads: boolean;
   #isOnWriter = false;
   #isClosed = false;
@@ -194,8 +194,9 @@ export class WriteTransaction {
   }
 
   #onRan(outcome: RanStep, statements: readonly Statement[]): StepResult {
-    const { results, ...last } = outcome;
-    const { marks, held, isOver } = this.#last = last;
+    const { results, marks, held, isOver } = outcome;
+    // The results may be large.
+    this.#last = { ...outcome, results: [] };
     this.#hasOtherReads ||= marks.includes(0);
     this.#options.rowids?.hold(this.#options.id, held);
     this.#isOnWriter &&= !isOver;

@@ -11,6 +11,7 @@
  * replies so far, batch size, reply size and kind of batch. At `ID_AT` follows the batch id as a Float64, because
  * it outgrows 32 bits within weeks. At `CELLS_BYTES` follow the batch and then the reply in UTF-8.
  */
+import { Buffer } from "node:buffer";
 import { MAILBOX_BATCH_BYTES_MAX } from "../../limits.ts";
 import type { BatchRequest } from "./writer_messages.ts";
 
@@ -29,14 +30,13 @@ const CELLS_BYTES = 40;
 const STATE = { away: 0, waiting: 1, given: 2 } as const;
 const ANSWER_BYTES_MAX = 64 * 1024;
 const ENCODER = new TextEncoder();
-const DECODER = new TextDecoder();
 
 /** One view of the memory; each thread makes its own. */
 export class WriterMailbox {
   readonly #cells: Int32Array<SharedArrayBuffer>;
   readonly #id: Float64Array<SharedArrayBuffer>;
   readonly #batch: Uint8Array<SharedArrayBuffer>;
-  readonly #answer: Uint8Array<SharedArrayBuffer>;
+  readonly #answer: Buffer<SharedArrayBuffer>;
   /**
    * Main thread: the reply to the last batch has not been read here yet, although it may have
    * arrived as a message.
@@ -47,7 +47,7 @@ export class WriterMailbox {
     this.#cells = new Int32Array(memory, 0, ID_AT / 4);
     this.#id = new Float64Array(memory, ID_AT, 1);
     this.#batch = new Uint8Array(memory, CELLS_BYTES, MAILBOX_BATCH_BYTES_MAX);
-    this.#answer = new Uint8Array(
+    this.#answer = Buffer.from(
       memory,
       CELLS_BYTES + MAILBOX_BATCH_BYTES_MAX,
       ANSWER_BYTES_MAX,
@@ -134,10 +134,10 @@ export class WriterMailbox {
 
   async #awaitReply(answers: number): Promise<string> {
     // A reply may be read before the writer notifies, and that notification then ends the next wait.
-    do {
+    while (Atomics.load(this.#cells, CELL.answers) === answers) {
       await Atomics.waitAsync(this.#cells, CELL.answers, answers).value;
-    } while (Atomics.load(this.#cells, CELL.answers) === answers);
+    }
     this.#isGiven = false;
-    return DECODER.decode(this.#answer.subarray(0, this.#cells[CELL.answerBytes]));
+    return this.#answer.toString("utf8", 0, this.#cells[CELL.answerBytes]);
   }
 }

@@ -234,7 +234,7 @@ export function writePlainReply(reply: BatchReply): string | undefined {
     const isLarge = reply.outcomes.some((outcome) =>
       outcome.kind === "ran" && outcome.results.some(({ length }) => length > PACKED_LENGTH_MAX)
     );
-    return isLarge ? undefined : JSON.stringify(reply.outcomes);
+    return isLarge ? undefined : packOutcomes(reply.outcomes);
   }
   const { state, answers, blocked, wasLong, isDiskFull, hasFreeSpace } = reply;
   const { index, term, entryChain, resultChain, timeMs, configuration, members, featureLevel } =
@@ -264,7 +264,7 @@ export function readPlainReply(
   { kind, id }: Pick<BatchRequest, "kind" | "id">,
   plain: string,
 ): BatchReply {
-  if (kind === "step") return { kind: "stepped", id, outcomes: JSON.parse(plain) };
+  if (kind === "step") return { kind: "stepped", id, outcomes: unpackOutcomes(plain) };
   const headEnd = plain.indexOf("\n");
   const text = plain.slice(headEnd + 1);
   const [index, term, entryChain, resultChain, timeMs, lengths, written, costMs, writes] = JSON
@@ -284,4 +284,45 @@ export function readPlainReply(
     isDiskFull: false,
     hasFreeSpace: true,
   };
+}
+
+/** A step that has run becomes a list, because the names of its fields take longer to parse than the values. */
+function packOutcomes(outcomes: readonly WriterStepOutcome[]): string {
+  return JSON.stringify(outcomes.map((step) =>
+    step.kind !== "ran" ? step : [
+      step.results,
+      step.marks,
+      step.connection,
+      step.rowids,
+      step.held,
+      step.nowMs,
+      step.isOvertaken,
+      step.sinceIndex,
+      step.lastWriteIndex,
+      step.isCheap,
+      step.isOver,
+      step.digest?.high,
+      step.digest?.low,
+    ]
+  ));
+}
+
+function unpackOutcomes(text: string): readonly WriterStepOutcome[] {
+  return JSON.parse(text).map((step: unknown): WriterStepOutcome =>
+    !Array.isArray(step) ? step as WriterStepOutcome : {
+      kind: "ran",
+      results: step[0],
+      marks: step[1],
+      connection: step[2] ?? undefined,
+      rowids: step[3],
+      held: step[4],
+      nowMs: step[5],
+      isOvertaken: step[6],
+      sinceIndex: step[7],
+      lastWriteIndex: step[8],
+      isCheap: step[9],
+      isOver: step[10],
+      digest: step[11] === null ? undefined : { high: step[11], low: step[12] },
+    }
+  );
 }

@@ -160,6 +160,16 @@ export class WriterThread implements WriterPort {
   }
 
   async step(step: TransactionStep): Promise<WriterStepOutcome> {
+    const isAlone = !step.isConcurrent && this.#waiting.size + this.#queue.length === 0;
+    const { reply, place } = isAlone
+      ? { reply: this.#send("step", packSteps([step])), place: 0 }
+      : this.#gather(step);
+    const stepped = await reply;
+    assert(stepped.kind === "stepped", "WriterThread: unexpected kind of reply");
+    return stepped.outcomes[place] as WriterStepOutcome;
+  }
+
+  #gather(step: TransactionStep): { readonly reply: Promise<BatchReply>; readonly place: number } {
     if (this.#gathering === undefined || this.#gathering.steps.length >= STEPS_TOGETHER_MAX) {
       const steps: TransactionStep[] = [];
       const reply = this.#enqueue(() => {
@@ -173,9 +183,7 @@ export class WriterThread implements WriterPort {
     const { steps, reply } = this.#gathering;
     const place = steps.push(step) - 1;
     if (!step.isConcurrent) this.#sendNext();
-    const stepped = await reply;
-    assert(stepped.kind === "stepped", "WriterThread: unexpected kind of reply");
-    return stepped.outcomes[place] as WriterStepOutcome;
+    return { reply, place };
   }
 
   #enqueue(send: () => Promise<BatchReply>): Promise<BatchReply> {
@@ -203,12 +211,10 @@ export class WriterThread implements WriterPort {
     }
     const settled = answer.then((plain) => {
       if (plain !== "") this.#settle(readPlainReply(request, plain));
-    });
-    this.#given = settled;
-    const finished = settled.then(() => {
       if (this.#given === settled) this.#given = undefined;
     });
-    runInBackground(finished, this.#onFatal);
+    this.#given = settled;
+    runInBackground(settled, this.#onFatal);
     return reply;
   }
 
