@@ -2,6 +2,7 @@
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { CACHE_TICK_MS, IDLE_TICKS_MAX } from "../../src/state_machine/connection_cache.ts";
 import { delayDisk, reasonAgainstStrace } from "../crash/tracer.ts";
 import { eventually, type Member } from "../support/cluster.ts";
 import { sleep, startNode } from "../support/process.ts";
@@ -30,6 +31,7 @@ Deno.test("a node with few descriptors serves more databases than it can keep op
   });
   const { length } = openWals(node);
   ok(length > 20 && length < 100, `${length}`);
+  await sleep(IDLE_TICKS_MAX * CACHE_TICK_MS);
   // The background checks open the databases one after the other.
   let unclosed = new Set(openWals(node));
   await eventually(() => {

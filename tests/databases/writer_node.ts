@@ -11,7 +11,10 @@ import {
   removeOutdated,
   writeCatalog,
 } from "../../src/state_machine/catalog/saved_catalogs.ts";
-import { SMALLEST_BUDGET } from "../../src/state_machine/connection_budget.ts";
+import {
+  type ConnectionBudget,
+  SMALLEST_BUDGET,
+} from "../../src/state_machine/connection_budget.ts";
 import { ReadGate } from "../../src/state_machine/reader/read_gate.ts";
 import {
   createTestState,
@@ -41,14 +44,16 @@ export function write(database: number, sql: string, settings?: EntrySettings): 
   };
 }
 
+type Options = TestWriterOptions & { readonly budget?: ConnectionBudget };
+
 export class WriterNode implements Disposable {
   readonly #data = new TemporaryFolder();
   readonly folder = databasesFolder(this.#data.path);
   readonly #path = this.#data.file("state/db.sqlite");
-  readonly #options: TestWriterOptions;
+  readonly #options: Options;
   #opened: ReturnType<typeof openFiles>;
 
-  constructor(options: TestWriterOptions = {}) {
+  constructor(options: Options = {}) {
     this.#options = options;
     Deno.mkdirSync(this.#data.file("state"));
     createTestState(this.#path);
