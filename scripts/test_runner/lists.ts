@@ -193,6 +193,8 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/undo/command_test.ts": "",
   "tests/databases/commands_test.ts": "commands for named databases",
   "tests/databases/api_test.ts": "",
+  "tests/databases/operator_test.ts": "",
+  "tests/databases/access_reload_test.ts": "",
   "tests/databases/connections_test.ts": "HTTP threads",
   "tests/databases/cut_test.ts": "keep their order",
   "tests/databases/healing_test.ts": "members heal single databases",

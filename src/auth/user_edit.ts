@@ -1,5 +1,5 @@
 /**
- * Adds or changes one user in the text of an `--auth` file (user_file.ts). Other users, their order
+ * Adds, changes or removes one user in the text of an `--auth` file (user_file.ts). Other users, their order
  * and keys that Dust does not know are kept; the layout is not.
  */
 import { withKnownKeys } from "../base/settings_file.ts";
@@ -11,6 +11,11 @@ export interface UserChange {
   readonly name: string;
   readonly hash: string | undefined;
   readonly permissions: readonly Permission[] | undefined;
+  /** By the name of a database. Others keep their permissions. */
+  readonly databases?: Readonly<Record<string, readonly string[]>> | undefined;
+  /** Empty for none. */
+  readonly home?: string | undefined;
+  readonly isRemoved?: boolean;
 }
 
 /** TypeScript does not declare these parts of `JSON` yet. */
@@ -34,7 +39,7 @@ export function usersBeforeEdit(text: string, path: string): readonly User[] {
  * @throws {FatalError} (1) if a node would reject the old or the new text.
  */
 export function editUser(text: string, path: string, change: UserChange): string {
-  const { name, hash, permissions } = change;
+  const { name, hash, permissions, databases, home } = change;
   // Numbers keep their digits, which a double may not hold.
   const entries = usersBeforeEdit(text, path).length === 0 ? [] : EXACT_JSON.parse(
     text,
@@ -44,8 +49,11 @@ export function editUser(text: string, path: string, change: UserChange): string
   entries[at < 0 ? entries.length : at] = {
     ...entries[at] ?? { username: name },
     ...(hash === undefined ? {} : { password: hash }),
-    ...(permissions === undefined ? {} : { perms: permissions }),
+    perms: permissions ?? entries[at]?.perms ?? [],
+    ...databases && { databases: { ...Object(entries[at]?.databases), ...databases } },
+    ...home !== undefined && { home_database: home || undefined },
   };
+  if (change.isRemoved === true) entries.splice(at, 1);
   const edited = `[\n${entries.map((entry) => `  ${JSON.stringify(entry)}`).join(",\n")}\n]\n`;
   parseUsers(edited, path);
   return edited;

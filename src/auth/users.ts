@@ -70,6 +70,14 @@ const DATA_ONLY = refusal(
   "A JWT grants only access to data: this request needs a user of the --auth file",
 );
 
+/** Ends a socket or a subscription whose credentials no longer hold. */
+export function accessRemoved(): OperatingError {
+  return new OperatingError(
+    "unauthorized",
+    "The user, password, permission or token key was removed",
+  );
+}
+
 export interface UsersOptions {
   /** On an HTTP thread: the main thread's, so that its limits apply to all. */
   readonly checker?: HashChecker;
@@ -77,25 +85,39 @@ export interface UsersOptions {
   readonly tokens?: Tokens | undefined;
 }
 
-interface Hashes {
-  readonly checks: HashChecker;
-  /** Any hash from the file. It is computed for users without a hash, to equalize timing. */
-  readonly any: string;
-}
-
 /** The users of one node. */
 export class Users {
-  readonly list: readonly User[];
-  readonly tokens: Tokens | undefined;
-  readonly #users: ReadonlyMap<string, User>;
-  readonly #everybody: User | undefined;
-  readonly hasHomes: boolean;
-  /** Passwords known to be correct, by user name. */
-  readonly #verifiedPasswords = new Map<string, string>();
-  /** Undefined if the file contains no hashes. */
-  readonly #hashes: Hashes | undefined;
+  list: readonly User[] = [];
+  tokens: Tokens | undefined;
+  hasHomes = false;
+  /** Counts the calls of `replace`. */
+  version = 0;
+  readonly hashChecker: HashChecker;
+  #users: ReadonlyMap<string, User> = new Map();
+  #everybody: User | undefined;
+  /** Passwords known to be correct, by their hash. */
+  #verifiedPasswords = new Map<string, string>();
+  /** Any hash from the file. It is computed for users without a hash, to equalize timing. */
+  #anyHash: string | undefined;
+  readonly #listeners: (() => void)[] = [];
 
   constructor(users: readonly User[], { checker, tokens }: UsersOptions = {}) {
+    this.hashChecker = checker ?? new HashChecks();
+    this.#use(users, tokens);
+  }
+
+  /** Takes over the content of changed files. */
+  replace(users: readonly User[], tokens: Tokens | undefined): void {
+    this.#use(users, tokens);
+    this.version += 1;
+    for (const listener of this.#listeners) listener();
+  }
+
+  onReplaced(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  #use(users: readonly User[], tokens: Tokens | undefined): void {
     this.tokens = tokens;
     this.list = users;
     this.#everybody = users.find(({ name }) => name === ALL_USERS);
@@ -103,17 +125,13 @@ export class Users {
     this.#users = new Map(
       users.filter(({ name }) => name !== ALL_USERS).map((user) => [user.name, user]),
     );
-    let any: string | undefined;
-    for (const { name, secret } of users) {
-      if (secret.kind === "plain") this.#verifiedPasswords.set(name, secret.password);
-      else if (secret.kind === "hash") any ??= secret.hash;
-    }
-    this.#hashes = any === undefined ? undefined : { checks: checker ?? new HashChecks(), any };
-  }
-
-  /** Undefined if the file contains no hashes. */
-  get hashChecker(): HashChecker | undefined {
-    return this.#hashes?.checks;
+    const hashes = new Set(
+      users.flatMap(({ secret }) => secret.kind === "hash" ? [secret.hash] : []),
+    );
+    [this.#anyHash] = hashes;
+    this.#verifiedPasswords = new Map(
+      this.#verifiedPasswords.entries().filter(([hash]) => hashes.has(hash)),
+    );
   }
 
   /**
@@ -224,7 +242,7 @@ export class Users {
 
   /** Terminates the bcrypt thread. */
   close(): void {
-    this.#hashes?.checks.close?.();
+    this.hashChecker.close?.();
   }
 
   #decideByToken(
@@ -242,27 +260,22 @@ export class Users {
 
   /** Returns whether the password is correct for the named user. */
   #isCorrectPassword({ name, password }: Credentials, origin?: Origin): boolean | Promise<boolean> {
-    const known = this.#verifiedPasswords.get(name);
+    const secret = this.#users.get(name)?.secret;
+    const own = secret?.kind === "hash" ? secret.hash : undefined;
+    const known = secret?.kind === "plain"
+      ? secret.password
+      : this.#verifiedPasswords.get(own ?? "");
     const isSame = constantTimeEquals(password, known ?? "\0");
     if (isSame && known !== undefined) return true;
-    if (this.#hashes === undefined) return false;
-    const address = origin?.remoteAddr.hostname;
-    return this.#matchesHash(this.#hashes, { user: this.#users.get(name), password, address });
-  }
-
-  async #matchesHash(
-    { checks, any }: Hashes,
-    { user, password, address }: {
-      readonly user: User | undefined;
-      readonly password: string;
-      readonly address: string | undefined;
-    },
-  ): Promise<boolean> {
-    const own = user?.secret.kind === "hash" ? user.secret.hash : undefined;
-    const isCorrect = await checks.check({ hash: own ?? any, password }, address);
-    if (!isCorrect || user === undefined || own === undefined) return false;
-    this.#verifiedPasswords.set(user.name, password);
-    return true;
+    const hash = own ?? this.#anyHash;
+    if (hash === undefined) return false;
+    return this.hashChecker.check({ hash, password }, origin?.remoteAddr.hostname).then(
+      (isCorrect) => {
+        if (!isCorrect || own === undefined) return false;
+        this.#verifiedPasswords.set(own, password);
+        return true;
+      },
+    );
   }
 }
 

@@ -2,6 +2,7 @@
  * Stores backups as files in a directory. A backup is written to a temporary file, and renamed into
  * place once all of it is on disk.
  */
+import { withReadOnlyAdvice } from "../base/errors.ts";
 import { journalPaths, staleJournalText } from "../base/journal_files.ts";
 import { joinPath, type Mount } from "../os/files/file_system.ts";
 import type { FolderSettings } from "./settings.ts";
@@ -70,6 +71,9 @@ export class FolderStorage implements BackupStorage {
       await this.#fileSystem.syncDirectory(this.#folder);
       return sizeBytes;
     } catch (error) {
+      if (error instanceof Error && !(error instanceof DOMException)) {
+        error.message = withReadOnlyAdvice(error.message);
+      }
       await this.#removeIfExists(unfinished);
       throw error;
     } finally {

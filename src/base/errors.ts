@@ -133,3 +133,9 @@ export function asError(thrown: unknown): Error {
 
 /** The exit status EX_SOFTWARE: a bug in Dust. */
 export const EXIT_BUG = 70;
+
+/** Adds advice to a message about a read-only file system, which Dust's systemd unit makes of most folders. */
+export function withReadOnlyAdvice(message: string): string {
+  if (!/read-only file system/i.test(message) || message.includes("ReadWritePaths")) return message;
+  return `${message}; under systemd, add the folder to ReadWritePaths= with: systemctl edit dust`;
+}

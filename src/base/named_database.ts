@@ -6,6 +6,10 @@ export const DEFAULT_NAME = "default";
 
 export const DATABASES_MAX = 20_000;
 
+/** What a list of databases can be sorted by. */
+export const DATABASE_ORDERS = ["name", "size", "quota", "requests", "time"] as const;
+export type DatabaseOrder = typeof DATABASE_ORDERS[number];
+
 const SHOWN_NAMES_MAX = 20;
 
 /** A client that drops the last segment of its URL sends these in the place of a name. */
@@ -23,6 +27,8 @@ export interface DatabaseSettings {
   readonly blocksReads: boolean;
   readonly blocksWrites: boolean;
   readonly blockReason: string;
+  /** Whether a drop is refused. */
+  readonly isProtected?: boolean;
 }
 
 export const INITIAL_SETTINGS: Omit<DatabaseSettings, "epoch"> = {

@@ -1,19 +1,28 @@
 /** `dust db`: creates, forks, lists, configures and drops databases. */
+import { DATABASE_ORDERS, type DatabaseOrder, DATABASES_MAX } from "../base/named_database.ts";
+import { sizeText } from "../base/size_text.ts";
+import { ClientError } from "../client/client_error.ts";
+import {
+  elementsOf,
+  formatExactJson,
+  type Json,
+  memberOf,
+  plainText,
+} from "../client/exact_json.ts";
+import { callNamespaces, checkedName, listDatabases } from "../client/namespaces.ts";
+import type { NodeClient } from "../client/node_client.ts";
 import { type Flag, switchFlag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import type { FlagTable } from "../config/flag_parser.ts";
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
-import { ClientError } from "../client/client_error.ts";
-import { formatExactJson, type Json } from "../client/exact_json.ts";
-import { callNamespaces, checkedName, listDatabases } from "../client/namespaces.ts";
 import { IDENTITY_FLAGS } from "./client/restored_file.ts";
 import { confirms } from "./history/history_access.ts";
 import { RESTORE_FROM_FLAGS } from "./history/history_flags.ts";
-import { print } from "./print.ts";
+import { alignColumns, print } from "./print.ts";
 
 const HELP = `Usage: dust db create NAME
        dust db fork SOURCE NAME
-       dust db list
+       dust db list [--sort ORDER]
        dust db config NAME
        dust db drop NAME
 
@@ -34,6 +43,7 @@ const SETTINGS = {
     placeholder: "DURATION",
     description: "The time limit of a write, at first 5s",
   }),
+  "delete-protection": optionalSwitch("Refuse a drop; =false allows it again"),
   "name-tokens": optionalSwitch("Also accept tokens without the epoch"),
 } as const;
 
@@ -54,6 +64,19 @@ const FORK = {
   "extensions-path": extensions,
   ...IDENTITY_FLAGS,
 } as const;
+const SORT_FLAG: Flag<DatabaseOrder | undefined> = {
+  ...textFlag({
+    group,
+    placeholder: "ORDER",
+    description: `List sizes, quotas, and the node's requests of the last 5 to 10 minutes, by: ${
+      DATABASE_ORDERS.join(", ")
+    }`,
+  }),
+  defaultValue: undefined,
+  expected: `one of ${DATABASE_ORDERS.join(", ")}`,
+  parse: (text) => DATABASE_ORDERS.find((order) => order === text),
+};
+const LIST = { sort: SORT_FLAG } as const;
 const DROP = { yes: switchFlag({ group, description: "Drop it without asking" }) } as const;
 
 /** Runs the command. @returns the exit status. */
@@ -90,7 +113,7 @@ export function db(
         "Creates NAME as a copy of SOURCE. With --from: as SOURCE was, even if it is dropped.",
       );
     case "list":
-      return start({}, list, "Prints the names of all databases but the default one.");
+      return start(LIST, list, "Prints the names of all databases but the default one.");
     case "config":
       return start(CONFIG, config, "Changes the given settings, and prints all.");
     case "drop":
@@ -101,7 +124,7 @@ export function db(
       );
     default:
       return /^(--?help|-h)$/.test(verb)
-        ? print(Deno.stdout, `${HELP}\n${formatFlags(CONFIG)}`)
+        ? print(Deno.stdout, `${HELP}\n${formatFlags({ ...CONFIG, ...LIST })}`)
         : print(Deno.stderr, HELP, 2);
   }
 }
@@ -135,8 +158,30 @@ function show(settings: Json): number {
   return print(Deno.stdout, `${formatExactJson(settings)}\n`);
 }
 
-async function list({ client }: Pick<ClientRun<FlagTable>, "client">): Promise<number> {
-  return print(Deno.stdout, (await listDatabases(client)).map((name) => `${name}\n`).join(""));
+async function list({ client, values: { sort } }: ClientRun<typeof LIST>): Promise<number> {
+  const lines = sort === undefined ? await listDatabases(client) : await usageLines(client, sort);
+  return print(Deno.stdout, lines.map((line) => `${line}\n`).join(""));
+}
+
+async function usageLines(client: NodeClient, sort: DatabaseOrder): Promise<readonly string[]> {
+  const page = await callNamespaces(client, {
+    method: "GET",
+    path: `?sort=${sort}&limit=${DATABASES_MAX}`,
+    unlimited: true,
+  });
+  const rows = elementsOf(memberOf(page, "namespaces")).map((each) => {
+    const text = (key: string): string => plainText(memberOf(each, key));
+    const size = (key: string, absent: string): string =>
+      memberOf(each, key) === null ? absent : sizeText(Number(text(key)));
+    return [
+      text("name"),
+      size("size_bytes", "unknown"),
+      size("max_db_size", "none"),
+      text("recent_requests"),
+      Number(text("recent_seconds")).toFixed(3),
+    ];
+  });
+  return alignColumns([["NAME", "SIZE", "QUOTA", "REQUESTS", "SECONDS"], ...rows]);
 }
 
 async function config(run: ClientRun<typeof CONFIG>): Promise<number> {

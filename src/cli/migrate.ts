@@ -1,10 +1,14 @@
 /** `dust migrate DIR`: compares a folder of migrations with the database's records, and applies the rest. */
 import { DEFAULT_NAME } from "../base/named_database.ts";
-import { choiceFlag, type Flag, switchFlag, textFlag } from "../config/flag.ts";
-import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError } from "../client/client_error.ts";
-import { listDatabases } from "../client/namespaces.ts";
-import { print } from "./print.ts";
+import {
+  isMatch,
+  listDatabases,
+  listEpochs,
+  matchFlag,
+  noMatchError,
+} from "../client/namespaces.ts";
+import { choiceFlag, type Flag, switchFlag, textFlag } from "../config/flag.ts";
 import { BaselineError } from "../migrate/baseline_advice.ts";
 import { readDatabaseState } from "../migrate/database_state.ts";
 import { LAYOUTS } from "../migrate/layouts/layouts.ts";
@@ -12,6 +16,8 @@ import { MigrationFolder } from "../migrate/migration_folder.ts";
 import { planMigrations } from "../migrate/migration_plan.ts";
 import { writeRecords } from "../migrate/migration_records.ts";
 import { applyMigration } from "../migrate/migration_run.ts";
+import { type ClientRun, runClientCommand } from "./client/client_command.ts";
+import { print } from "./print.ts";
 
 const group = "Migrations";
 
@@ -49,6 +55,7 @@ const FOREIGN_KEYS_FLAG: Flag<boolean | undefined> = {
 const FLAGS = {
   "dry-run": switchFlag({ group, description: "Only list what is pending" }),
   "all": switchFlag({ group, description: "Migrate every database but the default one, in turn" }),
+  "match": matchFlag(group),
   "layout": LAYOUT_FLAG,
   "to": textFlag({ group, description: "Apply no file after this one", placeholder: "NAME" }),
   "baseline": BASELINE_FLAG,
@@ -68,6 +75,8 @@ const FLAGS = {
     description: "An unknown name in double quotes is an error, not a string",
   }),
 } as const;
+
+type Target = Pick<ClientRun<typeof FLAGS>, "client" | "values">;
 
 const HELP =
   `Applies the pending files of DIR by the rules of their tool, each completely or not at all.
@@ -93,36 +102,69 @@ async function run({ client, values, file }: ClientRun<typeof FLAGS>): Promise<n
     throw new ClientError("--to and --baseline cannot be combined");
   }
   const folder = new MigrationFolder(file);
-  if (!values.all) return await migrateOne(folder, { client, values }, "");
+  if (values.all) await migrateAll(folder, { client, values });
+  else if (values.match === "") await migrateOne(folder, { client, values }, "");
+  else throw new ClientError("--match needs --all");
+  return 0;
+}
+
+/** A database may be forked from one that is not migrated yet, so it lists them again until none was behind. */
+async function migrateAll(folder: MigrationFolder, { client, values }: Target): Promise<void> {
   if (client.database !== DEFAULT_NAME) throw new ClientError("--all and --db cannot be combined");
-  const names = await listDatabases(client);
-  if (names.length === 0) {
-    throw new ClientError("the cluster has only the default database; leave out --all");
+  const [visited, failed] = [new Map<string, string>(), new Set<string>()];
+  for (let wasBehind = true, count = 0; wasBehind;) {
+    const epochs = await listEpochs(client, { afterForks: true });
+    const added = [...epochs].filter(([name, epoch]) =>
+      isMatch(name, values.match) && visited.get(name) !== epoch
+    );
+    const total = count + added.length;
+    wasBehind = false;
+    for (const [name, epoch] of added) {
+      const outcome = await tryMigrating(
+        folder,
+        { client: client.forDatabase(name), values },
+        `[${++count}/${total}] ${name}: `,
+      );
+      visited.set(name, epoch);
+      if (outcome === "failed") failed.add(name);
+      else failed.delete(name);
+      wasBehind ||= outcome === "behind" && !values["dry-run"];
+    }
   }
-  const failed: string[] = [];
-  for (const [at, name] of names.entries()) {
-    const label = `[${at + 1}/${names.length}] ${name}: `;
-    await migrateOne(folder, { client: client.forDatabase(name), values }, label).catch((error) => {
-      if (!(error instanceof ClientError)) throw error;
-      failed.push(name);
-      const target = error instanceof BaselineError
-        ? `; for that, pass --db=${name} in place of --all`
-        : "";
-      print(Deno.stderr, `${label}${error.message}${target}\n`);
-    });
-  }
-  if (failed.length === 0) return 0;
+  if (visited.size === 0) throw noMatchError(values.match);
+  // A database that was dropped meanwhile needs no migration.
+  const names = failed.size === 0
+    ? []
+    : (await listDatabases(client)).filter((name) => failed.has(name));
+  if (names.length === 0) return;
   throw new ClientError(
-    `failed in ${failed.join(", ")}; another run continues where each has stopped`,
+    `failed in ${names.join(", ")}; another run continues where each has stopped`,
   );
 }
 
-/** @param label begins each line of output. */
+async function tryMigrating(
+  folder: MigrationFolder,
+  target: Target,
+  label: string,
+): Promise<"current" | "behind" | "failed"> {
+  try {
+    return await migrateOne(folder, target, label);
+  } catch (error) {
+    if (!(error instanceof ClientError)) throw error;
+    const advice = error instanceof BaselineError
+      ? `; for that, pass --db=${target.client.database} in place of --all`
+      : "";
+    print(Deno.stderr, `${label}${error.message}${advice}\n`);
+    return "failed";
+  }
+}
+
+/** @param label begins each line of output. @returns what the database was before. */
 async function migrateOne(
   folder: MigrationFolder,
-  { client, values }: Pick<ClientRun<typeof FLAGS>, "client" | "values">,
+  { client, values }: Target,
   label: string,
-): Promise<number> {
+): Promise<"current" | "behind"> {
   const isDry = values["dry-run"];
   // Scripts read stdout, which has one line per migration.
   const report = (line: string): number => print(Deno.stderr, `${label}${line}\n`);
@@ -139,7 +181,10 @@ async function migrateOne(
   });
   const say = (line: string): number => print(Deno.stdout, `${label}${line}\n`);
   if (!isDry) await writeRecords(recorded, oldNames, client);
-  if (recorded.length + steps.length === 0) return say("nothing to apply");
+  if (recorded.length + steps.length === 0) {
+    say("nothing to apply");
+    return "current";
+  }
   for (const { name } of recorded) say(`${isDry ? "would record" : "recorded"} ${name}`);
   const options = {
     client,
@@ -150,5 +195,5 @@ async function migrateOne(
   for (const step of steps) {
     say(isDry ? `pending ${step.migration.name}` : await applyMigration(step, options));
   }
-  return 0;
+  return "behind";
 }

@@ -1,15 +1,26 @@
 /** `dust status`: a summary of /readyz, /status and /nodes, for people or as JSON. */
 import { sizeText } from "../base/size_text.ts";
-import { switchFlag } from "../config/flag.ts";
-import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { ClientError } from "../client/client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "../client/exact_json.ts";
 import type { NodeClient } from "../client/node_client.ts";
 import { fetchJson, statusError } from "../client/responses.ts";
-import { print } from "./print.ts";
+import { durationFlag, switchFlag } from "../config/flag.ts";
+import { type ClientRun, runClientCommand } from "./client/client_command.ts";
+import { alignColumns, print } from "./print.ts";
+import { waitForVoters } from "./status_wait.ts";
 
 const FLAGS = {
   "json": switchFlag({ group: "Output", description: "Print one line of JSON" }),
+  "wait": switchFlag({
+    group: "Waiting",
+    description: "First wait until every voter is ready, has caught up, and has all databases",
+  }),
+  "wait-timeout": durationFlag({
+    group: "Waiting",
+    description: "How long to wait before the exit status is 1",
+    initial: "10m",
+    minMs: 1,
+  }),
 } as const;
 
 const HELP = `Shows whether a node is ready, its role, and the members of its cluster.
@@ -38,6 +49,9 @@ interface NodeReport {
   readonly uptime: string;
   readonly storage: string;
   readonly database_bytes: number;
+  readonly named_databases: number;
+  /** Null while the node has not measured them. */
+  readonly named_databases_bytes: number | null;
   readonly term: number;
   readonly commit_index: number;
   readonly applied_index: number;
@@ -72,6 +86,7 @@ export function status(
 async function run({ client, values }: ClientRun<typeof FLAGS>): Promise<number> {
   let report: Report = { address: "", ready: false, error: null, node: null, members: [] };
   try {
+    if (values.wait) await waitForVoters(client, values["wait-timeout"]);
     const error = await whyNotReady(client);
     report = { ...report, address: client.address, ready: error === null, error };
     report = { ...report, node: await fetchNode(client) };
@@ -99,6 +114,9 @@ async function fetchNode(client: NodeClient): Promise<NodeReport> {
   const at = (path: string): string =>
     plainText(path.split(".").reduce<Json | undefined>(memberOf, tree));
   if (at("store.node_id") === "") throw new ClientError("the node's store is not open yet");
+  const namedBytes = at("store.named_databases.count") === ""
+    ? "0"
+    : at("store.named_databases.size");
   return {
     id: at("store.node_id"),
     state: at("store.raft.state").toLowerCase(),
@@ -106,6 +124,8 @@ async function fetchNode(client: NodeClient): Promise<NodeReport> {
     uptime: at("node.uptime").replace(/\.\d+s$/, "s"),
     storage: at("store.sqlite3.mode"),
     database_bytes: Number(at("store.sqlite3.db_size")),
+    named_databases: Number(at("store.named_databases.count")),
+    named_databases_bytes: /^\d+$/.test(namedBytes) ? Number(namedBytes) : null,
     term: Number(at("store.raft.term")),
     commit_index: Number(at("store.raft.commit_index")),
     applied_index: Number(at("store.raft.applied_index")),
@@ -136,12 +156,19 @@ function reportText({ address, error, node, members }: Report): string {
     lines.push(
       `Version ${node.version}, up ${node.uptime}, ${
         sizeText(node.database_bytes)
-      } in ${node.storage} mode`,
+      } in ${node.storage} mode${namedText(node)}`,
       `Raft: ${node.state} in term ${node.term}, applied ${node.applied_index} of ${node.commit_index} committed entries`,
     );
   }
   if (members.length > 0) lines.push("", ...memberTable(members));
   return `${lines.join("\n")}\n`;
+}
+
+function namedText({ named_databases: count, named_databases_bytes: bytes }: NodeReport): string {
+  if (count === 0) return "";
+  return `, and ${bytes === null ? "" : `${sizeText(bytes)} in `}${count} named database${
+    count === 1 ? "" : "s"
+  }`;
 }
 
 function memberTable(members: readonly MemberReport[]): string[] {
@@ -151,9 +178,5 @@ function memberTable(members: readonly MemberReport[]): string[] {
       { id, role, raft_address, api_url, error },
     ) => [id, role, raft_address, api_url ?? `unreachable: ${error}`]),
   ];
-  const widthOf = (column: number): number =>
-    Math.max(...rows.map((row) => row[column]?.length ?? 0));
-  return rows.map((row) =>
-    row.map((cell, column) => cell.padEnd(widthOf(column))).join("  ").trimEnd()
-  );
+  return alignColumns(rows);
 }

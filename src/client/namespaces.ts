@@ -1,5 +1,6 @@
 /** Calls the routes that manage databases. */
 import { DEFAULT_NAME, nameProblem } from "../base/named_database.ts";
+import { type Flag, textFlag } from "../config/flag.ts";
 import { ClientError } from "./client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "./exact_json.ts";
 import type { NodeClient, NodeRequest } from "./node_client.ts";
@@ -22,15 +23,58 @@ export function callNamespaces(client: NodeClient, request: NodeRequest): Promis
 
 /** The names of all databases but the default one, sorted. @throws {ClientError} */
 export async function listDatabases(client: NodeClient): Promise<readonly string[]> {
-  const names: string[] = [];
+  return [...(await listEpochs(client)).keys()];
+}
+
+/**
+ * Like `listDatabases`, with the epoch of each, which differs in a new database of the same name.
+ * @param options.afterForks first waits for the forks that are running.
+ */
+export async function listEpochs(
+  client: NodeClient,
+  { afterForks = false } = {},
+): Promise<ReadonlyMap<string, string>> {
+  const epochs = new Map<string, string>();
   for (let after: Json | undefined = ""; typeof after === "string";) {
-    const page = await callNamespaces(client, { method: "GET", path: `?after=${after}` });
-    names.push(
-      ...elementsOf(memberOf(page, "namespaces")).map((each) => plainText(memberOf(each, "name"))),
-    );
+    const waits = afterForks && after === "";
+    const page = await callNamespaces(client, {
+      method: "GET",
+      path: waits ? "?after_forks" : `?after=${after}`,
+      unlimited: waits,
+    });
+    for (const each of elementsOf(memberOf(page, "namespaces"))) {
+      epochs.set(plainText(memberOf(each, "name")), plainText(memberOf(each, "epoch")));
+    }
     after = memberOf(page, "next");
   }
-  return names;
+  return epochs;
+}
+
+/** `--match`, for the commands with `--all`. */
+export function matchFlag(group: string): Flag<string> {
+  return {
+    ...textFlag({
+      group,
+      placeholder: "PATTERN",
+      description: "With --all: only the databases with such a name, as in 'tenant-*'",
+    }),
+    expected: "a database name in which * stands for any text",
+    // An empty pattern, as from an unset variable, must not select all.
+    parse: (text) => /^[a-z0-9_*-]{1,100}$/.test(text) ? text : undefined,
+  };
+}
+
+/** Whether `name` fits the value of `matchFlag`. */
+export function isMatch(name: string, pattern: string): boolean {
+  return pattern === "" || new RegExp(`^${pattern.replace(/\*+/g, ".*")}$`).test(name);
+}
+
+export function noMatchError(pattern: string): ClientError {
+  return new ClientError(
+    pattern === ""
+      ? "the cluster has only the default database; leave out --all"
+      : `no named database matches ${pattern}`,
+  );
 }
 
 /** The usage error for `--all` beside the choice of a database. */

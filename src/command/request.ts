@@ -171,7 +171,12 @@ export interface QueryRequest extends Pick<ExecuteRequest, "database"> {
 }
 
 /** Selects stored change events (system_tables/cdc_reader.ts). */
-export type ChangesRequest = DeliveryRequest | StreamRequest;
+export type ChangesRequest = DeliveryRequest | StreamRequest | SizeRequest;
+
+/** For the size of a database without its change events, which is what its quota counts. */
+interface SizeRequest extends Pick<ExecuteRequest, "database"> {
+  readonly kind: "size";
+}
 
 /** For subscribers. */
 export interface StreamRequest extends Pick<ExecuteRequest, "database"> {
@@ -287,6 +292,8 @@ export interface DatabaseResponse {
 /** A long write (A4), as the operator sees it on one node. */
 export interface RunningWrite {
   readonly index: number;
+  /** Absent for the default database. */
+  readonly database?: string;
   /** The beginning of its statements, without parameter values. */
   readonly sql: string;
   /**

@@ -20,9 +20,9 @@ import type {
 import type { ChangesSubscription, LiveSubscription } from "../command/subscription.ts";
 import type { DatabasesPort, DataPort, StreamsPort } from "../node/client_ports.ts";
 import type { NamedDatabase, Subscription } from "../node/ports.ts";
+import type { MemberHealth } from "../node/status/member_health.ts";
 import type { Readiness } from "../node/status/node_report.ts";
 import type { StatusTree } from "../telemetry/status_tree.ts";
-import type { MemberHealth } from "../node/status/member_health.ts";
 
 /** Reads and writes. Implemented by the node's `Database`. */
 export interface DatabasePort extends DataPort {
@@ -120,6 +120,8 @@ export interface AdminPort {
     /** Log entries to retain before the snapshot; 0 for the configured number. */
     readonly trailingLogs: number;
   }): Promise<"taken" | "nothing_new">;
+  /** Takes a snapshot, and deletes every acknowledged write from this node's log. @throws {OperatingError} */
+  purgeLog(): Promise<void>;
   /** The node's part of /debug/vars: those of rqlite's maps and names that apply to Dust. */
   variables(): { readonly [name: string]: StatusTree };
   /** All metrics, in Prometheus' text format. */

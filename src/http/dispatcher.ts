@@ -214,9 +214,12 @@ export class Dispatcher {
   async #admit(route: Route, exchange: Exchange): Promise<Response> {
     const [{ endpoint }, users] = [route, this.#users];
     const { client, databaseName: name, request: { method, headers } } = exchange;
-    const permissions = route.methodPermissions.get(method) ?? route.permissions;
+    const listed = route.methodPermissions.get(method) ?? route.permissions;
+    const isNamedReport = endpoint.isDataIfNamed === true &&
+      (name ?? DEFAULT_NAME) !== DEFAULT_NAME;
+    const permissions = isNamedReport ? listed.filter((each) => isAboutData([each])) : listed;
     const access = name !== undefined || users?.hasHomes === true ? this.#access : undefined;
-    const isData = access !== undefined && endpoint.isOfDefault !== true &&
+    const isData = access !== undefined && (isNamedReport || endpoint.isDataIfNamed !== true) &&
       isAboutData(permissions);
     if (access !== undefined && name !== undefined && !isData) {
       // A node's own name may be in the domain of the databases.
@@ -224,12 +227,6 @@ export class Dispatcher {
         !headers.has("x-namespace-bin");
       if (!isByHost && await isOpenlyUnknown(access, name)) {
         return this.#responses.refusal(404, unknownNamespace(name));
-      }
-      if (endpoint.isOfDefault === true && name !== DEFAULT_NAME) {
-        return this.#responses.error({
-          status: 404,
-          message: "Only the default database has this route",
-        });
       }
     }
     if (permissions.length === 0) return await this.#serve(endpoint, method, exchange);

@@ -67,8 +67,8 @@ export interface Endpoint {
   readonly methods: readonly string[] | "any";
   /** Load balancers probe it, some with OPTIONS, which must then be answered as GET is. */
   readonly isHealthCheck?: boolean;
-  /** Only the default database has it. */
-  readonly isOfDefault?: boolean;
+  /** If the request names a database other than the default, it needs only the permissions for that one's data. */
+  readonly isDataIfNamed?: boolean;
   /** It admits clients to a blocked database, and fails each of their statements. */
   readonly isHrana?: boolean;
   /** Its response is the same whichever database the request names, even an unknown one. */

@@ -146,6 +146,8 @@ export class HttpApi {
       version,
       page: { admin, responses, users, version },
       namespaces: new NamespaceEndpoints({
+        admin,
+        clock,
         databases,
         users,
         responses,
@@ -165,6 +167,7 @@ export class HttpApi {
       streams: new SubscriptionEndpoints({ ...options, databases, responses, unread, bodies }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({
+        users,
         admin,
         responses,
         counters,
@@ -379,7 +382,7 @@ function routeTable(endpoints: {
         each.request.method === "GET" ? admin.runningWrite(each) : cluster.cancelWrite(each),
     })
     .exact("/statements", {
-      isOfDefault: true,
+      isDataIfNamed: true,
       methods: ["GET", "DELETE"],
       handle: (each) => admin.statements(each),
     })

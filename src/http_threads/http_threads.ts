@@ -118,6 +118,10 @@ export class HttpThreads implements HttpServer, OutsideReaders {
     const { api, apiOptions, hostname, certificate, connections } = this.#options;
     const { version, advertisedAddress, allowOrigin, ownHosts, users } = apiOptions;
     const { bodyBytesMax, requestsInFlightMax } = apiOptions;
+    users?.onReplaced(() => {
+      const access = { users: users.list, tokenKeys: users.tokens?.keys };
+      for (const thread of this.#threads) thread.notify("updateAccess", access);
+    });
     await Promise.all(this.#threads.map((thread, place) =>
       thread.call("listen", {
         ...{ number: place + 1, hostname, port: this.port, certificate, users: users?.list },
@@ -164,7 +168,7 @@ export class HttpThreads implements HttpServer, OutsideReaders {
       cancel: (id) => callers.has(id) ? callers.get(id)?.disconnect() : database.cancel(id),
       leaderUrlFor: ({ level, timeoutMs }) => admin.leaderUrlFor(level, { timeoutMs }),
       checkHash: ({ check, address }) =>
-        assertDefined(users?.hashChecker, "HttpThreads: no hashes").check(check, address),
+        assertDefined(users?.hashChecker, "HttpThreads: no users").check(check, address),
       readStream: (id) => streams.read(id),
       cancelStream: (id) => streams.cancel(id),
       relay: (head) => relay.handle(head),

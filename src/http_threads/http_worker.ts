@@ -20,6 +20,7 @@ import { ThreadDatabase } from "./thread_database.ts";
 
 interface Listening {
   readonly server: HttpServer;
+  readonly users: Users | undefined;
   readonly api: ThreadApi;
   readonly database: ThreadDatabase;
 }
@@ -32,6 +33,8 @@ const service: ThreadService = {
     listening = listen(setup);
   },
   updateCertificates: (certificate) => require().server.updateCertificates(certificate),
+  updateAccess: ({ users = [], tokenKeys }) =>
+    require().users?.replace(users, tokenKeys && new Tokens(tokenKeys, clock)),
   shutdown: () => require().server.shutdown(),
   onCluster: (cluster) => require().api.pipelines.onCluster(cluster),
   openFile: (file) => require().database.openFile(file),
@@ -75,7 +78,7 @@ function listen(setup: ThreadSetup): Listening {
   const api = new ThreadApi(setup, { main, database, users, catalog, counters, clock });
   try {
     const server = startHttpServer({ ...setup, api, connections, sharesPort: true, clock, crash });
-    return { server, api, database };
+    return { server, api, database, users };
   } catch (error) {
     throw new OperatingError("conflict", messageOf(error));
   }

@@ -119,6 +119,7 @@ export interface ThreadService {
   /** @throws {OperatingError} if it cannot listen. */
   listen(setup: ThreadSetup): void;
   updateCertificates(certificate: ServerCertificate): void;
+  updateAccess(access: Pick<ThreadSetup, "users" | "tokenKeys">): void;
   shutdown(argument: undefined): Promise<void>;
   onCluster(cluster: ThreadCluster): void;
   openFile(file: SharedFile): void;

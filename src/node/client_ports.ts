@@ -58,6 +58,12 @@ export interface DatabasesPort {
    */
   untilKnown(index: number): Promise<void>;
   list(): Promise<readonly NamedDatabase[]>;
+  /** The sizes that quotas count, by id. A database that this node cannot read has the error. */
+  sizes(databases: readonly NamedDatabase[]): Promise<ReadonlyMap<number, number | OperatingError>>;
+  /** The name for a log line, as far as this node knows it; undefined for the default database. */
+  nameOf(id: number | undefined): string | undefined;
+  /** How long the oldest fork has been running on this node; undefined if none is. */
+  readonly forkAgeMs: number | undefined;
   usedBytes(id: number | undefined): Promise<number>;
   create(request: CreateRequest): Promise<CatalogResult>;
   fork(request: ForkRequest): Promise<CatalogResult>;

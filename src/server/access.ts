@@ -1,22 +1,16 @@
 /**
- * Loads this node's users (`--auth`) and token keys (`--auth-jwt-key-file`), and authorizes peer
+ * With this node's users (`--auth`) and token keys (`--auth-jwt-key-file`), authorizes peer
  * requests made on behalf of a client: forwarded reads, writes and administrative requests, and
  * requests to join. Without either file, everything is allowed. Authenticating the peer itself is
  * the job of the transport.
  */
 import { parseAuthorization } from "../auth/credentials.ts";
-import { parseTokenKeys } from "../auth/token_keys.ts";
-import { Tokens } from "../auth/tokens.ts";
-import { ALL_USERS, decodeUsers, parseUsers, type User } from "../auth/user_file.ts";
 import type { Permission } from "../auth/permission.ts";
-import { Users } from "../auth/users.ts";
-import { FatalError } from "../base/errors.ts";
+import type { Users } from "../auth/users.ts";
 import type { MemberRow } from "../command/member_table.ts";
 import type { Config } from "../config/config.ts";
 import type { DatabasesPort } from "../node/client_ports.ts";
 import type { WriteAuthorizer } from "../node/database.ts";
-import type { Clock } from "../os/clock.ts";
-import type { Logger } from "../telemetry/logger.ts";
 import type { ForwardRequest, JoinRequest, PeerRequest } from "../transport/rpc/peer_calls.ts";
 
 /** The permissions that each administrative request needs, and the error without them. */
@@ -43,13 +37,6 @@ const QUERY: Requirement = { permissions: ["query"], refusal: "remote query not 
 const REQUEST: Requirement = {
   permissions: ["query", "execute"],
   refusal: "remote Request not authorized",
-};
-
-/** With only token keys, probes need no token, and nodes join as they do without authentication. */
-const EVERYBODY_WITHOUT_USERS: User = {
-  name: ALL_USERS,
-  secret: { kind: "none" },
-  permissions: new Set(["ready", "join", "join-read-only"]),
 };
 
 /** The `assert` methods throw an `OperatingError` with the code `unauthorized`. */
@@ -147,28 +134,5 @@ export class Access {
     const refusal =
       `Cannot join: this cluster requires -join-as with a user that has permission ${permission}`;
     await this.users?.assertAllows(credentials, { permissions: [permission], refusal });
-  }
-}
-
-/** Reads the files of users and keys, if any. @throws {FatalError} (1) naming file and position. */
-export async function loadAccess(config: Config, clock: Clock, logger: Logger): Promise<Access> {
-  const { usersPath: path, tokenKeysPath: keysPath } = config.http;
-  if (path === undefined && keysPath === undefined) return new Access(undefined, config);
-  const list = path === undefined
-    ? [EVERYBODY_WITHOUT_USERS]
-    : parseUsers(decodeUsers(await read(path, "-auth file"), path), path, (text) =>
-      logger.warn(text));
-  const tokens = keysPath === undefined
-    ? undefined
-    : new Tokens(parseTokenKeys(await read(keysPath, "-auth-jwt-key-file"), keysPath), clock);
-  return new Access(new Users(list, { tokens }), config);
-}
-
-async function read(path: string, name: string): Promise<Uint8Array> {
-  try {
-    return await Deno.readFile(path);
-  } catch (error) {
-    if (!(error instanceof Error)) throw error;
-    throw new FatalError(1, `Cannot read the ${name} ${path}: ${error.message}`);
   }
 }

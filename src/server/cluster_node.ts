@@ -9,46 +9,48 @@ import { isSameIdentity } from "../command/member_table.ts";
 import type { DatabaseResponse } from "../command/request.ts";
 import type { Config } from "../config/config.ts";
 import { DUST_VERSION } from "../config/version.ts";
+import type { OpenedData } from "../data_directory/data_directory.ts";
 import type { HistoryService } from "../history/history_service.ts";
+import { CdcActivation } from "../node/apply/cdc_activation.ts";
 import { ChangeRetention } from "../node/apply/change_retention.ts";
+import { ExtensionCompaction } from "../node/apply/extension_compaction.ts";
+import type { OpenedNode } from "../node/database.ts";
+import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding/forwarding.ts";
 import type { Healer } from "../node/healing/healer.ts";
 import { faultsText } from "../node/healing/healing_status.ts";
+import { LogScrubber } from "../node/integrity/log_scrubber.ts";
 import type { Quarantine } from "../node/integrity/quarantine.ts";
+import { ReplicaHealth } from "../node/integrity/replica_health.ts";
+import { StateScrubber } from "../node/integrity/state_scrubber.ts";
+import { FORWARD_TIMEOUT_MS_DEFAULT, TICK_MS } from "../node/limits.ts";
+import { LoadProgress } from "../node/load/load_progress.ts";
 import { Compaction, type CompactionPolicy } from "../node/log/compaction.ts";
 import { ClusterView, type ClusterViewOptions } from "../node/membership/cluster_view.ts";
-import type { OpenedNode } from "../node/database.ts";
+import { LeaderWatch } from "../node/membership/leader_watch.ts";
+import { Membership } from "../node/membership/membership.ts";
+import { Node, type NodeObserver } from "../node/node.ts";
+import { Peers } from "../node/peers.ts";
 import { Decisions } from "../node/runaway/decisions.ts";
+import { PoisonCompaction } from "../node/runaway/poison_compaction.ts";
 import { CatchUpProgress } from "../node/status/catch_up_progress.ts";
 import type { CommitStall } from "../node/status/commit_stall.ts";
-import { LoadProgress } from "../node/load/load_progress.ts";
+import type { LongWrites } from "../node/status/long_writes.ts";
 import type { MemberHealth, Traffic } from "../node/status/member_health.ts";
 import { NodeReport } from "../node/status/node_report.ts";
 import { StreamStatus } from "../node/status/stream_status.ts";
-import { LocalDatabase } from "../subscriptions/local_database.ts";
-import type { SubscribedNode } from "../subscriptions/subscriptions.ts";
-import type { StatusTree } from "../telemetry/status_tree.ts";
-import { memberHealth } from "./member_health.ts";
-import { makeAlarms, makeCommitStall, makeLongWrites } from "./operator_log.ts";
-import type { ProcessParts } from "./process_parts.ts";
-import { makeLoads } from "./services/loads.ts";
-import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding/forwarding.ts";
-import type { LongWrites } from "../node/status/long_writes.ts";
-import { LeaderWatch } from "../node/membership/leader_watch.ts";
-import { LogScrubber } from "../node/integrity/log_scrubber.ts";
-import { Membership } from "../node/membership/membership.ts";
-import { FORWARD_TIMEOUT_MS_DEFAULT, TICK_MS } from "../node/limits.ts";
-import { Node, type NodeObserver } from "../node/node.ts";
-import { ExtensionCompaction } from "../node/apply/extension_compaction.ts";
-import { Peers } from "../node/peers.ts";
-import { PoisonCompaction } from "../node/runaway/poison_compaction.ts";
-import { StateScrubber } from "../node/integrity/state_scrubber.ts";
-import { ReplicaHealth } from "../node/integrity/replica_health.ts";
-import { CdcActivation } from "../node/apply/cdc_activation.ts";
 import { productionConfig } from "../raft/config.ts";
 import { removeOldExtensions } from "../state_machine/extensions/extensions.ts";
-import type { OpenedData } from "../data_directory/data_directory.ts";
+import { LocalDatabase } from "../subscriptions/local_database.ts";
+import type { SubscribedNode } from "../subscriptions/subscriptions.ts";
+import { databaseActivity } from "../telemetry/statement_counters.ts";
+import type { StatusTree } from "../telemetry/status_tree.ts";
 import { joinRequest } from "./bootstrap/join.ts";
+import { memberHealth } from "./member_health.ts";
+import { NamedTotals } from "./named_totals.ts";
+import { makeAlarms, makeCommitStall, makeLongWrites } from "./operator_log.ts";
 import type { PeerPort } from "./peer_port.ts";
+import type { ProcessParts } from "./process_parts.ts";
+import { makeLoads } from "./services/loads.ts";
 import { ReplicaIntegrity } from "./services/replica_integrity.ts";
 
 const IDENTIFY = { kind: "identify" } as const;
@@ -138,6 +140,7 @@ export class ClusterNode {
     "port" | "peers" | "log" | "stateMachine" | "database" | "history" | "isTrusted"
   >;
   readonly compaction: Compaction;
+  readonly namedTotals: NamedTotals;
   readonly longWrites: LongWrites;
   readonly decisions: Decisions;
   readonly membership: Membership;
@@ -159,16 +162,14 @@ export class ClusterNode {
   readonly #parts: Parts;
 
   constructor(node: Node, parts: Parts) {
-    const { config, port, log, stateMachine, history, clock, entropy, isTrusted } = parts;
+    const { config, port, stateMachine, history, clock, entropy, isTrusted } = parts;
     const { status, writes, reads, members, leadership } = node;
     this.node = node;
     this.parts = this.#parts = parts;
     const policy = compactionPolicy(config);
     this.compaction = makeCompaction(parts, policy);
-    const dropLog = (): Promise<void> => {
-      log.cut();
-      return this.compaction.dropApplied();
-    };
+    const dropLog = (): Promise<void> => this.dropLog();
+    this.namedTotals = new NamedTotals(stateMachine.named, clock);
 
     const calls = leaderCalls(port);
     const { bootNonce } = port.identity;
@@ -211,6 +212,7 @@ export class ClusterNode {
       this.compaction,
       this.decisions,
       this.longWrites,
+      databaseActivity(),
       this.commitStall,
       this.catchUp,
       watch,
@@ -234,6 +236,12 @@ export class ClusterNode {
     return this.node.members.others.length > 0;
   }
 
+  /** @see Compaction.dropApplied */
+  dropLog(): Promise<void> {
+    this.#parts.log.cut();
+    return this.compaction.dropApplied();
+  }
+
   memberHealth(): MemberHealth {
     const { status, gauges, health, history, database, backupStatus } = this.#parts;
     const traffic = this.#parts.traffic();
@@ -246,6 +254,9 @@ export class ClusterNode {
       logScrub: this.scrubber.status(),
       stateScan: this.stateScrubber.status(),
       catchUp: this.catchUp.text,
+      isReady: this.report.isReady,
+      damagedNames: this.#parts.stateMachine.named.faults().map(({ name }) => name),
+      forkAgeMs: database.named.forkAgeMs,
       backups: backupStatus(),
       history: history?.health(),
     });

@@ -11,6 +11,7 @@ import {
   isOutOfSpace,
   messageOf,
   OperatingError,
+  withReadOnlyAdvice,
 } from "../base/errors.ts";
 import { asFatal } from "../state_machine/thread_errors.ts";
 import { tryWrite } from "./output.ts";
@@ -40,11 +41,13 @@ export function describeError(caught: unknown): string {
   if (error instanceof FatalError || error instanceof OperatingError) {
     // Many messages already quote their cause.
     const quotesCause = error.cause instanceof Error && error.message.includes(error.cause.message);
-    return `fatal: ${error.message}${quotesCause ? "" : describeCause(error.cause)}\n`;
+    return `fatal: ${withReadOnlyAdvice(error.message)}${
+      quotesCause ? "" : describeCause(error.cause)
+    }\n`;
   }
   if (isSystemError(error)) {
     const isForbidden = "code" in error && error.code === "EACCES";
-    return `fatal: ${error.message}${isForbidden ? FORBIDDEN : ""}\n`;
+    return `fatal: ${withReadOnlyAdvice(error.message)}${isForbidden ? FORBIDDEN : ""}\n`;
   }
   const isBug = error instanceof AssertionError;
   const text = error instanceof Error ? error.stack ?? `${error.name}: ${error.message}` : error;

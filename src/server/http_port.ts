@@ -88,6 +88,7 @@ async function startServer(
   const apiOptions: HttpApiOptions = {
     database: withSlowQueryLog(database, {
       ...http,
+      nameOf: (id) => database.named.nameOf(id),
       clock,
       logger: logger.forComponent("sql"),
     }),

@@ -1,4 +1,5 @@
 /** Builds this node's `MemberHealth` from the status of its parts. */
+import { databasesText } from "../base/named_database.ts";
 import { IMPAIRMENTS } from "../node/impairment/impairment.ts";
 import type { QuarantineCause } from "../node/integrity/replica_health.ts";
 import type { HistoryHealth, MemberHealth, Traffic } from "../node/status/member_health.ts";
@@ -12,7 +13,8 @@ const QUARANTINE_ALARMS: Readonly<Record<QuarantineCause, string>> = {
 };
 
 /** Sections of /status; undefined for a part that this node does not have. */
-export interface HealthSources {
+export interface HealthSources extends Pick<MemberHealth, "isReady" | "forkAgeMs"> {
+  readonly damagedNames?: readonly string[];
   readonly status: Pick<NodeStatus, "appliedIndex" | "commitIndex" | "isLeader" | "impairment">;
   readonly hasFreeSpace: boolean;
   readonly quarantineCause: QuarantineCause | undefined;
@@ -34,6 +36,7 @@ export function memberHealth(sources: HealthSources): MemberHealth {
     lastTime: textIn(backups, "last_upload_time"),
     lastError: textIn(backups, "last_error"),
   };
+  const { isReady, forkAgeMs, damagedNames = [] } = sources;
   const withCause = (text: string, cause = ""): string | false =>
     cause !== "" && `${text}: ${cause}`;
   const { impairment = sources.hasFreeSpace ? undefined : "disk_full" } = sources.status;
@@ -44,11 +47,23 @@ export function memberHealth(sources: HealthSources): MemberHealth {
     textIn(replicas, "state") === "undecided" && "the replicas differ, and no majority agrees",
     withCause("its Raft log is damaged", textIn(logScrub, "damage")),
     withCause("its database file is damaged", textIn(stateScan, "damage")),
+    damagedNames.length > 0 && `it has no good copy of ${databasesText(damagedNames)}`,
     // Only the leader tries again, so another node's last error would stay for ever.
     isLeader && withCause("the last automatic backup failed", backup?.lastError),
     withCause("it cannot store the history", history?.lastError),
   ].filter((alarm) => alarm !== false);
-  return { ...traffic, appliedIndex, commitIndex, alarms, backup, history };
+  const damagedCount = damagedNames.length;
+  return {
+    ...traffic,
+    appliedIndex,
+    commitIndex,
+    alarms,
+    backup,
+    history,
+    isReady,
+    damagedCount,
+    forkAgeMs,
+  };
 }
 
 function textIn(section: StatusTree | undefined, key: string): string {

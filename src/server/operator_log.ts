@@ -13,6 +13,7 @@ import { LongWrites } from "../node/status/long_writes.ts";
 import { MemberAlarm, type MemberReachability } from "../node/status/member_alarm.ts";
 import { TimeAlarm } from "../node/status/time_alarm.ts";
 import type { PeerPort } from "./peer_port.ts";
+import { crash } from "./crash.ts";
 import type { ProcessParts } from "./process_parts.ts";
 
 const NO_LEADER =
@@ -32,7 +33,7 @@ const TIME_AHEAD =
 
 interface Sources
   extends
-    Pick<ProcessParts, "config" | "clock" | "logger">,
+    Pick<ProcessParts, "config" | "clock" | "logger" | "database">,
     Pick<Node, "status" | "members" | "leadership" | "links" | "gauges" | "apply"> {
   readonly log: LogPort;
   readonly port: PeerPort;
@@ -104,26 +105,36 @@ export function makeCommitStall(sources: Sources): CommitStall {
   });
 }
 
-export function makeLongWrites({ config, apply, log, clock, logger }: Sources): LongWrites {
+export function makeLongWrites(
+  { config, apply, log, clock, logger, database: { named } }: Sources,
+): LongWrites {
   return new LongWrites({
     applyQueue: apply,
     log,
     clock,
     maxWriteMs: config.raft.maxWriteMs,
-    onSlow: ({ index, limitMs }) => {
+    nameOf: (id) => named.nameOf(id),
+    onFatal: crash,
+    onSlow: ({ index, limitMs, database }) => {
       if (limitMs === undefined) {
-        return logger.warn("A long write holds up other writes; it cannot be canceled", { index });
+        return logger.warn("A long write holds up other writes; it cannot be canceled", {
+          index,
+          database,
+        });
       }
       const advice =
         `see it with GET /running-write, cancel it with DELETE /running-write?index=${index}`;
       logger.warn(`A long write holds up other writes; ${advice}`, {
         index,
         limit: formatDuration(limitMs),
+        database,
       });
     },
-    onAborted: ({ index, reason }) => {
+    onAborted: ({ index, reason, database }) => {
       // The crash-loop breaker (A4b) logs its aborts itself.
-      if (reasonOf(reason) !== "crashed") logger.warn("Aborted a long write", { index, reason });
+      if (reasonOf(reason) !== "crashed") {
+        logger.warn("Aborted a long write", { index, reason, database });
+      }
     },
   });
 }

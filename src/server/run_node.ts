@@ -31,7 +31,7 @@ import type { Library } from "../sqlite/library.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
 import { type SubscribedNode, Subscriptions } from "../subscriptions/subscriptions.ts";
 import type { Logger } from "../telemetry/logger.ts";
-import { loadAccess } from "./access.ts";
+import { loadAccess } from "./access_files.ts";
 import { banner, readyLine } from "./banner.ts";
 import type { Registration } from "./bootstrap/registration.ts";
 import type { ClusterNode } from "./cluster_node.ts";
@@ -91,7 +91,7 @@ async function runUntilStopped(
 ): Promise<number> {
   await assertNoFile(config.dataDirectory);
   const writeProfiles = await readingSettings(() => openProfiles(config, logger));
-  const access = await readingSettings(() => loadAccess(config, clock, logger));
+  const access = await readingSettings(() => loadAccess({ config, clock, logger, stop }));
   const tls = await readingSettings(() => loadHttpTls(config));
   if (tls !== undefined || config.cluster.tls !== undefined) {
     // Imported lazily: only TLS needs it.

@@ -15,7 +15,7 @@ import {
 } from "../command/request.ts";
 import type { CallerOptions } from "../hrana/stream/caller.ts";
 import type { DatabasePort } from "../http/database_port.ts";
-import type { LockExpiry, StreamsPort } from "../node/client_ports.ts";
+import type { DatabasesPort, LockExpiry, StreamsPort } from "../node/client_ports.ts";
 import type { Clock } from "../os/clock.ts";
 import { CUT, SHAPE_CHARACTERS_MAX, shapeOf } from "../sql_text/shape.ts";
 import type { Logger } from "../telemetry/logger.ts";
@@ -24,12 +24,14 @@ import type { Logger } from "../telemetry/logger.ts";
 const FIRST_STRING = /^[[\s]*("(?:[^"\\]|\\[^u]|\\u\w{4})*)/;
 
 interface Options {
+  readonly nameOf: DatabasesPort["nameOf"];
   readonly slowQueryMs: number;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
 interface Sql {
+  readonly database?: number | undefined;
   readonly body: RequestBody;
   readonly credentials?: string | undefined;
 }
@@ -43,7 +45,7 @@ export function withSlowQueryLog(database: DatabasePort, options: Options): Data
     const transaction = database.streams.begin(settings);
     return withMembers(transaction, {
       run: (request) => {
-        const end = startTiming(request, options);
+        const end = startTiming({ ...request, database: settings.database }, options);
         return transaction.run(request).finally(end);
       },
     });
@@ -86,10 +88,10 @@ async function untilLastRow<Request extends Sql>(
 
 /** @returns the function to call at the end of the request. */
 function startTiming(
-  { body, credentials }: Sql,
-  { slowQueryMs, clock, logger }: Options,
+  { body, credentials, database: id }: Sql,
+  { slowQueryMs, clock, logger, nameOf }: Options,
 ): () => void {
-  const startedMs = clock.monotonicMs();
+  const [startedMs, database] = [clock.monotonicMs(), nameOf(id)];
   // A large body moves to another thread, so only the start of its first statement is kept.
   const head = body.kind !== "parsed" && body.text.length > LARGE_BODY_CHARACTERS
     ? decodeBody(body.text.slice(0, SHAPE_CHARACTERS_MAX))
@@ -102,7 +104,7 @@ function startTiming(
     if (durationMs < slowQueryMs) return;
     const user = userOf(credentials);
     const sql = shapesOf(kept, head);
-    logger.warn("Slow SQL", { duration_ms: Math.round(durationMs), user, sql });
+    logger.warn("Slow SQL", { duration_ms: Math.round(durationMs), user, database, sql });
   };
 }
 
@@ -112,6 +114,7 @@ export function logLockExpiry(logger: Logger, expiry: LockExpiry, client: Caller
     held_ms: Math.round(expiry.heldMs),
     waiting: expiry.waitingCount,
     user: userOf(client.credentials),
+    database: client.database?.name,
     client: client.address,
     via_member: client.relay,
     last_sql: shapeOf(expiry.lastSql),

@@ -97,7 +97,12 @@ export class Applier {
     this.#batchesInFlight -= 1;
     const blocked = outcome.blocked &&
       entries.find(({ index }) => index === outcome.blocked?.index);
-    if (blocked !== undefined) this.#options.crashes.onBlocked(blocked);
+    if (blocked !== undefined) {
+      this.#options.crashes.onBlocked(
+        blocked,
+        this.#options.named.find(databaseOf(blocked.payload))?.name,
+      );
+    }
     const last = entries.at(-1);
     if (isExtensionsEntry(last) && outcome.appliedIndex === last?.index) {
       // Later entries need the new extensions. The node sends no more until this call returns.

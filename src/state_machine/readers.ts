@@ -94,6 +94,9 @@ export class Readers implements ReadersPort {
   async changes(request: ChangesRequest): Promise<QueryOutcome> {
     if (this.#gate.isClosed) await this.#gate.wait();
     const { pool } = this.#database().threads;
+    if (request.kind === "size") {
+      return await pool.changes(request, this.#namedFile(request.database));
+    }
     if (request.kind !== "stream") return await pool.changes(request);
     const isApplied = request.untilIndex <= this.#appliedIndex();
     return await pool.changes({ ...request, isApplied }, this.#namedFile(request.database));

@@ -6,12 +6,18 @@
  * A shape's hash selects a bucket. A full bucket gives up the shape with the least total time.
  */
 
-const BUCKET_COUNT = 64;
 const BUCKET_SLOTS = 8;
-export const SHAPES_MAX = BUCKET_COUNT * BUCKET_SLOTS;
+export const SHAPES_MAX = 512;
 
 /** Only the pages of used slots take memory. */
-const TEXT_BYTES = 4096;
+export interface TableSize {
+  readonly slotCount: number;
+  readonly textBytes: number;
+}
+
+export const DEFAULT_TABLE: TableSize = { slotCount: SHAPES_MAX, textBytes: 4096 };
+/** All named databases share one table. */
+export const NAMED_TABLE: TableSize = { slotCount: 16_384, textBytes: 1024 };
 
 /** The keys of a slot without a shape, and of one that a thread is filling. */
 const EMPTY = 0;
@@ -20,11 +26,13 @@ const FILLING = 1;
 /** A slot's counters. Times are in nanoseconds. */
 const [CALLS, TOTAL, WORST, ROWS, CONFLICTS, CELL_COUNT] = [0, 1, 2, 3, 4, 5];
 
-const CELLS_BYTES = SHAPES_MAX * CELL_COUNT * BigInt64Array.BYTES_PER_ELEMENT;
-const KEYS_BYTES = SHAPES_MAX * Int32Array.BYTES_PER_ELEMENT;
-export const STATEMENT_COSTS_BYTES = CELLS_BYTES + KEYS_BYTES + SHAPES_MAX * TEXT_BYTES;
+/** A slot has its counters, its key, the id of its database and its text. */
+export function tableBytes({ slotCount, textBytes }: TableSize): number {
+  return slotCount * (8 * CELL_COUNT + 4 + 4 + textBytes);
+}
 
 const ENCODER = new TextEncoder();
+const CUT_END = ENCODER.encode("…\0");
 const UTF8 = new TextDecoder();
 
 /** A shape with its hash, which is worth keeping with a compiled statement. */
@@ -63,16 +71,21 @@ export class StatementCosts {
   readonly #cells: BigInt64Array;
   readonly #keys: Int32Array;
   readonly #texts: Uint8Array;
+  readonly #databases: Uint32Array;
+  readonly #size: TableSize;
 
-  constructor(memory: SharedArrayBuffer, from: number) {
-    this.#cells = new BigInt64Array(memory, from, SHAPES_MAX * CELL_COUNT);
-    this.#keys = new Int32Array(memory, from + CELLS_BYTES, SHAPES_MAX);
-    this.#texts = new Uint8Array(memory, from + CELLS_BYTES + KEYS_BYTES, SHAPES_MAX * TEXT_BYTES);
+  constructor(memory: SharedArrayBuffer, from: number, size = DEFAULT_TABLE) {
+    const { slotCount, textBytes } = this.#size = size;
+    const after = (view: ArrayBufferView): number => view.byteOffset + view.byteLength;
+    this.#cells = new BigInt64Array(memory, from, slotCount * CELL_COUNT);
+    this.#keys = new Int32Array(memory, after(this.#cells), slotCount);
+    this.#databases = new Uint32Array(memory, after(this.#keys), slotCount);
+    this.#texts = new Uint8Array(memory, after(this.#databases), slotCount * textBytes);
   }
 
-  add({ shape, durationMs, rows }: StatementRun): void {
+  add({ shape, durationMs, rows }: StatementRun, database = 0): void {
     const cells = this.#cells;
-    const at = this.#slotOf(shape) * CELL_COUNT;
+    const at = this.#slotOf(shape, database) * CELL_COUNT;
     const duration = BigInt(Math.round(durationMs * 1e6));
     Atomics.add(cells, at + CALLS, 1n);
     Atomics.add(cells, at + TOTAL, duration);
@@ -83,18 +96,18 @@ export class StatementCosts {
   }
 
   /** Also counts the run that has found it. */
-  addConflict(shape: Shape): void {
-    this.add({ shape, durationMs: 0, rows: 0 });
-    Atomics.add(this.#cells, this.#slotOf(shape) * CELL_COUNT + CONFLICTS, 1n);
+  addConflict(shape: Shape, database = 0): void {
+    this.add({ shape, durationMs: 0, rows: 0 }, database);
+    Atomics.add(this.#cells, this.#slotOf(shape, database) * CELL_COUNT + CONFLICTS, 1n);
   }
 
   /** The greatest total time first. */
-  list(): readonly StatementCost[] {
+  list(database = 0): readonly StatementCost[] {
     const costs = new Map<string, StatementCost>();
-    for (let slot = 0; slot < SHAPES_MAX; slot++) {
+    for (let slot = 0; slot < this.#size.slotCount; slot++) {
       const key = Atomics.load(this.#keys, slot);
-      if (key === EMPTY || key === FILLING) continue;
-      const bytes = this.#texts.slice(slot * TEXT_BYTES, (slot + 1) * TEXT_BYTES);
+      if (key === EMPTY || key === FILLING || this.#databases[slot] !== database) continue;
+      const bytes = this.#textAt(slot).slice();
       const sql = UTF8.decode(bytes.subarray(0, bytes.indexOf(0)));
       const cell = (at: number): number =>
         Number(Atomics.load(this.#cells, slot * CELL_COUNT + at));
@@ -108,27 +121,40 @@ export class StatementCosts {
         rows: rows + cell(ROWS),
         conflicts: conflicts + cell(CONFLICTS),
       };
-      if (Atomics.load(this.#keys, slot) === key && cost.calls > 0) costs.set(sql, cost);
+      if (
+        Atomics.load(this.#keys, slot) === key && this.#databases[slot] === database &&
+        cost.calls > 0
+      ) costs.set(sql, cost);
     }
     return [...costs.values()].sort((a, b) => b.totalMs - a.totalMs);
   }
 
-  clear(): void {
-    for (let slot = 0; slot < SHAPES_MAX; slot++) Atomics.store(this.#keys, slot, EMPTY);
+  clear(database = 0): void {
+    for (let slot = 0; slot < this.#size.slotCount; slot++) {
+      if (this.#databases[slot] === database) Atomics.store(this.#keys, slot, EMPTY);
+    }
   }
 
-  #slotOf(shape: Shape): number {
-    const first = (shape.key >>> 26) % BUCKET_COUNT * BUCKET_SLOTS;
+  #textAt(slot: number): Uint8Array {
+    const { textBytes } = this.#size;
+    return this.#texts.subarray(slot * textBytes, (slot + 1) * textBytes);
+  }
+
+  #slotOf(shape: Shape, database: number): number {
+    const key = (shape.key + Math.imul(database, 0x9e3779b1)) | 2;
+    const first = Math.floor((key >>> 0) / 2 ** 32 * this.#size.slotCount / BUCKET_SLOTS) *
+      BUCKET_SLOTS;
     for (let slot = first; slot < first + BUCKET_SLOTS; slot++) {
-      if (Atomics.load(this.#keys, slot) === shape.key) return slot;
+      if (Atomics.load(this.#keys, slot) === key && this.#databases[slot] === database) return slot;
     }
     const slot = this.#cheapestSlot(first);
     if (Atomics.exchange(this.#keys, slot, FILLING) === FILLING) return slot;
     this.#cells.fill(0n, slot * CELL_COUNT, (slot + 1) * CELL_COUNT);
-    const bytes = ENCODER.encode(shape.text).subarray(0, TEXT_BYTES - 1);
-    this.#texts.set(bytes, slot * TEXT_BYTES);
-    this.#texts[slot * TEXT_BYTES + bytes.length] = 0;
-    Atomics.store(this.#keys, slot, shape.key);
+    this.#databases[slot] = database;
+    const bytes = this.#textAt(slot);
+    const { read, written } = ENCODER.encodeInto(shape.text, bytes.subarray(0, -CUT_END.length));
+    bytes.set(read < shape.text.length ? CUT_END : [0], written);
+    Atomics.store(this.#keys, slot, key);
     return slot;
   }
 

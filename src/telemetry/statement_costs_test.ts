@@ -1,8 +1,14 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { hashShape, SHAPES_MAX, STATEMENT_COSTS_BYTES, StatementCosts } from "./statement_costs.ts";
+import {
+  DEFAULT_TABLE,
+  hashShape,
+  SHAPES_MAX,
+  StatementCosts,
+  tableBytes,
+} from "./statement_costs.ts";
 
 Deno.test("views of one table add up, and a flood of cheap shapes displaces no costly one", () => {
-  const memory = new SharedArrayBuffer(STATEMENT_COSTS_BYTES);
+  const memory = new SharedArrayBuffer(tableBytes(DEFAULT_TABLE));
   const [one, other] = [new StatementCosts(memory, 0), new StatementCosts(memory, 0)];
   for (let at = 0; at < 50; at++) {
     const shape = hashShape(`SELECT é${at}`);

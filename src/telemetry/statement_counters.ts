@@ -3,7 +3,8 @@
  * and the costs for /statements. All threads count in memory that the main thread owns, so the counts
  * outlast a replaced thread and can be read during a long write.
  */
-import { STATEMENT_COSTS_BYTES, StatementCosts } from "./statement_costs.ts";
+import { ACTIVITY_BYTES, DatabaseActivity } from "./database_activity.ts";
+import { DEFAULT_TABLE, NAMED_TABLE, StatementCosts, tableBytes } from "./statement_costs.ts";
 
 const NAMES = {
   /** A write counts each time that it runs, also in a replay or retry. */
@@ -33,23 +34,35 @@ const CELLS = Object.fromEntries(
 ) as Readonly<Record<Name, number>>;
 
 const CELLS_BYTES = Object.keys(CELLS).length * BigInt64Array.BYTES_PER_ELEMENT;
+const NAMED_COSTS_AT = CELLS_BYTES + tableBytes(DEFAULT_TABLE);
+const ACTIVITY_AT = NAMED_COSTS_AT + tableBytes(NAMED_TABLE);
 
 /** The main thread passes its instance to the other threads. */
 export const STATEMENT_COUNTER_MEMORY: SharedArrayBuffer = new SharedArrayBuffer(
-  CELLS_BYTES + STATEMENT_COSTS_BYTES,
+  ACTIVITY_AT + ACTIVITY_BYTES,
 );
 
-let cells = new BigInt64Array(STATEMENT_COUNTER_MEMORY);
-let costs = new StatementCosts(STATEMENT_COUNTER_MEMORY, CELLS_BYTES);
+let cells: BigInt64Array;
+let defaultCosts: StatementCosts;
+let namedCosts: StatementCosts;
+let activity: DatabaseActivity;
+shareStatementCounters(STATEMENT_COUNTER_MEMORY);
 
 /** Makes this thread count in the main thread's memory. */
 export function shareStatementCounters(memory: SharedArrayBuffer): void {
-  cells = new BigInt64Array(memory);
-  costs = new StatementCosts(memory, CELLS_BYTES);
+  cells = new BigInt64Array(memory, 0, Object.keys(CELLS).length);
+  defaultCosts = new StatementCosts(memory, CELLS_BYTES);
+  namedCosts = new StatementCosts(memory, NAMED_COSTS_AT, NAMED_TABLE);
+  activity = new DatabaseActivity(memory, ACTIVITY_AT);
 }
 
-export function statementCosts(): StatementCosts {
-  return costs;
+/** Returns the table that has the statements of the database with this id. */
+export function statementCosts(database = 0): StatementCosts {
+  return database === 0 ? defaultCosts : namedCosts;
+}
+
+export function databaseActivity(): DatabaseActivity {
+  return activity;
 }
 
 export function addToCounter(name: Name, count = 1): void {

@@ -123,14 +123,15 @@ async function decidesEveryRoute(api: Tenants, epoch: string): Promise<void> {
     }))
   ).filter(({ path, needs }) => path !== "" && needs.some((each) => each !== "ready"));
   ok(routes.length > 30);
-  for (const { method, path, needs } of routes) {
+  for (const { method, path, needs: listed } of routes) {
     for (const name of ["default", "a", "b", "none"]) {
+      const needs = listed.filter((each) =>
+        each !== "status" || path !== "/statements" || name === "default"
+      );
       const scope = needs.every((each) => DATA.includes(each)) ? name : "default";
       await Promise.all(senders.map(async ([headers, granted], at) => {
         const isAllowed = needs.every((each) => granted[scope]?.includes(each));
-        const isAbsent = path === "/statements"
-          ? name !== "default"
-          : isAllowed && scope === "none";
+        const isAbsent = isAllowed && scope === "none";
         const text = await api.as(headers).send(`${method} /d/${name}${path}`);
         match(
           text,

@@ -25,7 +25,10 @@ export function token(claims: Record<string, unknown>) {
 }
 
 /** The second node has HTTP threads. */
-export function startTenants(folder: TemporaryFolder): Promise<TestCluster> {
+export function startTenants(
+  folder: TemporaryFolder,
+  more: readonly string[] = [],
+): Promise<TestCluster> {
   const file = (name: string, text: string): string => {
     Deno.writeTextFileSync(folder.file(name), text);
     return folder.file(name);
@@ -34,6 +37,7 @@ export function startTenants(folder: TemporaryFolder): Promise<TestCluster> {
   const flags = [
     ...[
       ...STEADY_LEADER,
+      ...more,
       "--readers=1",
       "--changes-retention=1h",
       "--transaction-idle-timeout=10m",

@@ -6,7 +6,7 @@
  */
 import { shapeOf } from "../../src/sql_text/shape.ts";
 import { hashShape, type Shape } from "../../src/telemetry/statement_costs.ts";
-import { statementCosts } from "../../src/telemetry/statement_counters.ts";
+import { databaseActivity, statementCosts } from "../../src/telemetry/statement_counters.ts";
 import { printWriteCosts } from "./cost_of.ts";
 import { dust } from "./servers.ts";
 import { median, printRow } from "./table.ts";
@@ -16,16 +16,18 @@ const RUNS = 200_000;
 const TURNS = 9;
 
 /** What a runner does for each statement, in microseconds. */
-function countingTime(shape: (run: number) => Shape): number {
+function countingTime(shape: (run: number) => Shape, tenantCount = 0): number {
   return median(Array.from({ length: TURNS }, () => {
     const firstMs = performance.now();
     for (let run = 0; run < RUNS; run++) {
       const startedMs = performance.now();
-      statementCosts().add({
-        shape: shape(run),
-        durationMs: performance.now() - startedMs,
-        rows: 1,
-      });
+      const [database, durationMs] = [
+        tenantCount && 1 + run % tenantCount,
+        performance.now() - startedMs,
+      ];
+      statementCosts(database).add({ shape: shape(run), durationMs, rows: 1 }, database);
+      databaseActivity().add(database, 0, durationMs);
+      databaseActivity().add(database, 1, 0);
     }
     return (performance.now() - firstMs) * 1000 / RUNS;
   }));
@@ -36,11 +38,18 @@ const known = hashShape(shapeOf("SELECT * FROM dust_bench WHERE id = ?"));
 const times = [
   countingTime(() => known),
   countingTime((run) => hashShape(shapeOf(texts[run % texts.length] ?? ""))),
+  countingTime(() => known, 1_000),
 ];
 {
   await using cluster = await dust(1, []);
   await setUp(cluster.leader);
-  printRow("One node, 64 clients", "µs a request", "Counting, with parameters", "With literals");
+  printRow(
+    "One node, 64 clients",
+    "µs a request",
+    "Counting, with parameters",
+    "With literals",
+    "Over 1,000 named databases",
+  );
   for (const [title, workload] of [["Write", WRITE], ["Read", read("none")]] as const) {
     const load = { workload, clients: 64 };
     await measure([cluster.leader], load, 5);

@@ -5,7 +5,7 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { readPage } from "../lint/readme_examples.ts";
 import { eventually, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
 import { freePort, isReady } from "../support/process.ts";
-import { prepareProduction } from "../support/production.ts";
+import { dustWithInput, prepareProduction, USER } from "../support/production.ts";
 import { missingProxy, startProxy } from "../support/proxies.ts";
 import { DRIZZLE_PACKAGES } from "./migration_tools.ts";
 import {
@@ -111,12 +111,15 @@ async function exercise(
 }
 
 async function signUpTenants(project: NodeProject): Promise<void> {
-  const [, user = "", code = ""] =
-    /```json\n([^]*?)```\s*```js\n([^]*?)```/.exec(readPage("docs/databases.md")) ?? [];
+  const [, commands = "", code = ""] =
+    /```sh\n([^`]*)```\s*```js\n([^]*?)```/.exec(readPage("docs/databases.md")) ?? [];
   using folder = new TemporaryFolder();
   using production = await prepareProduction(folder.path);
   const users = folder.file("users.json");
-  Deno.writeTextFileSync(users, Deno.readTextFileSync(users).replace("[", `[${user},`));
+  const [addUser = [], ...setUp] = commands.replaceAll("'", "").trim().split("\n").map((line) =>
+    line.split(" ").slice(1)
+  );
+  await dustWithInput(addUser.with(1, users), "PASSWORD\n");
   await using cluster = await TestCluster.start(3, {
     flags: [...STEADY_LEADER, ...production.flags],
   });
@@ -128,6 +131,13 @@ async function signUpTenants(project: NodeProject): Promise<void> {
     port: freePort(),
   });
   await eventually(() => isReady(proxy.url), "the proxy");
+  for (const words of setUp) {
+    await dustWithInput([
+      ...words.map((word) => word === "drizzle" ? project.file(word) : word),
+      `--host=${proxy.url}`,
+      `--user=${USER}`,
+    ]);
+  }
   await project.runModule(`${code.replace("http://127.0.0.1:4000", proxy.url)}
     import { users } from "./schema.js";
     const tenants = await Promise.all([signUp(), signUp()]);

@@ -25,6 +25,10 @@ export class NodeProject implements Disposable {
     await this.run(`npm install --ignore-scripts --prefer-offline ${packages.join(" ")}`);
   }
 
+  file(name: string): string {
+    return this.#folder.file(name);
+  }
+
   write(name: string, text: string): void {
     Deno.writeTextFileSync(this.#folder.file(name), text);
   }

@@ -10,11 +10,17 @@ export type Production = Awaited<ReturnType<typeof prepareProduction>>;
 /** Until it is disposed of, `fetch` trusts the authority and sends the password. */
 export async function prepareProduction(folder: string) {
   const [name = "", password] = USER.split(":");
-  await run(["cert", `${folder}/certs`, "127.0.0.1,a.example,b.example,c.example"]);
-  await run(["user", `${folder}/users.json`, name, "--perms", "all,databases"], `${password}\n`);
-  const users = Deno.readTextFileSync(`${folder}/users.json`);
-  Deno.writeTextFileSync(`${folder}/users.json`, users.replace("{", '{"databases":{"*":["all"]},'));
-  await run(["user", `${folder}/users.json`, "*", "--perms", "ready"]);
+  await dustWithInput(["cert", `${folder}/certs`, "127.0.0.1,a.example,b.example,c.example"]);
+  await dustWithInput([
+    "user",
+    `${folder}/users.json`,
+    name,
+    "--perms",
+    "all,databases",
+    "--db=*",
+    "--db-perms=all",
+  ], `${password}\n`);
+  await dustWithInput(["user", `${folder}/users.json`, "*", "--perms", "ready"]);
   const ca = `${folder}/certs/ca.pem`;
   const caCerts = [Deno.readTextFileSync(ca)];
   const client = Deno.createHttpClient({ caCerts });
@@ -39,7 +45,7 @@ export async function prepareProduction(folder: string) {
   };
 }
 
-async function run(args: string[], input?: string): Promise<void> {
+export async function dustWithInput(args: string[], input?: string): Promise<void> {
   const stdin = input === undefined ? "null" : "piped";
   const child = newDustCommand({ args, stdin, stdout: "null", stderr: "piped" }).spawn();
   if (input !== undefined) await new Blob([input]).stream().pipeTo(child.stdin);

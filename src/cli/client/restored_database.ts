@@ -34,9 +34,10 @@ export function limitsOf(settings: DatabaseSettings | undefined): Settings {
   return { max_db_size, max_write_time };
 }
 
-/** All settings of a backup, except that tokens which were revoked since then stay revoked. */
+/** All settings of a backup, except that tokens which were revoked since then stay revoked, and protection stays on. */
 export function restoredSettings(saved: DatabaseSettings, current: Settings | undefined): Settings {
-  const { epoch, ...settings } = explicit(settingsJson(saved));
+  const isProtected = saved.isProtected === true || current?.delete_protection === true;
+  const { epoch, ...settings } = explicit(settingsJson({ ...saved, isProtected }));
   const isRevoked = current?.name_tokens === false && current.epoch !== epoch;
   return isRevoked ? { ...settings, name_tokens: false } : settings;
 }

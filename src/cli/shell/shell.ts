@@ -4,12 +4,14 @@
  * standard input in order and prints only results. As in rqlite's shell, a failed line leaves the
  * exit status at 0, unless `--bail` is given or the lines are arguments.
  */
-import { print } from "../print.ts";
-import { processVersion } from "../version.ts";
 import { ClientError, withFile } from "../../client/client_error.ts";
+import { conflictWithAll } from "../../client/namespaces.ts";
 import { createClient, type NodeClient } from "../../client/node_client.ts";
 import { refusalIn } from "../../client/responses.ts";
 import { ProgressLine } from "../client/progress_line.ts";
+import { print } from "../print.ts";
+import { processVersion } from "../version.ts";
+import { AllDatabases, runLocalCommand } from "./all_databases.ts";
 import { dotCommandNames, runDotCommand } from "./shell_commands.ts";
 import { historyPath, ShellHistory } from "./shell_history.ts";
 import { type LineSource, PipeLines, TerminalLines } from "./shell_input.ts";
@@ -43,7 +45,12 @@ async function runShell(
   const hasCommands = options.commands.length > 0;
   const isInteractive = !hasCommands && Deno.stdin.isTerminal();
   const isTerminal = isInteractive && Deno.stdout.isTerminal();
-  const greeting = await greet(client);
+  const all = options.pattern === undefined ? undefined : new AllDatabases(client, options.pattern);
+  const conflict = all && conflictWithAll(client);
+  if (conflict) return print(Deno.stderr, `${conflict}\n`, 2);
+  const greeting = all
+    ? { status: 0, text: "Each query runs in all selected databases.\n" }
+    : await greet(client);
   if (greeting.status !== 0) {
     return print(Deno.stderr, greeting.text, greeting.status);
   }
@@ -52,9 +59,9 @@ async function runShell(
     ? new ProgressLine()
     : undefined;
   const session = new ShellSession({
-    client,
+    client: all ?? client,
     progress,
-    runDotCommand,
+    runDotCommand: all ? runLocalCommand : runDotCommand,
     bails: options.bails,
     // Also when the output is redirected, as in `dust shell | tee log`.
     isInteractive,

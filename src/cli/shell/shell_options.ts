@@ -1,17 +1,24 @@
 /** Parses the options of `dust shell` from argv and the environment, without I/O. */
-import { switchFlag } from "../../config/flag.ts";
-import { formatFlags } from "../../config/flag_help.ts";
-import { parseFlags } from "../../config/flag_parser.ts";
 import {
   CONNECTION_FLAGS,
   type ConnectionOptions,
   connectionOptions,
 } from "../../client/connection_options.ts";
+import { matchFlag } from "../../client/namespaces.ts";
+import { switchFlag } from "../../config/flag.ts";
+import { formatFlags } from "../../config/flag_help.ts";
+import { parseFlags } from "../../config/flag_parser.ts";
 
 const OTHER = "Other";
 
 const SHELL_FLAGS = {
   ...CONNECTION_FLAGS,
+  "all": switchFlag({
+    group: OTHER,
+    description:
+      "Run each query in every named database, and show one table with a column for the name",
+  }),
+  "match": matchFlag(OTHER),
   "bail": switchFlag({
     group: OTHER,
     description: "Stop at the first line that fails, with exit status 1",
@@ -28,6 +35,8 @@ export interface ShellOptions extends ConnectionOptions {
   readonly bails: boolean;
   /** SQL and dot commands to run in place of standard input. */
   readonly commands: readonly string[];
+  /** With `--all`, the value of `--match`. */
+  readonly pattern?: string;
   /** Lines of history to keep. */
   readonly historyLinesMax: number;
 }
@@ -55,6 +64,7 @@ export function parseShellOptions(source: {
   // Otherwise the SQL would run on the default node, and the option would be an SQL comment.
   const late = operands.find((operand) => /^--?[a-z][^\n]*$/i.test(operand));
   if (late !== undefined) return refused(`Options must come before the SQL: ${late}`);
+  if (values.match !== "" && !values.all) return refused("--match needs --all");
   const { environment } = source;
   const connection = connectionOptions({ values, given, environment });
   if (typeof connection === "string") return refused(connection);
@@ -63,7 +73,16 @@ export function parseShellOptions(source: {
     ? Math.min(Number(history), HISTORY_LINES_MAX)
     : HISTORY_LINES_DEFAULT;
   const bails = values.bail || operands.length > 0;
-  return { kind: "run", options: { ...connection, bails, commands: operands, historyLinesMax } };
+  return {
+    kind: "run",
+    options: {
+      ...connection,
+      bails,
+      commands: operands,
+      historyLinesMax,
+      ...values.all && { pattern: values.match },
+    },
+  };
 }
 
 function refused(message: string): ShellOptionsOutcome {

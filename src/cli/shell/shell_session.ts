@@ -51,7 +51,7 @@ export type PeekLine = () => Promise<string | undefined> | string | undefined;
 export type DotCommandRunner = (session: ShellSession, line: string) => Promise<boolean>;
 
 /** SQLite's error for a truncated statement. No part of that statement has been executed. */
-const INCOMPLETE = "incomplete input";
+export const INCOMPLETE = "incomplete input";
 
 const CHANGES_ROWS = /^(?:INSERT|REPLACE|UPDATE|DELETE)$/;
 

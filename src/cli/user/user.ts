@@ -1,13 +1,13 @@
 /**
- * `dust user FILE NAME`: adds a user to an `--auth` file, or changes one. The password is stored as
+ * `dust user FILE NAME`: adds a user to an `--auth` file, or changes or removes one. The password is stored as
  * a bcrypt hash. It is never an argument, because other users of the machine can see those.
  */
 import { getRounds, hashSync } from "bcryptjs";
-import { isPermission, type Permission, PERMISSIONS } from "../../auth/permission.ts";
-import { editUser, usersBeforeEdit } from "../../auth/user_edit.ts";
+import { isPermission, PERMISSIONS } from "../../auth/permission.ts";
+import { editUser, type UserChange, usersBeforeEdit } from "../../auth/user_edit.ts";
 import { ALL_USERS, decodeUsers, isUserName, type User } from "../../auth/user_file.ts";
 import { FatalError } from "../../base/errors.ts";
-import { listFlag, switchFlag } from "../../config/flag.ts";
+import { listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { parentPath } from "../../os/files/file_system.ts";
 import { print } from "../print.ts";
@@ -28,9 +28,28 @@ const FLAGS = {
   "perms": listFlag({
     group: "User",
     placeholder: "PERMISSION,...",
-    description: "What the user may do; required for a new user, and replaces the permissions " +
-      `of an existing one: ${PERMISSIONS.join(", ")}`,
+    description:
+      "What the user may do in the cluster and its default database. Replaces the permissions " +
+      `of an existing user: ${PERMISSIONS.join(", ")}`,
   }),
+  "db": listFlag({
+    group: "User",
+    placeholder: "NAME,...",
+    description:
+      "The named databases for --db-perms; '*' stands for all that the user has no entry for",
+  }),
+  "db-perms": listFlag({
+    group: "User",
+    placeholder: "PERMISSION,...",
+    description:
+      "What the user may do in those databases: all, query, execute, load, backup; empty for nothing",
+  }),
+  "home": textFlag({
+    group: "User",
+    placeholder: "NAME",
+    description: "The database of the user's requests that name none; empty for the default one",
+  }),
+  "remove": switchFlag({ group: "User", description: "Remove the user" }),
   "keep-password": switchFlag({
     group: "User",
     description: "Change only the permissions, without asking for a password",
@@ -39,10 +58,8 @@ const FLAGS = {
 
 const USAGE = "Usage: dust user [flags] FILE NAME";
 
-interface Request {
+interface Request extends Omit<UserChange, "hash"> {
   readonly path: string;
-  readonly name: string;
-  readonly permissions: readonly Permission[] | undefined;
   readonly keepsPassword: boolean;
 }
 
@@ -68,29 +85,46 @@ export async function user(argv: readonly string[]): Promise<number> {
   }
   const permissions = given.has("perms") ? values.perms.filter(isPermission) : undefined;
   const keepsPassword = values["keep-password"];
-  if ((keepsPassword || name === ALL_USERS) && permissions === undefined) {
+  if (values.db.length > 0 !== given.has("db-perms")) {
+    return wrong("Give --db and --db-perms together");
+  }
+  if (values.remove && given.size > 1) return wrong("--remove takes no other flag");
+  const databases = values.db.length > 0
+    ? Object.fromEntries(values.db.map((each) => [each, values["db-perms"]]))
+    : undefined;
+  const [home, isRemoved] = [given.has("home") ? values.home : undefined, values.remove];
+  if (
+    (keepsPassword || name === ALL_USERS) && (permissions ?? databases ?? home) === undefined &&
+    !isRemoved
+  ) {
     return wrong("Nothing to change: give the permissions with --perms");
   }
-  return await runSetup(() => saveUser({ path, name, permissions, keepsPassword }));
+  return await runSetup(() =>
+    saveUser({ path, name, permissions, databases, home, isRemoved, keepsPassword })
+  );
 }
 
-async function saveUser({ path, name, permissions, keepsPassword }: Request): Promise<void> {
+async function saveUser({ path, keepsPassword, ...change }: Request): Promise<void> {
+  const { name, permissions, databases, isRemoved } = change;
   const users = usersBeforeEdit(read(path), path);
   const old = users.find((each) => each.name === name);
-  if (old === undefined && (permissions === undefined || keepsPassword)) {
+  if (old === undefined && isRemoved) throw new FatalError(1, `${path} has no user ${name}`);
+  if (old === undefined && ((permissions ?? databases) === undefined || keepsPassword)) {
     const needs = keepsPassword ? "a password" : "permissions, such as --perms query,execute";
     throw new FatalError(1, `${path} has no user ${name} yet, and a new user needs ${needs}`);
   }
-  const hash = keepsPassword || name === ALL_USERS
+  const hash = keepsPassword || isRemoved || name === ALL_USERS
     ? undefined
     : hashSync(readPassword(name), costOf(users));
   using _lock = await lockFolder(parentPath(exists(path) ? Deno.realPathSync(path) : path));
   // Read again: the file may have changed while the password was typed.
-  writeAtomically(path, editUser(read(path), path, { name, hash, permissions }), PRIVATE_MODE);
+  writeAtomically(path, editUser(read(path), path, { ...change, hash }), PRIVATE_MODE);
   print(
     Deno.stdout,
-    `${old === undefined ? "Added" : "Changed"} the user ${name} in ${path}. ` +
-      "Nodes read the file when they start; give all of them the same one.\n",
+    `${
+      old === undefined ? "Added" : isRemoved ? "Removed" : "Changed"
+    } the user ${name} in ${path}. ` +
+      "Running nodes read a changed file within ten seconds; give all of them the same one.\n",
   );
   const mayJoin = old?.permissions.has("join") || old?.permissions.has("join-read-only");
   if (hash !== undefined && old?.secret.kind === "plain" && mayJoin) {

@@ -51,11 +51,12 @@ export interface Member {
 export interface RunningWrite {
   readonly index: number;
   readonly sql: string;
+  readonly database?: string;
   readonly elapsed_seconds: number;
 }
 
-export async function getJson<T>(path: string): Promise<T> {
-  return JSON.parse(await request(path, { signal: AbortSignal.timeout(RESPONSE_MS_MAX) }));
+export async function getJson<T>(path: string, headers: HeadersInit = {}): Promise<T> {
+  return JSON.parse(await request(path, { headers, signal: AbortSignal.timeout(RESPONSE_MS_MAX) }));
 }
 
 export async function readMembers(): Promise<readonly Member[]> {

@@ -62,8 +62,8 @@ function Cluster({ session, may, isShown }: PageProps): VNode {
       {write && (
         <div class="notice warning bar">
           <span>
-            A write has run for {write.elapsed_seconds.toFixed(0)} s, and holds up all others:{" "}
-            <code>{write.sql}</code>
+            A write{write.database && ` to ${write.database}`} has run for{" "}
+            {write.elapsed_seconds.toFixed(0)} s, and holds up all others: <code>{write.sql}</code>
           </span>
           {may("leader-ops") && (
             <button

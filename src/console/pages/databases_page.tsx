@@ -1,35 +1,72 @@
 /** The Databases page: lists, creates and forks databases, and links to the console of each. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { getJson } from "../api/cluster.ts";
+import type { DatabaseOrder } from "../../base/named_database.ts";
 import { request } from "../api/http.ts";
 import { Confirm } from "../parts/confirm.tsx";
 import { useLoaded } from "../parts/hooks.ts";
-import { ErrorText, Needs } from "../parts/notices.tsx";
+import { bytesText, countText, durationText, ErrorText, Needs } from "../parts/notices.tsx";
 import type { PageProps } from "./page.ts";
 
+interface Usage {
+  readonly name: string;
+  readonly size_bytes: number | null;
+  readonly max_db_size: number | null;
+  readonly recent_requests: number;
+  readonly recent_seconds: number;
+}
+
 interface Listed {
-  readonly namespaces: readonly { readonly name: string }[];
+  readonly namespaces: readonly Usage[];
   readonly next: string | null;
 }
 
 const PAGE_LENGTH = 100;
 
-export function DatabasesPage({ may, isShown }: PageProps): VNode | null {
+const FIGURES = [
+  {
+    order: "size",
+    title: "Size",
+    text: ({ size_bytes: size }: Usage) => size === null ? "unknown" : bytesText(size),
+  },
+  {
+    order: "quota",
+    title: "Quota",
+    text: ({ max_db_size: size }: Usage) => size === null ? "none" : bytesText(size),
+  },
+  {
+    order: "requests",
+    title: "Requests",
+    text: (usage: Usage) => countText(usage.recent_requests),
+  },
+  { order: "time", title: "Time", text: (usage: Usage) => durationText(usage.recent_seconds) },
+] as const;
+
+export function DatabasesPage({ may, isShown, session }: PageProps): VNode | null {
   const [after, setAfter] = useState("");
   const [added, setAdded] = useState<{ readonly source?: string }>();
+  const [sort, setSort] = useState<DatabaseOrder>("name");
+  const sortBy = (order: DatabaseOrder): void => {
+    setSort(order);
+    setAfter("");
+  };
   const isRead = isShown && may("databases");
   const { value, error } = useLoaded(
-    async () =>
+    async (): Promise<Listed | undefined> =>
       isRead
-        ? await getJson<Listed>(
-          `/v1/namespaces?limit=${PAGE_LENGTH}&after=${encodeURIComponent(after)}`,
+        ? JSON.parse(
+          await request(
+            `/v1/namespaces?sort=${sort}&limit=${PAGE_LENGTH}&after=${encodeURIComponent(after)}`,
+          ),
         )
         : undefined,
-    [isRead, after, added],
+    [isRead, after, sort, added],
   );
   if (!isRead) return isShown ? <Needs permission="databases" /> : null;
-  const names = ["default", ...value?.namespaces.map(({ name }) => name) ?? []];
+  const rows = [
+    { name: "default", usage: undefined },
+    ...value?.namespaces.map((usage) => ({ name: usage.name, usage })) ?? [],
+  ];
   return (
     <>
       <div class="bar">
@@ -46,15 +83,34 @@ export function DatabasesPage({ may, isShown }: PageProps): VNode | null {
         <button type="button" onClick={() => setAdded({})}>New database</button>
       </div>
       <ErrorText text={error} />
+      <p>Requests and time are those of node {session.node}, in the last 5 to 10 minutes.</p>
       <div class="card">
-        <table>
+        <table class="statements">
+          <thead>
+            <tr>
+              {[{ order: "name", title: "Name" } as const, ...FIGURES].map(({ order, title }) => (
+                <th
+                  key={order}
+                  aria-sort={order !== sort
+                    ? "none"
+                    : order === "name"
+                    ? "ascending"
+                    : "descending"}
+                >
+                  <button type="button" onClick={() => sortBy(order)}>{title}</button>
+                </th>
+              ))}
+              <th />
+            </tr>
+          </thead>
           <tbody>
-            {names.map((name) => (
+            {rows.map(({ name, usage }) => (
               <tr key={name}>
                 <td>
                   <a href={consoleOf(name)}>{name}</a>
                 </td>
-                <td>
+                {FIGURES.map(({ order, text }) => <td key={order}>{usage && text(usage)}</td>)}
+                <td class="actions">
                   <button
                     type="button"
                     aria-label={`Fork ${name}`}

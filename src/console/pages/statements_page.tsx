@@ -9,7 +9,7 @@ import { readOnlyQuery } from "../api/connection.ts";
 import { request } from "../api/http.ts";
 import { Confirm } from "../parts/confirm.tsx";
 import { useLoaded } from "../parts/hooks.ts";
-import { ErrorText, Needs } from "../parts/notices.tsx";
+import { countText, durationText, ErrorText, Needs } from "../parts/notices.tsx";
 import { Plan } from "../parts/plan.tsx";
 import type { PageProps } from "./page.ts";
 
@@ -40,11 +40,17 @@ export function StatementsPage({ may, isShown, session }: PageProps): VNode {
   const [sort, setSort] = useState({ by: FIGURES[1] as typeof FIGURES[number], sign: -1 });
   const [opened, setOpened] = useState<string>();
   const [isResetting, setResetting] = useState(false);
-  const missing = ["status", "query"].find((permission) => !may(permission));
+  // Without a name, the route shows the default database, even to a user with a home database.
+  const headers = session.database ? { "x-namespace": session.database } : {};
+  const missing = (session.database ? ["query"] : ["status", "query"]).find((permission) =>
+    !may(permission)
+  );
   const isRead = isShown && missing === undefined;
   const { value: shapes, error } = useLoaded(
     async () =>
-      isRead ? (await getJson<{ statements: Shape[] }>("/statements")).statements : undefined,
+      isRead
+        ? (await getJson<{ statements: Shape[] }>("/statements", headers)).statements
+        : undefined,
     [isRead, readCount],
   );
   if (missing !== undefined) return <Needs permission={missing} />;
@@ -122,7 +128,7 @@ export function StatementsPage({ may, isShown, session }: PageProps): VNode {
         <Confirm
           title="Reset the statistics?"
           verb="Reset"
-          action={() => request("/statements", { method: "DELETE" }).then(refresh)}
+          action={() => request("/statements", { method: "DELETE", headers }).then(refresh)}
           onClose={() => setResetting(false)}
         >
           <p>Node {session.node} begins to count again, for all users.</p>
@@ -145,13 +151,4 @@ function PlanRow({ sql }: { readonly sql: string }): VNode {
       </td>
     </tr>
   );
-}
-
-function countText(count: number): string {
-  return count.toLocaleString("en");
-}
-
-function durationText(seconds: number): string {
-  const [amount, unit] = seconds < 1 ? [seconds * 1000, "ms"] : [seconds, "s"];
-  return `${amount.toLocaleString("en", { maximumSignificantDigits: 3 })} ${unit}`;
 }

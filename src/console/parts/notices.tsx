@@ -23,3 +23,12 @@ export function bytesText(bytes: number): string {
   const power = Math.min(4, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
   return `${Number((bytes / 1000 ** power).toFixed(1))} ${["B", "kB", "MB", "GB", "TB"][power]}`;
 }
+
+export function countText(count: number): string {
+  return count.toLocaleString("en");
+}
+
+export function durationText(seconds: number): string {
+  const [amount, unit] = seconds < 1 ? [seconds * 1000, "ms"] : [seconds, "s"];
+  return `${amount.toLocaleString("en", { maximumSignificantDigits: 3 })} ${unit}`;
+}

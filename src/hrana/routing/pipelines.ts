@@ -10,7 +10,7 @@ import type { Users } from "../../auth/users.ts";
 import { runInBackground } from "../../base/background.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { formatDuration } from "../../base/duration.ts";
-import { notLeader } from "../../base/errors.ts";
+import { isCode, notLeader } from "../../base/errors.ts";
 import type { StreamCall } from "../../command/request.ts";
 import type { DatabasesPort, StreamsPort } from "../../node/client_ports.ts";
 import {
@@ -226,7 +226,15 @@ export class Pipelines {
     const { users, databases } = this.#options;
     const database = id === undefined ? undefined : await databases.require(id);
     const refusal = "remote query not authorized";
-    await users?.assertAllows(credentials, { permissions: ["query"], refusal }, database);
+    await users?.assertAllows(credentials, { permissions: ["query"], refusal }, database).catch(
+      async (error) => {
+        // A client that has lost its access could not even roll back, and may hold the write lock.
+        if (isCode(error, "unauthorized")) {
+          this.#registry.take((await readPipeline(body)).baton ?? "", id)?.close();
+        }
+        throw error;
+      },
+    );
     const mayWrite = await users?.allows(credentials, ["execute"], "forwarded", database) ?? true;
     let caller: Caller | undefined;
     const onAbort = (): void => caller?.disconnect();

@@ -2,28 +2,30 @@
  * Status and administration endpoints: /status, /nodes, /leader, /readyz, /snapshot, /reap,
  * /debug/vars, /metrics, /statements, /history/flush, /licenses.
  */
-import { formatDuration } from "../../base/duration.ts";
+import type { Users } from "../../auth/users.ts";
 import { unreachable } from "../../base/assert.ts";
+import { formatDuration } from "../../base/duration.ts";
 import { OperatingError } from "../../base/errors.ts";
+import type { MemberHealth } from "../../node/status/member_health.ts";
 import type { Readiness } from "../../node/status/node_report.ts";
 import { statementCosts } from "../../telemetry/statement_counters.ts";
+import type { StatusTree } from "../../telemetry/status_tree.ts";
 import type { Counters } from "../counters.ts";
 import type { AdminPort, NodesEntry } from "../database_port.ts";
-import type { StatusTree } from "../../telemetry/status_tree.ts";
-import { adminErrorResponse } from "../response/error_response.ts";
 import type { Exchange } from "../exchange.ts";
+import { adminErrorResponse } from "../response/error_response.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
 import { historyStatus } from "../response/history_status.ts";
 import { prettyJson } from "../response/pretty_json.ts";
 import { JSON_TYPE, type Responses } from "../response/responses.ts";
 import type { WriteQueues } from "../write_queues.ts";
-import type { MemberHealth } from "../../node/status/member_health.ts";
 
 /** The endpoints that run no SQL. */
 export class AdminEndpoints {
   readonly #admin: AdminPort;
   readonly #responses: Responses;
   readonly #counters: Counters;
+  readonly #users: Users | undefined;
   readonly #queue: WriteQueues;
   readonly #httpStatus: { readonly [key: string]: StatusTree };
   readonly #commandLine: readonly string[];
@@ -32,6 +34,7 @@ export class AdminEndpoints {
     readonly admin: AdminPort;
     readonly responses: Responses;
     readonly counters: Counters;
+    readonly users: Users | undefined;
     readonly queue: WriteQueues;
     /** The `http` section of /status, except for the queue. */
     readonly httpStatus: { readonly [key: string]: StatusTree };
@@ -41,6 +44,7 @@ export class AdminEndpoints {
     this.#admin = options.admin;
     this.#responses = options.responses;
     this.#counters = options.counters;
+    this.#users = options.users;
     this.#queue = options.queue;
     this.#httpStatus = options.httpStatus;
     this.#commandLine = options.commandLine;
@@ -89,29 +93,34 @@ export class AdminEndpoints {
   }
 
   /** GET /running-write. */
-  async runningWrite({ options: { pretty } }: Exchange): Promise<Response> {
+  async runningWrite({ sender, client, options: { pretty } }: Exchange): Promise<Response> {
     const write = await this.#admin.runningWrite();
     if (write === undefined) return this.#responses.json("null");
-    const { index, sql, state, elapsedMs, limitMs } = write;
+    const { index, sql, database, state, elapsedMs, limitMs } = write;
+    // The permissions for this route cover only the default database.
+    const isHidden = database !== undefined &&
+      await this.#users?.allows(sender?.credentials, ["query"], client, { name: database }) ===
+        false;
     const limit = limitMs === undefined ? null : limitMs / 1000;
     const text = JSON.stringify({
       index,
-      sql,
+      sql: isHidden ? "" : sql,
       state,
       elapsed_seconds: elapsedMs / 1000,
       limit_seconds: limit,
+      database,
     });
     return this.#responses.json(pretty ? prettyJson(text) : text);
   }
 
   /** GET and DELETE /statements. */
-  statements({ request, options: { pretty } }: Exchange): Response {
+  statements({ request, database, options: { pretty } }: Exchange): Response {
     if (request.method === "DELETE") {
-      statementCosts().clear();
+      statementCosts(database?.id).clear(database?.id);
       return this.#responses.empty({ status: 200 });
     }
     const seconds = (ms: number): number => Number((ms / 1000).toFixed(9));
-    const statements = statementCosts().list().map((
+    const statements = statementCosts(database?.id).list(database?.id).map((
       { sql, calls, totalMs, worstMs, rows, conflicts },
     ) => (
       {
@@ -147,6 +156,10 @@ export class AdminEndpoints {
   /** POST /snapshot. */
   async snapshot(exchange: Exchange): Promise<Response> {
     this.#counters.add("user_snapshots");
+    if (new URLSearchParams(exchange.query).has("purge")) {
+      await this.#admin.purgeLog();
+      return this.#responses.json('{"purged":true}');
+    }
     const { trailingLogs } = exchange.options;
     const outcome = await this.#admin.snapshot({ trailingLogs });
     return this.#responses.empty({ status: outcome === "taken" ? 200 : 204 });
@@ -248,6 +261,8 @@ function healthJson({ backup, history, ...health }: MemberHealth): string {
     requests: health.requests,
     request_microseconds: health.requestMicroseconds,
     alarms: health.alarms,
+    ready: health.isReady,
+    damaged_databases: health.damagedCount,
     backup: backup && {
       destination: backup.destination,
       interval: backup.interval,

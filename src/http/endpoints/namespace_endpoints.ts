@@ -17,9 +17,9 @@ import { unknownNamespace } from "../request/namespace.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import type { Responses } from "../response/responses.ts";
+import { listNamespaces, type NamespaceListOptions } from "./namespace_list.ts";
 
 const PATH = /^\/v1\/namespaces(?:\/([^/]+)(?:\/(create|config|stats)|\/(fork)\/([^/]+))?)?\/?$/;
-const PAGE_LENGTH_MAX = 1_000;
 const EPOCH_BYTES = 12;
 const CHANGES: ReadonlySet<string> = new Set(["POST create", "POST fork", "POST config", "DELETE"]);
 
@@ -29,7 +29,7 @@ interface Change {
   readonly client: CatalogClient;
 }
 
-export interface NamespaceEndpointsOptions extends DatabaseAccessOptions {
+export interface NamespaceEndpointsOptions extends DatabaseAccessOptions, NamespaceListOptions {
   readonly responses: Responses;
   readonly bodies: BodyReader;
   readonly entropy: Entropy;
@@ -60,7 +60,9 @@ export class NamespaceEndpoints {
     if (path === undefined) return responses.empty({ status: 404 });
     const call = `${exchange.request.method} ${verb ?? fork ?? ""}`.trim();
     if (name === undefined) {
-      return call === "GET" ? await this.#list(exchange) : responses.empty({ status: 405 });
+      return call === "GET"
+        ? await listNamespaces(exchange, this.#options)
+        : responses.empty({ status: 405 });
     }
     const { body, client } = CHANGES.has(call)
       ? await this.#readChange(exchange, [call, name, target])
@@ -101,24 +103,6 @@ export class NamespaceEndpoints {
       return settingsJson(result ?? { ...database.settings, ...settings });
     }
     return responses.empty({ status: 405 });
-  }
-
-  async #list({ query }: Exchange): Promise<object> {
-    const parameters = new URLSearchParams(query);
-    const [after, limit] = [
-      parameters.get("after") ?? "",
-      Number(parameters.get("limit") ?? PAGE_LENGTH_MAX),
-    ];
-    if (!Number.isInteger(limit) || limit < 1 || limit > PAGE_LENGTH_MAX) {
-      throw new OperatingError("bad_request", `limit must be from 1 to ${PAGE_LENGTH_MAX}`);
-    }
-    const rest = (await this.#options.databases.list()).filter(({ name }) => name > after)
-      .sort((left, right) => left.name < right.name ? -1 : 1);
-    const namespaces = rest.slice(0, limit).map(({ name, settings }) => ({
-      name,
-      ...settingsJson(settings),
-    }));
-    return { namespaces, next: rest.length > limit ? namespaces.at(-1)?.name : null };
   }
 
   async #fork(

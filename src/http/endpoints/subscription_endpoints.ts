@@ -1,5 +1,6 @@
 /** /db/changes and /db/live: a subscription as lines of JSON, or as server-sent events. */
 import { EXPIRED } from "../../auth/tokens.ts";
+import { accessRemoved, type Users } from "../../auth/users.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { decodeBody, FORMAT } from "../../command/request.ts";
@@ -61,6 +62,7 @@ const EVENTS = new Framing({
 
 export interface SubscriptionEndpointsOptions {
   readonly databases: Pick<DatabasesPort, "assertOpen" | "untilKnown">;
+  readonly users?: Users | undefined;
   readonly subscriptions: SubscriptionsPort;
   readonly responses: Responses;
   readonly unread: UnreadResponses;
@@ -140,13 +142,14 @@ export class SubscriptionEndpoints {
     return response;
   }
 
-  /** Asks for a message only when the client has taken the last one. Ends when its token expires. */
+  /** Asks for a message only when the client has taken the last one. Ends when its access does. */
   #stream(
     subscription: Subscription,
     framing: Framing,
-    { grant, database }: Exchange,
+    { grant, database, sender }: Exchange,
   ): ReadableStream<Uint8Array> {
-    const { unread, clock, databases } = this.#options;
+    const { unread, clock, databases, users } = this.#options;
+    let checkedVersion = 0;
     const untilMs = grant?.untilMs ?? Infinity;
     let expiry: Timer | undefined;
     const expire = (): void => abort(new OperatingError("unauthorized", EXPIRED.message));
@@ -176,6 +179,12 @@ export class SubscriptionEndpoints {
           const message = await subscription.next();
           // A live query may see an entry early. Change events are read only up to the applied index.
           if (database !== undefined) await databases.untilKnown(indexIn(message.lines));
+          if (users !== undefined && users.version !== checkedVersion) {
+            checkedVersion = users.version;
+            if (!await users.allows(sender?.credentials, ["query"], undefined, database)) {
+              throw accessRemoved();
+            }
+          }
           const bytes = framing.bytes(message);
           if (isOver) return;
           if (database !== undefined) databases.assertOpen(database);

@@ -14,6 +14,7 @@ export function settingsJson(settings: DatabaseSettings): Record<string, unknown
     block_reads: settings.blocksReads,
     block_writes: settings.blocksWrites,
     block_reason: settings.blockReason || null,
+    delete_protection: settings.isProtected === true,
     max_db_size: settings.sizeBytesMax || null,
     max_write_time: formatDuration(settings.writeMsMax),
     name_tokens: settings.acceptsNameTokens,
@@ -47,6 +48,8 @@ function settingOf([key, value]: [string, unknown], newEpoch: string): Partial<D
       return { blocksReads: flag() };
     case "block_writes":
       return { blocksWrites: flag() };
+    case "delete_protection":
+      return { isProtected: flag() };
     case "name_tokens":
       return { acceptsNameTokens: flag() };
     case "revoke_tokens":

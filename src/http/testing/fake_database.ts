@@ -15,8 +15,8 @@ import type {
 } from "../../command/request.ts";
 import type { DatabasesPort, StreamsPort } from "../../node/client_ports.ts";
 import type { Readiness } from "../../node/status/node_report.ts";
-import type { AdminPort, DatabasePort, NodesEntry, SubscriptionsPort } from "../database_port.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
+import type { AdminPort, DatabasePort, NodesEntry, SubscriptionsPort } from "../database_port.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
 export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort {
@@ -125,6 +125,10 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
 
   snapshot(argument: unknown): Promise<"taken" | "nothing_new"> {
     return this.#reply("snapshot", { argument, reply: this.snapshotOutcome });
+  }
+
+  purgeLog(): Promise<void> {
+    return this.#reply("purgeLog", { argument: undefined, reply: undefined });
   }
 
   variables(): { readonly [name: string]: StatusTree } {

@@ -22,6 +22,9 @@ export class SocketEndpoint {
     const { clock } = options;
     const disconnects = new DelayedCalls({ clock, delayMs: DISCONNECT_WATCH_DELAY_MS });
     this.#options = { ...options, disconnects };
+    options.users?.onReplaced(() => {
+      for (const session of this.#sessions) session.checkAccess();
+    });
   }
 
   /** GET / with `Upgrade: websocket`. A client that offers no subprotocol speaks hrana1. */

@@ -3,21 +3,22 @@
  * socket_requests.ts runs its requests.
  */
 import { Buffer } from "node:buffer";
+import type { Permission } from "../../auth/permission.ts";
 import { EXPIRED } from "../../auth/tokens.ts";
-import type { Origin } from "../../auth/users.ts";
+import { accessRemoved, type Origin } from "../../auth/users.ts";
 import { runInBackground } from "../../base/background.ts";
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
+import { protocolErrorOf, requestError } from "../../hrana/protocol/errors.ts";
+import { integerOf, protocolError, type Unchecked } from "../../hrana/protocol/request.ts";
+import type { ServerMessage, SocketEncoding } from "../../hrana/protocol/socket_messages.ts";
+import type { CallerOptions } from "../../hrana/stream/caller.ts";
 import type { Timer } from "../../os/clock.ts";
 import { admitToDatabase, type DatabaseAccessOptions } from "../database_access.ts";
 import { BODY_IDLE_MS_MAX, SOCKET_REQUESTS_MAX, UNREAD_BYTES_MAX } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { UnreadResponses } from "../response/result_stream.ts";
 import type { ServerSocket, SocketListener, SocketMessage } from "../server/websocket.ts";
-import type { CallerOptions } from "../../hrana/stream/caller.ts";
-import { protocolErrorOf, requestError } from "../../hrana/protocol/errors.ts";
-import { integerOf, protocolError, type Unchecked } from "../../hrana/protocol/request.ts";
-import type { ServerMessage, SocketEncoding } from "../../hrana/protocol/socket_messages.ts";
 import { SocketRequests, type SocketRequestsOptions } from "./socket_requests.ts";
 
 /** WebSocket close codes (RFC 6455), by the error that ends the session. */
@@ -106,6 +107,20 @@ export class SocketSession implements SocketListener {
     this.#state = "draining";
     this.#accessTimer.cancel();
     runInBackground(this.#end(cause).finally(this.#ended.resolve), requestFailure);
+  }
+
+  /** Closes the socket if its `hello` would now get less access. Later messages wait for this check. */
+  checkAccess(): void {
+    this.#started = this.#started.then(async () => {
+      if (this.#user === undefined || this.#state !== "open") return;
+      const { credentials, database, mayWrite } = this.#user;
+      const needs: readonly Permission[] = mayWrite ? ["query", "execute"] : ["query"];
+      if (await this.#options.users?.allows(credentials, needs, this.#peer.origin, database)) {
+        return;
+      }
+      this.drain(accessRemoved());
+    });
+    runInBackground(this.#started, (error) => this.#fail(error));
   }
 
   async #serve(message: SocketMessage): Promise<void> {

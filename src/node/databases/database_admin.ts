@@ -2,7 +2,12 @@
 import { hasReason } from "../../base/error_reasons.ts";
 import { failureOf, OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
-import { blockedText, nameProblem, nameTakenText } from "../../base/named_database.ts";
+import {
+  blockedText,
+  type DatabaseSettings,
+  nameProblem,
+  nameTakenText,
+} from "../../base/named_database.ts";
 import type { Eventual } from "../../base/when_known.ts";
 import type {
   CatalogCommand,
@@ -25,7 +30,8 @@ import { FORWARD_TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { Loads } from "../load/loads.ts";
 import type { Node } from "../node.ts";
 import type { NamedDatabase, NamedList, QueryPort } from "../ports.ts";
-import { writeRefusal } from "./write_limits.ts";
+import { DatabaseSizes } from "./database_sizes.ts";
+import { dropRefusal, writeRefusal } from "./write_limits.ts";
 
 /**
  * Other nodes find a database in their own list, without asking the leader. A change of what they know is
@@ -53,6 +59,9 @@ export interface DatabaseAdminOptions extends Pick<DataPort, "query"> {
 /** One per process. */
 export class DatabaseAdmin implements DatabasesPort {
   readonly #options: DatabaseAdminOptions;
+  readonly #sizes = new DatabaseSizes();
+  /** The oldest first. */
+  readonly #forks = new Set<{ readonly startedMs: number }>();
 
   constructor(options: DatabaseAdminOptions) {
     this.#options = options;
@@ -113,6 +122,20 @@ export class DatabaseAdmin implements DatabasesPort {
     return this.#list.list();
   }
 
+  sizes(databases: readonly NamedDatabase[]): ReturnType<DatabasesPort["sizes"]> {
+    return this.#sizes.measure(databases, this.#options.opened().stateMachine.readers);
+  }
+
+  nameOf(id = DEFAULT_DATABASE): string | undefined {
+    return id === DEFAULT_DATABASE ? undefined : this.#list.find(id)?.name ?? `#${id}`;
+  }
+
+  get forkAgeMs(): number | undefined {
+    const [oldest] = this.#forks;
+    return oldest &&
+      Math.ceil(this.#options.opened().status.clock.monotonicMs() - oldest.startedMs);
+  }
+
   async usedBytes(database: number | undefined): Promise<number> {
     const { results } = await this.#options.query({
       ...OWN_READ,
@@ -126,6 +149,7 @@ export class DatabaseAdmin implements DatabasesPort {
 
   async create({ name, settings, ...client }: CreateRequest): Promise<CatalogResult> {
     this.#assertMayCreate(name);
+    this.#assertMayProtect(settings);
     const { foreignKeys } = await this.#options.opened().stateMachine.stats();
     return await this.#write({
       kind: "create_database",
@@ -137,6 +161,13 @@ export class DatabaseAdmin implements DatabasesPort {
   }
 
   async fork(request: ForkRequest): Promise<CatalogResult> {
+    const fork = { startedMs: this.#options.opened().status.clock.monotonicMs() };
+    this.#forks.add(fork);
+    return await this.#fork(request).finally(() => this.#forks.delete(fork));
+  }
+
+  async #fork(request: ForkRequest): Promise<CatalogResult> {
+    this.#assertMayProtect(request.settings);
     const { name } = request;
     this.#assertMayCreate(name);
     // The copy must have all acknowledged writes, so this node catches up in any case.
@@ -156,6 +187,7 @@ export class DatabaseAdmin implements DatabasesPort {
     command: ConfigureDatabaseCommand | DropDatabaseCommand,
     client: CatalogClient = {},
   ): Promise<CatalogResult> {
+    if ("settings" in command) this.#assertMayProtect(command.settings);
     const response = await this.#write(command, client);
     const { status, reads } = this.#options.opened();
     await status.clock.sleep(SETTLE_MS);
@@ -165,6 +197,14 @@ export class DatabaseAdmin implements DatabasesPort {
   }
 
   async drop(name: string, client: CatalogClient): Promise<boolean> {
+    // A new leader may not have applied the database's protection yet, but a full disk must not prevent a drop.
+    await Promise.race([
+      failureOf(this.#options.catchUp()),
+      this.#options.opened().status.clock.sleep(OWN_APPLY_MS_MAX),
+    ]);
+    const refusal = dropRefusal(this.#list.find(name));
+    if (refusal !== undefined && await this.recall(client) === undefined) throw refusal;
+    if (refusal !== undefined) return true;
     // A node with a full disk may be unable to catch up, so it first tries the id that it knows.
     // Only a command with a request id reports that this id is outdated.
     const known = this.#hasRequestIds ? this.#list.find(name) : undefined;
@@ -205,6 +245,15 @@ export class DatabaseAdmin implements DatabasesPort {
     throw new OperatingError(
       "conflict",
       "Cannot create a database while the cluster has nodes before Dust 0.5: finish the upgrade first",
+    );
+  }
+
+  /** An older leader would ignore the setting. */
+  #assertMayProtect({ isProtected }: Partial<DatabaseSettings>): void {
+    if (isProtected !== true || this.#hasRequestIds) return;
+    throw new OperatingError(
+      "conflict",
+      "Cannot set delete_protection while the cluster has nodes before Dust 0.6: finish the upgrade first",
     );
   }
 

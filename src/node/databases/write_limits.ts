@@ -4,10 +4,11 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { blockedText, type DatabaseSettings } from "../../base/named_database.ts";
-import { LITTLE_ENDIAN, OFFSET } from "../../command/command_format.ts";
+import { decodeCommand } from "../../command/command_decoder.ts";
+import { KIND, LITTLE_ENDIAN, OFFSET } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import { findStatement } from "../../sql_text/statements.ts";
-import type { NamedDatabase } from "../ports.ts";
+import type { NamedDatabase, NamedList } from "../ports.ts";
 
 /** The statements that can add data. */
 const GROWING: ReadonlySet<string> = new Set([
@@ -60,6 +61,23 @@ export function writeRefusal(
     if (settings.blocksWrites || findStatement(sql, GROWING) !== undefined) return refusal;
   }
   return undefined;
+}
+
+export function dropRefusal(database: NamedDatabase | undefined): OperatingError | undefined {
+  if (database?.settings.isProtected !== true) return undefined;
+  return new OperatingError(
+    "bad_request",
+    `Cannot drop the database ${database.name}: first set its delete_protection to false`,
+  );
+}
+
+/** Refuses a drop here and not in apply, because a history and healing take every drop in the log for done. */
+export function limitDrop(
+  payload: Uint8Array,
+  named: Pick<NamedList, "find">,
+): OperatingError | undefined {
+  const command = payload[OFFSET.kind] === KIND.dropDatabase ? decodeCommand(payload) : undefined;
+  return command?.kind === "drop_database" ? dropRefusal(named.find(command.id)) : undefined;
 }
 
 export function quotaRefusal(

@@ -2,16 +2,18 @@
  * Shows long writes (A4) to the operator: the one that this node is running, and how many were
  * aborted. Every replica runs a long write, so each node reports its own run.
  */
+import { runInBackground } from "../../base/background.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
-import { isForNamedDatabase } from "../../command/database_id.ts";
+import { databaseOf } from "../../command/database_id.ts";
 import type { RunningWrite } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import { counter, gauge } from "../../telemetry/prometheus.ts";
 import type { StatusTree } from "../../telemetry/status_tree.ts";
 import type { ApplyQueue } from "../apply/apply_queue.ts";
+import type { DatabasesPort } from "../client_ports.ts";
 import type { NodeObserver } from "../node.ts";
 import type { Decision, LogPort } from "../ports.ts";
 
@@ -23,6 +25,8 @@ export const SQL_BYTES_MAX = 1_000;
 
 const SEPARATOR = "; ";
 
+type Content = Pick<RunningWrite, "sql" | "database">;
+
 export interface LongWritesOptions {
   readonly applyQueue: Pick<ApplyQueue, "longWrite" | "pending" | "appliedIndex">;
   readonly log: Pick<LogPort, "read">;
@@ -31,7 +35,9 @@ export interface LongWritesOptions {
   readonly maxWriteMs: number;
   /** Called once for a write that has run for SLOW_WRITE_MS. */
   readonly onSlow: (write: Omit<RunningWrite, "sql">) => void;
-  readonly onAborted: (decision: Decision) => void;
+  readonly onAborted: (decision: Decision & Pick<RunningWrite, "database">) => void;
+  readonly nameOf: DatabasesPort["nameOf"];
+  readonly onFatal: (error: unknown) => void;
 }
 
 /** One per node. */
@@ -41,7 +47,7 @@ export class LongWrites implements NodeObserver {
   #abortedIndex = 0;
   #abortedCount = 0;
   /** Cached, because the entry may be large and the operator may poll. */
-  #shown: { readonly index: number; readonly sql: string } | undefined;
+  #shown: { readonly index: number; readonly content: Content } | undefined;
 
   constructor(options: LongWritesOptions) {
     this.#options = options;
@@ -52,7 +58,7 @@ export class LongWrites implements NodeObserver {
     if (write === undefined || write.elapsedMs < SLOW_WRITE_MS) return;
     if (write.index === this.#slowIndex) return;
     this.#slowIndex = write.index;
-    this.#options.onSlow(write);
+    this.#report(write, this.#options.onSlow);
   }
 
   onDecision(decision: Decision): void {
@@ -60,7 +66,7 @@ export class LongWrites implements NodeObserver {
     if (decision.decision !== "abort" || decision.index === this.#abortedIndex) return;
     this.#abortedIndex = decision.index;
     this.#abortedCount += 1;
-    this.#options.onAborted(decision);
+    this.#report(decision, this.#options.onAborted);
   }
 
   /** The long or blocked write that holds up this node's apply, if any. */
@@ -68,7 +74,7 @@ export class LongWrites implements NodeObserver {
     const write = this.#current();
     return write === undefined
       ? undefined
-      : { ...write, sql: await this.#sqlAt(logIndex(write.index)) };
+      : { ...write, ...await this.#contentAt(logIndex(write.index)) };
   }
 
   /** Has no SQL, because the `status` permission gives no access to data. */
@@ -100,21 +106,32 @@ export class LongWrites implements NodeObserver {
     return { index, state: longWrite.state, elapsedMs, limitMs: timeoutMs || maxWriteMs };
   }
 
-  async #sqlAt(index: LogIndex): Promise<string> {
-    if (this.#shown?.index === index) return this.#shown.sql;
+  /** Adds the database, which only the entry tells. */
+  #report<Event extends { readonly index: number }>(
+    event: Event,
+    listener: (event: Event & Content) => void,
+  ): void {
+    const reported = this.#contentAt(logIndex(event.index)).then((content) =>
+      listener({ ...event, ...content })
+    );
+    runInBackground(reported, this.#options.onFatal);
+  }
+
+  async #contentAt(index: LogIndex): Promise<Content> {
+    if (this.#shown?.index === index) return this.#shown.content;
     const range = { from: index, to: logIndex(index + 1), sizeBytesMax: Infinity };
     // No entry is found if a snapshot from the leader has just replaced the log.
     const [entry] = await this.#options.log.read(range);
     const sql = entry === undefined ? "" : shortSqlOf(entry.payload);
-    this.#shown = { index, sql };
-    return sql;
+    const database = entry && this.#options.nameOf(databaseOf(entry.payload));
+    this.#shown = { index, content: { sql, ...database && { database } } };
+    return this.#shown.content;
   }
 }
 
 /** The beginning of a command's statements, without the values of their parameters. */
 function shortSqlOf(payload: Uint8Array): string {
-  // The permissions for this route cover only the default database.
-  if (kindByteOf(payload) !== KIND.execute || isForNamedDatabase(payload)) return "";
+  if (kindByteOf(payload) !== KIND.execute) return "";
   const reader = new CommandReader();
   reader.open(payload);
   const texts: string[] = [];

@@ -36,6 +36,8 @@ function setUp(statements: readonly unknown[] = ["SELECT 1"]): Setup {
     log: { read: () => Promise.resolve([{ payload } as unknown as LogEntry]) },
     clock,
     maxWriteMs: 300_000,
+    nameOf: () => undefined,
+    onFatal: reportError,
     onSlow: ({ index }) => logged.push(`slow ${index}`),
     onAborted: ({ index, reason }) => logged.push(`${reason} ${index}`),
   });
@@ -73,10 +75,11 @@ Deno.test("LongWrites shows SQL without parameter values, and shortens it betwee
   );
 });
 
-Deno.test("LongWrites logs a slow write once, and logs and counts each abort once", () => {
+Deno.test("LongWrites logs a slow write once, and logs and counts each abort once", async () => {
   const { clock, logged, writes } = setUp();
   clock.advance(SLOW_WRITE_MS - 1);
   writes.onTick();
+  await writes.running();
   strictEqual(logged.length, 0);
   clock.advance(1);
   writes.onTick();
@@ -84,6 +87,7 @@ Deno.test("LongWrites logs a slow write once, and logs and counts each abort onc
   for (const decision of [runOf(6), abortOf(7, "late"), abortOf(7, "late")]) {
     writes.onDecision(decision);
   }
+  await writes.running();
   deepStrictEqual(logged, ["slow 7", "late 7"]);
   match(writes.metricsText(), /^dust_writes_aborted_total 1$/m);
 });

@@ -11,6 +11,12 @@ export interface Traffic {
 export interface MemberHealth extends Traffic {
   readonly appliedIndex: number;
   readonly commitIndex: number;
+  /** Absent before 0.6.0, like `damagedCount`. */
+  readonly isReady?: boolean | undefined;
+  /** The named databases that are damaged or missing (V3). */
+  readonly damagedCount?: number | undefined;
+  /** @see DatabasesPort.forkAgeMs */
+  readonly forkAgeMs?: number | undefined;
   /** What is wrong, in words for an operator. Each follows the node's name and a colon. */
   readonly alarms: readonly string[];
   /** Absent without automatic backups. */

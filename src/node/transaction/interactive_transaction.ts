@@ -170,9 +170,11 @@ export class InteractiveTransaction implements Transaction {
       return this.#failure ?? error;
     }
     const { writes, contention } = this.#host;
-    const culprit = this.#options.database ? undefined : this.#writes?.culprit;
+    const [{ database }, culprit] = [this.#options, this.#writes?.culprit];
     writes.transactionCounts.conflicts += 1;
-    if (culprit !== undefined) statementCosts().addConflict(hashShape(shapeOf(culprit.sql)));
+    if (culprit !== undefined) {
+      statementCosts(database).addConflict(hashShape(shapeOf(culprit.sql)), database);
+    }
     if (this.#attempt !== undefined) contention.onConflict(this.#attempt);
     return error;
   }

@@ -12,7 +12,7 @@ import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { ConfChange } from "../../raft/membership/conf_change.ts";
-import { limitWrite } from "../databases/write_limits.ts";
+import { limitDrop, limitWrite } from "../databases/write_limits.ts";
 import type { EventLoop } from "../event_loop.ts";
 import { REPORT_INTERVAL_MS } from "../impairment/link_meter.ts";
 import type { ReplicaHealth } from "../integrity/replica_health.ts";
@@ -331,7 +331,9 @@ export class WriteGate implements Writes {
     const { payload, format = 0, isUrgent, isPatient, onProposed, refusal } = proposal;
     const id = databaseOf(payload);
     const database = id === DEFAULT_DATABASE ? undefined : this.#options.named.find(id);
-    const refused = database && (this.#faultRefusal(id) ?? limitWrite(payload, database));
+    const refused = database
+      ? this.#faultRefusal(id) ?? limitWrite(payload, database)
+      : limitDrop(payload, this.#options.named);
     if (refused !== undefined) return Promise.reject(refused);
     const { queueDeadlineMs, deadlineMs } = this.#deadlines(waitMsMax);
     return new Promise((resolve, reject) => {

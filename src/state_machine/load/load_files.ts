@@ -145,7 +145,7 @@ export class LoadFiles implements LoadPort {
   ): ReturnType<LoadPort["copyDatabase"]> {
     const path = this.#newUpload(id);
     const { foreignKeys } = await this.#copyTo(path, options.database);
-    await this.#prepareCopy({ path, script: undefined }, options);
+    await this.#prepareCopy({ path, script: undefined, isFork: true }, options);
     return { id, sizeBytes: fileBytes(path), foreignKeys };
   }
 
@@ -160,7 +160,7 @@ export class LoadFiles implements LoadPort {
   }
 
   #prepareCopy(
-    job: Pick<PrepareJob, "path" | "script">,
+    job: Pick<PrepareJob, "path" | "script" | "isFork">,
     options: LoadControl & Pick<ScriptOptions, "database">,
   ): Promise<PrepareReply> {
     return this.#prepare(job, options).catch(async (error) => {
@@ -169,7 +169,7 @@ export class LoadFiles implements LoadPort {
   }
 
   async #prepare(
-    job: Pick<PrepareJob, "path" | "script">,
+    job: Pick<PrepareJob, "path" | "script" | "isFork">,
     { signal, onProgress }: LoadControl,
   ): Promise<PrepareReply> {
     const { clock, live, featureLevel } = this.#options;

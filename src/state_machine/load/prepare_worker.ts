@@ -11,13 +11,14 @@ import { RandomSource } from "../determinism/random_source.ts";
 import { isDiskFull } from "../disk_full.ts";
 import { copyState } from "../storage/state_file.ts";
 import { asRefusal } from "../thread_errors.ts";
+import { eraseDeletedContent } from "./deleted_content.ts";
 import { prepareFile } from "./prepare_file.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
 import { runScript } from "./script_runner.ts";
 import { WorkFile } from "./work_file.ts";
 
 export function prepare(
-  { library, path, script, control, featureLevel }: PrepareJob,
+  { library, path, script, control, featureLevel, isFork }: PrepareJob,
 ): PrepareReply {
   const file = new WorkFile({
     library: openLibrary(library),
@@ -30,6 +31,7 @@ export function prepare(
     : runScript(file, { ...script, random: newRandomSource() });
   if (isFailed) return { kind: "script_failed", ...outcome, freeBytes: 0 };
   prepareFile(file, featureLevel);
+  if (isFork === true) eraseDeletedContent(file);
   using connection = file.open();
   const numberOf = (pragma: string): number => Number(connection.query(`PRAGMA ${pragma}`)[0]?.[0]);
   return {

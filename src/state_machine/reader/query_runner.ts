@@ -17,20 +17,21 @@ import {
   type RequestBody,
   type ResultFormat,
 } from "../../command/request.ts";
+import { firstKeyword } from "../../sql_text/statements.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { hasHitMemoryLimit, setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import type { StatementRun } from "../../telemetry/statement_costs.ts";
-import { CdcReader } from "../system_tables/cdc_reader.ts";
-import { foreignKeyDefaults } from "../system_tables/state_record.ts";
+import {
+  addToCounter,
+  databaseActivity,
+  statementCosts,
+} from "../../telemetry/statement_counters.ts";
+import { ENTRY_STACK_BYTES, ENTRY_STACK_FACTOR } from "../determinism/replicated_limits.ts";
+import { STREAM_CHUNK_BYTES } from "../limits.ts";
 import { hranaDescription } from "../results/hrana_result.ts";
 import type { JsonWriter } from "../results/json_writer.ts";
-import { STREAM_CHUNK_BYTES } from "../limits.ts";
-import { bindValues, type ValueList } from "../sql/parameters.ts";
-import { sqliteFailed } from "../thread_errors.ts";
-import { deadlineExceeded } from "./reader_messages.ts";
-import { ENTRY_STACK_BYTES, ENTRY_STACK_FACTOR } from "../determinism/replicated_limits.ts";
 import {
   connectionResult,
   emptyResult,
@@ -41,6 +42,7 @@ import {
   writeRows,
 } from "../results/result_encoder.ts";
 import { ConnectionSettings, isSetting, substituteOf } from "../sql/connection_settings.ts";
+import { bindValues, type ValueList } from "../sql/parameters.ts";
 import { DML_KEYWORDS } from "../sql/sql_keyword.ts";
 import {
   type InternalStatement,
@@ -49,8 +51,11 @@ import {
   type StatementInfo,
 } from "../sql/sql_session.ts";
 import { codeOf, StatementError } from "../sql/statement_error.ts";
-import { addToCounter, statementCosts } from "../../telemetry/statement_counters.ts";
-import { firstKeyword } from "../../sql_text/statements.ts";
+import { CdcReader } from "../system_tables/cdc_reader.ts";
+import { readQuotaBytes } from "../system_tables/cdc_store.ts";
+import { foreignKeyDefaults } from "../system_tables/state_record.ts";
+import { sqliteFailed } from "../thread_errors.ts";
+import { deadlineExceeded } from "./reader_messages.ts";
 
 const READ_KEYWORDS = new Set(["SELECT", "VALUES", "WITH", "EXPLAIN", "PRAGMA", ""]);
 const NO_VALUES: ValueList = { positional: [], named: [], taken: 0 };
@@ -213,7 +218,8 @@ export class QueryRunner {
 
   /** Adds the last `run` to /debug/vars. Separate, because a run may be repeated on another thread. */
   countRun({ kind }: RequestBody, isUnified: boolean): void {
-    for (const run of this.#uncounted) statementCosts().add(run);
+    for (const run of this.#uncounted) this.#addCost(run);
+    databaseActivity().add(this.#session.database, 1, 0);
     addToCounter("queries", this.#runCount);
     if (this.#errorCount > 0) addToCounter("query_errors", this.#errorCount);
     if (this.#isTransaction) addToCounter("query_transactions");
@@ -264,6 +270,9 @@ export class QueryRunner {
     for (;;) {
       this.#json.clear();
       try {
+        if (request.kind === "size") {
+          return this.shareSnapshot(() => this.#json.raw(`${readQuotaBytes(this.#session)}`));
+        }
         this.#changes ??= new CdcReader(this.#session);
         const reader = this.#changes;
         this.#stateIndex = this.shareSnapshot(() =>
@@ -447,11 +456,17 @@ export class QueryRunner {
         durationMs: nowMs() - startedMs,
         rows,
       };
-      if (info.isOfConsole !== true && this.#session.isListed) {
+      if (info.isOfConsole !== true) {
         if (mayPassOn === true) this.#uncounted.push(run);
-        else statementCosts().add(run);
+        else this.#addCost(run);
       }
     }
+  }
+
+  #addCost(run: StatementRun): void {
+    const { database } = this.#session;
+    statementCosts(database).add(run, database);
+    databaseActivity().add(database, 0, run.durationMs);
   }
 
   #maybeSet({ pragma }: StatementInfo): void {

@@ -2,6 +2,7 @@
  * Opens and configures a read-only connection. It has the same functions, limits and allow-list as
  * the writer's, but uses the current time and may read node-local information.
  */
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { memoryBytesMax } from "../../os/deno_memory.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -37,7 +38,7 @@ interface ReaderFile {
 
 interface ReaderSettings {
   /** A thread may have many connections to named databases, so they get less memory. */
-  readonly isNamed?: boolean;
+  readonly database?: number;
   /** For short reads: a progress handler that is polled constantly, even while the schema loads. */
   readonly shouldContinue?: ProgressHandler;
 }
@@ -94,8 +95,8 @@ export function limitQueryMemory(library: Library): number {
 
 /** @throws {SqliteError} */
 export function setUpReader(connection: Connection, options: ReaderSettings): SqlSession {
-  const { shouldContinue, isNamed = false } = options;
-  const cacheKib = isNamed ? NAMED_READER_CACHE_KIB : READER_CACHE_KIB;
+  const { shouldContinue, database = DEFAULT_DATABASE } = options;
+  const cacheKib = database !== DEFAULT_DATABASE ? NAMED_READER_CACHE_KIB : READER_CACHE_KIB;
   if (shouldContinue !== undefined) {
     setProgressHandler(connection, SHORT_READ_STEPS, shouldContinue);
   }
@@ -115,7 +116,5 @@ export function setUpReader(connection: Connection, options: ReaderSettings): Sq
     fts3Tokenizer: false,
   });
   installDeterministicMath(connection);
-  const session = new SqlSession(connection, { isWriter: false });
-  session.isListed = !isNamed;
-  return session;
+  return new SqlSession(connection, { isWriter: false, database });
 }

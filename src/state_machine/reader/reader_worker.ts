@@ -192,7 +192,7 @@ function open(request: Parameters<ReaderService["open"]>[0]): bigint {
   const gate = new ReadGate(request.gate);
   const connect = (named?: DatabaseFile): Reader => {
     const { id: database, path } = named ?? { id: DEFAULT_DATABASE, path: request.path };
-    const session = openReader(library, { path, gate, isNamed: named !== undefined });
+    const session = openReader(library, { path, gate, database });
     return { database, path: named?.path, session, runner: new QueryRunner(session, json, host) };
   };
   const cells = new Int32Array(request.cells);
@@ -304,7 +304,7 @@ function handleQuery(query: {
   const { runner } = current = readerOfQuery();
   if ((flags & QUERY_FLAG.changes) !== 0 && body.kind === "json") {
     const request: ChangesRequest = JSON.parse(decodeBody(body.text));
-    const isWanted = tablePredicate(request.kind === "stream" ? "" : request.tableFilter);
+    const isWanted = tablePredicate(request.kind === undefined ? request.tableFilter : "");
     gate.pass(READ_GATE_MS_MAX);
     // Publish the ticket so that queries behind it get reassigned: a large entry takes a second.
     Atomics.store(cells, CELL.current, ticket);

@@ -63,7 +63,7 @@ const THREAD_JSON = new JsonWriter();
 /** One for each connection. */
 export class ShortReader {
   readonly connection: Connection;
-  readonly #isNamed: boolean;
+  readonly #database: number;
   readonly #gate: ReadGate;
   readonly #options: ShortReaderOptions;
   readonly #clock: Clock;
@@ -85,7 +85,7 @@ export class ShortReader {
 
   constructor(connection: Connection, database: number, options: ShortReaderOptions) {
     this.connection = connection;
-    this.#isNamed = database !== DEFAULT_DATABASE;
+    this.#database = database;
     this.#gate = new ReadGate(options.gate.memory, database);
     this.#options = options;
     this.#clock = options.clock;
@@ -121,7 +121,7 @@ export class ShortReader {
         this.#isNamedDamage(error);
       if (!isLeft) throw error;
       const miss = this.#takeCacheMiss();
-      if (miss === CACHE_MISS.none && !this.#isNamed) throwDamage(error);
+      if (miss === CACHE_MISS.none && this.#database === DEFAULT_DATABASE) throwDamage(error);
       const pauseMs = miss === CACHE_MISS.none ? LONG_READS_CACHED_MS : UNCACHED_READS_MS;
       this.#disabledUntilMs = miss === CACHE_MISS.unsupported ? Infinity : startMs + pauseMs;
       return [];
@@ -129,7 +129,8 @@ export class ShortReader {
   }
 
   #isNamedDamage(error: unknown): boolean {
-    return this.#isNamed && (error instanceof SqliteError || damageIn(error) !== undefined);
+    return this.#database !== DEFAULT_DATABASE &&
+      (error instanceof SqliteError || damageIn(error) !== undefined);
   }
 
   /** @throws {SqliteError} also if the deadline passes. */
@@ -141,7 +142,7 @@ export class ShortReader {
       return isInTime;
     };
     const session = this.#session ??= setUpReader(this.connection, {
-      isNamed: this.#isNamed,
+      database: this.#database,
       shouldContinue,
     });
     const passToPool = (): never => {

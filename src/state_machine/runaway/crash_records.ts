@@ -41,7 +41,11 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
   #notes: ProcessNotes;
   #isEntryAtFault = false;
   /** The SQL of the poison entry that apply has stopped at. */
-  #blocked: { readonly index: number; readonly statement: string } | undefined;
+  #blocked: {
+    readonly index: number;
+    readonly statement: string;
+    readonly database: string | undefined;
+  } | undefined;
 
   /** Use `CrashRecords.open`. */
   constructor(
@@ -123,9 +127,9 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
   }
 
   /** Apply has stopped at `entry`, which may be poison. */
-  onBlocked({ index, payload }: LogEntry): void {
+  onBlocked({ index, payload }: LogEntry, database?: string): void {
     if (!this.#poison.has(index) || this.#blocked?.index === index) return;
-    this.#blocked = { index, statement: sqlOf(payload) };
+    this.#blocked = { index, statement: sqlOf(payload), database };
     const text = "A write hung or repeatedly crashed this node; waiting for the cluster's decision";
     this.#options.logger.error(text, this.#blocked);
   }
@@ -145,7 +149,7 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     const text = "Cannot abort a write that crashes nodes: it may have been acknowledged. " +
       "Remove the cause, such as too little memory, or accept the loss of the write by " +
       `starting the nodes with --abort-entry=${index}`;
-    this.#options.logger.error(text, { index, statement: this.#blocked?.statement, reason });
+    this.#options.logger.error(text, { ...this.#blocked, index, reason });
   }
 
   async forget(index: LogIndex): Promise<void> {

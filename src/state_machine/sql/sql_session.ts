@@ -9,15 +9,16 @@
 import { Buffer } from "node:buffer";
 import { assert } from "../../base/assert.ts";
 import { isCode } from "../../base/errors.ts";
+import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { shapeOf, UNCOUNTED } from "../../sql_text/shape.ts";
+import { firstKeyword, isBlank } from "../../sql_text/statements.ts";
 import type { Connection, Prepared } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { showAddedSql, useVectorCodes } from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
-import type { BindValue, ReadValue } from "../../sqlite/values.ts";
 import { StatementCache } from "../../sqlite/statement_cache.ts";
-import { firstKeyword, isBlank } from "../../sql_text/statements.ts";
+import type { BindValue, ReadValue } from "../../sqlite/values.ts";
 import { hashShape, type Shape } from "../../telemetry/statement_costs.ts";
 import { applyRulesOf } from "../determinism/apply_rules.ts";
 import { STATEMENTS_CACHED_MAX } from "../limits.ts";
@@ -138,8 +139,8 @@ export class InternalStatement {
 }
 
 export class SqlSession {
-  /** Whether its statements appear in /statements, which shows only the default database. */
-  isListed = true;
+  /** The id under which the costs of its statements are counted. */
+  readonly database: number;
   readonly connection: Connection;
   readonly authorizer: SqlAuthorizer;
   readonly cache: StatementCache;
@@ -158,11 +159,13 @@ export class SqlSession {
     connection: Connection,
     options: {
       readonly isWriter: boolean;
+      readonly database?: number | undefined;
       /** Defaults to `STATEMENTS_CACHED_MAX`. */
       readonly statementsCachedMax?: number | undefined;
     },
   ) {
     this.connection = connection;
+    this.database = options.database ?? DEFAULT_DATABASE;
     const { statementsCachedMax = STATEMENTS_CACHED_MAX } = options;
     this.cache = new StatementCache(connection, statementsCachedMax);
     this.authorizer = new SqlAuthorizer(connection, options);

@@ -21,7 +21,7 @@ import {
   CHANGES_OVERHEAD_BYTES,
   ENTRY_CHANGES_BYTES_MAX,
 } from "../determinism/replicated_limits.ts";
-import type { InternalStatement } from "../sql/sql_session.ts";
+import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 import type { WriterContext } from "../writer/writer_context.ts";
 import { RetentionRow, type SharedRetention } from "./cdc_retention.ts";
 
@@ -45,6 +45,11 @@ const NOTHING = new Uint8Array(0);
 
 /** All rows but that of cdc_retention.ts. */
 const EVENTS = "sqlite_dust_change WHERE raft_index > 0";
+
+/** The running totals of bytes before the first event, and after the last. */
+const ENDS = `SELECT
+      ifnull((SELECT total_bytes - size_bytes FROM ${EVENTS} ORDER BY raft_index LIMIT 1), 0),
+      ifnull((SELECT total_bytes FROM ${EVENTS} ORDER BY raft_index DESC LIMIT 1), 0)`;
 
 /** One per writer. */
 export class CdcStore {
@@ -70,9 +75,7 @@ export class CdcStore {
       sizeBytesMax: ENTRY_CHANGES_BYTES_MAX,
     });
     this.#add = session.ownLazily("INSERT INTO sqlite_dust_change VALUES(?, ?, ?, ?, ?, ?)");
-    this.#ends = session.ownLazily(`SELECT
-      ifnull((SELECT total_bytes - size_bytes FROM ${EVENTS} ORDER BY raft_index LIMIT 1), 0),
-      ifnull((SELECT total_bytes FROM ${EVENTS} ORDER BY raft_index DESC LIMIT 1), 0)`);
+    this.#ends = session.ownLazily(ENDS);
     this.#first = session.ownLazily(`SELECT min(raft_index) FROM ${EVENTS}`);
     this.#firstKept = session.ownLazily(
       `SELECT raft_index FROM ${EVENTS} AND total_bytes - size_bytes >= ? ORDER BY raft_index LIMIT 1`,
@@ -268,4 +271,15 @@ export class CdcStore {
     this.#context.session.reloadSchema();
     this.onTransaction();
   }
+}
+
+/** Reads what `Writer.quotaBytes` gives, on any connection. */
+export function readQuotaBytes(session: SqlSession): number {
+  const row = (sql: string): number[] =>
+    session.trusted(() => session.connection.query(sql)).flat().map(Number);
+  const [total = 0, free = 0, pageBytes = 0] = ["page_count", "freelist_count", "page_size"]
+    .flatMap((name) => row(`PRAGMA main.${name}`));
+  const [untilMs = 0] = row("SELECT changes_until_ms FROM sqlite_dust_state");
+  const [before = 0, last = 0] = untilMs > 0 ? row(ENDS) : [];
+  return Math.max(0, (total - free) * pageBytes - (last - before));
 }

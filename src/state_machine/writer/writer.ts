@@ -71,6 +71,8 @@ export interface WriterOptions {
   readonly library: Library;
   /** The live file, which must exist and contain the system tables. */
   readonly path: string;
+  /** The id of a named database. */
+  readonly database?: number;
   readonly synchronous: Synchronous;
   /** For sorts and journals that exceed the cache. Without it they stay in memory (Q14). */
   readonly temporaryFolder?: TemporaryFolder;
@@ -106,6 +108,7 @@ const CLOCK = new SharedClock();
 export class Writer implements Disposable {
   readonly connection: Connection;
   readonly clusterId: Uint8Array;
+  readonly database: number;
   readonly #clock: ClockVfs;
   readonly #random = new RandomSource();
   readonly #session: SqlSession;
@@ -148,8 +151,10 @@ export class Writer implements Disposable {
     const freeBytes = options.freeBytes ?? (() => freeBytesOf(parentPath(options.path)));
     this.#session = new SqlSession(this.connection, {
       isWriter: true,
+      database: options.database,
       statementsCachedMax: options.statementsCachedMax,
     });
+    this.database = this.#session.database;
     installLocalFunctions(this.#session);
     const temporary = new TemporaryStorage(this.#session, options.temporaryFolder);
     this.#context = new WriterContext({
@@ -204,7 +209,6 @@ export class Writer implements Disposable {
   follow(shared: SharedState): void {
     const { monitor } = this.#context;
     this.#batches.shared = shared;
-    this.#session.isListed = shared.sessions === undefined;
     if (monitor.sharesThread) return;
     monitor.sharesThread = true;
     if (this.isInTransaction) monitor.endStep();

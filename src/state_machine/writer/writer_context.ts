@@ -92,9 +92,13 @@ export class WriterContext {
   }
 
   addCost(statement: Statement, run: { readonly startedMs: number; readonly rows: number }): void {
-    if (!this.session.isListed) return;
+    const { database } = this.session;
     const shape = shapeOfStatement(statement, this.session.info(statement));
-    statementCosts().add({ shape, durationMs: this.nowMs() - run.startedMs, rows: run.rows });
+    statementCosts(database).add({
+      shape,
+      durationMs: this.nowMs() - run.startedMs,
+      rows: run.rows,
+    }, database);
   }
 
   /** Keeps the connection's `last_insert_rowid()` for later results. */

@@ -1,7 +1,10 @@
 /** What the writer finds that the operator must know, and that is no part of a result. */
 import type { Logger } from "../../telemetry/logger.ts";
 
-export type WriterNotice =
+/** `database` is the name of a named one. */
+export type WriterNotice = Finding & { readonly database?: string | undefined };
+
+type Finding =
   /** @see QuoteWatch */
   | { readonly kind: "quoted_string"; readonly name: string }
   /** SQLite's busy timeout has passed. */

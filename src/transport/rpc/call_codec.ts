@@ -237,6 +237,9 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerResponses[
       requests: count,
       requestMicroseconds: count,
       alarms: list(text),
+      isReady: optional(flag),
+      damagedCount: optional(count),
+      forkAgeMs: optional(count),
       backup: optional(
         object({ destination: text, interval: text, lastTime: text, lastError: text }),
       ),

@@ -10,6 +10,7 @@ import { databaseOf, DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { Repair } from "../../../node/healing/copies_port.ts";
 import type { DatabaseWrite, Decision, EntryResult } from "../../../node/ports.ts";
 import type { TransactionStep } from "../../../node/transaction/step.ts";
+import { databaseActivity } from "../../../telemetry/statement_counters.ts";
 import {
   Catalog,
   type CatalogDatabase,
@@ -22,13 +23,13 @@ import { isDiskFull } from "../../disk_full.ts";
 import { DamagedFile, requireDamage, staleFileText, TRUNCATED_FILE } from "../../file_damage.ts";
 import { isSound } from "../../runaway/writer_failure.ts";
 import { positionOf } from "../../system_tables/state_record.ts";
-import type { ApplyBatch } from "../thread/apply_batch.ts";
 import type { BatchOutcome, UntilDurable } from "../entries/batch_runner.ts";
+import type { ApplyBatch } from "../thread/apply_batch.ts";
 import type { Repaired, WriterStepOutcome } from "../thread/writer_messages.ts";
+import type { Writer } from "../writer.ts";
 import { type AwaitedFile, CatalogEditor, NO_DATABASE, passedOver } from "./catalog_editor.ts";
 import type { FileCache } from "./file_cache.ts";
 import type { OpenFile } from "./open_file.ts";
-import type { Writer } from "../writer.ts";
 
 export interface DatabaseSetOptions {
   readonly defaultFile: OpenFile;
@@ -91,6 +92,11 @@ export class DatabaseSet implements Disposable {
     return this.#options.files;
   }
 
+  /** The name of the database that was used last; undefined for the default one. */
+  get currentName(): string | undefined {
+    return this.catalog.get(this.current.database)?.name;
+  }
+
   get appliedIndex(): number {
     return this.catalog.position.appliedIndex;
   }
@@ -138,7 +144,10 @@ export class DatabaseSet implements Disposable {
         return { kind: "ended", reason: "its database was dropped", isDiskFull: false };
       }
       if (!step.isConcurrent) file.checkpointer.postpone();
-      return file.writer.runStep(step, this.catalog.get(id)?.settings.writeMsMax);
+      const startedMs = this.#timeFor(id);
+      const outcome = file.writer.runStep(step, this.catalog.get(id)?.settings.writeMsMax);
+      databaseActivity().add(id, 1, this.#timeFor(id) - startedMs);
+      return outcome;
     } catch (error) {
       if (!isDiskFull(error)) return { kind: "damaged", cause: this.#confirmDamage(id, error) };
       return { kind: "ended", reason: "the disk is full", isDiskFull: true };
@@ -285,7 +294,10 @@ export class DatabaseSet implements Disposable {
   ): BatchOutcome {
     if (this.#decision !== undefined) writer.setDecision(this.#decision);
     if (this.#retriedIndex === this.appliedIndex + 1) writer.retry(this.#retriedIndex);
+    const startedMs = this.#timeFor(writer.database);
     const outcome = writer.apply(batch, run.answers, run.to);
+    const count = outcome.answers.length - run.answers.length;
+    databaseActivity().add(writer.database, count, this.#timeFor(writer.database) - startedMs);
     if (outcome.isDiskFull) spaceGuard.releaseBallast();
     if (!this.#hasCatalogFile) {
       this.catalog.moveTo(writer);
@@ -303,6 +315,11 @@ export class DatabaseSet implements Disposable {
       if (!isDiskFull(error)) throw error;
       return { ...outcomeOf(answers), isDiskFull: true };
     }
+  }
+
+  /** Reads the clock only for a database whose activity is counted. */
+  #timeFor(id: number): number {
+    return id === DEFAULT_DATABASE ? 0 : this.#options.nowMs();
   }
 
   /** Notes that the current database has the last entry. */

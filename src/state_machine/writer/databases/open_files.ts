@@ -86,6 +86,7 @@ function namedFiles(
     new OpenFile({
       ...parts,
       path,
+      database: id,
       synchronous: "normal",
       temporaryFolder,
       recording,

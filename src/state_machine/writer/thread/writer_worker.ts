@@ -148,7 +148,8 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
       batchStartedMs += nowMs() - heldMs;
     },
     watch: new WriterHeartbeat(request.watch),
-    onNotice: (notice) => reply({ kind: "notice", notice }),
+    onNotice: (notice) =>
+      reply({ kind: "notice", notice: { ...notice, database: opened?.databases.currentName } }),
     budget: request.budget,
     poisonIndexes: request.poisonIndexes,
     onBlockedByReaders: (database) => reply({ kind: "blocked_by_readers", database }),
