@@ -1,4 +1,5 @@
 /** A thread's connections to named databases, within its budget. Those that were used least recently close first. */
+import { collectAllGarbage } from "../os/deno_workarounds/deno_buffer_garbage.ts";
 import type { Connection } from "../sqlite/connection.ts";
 import { readCounter } from "../sqlite/settings.ts";
 import { type ConnectionBudget, CONNECTIONS_MIN, DESCRIPTORS_EACH } from "./connection_budget.ts";
@@ -12,6 +13,9 @@ const UNCOUNTED_BYTES = 128 * 1024;
 
 /** Measuring takes as long as a short query, so it follows the first use, and then only a few. */
 const USES_PER_MEASUREMENT = 32;
+
+/** The buffers of so many closed connections keep several megabytes from returning to the system. */
+const COLLECTED_COUNT_MIN = 100;
 
 export interface ConnectionCacheOptions<Item> {
   readonly budget: ConnectionBudget;
@@ -43,6 +47,7 @@ export class ConnectionCache<Item> {
   #unmeasured: Entry<Item> | undefined;
   #sizeBytes = 0;
   #tick = 0;
+  #uncollectedCount = 0;
 
   constructor(options: ConnectionCacheOptions<Item>) {
     this.#options = options;
@@ -113,8 +118,13 @@ export class ConnectionCache<Item> {
     const [id, entry] = this.#oldestIdle() ?? [];
     if (id === undefined || entry === undefined) return false;
     const isSurplus = this.#tick - entry.usedTick >= IDLE_TICKS_MAX || this.#exceedsBudget(0);
-    if (isSurplus) this.close(id);
-    return isSurplus;
+    if (!isSurplus) return false;
+    this.close(id);
+    if (++this.#uncollectedCount >= COLLECTED_COUNT_MIN && this.size < COLLECTED_COUNT_MIN) {
+      this.#uncollectedCount = 0;
+      collectAllGarbage();
+    }
+    return true;
   }
 
   #oldestIdle(): readonly [number, Entry<Item>] | undefined {

@@ -48,6 +48,7 @@ const database: DatabasePort & AdminPort = {
   snapshot: unused,
   variables: unused,
   metricsText: unused,
+  purgeLog: unused,
 };
 
 if (import.meta.main) {

@@ -1,3 +1,4 @@
+/** Finding one tenant among many, with the commands and in Chromium. */
 import { match } from "node:assert/strict";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { Tenants } from "../databases/tenants.ts";

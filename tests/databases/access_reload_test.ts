@@ -1,10 +1,11 @@
+/** Changes of users and token keys in a running cluster. */
 import { match, rejects, strictEqual } from "node:assert/strict";
 import { openWs } from "@libsql/hrana-client";
 import { SigningKey } from "../../src/auth/testing/signing_key.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../support/cluster.ts";
 import { dustWithInput } from "../support/production.ts";
-import { KEY, startTenants, Tenants, token, user } from "./tenants.ts";
+import { clientsOf, KEY, startTenants, token, user } from "./tenants.ts";
 
 const CLAIMS = { id: "*", epoch: "*" };
 
@@ -12,7 +13,7 @@ Deno.test("nodes follow the files of users and keys, and end the access that tho
   using folder = new TemporaryFolder();
   await using cluster = await startTenants(folder);
   using stack = new DisposableStack();
-  const nodes = cluster.members.map(({ node }) => new Tenants(node));
+  const nodes = clientsOf(cluster);
   const [api, other] = nodes;
   await api.create("a");
   const edit = (words: string, password?: string) =>
@@ -36,7 +37,10 @@ Deno.test("nodes follow the files of users and keys, and end the access that tho
     return { socket, stream };
   };
   const kept = await open(btoa("reader:secret"));
-  const lost = [await open(btoa("owner:secret"), "BEGIN IMMEDIATE"), await open(KEY.sign(CLAIMS))];
+  const lost = [
+    await open(btoa("owner:secret"), "BEGIN IMMEDIATE"),
+    await open(KEY.sign(CLAIMS)),
+  ] as const;
   await lost[0].stream.run("DELETE FROM t");
   const live = await other.as(user("owner")).fetch("GET /db/live?q=SELECT+a+FROM+t");
 

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { gunzipSync } from "node:zlib";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { ramDirectoryOf, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
-import { Tenants } from "./tenants.ts";
+import { clientsOf } from "./tenants.ts";
 
 const MARKER = "zqmarkerqz";
 const GZIP = Buffer.from([0x1f, 0x8b, 8]);
@@ -25,7 +25,7 @@ Deno.test("a fork has no deleted rows, and a dropped tenant can be erased from n
   await using cluster = await TestCluster.start(3, {
     flags: [...STEADY_LEADER, `--history=${old}`, "--changes-retention=1h"],
   });
-  const apis = () => cluster.members.map(({ node }) => new Tenants(node, {}));
+  const apis = () => clientsOf(cluster);
   const onNodes = () =>
     filesWithMarker(
       ...cluster.members.flatMap((member) => [member.node.dataDirectory, ramDirectoryOf(member)]),

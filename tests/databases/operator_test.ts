@@ -3,7 +3,7 @@ import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:asse
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, type TestCluster, untilFacts } from "../support/cluster.ts";
 import { dustWith } from "../support/process.ts";
-import { startTenants, Tenants, user } from "./tenants.ts";
+import { clientsOf, startTenants, Tenants, user } from "./tenants.ts";
 
 async function shell({ node }: Tenants, ...words: string[]): Promise<string> {
   const { code, stdout, stderr } = await dustWith(
@@ -83,8 +83,12 @@ async function protects(api: Tenants, other: Tenants): Promise<void> {
   for (const each of [api, other]) {
     match(await each.send("DELETE /v1/namespaces/large"), /^400.*delete_protection/);
   }
-  await other.manage("large/config", { delete_protection: false });
-  await api.json("DELETE /v1/namespaces/large");
+  await other.manage("a/fork/safe", { delete_protection: true });
+  match(await api.send("DELETE /v1/namespaces/safe"), /^400/);
+  for (const name of ["large", "safe"]) {
+    await other.manage(`${name}/config`, { delete_protection: false });
+    await api.json(`DELETE /v1/namespaces/${name}`);
+  }
 }
 
 async function queriesAll(api: Tenants): Promise<void> {
@@ -136,6 +140,7 @@ async function migratesForks(api: Tenants, other: Tenants, folder: string): Prom
 
 async function waitsForVoters(cluster: TestCluster, api: Tenants): Promise<void> {
   const [, member] = cluster.members;
+  ok(member);
   await member.node.stop("SIGKILL");
   match(
     await api.dust("status --wait --wait-timeout 1s", 1),
@@ -155,7 +160,7 @@ async function waitsForVoters(cluster: TestCluster, api: Tenants): Promise<void>
 Deno.test("an operator finds and steers tenants", async (test) => {
   using folder = new TemporaryFolder();
   await using cluster = await startTenants(folder, ["--slow-query-time=2s"]);
-  const [api, other] = cluster.members.map(({ node }) => new Tenants(node));
+  const [api, other] = clientsOf(cluster);
   for (const name of ["a", "b"]) await api.create(name);
   await test.step("a long write has the name of its database", () => namesLongWrite(api));
   await test.step("the list sorts by size, quota, requests and time", () => sorts(api));

@@ -55,6 +55,11 @@ export function startTenants(
   });
 }
 
+/** One for each of two or more members. */
+export function clientsOf({ members }: TestCluster) {
+  return members.map(({ node }) => new Tenants(node)) as [Tenants, Tenants, ...Tenants[]];
+}
+
 /** A client of one node. */
 export class Tenants {
   readonly node: TestNode;

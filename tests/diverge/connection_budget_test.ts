@@ -21,8 +21,9 @@ function* interleavedLogs(seed: number) {
     entries: generateLog(seed * IDS.length + id, STATEMENTS_EACH),
   }));
   for (let left = logs; left.length > 0; left = left.filter(({ entries }) => entries.length > 0)) {
-    const { id, entries } = left[entropy.below(left.length)];
-    const [next] = entries.splice(0, 1);
+    const { id, entries } = left[entropy.below(left.length)] ?? {};
+    const next = entries?.shift();
+    ok(next);
     // No leader would abort these.
     if (next.statements.some(({ marks }) => marks.includes("endless"))) continue;
     const payload = withDatabase(encodeEntry(next), next.own === undefined ? id : undefined);
@@ -60,7 +61,7 @@ Deno.test("a replica with two connections agrees with one that keeps every datab
       IDS.length,
     ]);
     for (const id of IDS) {
-      const [path, reference] = [small, large].map(({ paths }) => `${paths.get(id)}`);
+      const [path = "", reference = ""] = [small, large].map(({ paths }) => `${paths.get(id)}`);
       const hashes = contentHashes(path);
       ok("vt" in hashes, "the table with vector indexes is missing");
       deepStrictEqual(hashes, contentHashes(reference), `seed ${seed}`);

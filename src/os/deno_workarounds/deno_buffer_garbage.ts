@@ -6,7 +6,7 @@
 
 const COLLECT_BYTES = 4 * 1024 * 1024;
 
-const { gc } = globalThis as { readonly gc?: (options: { readonly type: "minor" }) => void };
+const { gc } = globalThis as { readonly gc?: (options?: { readonly type: "minor" }) => void };
 
 let garbageBytes = 0;
 
@@ -16,4 +16,9 @@ export function countGarbage(sizeBytes: number): void {
   if (garbageBytes < COLLECT_BYTES) return;
   garbageBytes = 0;
   gc?.({ type: "minor" });
+}
+
+/** For a thread that has released many old buffers and may now be idle, so that V8 would never collect them. */
+export function collectAllGarbage(): void {
+  gc?.();
 }

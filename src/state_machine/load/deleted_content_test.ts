@@ -6,7 +6,7 @@ import { JobControl } from "./prepare_messages.ts";
 import { WorkFile } from "./work_file.ts";
 
 Deno.test("eraseDeletedContent() leaves no deleted text, and changes no row", () => {
-  for (const [pageBytes, vacuum] of [[512, 0], [1024, 2], [4096, 0], [65536, 1]]) {
+  for (const [pageBytes, vacuum] of [[512, 0], [1024, 2], [4096, 0], [65536, 1]] as const) {
     using folder = new TemporaryFolder();
     const path = folder.file("fork");
     const file = new WorkFile({

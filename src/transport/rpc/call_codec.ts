@@ -94,6 +94,7 @@ const settings = object<DatabaseSettings>({
   blocksReads: flag,
   blocksWrites: flag,
   blockReason: text,
+  isProtected: optional(flag),
 });
 
 type LoadStep<Step> = Extract<LoadCall, { readonly step: Step }>;
