@@ -132,10 +132,12 @@ async function migrateAll(folder: MigrationFolder, { client, values }: Target): 
     }
   }
   if (visited.size === 0) throw noMatchError(values.match);
-  // A database that was dropped meanwhile needs no migration.
   const names = failed.size === 0
     ? []
     : (await listDatabases(client)).filter((name) => failed.has(name));
+  for (const name of failed.difference(new Set(names))) {
+    print(Deno.stderr, `Skipped ${name}, which was dropped meanwhile\n`);
+  }
   if (names.length === 0) return;
   throw new ClientError(
     `failed in ${names.join(", ")}; another run continues where each has stopped`,

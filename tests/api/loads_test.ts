@@ -107,6 +107,16 @@ for (const [server, flags] of SERVERS) {
     await t.step("bad input is refused with its cause", async () => {
       const cases: readonly (readonly [string, string | Uint8Array, RegExp])[] = [
         ["/db/load", "", /^400 .*the body is empty/],
+        [
+          "/db/load",
+          "BEGIN;\nCREATE TABLE t(a);\nROLLBACK; -- due to errors\n",
+          /^400 .*\.recover/,
+        ],
+        [
+          "/db/load",
+          Buffer.from(`\ufeffBEGIN;${LARGE_SQL}\r\nROLLBACK; -- due to errors\r\n\r\n`, "utf16le"),
+          /^400 .*\.recover/,
+        ],
         ["/boot", "", /^503 EOF/],
         ["/db/load", "CREATE TABLE t(a);\nDELETE FROM old;\nDELETE FROM u;", /^200 .*\(line 3\)/],
         ["/db/load", `DELETE FROM old;${LARGE_SQL}DELETE FROM u;`, /^200 .*: u.*\(line 3002\)/],

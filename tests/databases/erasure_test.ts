@@ -38,10 +38,11 @@ Deno.test("a fork has no deleted rows, and a dropped tenant can be erased from n
   await api.manage("gone/fork/copy");
   await api.write("gone", `DELETE FROM t WHERE a = '${MARKER}'`);
   await api.manage("gone/fork/kept");
+  await api.dust(`db fork gone past --from ${old}`);
   const backupOf = (name: string) => api.send(`GET /d/${name}/db/backup`);
   deepStrictEqual(
-    [await backupOf("gone"), await backupOf("kept")].map((text) => text.includes(MARKER)),
-    [true, false],
+    [await backupOf("gone"), await backupOf("kept"), await backupOf("past")].map((text) => text.includes(MARKER)),
+    [true, false, false],
   );
   await api.write("copy", `INSERT INTO t VALUES('${MARKER}')`);
   await api.json("POST /history/flush");

@@ -1,9 +1,18 @@
 /** `dust restore --from`: rebuilds a past state from a history, and saves or loads it. */
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
-import { AssertionError } from "../../base/assert.ts";
+import { assertDefined, AssertionError } from "../../base/assert.ts";
+import { OperatingError } from "../../base/errors.ts";
 import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { type CommandTarget, suggestedCommand } from "../../base/suggested_command.ts";
+import { ClientError, fileError, PermissionError, withFile } from "../../client/client_error.ts";
+import {
+  type ClusterFlush,
+  flushEvenIfDropped,
+  tryFlushCluster,
+} from "../../client/cluster_flush.ts";
+import type { Json } from "../../client/exact_json.ts";
+import { listedWrite, LOAD_TEXT, statementTexts } from "../../history/listed_write.ts";
 import { momentText } from "../../history/moment.ts";
 import {
   isPastEnd,
@@ -12,6 +21,7 @@ import {
   type Target,
 } from "../../history/restore_plan.ts";
 import { assertNoJournal } from "../../os/files/deno_journals.ts";
+import { findLastDrop } from "../../recovery/database_entries.ts";
 import {
   AbsentDatabaseError,
   type HistoryReplayOptions,
@@ -19,9 +29,10 @@ import {
   type RestoredState,
 } from "../../recovery/history_replay.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
+import { eraseDeletedContent } from "../../state_machine/load/deleted_content.ts";
+import { JobControl } from "../../state_machine/load/prepare_messages.ts";
+import { WorkFile } from "../../state_machine/load/work_file.ts";
 import type { ClientRun } from "../client/client_command.ts";
-import { ClientError, fileError, PermissionError, withFile } from "../../client/client_error.ts";
-import type { Json } from "../../client/exact_json.ts";
 import {
   limitsOf,
   NEW_EPOCH,
@@ -33,12 +44,6 @@ import { saveFile } from "../client/saved_file.ts";
 import { ScratchFile, ScratchFolder, writeStream } from "../client/scratch_file.ts";
 import { print } from "../print.ts";
 import {
-  type ClusterFlush,
-  flushEvenIfDropped,
-  tryFlushCluster,
-} from "../../client/cluster_flush.ts";
-import { findLastDrop } from "../../recovery/database_entries.ts";
-import {
   CHECKED,
   confirms,
   historyError,
@@ -49,7 +54,6 @@ import {
   UNCHECKED,
 } from "./history_access.ts";
 import type { RESTORE_FROM_FLAGS } from "./history_flags.ts";
-import { listedWrite, LOAD_TEXT, statementTexts } from "../../history/listed_write.ts";
 
 type Run = ClientRun<typeof RESTORE_FROM_FLAGS & typeof IDENTITY_FLAGS>;
 
@@ -88,6 +92,7 @@ async function create(
 ): Promise<Json> {
   using file = withFile("TMPDIR", () => new ScratchFile());
   const { settings } = await rebuildInto(file, run, moment);
+  if (name !== run.client.database) await eraseDeleted(file);
   const state = { ...inspectFile(file.path), name: "the restored state" };
   const options = {
     wanted: { ...limitsOf(settings), ...given },
@@ -95,6 +100,19 @@ async function create(
     progress: run.progress,
   };
   return await restoreDatabase(run.client.forDatabase(name), state, options) ?? null;
+}
+
+/** As a node does for a fork of the present. */
+async function eraseDeleted({ path }: ScratchFile): Promise<void> {
+  const sqlite = await prepareLibrary({ path: undefined, signal: new AbortController().signal });
+  const { library } = assertDefined(sqlite, "eraseDeleted: no library");
+  try {
+    eraseDeletedContent(
+      new WorkFile({ library, path, control: new JobControl(), nowMs: () => performance.now() }),
+    );
+  } catch (error) {
+    throw error instanceof OperatingError ? new ClientError(`TMPDIR: ${error.message}`) : error;
+  }
 }
 
 async function bringBack(run: Run, moment: Flushed): Promise<number> {

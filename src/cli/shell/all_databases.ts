@@ -64,7 +64,8 @@ export class AllDatabases implements NodeConnection {
       for (const row of table.rows) values.push([name, ...row]);
     }
     if (columns === undefined) throw noMatchError(this.#pattern);
-    const text = formatExactJson({ results: [{ columns: ["database", ...columns], values }] });
+    const nameColumn = columns.includes("database") ? "dust_database" : "database";
+    const text = formatExactJson({ results: [{ columns: [nameColumn, ...columns], values }] });
     return { status: 200, headers: new Headers(), text, bytes: new TextEncoder().encode(text) };
   }
 

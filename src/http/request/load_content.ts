@@ -19,6 +19,10 @@ const UTF8_BOM = [0xef, 0xbb, 0xbf];
 /** Random bytes have three times this share of control characters, and text has next to none. */
 const BINARY_SHARE = 1 / 32;
 
+/** SQLite's shell ends the dump of a damaged file with this line, and exits with status 0. */
+const FAILED_DUMP_END = "ROLLBACK; -- due to errors";
+const TAIL_BYTES = 128;
+
 export interface LoadContent {
   /** Throws an `OperatingError` if the content is incomplete or invalid. */
   readonly content: AsyncIterableIterator<Uint8Array>;
@@ -70,7 +74,9 @@ export function sqlContent(body: UnpackedStream, bodyBytes: number): LoadContent
   if (head.length === (encoding === "utf-8" ? bomBytes : 2)) {
     throw refusal("the body is empty; send an SQLite database file or SQL");
   }
-  if (encoding !== "utf-8") return { content: fromUtf16(content, encoding), expectedBytes: 0 };
+  if (encoding !== "utf-8") {
+    return { content: checkedEnd(fromUtf16(content, encoding)), expectedBytes: 0 };
+  }
   const archive = archiveFormatOf(head);
   if (archive !== undefined) throw refusal(`the file is a ${archive} archive; unpack it first`);
   if (ageFormatOf(head) !== undefined) {
@@ -84,7 +90,7 @@ export function sqlContent(body: UnpackedStream, bodyBytes: number): LoadContent
     );
   }
   const expectedBytes = wasCompressed || bodyBytes === 0 ? 0 : bodyBytes - bomBytes;
-  return { content: checkedUtf8(content, bomBytes), expectedBytes };
+  return { content: checkedEnd(checkedUtf8(content, bomBytes)), expectedBytes };
 }
 
 /**
@@ -101,6 +107,19 @@ function isBinary(head: Uint8Array): boolean {
     head.filter(isMatch).length > Math.max(1, head.length * BINARY_SHARE);
   if (isUtf8(head.subarray(0, completeBytes(head)))) return isCommon((byte) => byte === 0);
   return isCommon((byte) => byte < 0x09 || byte > 0x0d && byte < 0x20);
+}
+
+/** A dump that rolls itself back would succeed, and load nothing. */
+async function* checkedEnd(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let tail = "";
+  for await (const chunk of chunks) {
+    tail = (tail + asBuffer(chunk.subarray(-TAIL_BYTES)).toString("latin1")).slice(-TAIL_BYTES);
+    yield chunk;
+  }
+  if (!tail.trimEnd().endsWith(`\n${FAILED_DUMP_END}`)) return;
+  throw refusal(
+    `the dump ends with "${FAILED_DUMP_END}", because its source is damaged; make it with sqlite3's .recover instead of .dump`,
+  );
 }
 
 async function* checkedUtf8(

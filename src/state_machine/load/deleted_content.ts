@@ -14,7 +14,7 @@ const FILE_HEADER = { reservedBytes: 20, firstTrunk: 32, end: 100 };
 const PAGE_HEADER = { firstFreeblock: 1, cellCount: 3, lastChild: 8 };
 const PAGE_TYPE = { indexInterior: 2, tableInterior: 5, tableLeaf: 13 };
 
-/** The file must have passed `prepareFile`. @throws {OperatingError} `disk_full` or `canceled`. */
+/** The file must have passed an integrity check, and have no WAL. @throws {OperatingError} `disk_full` or `canceled`. */
 export function eraseDeletedContent(file: WorkFile): void {
   const { roots, pageBytes } = file.run(() => {
     using connection = file.open();
