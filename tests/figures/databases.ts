@@ -7,6 +7,7 @@
 import { match } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
+import { CACHE_TICK_MS, IDLE_TICKS_MAX } from "../../src/state_machine/connection_cache.ts";
 import { call, list, PROGRAM } from "../databases/named_client.ts";
 import { Tenants } from "../databases/tenants.ts";
 import { post } from "../power_cuts/activities.ts";
@@ -143,7 +144,7 @@ async function printCosts(total: number): Promise<void> {
   await growTo(total);
   const snapshotMs = await msOf(() => post(leader, "/snapshot?trailing_logs=1"));
   await list(follower);
-  await sleep(IDLE_SECONDS * 1000);
+  await sleep(IDLE_TICKS_MAX * CACHE_TICK_MS + IDLE_SECONDS * 1000);
   const idle = [residentMb(follower.node.pid).own, await idlePercent()];
   const outages = [await medianOf(restartMs), await medianOf(failoverMs)];
   const rest = [await joinMs(), await migrateMs()];
