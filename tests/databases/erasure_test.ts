@@ -41,7 +41,9 @@ Deno.test("a fork has no deleted rows, and a dropped tenant can be erased from n
   await api.dust(`db fork gone past --from ${old}`);
   const backupOf = (name: string) => api.send(`GET /d/${name}/db/backup`);
   deepStrictEqual(
-    [await backupOf("gone"), await backupOf("kept"), await backupOf("past")].map((text) => text.includes(MARKER)),
+    [await backupOf("gone"), await backupOf("kept"), await backupOf("past")].map((text) =>
+      text.includes(MARKER)
+    ),
     [true, false, false],
   );
   await api.write("copy", `INSERT INTO t VALUES('${MARKER}')`);
