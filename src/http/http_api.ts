@@ -167,6 +167,7 @@ export class HttpApi {
       streams: new SubscriptionEndpoints({ ...options, databases, responses, unread, bodies }),
       cluster: new ClusterEndpoints({ admin, responses, bodies, servedBy }),
       admin: new AdminEndpoints({
+        databases,
         users,
         admin,
         responses,

@@ -3,7 +3,7 @@ import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:asse
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, type TestCluster, untilFacts } from "../support/cluster.ts";
 import { dustWith } from "../support/process.ts";
-import { clientsOf, startTenants, Tenants, user } from "./tenants.ts";
+import { clientsOf, startTenants, Tenants, token, user } from "./tenants.ts";
 
 async function shell({ node }: Tenants, ...words: string[]): Promise<string> {
   const { code, stdout, stderr } = await dustWith(
@@ -15,8 +15,10 @@ async function shell({ node }: Tenants, ...words: string[]): Promise<string> {
   return `${code} ${stdout}${stderr}`;
 }
 
-async function namesLongWrite(api: Tenants): Promise<void> {
-  await api.manage("b/config", { max_write_time: "1m" });
+async function namesLongWrite(api: Tenants, users: string): Promise<void> {
+  await api.dust(`user ${users} * --perms ready,join,status`);
+  await eventually(async () => /^200/.test(await api.as({}).send("GET /nodes")), "the reload");
+  const { epoch } = await api.manage("b/config", { max_write_time: "1m" });
   const endless = api.send("POST /d/b/db/execute", [
     "INSERT INTO t SELECT max(value) FROM generate_series(1, 1e15)",
   ]);
@@ -27,6 +29,10 @@ async function namesLongWrite(api: Tenants): Promise<void> {
   match(`${shown.database} ${shown.sql}`, /^b INSERT INTO t/);
   const hidden = await api.as(user("released")).json("GET /running-write");
   deepStrictEqual([hidden.database, hidden.sql], ["b", ""]);
+  const sqlFor = async (epoch: string) =>
+    (await api.as(token({ p: { ro: { ns: ["default", "b"] } }, epoch })).json("GET /running-write"))
+      .sql;
+  deepStrictEqual([await sqlFor(epoch), await sqlFor("revoked")], [shown.sql, ""]);
   match(await api.dust("db list --sort size"), /^b +[\d.]+ kB/m);
   await api.send(`DELETE /running-write?index=${shown.index}`);
   match(await endless, /error/);
@@ -162,7 +168,8 @@ Deno.test("an operator finds and steers tenants", async (test) => {
   await using cluster = await startTenants(folder, ["--slow-query-time=2s"]);
   const [api, other] = clientsOf(cluster);
   for (const name of ["a", "b"]) await api.create(name);
-  await test.step("a long write has the name of its database", () => namesLongWrite(api));
+  await test.step("a long write has the name of its database", () =>
+    namesLongWrite(api, folder.file("users")));
   await test.step("the list sorts by size, quota, requests and time", () => sorts(api));
   await test.step("each has its own statements", () => listsStatements(other));
   await test.step("a protected one is not dropped", () => protects(api, other));

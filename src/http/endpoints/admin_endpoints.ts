@@ -6,6 +6,7 @@ import type { Users } from "../../auth/users.ts";
 import { unreachable } from "../../base/assert.ts";
 import { formatDuration } from "../../base/duration.ts";
 import { OperatingError } from "../../base/errors.ts";
+import type { DatabasesPort } from "../../node/client_ports.ts";
 import type { MemberHealth } from "../../node/status/member_health.ts";
 import type { Readiness } from "../../node/status/node_report.ts";
 import { statementCosts } from "../../telemetry/statement_counters.ts";
@@ -25,6 +26,7 @@ export class AdminEndpoints {
   readonly #admin: AdminPort;
   readonly #responses: Responses;
   readonly #counters: Counters;
+  readonly #databases: DatabasesPort;
   readonly #users: Users | undefined;
   readonly #queue: WriteQueues;
   readonly #httpStatus: { readonly [key: string]: StatusTree };
@@ -34,6 +36,7 @@ export class AdminEndpoints {
     readonly admin: AdminPort;
     readonly responses: Responses;
     readonly counters: Counters;
+    readonly databases: DatabasesPort;
     readonly users: Users | undefined;
     readonly queue: WriteQueues;
     /** The `http` section of /status, except for the queue. */
@@ -44,6 +47,7 @@ export class AdminEndpoints {
     this.#admin = options.admin;
     this.#responses = options.responses;
     this.#counters = options.counters;
+    this.#databases = options.databases;
     this.#users = options.users;
     this.#queue = options.queue;
     this.#httpStatus = options.httpStatus;
@@ -98,9 +102,10 @@ export class AdminEndpoints {
     if (write === undefined) return this.#responses.json("null");
     const { index, sql, database, state, elapsedMs, limitMs } = write;
     // The permissions for this route cover only the default database.
+    const named = database === undefined ? undefined : await this.#databases.find(database);
     const isHidden = database !== undefined &&
-      await this.#users?.allows(sender?.credentials, ["query"], client, { name: database }) ===
-        false;
+      (named === undefined ||
+        await this.#users?.allows(sender?.credentials, ["query"], client, named) === false);
     const limit = limitMs === undefined ? null : limitMs / 1000;
     const text = JSON.stringify({
       index,
