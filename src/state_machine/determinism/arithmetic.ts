@@ -7,14 +7,8 @@
  * rounded and representable integer powers are exact. The results must never change: they are
  * stored in databases.
  */
+import { divide, type Pair, plus, sum, times, timesNumber } from "./double_double.ts";
 
-/** A double-double: the sum of two doubles, where `low` is at most half an ulp of `high`. */
-interface Pair {
-  readonly high: number;
-  readonly low: number;
-}
-
-const SPLITTER = 2 ** 27 + 1;
 const LN2: Pair = { high: 0.6931471805599453, low: 2.3190468138462996e-17 };
 const ONE: Pair = { high: 1, low: 0 };
 /** For |r| <= ln(2) / 2, r^n / n! is below 2^-110 after this many terms. */
@@ -141,52 +135,4 @@ function exponentialSeries(r: Pair): Pair {
     total = plus(ONE, times(times(total, r), divide(1, term)));
   }
   return total;
-}
-
-// --- double-double arithmetic --------------------------------------------------------------------
-
-/**
- * a + b, exactly. This and the functions below follow T. J. Dekker, "A floating-point technique for
- * extending the available precision", 1971.
- */
-function sum(a: number, b: number): Pair {
-  const high = a + b;
-  const part = high - a;
-  return { high, low: (a - (high - part)) + (b - part) };
-}
-
-/** a * b, exactly, unless it overflows. */
-function product(a: number, b: number): Pair {
-  const high = a * b;
-  const aScaled = SPLITTER * a;
-  const aHigh = aScaled - (aScaled - a);
-  const aLow = a - aHigh;
-  const bScaled = SPLITTER * b;
-  const bHigh = bScaled - (bScaled - b);
-  const bLow = b - bHigh;
-  return { high, low: ((aHigh * bHigh - high) + aHigh * bLow + aLow * bHigh) + aLow * bLow };
-}
-
-function plus(a: Pair, b: Pair): Pair {
-  const first = sum(a.high, b.high);
-  const second = sum(a.low, b.low);
-  const middle = sum(first.high, first.low + second.high);
-  return sum(middle.high, middle.low + second.low);
-}
-
-function times(a: Pair, b: Pair): Pair {
-  const { high, low } = product(a.high, b.high);
-  return sum(high, low + (a.high * b.low + a.low * b.high));
-}
-
-function timesNumber(a: Pair, b: number): Pair {
-  const { high, low } = product(a.high, b);
-  return sum(high, low + a.low * b);
-}
-
-/** a / b, for small integers. */
-function divide(a: number, b: number): Pair {
-  const high = a / b;
-  const { high: back, low } = product(high, b);
-  return sum(high, ((a - back) - low) / b);
 }

@@ -2,8 +2,8 @@
  * Overrides of SQLite's built-in functions that make every replica compute the same values
  * (deterministic math, Q2; function overrides, Q3; deterministic `random()`, Q4).
  *
- * Math functions use V8's `Math` where that is CPU-independent software, and arithmetic.ts
- * otherwise. Random values come from the entry's seed. Functions that reveal details of the
+ * Math functions use V8's `Math` where that is CPU-independent software, and otherwise
+ * arithmetic.ts or arctangent.ts. Random values come from the entry's seed. Functions that reveal details of the
  * connection or the build raise an error. An override replaces the built-in with the same name and
  * argument count. All are registered as innocuous, because they must work in DEFAULT, CHECK,
  * triggers and views (Q4).
@@ -17,6 +17,7 @@ import {
 } from "../../sqlite/hooks/functions.ts";
 import { type BindValue, ValueType } from "../../sqlite/values.ts";
 import { VALUE_BYTES_MAX } from "./replicated_limits.ts";
+import { arctangent, arctangent2 } from "./arctangent.ts";
 import { hyperbolicTangent, power } from "./arithmetic.ts";
 import type { RandomSource } from "./random_source.ts";
 import { FUNCTION_RULES } from "../sql/sql_policy.ts";
@@ -30,7 +31,7 @@ export const MATHEMATICS: Readonly<Record<string, (x: number) => number>> = {
   acosh: Math.acosh,
   asin: Math.asin,
   asinh: Math.asinh,
-  atan: Math.atan,
+  atan: arctangent,
   atanh: Math.atanh,
   cos: Math.cos,
   cosh: Math.cosh,
@@ -71,7 +72,7 @@ export function installDeterministicMath(connection: Connection): void {
   for (const [name, compute] of Object.entries(MATHEMATICS)) {
     define(name, 1, (args) => real(number(args, 0), compute));
   }
-  define("atan2", 2, (args) => real2(args, Math.atan2));
+  define("atan2", 2, (args) => real2(args, arctangent2));
   define("pow", 2, (args) => real2(args, power));
   define("power", 2, (args) => real2(args, power));
   define("log", 2, (args) => real2(args, logarithm));

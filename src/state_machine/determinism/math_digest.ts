@@ -4,6 +4,7 @@
  * version. It is a sample: the consistency check (V1) finds the differences that it misses.
  */
 import { crc32c } from "../../base/crc32c.ts";
+import { arctangent2 } from "./arctangent.ts";
 import { power } from "./arithmetic.ts";
 import { MATHEMATICS } from "./deterministic_functions.ts";
 
@@ -23,7 +24,7 @@ export function mathDigest(
       const y = 2 * (step * 0.6180339887498949 % 1) - 1;
       const x = y * scale;
       for (const compute of Object.values(functions)) results.push(compute(x));
-      results.push(Math.atan2(x, 1 - y), power(Math.abs(x), y));
+      results.push(arctangent2(x, 1 - y), power(Math.abs(x), y));
     }
   }
   // NaN has many bit patterns, and SQL turns them all into NULL.
