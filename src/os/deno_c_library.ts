@@ -2,7 +2,8 @@
  * FFI access to the system's C library, for calls that Deno does not offer.
  */
 
-const NAMES = ["libc.so.6", "libc.so"] as const;
+/** Before glibc 2.34, the second and third have functions that the first lacks, and also find its own. */
+const NAMES = ["libc.so.6", "libpthread.so.0", "libdl.so.2", "libc.so"] as const;
 
 /**
  * Opens the C library; the caller must close it. It is already loaded, so this needs no file
