@@ -7,10 +7,13 @@
  * names a local copy. If that gives no working file, or with `--launcher`, executable/launcher.ts is used.
  */
 import { dirname, resolve } from "node:path";
+import { FatalError } from "../src/base/errors.ts";
 import { platformRefusal } from "../src/os/deno_platform.ts";
 import { buildWithLauncher } from "./executable/launcher.ts";
 import { BuildError, findParts, type Parts, PROJECT, runTool } from "./executable/parts.ts";
 import { smokeRun } from "./executable/smoke_run.ts";
+import { ownTarget, type Target } from "./executable/target.ts";
+import { buildSqlite } from "./sqlite.ts";
 
 const USAGE = "Usage: deno task compile [--output FILE] [--launcher]";
 
@@ -21,7 +24,11 @@ const USAGE = "Usage: deno task compile [--output FILE] [--launcher]";
  */
 export async function compile(
   output: string,
-  { mustUseLauncher }: { readonly mustUseLauncher: boolean },
+  { mustUseLauncher, target = ownTarget() }: {
+    readonly mustUseLauncher: boolean;
+    /** Any but this machine needs `mustUseLauncher`. */
+    readonly target?: Target;
+  },
 ): Promise<string> {
   const refusal = platformRefusal();
   if (refusal !== undefined) throw new BuildError(refusal);
@@ -31,20 +38,28 @@ export async function compile(
   }
   const work = await makeWorkFolder(dirname(output));
   try {
-    await runTool(Deno.execPath(), ["run", "-A", "--no-prompt", "--quiet", "scripts/sqlite.ts"], {
-      showsProgress: true,
-    });
-    const parts = findParts(PROJECT);
+    await buildLibrary(target);
+    const parts = findParts(PROJECT, target.folder);
     const built = resolve(work, "dust");
     const why = mustUseLauncher ? "" : await tryDenoCompile(parts, built);
     if (why !== undefined) {
-      await buildWithLauncher(parts, { output: built, work });
-      await smokeRun(built);
+      await buildWithLauncher(parts, { output: built, work, target });
+      await smokeRun(built, target);
     }
     await Deno.rename(built, output);
     return why === undefined ? "deno compile" : `the launcher${why && `, because ${why}`}`;
   } finally {
     await Deno.remove(work, { recursive: true });
+  }
+}
+
+async function buildLibrary(target: Target): Promise<void> {
+  try {
+    await buildSqlite(target);
+  } catch (error) {
+    if (!(error instanceof FatalError)) throw error;
+    print(Deno.stderr, error.message, 0);
+    throw new BuildError("see above");
   }
 }
 

@@ -10,13 +10,19 @@ import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { compile } from "./compile.ts";
 import { BuildError, PROJECT } from "./executable/parts.ts";
+import {
+  type Architecture,
+  emulatorFor,
+  portableTarget,
+  type Target,
+} from "./executable/target.ts";
 import { readContents } from "./packaging/contents.ts";
 import { buildDebianPackages, checkDebianTools } from "./packaging/debian.ts";
 import { buildArchive, buildNpmTarball } from "./packaging/tarballs.ts";
 import { reasonOf } from "./packaging/tools.ts";
 
-const USAGE =
-  "Usage: deno task package [tar] [deb] [npm] [--output DIR] [--executable FILE | --launcher]";
+const USAGE = "Usage: deno task package [tar] [deb] [npm] [--target x86_64|aarch64] " +
+  "[--output DIR] [--executable FILE | --launcher]";
 
 const BUILDERS = new Map([
   ["tar", buildArchive],
@@ -30,6 +36,8 @@ const EXCLUSIVE = true;
 interface Options {
   readonly formats: readonly string[];
   readonly output: string;
+  /** That of this machine if undefined. */
+  readonly arch: Architecture | undefined;
   /** Built if undefined. */
   readonly executable: string | undefined;
   readonly mustUseLauncher: boolean;
@@ -39,6 +47,7 @@ interface Options {
 async function makePackages(options: Options, interrupted: AbortSignal): Promise<string[]> {
   const { formats, output } = options;
   if (formats.includes("deb")) await checkDebianTools();
+  const emulator = options.arch === undefined ? [] : emulatorFor(options.arch);
   await Deno.mkdir(output, { recursive: true });
   using lock = await Deno.open(`${output}/.lock`, { create: true, write: true });
   if (!await lock.tryLock(EXCLUSIVE)) throw new BuildError(`another run is writing to ${output}`);
@@ -50,9 +59,17 @@ async function makePackages(options: Options, interrupted: AbortSignal): Promise
   try {
     const executable = options.executable ?? `${work}/executable`;
     if (options.executable === undefined) {
-      print(Deno.stdout, `Built the executable with ${await compile(executable, options)}`, 0);
+      const target = await chooseTarget(options.arch);
+      if (emulator.length > 0) {
+        print(Deno.stderr, "The build's check runs under QEMU, for several minutes", 0);
+      }
+      const kind = await compile(executable, target ? { mustUseLauncher: true, target } : options);
+      print(Deno.stdout, `Built the executable with ${kind}`, 0);
     }
-    const contents = await readContents(executable);
+    const contents = await readContents(executable, emulator);
+    if (contents.arch !== (options.arch ?? contents.arch)) {
+      throw new BuildError(`${executable} is an executable for ${contents.arch}`);
+    }
     const names: string[] = [];
     for (const [format, build] of BUILDERS) {
       if (formats.includes(format)) names.push(...await build(contents, work));
@@ -62,6 +79,18 @@ async function makePackages(options: Options, interrupted: AbortSignal): Promise
     return names.map((name) => `${output}/${name}`);
   } finally {
     await Deno.remove(work, { recursive: true });
+  }
+}
+
+/** @returns undefined if the executable can only be built for this machine's system. */
+async function chooseTarget(arch: Architecture | undefined): Promise<Target | undefined> {
+  if (Deno.build.os !== "linux") return undefined;
+  try {
+    return await portableTarget(arch ?? Deno.build.arch);
+  } catch (error) {
+    if (arch !== undefined || !(error instanceof BuildError)) throw error;
+    print(Deno.stderr, `The packages may need this machine's glibc, because ${error.message}`, 0);
+    return undefined;
   }
 }
 
@@ -84,18 +113,21 @@ function parseOptions(args: readonly string[]): Options | undefined {
   // `deno task` runs in the project, and passes the user's directory.
   const absolute = (path: string): string => resolve(Deno.env.get("INIT_CWD") ?? ".", path);
   try {
-    const { values: { output, executable, launcher = false }, positionals } = parseArgs({
+    const { values: { output, target, executable, launcher = false }, positionals } = parseArgs({
       args: args.filter((word) => word !== "--"),
       allowPositionals: true,
       options: {
         output: { type: "string" },
+        target: { type: "string" },
         executable: { type: "string" },
         launcher: { type: "boolean" },
       },
     });
     if (!positionals.every((format) => BUILDERS.has(format))) return undefined;
     if (launcher && executable !== undefined) return undefined;
+    if (target !== undefined && target !== "x86_64" && target !== "aarch64") return undefined;
     return {
+      arch: target,
       formats: positionals.length > 0 ? positionals : [...BUILDERS.keys()],
       output: output === undefined ? `${PROJECT}/dist` : absolute(output),
       executable: executable === undefined ? undefined : absolute(executable),

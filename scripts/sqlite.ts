@@ -17,11 +17,19 @@ import {
   SQLITE_OPTIONS,
 } from "../src/sqlite/build/pinned_build.ts";
 
-const FOLDER = fileURLToPath(new URL("../lib/", import.meta.url));
 const WORK_PREFIX = ".build-";
 const EXCLUSIVE = true;
 const COMPILER_HINT = "install one (Debian and Ubuntu: apt-get install gcc libc6-dev; " +
   "Fedora: dnf install gcc; macOS: xcode-select --install)";
+
+/** The system that a library is built for. */
+export interface LibraryTarget {
+  readonly name: string;
+  /** Where the library goes, relative to the project. */
+  readonly folder: string;
+  /** The C compiler with its first arguments. */
+  readonly compiler: readonly string[];
+}
 
 /** The content of lib/libsqlite3.json, which describes the library next to it. */
 interface BuildRecord {
@@ -36,18 +44,27 @@ interface BuildRecord {
   readonly sizeBytes: number;
 }
 
+/** This machine. */
+export function ownLibraryTarget(): LibraryTarget {
+  return { name: Deno.build.target, folder: "lib", compiler: [Deno.env.get("CC") || "cc"] };
+}
+
+function pathOf({ folder }: LibraryTarget, name = ""): string {
+  return fileURLToPath(new URL(`../${folder}/${name}`, import.meta.url));
+}
+
 function report(line: string): void {
   Deno.stderr.writeSync(new TextEncoder().encode(`${line}\n`));
 }
 
-/** Whether lib/ already holds the declared build for this platform. */
-function isBuilt(): boolean {
+/** Whether the target's folder already holds the declared build. */
+function isBuilt(target: LibraryTarget): boolean {
   try {
     const record: Partial<BuildRecord> = JSON.parse(
-      Deno.readTextFileSync(`${FOLDER}libsqlite3.json`),
+      Deno.readTextFileSync(pathOf(target, "libsqlite3.json")),
     );
-    return record.recipe === BUILD.id && record.target === Deno.build.target &&
-      record.sizeBytes === Deno.statSync(FOLDER + libraryFileName()).size;
+    return record.recipe === BUILD.id && record.target === target.name &&
+      record.sizeBytes === Deno.statSync(pathOf(target, libraryFileName())).size;
   } catch (error) {
     if (error instanceof Deno.errors.NotFound || error instanceof SyntaxError) return false;
     throw error;
@@ -61,6 +78,8 @@ function compilerArguments(
   const libraries = Deno.build.os === "darwin" ? [] : ["-lm", "-ldl", "-lpthread"];
   return [
     ...COMPILER_OPTIONS,
+    // As on x86-64. On arm64, `char` is unsigned by default.
+    "-fsigned-char",
     "-fPIC",
     ...shared,
     ...SQLITE_OPTIONS.map((option) => `-D${option}`),
@@ -72,11 +91,14 @@ function compilerArguments(
 }
 
 /** Runs the C compiler and returns its status and output. @throws {FatalError} if there is none. */
-async function runCompiler(args: readonly string[]): Promise<Deno.CommandOutput> {
-  const compiler = Deno.env.get("CC") || "cc";
+async function runCompiler(
+  target: LibraryTarget,
+  args: readonly string[],
+): Promise<Deno.CommandOutput> {
+  const [compiler = "", ...first] = target.compiler;
   try {
     return await new Deno.Command(compiler, {
-      args: [...args],
+      args: [...first, ...args],
       stdin: "null",
       stdout: "piped",
       stderr: "piped",
@@ -90,14 +112,14 @@ async function runCompiler(args: readonly string[]): Promise<Deno.CommandOutput>
 }
 
 async function compile(
+  target: LibraryTarget,
   options: { readonly source: string; readonly output: string; readonly isGcc: boolean },
 ): Promise<void> {
+  const args = compilerArguments(options);
   // With this option GCC generates the code of the one source file on all cores. Before version 10
   // it rejects the option at once.
-  if (options.isGcc && (await runCompiler(["-flto=auto", ...compilerArguments(options)])).success) {
-    return;
-  }
-  const result = await runCompiler(compilerArguments(options));
+  if (options.isGcc && (await runCompiler(target, ["-flto=auto", ...args])).success) return;
+  const result = await runCompiler(target, args);
   if (result.success) return;
   const text = new TextDecoder().decode(result.stderr).trim();
   throw new FatalError(
@@ -106,11 +128,11 @@ async function compile(
   );
 }
 
-async function buildInto(work: string): Promise<void> {
+async function buildInto(work: string, target: LibraryTarget): Promise<void> {
   const name = libraryFileName();
   const started = performance.now();
   // Report a missing compiler before spending time on the download.
-  const { stdout } = await runCompiler(["--version"]);
+  const { stdout } = await runCompiler(target, ["--version"]);
   const isGcc = new TextDecoder().decode(stdout).includes("Free Software Foundation");
   report(`SQLite ${SOURCE.sqliteVersion}: getting the source from npm:${SOURCE.package}`);
   await Deno.writeTextFile(`${work}/sqlite3.c`, await pinnedSource());
@@ -118,12 +140,12 @@ async function buildInto(work: string): Promise<void> {
   report(
     `SQLite ${SOURCE.sqliteVersion}: compiling with ${patches.length} patches, about a minute`,
   );
-  await compile({ source: `${work}/sqlite3.c`, output: `${work}/${name}`, isGcc });
+  await compile(target, { source: `${work}/sqlite3.c`, output: `${work}/${name}`, isGcc });
   const record: BuildRecord = {
     recipe: BUILD.id,
     sqliteVersion: SOURCE.sqliteVersion,
     sourceSha256: SOURCE.sha256,
-    target: Deno.build.target,
+    target: target.name,
     compilerOptions: COMPILER_OPTIONS,
     sqliteOptions: SQLITE_OPTIONS,
     patches,
@@ -131,39 +153,39 @@ async function buildInto(work: string): Promise<void> {
   };
   await Deno.writeTextFile(`${work}/record.json`, JSON.stringify(record, null, 2) + "\n");
   // Library first: a crash between the renames leaves a mismatched record, which forces a rebuild.
-  await Deno.rename(`${work}/${name}`, FOLDER + name);
-  await Deno.rename(`${work}/record.json`, `${FOLDER}libsqlite3.json`);
+  await Deno.rename(`${work}/${name}`, pathOf(target, name));
+  await Deno.rename(`${work}/record.json`, pathOf(target, "libsqlite3.json"));
   const seconds = ((performance.now() - started) / 1000).toFixed(0);
-  report(`SQLite ${SOURCE.sqliteVersion}: built lib/${name} in ${seconds} s`);
+  report(`SQLite ${SOURCE.sqliteVersion}: built ${target.folder}/${name} in ${seconds} s`);
 }
 
 /** Deletes the directories of killed builds. The caller holds the lock, so none is in use. */
-async function removeLeftovers(): Promise<void> {
-  for await (const { name } of Deno.readDir(FOLDER)) {
-    if (name.startsWith(WORK_PREFIX)) await Deno.remove(FOLDER + name, { recursive: true });
+async function removeLeftovers(target: LibraryTarget): Promise<void> {
+  for await (const { name } of Deno.readDir(pathOf(target))) {
+    if (name.startsWith(WORK_PREFIX)) await Deno.remove(pathOf(target, name), { recursive: true });
   }
 }
 
 /**
- * Builds lib/libsqlite3 unless it is up to date.
+ * Builds the library unless it is up to date.
  * @returns whether this call built it.
  * @throws {FatalError} if the source cannot be downloaded, there is no compiler, a patch does not
  * apply, or the patches or options have changed without a new build id.
  */
-export async function buildSqlite(): Promise<boolean> {
-  if (isBuilt()) {
+export async function buildSqlite(target: LibraryTarget): Promise<boolean> {
+  if (isBuilt(target)) {
     // A library that matches the declared id is still stale if a patch has changed under that id.
     await pinnedSource();
     return false;
   }
-  await Deno.mkdir(FOLDER, { recursive: true });
-  using lock = await Deno.open(`${FOLDER}.lock`, { create: true, write: true });
+  await Deno.mkdir(pathOf(target), { recursive: true });
+  using lock = await Deno.open(pathOf(target, ".lock"), { create: true, write: true });
   await lock.lock(EXCLUSIVE);
-  if (isBuilt()) return false;
-  await removeLeftovers();
-  const work = await Deno.makeTempDir({ dir: FOLDER, prefix: WORK_PREFIX });
+  if (isBuilt(target)) return false;
+  await removeLeftovers(target);
+  const work = await Deno.makeTempDir({ dir: pathOf(target), prefix: WORK_PREFIX });
   try {
-    await buildInto(work);
+    await buildInto(work, target);
   } finally {
     await Deno.remove(work, { recursive: true });
   }
@@ -172,7 +194,7 @@ export async function buildSqlite(): Promise<boolean> {
 
 if (import.meta.main) {
   try {
-    if (!await buildSqlite()) report(`lib/${libraryFileName()} is up to date`);
+    if (!await buildSqlite(ownLibraryTarget())) report(`lib/${libraryFileName()} is up to date`);
   } catch (error) {
     if (!(error instanceof FatalError)) throw error;
     report(error.message);

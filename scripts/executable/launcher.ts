@@ -1,10 +1,11 @@
 /**
- * Builds the executable without `deno compile`, for Linux: launcher.c, followed by this Deno binary,
+ * Builds the executable without `deno compile`, for Linux: launcher.c, followed by the Deno binary,
  * one bundle for the program and one for each Worker, and the SQLite library.
  */
 import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
 import { BuildError, type Parts, PROJECT, runTool } from "./parts.ts";
+import type { Target } from "./target.ts";
 
 const SOURCE = fileURLToPath(new URL("launcher.c", import.meta.url));
 const BOOTSTRAP = "scripts/executable/bootstrap.js";
@@ -38,14 +39,18 @@ const CACHE_PATH = /(?<=^\s*(?:\/\/ |"))\.[^"\n]*?\/npm\/[^/]+\//gm;
 /** Writes the executable to `output`. `work` is an empty directory. @throws {BuildError} */
 export async function buildWithLauncher(
   parts: Parts,
-  { output, work }: { readonly output: string; readonly work: string },
+  { output, work, target }: {
+    readonly output: string;
+    readonly work: string;
+    readonly target: Target;
+  },
 ): Promise<void> {
   if (Deno.build.os !== "linux") {
     throw new BuildError(
       "the launcher runs only on Linux; use deno compile, with DENORT_BIN if need be",
     );
   }
-  const contents = [await Deno.readFile(Deno.execPath())];
+  const contents = [await Deno.readFile(target.deno)];
   const table: string[] = [];
   let offset = DENO_OFFSET + (contents[0]?.length ?? 0);
   for (const source of [BOOTSTRAP, "main.ts", ...parts.workers, ...ON_DEMAND, parts.library]) {
@@ -68,7 +73,7 @@ export async function buildWithLauncher(
       `#define FILES ${table.join(", ")}\n`,
   );
   const head = new Uint8Array(DENO_OFFSET);
-  head.set(await compileLauncher(work));
+  head.set(await compileLauncher(work, target));
   await Deno.writeFile(output, ReadableStream.from([head, ...contents]), { mode: 0o755 });
 }
 
@@ -98,11 +103,11 @@ async function bundle(source: string, work: string): Promise<Uint8Array<ArrayBuf
  * A static launcher can explain that a system has no glibc. Where the C library cannot be linked
  * statically, a dynamic one does everything else.
  */
-async function compileLauncher(work: string): Promise<Uint8Array> {
-  const compiler = Deno.env.get("CC") || "cc";
-  const args = ["-O2", "-s", "-Wall", "-I", work, "-o", `${work}/launcher`, SOURCE];
+async function compileLauncher(work: string, target: Target): Promise<Uint8Array> {
+  const [compiler = "", ...first] = target.staticCompiler;
+  const args = [...first, "-O2", "-s", "-Wall", "-I", work, "-o", `${work}/launcher`, SOURCE];
   try {
-    await runTool(compiler, ["-static", ...args]);
+    await runTool(compiler, [...args, "-static"]);
   } catch (error) {
     if (!(error instanceof BuildError)) throw error;
     await runTool(compiler, args);

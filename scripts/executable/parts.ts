@@ -21,12 +21,12 @@ export class BuildError extends Error {
   override readonly name = "BuildError";
 }
 
-export function findParts(project: string): Parts {
+export function findParts(project: string, libraryFolder = "lib"): Parts {
   const workers = [...listFiles(project, "src")]
     .filter((path) => path.endsWith("_worker.ts") && !path.includes("/testing/"));
   return {
     workers: workers.sort(),
-    library: `lib/${libraryFileName()}`,
+    library: `${libraryFolder}/${libraryFileName()}`,
     unstable: readConfig(project).unstable,
     // An executable writes no cache to the user's disk.
     runtimeOptions: ["--no-code-cache", ...runtimeOptions(project)],
@@ -48,16 +48,14 @@ export function runtimeOptions(project: string): readonly string[] {
 }
 
 /**
- * Runs a program in the project. With `showsProgress`, its error output goes to the terminal.
+ * Runs a program in the project, and returns its standard output.
  * @throws {BuildError} if it fails.
  */
 export async function runTool(
   program: string,
   args: readonly string[],
-  { showsProgress } = { showsProgress: false },
-): Promise<void> {
-  const stderr = showsProgress ? "inherit" : "piped";
-  const options = { cwd: PROJECT, stdin: "null", stderr, env: { NO_COLOR: "1" } } as const;
+): Promise<string> {
+  const options = { cwd: PROJECT, stdin: "null", env: { NO_COLOR: "1" } } as const;
   let output: Deno.CommandOutput;
   try {
     output = await new Deno.Command(program, { ...options, args: [...args] }).output();
@@ -65,10 +63,8 @@ export async function runTool(
     if (!(error instanceof Deno.errors.NotFound)) throw error;
     throw new BuildError(`${program} is not installed`);
   }
-  if (output.success) return;
-  throw new BuildError(
-    showsProgress ? "see above" : new TextDecoder().decode(output.stderr).trim(),
-  );
+  if (output.success) return new TextDecoder().decode(output.stdout);
+  throw new BuildError(new TextDecoder().decode(output.stderr).trim());
 }
 
 function readConfig(project: string): {

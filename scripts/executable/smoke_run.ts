@@ -10,6 +10,7 @@ import { messageOf } from "../../src/base/errors.ts";
 import { bypassProxyForLoopback } from "../../src/os/deno_proxy.ts";
 import { BuildError, runTool } from "./parts.ts";
 import { type SmokeNode, SmokeSite } from "./smoke_site.ts";
+import { ownTarget } from "./target.ts";
 
 const PASSWORD = crypto.randomUUID();
 const LOGIN = ["--ca-cert", "certs/ca.pem", "--user", `admin:${PASSWORD}`];
@@ -32,9 +33,9 @@ const PROTOBUF_PIPELINE = Uint8Array.of(0x12, 2, 0x0a, 0);
  * It writes only to a temporary directory, and to the executable's own.
  * @throws {BuildError} with the step that has failed, and the nodes' output.
  */
-export async function smokeRun(executable: string): Promise<void> {
+export async function smokeRun(executable: string, target = ownTarget()): Promise<void> {
   bypassProxyForLoopback();
-  const site = new SmokeSite(executable);
+  const site = new SmokeSite(executable, target);
   try {
     await using _ = site;
     await site.run(["version"], /^dust /);
@@ -172,7 +173,7 @@ async function useHistory(site: SmokeSite): Promise<void> {
   const etcd = JSON.stringify({ endpoints: [site.serviceAddress] });
   const hasExtensions = Deno.build.os === "linux";
   const node = await site.start([
-    ...hasExtensions ? ["--extensions-path", await packExtension(site.folder)] : [],
+    ...hasExtensions ? ["--extensions-path", await packExtension(site)] : [],
     ...["--disco-mode=etcd-kv", "--disco-config", etcd, ...flags],
   ]);
   if (hasExtensions) await site.untilResponse(`${node.url}/status?key=extensions`, /"names":\["e/);
@@ -193,15 +194,10 @@ async function useWebSocket({ url }: SmokeNode): Promise<void> {
 }
 
 /** @returns the paths of an archive in each format. */
-async function packExtension(folder: string): Promise<string> {
+async function packExtension({ folder, target }: SmokeSite): Promise<string> {
   const [source, name] = [`${folder}/extension.c`, "extension.so"];
-  await runTool(Deno.env.get("CC") || "cc", [
-    "-shared",
-    "-fPIC",
-    "-o",
-    `${folder}/${name}`,
-    source,
-  ]);
+  const [compiler = "", ...first] = target.compiler;
+  await runTool(compiler, [...first, "-O2", "-shared", "-fPIC", "-o", `${folder}/${name}`, source]);
   const data = await Deno.readFile(`${folder}/${name}`);
   await Deno.writeFile(`${folder}/extension.zip`, zipSync({ [name]: data }));
   await Deno.writeFile(`${folder}/extension.tar.gz`, await createTarGzip([{ name, data }]));

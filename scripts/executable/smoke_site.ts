@@ -4,8 +4,10 @@
  */
 import { dirname } from "node:path";
 import { messageOf } from "../../src/base/errors.ts";
+import type { Target } from "./target.ts";
 
 const RUN_MS_MAX = 300_000;
+const EMULATED_RUN_MS_MAX = 1_800_000;
 const POLL_MS = 50;
 
 /** The user's settings could make a node use a real cluster or bucket, or hide a missing library. */
@@ -23,11 +25,12 @@ export class SmokeSite implements AsyncDisposable {
   readonly folder = Deno.makeTempDirSync({ prefix: "dust-build-" });
   /** For shared libraries, which do not load from a TMPDIR with `noexec`. */
   readonly libraryFolder: string;
+  readonly target: Target;
   /** The error output of the nodes that have exited. */
   log = "";
   readonly #executable: string;
   readonly #failure = new AbortController();
-  readonly #timer = setTimeout(() => this.#failure.abort(new Error("timed out")), RUN_MS_MAX);
+  readonly #timer: ReturnType<typeof setTimeout>;
   readonly #running = new Map<Deno.ChildProcess, Promise<unknown>>();
   readonly #servedPaths = new Set<string>();
   readonly #service = Deno.serve(
@@ -41,7 +44,10 @@ export class SmokeSite implements AsyncDisposable {
   #client: Deno.HttpClient | undefined;
   #authorization = "";
 
-  constructor(executable: string) {
+  constructor(executable: string, target: Target) {
+    const limitMs = target.emulator.length > 0 ? EMULATED_RUN_MS_MAX : RUN_MS_MAX;
+    this.#timer = setTimeout(() => this.#failure.abort(new Error("timed out")), limitMs);
+    this.target = target;
     this.#executable = executable;
     this.libraryFolder = Deno.makeTempDirSync({ dir: dirname(executable) });
     this.#failure.signal.onabort = () => this.#running.forEach((_, each) => each.kill("SIGKILL"));
@@ -156,8 +162,9 @@ export class SmokeSite implements AsyncDisposable {
       !USER_SETTINGS.test(name)
     );
     const service = `http://${this.serviceAddress}`;
-    const process = new Deno.Command(this.#executable, {
-      ...{ args: [...args], cwd: this.folder, clearEnv: true },
+    const [program = "", ...words] = [...this.target.emulator, this.#executable, ...args];
+    const process = new Deno.Command(program, {
+      ...{ args: words, cwd: this.folder, clearEnv: true },
       ...{ stdin: "piped", stdout: "piped", stderr: "piped" },
       env: {
         ...Object.fromEntries(inherited),

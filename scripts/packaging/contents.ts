@@ -31,8 +31,12 @@ export interface Contents {
 }
 
 /** @throws {BuildError} if the executable does not run here, or is not this version of Dust. */
-export async function readContents(executable: string): Promise<Contents> {
-  const line = await outputOf(executable, ["--version"], { stream: "stderr" });
+export async function readContents(
+  executable: string,
+  emulator: readonly string[],
+): Promise<Contents> {
+  const [program = "", ...args] = [...emulator, executable, "--version"];
+  const line = await outputOf(program, args, { stream: "stderr" });
   const [, version, os = "", arch] = /^dust (\S+) (\S+) (\S+) deno/.exec(line) ?? [];
   if (version !== DUST_VERSION || (arch !== "x86_64" && arch !== "aarch64")) {
     throw new BuildError(`${executable} is not an executable of Dust ${DUST_VERSION}`);

@@ -47,7 +47,7 @@ function server(contents: Contents): DebianPackage {
     name: "dust",
     architecture: contents.arch === "x86_64" ? "amd64" : "arm64",
     fields: {
-      Depends: `adduser, libc6 (>= ${glibcNeeded(contents.executable)}), libgcc-s1`,
+      Depends: `adduser, libc6 (>= ${glibcNeeded(contents.executable)}), libgcc-s1 | libgcc1`,
       // A disk usage tool that also installs /usr/bin/dust.
       Conflicts: "du-dust",
       Suggests: "dust-rqlite",

@@ -223,6 +223,13 @@ Deno.test("deno task package names the cause of a failure in one sentence", asyn
     return `${code} ${stderr.replace(`${FAILURE} `, "")}`;
   };
   match(await failure(["rpm"]), /^2 Usage: .*\n$/);
+  match(await failure(["--target", "arm"]), /^2 Usage: .*x86_64\|aarch64.*\n$/);
+  if (Deno.build.target === "x86_64-unknown-linux-gnu") {
+    match(
+      await failure(["tar", "--target", "aarch64"], { PATH: folder.path }),
+      /^1 .*apt install qemu-user.*\n$/,
+    );
+  }
   match(await failure([], { PATH: folder.path }), /^1 dpkg-deb is not installed; .* tar npm\n$/);
   strictEqual(
     await failure(["tar", "--output", `${executable}/dist`]),
