@@ -6,6 +6,8 @@ import type { Library } from "../sqlite/library.ts";
 import { quotedObjects, SCHEMA_ROWS, type SchemaRow } from "../state_machine/sql/quoted_objects.ts";
 import type { ProcessParts } from "./process_parts.ts";
 
+const CATCH_UP_MS_MAX = 30_000;
+
 const FOUND =
   "These objects have a string in double quotes, so with --strict-quotes libSQL clients " +
   "cannot use the views and triggers, and ALTER TABLE may fail; put the strings in single quotes";
@@ -25,8 +27,13 @@ export async function checkQuotes(
 }
 
 async function readSchema(database: ProcessParts["database"]): Promise<readonly SchemaRow[]> {
-  // A weak read, because the node may not have applied its whole log yet.
-  const response = await database.query({ ...OWN_READ, ...ownRequest([SCHEMA_ROWS]) });
+  // A slow follower would forward a weak read, which has no user that the leader accepts.
+  await database.catchUp(CATCH_UP_MS_MAX);
+  const response = await database.query({
+    ...OWN_READ,
+    ...ownRequest([SCHEMA_ROWS]),
+    level: "none",
+  });
   const [result] = ownResults(await new Response(response.results).text());
   if (result?.error !== undefined) throw new OperatingError("internal", result.error);
   return result?.values as readonly SchemaRow[];

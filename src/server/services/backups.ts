@@ -6,15 +6,21 @@ import { assertRecipients } from "../../backup/encryption.ts";
 import { FolderStorage, type FolderStorageOptions } from "../../backup/folder_storage.ts";
 import { parseBackupSettings, type StorageSettings } from "../../backup/settings.ts";
 import type { BackupStorage } from "../../backup/storage.ts";
+import { runInBackground } from "../../base/background.ts";
 import { FatalError } from "../../base/errors.ts";
 import { schemeOf } from "../../base/url_scheme.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../os/clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
+import { isUnwritable } from "../../os/files/deno_folder_access.ts";
 import { DenoMount } from "../../os/files/deno_mount.ts";
 import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
 import type { Logger } from "../../telemetry/logger.ts";
 import { readSettingsSource } from "../../os/deno_settings_file.ts";
+import { crash } from "../crash.ts";
+
+const UNWRITABLE = "Cannot write to a folder, so nothing is stored there while this node leads; " +
+  "check its owner, and under systemd add it to ReadWritePaths= with: systemctl edit dust";
 
 /** @throws {FatalError} (1) if the file at `path` is unreadable or invalid. */
 export async function openAutoBackup(
@@ -33,6 +39,7 @@ export async function openAutoBackup(
   const source = await readSettingsSource(path, "-auto-backup", logger);
   const settings = parseBackupSettings(source);
   await checkRecipients(settings.recipients, source.subject);
+  checkFolder(settings.storage, logger);
   // The backup directory may be on the disk whose free space the log and the database need.
   const assertFreeSpace = (sizeBytes: number): void => assertBackupSpace(dataDirectory, sizeBytes);
   const storage = await storageFor(settings.storage, {
@@ -43,6 +50,15 @@ export async function openAutoBackup(
     logger,
   });
   return new AutoBackup({ clock, logger, settings, storage });
+}
+
+/** Logs an error if a folder is not writable. A follower would otherwise find out only when it leads. */
+export function checkFolder(storage: StorageSettings, logger: Logger): void {
+  if (storage.type !== "file") return;
+  const check = async (): Promise<void> => {
+    if (await isUnwritable(storage.folder)) logger.error(UNWRITABLE, { folder: storage.folder });
+  };
+  runInBackground(check(), crash);
 }
 
 /** @throws {FatalError} (1) that names the settings file `subject`, and the invalid recipient. */

@@ -1,6 +1,10 @@
 /** Builds the history service from the `-history` flags. */
+import { storageInside } from "../../backup/settings.ts";
 import { notLeader } from "../../base/errors.ts";
 import type { Config } from "../../config/config.ts";
+import { readAncestors } from "../../data_directory/ancestry.ts";
+import { buildOf } from "../../data_directory/build_record.ts";
+import type { OpenedData } from "../../data_directory/data_directory.ts";
 import { HistoryService } from "../../history/history_service.ts";
 import type { HistorySource, StateCopy } from "../../history/history_source.ts";
 import type { ReplicaHealth } from "../../node/integrity/replica_health.ts";
@@ -16,11 +20,8 @@ import type { CutChoice } from "../../state_machine/cut/cut_target.ts";
 import type { StateMachine } from "../../state_machine/state_machine.ts";
 import type { CopiedState } from "../../state_machine/storage/copied_state.ts";
 import type { Logger } from "../../telemetry/logger.ts";
-import { readAncestors } from "../../data_directory/ancestry.ts";
-import { buildOf } from "../../data_directory/build_record.ts";
-import type { OpenedData } from "../../data_directory/data_directory.ts";
 import type { PeerPort } from "../peer_port.ts";
-import { checkRecipients } from "./backups.ts";
+import { checkFolder, checkRecipients } from "./backups.ts";
 import { openHistoryStore, readHistorySettings } from "./history_location.ts";
 
 const ASK_TIMEOUT_MS = 2_000;
@@ -57,6 +58,7 @@ export async function historyOpener(
   const logger = options.logger.forComponent("history");
   const settings = await readHistorySettings(path, { flag: "-history", logger });
   await checkRecipients(settings.recipients, `${path} of -history`);
+  checkFolder(storageInside(settings.storage, "base"), logger);
   return async (node) => {
     const clusterId = node.data.log.identity.clusterId.toHex();
     const ancestors = await readAncestors(new DenoFileSystem(), {
