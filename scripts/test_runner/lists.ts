@@ -65,6 +65,7 @@ export const TEST_LISTS: TestLists = {
     "tests/orms/astro_test.ts",
     "tests/orms/vector_stores_test.ts",
     "tests/executable/embedded_files_test.ts",
+    "tests/platforms/old_glibc_test.ts",
     "tests/packaging/packages_test.ts",
     "tests/packaging/git_install_test.ts",
     "tests/integrity/crash_loop_test.ts",
@@ -127,6 +128,9 @@ export const EXCLUSIVE_TESTS: readonly string[] = [
   // It limits how long an outage lasts.
   "tests/chaos/chaos_run_test.ts",
 ];
+
+/** These run under QEMU. They are exclusive too, and may take as long as a background test. */
+export const EMULATED_TESTS = /^tests\/(systemd\/|platforms\/arm64_)/;
 
 /**
  * What `deno task test:long` runs against the executable that it builds, instead of the source.

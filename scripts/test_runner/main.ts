@@ -73,7 +73,7 @@ async function runAll(
     if (build !== undefined && build.failed > 0) return;
     let output = "";
     running.add(job.name);
-    const limitMs = job.isBackground ? BACKGROUND_MS_MAX : FILE_MS_MAX;
+    const limitMs = job.isBackground || job.isEmulated ? BACKGROUND_MS_MAX : FILE_MS_MAX;
     const outcome = await runJob(job, { limitMs, onOutput: (text) => output += text });
     outcomes.push(outcome);
     onOutcome?.(outcome);

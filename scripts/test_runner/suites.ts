@@ -3,6 +3,7 @@ import { findTestFiles, select, splitTestFiles } from "./files.ts";
 import type { Job } from "./job.ts";
 import {
   BACKGROUND_TESTS,
+  EMULATED_TESTS,
   EXCLUSIVE_TESTS,
   EXECUTABLE_TESTS,
   LANDING_TESTS,
@@ -15,6 +16,7 @@ export interface SuiteJob extends Job {
   /** It starts once this build has succeeded. */
   readonly needs?: "sqlite" | "executable";
   readonly isExclusive?: boolean;
+  readonly isEmulated?: boolean;
 }
 
 const DENO_RUN = ["run", "-A", "--no-prompt"];
@@ -99,7 +101,8 @@ function sourceJob(file: string): SuiteJob {
     needs: "sqlite",
     environment: PRODUCTION_FLAGS_TESTS.test(file) ? {} : { TEST_V8_FLAGS: SHORT_LIVED_FLAGS },
     isBackground: BACKGROUND_TESTS.includes(file),
-    isExclusive: EXCLUSIVE_TESTS.includes(file),
+    isExclusive: EXCLUSIVE_TESTS.includes(file) || EMULATED_TESTS.test(file),
+    isEmulated: EMULATED_TESTS.test(file),
   };
 }
 

@@ -1,4 +1,4 @@
-/** Follows docs/production.md. Only its lines with sudo are replaced, by a proxy of the test's own. */
+/** Follows docs/production.md without root: the test starts the nodes and the proxy. tests/systemd runs the rest. */
 import { deepStrictEqual, doesNotMatch, match } from "node:assert";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
@@ -27,12 +27,12 @@ Deno.test(testUnless(reason, "docs/production.md leads to a restored migration")
     .replace("export", "env").replace(/:4000\b/, `:${proxy.port}`);
   const repeated = commands.slice(commands.findIndex((each) => each.startsWith("dust migrate")));
   for (const written of [...commands, ...repeated]) {
-    const command = written.replace("/mnt/", `${folder}/`);
-    if (command.startsWith("dust --cert-dir")) {
+    const command = written.replace("/mnt/", `${folder}/`).replace("sudo dust", "dust");
+    if (command.includes("dust.env")) {
       for (const host of [HOSTS.a, HOSTS.b, HOSTS.c]) {
-        outcomes.push(
-          site.start(environment + command.replace(/(?<=certs\/|-addr )[^: ]+/g, host)),
-        );
+        const settings = command.split("\n").slice(1, -1).join(" ").replaceAll("/etc/dust/", "")
+          .replace("=certs", `=certs/${host}`).replace(/(?<=_ADDR=)[^:]+/g, host);
+        outcomes.push(site.start(`${environment}${settings} dust serve data`));
       }
     } else if (command === "sudo systemctl restart haproxy") {
       const { url } = stack.use(startProxy("haproxy", proxy));

@@ -366,4 +366,11 @@ Deno.test("dust shell keeps whole statements in its history", async (test) => {
     strictEqual(Deno.readTextFileSync(file), "SELECT 1;\nSELECT 2;\nSELECT 3;\n");
     strictEqual((Deno.statSync(file).mode ?? 0) & 0o777, 0o600);
   });
+
+  await test.step("a limit of 0 keeps typed values out of the file", async () => {
+    await using terminal = await Terminal.open(node, { ...environment, DUST_HISTFILESIZE: "0" });
+    match(await terminal.run("SELECT upper('zqmarkerqz');"), /ZQMARKERQZ/);
+    await terminal.exit();
+    doesNotMatch(Deno.readTextFileSync(file), /zqmarkerqz/);
+  });
 });

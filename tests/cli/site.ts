@@ -9,10 +9,15 @@ export const PASSWORD = "correct horse";
 export const HOSTS = { a: "127.0.0.2", b: "127.0.0.3", c: "localhost", d: "127.0.0.4" } as const;
 export const [HTTP_PORT, RAFT_PORT] = [freePort(), freePort()];
 
-/** The commands of a page's `sh` blocks, in order, with this test's hosts and ports. */
+/** The text of a page's `sh` blocks, in order. */
+export function blocksOf(page: string): readonly string[] {
+  return [...readPage(page).matchAll(/^```sh\n(.*?)\n```/gms)].map(([, block = ""]) => block);
+}
+
+/** Their commands, each with its here-document, with this test's hosts and ports. */
 export function commandsOf(page: string): readonly string[] {
-  return [...readPage(page).matchAll(/^```sh\n(.*?)\n```/gms)]
-    .flatMap(([, block = ""]) => block.replace(/ \\\n\s*/g, " ").split("\n"))
+  return blocksOf(page)
+    .flatMap((block) => block.replace(/ \\\n\s*/g, " ").match(/.*<<EOF\n[^]*?\nEOF|.+/g) ?? [])
     .map((command) =>
       withPorts(command)
         .replace(/\b([a-d])\.example/g, (_, name: keyof typeof HOSTS) => HOSTS[name])
@@ -64,7 +69,7 @@ export class Site implements AsyncDisposable {
   /** Copies the files that the command names to a new machine, and runs it there. */
   start(command: string): Promise<Outcome> {
     const machine = Deno.makeTempDirSync({ dir: this.folder });
-    for (const path of ["users.json", /--cert-dir (\S+)/.exec(command)?.[1]]) {
+    for (const path of ["users.json", /(?:--cert-dir |CERT_DIR=)(\S+)/.exec(command)?.[1]]) {
       cpSync(`${this.folder}/${path}`, `${machine}/${path}`, { recursive: true });
     }
     const process = spawn(command, machine);

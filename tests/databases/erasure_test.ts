@@ -25,6 +25,9 @@ Deno.test("a fork has no deleted rows, and a dropped tenant can be erased from n
   await using cluster = await TestCluster.start(3, {
     flags: [...STEADY_LEADER, `--history=${old}`, "--changes-retention=1h"],
   });
+  const temporary = folder.file("tmp");
+  Deno.mkdirSync(temporary);
+  Deno.env.set("TMPDIR", temporary);
   const apis = () => clientsOf(cluster);
   const onNodes = () =>
     filesWithMarker(
@@ -48,6 +51,8 @@ Deno.test("a fork has no deleted rows, and a dropped tenant can be erased from n
   );
   await api.write("copy", `INSERT INTO t VALUES('${MARKER}')`);
   await api.json("POST /history/flush");
+  await api.dust(`backup --db copy ${folder.file("copy.sqlite")}`);
+  await api.dust(`history ${old} --replay`);
   for (const name of ["gone", "copy"]) await api.json(`DELETE /v1/namespaces/${name}`);
   await api.send("POST /snapshot");
   match(`${filesWithMarker(`${api.node.dataDirectory}/log`)}`, /\/log\//);
@@ -67,5 +72,5 @@ Deno.test("a fork has no deleted rows, and a dropped tenant can be erased from n
   strictEqual(await restarted.rows("kept"), "gone,later");
   for (const { node } of cluster.members) await node.stop("SIGKILL");
   ok(filesWithMarker(old).length > 1);
-  deepStrictEqual([...onNodes(), ...filesWithMarker(next)], []);
+  deepStrictEqual([...onNodes(), ...filesWithMarker(next, temporary)], []);
 });

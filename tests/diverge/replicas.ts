@@ -41,9 +41,9 @@ class ReplicaProcess {
   #rest = "";
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(number: number, manner: Manner) {
-    const command = new Deno.Command(Deno.execPath(), {
-      args: ["run", "-A", "--no-check", "--no-lock", "--no-prompt", MAIN, String(number)],
+  constructor(number: number, manner: Manner, [program = "", ...first]: readonly string[]) {
+    const command = new Deno.Command(program, {
+      args: [...first, "run", "-A", "--no-check", "--no-lock", "--no-prompt", MAIN, String(number)],
       env: { ...manner.environment },
       stdin: "piped",
       stdout: "piped",
@@ -143,7 +143,14 @@ export interface Outcome {
 }
 
 export class Replicas implements AsyncDisposable {
-  readonly #processes = MANNERS.map((manner, number) => new ReplicaProcess(number, manner));
+  readonly #processes: readonly ReplicaProcess[];
+
+  /** @param denos for each manner, the command that runs Deno, if not this one. */
+  constructor(denos: readonly (readonly string[])[] = []) {
+    this.#processes = MANNERS.map((manner, number) =>
+      new ReplicaProcess(number, manner, denos[number] ?? [Deno.execPath()])
+    );
+  }
 
   /** Runs a job on the leader and then on the others, each after its earlier jobs. */
   async run(job: Job): Promise<Outcome> {

@@ -11,6 +11,8 @@ export interface CondaProgram {
   readonly version: string;
   /** The name of the executable. */
   readonly name: string;
+  /** Where the package has that file. Defaults to `bin`. */
+  readonly folder?: string;
 }
 
 function folderOf({ name, version }: CondaProgram): string {
@@ -19,7 +21,7 @@ function folderOf({ name, version }: CondaProgram): string {
 
 /** The path of an executable of the installed package. */
 export function installedPath(program: CondaProgram, name = program.name): string {
-  return `${folderOf(program)}/bin/${name}`;
+  return `${folderOf(program)}/${program.folder ?? "bin"}/${name}`;
 }
 
 /** @returns the reason why the program cannot be installed, or undefined once it is. */

@@ -10,7 +10,7 @@ const LINE_CHARACTERS_SHOWN = 400;
 const EXITED_SHOWN = 6;
 
 /** Less than the runner's limit for a file, so that a hung test still prints the logs. */
-const TEST_MS_MAX = 10 * 60_000;
+let testMsMax = 10 * 60_000;
 
 interface NodeLog {
   readonly name: string;
@@ -33,6 +33,11 @@ export function showLogOnFailure(name: string, read: () => string): { readonly e
   return { end };
 }
 
+/** For the files in `EMULATED_TESTS`. */
+export function allowTimeForEmulation(): void {
+  testMsMax = 40 * 60_000;
+}
+
 function printLogs(): void {
   for (const log of [...exited, ...running]) {
     const lines = log.read().trimEnd().split("\n").slice(-LINES_SHOWN)
@@ -47,8 +52,8 @@ function withLogs(test: TestFunction): TestFunction {
     if (context.parent === undefined) exited = [];
     const overrun = Promise.withResolvers<never>();
     const limit = setTimeout(() => {
-      overrun.reject(new Error(`The test still runs after ${TEST_MS_MAX / 1000} s`));
-    }, TEST_MS_MAX);
+      overrun.reject(new Error(`The test still runs after ${testMsMax / 1000} s`));
+    }, testMsMax);
     try {
       await Promise.race([test({ ...context, step: wrapping(context.step) }), overrun.promise]);
     } catch (error) {

@@ -3,6 +3,7 @@ import { Buffer } from "node:buffer";
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectSecurely } from "node:tls";
+import { testUnless } from "../../base/testing/skip.ts";
 import { TcpSocket } from "../deno_sockets.ts";
 import { makeTestCertificate } from "../testing/test_certificate.ts";
 import { readInBursts } from "./deno_chunked_body.ts";
@@ -45,15 +46,20 @@ async function readAheadBytes(
   return aheadBytes;
 }
 
-Deno.test("Deno buffers a chunked body without limit, unless it is read in bursts", async () => {
-  ok(await readAheadBytes(() => {}) > 4e6, "Deno no longer needs the workaround");
-  for (const isSecure of [false, true]) {
-    for (const chunkBytes of [1_000, 0x2000, 0x40000]) {
-      const aheadBytes = await readAheadBytes(readInBursts, { chunkBytes, isSecure });
-      ok(aheadBytes < 1e6, `${aheadBytes} with chunks of ${chunkBytes}, TLS ${isSecure}`);
+const reason = Deno.env.has("QEMU_CPU") ? "qemu-user does not emulate TCP_INFO" : undefined;
+
+Deno.test(
+  testUnless(reason, "Deno buffers a chunked body unless it is read in bursts"),
+  async () => {
+    ok(await readAheadBytes(() => {}) > 4e6, "Deno no longer needs the workaround");
+    for (const isSecure of [false, true]) {
+      for (const chunkBytes of [1_000, 0x2000, 0x40000]) {
+        const aheadBytes = await readAheadBytes(readInBursts, { chunkBytes, isSecure });
+        ok(aheadBytes < 1e6, `${aheadBytes} with chunks of ${chunkBytes}, TLS ${isSecure}`);
+      }
     }
-  }
-});
+  },
+);
 
 Deno.test("a chunked body that arrives with its head is read whole", async () => {
   for (const sizeBytes of [0, 10, 30, 3_000]) {
