@@ -8,6 +8,7 @@ import { joinPath } from "../os/files/file_system.ts";
 import { replaceSmallFile } from "../os/files/small_file.ts";
 import { removeCopyChecksum } from "../state_machine/storage/copy_checksum.ts";
 import { withDirectoryLock } from "../data_directory/data_directory.ts";
+import { otherOwnerOf } from "../data_directory/deno_owner.ts";
 import { InspectionError } from "./inspection.ts";
 
 /** Lifts the node's quarantine and drops its snapshot checksum, for `--trust`. */
@@ -46,9 +47,8 @@ export async function writePeersFile(directory: string, text: string): Promise<s
  */
 export async function assertSameUser(directory: string | undefined): Promise<void> {
   if (directory === undefined) return;
-  // An administrator may have created the data directory, but the node itself created log/.
-  const uid = (await statIfExists(joinPath(directory, "log")))?.uid ?? null;
-  if (uid === null || uid === Deno.uid()) return;
+  const uid = await otherOwnerOf(directory);
+  if (uid === undefined) return;
   throw new InspectionError(
     77,
     `Cannot recover ${directory}: the node could not read files written by this user; run as the node's user: sudo -u '#${uid}' dust recover ...`,

@@ -11,44 +11,45 @@
  */
 import type { AutoBackup } from "../backup/auto_backup.ts";
 import { runInBackground } from "../base/background.ts";
-import { readingSettings } from "../base/settings_file.ts";
-import type { ChangeFeed } from "../cdc/change_feed.ts";
-import { shellWord } from "../base/shell_word.ts";
-import type { Config } from "../config/config.ts";
 import { FatalError } from "../base/errors.ts";
+import { readingSettings } from "../base/settings_file.ts";
+import { shellWord } from "../base/shell_word.ts";
+import type { ChangeFeed } from "../cdc/change_feed.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
+import type { Config } from "../config/config.ts";
+import { otherOwnerOf } from "../data_directory/deno_owner.ts";
+import { DenoNameService } from "../discovery/deno_name_service.ts";
+import { openDiscovery } from "../discovery/discovery.ts";
 import { Database } from "../node/database.ts";
 import type { NodeIdentity } from "../node/status/store_status.ts";
-import { embeddedPath } from "../os/deno_embedded_files.ts";
 import { DenoClock } from "../os/deno_clock.ts";
+import { embeddedPath } from "../os/deno_embedded_files.ts";
 import { DenoEntropy } from "../os/deno_entropy.ts";
 import { keepTrimmingMemory } from "../os/deno_memory.ts";
-import { DenoFileSystem } from "../os/files/deno_file_system.ts";
-import { DenoNameService } from "../discovery/deno_name_service.ts";
 import { ServiceManager } from "../os/deno_service_manager.ts";
 import { nonUtcZone } from "../os/deno_time_zone.ts";
+import { DenoFileSystem } from "../os/files/deno_file_system.ts";
 import type { Library } from "../sqlite/library.ts";
 import { prepareLibrary } from "../sqlite/loader.ts";
 import { type SubscribedNode, Subscriptions } from "../subscriptions/subscriptions.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { loadAccess } from "./access_files.ts";
 import { banner, readyLine } from "./banner.ts";
+import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
 import type { Registration } from "./bootstrap/registration.ts";
 import type { ClusterNode } from "./cluster_node.ts";
 import { crash, exitStatusOf, printFatal } from "./crash.ts";
 import { DatabaseService } from "./database_service.ts";
-import { openDiscovery } from "../discovery/discovery.ts";
-import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
 import { listenForClients, loadHttpTls } from "./http_port.ts";
+import { NodeLog } from "./node_log.ts";
 import { NodeStart, type NodeStartOptions, type RunningNode } from "./node_start.ts";
 import { type ProcessParts, untilStopped } from "./process_parts.ts";
 import { checkQuotes } from "./quote_check.ts";
 import { BackgroundServices } from "./services/background_services.ts";
 import type { OtlpOptions } from "./services/otlp_export.ts";
 import { closeData, leaveService, shutDown } from "./shutdown.ts";
-import { describeBuild } from "./sqlite_fingerprint.ts";
 import { handleSignals } from "./signals.ts";
-import { NodeLog } from "./node_log.ts";
+import { describeBuild } from "./sqlite_fingerprint.ts";
 
 /** How often a joining node checks whether it has been promoted to voter. */
 const PROMOTION_POLL_MS = 50;
@@ -90,6 +91,13 @@ async function runUntilStopped(
   },
 ): Promise<number> {
   await assertNoFile(config.dataDirectory);
+  const owner = await otherOwnerOf(config.dataDirectory);
+  if (owner !== undefined) {
+    logger.warn(
+      "The data belongs to another user; before that user starts the node again, " +
+        `run chown -R ${owner} on the data directory and on the history`,
+    );
+  }
   const writeProfiles = await readingSettings(() => openProfiles(config, logger));
   const access = await readingSettings(() => loadAccess({ config, clock, logger, stop }));
   const tls = await readingSettings(() => loadHttpTls(config));

@@ -1,6 +1,7 @@
 /** A node as a Unix service: signals other than a stop, and output that nothing reads. */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { eventually, execute, get, mustExecute, values } from "../support/cluster.ts";
 import { isReady, startNode, type TestNode } from "../support/process.ts";
 
@@ -159,3 +160,18 @@ Deno.test("change events wait for a standard output that is not read, and the no
   await mustExecute({ node }, [insert]);
   strictEqual((await node.stop("SIGTERM")).code, 0);
 });
+
+Deno.test(
+  testUnless(
+    Deno.uid() === 0 ? undefined : "it needs root",
+    "root is warned before it writes to the data of a service",
+  ),
+  async () => {
+    await using first = await startNode();
+    await first.stop("SIGTERM");
+    doesNotMatch(first.log(), /chown/);
+    Deno.chownSync(`${first.dataDirectory}/log`, 65534, null);
+    await using second = await startNode({ dataDirectory: first.dataDirectory, at: first });
+    match(second.log(), /WARN .*chown -R 65534 /);
+  },
+);

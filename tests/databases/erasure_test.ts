@@ -5,6 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { gunzipSync } from "node:zlib";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { ramDirectoryOf, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import { setVariables } from "../support/variables.ts";
 import { clientsOf } from "./tenants.ts";
 
 const MARKER = "zqmarkerqz";
@@ -27,7 +28,7 @@ Deno.test("a fork has no deleted rows, and a dropped tenant can be erased from n
   });
   const temporary = folder.file("tmp");
   Deno.mkdirSync(temporary);
-  Deno.env.set("TMPDIR", temporary);
+  using _ = setVariables({ TMPDIR: temporary });
   const apis = () => clientsOf(cluster);
   const onNodes = () =>
     filesWithMarker(

@@ -9,6 +9,7 @@ import { runProcesses } from "../diverge/process_run.ts";
 import { scratchFolder, succeed } from "../packaging/installed.ts";
 import { builtPackages } from "../support/packages.ts";
 import { dustCommand } from "../support/process.ts";
+import { setVariables } from "../support/variables.ts";
 import { whyNoArm64 } from "./arm64.ts";
 
 const reason = whyNoArm64();
@@ -44,8 +45,7 @@ Deno.test(testUnless(reason, "a cluster of both architectures does not diverge")
   Deno.writeTextFileSync(dust, `#!/bin/sh\ncase $TZ in ${cases.join("\n")} esac\n`, {
     mode: 0o755,
   });
-  Deno.env.set("TEST_EXECUTABLE", dust);
-  Deno.env.set("DUST_RAFT_HEARTBEAT_TIMEOUT", "5s");
+  using _ = setVariables({ TEST_EXECUTABLE: dust, DUST_RAFT_HEARTBEAT_TIMEOUT: "5s" });
   const lines: string[] = [];
   const isGood = await runProcesses({
     ...{ seed: 1, statementCount: 2400, perLog: 1200, perCluster: 50_000, minutesMax: Infinity },

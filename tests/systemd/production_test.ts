@@ -72,6 +72,7 @@ Deno.test(testUnless(whyNoVirtualMachines(), "docs/production.md under systemd")
   });
 
   await t.step("a folder that the unit makes read-only gets advice", async () => {
+    for (const machine of [a, b]) await machine.sh("sudo systemctl --no-block stop dust");
     await c.sh(`sudo rm -r /etc/systemd/system/dust.service.d
       sudo systemctl daemon-reload; sudo systemctl --no-block restart dust`);
     match(await untilLogged(c, "ReadWritePaths"), /\/mnt\/history/);
@@ -79,5 +80,12 @@ Deno.test(testUnless(whyNoVirtualMachines(), "docs/production.md under systemd")
       echo DUST_DATA_DIR=/srv/dust | sudo tee -a /etc/dust/dust.env
       sudo systemctl --no-block restart dust`);
     match(await untilLogged(c, "fatal.*/srv/dust"), /ReadWritePaths/);
+  });
+
+  await t.step("a stop keeps the data in /var/tmp", async () => {
+    await c.sh(`echo DUST_DATA_DIR=/var/tmp/dust | sudo tee /etc/dust/dust.env
+      sudo systemctl restart dust`);
+    await untilLogged(c, "is ready.*/var/tmp/dust");
+    await c.sh("sudo systemctl stop dust; sudo test -d /var/tmp/dust/log");
   });
 });
