@@ -21,12 +21,21 @@ export interface Target extends LibraryTarget {
 /** What Deno needs. */
 const GLIBC = "2.27";
 
-/** Zig's C compiler has the headers and symbols of every glibc. Older versions cannot test for AVX2. */
+/** Zig's C compiler has the headers and symbols of every glibc. */
 const ZIG_VERSION = "0.17.1";
 /** Of its wheels for Linux on both architectures. */
 const ZIG_SHA256 = [
   "ea6cc5d87b033cf0aedfbc8f9549a908cae6c50ac31f1698188fa48a74524b54",
   "b7c5f02fccd40f89b999ee16a1f5ddced56e6182370f8affe494bcf8a28cf07e",
+];
+
+const ZIG_OPTIONS = [
+  // By default Zig adds debug data and frame pointers.
+  ...["-s", "-fomit-frame-pointer"],
+  // SQLite calls its own functions directly.
+  ...["-fno-semantic-interposition", "-fno-plt", "-Wl,-Bsymbolic"],
+  // SQLite uses the built-ins for byte order and overflow only from this version of GCC on.
+  "-fgnuc-version=6",
 ];
 
 /** It is not in the import map, whose packages every `deno task` downloads. */
@@ -44,11 +53,10 @@ export function ownTarget(): Target {
 /** Downloads the tools that are missing. @throws {BuildError} */
 export async function portableTarget(arch: Architecture): Promise<Target> {
   const emulator = emulatorFor(arch);
-  // By default Zig adds debug data and frame pointers.
-  const zig = [await installZig(), "cc", "-s", "-fomit-frame-pointer", "-target"];
+  const zig = [await installZig(), "cc", ...ZIG_OPTIONS, "-target"];
   const name = `${arch}-linux-gnu.${GLIBC}`;
   return {
-    name: `${name}, Zig ${ZIG_VERSION}`,
+    name: `${name}, Zig ${ZIG_VERSION} ${ZIG_OPTIONS.join(" ")}`,
     folder: `lib/${name}`,
     compiler: [...zig, name],
     staticCompiler: [...zig, `${arch}-linux-musl`],

@@ -7,6 +7,7 @@ import { dirname } from "node:path";
 import { PROJECT } from "../../scripts/executable/parts.ts";
 import { smokeRun } from "../../scripts/executable/smoke_run.ts";
 import { portableTarget } from "../../scripts/executable/target.ts";
+import { buildSqlite } from "../../scripts/sqlite.ts";
 import { testUnless } from "../../src/base/testing/skip.ts";
 import { DUST_VERSION } from "../../src/config/version.ts";
 import { succeed } from "../packaging/installed.ts";
@@ -55,3 +56,22 @@ Deno.test(
     await smokeRun(`${folder}/dust`, { ...await portableTarget("x86_64"), emulator: OLD_SYSTEM });
   },
 );
+
+for (const arch of ["x86_64", "aarch64"] as const) {
+  Deno.test(
+    testUnless(whyNoPackages(arch), `SQLite for ${arch} calls glibc, not Zig's runtime`),
+    async () => {
+      const target = await portableTarget(arch);
+      await buildSqlite(target);
+      const symbols = await succeed([
+        "readelf",
+        "--dyn-syms",
+        "-W",
+        `${PROJECT}/${target.folder}/libsqlite3.so`,
+      ]);
+      for (const name of ["memcpy", "strlen", "fmod"]) {
+        ok(symbols.includes(`UND ${name}@GLIBC`), name);
+      }
+    },
+  );
+}

@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "c2d913e2551e2d19",
+  id: "1e9edc68f804e682",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "c2d913e2551e2d19bc510b45aea073b805e99cdac50eae6f8ce7d1daeac742ad",
+  sha256: "1e9edc68f804e682af63ec21177f0c57c4dc9653774fa200576bf25a3b926ac7",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

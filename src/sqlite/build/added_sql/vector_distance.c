@@ -37,6 +37,8 @@ static void dustSumPortable(int metric, const u8 *aX, const u8 *aY, int n, DustL
 static void (*dustSum)(int, const u8*, const u8*, int, DustLanes) = dustSumPortable;
 
 #ifdef __x86_64__
+#include <cpuid.h>
+
 typedef float DustEight __attribute__((vector_size(32), aligned(1), may_alias));
 
 __attribute__((target("avx2")))
@@ -58,13 +60,22 @@ static void dustSumAvx2(int metric, const u8 *aX, const u8 *aY, int n, DustLanes
   aOut[2] = xx0;  aOut[3] = xx1;
   aOut[4] = yy0;  aOut[5] = yy1;
 }
+
+/* With Zig, __builtin_cpu_supports() would link a runtime that replaces memcpy() and the math functions. */
+static int dustHasAvx2(void){
+  unsigned a, b, c, d;
+  if( !__get_cpuid(1, &a, &b, &c, &d) || !(c & bit_OSXSAVE) || !(c & bit_AVX) ) return 0;
+  /* The operating system must save the SSE and AVX registers. */
+  __asm__ volatile("xgetbv" : "=a"(a), "=d"(d) : "c"(0));
+  return (a & 6)==6 && __get_cpuid_count(7, 0, &a, &b, &c, &d) && (b & bit_AVX2);
+}
 #endif
 
 /* Chooses the code for the whole process. Returns whether it uses AVX2. Tests compare both. */
 int dust_choose_vector_code(int isPortable){
   dustSum = dustSumPortable;
 #ifdef __x86_64__
-  if( !isPortable && __builtin_cpu_supports("avx2") ) dustSum = dustSumAvx2;
+  if( !isPortable && dustHasAvx2() ) dustSum = dustSumAvx2;
 #endif
   return dustSum!=dustSumPortable;
 }
