@@ -10,9 +10,10 @@ import { dirname, resolve } from "node:path";
 import { FatalError } from "../src/base/errors.ts";
 import { platformRefusal } from "../src/os/deno_platform.ts";
 import { buildWithLauncher } from "./executable/launcher.ts";
-import { BuildError, findParts, type Parts, PROJECT, runTool } from "./executable/parts.ts";
+import { BuildError, findParts, type Parts, PROJECT } from "./executable/parts.ts";
 import { smokeRun } from "./executable/smoke_run.ts";
 import { ownTarget, type Target } from "./executable/target.ts";
+import { reasonOf, runTool } from "./executable/tools.ts";
 import { buildSqlite } from "./sqlite.ts";
 
 const USAGE = "Usage: deno task compile [--output FILE] [--launcher]";
@@ -97,8 +98,7 @@ async function makeWorkFolder(parent: string): Promise<string> {
   try {
     return await Deno.makeTempDir({ dir: parent, prefix: ".dust-build-" });
   } catch (error) {
-    const [reason] = (error instanceof Error ? error.message : String(error)).split(" (os error");
-    throw new BuildError(`cannot write to ${parent}: ${reason}`);
+    throw new BuildError(`cannot write to ${parent}: ${reasonOf(error)}`);
   }
 }
 

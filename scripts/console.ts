@@ -2,7 +2,8 @@
  * `deno task console`: bundles the web console (src/console/) into the file that nodes serve. The
  * bundle is committed, so that starting a node needs no build step. A test checks that it is current.
  */
-import { PROJECT, runTool } from "./executable/parts.ts";
+import { PROJECT } from "./executable/parts.ts";
+import { runTool } from "./executable/tools.ts";
 
 export const CONSOLE_ENTRY = "src/console/app.tsx";
 export const CONSOLE_BUNDLE = "src/http/console/generated/app.js";

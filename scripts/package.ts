@@ -16,10 +16,10 @@ import {
   portableTarget,
   type Target,
 } from "./executable/target.ts";
+import { reasonOf } from "./executable/tools.ts";
 import { readContents } from "./packaging/contents.ts";
 import { buildDebianPackages, checkDebianTools } from "./packaging/debian.ts";
 import { buildArchive, buildNpmTarball } from "./packaging/tarballs.ts";
-import { reasonOf } from "./packaging/tools.ts";
 
 const USAGE = "Usage: deno task package [tar] [deb] [npm] [--target x86_64|aarch64] " +
   "[--output DIR] [--executable FILE | --launcher]";

@@ -4,8 +4,9 @@
  */
 import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
-import { BuildError, type Parts, PROJECT, runTool } from "./parts.ts";
+import { BuildError, type Parts, PROJECT } from "./parts.ts";
 import type { Target } from "./target.ts";
+import { runTool } from "./tools.ts";
 
 const SOURCE = fileURLToPath(new URL("launcher.c", import.meta.url));
 const BOOTSTRAP = "scripts/executable/bootstrap.js";

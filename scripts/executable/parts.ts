@@ -1,6 +1,4 @@
-/**
- * What goes into the executable, whichever way it is built, and how the build runs its tools.
- */
+/** What goes into the executable, whichever way it is built. */
 import { fileURLToPath } from "node:url";
 import { libraryFileName } from "../../src/sqlite/build/pinned_build.ts";
 
@@ -45,26 +43,6 @@ export function runtimeOptions(project: string): readonly string[] {
     throw new Error("Cannot build: task start in deno.json sets no runtime options");
   }
   return options;
-}
-
-/**
- * Runs a program in the project, and returns its standard output.
- * @throws {BuildError} if it fails.
- */
-export async function runTool(
-  program: string,
-  args: readonly string[],
-): Promise<string> {
-  const options = { cwd: PROJECT, stdin: "null", env: { NO_COLOR: "1" } } as const;
-  let output: Deno.CommandOutput;
-  try {
-    output = await new Deno.Command(program, { ...options, args: [...args] }).output();
-  } catch (error) {
-    if (!(error instanceof Deno.errors.NotFound)) throw error;
-    throw new BuildError(`${program} is not installed`);
-  }
-  if (output.success) return new TextDecoder().decode(output.stdout);
-  throw new BuildError(new TextDecoder().decode(output.stderr).trim());
 }
 
 function readConfig(project: string): {

@@ -8,9 +8,10 @@ import { zipSync } from "fflate";
 import { createTarGzip } from "nanotar";
 import { messageOf } from "../../src/base/errors.ts";
 import { bypassProxyForLoopback } from "../../src/os/deno_proxy.ts";
-import { BuildError, runTool } from "./parts.ts";
+import { BuildError } from "./parts.ts";
 import { type SmokeNode, SmokeSite } from "./smoke_site.ts";
 import { ownTarget } from "./target.ts";
+import { runTool } from "./tools.ts";
 
 const PASSWORD = crypto.randomUUID();
 const LOGIN = ["--ca-cert", "certs/ca.pem", "--user", `admin:${PASSWORD}`];

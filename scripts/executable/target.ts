@@ -5,7 +5,8 @@
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { type LibraryTarget, ownLibraryTarget } from "../sqlite.ts";
-import { BuildError, PROJECT, runTool } from "./parts.ts";
+import { BuildError, PROJECT } from "./parts.ts";
+import { runTool } from "./tools.ts";
 
 export type Architecture = typeof Deno.build.arch;
 

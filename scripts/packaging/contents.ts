@@ -4,8 +4,8 @@
  */
 import { DUST_VERSION } from "../../src/config/version.ts";
 import { BuildError, PROJECT } from "../executable/parts.ts";
+import { runTool } from "../executable/tools.ts";
 import { licenseText } from "./notices.ts";
-import { outputOf } from "./tools.ts";
 
 export interface PackedFile {
   /** Relative to the root of the package. */
@@ -36,7 +36,7 @@ export async function readContents(
   emulator: readonly string[],
 ): Promise<Contents> {
   const [program = "", ...args] = [...emulator, executable, "--version"];
-  const line = await outputOf(program, args, { stream: "stderr" });
+  const line = await runTool(program, args, { stream: "stderr" });
   const [, version, os = "", arch] = /^dust (\S+) (\S+) (\S+) deno/.exec(line) ?? [];
   if (version !== DUST_VERSION || (arch !== "x86_64" && arch !== "aarch64")) {
     throw new BuildError(`${executable} is not an executable of Dust ${DUST_VERSION}`);

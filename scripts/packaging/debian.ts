@@ -7,8 +7,8 @@ import { createHash } from "node:crypto";
 import { dirname } from "node:path";
 import { gzipSync } from "node:zlib";
 import { BuildError } from "../executable/parts.ts";
+import { runTool } from "../executable/tools.ts";
 import { type Contents, type PackedFile, read, under } from "./contents.ts";
-import { outputOf } from "./tools.ts";
 
 /** Debian requires an address, and the project has none. */
 const MAINTAINER = "The Dust authors <dust@example.invalid>";
@@ -29,7 +29,7 @@ export async function checkDebianTools(): Promise<void> {
   const instead = "name the other formats, as in deno task package tar npm";
   if (Deno.build.os !== "linux") throw new BuildError(`a .deb needs Linux; ${instead}`);
   try {
-    await outputOf("dpkg-deb", ["--version"]);
+    await runTool("dpkg-deb", ["--version"]);
   } catch (error) {
     if (!(error instanceof BuildError)) throw error;
     throw new BuildError(`dpkg-deb is not installed; install dpkg, or ${instead}`);
@@ -151,7 +151,7 @@ async function build(deb: DebianPackage, contents: Contents, work: string): Prom
   const file = `${deb.name}_${version}_${deb.architecture}.deb`;
   // Every dpkg reads gzip, and xz takes many times as long.
   const options = ["--root-owner-group", "-Zgzip", "-z6"];
-  await outputOf("dpkg-deb", [...options, "--build", root, `${work}/${file}`], {
+  await runTool("dpkg-deb", [...options, "--build", root, `${work}/${file}`], {
     env: { SOURCE_DATE_EPOCH: String(epochSeconds), TMPDIR: work },
   });
   return file;

@@ -4,7 +4,7 @@
  */
 import { CONSOLE_ENTRY } from "../console.ts";
 import { BuildError, findParts, PROJECT } from "../executable/parts.ts";
-import { outputOf } from "./tools.ts";
+import { runTool } from "../executable/tools.ts";
 
 /** A part of the output of `deno info --json`, whose `npmPackages` has the whole lock file. */
 interface Graph {
@@ -36,7 +36,7 @@ async function embeddedPackages(): Promise<Map<string, string>> {
   const imports = ["main.ts", CONSOLE_ENTRY, ...findParts(PROJECT).workers]
     .map((path) => `import ${JSON.stringify(new URL(`../../${path}`, import.meta.url))};`);
   const root = `data:text/javascript,${encodeURIComponent(imports.join(""))}`;
-  const graph: Graph = JSON.parse(await outputOf(Deno.execPath(), ["info", "--json", root]));
+  const graph: Graph = JSON.parse(await runTool(Deno.execPath(), ["info", "--json", root]));
   const names = new Set(graph.modules.flatMap(({ npmPackage }) => npmPackage ?? []));
   const folders = new Map<string, string>();
   // The loop also visits the names that it adds.

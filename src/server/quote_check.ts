@@ -1,12 +1,11 @@
 /** Names, at the start of a node with `--strict-quotes`, the objects that the flag breaks. */
 import { OperatingError } from "../base/errors.ts";
 import { OWN_READ, ownRequest, ownResults } from "../command/hrana/own_statements.ts";
+import { FORWARD_TIMEOUT_MS_DEFAULT } from "../node/limits.ts";
 import { SqliteError } from "../sqlite/errors.ts";
 import type { Library } from "../sqlite/library.ts";
 import { quotedObjects, SCHEMA_ROWS, type SchemaRow } from "../state_machine/sql/quoted_objects.ts";
 import type { ProcessParts } from "./process_parts.ts";
-
-const CATCH_UP_MS_MAX = 30_000;
 
 const FOUND =
   "These objects have a string in double quotes, so with --strict-quotes libSQL clients " +
@@ -28,7 +27,7 @@ export async function checkQuotes(
 
 async function readSchema(database: ProcessParts["database"]): Promise<readonly SchemaRow[]> {
   // A slow follower would forward a weak read, which has no user that the leader accepts.
-  await database.catchUp(CATCH_UP_MS_MAX);
+  await database.catchUp(FORWARD_TIMEOUT_MS_DEFAULT);
   const response = await database.query({
     ...OWN_READ,
     ...ownRequest([SCHEMA_ROWS]),

@@ -1,13 +1,11 @@
-/**
- * Runs the programs whose output packaging needs.
- */
-import { BuildError, PROJECT } from "../executable/parts.ts";
+/** Runs the programs that build the executable and its packages. */
+import { BuildError, PROJECT } from "./parts.ts";
 
 /**
  * Runs a program in the project and returns one of its streams, by default standard output.
  * @throws {BuildError} if it is missing or fails.
  */
-export async function outputOf(
+export async function runTool(
   program: string,
   args: readonly string[],
   { env = {}, stream = "stdout" }: {
