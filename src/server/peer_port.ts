@@ -253,6 +253,7 @@ export class PeerPort implements PeerTransport {
     const network = new Network({
       identity: this.#identity,
       compressesSnapshots: config.cluster.compressesSnapshots,
+      electionTimeoutMs: config.raft.electionTimeoutMs,
       listen: config.raft.listen,
       tls,
       clock,

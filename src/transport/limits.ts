@@ -45,7 +45,26 @@ export const REFUSED_REDIAL_MS = 5000;
 /** The ping interval of an open stream, and how long the stream may be silent. */
 export const PING_INTERVAL_MS = 1000;
 export const CONTROL_SILENCE_MS_MAX = 3000;
-export const BULK_SILENCE_MS_MAX = 15_000;
+const BULK_SILENCE_MS_MAX = 15_000;
+
+/** A node's limits for a handshake and for silence. */
+export interface LinkTimeouts {
+  readonly handshakeMs: number;
+  readonly controlSilenceMs: number;
+  readonly bulkSilenceMs: number;
+}
+
+const LINK_TIMEOUT_MS_MAX = 60_000;
+
+/** They grow to the election timeout, or nodes that need a long one would never stay connected. */
+export function linkTimeouts(electionTimeoutMs = 0): LinkTimeouts {
+  const shortestMs = Math.min(electionTimeoutMs, LINK_TIMEOUT_MS_MAX);
+  return {
+    handshakeMs: Math.max(HANDSHAKE_TIMEOUT_MS, shortestMs),
+    controlSilenceMs: Math.max(CONTROL_SILENCE_MS_MAX, shortestMs),
+    bulkSilenceMs: Math.max(BULK_SILENCE_MS_MAX, shortestMs),
+  };
+}
 
 /** Concurrent streams per inbound connection. */
 export const GRPC_STREAMS_MAX = 8192;

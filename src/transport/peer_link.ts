@@ -22,11 +22,10 @@ import type { TalkMessage } from "./raft_stream/packet_writer.ts";
 import { StreamCalls } from "./rpc/stream_calls.ts";
 import {
   BULK_QUEUE_BYTES_MAX,
-  BULK_SILENCE_MS_MAX,
   CHALLENGE_TIMEOUT_MS,
   CONTROL_QUEUE_BYTES_MAX,
-  CONTROL_SILENCE_MS_MAX,
   DUPLICATE_ALARM_INTERVAL_MS,
+  type LinkTimeouts,
   PING_INTERVAL_MS,
 } from "./limits.ts";
 import { OutboundStream } from "./raft_stream/outbound_stream.ts";
@@ -44,6 +43,7 @@ export interface PeerLinkOptions {
   readonly identity: () => LocalIdentity;
   readonly dial: (address: string, events: StreamEvents) => DialedStream;
   readonly probe: Probe;
+  readonly timeouts: LinkTimeouts;
 }
 
 /** The link to one peer. */
@@ -93,7 +93,7 @@ export class PeerLink implements StreamReceiver {
     this.#memberAddress = peer.address;
     this.#address = peer.address;
     this.#options = options;
-    const { clock, entropy, probe, services } = options;
+    const { clock, entropy, probe, services, timeouts } = options;
     this.#evidence = new PeerDeathDetector({ clock, probe, onBug: services.onBug });
     this.calls = new StreamCalls({
       clock,
@@ -103,8 +103,8 @@ export class PeerLink implements StreamReceiver {
       onSent: () => this.#count(this.#sent, "call"),
     });
     this.#outbound = {
-      control: this.#makeStream("control", CONTROL_QUEUE_BYTES_MAX, CONTROL_SILENCE_MS_MAX),
-      bulk: this.#makeStream("bulk", BULK_QUEUE_BYTES_MAX, BULK_SILENCE_MS_MAX),
+      control: this.#makeStream("control", CONTROL_QUEUE_BYTES_MAX, timeouts.controlSilenceMs),
+      bulk: this.#makeStream("bulk", BULK_QUEUE_BYTES_MAX, timeouts.bulkSilenceMs),
     };
   }
 
@@ -219,7 +219,7 @@ export class PeerLink implements StreamReceiver {
     this.calls.expire();
     for (const lane of Object.values(this.#outbound)) lane.keepAlive();
     for (const stream of [...this.#inbound]) {
-      if (stream.silentMs > BULK_SILENCE_MS_MAX) {
+      if (stream.silentMs > this.#options.timeouts.bulkSilenceMs) {
         stream.close("closed", "Stream timed out: no data received");
       }
     }
@@ -293,11 +293,12 @@ export class PeerLink implements StreamReceiver {
   }
 
   #makeStream(lane: StreamName, queueBytesMax: number, silenceMsMax: number): OutboundStream {
-    const { clock, entropy, identity, dial, services } = this.#options;
+    const { clock, entropy, identity, dial, services, timeouts } = this.#options;
     return new OutboundStream({
       clock,
       entropy,
       queueBytesMax,
+      handshakeMsMax: timeouts.handshakeMs,
       silenceMsMax,
       dial: (events) => dial(this.#address, events),
       hello: () => makeHello(identity(), { to: this, lane }),
@@ -346,9 +347,10 @@ export class PeerLink implements StreamReceiver {
    * hold up new messages for seconds, and then deliver requests that their senders have abandoned.
    */
   #dropOtherStreams(text: string): void {
+    const { controlSilenceMs } = this.#options.timeouts;
     if (this.#outbound.bulk.isUp) this.#outbound.bulk.redial(text);
     for (const stream of [...this.#inbound]) {
-      if (stream.silentMs > CONTROL_SILENCE_MS_MAX - PING_INTERVAL_MS) stream.close("closed", text);
+      if (stream.silentMs > controlSilenceMs - PING_INTERVAL_MS) stream.close("closed", text);
     }
   }
 

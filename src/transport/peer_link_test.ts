@@ -6,6 +6,7 @@ import type { StreamEvents } from "./grpc/byte_stream.ts";
 import { decodeChecked, encodeChecked } from "./raft_stream/checked_codec.ts";
 import { Packet } from "./generated/dust.ts";
 import { makeHello } from "./handshake.ts";
+import { linkTimeouts } from "./limits.ts";
 import type { PacketStream } from "./raft_stream/packet_stream.ts";
 import { emptyHead } from "./rpc/part_writer.ts";
 import type { PeerServices } from "./peer_services.ts";
@@ -27,6 +28,7 @@ Deno.test("PeerLink holds the response to a released node's early request until 
       answer: { results: "1", raftIndex: 7 },
     })) as unknown as PeerServices["answer"];
   const link = new PeerLink({ nodeId: nodeId(2), incarnation: idOf(2), address: "two:1" }, {
+    timeouts: linkTimeouts(),
     clock: new FakeClock(),
     entropy: { below: () => 0, bytes: (count) => new Uint8Array(count) },
     services: recordingServices({ messages: [], events: [] }, { answer }),

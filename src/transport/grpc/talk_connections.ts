@@ -5,7 +5,6 @@
 import { Buffer } from "node:buffer";
 import { connect, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { HANDSHAKE_TIMEOUT_MS } from "../limits.ts";
 import { clientTlsOptions, hostOf } from "../tls/peer_credentials.ts";
 import type { PeerTls } from "../tls/peer_tls.ts";
 import type { Acceptor, ByteStream, DialedStream, StreamEnd, StreamEvents } from "./byte_stream.ts";
@@ -18,13 +17,14 @@ const CONNECTION_ENDED: StreamEnd = { kind: "broken", text: "The connection ende
 const METHODS = ["talk", "send_snapshot"] as const;
 
 /** Serves a new connection to the peer port. Nothing may have been read from it. */
-export function acceptConnection(socket: Socket, { isSecure, accept, onOther }: {
+export function acceptConnection(socket: Socket, { isSecure, timeoutMs, accept, onOther }: {
   readonly isSecure: boolean;
+  readonly timeoutMs: number;
   readonly accept: Acceptor;
   /** Must start reading the socket, which then gets the bytes again that were seen here. */
   readonly onOther: () => void;
 }): void {
-  const timer = setTimeout(() => socket.destroy(), HANDSHAKE_TIMEOUT_MS);
+  const timer = setTimeout(() => socket.destroy(), timeoutMs);
   socket.on("error", () => socket.destroy()).once("close", () => clearTimeout(timer));
   expect(socket, METHODS.map((method) => openingOf(method, { isSecure })), (found, rest) => {
     clearTimeout(timer);

@@ -48,6 +48,7 @@ function openStream(): {
     clock,
     entropy: { bytes: (count) => new Uint8Array(count), below: (limit) => limit - 1 },
     queueBytesMax: BULK_QUEUE_BYTES_MAX,
+    handshakeMsMax: HANDSHAKE_TIMEOUT_MS,
     silenceMsMax: CONTROL_SILENCE_MS_MAX,
     dial: (events) => {
       const attempt: Attempt = {
