@@ -10,8 +10,16 @@ import { bootMachines, type VirtualMachine } from "./virtual_machine.ts";
 
 export const DEB = `dust_${DUST_VERSION}_amd64.deb`;
 
-/** The one addition to the page. Emulated nodes are some thirty times slower, and would keep electing. */
+/** About how many times slower an emulated node is. Only times differ from the page. */
+const SLOWDOWN = 30;
+/** The nodes would otherwise keep electing. */
 const SLOW_MACHINES = "DUST_RAFT_HEARTBEAT_TIMEOUT=10s";
+
+/** With the original times, the health checks would leave the nodes no processor time. */
+function slowProxySettings(): string {
+  return Deno.readTextFileSync(`${PROJECT}/docs/haproxy.cfg`)
+    .replace(/\b\d+(?=m?s\b)/g, (time) => String(Number(time) * SLOWDOWN));
+}
 
 /** The block of a page that contains `text`. */
 export function blockWith(text: string, page = "docs/production.md"): string {
@@ -26,7 +34,7 @@ export async function installEverywhere(stack: AsyncDisposableStack, deb?: strin
   const own = `${await builtPackages("x86_64")}/${DEB}`;
   cpSync(own, `${path}/files/${DEB}`);
   cpSync(deb ?? own, `${path}/files/first.deb`);
-  cpSync(`${PROJECT}/docs/haproxy.cfg`, `${path}/files/haproxy.cfg`);
+  Deno.writeTextFileSync(`${path}/files/haproxy.cfg`, slowProxySettings());
   const machines = await bootMachines(path, stack);
   await Promise.all(
     machines.map((each) => each.sh("cp /mnt/files/* .; sudo apt install ./first.deb")),

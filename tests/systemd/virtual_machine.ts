@@ -9,6 +9,7 @@ import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { PROJECT } from "../../scripts/executable/parts.ts";
+import { shellWord } from "../../src/base/shell_word.ts";
 import { succeed } from "../packaging/installed.ts";
 import { eventually } from "../support/cluster.ts";
 import { allowTimeForEmulation } from "../support/node_logs.ts";
@@ -17,6 +18,8 @@ import { findMissingProgram } from "../support/toolchains.ts";
 
 const IMAGE_SCRIPT = `${PROJECT}/tests/systemd/debian_image.sh`;
 const ANSWER_MS_MAX = 400_000;
+/** Shorter, so that a script that hangs still shows its output and the service's log. */
+const SCRIPT_SECONDS_MAX = 360;
 
 allowTimeForEmulation();
 
@@ -92,7 +95,9 @@ export class VirtualMachine implements AsyncDisposable {
   }
 
   async run(script: string): Promise<{ code: number; output: string }> {
-    await this.#send(script);
+    await this.#send(
+      `exec timeout ${SCRIPT_SECONDS_MAX} bash -eo pipefail -c ${shellWord(script)}`,
+    );
     const [code, output = ""] = (await this.#nextLine()).split(" ");
     return { code: Number(code), output: Buffer.from(output, "base64").toString().trim() };
   }
