@@ -15,7 +15,7 @@ const SLOWDOWN = 30;
 /** The nodes would otherwise keep electing. */
 const SLOW_MACHINES = "DUST_RAFT_HEARTBEAT_TIMEOUT=10s";
 
-/** With the original times, the health checks would leave the nodes no processor time. */
+/** With the original times, the health checks would take a third of the emulated processors. */
 function slowProxySettings(): string {
   return Deno.readTextFileSync(`${PROJECT}/docs/haproxy.cfg`)
     .replace(/\b\d+(?=m?s\b)/g, (time) => String(Number(time) * SLOWDOWN));
