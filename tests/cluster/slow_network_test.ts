@@ -44,9 +44,10 @@ for (const [electionTimeoutMs, isKept] of [[800, false], [30_000, true]] as cons
     await untilConnected(near);
     link = HELD_LINK;
     await sleep(5_000);
-    await until(
-      () => near.network.peers()[0]?.control.isConnected === isKept,
-      `connected: ${isKept}`,
-    );
+    const control = () => near.network.peers()[0]?.control;
+    if (!isKept) await until(() => control()?.isConnected === false, "the end of the connection");
+    link = GOOD_LINK;
+    await untilConnected(near);
+    strictEqual(control()?.connects, isKept ? 1 : 2);
   });
 }
