@@ -35,7 +35,7 @@ export function showLogOnFailure(name: string, read: () => string): { readonly e
 
 /** For the files in `EMULATED_TESTS`. */
 export function allowTimeForEmulation(): void {
-  testMsMax = 40 * 60_000;
+  testMsMax = 55 * 60_000;
 }
 
 function printLogs(): void {

@@ -10,17 +10,6 @@ import { bootMachines, type VirtualMachine } from "./virtual_machine.ts";
 
 export const DEB = `dust_${DUST_VERSION}_amd64.deb`;
 
-/** About how many times slower an emulated node is. Only times differ from the page. */
-const SLOWDOWN = 30;
-/** The nodes would otherwise keep electing. */
-const SLOW_MACHINES = "DUST_RAFT_HEARTBEAT_TIMEOUT=10s";
-
-/** With the original times, the health checks would take a third of the emulated processors. */
-function slowProxySettings(): string {
-  return Deno.readTextFileSync(`${PROJECT}/docs/haproxy.cfg`)
-    .replace(/\b\d+(?=m?s\b)/g, (time) => String(Number(time) * SLOWDOWN));
-}
-
 /** The block of a page that contains `text`. */
 export function blockWith(text: string, page = "docs/production.md"): string {
   const block = blocksOf(page).find((each) => each.includes(text));
@@ -34,7 +23,7 @@ export async function installEverywhere(stack: AsyncDisposableStack, deb?: strin
   const own = `${await builtPackages("x86_64")}/${DEB}`;
   cpSync(own, `${path}/files/${DEB}`);
   cpSync(deb ?? own, `${path}/files/first.deb`);
-  Deno.writeTextFileSync(`${path}/files/haproxy.cfg`, slowProxySettings());
+  cpSync(`${PROJECT}/docs/haproxy.cfg`, `${path}/files/haproxy.cfg`);
   const machines = await bootMachines(path, stack);
   await Promise.all(
     machines.map((each) => each.sh("cp /mnt/files/* .; sudo apt install ./first.deb")),
@@ -51,8 +40,7 @@ export async function startNodes(
   await machines[0]?.sh(`${credentials}\nsudo tar cf /mnt/files/copied.tar users.json certs`);
   await Promise.all(machines.map((machine) => {
     const { host } = machine;
-    const commands = edit(blockWith("dust.env")).replace(/(?<=certs\/|_ADDR=)a\.example/g, host)
-      .replace("DUST_", `${SLOW_MACHINES}\n$&`);
+    const commands = edit(blockWith("dust.env")).replace(/(?<=certs\/|_ADDR=)a\.example/g, host);
     return machine.sh(
       `tar xf /mnt/files/copied.tar users.json certs/ca.pem certs/${host}\n${commands}`,
     );

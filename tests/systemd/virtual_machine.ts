@@ -17,15 +17,29 @@ import { whyNoPackages } from "../support/packages.ts";
 import { findMissingProgram } from "../support/toolchains.ts";
 
 const IMAGE_SCRIPT = `${PROJECT}/tests/systemd/debian_image.sh`;
-const ANSWER_MS_MAX = 400_000;
-/** Shorter, so that a script that hangs still shows its output and the service's log. */
-const SCRIPT_SECONDS_MAX = 360;
+
+/**
+ * How many times slower the machines' clocks run. With real time, timers and health checks alone
+ * would fill the emulated processors, and the timeouts of Dust and HAProxy would keep expiring.
+ */
+const SLOWDOWN = 10;
+const SLOW_CLOCK = {
+  LD_PRELOAD: "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
+  FAKETIME: `+0 x${1 / SLOWDOWN}`,
+  NO_FAKE_STAT: "1",
+};
+
+/** By the machine's clock. The watchdog takes 60. */
+const SCRIPT_SECONDS_MAX = 90;
+/** Longer, so that a script that hangs still shows its output and the service's log. */
+const ANSWER_MS_MAX = (SCRIPT_SECONDS_MAX + 5) * SLOWDOWN * 1000;
 
 allowTimeForEmulation();
 
 /** Why this machine cannot run them; undefined if it can. */
 export function whyNoVirtualMachines(): string | undefined {
   if (Deno.uid() !== 0 || Deno.build.arch !== "x86_64") return "it needs root on x86-64";
+  if (!existsSync(SLOW_CLOCK.LD_PRELOAD)) return "it needs libfaketime";
   return whyNoPackages("x86_64") ??
     findMissingProgram("qemu-system-x86_64 --version && debootstrap --version");
 }
@@ -80,7 +94,13 @@ export class VirtualMachine implements AsyncDisposable {
       ...networkOf(number).flatMap((each) => ["-netdev", each]),
       ...["-device", `virtio-net,netdev=own,romfile=,mac=52:54:00:00:00:0${number}`],
     ];
-    const options = { args, cwd: folder, stdin: "piped", stdout: "piped" } as const;
+    const options = {
+      args,
+      cwd: folder,
+      env: SLOW_CLOCK,
+      stdin: "piped",
+      stdout: "piped",
+    } as const;
     this.#process = new Deno.Command("qemu-system-x86_64", options).spawn();
     this.#input = this.#process.stdin.getWriter();
     this.#lines = createInterface(Readable.from(this.#process.stdout))[Symbol.asyncIterator]();
@@ -103,7 +123,7 @@ export class VirtualMachine implements AsyncDisposable {
   }
 
   async reboot(): Promise<void> {
-    await this.sh("sudo systemd-run --on-active=2 --timer-property=AccuracySec=1 systemctl reboot");
+    await this.sh("sudo systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl reboot");
     await this.untilBooted();
   }
 
