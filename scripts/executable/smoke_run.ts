@@ -15,6 +15,8 @@ import { runTool } from "./tools.ts";
 
 const PASSWORD = crypto.randomUUID();
 const LOGIN = ["--ca-cert", "certs/ca.pem", "--user", `admin:${PASSWORD}`];
+/** Under emulation, a request can take longer than the default timeout. The whole run has a limit. */
+const CLIENT_FLAGS = [...LOGIN, "--http-timeout=0s"];
 const CLUSTER_FLAGS = [
   ...["--cert-dir", "certs/127.0.0.1", "--auth=users.json"],
   ...["--history=history.json", "--auto-backup=backup.json", "--cdc-config=cdc.json"],
@@ -89,9 +91,10 @@ async function useCluster(site: SmokeSite): Promise<void> {
   await site.run(["user", "users.json", "admin", "--perms=all"], /admin/, { input: PASSWORD });
   const token = (await site.run(["token", "keys"], /^ey/)).trim();
   site.logIn({ caFile: "certs/ca.pem", user: `admin:${PASSWORD}` });
+  const interval = `--otlp-interval=${site.target.emulator.length > 0 ? "30s" : "1s"}`;
   const first = await site.start([
     ...[...CLUSTER_FLAGS, "--http-threads=2", "--auth-jwt-key-file=keys/public.pem"],
-    ...["--otlp-endpoint", site.serviceAddress, "--otlp-insecure", "--otlp-interval=1s", "first"],
+    ...["--otlp-endpoint", site.serviceAddress, "--otlp-insecure", interval, "first"],
   ]);
   await useClientCommands(site, first);
   await site.request(first.url + QUERY, ROWS, { headers: { authorization: `Bearer ${token}` } });
@@ -117,7 +120,7 @@ async function useCluster(site: SmokeSite): Promise<void> {
 }
 
 async function useClientCommands(site: SmokeSite, { url }: SmokeNode): Promise<void> {
-  const connection = ["--host", url, ...LOGIN];
+  const connection = ["--host", url, ...CLIENT_FLAGS];
   await site.run(["migrate", ...connection, "migrations"], /^applied/);
   await site.untilServed(/changes/);
   await site.run(["db", "--help"]);
@@ -141,7 +144,7 @@ async function useUndo(site: SmokeSite, { url }: SmokeNode): Promise<void> {
   const text = await site.request(`${url}/db/load?raft_index`, /raft_index/, init);
   const index = String(JSON.parse(text).raft_index);
   await site.run(
-    ["undo", index, "--from=history.json", "--yes", "--host", url, ...LOGIN],
+    ["undo", index, "--from=history.json", "--yes", "--host", url, ...CLIENT_FLAGS],
     /Undone/,
   );
 }
