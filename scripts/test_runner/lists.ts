@@ -176,7 +176,7 @@ export const THREADED_TESTS: readonly string[] = [
   "tests/features/subscriptions_test.ts",
 ];
 
-const LAST_RELEASE = "90bec31b";
+const LAST_RELEASE = "f7f1bc27";
 
 /**
  * What `deno task test:landing` runs, slow files first: all tests of a file, or those whose names

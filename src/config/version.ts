@@ -4,7 +4,7 @@
  */
 
 /** The version of this source tree. */
-export const DUST_VERSION = "0.6.0";
+export const DUST_VERSION = "0.7.0";
 
 /** Shown beside Dust's version. Comes from `Deno.build`, `Deno.version` and the SQLite library. */
 export interface RuntimeInfo {
@@ -15,7 +15,7 @@ export interface RuntimeInfo {
   readonly sqlite: string;
 }
 
-/** Follows rqlited's format: `dust 0.6.0 linux x86_64 deno2.9.6 sqlite3.54.1 (v8 15.0)`. */
+/** Follows rqlited's format: `dust 0.7.0 linux x86_64 deno2.9.6 sqlite3.54.1 (v8 15.0)`. */
 export function versionLine(facts: RuntimeInfo): string {
   const { os, arch, deno, sqlite, v8 } = facts;
   return `dust ${DUST_VERSION} ${os} ${arch} deno${deno} sqlite${sqlite} (v8 ${v8})`;

@@ -5,6 +5,7 @@ import { gunzipSync } from "node:zlib";
 import { parseTar } from "nanotar";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
+import { Tenants } from "../databases/tenants.ts";
 import { values } from "../support/cluster.ts";
 import { dust, startNode } from "../support/process.ts";
 import { HISTORY_KINDS, type HistoryFixture, type NamedHistoryFixture } from "./make_history.ts";
@@ -13,6 +14,7 @@ import { releaseFolder, releases } from "./releases.ts";
 
 const WITHOUT_HISTORY = ["25382b2", "7f6cc025"];
 const WITHOUT_DATABASES = [...WITHOUT_HISTORY, "b0b84576", "7558e998"];
+const WITHOUT_BACKUP_OF_ALL = "90bec31b";
 
 const RECORDED = releases().filter((release) => !WITHOUT_HISTORY.includes(release))
   .flatMap((release) => HISTORY_KINDS.map((kind) => `${release}/history/${kind}`));
@@ -44,6 +46,19 @@ for (const name of NAMED) {
       deepStrictEqual(await values({ node }, fixture.query), fixture.defaultRows);
       await checkNamed(node, fixture.databases);
     }
+  });
+}
+
+for (const name of NAMED.filter((name) => !name.startsWith(WITHOUT_BACKUP_OF_ALL))) {
+  Deno.test(`${name}: dust restore --all loads the file of dust backup --all`, async () => {
+    const stem = releaseFolder(name);
+    const fixture: NamedHistoryFixture = JSON.parse(Deno.readTextFileSync(`${stem}.json`));
+    await using node = await startNode();
+    await new Tenants(node, {}).dust(`restore --all --yes ${stem}_all.tar.gz`);
+    deepStrictEqual(await values({ node }, fixture.query), fixture.defaultRows);
+    // A database that a restore creates gets a new epoch.
+    for (const { config } of Object.values(fixture.databases)) delete config.epoch;
+    await checkNamed(node, fixture.databases);
   });
 }
 

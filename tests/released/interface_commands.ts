@@ -19,7 +19,9 @@ const SAMPLES: Readonly<Record<string, string>> = {
   "INDEX": "1",
   "MODE": "dns",
   "N": "1",
+  "ORDER": "size",
   "SIZE": "1GB",
+  "TABLE.COLUMN=EXPR": "t.a=1",
   "TIME": "10m",
   "URL": "stdout",
 };

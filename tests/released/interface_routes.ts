@@ -84,6 +84,13 @@ export const ROUTE_PROBES: readonly RouteProbe[] = [
   { request: "GET /d/a/db/backup" },
   { request: "POST /d/a/v2/pipeline", body: PIPELINE },
   { request: "GET /d/a/console/" },
+  { request: "GET /d/a/statements" },
+  { request: "GET /v1/namespaces?sort=size" },
+  { request: "GET /v1/namespaces?after_forks" },
+  { request: "POST /v1/namespaces/a/config", body: '{"delete_protection":true}' },
+  { request: "GET /db/backup?fmt=tar&partial" },
+  { request: "POST /snapshot?purge" },
+  { request: "GET /readyz?noleader&open" },
 ];
 
 /** Returns the status of the response; redirects are not followed. */

@@ -252,9 +252,10 @@ async function main([checkout, release, ...rest]: readonly string[]): Promise<vo
     Object.assign(files, fixtureFiles(`history/${kind}`, archive, fixture));
   }
   if (hasDatabases && !existsSync(`${folder}/history/databases.json`)) {
-    const { archive, fixture, backup } = await makeNamedHistory(project);
+    const { archive, fixture, backup, backupOfAll } = await makeNamedHistory(project);
     Object.assign(files, fixtureFiles("history/databases", archive, fixture));
     files["history/databases_backup.tar.gz"] = backup;
+    if (backupOfAll !== undefined) files["history/databases_all.tar.gz"] = backupOfAll;
   }
   for (const [name, content] of Object.entries(files)) {
     const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;

@@ -2,7 +2,7 @@
  * Records a history of a release, with the rows that the node had before some of its writes.
  * history_test.ts restores them.
  */
-import { match, ok } from "node:assert/strict";
+import { match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { generateIdentity, identityToRecipient } from "age-encryption";
@@ -10,8 +10,8 @@ import { createTar } from "nanotar";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { Tenants } from "../databases/tenants.ts";
 import { eventually, execute, mustExecute, values } from "../support/cluster.ts";
-import { startNode } from "../support/process.ts";
-import { run } from "./interface_commands.ts";
+import { startNode, type TestNode } from "../support/process.ts";
+import { listFlags, run } from "./interface_commands.ts";
 import { NAMED_QUERY, type NamedContents, NamedWorkload, readNamed } from "./named_workload.ts";
 
 export const HISTORY_KINDS = ["plain", "encrypted"] as const;
@@ -56,7 +56,10 @@ export async function makeHistory(
   return { archive: packFolder(dir), fixture };
 }
 
-/** A history of named databases, and the tar file of `--auto-backup` with the same last state. */
+/**
+ * A history of named databases, and tar files with the same last state: that of `--auto-backup`,
+ * and that of `dust backup --all` if the release has it.
+ */
 export async function makeNamedHistory(project: string) {
   using folder = new TemporaryFolder();
   const [history, program] = [folder.file("history"), `${project}/main.ts`];
@@ -66,6 +69,7 @@ export async function makeNamedHistory(project: string) {
   await workload.writeBeforeSnapshot();
   await workload.writeTail();
   const [databases, defaultRows] = [await readNamed(node), await values({ node }, NAMED_QUERY)];
+  const backupOfAll = await backUpAll(project, node, folder.file("all.tar.gz"));
   await new Tenants(node, {}).json("POST /history/flush");
   await node.stop("SIGTERM");
 
@@ -85,7 +89,16 @@ export async function makeNamedHistory(project: string) {
     ...{ listing: JSON.parse(listed.stdout), listingFlags },
     ...{ query: NAMED_QUERY, states: workload.states, databases, defaultRows },
   };
-  return { archive: packFolder(history), fixture, backup: Deno.readFileSync(backup) };
+  return { archive: packFolder(history), fixture, backup: Deno.readFileSync(backup), backupOfAll };
+}
+
+async function backUpAll(project: string, node: TestNode, path: string) {
+  if (!(await listFlags(project, "backup")).includes("--all")) return undefined;
+  const { code, stderr } = await run(project, ["backup", "-H", node.url, "--all", path], {
+    denoFlags: [`--allow-net=${node.httpAddress}`],
+  });
+  strictEqual(code, 0, stderr);
+  return Deno.readFileSync(path);
 }
 
 function packFolder(path: string): Uint8Array {

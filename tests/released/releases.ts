@@ -16,3 +16,9 @@ export function releases(): string[] {
   ok(names.length > 0, "No recorded release found");
   return names.sort();
 }
+
+/** Whether the node's cluster has the features of this level. */
+export async function hasLevel(node: { readonly url: string }, level: number): Promise<boolean> {
+  const response = await fetch(`${node.url}/status?key=cluster.feature_level`);
+  return Number(await response.text()) >= level;
+}

@@ -32,6 +32,7 @@ const RELEASES = [
   { commit: "b0b84576", level: 3, build: /^SQLite 3054001 \(pinned .*, Dust 0\.3\.0$/ },
   { commit: "7558e998", level: 4, build: /^SQLite 3054001 \(pinned .*, Dust 0\.4\.0$/ },
   { commit: "90bec31b", level: 5, build: /^SQLite 3054001 \(pinned .*, Dust 0\.5\.0$/ },
+  { commit: "f7f1bc27", level: 6, build: /^SQLite 3054001 \(pinned .*, Dust 0\.6\.0$/ },
 ];
 const COMPARED_MS_MAX = 120_000;
 

@@ -11,11 +11,14 @@ import {
   FEATURE_LEVEL_LOADS,
   FEATURE_LEVEL_QUOTES,
   FEATURE_LEVEL_RETENTION,
+  FEATURE_LEVEL_VECTOR_CODES,
 } from "../../src/command/feature_level.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { HranaStream } from "../support/hrana_stream.ts";
 import { dustCommand, type TestNode } from "../support/process.ts";
+import { hasLevel } from "./releases.ts";
 import { type Call, type Fixture, post, readContents, type Reply } from "./fixture.ts";
+import { CODED_QUERY, CODED_SCHEMA, INSERT_CODED } from "./vector_workload.ts";
 
 const SCHEMA = [
   "CREATE TABLE item(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, value)",
@@ -89,11 +92,14 @@ export class Workload {
       "INSERT INTO note VALUES('in the snapshot')",
     ]);
     await this.accepted([insert("key in snapshot", "random()") + " RETURNING *"], "snapshot-key");
+    if (!await hasLevel(this.#node, FEATURE_LEVEL_VECTOR_CODES)) return;
+    await this.accepted([...CODED_SCHEMA, INSERT_CODED]);
+    this.#queries.push(CODED_QUERY);
   }
 
   /** Replaces the database with its own backup, as a file beside the log (S6). */
   async loadFile(): Promise<void> {
-    if (!await this.#hasLevel(FEATURE_LEVEL_LOADS)) return;
+    if (!await hasLevel(this.#node, FEATURE_LEVEL_LOADS)) return;
     const backup = await (await fetch(`${this.#node.url}/db/backup`)).bytes();
     await this.accepted([insert("replaced by the load", "1")]);
     await this.#load(backup);
@@ -200,7 +206,7 @@ export class Workload {
         "UPDATE account SET balance = balance - 10 WHERE name = 'ann'",
         insert(name, "random() || ' ' || datetime('now')") + " RETURNING value",
       );
-    const hasWriteLock = await this.#hasLevel(FEATURE_LEVEL_CONNECTIONS);
+    const hasWriteLock = await hasLevel(this.#node, FEATURE_LEVEL_CONNECTIONS);
     const winner = batonOf(await write(await begin(), "hrana committed"));
     let loser = await begin();
     if (!hasWriteLock) loser = batonOf(await write(loser, "hrana conflict"));
@@ -212,7 +218,7 @@ export class Workload {
 
   /** Entries that carry a connection's pragmas and counters (F4). */
   async #writeOnConnection(): Promise<void> {
-    if (!await this.#hasLevel(FEATURE_LEVEL_CONNECTIONS)) return;
+    if (!await hasLevel(this.#node, FEATURE_LEVEL_CONNECTIONS)) return;
     const stream = new HranaStream(this.#node);
     await stream.run("PRAGMA recursive_triggers=ON", insert("on a connection", "random()"));
     await stream.run(insert("its counters", "last_insert_rowid() || ' ' || total_changes()"));
@@ -223,7 +229,7 @@ export class Workload {
   }
 
   async #writeVectors(): Promise<void> {
-    if (!await this.#hasLevel(FEATURE_LEVEL_RETENTION)) return;
+    if (!await hasLevel(this.#node, FEATURE_LEVEL_RETENTION)) return;
     await this.accepted([
       "CREATE TABLE point(at F32_BLOB(2))",
       "CREATE INDEX near ON point(libsql_vector_idx(at))",
@@ -232,11 +238,18 @@ export class Workload {
       insert("distance", "SELECT sum(vector_distance_cos(at, '[1, 2]')) FROM point"),
       insert("uuid7", "uuid7()"),
     ]);
+    if (!await hasLevel(this.#node, FEATURE_LEVEL_VECTOR_CODES)) return;
+    await this.accepted([
+      INSERT_CODED,
+      "DELETE FROM embedding WHERE id % 7 = 0",
+      "CREATE INDEX by_l2 ON embedding(libsql_vector_idx(at, 'metric=l2', 'search=approximate'))",
+      insert("nearest by codes", CODED_QUERY),
+    ]);
   }
 
   /** Transactions that others overtake (F6). Releases differ in which of them commit, and how. */
   async #writeConcurrently(): Promise<void> {
-    if (!await this.#hasLevel(FEATURE_LEVEL_CONCURRENT)) return;
+    if (!await hasLevel(this.#node, FEATURE_LEVEL_CONCURRENT)) return;
     await this.accepted([
       "CREATE TABLE ledger(id INTEGER PRIMARY KEY, balance, at DEFAULT (unixepoch('subsec')))",
       "INSERT INTO ledger(balance) VALUES(100)",
@@ -262,7 +275,7 @@ export class Workload {
   }
 
   async #migrate(): Promise<void> {
-    if (!await this.#hasLevel(FEATURE_LEVEL_QUOTES)) return;
+    if (!await hasLevel(this.#node, FEATURE_LEVEL_QUOTES)) return;
     using folder = new TemporaryFolder();
     Deno.writeTextFileSync(folder.file("1_pet.sql"), "CREATE TABLE pet(name);\n");
     Deno.writeTextFileSync(folder.file("2_rex.sql"), "INSERT INTO pet VALUES('Rex');\n");
@@ -275,7 +288,7 @@ export class Workload {
 
   /** A view with a string in double quotes, on connections with and without strict quotes. */
   async #writeWithQuotes(): Promise<void> {
-    if (!await this.#hasLevel(FEATURE_LEVEL_DECLINED_QUOTES)) return;
+    if (!await hasLevel(this.#node, FEATURE_LEVEL_DECLINED_QUOTES)) return;
     await this.accepted(['CREATE VIEW quoted AS SELECT "text" AS value']);
     const stream = new HranaStream(this.#node);
     const columns = "SELECT count(*) FROM pragma_table_info('quoted')";
@@ -289,11 +302,6 @@ export class Workload {
     const response = await fetch(`${this.#node.url}/db/load`, { method: "POST", body });
     doesNotMatch(await response.text(), /error/);
     strictEqual(response.status, 200);
-  }
-
-  async #hasLevel(level: number): Promise<boolean> {
-    const response = await fetch(`${this.#node.url}/status?key=cluster.feature_level`);
-    return Number(await response.text()) >= level;
   }
 
   async #send(call: Call): Promise<Reply> {
