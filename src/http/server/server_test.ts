@@ -5,15 +5,19 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { once } from "node:events";
 import { type ClientHttp2Stream, connect, constants, type OutgoingHttpHeaders } from "node:http2";
+import { connect as connectTcp } from "node:net";
+import { connect as connectTls } from "node:tls";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
 import { decodeBody, type TextBody } from "../../command/request.ts";
 import { DenoClock } from "../../os/deno_clock.ts";
 import { DenoEntropy } from "../../os/deno_entropy.ts";
+import { makeTestCertificate } from "../../os/testing/test_certificate.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
 import { HttpApi } from "../http_api.ts";
 import { BODY_BYTES_MAX } from "../limits.ts";
 import { serverOptions } from "../testing/server_options.ts";
-import type { HttpServer } from "./http_server.ts";
+import type { ConnectionCount } from "./connection_count.ts";
+import type { HttpServer, ServedApi } from "./http_server.ts";
 import { startNodejsServer } from "./nodejs_server.ts";
 import { startHttpServer } from "./server.ts";
 
@@ -395,4 +399,36 @@ Deno.test("requests with an Upgrade header are served, with their body and on on
     }
     strictEqual(setup.database.calls.length, 4);
   }
+});
+
+/** A server with TLS, and a function that sends it a request and returns the client's socket. */
+function setUpTls(handle: ServedApi["handle"]) {
+  const done = (): Promise<void> => Promise.resolve();
+  const options = serverOptions({ handle, onShutdown: done, closeSockets: done });
+  const certificate = makeTestCertificate({ commonName: "x" });
+  const server = startHttpServer({ ...options, certificate });
+  const send = async (request: string) => {
+    const tcp = connectTcp(server.port, server.hostname);
+    const tls = connectTls({ socket: tcp, rejectUnauthorized: false }).on("error", () => {});
+    await once(tls, "secureConnect");
+    await new Promise((resolve) => tls.write(request, resolve));
+    return { tcp, tls };
+  };
+  return { send, connections: options.connections, [Symbol.asyncDispose]: () => server.shutdown() };
+}
+
+async function untilClosed({ settings }: ConnectionCount): Promise<void> {
+  while (settings.count[0] !== 0) await new DenoClock().sleep(1);
+}
+
+Deno.test("deno: a connection that the client resets leaves no resource of Deno's behind", async () => {
+  const { core } = Reflect.get(Deno, Reflect.get(Deno, "internal"));
+  const count = (): number => Object.values(core.resources()).filter((is) => is === "http").length;
+  await using setup = setUpTls(() => Promise.resolve(new Response("x")));
+  const before = count();
+  const { tcp, tls } = await setup.send(head("GET / HTTP/1.1"));
+  await once(tls, "data");
+  tcp.resetAndDestroy();
+  await untilClosed(setup.connections);
+  ok(count() <= before);
 });

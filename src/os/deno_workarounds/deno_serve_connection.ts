@@ -51,7 +51,12 @@ export function serveConnection(
   // Resources are numbered consecutively, so the server's is the one before this.
   const next = core.createCancelHandle();
   core.tryClose(next);
-  return { finished, shutdown, keepWebSocket: () => forget(next - 1) };
+  return {
+    // Deno keeps the resource for ever if the connection has failed, for example by a reset.
+    finished: finished.finally(() => core.tryClose(next - 1)),
+    shutdown,
+    keepWebSocket: () => forget(next - 1),
+  };
 }
 
 /**
