@@ -54,7 +54,7 @@ const CATCH_UP_MS = 30_000;
 export class Proposals {
   #queue: Proposal[] = [];
   readonly #waiting = new InFlightMap<Proposal>();
-  /** By database, its last entry. A write that has timed out is still in the log. */
+  /** By database, its last entry, until that is applied. A write that has timed out is still in the log. */
   readonly #lastIndexes = new Map<number, number>();
   #sizeBytes = 0;
   /** The size of the writes that are in the log. */
@@ -102,7 +102,7 @@ export class Proposals {
     return this.#queue.some(({ payload }) => databaseOf(payload) === database);
   }
 
-  /** The last entry that this node has proposed for the database; 0 for none. */
+  /** The last entry that this node has proposed for the database; 0 if none is unapplied. */
   lastIndexOf(database: number): number {
     return this.#lastIndexes.get(database) ?? 0;
   }
@@ -222,6 +222,9 @@ export class Proposals {
    * the database was replaced; its outcome is unknown.
    */
   forget(index: LogIndex): void {
+    for (const [database, lastIndex] of this.#lastIndexes) {
+      if (lastIndex <= index) this.#lastIndexes.delete(database);
+    }
     for (;;) {
       const { oldest } = this.#waiting;
       if (oldest === undefined || oldest.number > index) return;

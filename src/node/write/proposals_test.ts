@@ -2,6 +2,8 @@ import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX } from "../../base/limits.ts";
+import { withDatabase } from "../../command/database_id.ts";
+import { writePayload } from "../testing/fakes.ts";
 import { type Proposal, Proposals } from "./proposals.ts";
 
 /** A proposal that records its outcome in `outcomes`. */
@@ -132,4 +134,14 @@ Deno.test("Proposals.expire() spares a patient write during a long write and for
   deepStrictEqual(outcomes, [[], ["outcome_unknown"]]);
   proposals.expire(130_050, { hasLongWrite: false });
   deepStrictEqual(outcomes[0], ["outcome_unknown"]);
+});
+
+Deno.test("Proposals.forget() drops the last index of a database once that entry is applied", () => {
+  const proposals = new Proposals();
+  for (const database of [5, 6]) {
+    proposals.add({ ...proposal([]), payload: withDatabase(writePayload(), database) });
+  }
+  proposals.takeQueued(1000).forEach((each, place) => proposals.place(logIndex(7 + place), each));
+  proposals.forget(logIndex(7));
+  deepStrictEqual([proposals.lastIndexOf(5), proposals.lastIndexOf(6)], [0, 8]);
 });
