@@ -8,9 +8,10 @@
  * election timeout, so it also forgets a silent leader here.
  */
 import type { NodeId } from "../../base/ids.ts";
+import { retainKeys } from "../../base/retain_keys.ts";
 import type { Clock, Timer } from "../../os/clock.ts";
 import type { Entropy } from "../../os/entropy.ts";
-import { allVoters } from "../../raft/membership/configuration.ts";
+import { allMembers, allVoters } from "../../raft/membership/configuration.ts";
 import { NO_NODE, type Role } from "../../raft/types.ts";
 import { LEADER_SILENCE_MS_MAX } from "../limits.ts";
 import type { Node, NodeObserver } from "../node.ts";
@@ -78,6 +79,11 @@ export class LeaderWatch implements NodeObserver {
       if (untilMs <= nowMs) this.#ignoredUntilMs.delete(key);
     }
     this.#ignoredUntilMs.set(`${member} ${bootNonce}`, nowMs + FALSE_EVIDENCE_MS);
+  }
+
+  onMembersChanged(): void {
+    // The suspect may be a leader that has removed itself.
+    retainKeys(this.#gone, [...allMembers(this.#options.members.configuration), this.#suspect]);
   }
 
   onRoleChanged(): void {

@@ -14,6 +14,7 @@ import { runInBackground } from "../../base/background.ts";
 import { ReasonError } from "../../base/error_reasons.ts";
 import { type ErrorCode, notLeader, OperatingError, unlessFailed } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
+import { retainKeys } from "../../base/retain_keys.ts";
 import { FEATURE_LEVEL, unsupportedLevelMessage } from "../../command/feature_level.ts";
 import {
   encodeMemberTable,
@@ -255,7 +256,7 @@ export class Membership implements NodeObserver {
     this.#wasMember ||= isMember;
     const nowMs = this.#options.clock.monotonicMs();
     const ids = new Set(this.table.members.map((row) => row.nodeId));
-    for (const id of this.#addedMs.keys()) if (!ids.has(id)) this.#addedMs.delete(id);
+    for (const times of [this.#addedMs, this.#seenMs]) retainKeys(times, ids);
     for (const id of ids) if (!this.#addedMs.has(id)) this.#addedMs.set(id, nowMs);
   }
 

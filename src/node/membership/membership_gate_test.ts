@@ -2,7 +2,7 @@
  * Tests which membership changes wait for earlier entries, on a leader with the real Raft core.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
 import { FakeClock } from "../../os/testing/fake_clock.ts";
 import type { ConfChange } from "../../raft/membership/conf_change.ts";
@@ -172,4 +172,27 @@ Deno.test("MembershipGate holds a change until all earlier entries are applied (
   ok(sent.some(isChange));
   await leader.acknowledge(3);
   deepStrictEqual(leader.outcomes, ["a is entry 3"]);
+});
+
+Deno.test("EventLoop forgets the heartbeats and clocks of removed members", async () => {
+  const leader = new Leader();
+  await leader.elect();
+  await leader.acknowledge(2);
+  await leader.change("a", admission(leader, "a"));
+  await leader.acknowledge(3);
+  const [{ quorum, stamps, members }, a] = [leader.loop, nodeId(3)];
+  const laterMs = stamps.nextMs + 1e9;
+  for (const id of [OTHER, a]) {
+    quorum.sent(id, 0, 0);
+    quorum.answered(id, 0);
+    stamps.recordClock(id, laterMs);
+  }
+  const form = { form: "joint", transition: "auto", context: NOTHING } as const;
+  await leader.change("removal", { ...form, changes: [{ type: "remove", nodeId: a }] });
+  await leader.acknowledge(4);
+  const confirmedMs = (id: NodeId) => quorum.confirmedMs(votersOnly([SELF, id]), SELF);
+  deepStrictEqual([confirmedMs(OTHER), confirmedMs(a)], [0, -Infinity]);
+  // As a voter, the removed member would now decide the median.
+  Object.defineProperty(members, "configuration", { value: votersOnly([SELF, OTHER, a]) });
+  ok(stamps.nextMs < laterMs);
 });

@@ -9,6 +9,7 @@
  * Linearizable reads use no clock; see raft/read/read_index.ts.
  */
 import type { NodeId } from "../../base/ids.ts";
+import { retainKeys } from "../../base/retain_keys.ts";
 import type { ConfState } from "../../raft/types.ts";
 
 /** Heartbeats sent within this window count as sent at the time of the first. */
@@ -87,6 +88,10 @@ export class QuorumClock {
   /** Called in a new term, in which responses to earlier heartbeats must not count. */
   reset(): void {
     this.#peers.clear();
+  }
+
+  onMembersChanged(members: readonly NodeId[]): void {
+    retainKeys(this.#peers, members);
   }
 
   /**

@@ -6,6 +6,7 @@
  * A client behind a proxy may send its next request to any member, and give up if that one is lost.
  * The leader cannot tell this from a pause, so a loss also limits the pauses of the lock's holder.
  */
+import { retainKeys } from "../../base/retain_keys.ts";
 import type { Clock } from "../../os/clock.ts";
 import type { WriteLock } from "./write_lock.ts";
 
@@ -87,6 +88,13 @@ export class RelayLeases {
   onGone(member: number): void {
     this.#gone.add(member);
     for (const pause of this.#pauses) this.#limitPause(pause);
+  }
+
+  /** Forgets removed members. A recent loss still limits pauses, so a later change forgets that member. */
+  onMembersChanged(members: readonly number[]): void {
+    const sinceMs = this.#clock.monotonicMs() - Math.max(RECENT_LOSS_MS, RELAY_LEASE_MS);
+    const recent = [...this.#heardMs].flatMap(([id, heardMs]) => heardMs >= sinceMs ? [id] : []);
+    for (const each of [this.#heardMs, this.#gone]) retainKeys(each, [...members, ...recent]);
   }
 
   /** Call on each tick, and before a transaction continues. */

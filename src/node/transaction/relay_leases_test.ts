@@ -66,3 +66,21 @@ Deno.test("a pause under the lock ends only after a recent loss, and if others w
     ] as const
   ) strictEqual(pauseLimitMs(events), expectedMs, JSON.stringify(events));
 });
+
+Deno.test("RelayLeases forgets a removed member once its loss is no longer recent", () => {
+  for (
+    const [changedMs, isKnown] of [[RECENT_LOSS_MS, true], [RECENT_LOSS_MS + 1, false]] as const
+  ) {
+    let nowMs = 0;
+    const leases = new RelayLeases({ monotonicMs: () => nowMs } as Clock, { waitingCount: 1 });
+    leases.reset({ isLeader: true, peers: [2, 3] });
+    for (const member of [2, 3]) leases.onGone(member);
+    nowMs = changedMs;
+    leases.onMembersChanged([1, 2]);
+    // In a new term, only a member that is known to have exited is silent this early.
+    leases.reset({ isLeader: true, peers: [2] });
+    nowMs += 700;
+    strictEqual(leases.isSilent(2), true);
+    strictEqual(leases.isSilent(3), isKnown);
+  }
+});

@@ -64,6 +64,10 @@ export class EntryStamps {
     this.#time.reset();
   }
 
+  onMembersChanged(members: readonly NodeId[]): void {
+    this.#time.onMembersChanged(members);
+  }
+
   /** Called on becoming the leader, when entries up to `lastIndex` may still be unapplied. */
   lead(lastIndex: LogIndex): void {
     this.#setBackIndex = lastIndex;

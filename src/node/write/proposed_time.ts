@@ -9,6 +9,7 @@
  * No safety property depends on any of this.
  */
 import type { NodeId } from "../../base/ids.ts";
+import { retainKeys } from "../../base/retain_keys.ts";
 
 /** An alarm is raised if the replicated time is further ahead of the voters' clocks than this. */
 export const TIME_AHEAD_MS_MAX = 60_000;
@@ -37,6 +38,10 @@ export class ProposedTime {
   /** Forgets the voters' clocks, which would be outdated by the next election. */
   reset(): void {
     this.#offsets.clear();
+  }
+
+  onMembersChanged(members: readonly NodeId[]): void {
+    retainKeys(this.#offsets, members);
   }
 
   /** Forgets the last proposed time, because an operator is setting the time back. */
