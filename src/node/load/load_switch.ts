@@ -8,6 +8,7 @@
 import { runInBackground } from "../../base/background.ts";
 import { isCode, unlessFailed } from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
+import { retainKeys } from "../../base/retain_keys.ts";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { NO_NODE } from "../../raft/types.ts";
@@ -118,10 +119,10 @@ export class LoadSwitch implements NodeObserver {
   async #cleanUp(nowMs: number): Promise<void> {
     const { status, leadership, files, log, dropLog } = this.#options;
     for (const name of files.stagedNames) {
-      if (!await this.#isUnneeded(name)) continue;
-      this.#endIndexes.delete(name);
-      await files.remove(name);
+      if (await this.#isUnneeded(name)) await files.remove(name);
     }
+    // A switch deletes its file too.
+    retainKeys(this.#endIndexes, files.stagedNames);
     // A new member must get a snapshot, because it could not apply the load's entry.
     const last = this.#last;
     if (last === undefined || log.firstIndex > last.index) return;

@@ -127,3 +127,15 @@ Deno.test("LoadSwitch drops the log at the first tick after the switch (S6)", as
   await scene.tick(50);
   deepStrictEqual(await scene.tick(50), ["drop log"]);
 });
+
+Deno.test("LoadSwitch forgets the end index of a file that a switch has deleted", async () => {
+  const scene = new Scene();
+  scene.endIndex = 11;
+  await scene.tick();
+  scene.applyQueue.awaitedLoad = LOAD;
+  await scene.tick();
+  await scene.tick();
+  // With the index still known, the file would be deleted without asking the leader.
+  [scene.files.stagedNames, scene.endIndex, scene.applied.index] = [[NAME], 0, 11];
+  deepStrictEqual(await scene.tick(), []);
+});
