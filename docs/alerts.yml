@@ -52,6 +52,15 @@ groups:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
           description: See "A disk is full".
 
+      - alert: DustDescriptorsAlmostUsedUp
+        # Other programs have these metrics too. The last part selects Dust's targets.
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) dust_store_open
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
+          description: See "A node runs out of file descriptors".
+
       - alert: DustCertificateExpiring
         # Lower this if your certificates are renewed less than 14 days before they expire.
         expr: dust_certificate_expiry_time_seconds - time() < 14 * 86400

@@ -15,10 +15,10 @@ Deno.test("findParts() has exactly the Workers that the program starts, under un
   );
   deepStrictEqual(workers, [...new Set(started)].sort());
   strictEqual(new Set(workers.map((path) => basename(path))).size, workers.length);
-  // Any other Worker would not find its bundle in the executable.
+  // Any other Worker would not find its bundle in the executable, and would leak descriptors.
   deepStrictEqual(
     sources.filter(({ text }) => text.includes("new Worker(")).map(({ path }) => path),
-    ["src/os/deno_embedded_files.ts"],
+    ["src/os/deno_thread_life.ts"],
   );
 });
 

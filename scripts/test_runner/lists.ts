@@ -194,6 +194,7 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/released/history_test.ts": LAST_RELEASE,
   "tests/power_cuts/power_cuts_test.ts": "",
   "tests/console/console_test.ts": "",
+  "tests/limits/thread_jobs_test.ts": "",
   "tests/undo/command_test.ts": "",
   "tests/databases/commands_test.ts": "commands for named databases",
   "tests/databases/api_test.ts": "",

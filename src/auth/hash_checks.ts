@@ -47,7 +47,7 @@ export class HashChecks {
     return await promise;
   }
 
-  /** Terminates the thread. Pending checks never settle. */
+  /** Ends the thread. Pending checks never settle. */
   close(): void {
     this.#thread?.[Symbol.dispose]();
   }

@@ -1,7 +1,7 @@
 /**
  * Finds the files inside an executable that was built with the launcher
- * (scripts/executable/launcher.c), and starts Workers from them. The launcher opens each as an
- * in-memory file, and lists their names and descriptors in a variable.
+ * (scripts/executable/launcher.c). The launcher opens each as an in-memory file, and lists their
+ * names and descriptors in a variable.
  */
 
 const DESCRIPTORS = "/proc/self/fd/";
@@ -16,10 +16,4 @@ export function embeddedPath(name: string): string | undefined {
     each.startsWith(`${name}=`)
   );
   return item === undefined ? undefined : DESCRIPTORS + item.slice(name.length + 1);
-}
-
-/** Starts the Worker whose source file is `source`, or its bundle. File names must be unique. */
-export function startWorker(source: URL, name: string): Worker {
-  const path = embeddedPath(source.pathname.slice(source.pathname.lastIndexOf("/") + 1));
-  return new Worker(path === undefined ? source : `file://${path}`, { type: "module", name });
 }

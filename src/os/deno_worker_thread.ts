@@ -1,12 +1,12 @@
 /**
- * The one way to start a thread and call it; only the writer has its own. An entry point, named
+ * The one way to call a thread; only the writer has its own. An entry point, named
  * `*_worker.ts`, offers methods with `serveThread`, or a single job with `serveJob`.
  *
  * A thread that runs SQLite cannot take messages meanwhile, and terminating it does not stop a
  * statement. Such work is canceled through shared memory, as with `JobControl`.
  */
 import { FatalError } from "../base/errors.ts";
-import { startWorker } from "./deno_embedded_files.ts";
+import { endWorker, openParentPort, startWorker, threadName } from "./deno_thread_life.ts";
 import {
   type ArgumentOf,
   type Methods,
@@ -25,19 +25,18 @@ export class WorkerThread<Remote extends Methods<Remote>, Local extends Methods<
   readonly #worker: Worker;
 
   constructor(source: URL, options: Partial<ThreadChannelOptions<Local>> = {}) {
-    const name = /(\w+)_worker\.ts$/.exec(source.pathname)?.[1];
-    const worker = startWorker(source, `dust-${name}`);
+    const worker = startWorker(source);
     super(worker, { service: {} as Local, ...options });
     this.#worker = worker;
     worker.onerror = (event) => {
       event.preventDefault();
-      this.onLost(new FatalError(74, `The ${name} thread failed: ${event.message}`));
+      this.onLost(new FatalError(74, `The ${threadName(source)} thread failed: ${event.message}`));
     };
   }
 
-  /** Ends the thread without cleanup. Pending calls never settle. */
+  /** Ends the thread. It still starts the pending calls, but they never settle. */
   [Symbol.dispose](): void {
-    this.#worker.terminate();
+    endWorker(this.#worker);
   }
 }
 
@@ -45,7 +44,10 @@ export class WorkerThread<Remote extends Methods<Remote>, Local extends Methods<
 export function serveThread<Main extends Methods<Main> = NoMethods, Service = unknown>(
   options: ThreadChannelOptions<Service>,
 ): ThreadChannel<Main, NoMethods> {
-  return new ThreadChannel<Main, NoMethods>(self, options as ThreadChannelOptions<NoMethods>);
+  return new ThreadChannel<Main, NoMethods>(
+    openParentPort(),
+    options as ThreadChannelOptions<NoMethods>,
+  );
 }
 
 /** Runs a job on a new thread, whose entry point passes `Run` to `serveJob`. */

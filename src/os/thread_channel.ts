@@ -17,7 +17,7 @@ export type ArgumentOf<Method> = Method extends (argument: infer Argument) => un
 export type ResultOf<Method> = Method extends (argument: never) => infer Result ? Awaited<Result>
   : never;
 
-/** A `Worker`, or the global scope inside one. */
+/** A `Worker`, or the port to the parent inside one. */
 export interface MessageEnd {
   postMessage(message: unknown, options: { transfer: Transferable[] }): void;
   onmessage: ((event: MessageEvent) => unknown) | null;

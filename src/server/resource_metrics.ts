@@ -1,8 +1,30 @@
-/** Metrics of what a node depends on: its disk, the other members and its certificates. */
+/** Metrics of what a node depends on: its memory, descriptors and disk, the other members and its certificates. */
 import type { MemberReachability } from "../node/status/member_alarm.ts";
+import { countOpenDescriptors } from "../os/deno_open_descriptors.ts";
+import { openFilesLimit } from "../os/deno_sockets.ts";
 import { spaceOf } from "../os/files/deno_disk_space.ts";
 import { gauge, metricText } from "../telemetry/prometheus.ts";
 import type { TlsFiles } from "../transport/tls/tls_files.ts";
+
+export function processMetricsText(startedMs: number): string {
+  const { rss, heapUsed } = Deno.memoryUsage();
+  return [
+    gauge("process_resident_memory_bytes", rss, "Resident memory of the process"),
+    gauge("dust_heap_used_bytes", heapUsed, "JavaScript heap in use on the main thread"),
+    gauge("process_start_time_seconds", startedMs / 1000, "Unix time at which the process started"),
+  ].join("");
+}
+
+/** Empty if they cannot be counted, which is better than a count that looks healthy. */
+export async function descriptorMetricsText(): Promise<string> {
+  try {
+    return gauge("process_open_fds", await countOpenDescriptors(), "Open file descriptors") +
+      gauge("process_max_fds", openFilesLimit(), "Limit of open file descriptors (ulimit -n)");
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    return "";
+  }
+}
 
 /** Empty if the space cannot be read, so that a failing disk does not hide the other metrics. */
 export function diskMetricsText(dataDirectory: string): string {

@@ -1,5 +1,5 @@
 /**
- * One connection to one database file, owned by one thread.
+ * One connection to one database file, owned by one thread, whose end closes it.
  *
  * Only `address` may be passed to another thread, for `interruptConnection`. An exception in a
  * callback is stored and rethrown by the call during which it happened (callback errors, Q8).
@@ -8,6 +8,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { isOutOfSpaceErrno, messageOf } from "../base/errors.ts";
+import { NATIVE_RESOURCES } from "../os/deno_thread_life.ts";
 import { CallbackError, ResultCode, SqliteError } from "./errors.ts";
 import { allocate, cString, type Library, readCString, type Symbols } from "./library.ts";
 import { SqlText } from "./sql_text.ts";
@@ -72,6 +73,7 @@ export class Connection implements Disposable, StatementOwner {
     this.path = path;
     this.#symbols = library.symbols;
     this.#pointer = pointer;
+    if (pointer !== null) NATIVE_RESOURCES.add(this);
   }
 
   /** @throws {SqliteError} CANTOPEN, NOTADB and the like. */
@@ -326,6 +328,7 @@ export class Connection implements Disposable, StatementOwner {
 
   #onClosed(code: number): void {
     assert(code === ResultCode.OK, "Connection.close: a backup or blob is still open");
+    NATIVE_RESOURCES.delete(this);
     this.#pointer = null;
     while (this.#closers.length > 0) this.#closers.pop()?.();
   }

@@ -155,7 +155,7 @@ async function startThreads(
       const closed = isClean
         ? await writer.ask("closed", (id) => ({ kind: "close", id }))
         : undefined;
-      writer.end();
+      writer.end({ isClean });
       return closed?.catalog;
     },
   };

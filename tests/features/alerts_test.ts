@@ -51,6 +51,9 @@ const CASES: readonly (readonly [alert: string | undefined, Series])[] = [
   [undefined, { dust_raft_commit_index: "9000+90000x20", [MATCH_INDEX]: "0+90000x20" }],
   ["DustDiskAlmostFull", { dust_disk_free_bytes: 9 }],
   [undefined, { dust_disk_free_bytes: 0, dust_disk_total_bytes: 0 }],
+  ["DustDescriptorsAlmostUsedUp", { process_open_fds: 801, process_max_fds: 1000 }],
+  [undefined, { process_open_fds: 799, process_max_fds: 1000 }],
+  [undefined, { process_open_fds: 801, process_max_fds: 1000, dust_store_open: "_x20" }],
   ["DustCertificateExpiring", { [expiry("peer", "ca")]: 13 * DAY_SECONDS }],
   ["DustCertificateExpiring", { [expiry("peer", "certificate")]: 1 }],
   [undefined, { [expiry("peer", "ca")]: 15 * DAY_SECONDS }],
@@ -169,7 +172,7 @@ Deno.test("the metrics and rules for alerts", async (test) => {
 
   await test.step("a node serves every metric that a rule names", () => {
     const served = new Set(Object.keys(healthy).map((series) => series.replace(/\{.*/, "")));
-    const named = RULES.flatMap(({ expr }) => expr.match(/\bdust_\w+/g) ?? []);
+    const named = RULES.flatMap(({ expr }) => expr.match(/\b(dust|process)_\w+/g) ?? []);
     deepStrictEqual(named.filter((name) => !served.has(name)), []);
   });
 

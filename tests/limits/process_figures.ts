@@ -2,6 +2,7 @@
  * Reads a process's memory, CPU time and open files from /proc. Limits are checked against these
  * kernel statistics, never against what the process reports about itself.
  */
+import { readdirSync } from "node:fs";
 import { sleep } from "../support/process.ts";
 
 /** One sample of a process's statistics. */
@@ -86,4 +87,26 @@ export async function waitUntil(
 
 function kibibytes(status: string, name: string): number {
   return Number(new RegExp(`^${name}:\\s+(\\d+) kB`, "m").exec(status)?.[1]);
+}
+
+/** What the descriptors of a process refer to, such as `anon_inode:[eventfd]` or a path. */
+export function listDescriptors(pid: number): string[] {
+  return readEach(`/proc/${pid}/fd`, Deno.readLinkSync);
+}
+
+/** The names of the threads of a process. Deno calls a Worker `worker-N`. */
+export function listThreads(pid: number): string[] {
+  return readEach(`/proc/${pid}/task`, (path) => Deno.readTextFileSync(`${path}/comm`).trim());
+}
+
+/** Leaves out the entries that end meanwhile. */
+function readEach(folder: string, read: (path: string) => string): string[] {
+  return readdirSync(folder).flatMap((name) => {
+    try {
+      return [read(`${folder}/${name}`)];
+    } catch (error) {
+      if (error instanceof Error && /\(os error [23]\)/.test(error.message)) return [];
+      throw error;
+    }
+  });
 }

@@ -145,6 +145,17 @@ export const checkConsole: Rule = (sources) =>
         : undefined,
   );
 
+/** Only the callbacks of `newCallback` are closed when their thread ends. */
+export const checkCallbacks: Rule = (sources) =>
+  search(
+    sources.filter(({ path }) => !isTestPath(path) && !path.endsWith("/deno_callbacks.ts")),
+    "callback",
+    (node) =>
+      ts.isPropertyAccessExpression(node) && node.name.text === "UnsafeCallback"
+        ? "Deno.UnsafeCallback: use newCallback"
+        : undefined,
+  );
+
 /** File offsets can exceed 4 GiB, but bit operators truncate to 32 bits. */
 export const checkBitOperators: Rule = (sources) =>
   search(sources, "bit-operator", (node) => {

@@ -7,6 +7,7 @@ import { deepStrictEqual, ok } from "node:assert/strict";
 import { checkAssertions } from "./tidy_assertions.ts";
 import {
   checkBitOperators,
+  checkCallbacks,
   checkCatches,
   checkClock,
   checkConsole,
@@ -254,6 +255,14 @@ Deno.test("checkConsole() finds console", () => {
     "1 console may not be used",
   ]);
   deepStrictEqual(judge(checkConsole, "src/cli/a.ts", "a.console.log(1);"), []);
+});
+
+Deno.test("checkCallbacks() finds a callback that its thread would not close", () => {
+  const text = "const callback = new Deno.UnsafeCallback(DEFINITION, run);";
+  deepStrictEqual(judge(checkCallbacks, "src/sqlite/a.ts", text), [
+    "1 Deno.UnsafeCallback: use newCallback",
+  ]);
+  deepStrictEqual(judge(checkCallbacks, "src/os/deno_workarounds/deno_callbacks.ts", text), []);
 });
 
 Deno.test("checkBitOperators() finds bit operators on offsets and positions", () => {

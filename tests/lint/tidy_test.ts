@@ -8,6 +8,7 @@ import { fileURLToPath } from "node:url";
 import { checkAssertions } from "./tidy_assertions.ts";
 import {
   checkBitOperators,
+  checkCallbacks,
   checkCatches,
   checkClock,
   checkConsole,
@@ -46,6 +47,7 @@ const RULES: readonly (readonly [string, Rule])[] = [
   ["no way around the compiler", checkTypes],
   ["no empty catch", checkCatches],
   ["no console", checkConsole],
+  ["every callback ends with its thread", checkCallbacks],
   ["no bit operators on offsets", checkBitOperators],
   ["only SQLite opens SQLite's files", checkDatabaseFiles],
   ["nothing left over", checkLeftovers],

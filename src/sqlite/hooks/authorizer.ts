@@ -5,6 +5,7 @@
  * An exception in the handler denies the action, is stored by the connection, and is rethrown by
  * `prepareNext` (callback errors, Q8). src/state_machine/ decides what is allowed.
  */
+import { newCallback } from "../../os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 import { readCString } from "../library.ts";
 import { SharedCallback } from "./shared_callback.ts";
@@ -92,7 +93,7 @@ class PendingRequest implements AuthorizationRequest {
 const request = new PendingRequest();
 
 const SHARED: SharedCallback<Authorizer> = new SharedCallback(() =>
-  new Deno.UnsafeCallback(CALLBACK, (number, action, first, second, database, accessor) => {
+  newCallback(CALLBACK, (number, action, first, second, database, accessor) => {
     const { connection, handler } = SHARED.at(number);
     try {
       request.action = action;

@@ -7,6 +7,7 @@
  * the thread that created the VFS, so only that thread's connections may use it.
  */
 import { assert } from "../../base/assert.ts";
+import { type Callback, newCallback } from "../../os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 import { ResultCode } from "../errors.ts";
 import { allocate, cString, type Library } from "../library.ts";
@@ -38,7 +39,7 @@ export class ClockVfs implements Disposable {
   readonly #library: Library;
   /** Null once unregistered. */
   #pointer: Deno.PointerValue;
-  readonly #callbacks: readonly { close(): void }[];
+  readonly #callbacks: readonly Callback[];
   /** The time in both of SQLite's forms: Julian milliseconds as int64, Julian days as double. */
   readonly #int64 = allocate(TIME_SIZE_BYTES);
   readonly #double = allocate(TIME_SIZE_BYTES);
@@ -69,11 +70,11 @@ export class ClockVfs implements Disposable {
     assert(this.#pointer !== null, "ClockVfs: no memory");
     this.name = name ?? `dust-${Deno.UnsafePointer.value(this.#pointer)}`;
     const nameBytes = cString(this.name);
-    const integer = new Deno.UnsafeCallback(
+    const integer = newCallback(
       CURRENT_TIME,
       (_vfs, out) => this.#write(out, this.#int64),
     );
-    const double = new Deno.UnsafeCallback(
+    const double = newCallback(
       CURRENT_TIME,
       (_vfs, out) => this.#write(out, this.#double),
     );

@@ -2,6 +2,7 @@
  * Stubs for the collations that a schema names and only its application has. Without them SQLite
  * cannot even open an index or a WITHOUT ROWID table that uses one.
  */
+import { newCallback } from "../../os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 import { SqliteError } from "../errors.ts";
 import { cString } from "../library.ts";
@@ -23,7 +24,7 @@ export function stubMissingCollations(connection: Connection): boolean {
   const missing = connection.query("PRAGMA collation_list").map(([, name]) => String(name))
     .filter((name) => !isDefined(connection, name));
   if (missing.length === 0) return false;
-  const compare = new Deno.UnsafeCallback(COMPARE, () => 1);
+  const compare = newCallback(COMPARE, () => 1);
   connection.onClose(() => compare.close());
   const { sqlite3_create_collation: create } = connection.library.symbols;
   for (const name of missing) {

@@ -8,6 +8,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { messageOf } from "../../base/errors.ts";
+import { newCallback } from "../../os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 import { SqlFunctionError } from "../errors.ts";
 import { allocate, cString, type Library, type Symbols, TRANSIENT } from "../library.ts";
@@ -131,7 +132,7 @@ export function createFunction(
   implementation: ScalarFunction,
 ): void {
   const { library } = connection;
-  const shared = callbacks.getOrInsertComputed(library, newCallback);
+  const shared = callbacks.getOrInsertComputed(library, newSharedCallback);
   const number = numbers.getOrInsertComputed(connection, () => shared.add(connection, []));
   const place = shared.at(number).handler.push(implementation) - 1;
   assert(place < FUNCTIONS_MAX, "createFunction: too many functions");
@@ -148,11 +149,11 @@ export function createFunction(
   ));
 }
 
-function newCallback(library: Library): SharedCallback<ScalarFunction[]> {
+function newSharedCallback(library: Library): SharedCallback<ScalarFunction[]> {
   // A function may run SQL that calls another.
   const unused: FunctionArguments[] = [];
   const shared: SharedCallback<ScalarFunction[]> = new SharedCallback(() =>
-    new Deno.UnsafeCallback(SCALAR, (context, count, values) => {
+    newCallback(SCALAR, (context, count, values) => {
       const data = library.symbols.sqlite3_user_data(context);
       const { connection, handler } = shared.at(Math.floor(data / FUNCTIONS_MAX));
       const args = unused.pop() ?? new FunctionArguments(library);

@@ -3,6 +3,7 @@
  * statement, which then fails with INTERRUPT. The number of calls for a statement differs between
  * replicas (long writes, A4), so its decision alone is never a replicated result.
  */
+import { newCallback } from "../../os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 import { SharedCallback } from "./shared_callback.ts";
 
@@ -14,7 +15,7 @@ const CONTINUE = 0;
 const STOP = 1;
 
 const SHARED: SharedCallback<ProgressHandler> = new SharedCallback(() =>
-  new Deno.UnsafeCallback(CALLBACK, (number) => {
+  newCallback(CALLBACK, (number) => {
     const { connection, handler } = SHARED.at(number);
     try {
       return handler() ? CONTINUE : STOP;

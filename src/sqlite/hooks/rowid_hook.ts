@@ -1,4 +1,5 @@
 /** Replaces the rowids that SQLite chooses for new rows on this thread (build/rowid_hook.c). */
+import { type Callback, newCallback } from "../../os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 
 const CALLBACK = { parameters: ["u32", "f64", "f64"], result: "f64" } as const;
@@ -9,7 +10,7 @@ const CALLBACK = { parameters: ["u32", "f64", "f64"], result: "f64" } as const;
  */
 export type RowidChoice = (table: number, rowid: number, writtenMax: number) => number;
 
-let callback: Deno.UnsafeCallback<typeof CALLBACK> | undefined;
+let callback: Callback | undefined;
 let current: RowidChoice | undefined;
 
 export class RowidHook {
@@ -33,7 +34,7 @@ export class RowidHook {
   during<Result>(work: () => Result): Result {
     this.hasCollided = false;
     current = this.#onRowid;
-    callback ??= new Deno.UnsafeCallback(
+    callback ??= newCallback(
       CALLBACK,
       (table, rowid, writtenMax) => current?.(table, rowid, writtenMax) ?? rowid,
     );

@@ -2,6 +2,7 @@
  * One callback for all connections of a thread, because each `Deno.UnsafeCallback` takes time to make and
  * memory to keep. SQLite passes it a number in place of a context pointer, which selects the handler.
  */
+import type { Callback } from "../../os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 
 export interface Installed<Handler> {
@@ -10,12 +11,12 @@ export interface Installed<Handler> {
 }
 
 export class SharedCallback<Handler> {
-  readonly #make: () => { readonly pointer: Deno.PointerValue };
-  #callback: { readonly pointer: Deno.PointerValue } | undefined;
+  readonly #make: () => Callback;
+  #callback: Callback | undefined;
   readonly #installed: (Installed<Handler> | undefined)[] = [];
   readonly #free: number[] = [];
 
-  constructor(make: () => { readonly pointer: Deno.PointerValue }) {
+  constructor(make: () => Callback) {
     this.#make = make;
   }
 

@@ -14,6 +14,7 @@ import type { WriterActivity } from "../../../node/ports.ts";
 import type { TransactionStep } from "../../../node/transaction/step.ts";
 import type { Clock } from "../../../os/clock.ts";
 import { SystemClock } from "../../../os/deno_system_clock.ts";
+import { endWorker, startWorker } from "../../../os/deno_thread_life.ts";
 import type { LongWriteReport } from "../../runaway/supervisor.ts";
 import type { Watchdog } from "../../runaway/watchdog.ts";
 import type { WriterNotice } from "../writer_notice.ts";
@@ -31,7 +32,6 @@ import {
   type WriterStats,
   type WriterStepOutcome,
 } from "./writer_messages.ts";
-import { startWorker } from "../../../os/deno_embedded_files.ts";
 
 /** A writer that uses less CPU time between two polls has been blocked nearly all the time. */
 const WORKING_CPU_MS_MIN = 1;
@@ -47,7 +47,7 @@ type Reply = WriterReply & { readonly id: number };
  * and then passes the worker to `WriterThread`.
  */
 export function startWriterWorker(): Worker {
-  return startWorker(new URL("./writer_worker.ts", import.meta.url), "dust-writer");
+  return startWorker(new URL("./writer_worker.ts", import.meta.url));
 }
 
 export interface WriterPort {
@@ -235,12 +235,16 @@ export class WriterThread implements WriterPort {
     return isUnmoved && isBlocked ? "waiting" : "working";
   }
 
-  /** Terminates the thread. Its connection should already be closed. */
-  end(): void {
+  /**
+   * Ends the thread. Unless it has closed its databases, it may be stuck in a statement. It is then
+   * terminated, and keeps its locks and descriptors until the process exits (Q11).
+   */
+  end({ isClean }: { readonly isClean: boolean }): void {
     this.#watchdog.stop();
     this.#cpuClock?.[Symbol.dispose]();
     this.#cpuClock = undefined;
-    this.#worker.terminate();
+    if (isClean) endWorker(this.#worker);
+    else this.#worker.terminate();
   }
 
   #expect<K extends Reply["kind"]>(

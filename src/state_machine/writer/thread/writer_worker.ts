@@ -9,6 +9,7 @@ import { entryChainText } from "../../../base/entry_chain.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../../base/limits.ts";
 import { memoryBytesMax } from "../../../os/deno_memory.ts";
 import { SystemClock } from "../../../os/deno_system_clock.ts";
+import { openParentPort } from "../../../os/deno_thread_life.ts";
 import { fileBytes } from "../../../os/files/deno_disk_space.ts";
 import { openLibrary } from "../../../sqlite/library_location.ts";
 import { shareStatementCounters } from "../../../telemetry/statement_counters.ts";
@@ -61,6 +62,7 @@ const sleepMs = (durationMs: number): void => {
   Atomics.wait(sleeper, 0, 0, durationMs);
 };
 
+const parent = openParentPort();
 let opened: Opened | undefined;
 /** Set while the last batch has returned early, and its other entries have not come again. */
 let stop: { readonly isDiskFull: boolean } | undefined;
@@ -82,7 +84,7 @@ let featureLevelSent: number | undefined;
 let isBroken = false;
 
 function reply(message: WriterReply, transfer: Transferable[] = []): void {
-  self.postMessage(message, { transfer });
+  parent.postMessage(message, { transfer });
 }
 
 function handle(request: WriterRequest): void {
@@ -358,4 +360,4 @@ function guard(work: () => void): void {
   }
 }
 
-self.onmessage = (event: MessageEvent<WriterRequest>) => guard(() => handle(event.data));
+parent.onmessage = (event: MessageEvent<WriterRequest>) => guard(() => handle(event.data));
