@@ -616,3 +616,30 @@ Deno.test("Node counts a snapshot as lost if its export was deleted", async () =
     strictEqual(node.leadership.progress()[1]?.state, isSent ? "snapshot" : "probe");
   }
 });
+
+Deno.test("Node forgets the lock of a database that a snapshot has dropped", async () => {
+  const log = new MemoryLog();
+  const stateMachine = new MemoryStateMachine(log);
+  stateMachine.applied = { ...stateMachine.applied, configuration: THREE };
+  const snapshot = {
+    ...log.snapshotPoint,
+    index: logIndex(10),
+    term: term(2),
+    configuration: THREE,
+  };
+  const lastIndexOf = (id?: number) => id === 6 ? 1 : undefined;
+  Object.assign(stateMachine, { named: { ...stateMachine.named, lastIndexOf } });
+  const { node } = makeNode(log, stateMachine, {
+    ...QUIET_PEERS,
+    stage: () => Promise.resolve(snapshot),
+  });
+  node.start();
+  const ids = [0, 5, 6];
+  const before = ids.map((id) => node.writes.locks.of(id));
+  const envelope = { from: nodeId(2), to: nodeId(1), term: term(2) };
+  const configuration = votersOnly([1, 2, 3]);
+  node.loop.receive({ kind: "snapshot", ...envelope, snapshot: { ...snapshot, configuration } });
+  await settle();
+  strictEqual(node.status.appliedIndex, 10);
+  deepStrictEqual(ids.map((id) => before.includes(node.writes.locks.of(id))), [true, false, true]);
+});

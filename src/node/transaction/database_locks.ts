@@ -43,6 +43,11 @@ export class DatabaseLocks {
     this.#all.delete(database);
   }
 
+  /** The databases that have a lock. */
+  ids(): Iterable<number> {
+    return this.#all.keys();
+  }
+
   /** @see WriteLock.poll */
   poll(): void {
     for (const lock of this.#inUse) lock.poll();

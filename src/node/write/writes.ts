@@ -262,6 +262,15 @@ export class WriteGate implements Writes {
     this.#loop.proposals.abandon({ refused, unknown: error.message, committed: 0 });
   }
 
+  /** A snapshot drops databases without telling the watchers of the list. */
+  onStateReplaced(): void {
+    for (const id of this.locks.ids()) {
+      const isDropped = id !== DEFAULT_DATABASE &&
+        this.#options.named.lastIndexOf(id) === undefined;
+      if (isDropped) this.locks.forget(id);
+    }
+  }
+
   onStopping(): void {
     this.#isStopping = true;
     this.locks.poll();
