@@ -2,7 +2,7 @@
  * Tests both servers on a real socket, for behavior that depends on parsers, streams and signals.
  * The servers behave the same unless a test says otherwise.
  */
-import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { once } from "node:events";
 import { type ClientHttp2Stream, connect, constants, type OutgoingHttpHeaders } from "node:http2";
 import { connect as connectTcp } from "node:net";
@@ -16,6 +16,7 @@ import { FakeDatabase } from "../testing/fake_database.ts";
 import { HttpApi } from "../http_api.ts";
 import { BODY_BYTES_MAX } from "../limits.ts";
 import { serverOptions } from "../testing/server_options.ts";
+import type { Client } from "../exchange.ts";
 import type { ConnectionCount } from "./connection_count.ts";
 import type { HttpServer, ServedApi } from "./http_server.ts";
 import { startNodejsServer } from "./nodejs_server.ts";
@@ -431,4 +432,38 @@ Deno.test("deno: a connection that the client resets leaves no resource of Deno'
   tcp.resetAndDestroy();
   await untilClosed(setup.connections);
   ok(count() <= before);
+});
+
+const WEB_SOCKET = [
+  "Upgrade: websocket",
+  "Connection: Upgrade",
+  "Sec-WebSocket-Version: 13",
+  "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==",
+];
+
+Deno.test("deno: the handshake of a client that has left is refused, since Deno would keep its descriptor", async () => {
+  let arrived = Promise.withResolvers<Client>();
+  const reply = Promise.withResolvers<Response>();
+  await using setup = setUpTls((_, client) => {
+    arrived.resolve(client);
+    return reply.promise;
+  });
+  const listener = { onMessage: () => {}, onClose: () => {} };
+  const upgrade = { protocol: undefined, messageBytesMax: 1, onOpen: () => listener };
+  try {
+    // Only on Linux is a reset known before Deno reports it.
+    for (const isReset of Deno.build.os === "linux" ? [false, true] : [false]) {
+      arrived = Promise.withResolvers();
+      const { tcp, tls } = await setup.send(head("GET / HTTP/1.1", ...WEB_SOCKET));
+      const client = await arrived.promise;
+      if (isReset) tcp.resetAndDestroy();
+      else {
+        tls.destroy();
+        await untilClosed(setup.connections);
+      }
+      throws(() => client.upgrade?.(upgrade), { code: "canceled" });
+    }
+  } finally {
+    reply.resolve(new Response());
+  }
 });
