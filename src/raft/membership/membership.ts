@@ -47,6 +47,7 @@ export function switchConfiguration(
     becomeFollower(state, { term: state.term, leader: NO_NODE });
     return;
   }
+  state.reads.onMembersChanged(members.ids);
   // The quorum may be smaller now, for both commits and reads.
   if (!maybeCommit(state)) probeMembers(state);
   finishConfirmedReads(state);

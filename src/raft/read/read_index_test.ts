@@ -2,6 +2,8 @@ import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { nodeId, term } from "../../base/ids.ts";
 import type { HeartbeatMessage, Message } from "../message.ts";
 import { READS_PENDING_MAX } from "../limits.ts";
+import { votersOnly } from "../membership/configuration.ts";
+import { switchConfiguration } from "../membership/membership.ts";
 import { at, change, normal, TestCluster, TestNode } from "../testing/test_cluster.ts";
 
 function cluster(config: object = {}): TestCluster {
@@ -289,4 +291,13 @@ Deno.test("minimalReadQuorum: a follower's request needs no heartbeats if it com
     made.heartbeat(1);
     deepStrictEqual(made.node(from).reads, [{ context: 7, index: 2 }]);
   }
+});
+
+Deno.test("A leader forgets the read round that a removed member has answered", () => {
+  const raft = cluster().raft(1);
+  const { reads } = raft.state;
+  raft.readIndex(7);
+  reads.answered({ from: nodeId(3), round: 1 });
+  switchConfiguration(raft.state, { configuration: votersOnly([1, 2]), resetIds: [] });
+  deepStrictEqual(reads.takeConfirmed(votersOnly([1, 3]), nodeId(1)), []);
 });

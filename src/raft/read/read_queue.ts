@@ -8,6 +8,7 @@
  * retry on a deposed leader (etcd issue 20418).
  */
 import type { LogIndex, NodeId } from "../../base/ids.ts";
+import { retainKeys } from "../../base/retain_keys.ts";
 import { READS_PENDING_MAX } from "../limits.ts";
 import { jointIndex, type JointVoters } from "../membership/quorum.ts";
 import type { ReadContext, ReadState } from "../types.ts";
@@ -105,6 +106,10 @@ export class ReadQueue {
     if (response.round > (this.#answeredRounds.get(response.from) ?? 0)) {
       this.#answeredRounds.set(response.from, response.round);
     }
+  }
+
+  onMembersChanged(members: readonly NodeId[]): void {
+    retainKeys(this.#answeredRounds, members);
   }
 
   /** Removes and returns the reads that a quorum has confirmed. The leader confirms every round. */
