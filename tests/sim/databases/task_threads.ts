@@ -41,6 +41,8 @@ export function taskThreads(ownerOf: (path: string) => FolderOwner): Replacement
     }
 
     postMessage(message: unknown): void {
+      // From `endWorker`.
+      if (message === null) return this.terminate();
       const event = eventOf(message);
       const { from, path = from } = Object(event.data[2]);
       if (this.#owner === undefined && path !== undefined) {
