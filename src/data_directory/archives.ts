@@ -1,5 +1,5 @@
 /**
- * Bounds the `removed-TIME/` archives of a node that leaves its cluster at every stop. An archive is
+ * Bounds the `removed-TIME/` archives of a node that is removed and rejoins again and again. An archive is
  * deleted only if the running node has all its committed data: it is of the same cluster, and the
  * node has applied its commit index. The newest archive always stays.
  */

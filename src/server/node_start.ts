@@ -135,7 +135,7 @@ export class NodeStart {
 
     const { status } = cluster.node;
     await Promise.race([status.untilReady(), untilStopped(stop), removed]);
-    if (config.raft.leavesOnShutdown && status.isReady) {
+    if (status.isReady) {
       const appliedIndex = data.stateMachine.applied.index;
       await pruneArchives({ fileSystem, path, logger, clusterId: status.clusterId, appliedIndex });
     }

@@ -79,6 +79,26 @@ Deno.test("a replica that leaves at every stop keeps one archive, and any of ano
   match(archives(replica).join(), /^removed-1,removed-\d{13}$/);
 });
 
+Deno.test("a replica that is reaped again and again keeps one archive", async () => {
+  await using cluster = await TestCluster.start(1, {
+    flags: ["-raft-reap-read-only-node-timeout=3s"],
+  });
+  const leader = await cluster.leader();
+  const replica = await cluster.add("r", ["-raft-non-voter"]);
+  let newest: string | undefined;
+  for (let count = 1; count <= 2; count++) {
+    await replica.node.stop("SIGKILL");
+    await eventually(
+      async () => !(await get(leader, "/nodes?nonvoters")).includes('"r"'),
+      "reaping",
+    );
+    await cluster.restart(replica);
+    const isReplaced = () => archives(replica).length === 1 && archives(replica)[0] !== newest;
+    await eventually(isReplaced, "only the new archive");
+    [newest] = archives(replica);
+  }
+});
+
 Deno.test("/status shows that -join names a node of another cluster", async () => {
   await using cluster = await TestCluster.start(1);
   await using other = await startNode({ nodeId: "other" });
