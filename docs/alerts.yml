@@ -61,6 +61,13 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           description: See "A node runs out of file descriptors".
 
+      - alert: DustRestartDue
+        expr: dust_resource_ids_used_ratio > 0.5
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its resource ids, and needs a restart"
+          description: See "A busy node needs a restart".
+
       - alert: DustCertificateExpiring
         # Lower this if your certificates are renewed less than 14 days before they expire.
         expr: dust_certificate_expiry_time_seconds - time() < 14 * 86400

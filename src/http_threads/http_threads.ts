@@ -114,6 +114,11 @@ export class HttpThreads implements HttpServer, OutsideReaders {
     await Promise.all(this.#threads.map((thread) => thread.call("shutdown", undefined)));
   }
 
+  /** For each thread, how many of Deno's resource ids it has used. */
+  countResourceIds(): Promise<number[]> {
+    return Promise.all(this.#threads.map((thread) => thread.call("takeResourceId", undefined)));
+  }
+
   async #listen(): Promise<void> {
     const { api, apiOptions, hostname, certificate, connections } = this.#options;
     const { version, advertisedAddress, allowOrigin, ownHosts, users } = apiOptions;

@@ -40,7 +40,7 @@ import type { Registration } from "./bootstrap/registration.ts";
 import type { ClusterNode } from "./cluster_node.ts";
 import { crash, exitStatusOf, printFatal } from "./crash.ts";
 import { DatabaseService } from "./database_service.ts";
-import { listenForClients, loadHttpTls } from "./http_port.ts";
+import { type HttpPort, listenForClients, loadHttpTls } from "./http_port.ts";
 import { NodeLog } from "./node_log.ts";
 import { NodeStart, type NodeStartOptions, type RunningNode } from "./node_start.ts";
 import { type ProcessParts, untilStopped } from "./process_parts.ts";
@@ -148,6 +148,8 @@ async function runUntilStopped(
   const background = new BackgroundServices(parts);
   const foreignNodes = new Map<string, string>();
   const { database, identity, entropy } = parts;
+  // A scrape can come before all threads listen.
+  let port: HttpPort | undefined = undefined;
   const admin = new DatabaseService({
     config,
     database,
@@ -160,9 +162,10 @@ async function runUntilStopped(
     subscriptions,
     log,
     httpTls: tls,
+    httpThreads: () => port?.threads,
     fingerprint: parts.ownBuild.build.fingerprint,
   });
-  const port = await listenForClients({
+  port = await listenForClients({
     config,
     access,
     database,

@@ -54,6 +54,8 @@ const CASES: readonly (readonly [alert: string | undefined, Series])[] = [
   ["DustDescriptorsAlmostUsedUp", { process_open_fds: 801, process_max_fds: 1000 }],
   [undefined, { process_open_fds: 799, process_max_fds: 1000 }],
   [undefined, { process_open_fds: 801, process_max_fds: 1000, dust_store_open: "_x20" }],
+  ["DustRestartDue", { dust_resource_ids_used_ratio: 0.51 }],
+  [undefined, { dust_resource_ids_used_ratio: 0.49 }],
   ["DustCertificateExpiring", { [expiry("peer", "ca")]: 13 * DAY_SECONDS }],
   ["DustCertificateExpiring", { [expiry("peer", "certificate")]: 1 }],
   [undefined, { [expiry("peer", "ca")]: 15 * DAY_SECONDS }],

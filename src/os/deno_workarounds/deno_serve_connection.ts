@@ -6,6 +6,8 @@
  * behind it. Remove this file when Deno can limit connections, or offers that function.
  */
 
+import { takeResourceId } from "./deno_resource_ids.ts";
+
 type Handler = (request: Request) => Response | Promise<Response>;
 
 interface Internals {
@@ -18,7 +20,6 @@ interface Internals {
   ): Pick<Deno.HttpServer, "finished" | "shutdown">;
   readonly core: {
     readonly hostObjectBrand: symbol;
-    createCancelHandle(): number;
     tryClose(resource: number): void;
     getTransferableResource(type: string): unknown;
     registerTransferableResource(type: string, send: (value: { resource: number }) => number): void;
@@ -49,8 +50,7 @@ export function serveConnection(
     () => {},
   );
   // Resources are numbered consecutively, so the server's is the one before this.
-  const next = core.createCancelHandle();
-  core.tryClose(next);
+  const next = takeResourceId();
   return {
     // Deno keeps the resource for ever if the connection has failed, for example by a reset.
     finished: finished.finally(() => core.tryClose(next - 1)),

@@ -1,0 +1,24 @@
+/**
+ * Tells how many ids Deno has given to this thread's resources. A connection takes about three, and a
+ * streamed response or a request body of some kilobytes takes one.
+ *
+ * Defect (Deno 2.9.6): ids are never reused, and the process panics when their 32 bits wrap around. Only a
+ * restart resets them, so a metric lets the operator plan one.
+ *
+ * Remove the metric's alert when Deno reuses ids.
+ */
+
+export const RESOURCE_IDS_MAX = 2 ** 32;
+
+interface Core {
+  createCancelHandle(): number;
+  tryClose(resource: number): void;
+}
+
+/** Uses up the next id, which is also the number of earlier ones. */
+export function takeResourceId(): number {
+  const { core }: { readonly core: Core } = Reflect.get(Deno, Reflect.get(Deno, "internal"));
+  const id = core.createCancelHandle();
+  core.tryClose(id);
+  return id >>> 0;
+}
