@@ -116,7 +116,7 @@ export class HttpThreads implements HttpServer, OutsideReaders {
 
   /** For each thread, how many of Deno's resource ids it has used. */
   countResourceIds(): Promise<number[]> {
-    return Promise.all(this.#threads.map((thread) => thread.call("takeResourceId", undefined)));
+    return Promise.all(this.#threads.map((thread) => thread.call("countResourceIds", undefined)));
   }
 
   async #listen(): Promise<void> {

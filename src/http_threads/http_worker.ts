@@ -9,7 +9,7 @@ import { ConnectionCount } from "../http/server/connection_count.ts";
 import type { HttpServer } from "../http/server/http_server.ts";
 import { startHttpServer } from "../http/server/server.ts";
 import { DenoClock } from "../os/deno_clock.ts";
-import { takeResourceId } from "../os/deno_workarounds/deno_resource_ids.ts";
+import { countResourceIds } from "../os/deno_workarounds/deno_resource_ids.ts";
 import { serveThread } from "../os/deno_worker_thread.ts";
 import { asFatal } from "../state_machine/thread_errors.ts";
 import { CatalogStamps } from "./catalog_stamps.ts";
@@ -37,7 +37,7 @@ const service: ThreadService = {
   updateAccess: ({ users = [], tokenKeys }) =>
     require().users?.replace(users, tokenKeys && new Tokens(tokenKeys, clock)),
   shutdown: () => require().server.shutdown(),
-  takeResourceId,
+  countResourceIds,
   onCluster: (cluster) => require().api.pipelines.onCluster(cluster),
   openFile: (file) => require().database.openFile(file),
   closeFile: () => require().database.closeFile(),

@@ -121,7 +121,7 @@ export interface ThreadService {
   updateCertificates(certificate: ServerCertificate): void;
   updateAccess(access: Pick<ThreadSetup, "users" | "tokenKeys">): void;
   shutdown(argument: undefined): Promise<void>;
-  takeResourceId(argument: undefined): number;
+  countResourceIds(argument: undefined): number;
   onCluster(cluster: ThreadCluster): void;
   openFile(file: SharedFile): void;
   closeFile(argument: undefined): Promise<void>;

@@ -2,7 +2,7 @@
 import type { MemberReachability } from "../node/status/member_alarm.ts";
 import { countOpenDescriptors } from "../os/deno_open_descriptors.ts";
 import { openFilesLimit } from "../os/deno_sockets.ts";
-import { RESOURCE_IDS_MAX, takeResourceId } from "../os/deno_workarounds/deno_resource_ids.ts";
+import { countResourceIds, RESOURCE_IDS_MAX } from "../os/deno_workarounds/deno_resource_ids.ts";
 import { spaceOf } from "../os/files/deno_disk_space.ts";
 import { gauge, metricText } from "../telemetry/prometheus.ts";
 import type { TlsFiles } from "../transport/tls/tls_files.ts";
@@ -31,7 +31,7 @@ export async function descriptorMetricsText(): Promise<string> {
 export function resourceIdMetricsText(ofHttpThreads: readonly number[]): string {
   return gauge(
     "dust_resource_ids_used_ratio",
-    Math.max(takeResourceId(), ...ofHttpThreads) / RESOURCE_IDS_MAX,
+    Math.max(countResourceIds(), ...ofHttpThreads) / RESOURCE_IDS_MAX,
     "Share of the runtime's ids for connections and streams that is used up; the process crashes at 1",
   );
 }

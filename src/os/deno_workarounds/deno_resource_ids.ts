@@ -15,10 +15,14 @@ interface Core {
   tryClose(resource: number): void;
 }
 
-/** Uses up the next id, which is also the number of earlier ones. */
+/** Uses up the next id. From 2^31 on, Deno gives them as negative numbers. */
 export function takeResourceId(): number {
   const { core }: { readonly core: Core } = Reflect.get(Deno, Reflect.get(Deno, "internal"));
   const id = core.createCancelHandle();
   core.tryClose(id);
-  return id >>> 0;
+  return id;
+}
+
+export function countResourceIds(): number {
+  return takeResourceId() >>> 0;
 }
