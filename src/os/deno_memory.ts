@@ -18,6 +18,18 @@ const HIERARCHIES = [
 
 const TRIM_INTERVAL_MS = 2_000;
 
+/** Parameters of `mallopt`. */
+const M_TRIM_THRESHOLD = -1;
+const M_MMAP_THRESHOLD = -3;
+
+/**
+ * How much free memory may stay at the end of each of glibc's heaps, and the size above which a block
+ * gets its own mapping. `malloc_trim` leaves the end of every heap but the main thread's, and glibc would
+ * raise this limit to 64 MiB. With eight heaps for each core, and new threads that take turns on them, a
+ * node would grow by hundreds of megabytes.
+ */
+const KEPT_BYTES_MAX = 2 * 1024 * 1024;
+
 /**
  * From now on, returns freed memory to the system, on another thread. glibc would keep what each
  * thread's start and each burst of work has left behind.
@@ -25,8 +37,12 @@ const TRIM_INTERVAL_MS = 2_000;
 export function keepTrimmingMemory(onBug: (error: unknown) => void): void {
   const library = openCLibrary({
     malloc_trim: { parameters: ["usize"], result: "i32", nonblocking: true },
+    mallopt: { parameters: ["i32", "i32"], result: "i32" },
   });
   if (library === undefined) return;
+  for (const parameter of [M_TRIM_THRESHOLD, M_MMAP_THRESHOLD]) {
+    library.symbols.mallopt(parameter, KEPT_BYTES_MAX);
+  }
   const trim = (): void => runInBackground(library.symbols.malloc_trim(0n), onBug);
   Deno.unrefTimer(setInterval(trim, TRIM_INTERVAL_MS));
 }

@@ -8,7 +8,7 @@ import { scratchFolder, succeed } from "../packaging/installed.ts";
 import { whyNoPackages } from "../support/packages.ts";
 
 const HEADERS =
-  `dlfcn fcntl limits poll signal stddef time unistd netinet/in linux/tcp sys/ioctl sys/resource
+  `dlfcn fcntl limits malloc poll signal stddef time unistd netinet/in linux/tcp sys/ioctl sys/resource
   sys/socket sys/statvfs sys/un linux/bpf`.split(/\s+/);
 
 /** Constants of these files that do not come from C. */
@@ -62,7 +62,7 @@ async function conditions(): Promise<string[]> {
   const files = "$(grep -rl openCLibrary src --exclude='*_test.ts') src/sqlite/hooks/clock_vfs.ts";
   const source = await succeed(["sh", "-c", `cat ${files}`], { cwd: PROJECT });
   const constants = [
-    ...source.matchAll(/(?:const (\w+) =|\b(\w+):) (0x[\da-f]+|[\d_]+)n?(?:[;,]| })/g),
+    ...source.matchAll(/(?:const (\w+) =|\b(\w+):) (0x[\da-f]+|-?[\d_]+)n?(?:[;,]| })/g),
   ]
     .map(([, constant, member, value]) => ({ name: constant ?? member ?? "", value }))
     .filter(({ name }) => !OWN.test(name));
