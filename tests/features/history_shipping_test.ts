@@ -1,7 +1,7 @@
 /** How one node stores its history: when, through outages, and for how long. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { eventually, get, type Member } from "../support/cluster.ts";
+import { eventually, get, type Member, metric } from "../support/cluster.ts";
 import { FakeS3, refusal } from "../support/fakes/fake_s3.ts";
 import { dust, sleep, startNode } from "../support/process.ts";
 import { RestartableNode } from "../support/restartable_node.ts";
@@ -19,10 +19,6 @@ const COUNT = "SELECT count(*) FROM t";
 const INSERT = "INSERT INTO t VALUES(random())";
 const INTERVAL_MS = 1_000;
 const LARGE = `DELETE FROM t WHERE a = '${"x".repeat(1024 * 1024)}'`;
-
-async function metric(member: Pick<Member, "node">, name: string): Promise<number> {
-  return Number(new RegExp(`^${name} (.*)$`, "m").exec(await get(member, "/metrics"))?.[1]);
-}
 
 /** Takes a snapshot that keeps no entries of its own accord. @returns the log's first index. */
 async function compact(member: Pick<Member, "node">): Promise<number> {

@@ -1,18 +1,11 @@
 /** /db/changes and /db/live on one node. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { linesOf } from "../../src/base/text_lines.ts";
-import { eventually, get, mustExecute } from "../support/cluster.ts";
-import { startNode, type TestNode } from "../support/process.ts";
+import { eventually, get, metric, mustExecute } from "../support/cluster.ts";
+import { startNode } from "../support/process.ts";
 import { Subscriber } from "../support/subscriber.ts";
 
 const JSON_TYPE = { "content-type": "application/json" };
-
-async function metric(node: TestNode, name: string) {
-  const line = (await get({ node }, "/metrics")).split("\n").find((each) =>
-    each.startsWith(`${name} `)
-  );
-  return Number(line?.slice(name.length));
-}
 
 Deno.test("changes", async (t) => {
   await using node = await startNode({ flags: ["--changes-retention=1h"] });
@@ -148,7 +141,7 @@ Deno.test("live queries", async (t) => {
   await using node = await startNode({ flags: ["--fk", "--max-subscribers=30"] });
   const run = (...statements: unknown[]) => mustExecute({ node }, statements, "?transaction");
   const live = (sql: string) => Subscriber.live(node, sql);
-  const runs = () => metric(node, "dust_live_query_runs_total");
+  const runs = () => metric({ node }, "dust_live_query_runs_total");
   await run(
     "CREATE TABLE t(id INTEGER PRIMARY KEY, a)",
     "CREATE TABLE child(id REFERENCES t ON DELETE CASCADE)",
@@ -239,7 +232,7 @@ Deno.test("live queries", async (t) => {
     using first = await open();
     using second = await open();
     deepStrictEqual([await first.rows(), await second.rows()], ['[["a"]]', '[["a"]]']);
-    await eventually(async () => await metric(node, "dust_live_queries") === 1, "one query");
+    await eventually(async () => await metric({ node }, "dust_live_queries") === 1, "one query");
     const before = await runs();
     for (let count = 0; count < 5; count++) await run("INSERT INTO other VALUES(1)");
     await run("INSERT INTO t VALUES(2, 'unseen')");
@@ -247,7 +240,7 @@ Deno.test("live queries", async (t) => {
     await run("UPDATE t SET a = 'c'");
     deepStrictEqual([await first.rows(), await second.rows()], ['[["c"]]', '[["c"]]']);
     strictEqual(await runs(), before + 2);
-    strictEqual(await metric(node, 'dust_subscribers{kind="live"}'), 2);
+    strictEqual(await metric({ node }, 'dust_subscribers{kind="live"}'), 2);
   });
 
   await t.step("a burst is coalesced and its end arrives, beside an expensive query", async () => {
@@ -286,7 +279,10 @@ Deno.test("live queries", async (t) => {
   });
 
   await t.step("subscribers that leave are forgotten", async () => {
-    await eventually(async () => await metric(node, 'dust_subscribers{kind="live"}') === 0, "none");
-    strictEqual(await metric(node, "dust_live_queries"), 0);
+    await eventually(
+      async () => await metric({ node }, 'dust_subscribers{kind="live"}') === 0,
+      "none",
+    );
+    strictEqual(await metric({ node }, "dust_live_queries"), 0);
   });
 });

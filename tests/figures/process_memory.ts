@@ -37,16 +37,22 @@ export function residentMb(pid: number): { readonly all: number; readonly own: n
 
 /** Bytes of a folder's files that are on disk, in MB (10^6 bytes). */
 export function folderMb(path: string): number {
-  let bytes = 0;
+  return Math.round(folderUsage(path).bytes / MB);
+}
+
+/** The bytes on disk of the files in and below a folder, and the number of files and folders. */
+export function folderUsage(path: string): { bytes: number; entryCount: number } {
+  const usage = { bytes: 0, entryCount: 0 };
   const visit = (folder: string): void => {
-    for (const { name, isDirectory } of Deno.readDirSync(folder)) {
+    for (const { name, isDirectory } of unlessDeleted(() => [...Deno.readDirSync(folder)]) ?? []) {
       const child = `${folder}/${name}`;
+      usage.entryCount += 1;
       if (isDirectory) visit(child);
-      else bytes += blocksBytes(child);
+      else usage.bytes += (unlessDeleted(() => Deno.statSync(child))?.blocks ?? 0) * 512;
     }
   };
   visit(path);
-  return Math.round(bytes / MB);
+  return usage;
 }
 
 /** Samples a value periodically until stopped. */
@@ -65,12 +71,11 @@ export class Sampler<Sample> {
   }
 }
 
-/** A file that is deleted meanwhile counts as zero. */
-function blocksBytes(path: string): number {
+function unlessDeleted<Result>(read: () => Result): Result | undefined {
   try {
-    return (Deno.statSync(path).blocks ?? 0) * 512;
+    return read();
   } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return 0;
+    if (error instanceof Deno.errors.NotFound) return undefined;
     throw error;
   }
 }

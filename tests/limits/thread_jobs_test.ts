@@ -11,6 +11,7 @@ import {
   execute,
   get,
   type Member,
+  metric,
   mustExecute,
   STEADY_LEADER,
   TestCluster,
@@ -35,10 +36,6 @@ const countWorkers = ({ node }: Member) =>
 function countEndedLoops(member: Member): number {
   const loops = listDescriptors(member.node.pid).filter((target) => target.includes("[eventfd]"));
   return loops.length - 1 - countWorkers(member);
-}
-
-async function metric(member: Member, name: string): Promise<number> {
-  return Number(new RegExp(`^${name} (\\S+)$`, "m").exec(await get(member, "/metrics"))?.[1]);
 }
 
 /** The leader is in memory, and the follower on disk. */

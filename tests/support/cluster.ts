@@ -201,6 +201,12 @@ export async function get({ node }: Pick<Member, "node">, path: string): Promise
   return await (await fetch(node.url + path, { signal })).text();
 }
 
+/** The value of a series, named with its labels; NaN if the member has none. */
+export async function metric(member: Pick<Member, "node">, name: string): Promise<number> {
+  const lines = (await get(member, "/metrics")).split("\n");
+  return Number(lines.find((line) => line.startsWith(`${name} `))?.slice(name.length));
+}
+
 /** Waits until a member runs a long write (A4). */
 export function untilLongWrite(member: Pick<Member, "node">): Promise<void> {
   return eventually(async () => await get(member, "/running-write") !== "null", "a long write");
