@@ -93,8 +93,8 @@ Deno.test("a replica that is reaped again and again keeps one archive", async ()
       "reaping",
     );
     await cluster.restart(replica);
-    const isReplaced = () => archives(replica).length === 1 && archives(replica)[0] !== newest;
-    await eventually(isReplaced, "only the new archive");
+    await eventually(() => archives(replica).length === 1, "one archive");
+    ok(archives(replica)[0] !== newest, "the new archive stays");
     [newest] = archives(replica);
   }
 });

@@ -11,7 +11,7 @@ let connection: Connection;
 
 const service = {
   /** With every kind of callback that outlives a statement. */
-  open({ location, path }: { location: LibraryLocation; path: string }) {
+  open({ location, path }: { location: LibraryLocation; path: string }): void {
     const [library, clock] = [openLibrary(location), new SharedClock(Date.now)];
     using held = clock.hold(library);
     connection = Connection.open(library, { path, mode: "create", vfs: held.vfs.name });
