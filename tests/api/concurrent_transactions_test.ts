@@ -1,15 +1,10 @@
 /** `BEGIN CONCURRENT` (F6): the classic anomalies, rowids, the budget and hot rows. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { openHttp, openWs } from "@libsql/hrana-client";
-import { TestCluster } from "../support/cluster.ts";
+import { metric, TestCluster } from "../support/cluster.ts";
 import { sleep, startNode } from "../support/process.ts";
 import { assertWaits, connect, pipeline, valueOf } from "./libsql_clients.ts";
-import { begin, CONFLICT, NEVER_IDLE, type Target } from "./transaction_client.ts";
-
-async function metric({ url }: Target, name: string): Promise<number> {
-  const lines = (await (await fetch(`${url}/metrics`)).text()).split("\n");
-  return Number(lines.find((line) => line.startsWith(`${name} `))?.slice(name.length));
-}
+import { begin, CONFLICT, NEVER_IDLE } from "./transaction_client.ts";
 
 const SCHEMA = `DROP TABLE IF EXISTS child; DROP TABLE IF EXISTS late; DROP TABLE IF EXISTS t;
   CREATE TABLE t(id INTEGER PRIMARY KEY, n, name UNIQUE); INSERT INTO t(n) VALUES(1), (1);
@@ -56,7 +51,7 @@ Deno.test("concurrent transactions allow no anomaly, and fail at the commit or a
     }
   }
   strictEqual(
-    await metric(node, "dust_transaction_conflicts_total"),
+    await metric({ node }, "dust_transaction_conflicts_total"),
     2 * Object.keys(ANOMALIES).length,
   );
   const { statements } = await (await fetch(`${node.url}/statements`)).json();
@@ -74,7 +69,7 @@ Deno.test("concurrent transactions allow no anomaly, and fail at the commit or a
   await deferred("UPDATE late SET parent = 2");
   await client.execute("DELETE FROM t WHERE id = 2");
   await rejects(deferred("COMMIT"), CONFLICT);
-  strictEqual(await metric(node, "dust_concurrent_transactions"), 0);
+  strictEqual(await metric({ node }, "dust_concurrent_transactions"), 0);
 });
 
 Deno.test("increments, time, random values, errors and savepoints do not conflict, on any transport or node (F6)", async () => {
@@ -189,7 +184,7 @@ Deno.test("busy plain inserts cause no conflict, and each statement's rowids are
     );
     deepStrictEqual(rows.map((row) => row[0]).sort(), expected.sort());
   }
-  ok(await metric(leader, 'dust_transaction_commits_total{mode="concurrent"}') > 140);
+  ok(await metric({ node: leader }, 'dust_transaction_commits_total{mode="concurrent"}') > 140);
 });
 
 Deno.test("a concurrent transaction takes the lock when it passes its budget or changes the schema (F6)", async () => {

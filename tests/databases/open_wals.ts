@@ -1,16 +1,9 @@
 /** Looks at the descriptors of a node. */
-import { strictEqual } from "node:assert/strict";
-import { readdirSync, readlinkSync } from "node:fs";
+import { listDescriptors } from "../limits/process_figures.ts";
 
 /** The ids of the named databases whose WAL it has open: one for each connection. */
 export function openWals({ pid }: { readonly pid: number }): string[] {
-  return readdirSync(`/proc/${pid}/fd`).flatMap((name) => {
-    try {
-      return /databases\/(\d+)-\d+\.sqlite-wal/.exec(readlinkSync(`/proc/${pid}/fd/${name}`))
-        ?.[1] ?? [];
-    } catch (error) {
-      strictEqual(Object(error).code, "ENOENT");
-      return [];
-    }
-  });
+  return listDescriptors(pid).flatMap((path) =>
+    /databases\/(\d+)-\d+\.sqlite-wal/.exec(path)?.[1] ?? []
+  );
 }
