@@ -2,11 +2,11 @@
 import { DEFAULT_NAME } from "../base/named_database.ts";
 import { ClientError } from "../client/client_error.ts";
 import {
+  checkSelection,
   isMatch,
   listDatabases,
   listEpochs,
   matchFlag,
-  noMatchError,
 } from "../client/namespaces.ts";
 import { choiceFlag, type Flag, switchFlag, textFlag } from "../config/flag.ts";
 import { BaselineError } from "../migrate/baseline_advice.ts";
@@ -138,7 +138,7 @@ async function migrateAll(folder: MigrationFolder, { client, values }: Target): 
       wasBehind ||= outcome === "behind" && !values["dry-run"];
     }
   }
-  if (visited.size === 0) throw noMatchError(values.match);
+  print(Deno.stderr, checkSelection([...visited.keys()], values.match));
   const names = failed.size === 0
     ? []
     : (await listDatabases(client)).filter((name) => failed.has(name));

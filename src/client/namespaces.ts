@@ -71,11 +71,16 @@ export function isMatch(name: string, patterns: readonly string[]): boolean {
     patterns.some((pattern) => new RegExp(`^${pattern.replace(/\*+/g, ".*")}$`).test(name));
 }
 
-export function noMatchError(patterns: readonly string[]): ClientError {
-  return new ClientError(
-    patterns.length === 0
-      ? "the cluster has only the default database; leave out --all"
-      : `no named database matches ${patterns.join(" or ")}`,
+/**
+ * Returns a warning if a pattern has selected none of `names`, and otherwise "".
+ * @throws {ClientError} if nothing is selected.
+ */
+export function checkSelection(names: readonly string[], patterns: readonly string[]): string {
+  const unused = patterns.filter((pattern) => !names.some((name) => isMatch(name, [pattern])));
+  const problem = `no named database matches ${unused.join(" or ")}`;
+  if (names.length > 0) return unused.length === 0 ? "" : `Warning: ${problem}.\n`;
+  throw new ClientError(
+    patterns.length === 0 ? "the cluster has only the default database; leave out --all" : problem,
   );
 }
 

@@ -51,6 +51,17 @@ for (const [name, [bad, later, wanted = later]] of Object.entries(WITHOUT_KEY)) 
   );
 }
 
+Deno.test(pinnedOnly("The preview of a table without a key shows a change of one row"), () => {
+  using database = new LocalDatabase([
+    "CREATE TABLE t(a); INSERT INTO t VALUES(1)",
+    "INSERT INTO t VALUES(1)",
+  ]);
+  deepStrictEqual(
+    database.plan(2).tables.flatMap(({ rows }) => rows.map(({ sql }) => sql)),
+    ['DELETE FROM "t" WHERE "a" IS 1 LIMIT 1;'],
+  );
+});
+
 Deno.test(pinnedOnly("The saved file shows the old, wrong and current values of each row"), () => {
   using database = new LocalDatabase([
     `CREATE TABLE t(id INTEGER PRIMARY KEY, a, b UNIQUE); CREATE TABLE log(a);

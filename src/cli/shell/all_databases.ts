@@ -1,10 +1,12 @@
 /** `dust shell --all`: runs each query in many databases, and joins the results into one. */
+import { assert } from "../../base/assert.ts";
 import { hasReason, receivedError } from "../../base/error_reasons.ts";
 import { ClientError, PermissionError } from "../../client/client_error.ts";
 import { elementsOf, formatExactJson, type Json, memberOf } from "../../client/exact_json.ts";
-import { isMatch, listDatabases, noMatchError } from "../../client/namespaces.ts";
+import { checkSelection, isMatch, listDatabases } from "../../client/namespaces.ts";
 import type { NodeClient, NodeRequest, NodeResponse } from "../../client/node_client.ts";
 import { type NodeConnection, parseResponse, statusError } from "../../client/responses.ts";
+import { print } from "../print.ts";
 import { tableOf } from "./result_text.ts";
 import { runDotCommand } from "./shell_commands.ts";
 import { INCOMPLETE, type ShellSession } from "./shell_session.ts";
@@ -63,7 +65,7 @@ export class AllDatabases implements NodeConnection {
       }
       for (const row of table.rows) values.push([name, ...row]);
     }
-    if (columns === undefined) throw noMatchError(this.#patterns);
+    assert(columns !== undefined, "AllDatabases: no database was selected");
     const nameColumn = columns.includes("database") ? "dust_database" : "database";
     const text = formatExactJson({ results: [{ columns: [nameColumn, ...columns], values }] });
     return { status: 200, headers: new Headers(), text, bytes: new TextEncoder().encode(text) };
@@ -75,6 +77,8 @@ export class AllDatabases implements NodeConnection {
         ? new ClientError('--all needs a user with the "databases" permission')
         : error;
     });
-    return names.filter((name) => isMatch(name, this.#patterns));
+    const selected = names.filter((name) => isMatch(name, this.#patterns));
+    print(Deno.stderr, checkSelection(selected, this.#patterns));
+    return selected;
   }
 }

@@ -59,7 +59,8 @@ export function* rowTexts(
   source: string,
 ): Generator<RowText> {
   for (const row of stagedRows(now, `SELECT * FROM ${source}`)) {
-    yield { sql: statementOf(change, row, conditionOf(change, row)), reason: row.reason };
+    const where = conditionOf(change, row) + (change.key.length > 0 ? "" : " LIMIT 1");
+    yield { sql: statementOf(change, row, where), reason: row.reason };
   }
 }
 
