@@ -13,11 +13,12 @@
  *       checks by ranges (V1); caches of any size; strict quotes
  *   5   Dust 0.5.0: apply version 5; named databases (D9)
  *   6   Dust 0.6.0: apply version 6; healing of single databases; request ids in the catalog
+ *   7   Dust 0.7.0: change events with a future time expire in the order of the log
  */
 import { FatalError } from "../base/errors.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
-export const FEATURE_LEVEL = 6;
+export const FEATURE_LEVEL = 7;
 
 /** The level of a new cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
@@ -56,6 +57,9 @@ export const FEATURE_LEVEL_REQUEST_IDS = 6;
 
 /** The first level at which the vector indexes of a loaded file get codes. */
 export const FEATURE_LEVEL_VECTOR_CODES = 6;
+
+/** The first level at which a change event with a future time does not keep the later ones. */
+export const FEATURE_LEVEL_FUTURE_EVENTS = 7;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {

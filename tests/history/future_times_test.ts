@@ -121,3 +121,26 @@ Deno.test("--since, --until and --at place a write with a future time by the log
     });
   }
 });
+
+Deno.test("change events with a future time expire with the next later one", async () => {
+  await using node = await startWithTables(["--changes-retention=2s"]);
+  const indexes = new Map<string, number>();
+  await whileAhead(node, () => insert(node, 1));
+  await post(node, "/time");
+  for (const database of DATABASES) {
+    const response = await fetch(`${node.url}/d/${database}/db/execute?raft_index`, {
+      method: "POST",
+      body: JSON.stringify(["INSERT INTO t VALUES(2)"]),
+    });
+    indexes.set(database, (await response.json()).raft_index);
+  }
+  for (const [database, index] of indexes) {
+    await eventually(async () => {
+      // A named database deletes its old events at its next write.
+      await insert(node, 3);
+      const response = await fetch(`${node.url}/d/${database}/db/changes?since=${index - 1}`);
+      await response.body?.cancel();
+      return response.status === 410;
+    }, `the expiry in ${database}`);
+  }
+});

@@ -13,6 +13,7 @@
  * long, all are dropped; the gap row remains for a later consumer. All of this is determined by the
  * log alone.
  */
+import { FEATURE_LEVEL_FUTURE_EVENTS } from "../../command/feature_level.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { ChangeCapture } from "../../sqlite/hooks/change_capture.ts";
 import {
@@ -64,6 +65,7 @@ export class CdcStore {
   readonly #firstKept: InternalStatement;
   readonly #drop: InternalStatement;
   readonly #lastAged: InternalStatement;
+  readonly #lastAgedAfterReset: InternalStatement;
   readonly #readSchemaVersion: InternalStatement;
   readonly #retention: RetentionRow;
   /** SQLite's count of schema changes, as of the last entry. Only its changes are deterministic. */
@@ -89,6 +91,12 @@ export class CdcStore {
       `SELECT max(raft_index) FROM ${events} AND raft_index < ifnull(
       (SELECT raft_index FROM ${events} AND raft_index <= ?1 AND time_ms >= ?2
         ORDER BY raft_index LIMIT 1), ?1 + 1)`,
+    );
+    // It reads all younger events, so only if the next event has a later time than the newest.
+    this.#lastAgedAfterReset = session.ownLazily(
+      `SELECT CASE WHEN (SELECT time_ms FROM ${events} AND raft_index > ?1 ORDER BY raft_index LIMIT 1)
+        > (SELECT time_ms FROM ${events} ORDER BY raft_index DESC LIMIT 1)
+      THEN (SELECT raft_index FROM ${events} AND time_ms < ?2 ORDER BY raft_index DESC LIMIT 1) END`,
     );
     this.#readSchemaVersion = session.ownLazily("PRAGMA main.schema_version");
     this.#retention = new RetentionRow(session);
@@ -138,7 +146,7 @@ export class CdcStore {
     };
     const heldAfter = record.logClockMs < deliveryUntilMs ? deliveredIndex ?? index : index;
     const lastMax = Math.min(heldAfter, (this.#firstIndex() ?? index) + AGED_AT_ONCE);
-    const last = Number(this.#lastAged.rows(lastMax, sinceMs)[0]?.[0] ?? 0);
+    const last = this.#findAged(lastMax, sinceMs);
     if (last > (deliveredIndex ?? last)) this.#forget(last);
     else this.#dropUpTo(last);
     const untilMs = record.logClockMs + CHANGES_KEPT_MS;
@@ -164,12 +172,22 @@ export class CdcStore {
   adopt({ sinceMs, untilMs }: SharedRetention, lastIndex: number): void {
     const { record } = this.#context;
     if (untilMs === record.changesUntilMs || untilMs <= record.logClockMs) return;
-    const last = Number(this.#lastAged.rows(lastIndex, sinceMs)[0]?.[0] ?? 0);
+    const last = this.#findAged(lastIndex, sinceMs);
     const keptAfter = Math.max(this.#retention.read()?.keptAfter ?? lastIndex, last);
     this.#dropUpTo(last);
     this.#retention.write({ keptAfter, untilMs, deliveredIndex: null, deliveryUntilMs: 0 });
     record.changesUntilMs = untilMs;
     this.#switch();
+  }
+
+  /**
+   * The last index up to `lastMax` that is older than `sinceMs`, or 0. After the operator has set the
+   * time back (T1), an event with a future time is as old as the later ones.
+   */
+  #findAged(lastMax: number, sinceMs: number): number {
+    const last = Number(this.#lastAged.rows(lastMax, sinceMs)[0]?.[0] ?? 0);
+    if (this.#context.record.featureLevel < FEATURE_LEVEL_FUTURE_EVENTS) return last;
+    return Math.min(lastMax, Number(this.#lastAgedAfterReset.rows(last, sinceMs)[0]?.[0] ?? last));
   }
 
   /** Whether capture has been on, and only the row that records the gap is left. */

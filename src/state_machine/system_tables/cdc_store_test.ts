@@ -2,6 +2,7 @@
  * The change events stored for an entry are exactly those that were not rolled back, in order.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { encodeCommand } from "../../command/command_encoder.ts";
 import type { DeliveryRequest } from "../../command/request.ts";
 import { tableFilter } from "../../command/table_filter.ts";
 import { type ChangedValue, readChanges } from "../../sqlite/hooks/change_capture.ts";
@@ -20,6 +21,7 @@ import {
   ENTRY_CHANGES_BYTES_MAX,
 } from "../determinism/replicated_limits.ts";
 import {
+  entry,
   type EntrySettings,
   EPOCH_MS,
   keepChangesEntry,
@@ -412,6 +414,26 @@ Deno.test("events stay until they are both delivered and too old for subscribers
   test.retain(start + 3);
   deepStrictEqual([sent(), test.streamed(start + 2)], [[], [start + 2, `${start + 3} INSERT`]]);
 });
+
+for (const level of [6, 7]) {
+  Deno.test(`an event with a future time ${level < 7 ? "keeps" : "expires with"} the later ones at feature level ${level}`, () => {
+    using test = new Setup("CREATE TABLE t(a)", { hasEndpoint: false });
+    const { writer } = test;
+    const apply = (command: Parameters<typeof encodeCommand>[0]): unknown =>
+      writer.apply([{ ...entry(writer.nextIndex, []), payload: encodeCommand(command) }]);
+    apply({ kind: "raise_level", level });
+    const start = test.retain();
+    writer.run(["INSERT INTO t VALUES(1)"], { nowMs: EPOCH_MS + 365 * 86_400_000 });
+    apply({ kind: "set_time", nowMs: EPOCH_MS });
+    for (const value of [3, 4]) writer.run([`INSERT INTO t VALUES(${value})`]);
+    const keptAfter = (firstIndex: number): unknown => {
+      test.retain(firstIndex);
+      return test.streamed(start + 4)[0];
+    };
+    strictEqual(keptAfter(start + 3), start);
+    strictEqual(keptAfter(start + 4), level < 7 ? start : start + 3);
+  });
+}
 
 Deno.test("an endpoint that is added later gets no earlier events, and no gap", () => {
   using test = new Setup("CREATE TABLE t(a)", { hasEndpoint: false });
