@@ -45,6 +45,7 @@ export async function smokeRun(executable: string, target = ownTarget()): Promis
     await writeFiles(site);
     await useCluster(site);
     await Promise.all([useHistory(site), useOtherCommands(site)]);
+    await useArchive(site);
   } catch (error) {
     throw new BuildError(`what was built does not work: ${messageOf(error)}\n${site.log}`.trim());
   }
@@ -62,6 +63,7 @@ async function writeFiles({ folder, serviceAddress }: SmokeSite): Promise<void> 
       interval: "1h",
       sub: { dir: folder, name: "auto" },
     }),
+    "archive.json": JSON.stringify({ ...history, sub: { dir: folder, name: "all.tar" } }),
     "cdc.json": JSON.stringify({
       endpoint: `http://${serviceAddress}/changes`,
       table_filter: "^t$",
@@ -182,6 +184,12 @@ async function useHistory(site: SmokeSite): Promise<void> {
   ]);
   if (hasExtensions) await site.untilResponse(`${node.url}/status?key=extensions`, /"names":\["e/);
   await site.untilServed(/etcdserverpb/);
+  await node.stop();
+}
+
+async function useArchive(site: SmokeSite): Promise<void> {
+  const node = await site.start(["--auto-restore=archive.json", "--http-threads=1", "third"]);
+  await site.request(node.url + QUERY, ROWS);
   await node.stop();
 }
 
