@@ -148,7 +148,7 @@ async function runUntilStopped(
   };
   const opened = (): SubscribedNode | undefined => cluster?.subscribed;
   const subscriptions = new Subscriptions({ ...config.subscriptions, clock, opened });
-  const background = new BackgroundServices(parts);
+  const background = new BackgroundServices(parts, { changes: changeFeed, backups: autoBackup });
   const foreignNodes = new Map<string, string>();
   const { database, identity, entropy } = parts;
   // A scrape can come before all threads listen.
@@ -190,7 +190,7 @@ async function runUntilStopped(
     foreignNodes,
     httpThreads: port.threads,
     traffic: () => port.api.traffic(),
-    backupStatus: () => background.started.backups?.status(),
+    backupStatus: () => autoBackup?.status(),
     onOpen: (node) => cluster = node,
   };
   let running = await new NodeStart(start).run();
@@ -203,11 +203,11 @@ async function runUntilStopped(
     running = await new NodeStart(start).run();
   }
   if (running !== undefined) {
-    if (changeFeed !== undefined) background.startChanges(changeFeed);
+    background.startChanges();
     background.startMaintenance(running.openedMs);
     await untilPromoted(running, { clock, stop });
     if (!stop.aborted) await deletePromise(parts.fileSystem, config.dataDirectory);
-    if (autoBackup !== undefined) background.startBackups(autoBackup, admin);
+    background.startBackups(admin);
     if (!running.isRemoved && !stop.aborted) {
       manager.ready(`Serving ${identity.apiUrl}`);
       const isJson = config.log.format === "json";

@@ -6,7 +6,7 @@ import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, mustExecute } from "../support/cluster.ts";
 import { FakeS3 } from "../support/fakes/fake_s3.ts";
-import { dust, startNode } from "../support/process.ts";
+import { dust, freePort, startNode } from "../support/process.ts";
 
 Deno.test("a node automatically writes a compressed backup whenever there are new writes", async () => {
   using folder = new TemporaryFolder();
@@ -105,6 +105,27 @@ async function valuesIn(path: string, folder: TemporaryFolder): Promise<unknown[
   using found = Connection.open(testLibrary(), { path: file, mode: "immutable" });
   return found.query("SELECT a FROM t");
 }
+
+Deno.test("/status has the automatic backups before the node is ready", async () => {
+  using folder = new TemporaryFolder();
+  const settings = folder.file("backup.json");
+  const sub = { dir: folder.path, name: "db.gz" };
+  await Deno.writeTextFile(
+    settings,
+    JSON.stringify({ version: 1, type: "file", interval: "1s", sub }),
+  );
+  const flags = [
+    "--auto-backup",
+    settings,
+    "--join",
+    `127.0.0.1:${freePort()}`,
+    "--join-attempts=1000",
+  ];
+  await using node = await startNode({ flags, isNotAwaited: true });
+  await eventually(async () => (await fetch(`${node.url}/status`)).text().then(Boolean), "/status");
+  const status = await (await fetch(`${node.url}/status`)).json();
+  deepStrictEqual([status.store.open, status.auto_backups?.last_upload_time], [false, ""]);
+});
 
 Deno.test("a node refuses to start with an unusable backup configuration file", async () => {
   using folder = new TemporaryFolder();

@@ -18,25 +18,29 @@ const SERVICE_RESTART_MS = 10_000;
 
 type Tools = Pick<ProcessParts, "config" | "database" | "clock" | "logger" | "stop">;
 
+interface Services {
+  readonly changes?: ChangeFeed | undefined;
+  readonly backups?: AutoBackup | undefined;
+  maintenance?: MaintenanceScheduler;
+}
+
 /** One per process. */
 export class BackgroundServices {
-  /** A service appears in /status and /metrics once it has started. */
-  readonly started: {
-    changes?: ChangeFeed;
-    maintenance?: MaintenanceScheduler;
-    backups?: AutoBackup;
-  } = {};
+  /** For /status and /metrics, which must have them even if the node is ready before they start. */
+  readonly services: Services;
   /** Each resolves when its service has stopped. */
-  readonly ends: Partial<Record<keyof typeof this.started, Promise<void>>> = {};
+  readonly ends: Partial<Record<keyof Services, Promise<void>>> = {};
   readonly #tools: Tools;
 
-  constructor(tools: Tools) {
+  constructor(tools: Tools, services: Omit<Services, "maintenance">) {
     this.#tools = tools;
+    this.services = { ...services };
   }
 
-  startChanges(feed: ChangeFeed): void {
+  startChanges(): void {
+    const feed = this.services.changes;
+    if (feed === undefined) return;
     const { status, writes, stateMachine } = this.#tools.database.require();
-    this.started.changes = feed;
     this.ends.changes = this.#keepRunning((stop) =>
       feed.run({
         clusterId: status.clusterId.toHex(),
@@ -57,13 +61,14 @@ export class BackgroundServices {
     const { config, database, clock, logger } = this.#tools;
     const scheduler = new MaintenanceScheduler({ ...config.maintenance, clock, logger });
     const source = new MaintainedDatabase(database);
-    this.started.maintenance = scheduler;
+    this.services.maintenance = scheduler;
     this.ends.maintenance = this.#keepRunning((stop) => scheduler.run(source, { openedMs, stop }));
   }
 
-  startBackups(backups: AutoBackup, admin: Pick<AdminPort, "backup">): void {
+  startBackups(admin: Pick<AdminPort, "backup">): void {
+    const { backups } = this.services;
+    if (backups === undefined) return;
     const { status, writes, stateMachine } = this.#tools.database.require();
-    this.started.backups = backups;
     this.ends.backups = this.#keepRunning((stop) =>
       backups.run({
         clusterId: status.clusterId.toHex(),
