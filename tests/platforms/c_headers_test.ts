@@ -24,6 +24,7 @@ const IN_C: Readonly<Record<string, string>> = {
   RESOLVE_NOW: "RTLD_NOW",
   ESTABLISHED: "BPF_TCP_ESTABLISHED",
   state: "offsetof(struct tcp_info, tcpi_state)",
+  unaccepted: "offsetof(struct tcp_info, tcpi_unacked)",
   bytesAcked: "offsetof(struct tcp_info, tcpi_bytes_acked)",
   bytesReceived: "offsetof(struct tcp_info, tcpi_bytes_received)",
   minRtt: "offsetof(struct tcp_info, tcpi_min_rtt)",
