@@ -48,7 +48,7 @@ await using cluster = await TestCluster.start(0, {
   flags: [
     ...production.flags,
     ...[`--on-disk=${memory !== true}`, "--http-threads=2", "--raft-log-level=INFO"],
-    ...["--history-retention=7s", "--changes-retention=10s", "--scrub-int=50ms"],
+    ...["--history-retention=7s", "--changes-retention=10s", "--scrub-int=100ms"],
     ...["--raft-snap=500", "--raft-snap-int=1s", "--auto-backup", folder.file("backup.json")],
     // The events keep both cores of a small machine busy.
     "--raft-heartbeat-timeout=3s",
