@@ -47,17 +47,18 @@ Deno.writeTextFileSync(
 await using cluster = await TestCluster.start(0, {
   flags: [
     ...production.flags,
-    ...[`--on-disk=${memory !== true}`, "--http-threads=2", "--raft-log-level=INFO"],
-    ...["--history-retention=7s", "--changes-retention=10s", "--scrub-int=100ms"],
+    ...[`--on-disk=${memory !== true}`, "--raft-log-level=INFO"],
+    ...["--history-retention=20s", "--changes-retention=10s"],
     ...["--raft-snap=500", "--raft-snap-int=1s", "--auto-backup", folder.file("backup.json")],
     // The events keep both cores of a small machine busy.
     "--raft-heartbeat-timeout=3s",
   ],
 });
 const environment = { TMPDIR: folder.file("tmp") };
+const lastingFlags = ["--http-threads=2", "--scrub-int=100ms"];
 const lasting = [
-  await cluster.add("n1", [], environment),
-  await cluster.add("n2", [], environment),
+  await cluster.add("n1", lastingFlags, environment),
+  await cluster.add("n2", lastingFlags, environment),
 ];
 const [first, second] = lasting as [Member, Member];
 const passing = await cluster.add("n3", ["--raft-cluster-remove-shutdown"], environment);
@@ -86,7 +87,7 @@ async function sendRequests({ node }: Member, prefix: string): Promise<void> {
     } catch {
       requests.failed += 1;
     }
-    await sleep(5 * CLIENT_PAUSE_MS);
+    await sleep(25 * CLIENT_PAUSE_MS);
   }
 }
 

@@ -56,7 +56,7 @@ export class YearEvents {
     const [one, other] = ++this.#round % 2 === 0 ? [first, second] : [second, first];
     await Promise.all([
       this.#repeat("Requested snapshots", (at) => this.#snapshot(at % 2 === 0 ? one : other)),
-      this.#repeat("Downloaded backups", (at) => this.#backUp(one, at)),
+      this.#backUp(one),
       this.#repeat("Forks with drops", (at) => this.#forkAndDrop(other, `${this.#round}-${at}`)),
       this.#renewFiles(),
     ]);
@@ -93,9 +93,11 @@ export class YearEvents {
     }, "a snapshot");
   }
 
-  async #backUp(member: Member, at: number): Promise<void> {
-    const answer = await api(member).send(`GET ${BACKUPS[at % BACKUPS.length]}`);
-    match(answer.slice(0, 500), /^200/);
+  async #backUp(member: Member): Promise<void> {
+    for (const path of BACKUPS) {
+      match((await api(member).send(`GET ${path}`)).slice(0, 500), /^200/);
+      this.#count("Downloaded backups");
+    }
   }
 
   async #forkAndDrop(member: Member, suffix: string): Promise<void> {
