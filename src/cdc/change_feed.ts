@@ -24,6 +24,8 @@ const RENEWAL_MS = 5 * 60_000;
 /** Poll interval while this node is not the leader, is idle, or cannot read. */
 const POLL_MS = 50;
 
+const DROPPED = "events were dropped after transmit_max_retries";
+
 /** A receiver of change events. */
 export interface Destination {
   /** The location, for logs and /status. Contains no secrets. */
@@ -55,6 +57,8 @@ export interface ChangeSource {
 interface Batch {
   readonly body: string;
   readonly index: number;
+  /** False if it only reports a gap. */
+  readonly hasEvents: boolean;
 }
 
 /** Reads change events and sends them to the destination. One per process. */
@@ -71,8 +75,10 @@ export class ChangeFeed {
   #countMax: number;
   /** Number of failed attempts to deliver the current events. */
   #attemptCount = 0;
-  /** Events up to this log index have been delivered. */
+  /** Events up to this log index have been delivered, or dropped. */
   #deliveredIndex = 0;
+  /** Set from a drop until the receiver knows of it: the last index before the gap. */
+  #gapAfterIndex: number | undefined;
   /** The delivered index that was last written to the log, and the time of the last attempt. */
   #recordedIndex = 0;
   #recordedMs = -Infinity;
@@ -119,7 +125,7 @@ export class ChangeFeed {
       if (pauseMs > 0) await this.#sleep(pauseMs, stop);
     }
     // Record the final delivered index, or the next leader would send those events again.
-    const isUnrecorded = this.#isRegistered && this.#deliveredIndex > this.#recordedIndex;
+    const isUnrecorded = this.#isRegistered && this.#settledIndex > this.#recordedIndex;
     if (isUnrecorded && source.appliedIndex() !== undefined) {
       await this.#attempt(() => this.#recordProgress(source));
     }
@@ -159,7 +165,7 @@ export class ChangeFeed {
   /** Resets the delivery state while another node is the leader. @returns the delay in ms. */
   #follow(): number {
     this.#isRegistered = false;
-    this.#batch = undefined;
+    this.#batch = this.#gapAfterIndex = undefined;
     this.#attemptCount = 0;
     this.#recordedMs = -Infinity;
     this.#deliveredIndex =
@@ -189,23 +195,29 @@ export class ChangeFeed {
     return this.#batch === undefined ? 0 : await this.#send(this.#batch, stop);
   }
 
+  /** What the log may record. A new leader knows of no gap, so it must still have the dropped events. */
+  get #settledIndex(): number {
+    return this.#gapAfterIndex ?? this.#deliveredIndex;
+  }
+
   /** A full batch or a retry is read at once. A partial batch waits for `batchDelayMs`. */
   #isReadingDue(appliedIndex: number): boolean {
     const count = appliedIndex - Math.max(this.#deliveredIndex, this.#scannedIndex);
     if (count >= this.#countMax || this.#attemptCount > 0) return true;
+    if (this.#gapAfterIndex !== undefined) return true;
     return count > 0 && this.#clock.monotonicMs() - this.#readMs >= this.#settings.batchDelayMs;
   }
 
   #isRecordingDue(appliedIndex: number): boolean {
     const sinceMs = this.#clock.monotonicMs() - this.#recordedMs;
-    if (!this.#isRegistered || this.#deliveredIndex > this.#recordedIndex) {
+    if (!this.#isRegistered || this.#settledIndex > this.#recordedIndex) {
       return sinceMs >= this.#settings.deliveredIntervalMs;
     }
     return sinceMs >= RENEWAL_MS && appliedIndex > this.#renewedIndex;
   }
 
   async #recordProgress(source: ChangeSource): Promise<void> {
-    const deliveredIndex = this.#deliveredIndex;
+    const deliveredIndex = this.#settledIndex;
     this.#recordedMs = this.#clock.monotonicMs();
     await source.retainAfter(deliveredIndex);
     this.#isRegistered = true;
@@ -226,16 +238,26 @@ export class ChangeFeed {
         timestampUnit,
       };
       const { payload, index } = await source.read(request);
-      if (payload !== "") {
+      if (payload !== "" || this.#gapAfterIndex !== undefined) {
+        const entries = [this.#gapEntry(), payload].filter((text) => text !== "");
         const service = serviceId === "" ? "" : `"service_id":${JSON.stringify(serviceId)},`;
         const sender = `"node_id":${JSON.stringify(this.#nodeId)},"cluster":"${source.clusterId}"`;
-        const body = `{${service}${sender},"payload":[${payload}]}`;
-        return { body, index };
+        const body = `{${service}${sender},"payload":[${entries.join()}]}`;
+        return { body, index, hasEvents: payload !== "" };
       }
       // Events that the filter excludes count as delivered.
       this.#deliveredIndex = index;
       if (index === afterIndex) return undefined;
     }
+  }
+
+  /** It has the index of the last dropped events, which the receiver has not processed. */
+  #gapEntry(): string {
+    if (this.#gapAfterIndex === undefined) return "";
+    const time = Math.floor(this.#clock.wallMs()) *
+      (this.#settings.timestampUnit === "ms" ? 1 : 1000);
+    const events = [{ error: DROPPED }];
+    return JSON.stringify({ index: this.#deliveredIndex, commit_timestamp: time, events });
   }
 
   async #send(batch: Batch, stop: AbortSignal): Promise<number> {
@@ -247,6 +269,7 @@ export class ChangeFeed {
       if (!(error instanceof Error) || error instanceof AssertionError) throw error;
       return stop.aborted ? 0 : this.#fail(batch, error.message);
     }
+    this.#gapAfterIndex = undefined;
     this.#deliveredCount += 1;
     EXPVAR["cdc.service"].num_events_tx_ok += 1;
     // Grow by one, not to the maximum, or every second request would be too large again.
@@ -279,7 +302,13 @@ export class ChangeFeed {
       this.#isFailing = true;
       this.#logger.error("CDC delivery failed; will retry", { place, reason });
     }
+    if (!batch.hasEvents) {
+      // Events that come later get all their retries.
+      [this.#batch, this.#attemptCount] = [undefined, 0];
+      return backoffMsMin;
+    }
     if (this.#attemptCount > retriesMax) {
+      this.#gapAfterIndex ??= this.#deliveredIndex;
       this.#droppedCount += 1;
       EXPVAR["cdc.service"].dropped_failed_to_send += 1;
       this.#logger.error("Dropped CDC events after failed delivery", {

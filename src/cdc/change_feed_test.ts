@@ -111,12 +111,26 @@ Deno.test("ChangeFeed shrinks the batch after a failure, in case it was too larg
   match(fixture.feed.metricsText(), /outcome="dropped"} 0$/m);
 });
 
-Deno.test("ChangeFeed drops a batch only if a retry limit is set", async () => {
+Deno.test("ChangeFeed drops a batch only if a retry limit is set, and reports the gap", async () => {
   const fixture = new Fixture({ retriesMax: 1, batchCountMax: 1 });
   fixture.failures = 2;
   await fixture.until(() => fixture.sent.length === 2);
-  deepStrictEqual(fixture.sent, ["2", "3"]);
+  match(
+    fixture.sent.join(" "),
+    /^{"index":1,"commit_timestamp":\d{16},"events":\[{"error":"[^"]+"}\]},2 3$/,
+  );
   match(fixture.feed.metricsText(), /outcome="dropped"} 1$/m);
+});
+
+Deno.test("ChangeFeed reports a gap without a later write, and keeps its events for a new leader until then", async () => {
+  const fixture = new Fixture({ retriesMax: 0, batchCountMax: 1 });
+  fixture.failures = 20;
+  await fixture.until(() => {
+    if (fixture.sent.length === 0) ok(fixture.kept.every((index) => index === 0));
+    return fixture.kept.includes(3);
+  });
+  deepStrictEqual(fixture.sent.map((text) => JSON.parse(text).index), [3]);
+  match(fixture.feed.metricsText(), /outcome="dropped"} 3$/m);
 });
 
 Deno.test("ChangeFeed sends nothing while another node is the leader", async () => {
