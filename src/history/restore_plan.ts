@@ -145,7 +145,11 @@ function lineOf(histories: readonly ClusterHistory[]): readonly ClusterHistory[]
 
 function clusterList(histories: readonly ClusterHistory[]): string {
   return histories.map((history) =>
-    `${history.clusterId.slice(0, SHOWN_ID_DIGITS)} (last write ${momentText(lastMs(history))})`
+    `${history.clusterId.slice(0, SHOWN_ID_DIGITS)} (last write ${momentText(lastMs(history))}${
+      history.predecessor
+        ? `; began with the data of ${history.predecessor.slice(0, SHOWN_ID_DIGITS)}`
+        : ""
+    })`
   ).join(", ");
 }
 

@@ -354,7 +354,8 @@ class Inspection {
 
   async #inspectOtherFiles(log: SegmentedLog | undefined): Promise<void> {
     const { directory } = this.#options;
-    if (await this.#exists("REMOVED")) {
+    const isRemoved = await this.#exists("REMOVED");
+    if (isRemoved) {
       this.#add(
         "note",
         "member",
@@ -366,8 +367,10 @@ class Inspection {
     }
     for await (const { name } of Deno.readDir(directory)) {
       if (!/^(?:removed|recovered)-\d+$/.test(name)) continue;
-      const text = `${joinPath(directory, name)} is archived data, which can be deleted`;
-      this.#add("note", "leftover", text);
+      const advice = log === undefined || isRemoved
+        ? "; keep it until this node is a member again, because it may be the last copy"
+        : ", which can be deleted";
+      this.#add("note", "leftover", `${joinPath(directory, name)} is archived data${advice}`);
     }
     if (await this.#exists("log")) {
       for (const name of await this.#fileSystem.listFiles(joinPath(directory, "log"))) {

@@ -39,6 +39,10 @@ export type PeersOutcome =
   | { readonly kind: "write"; readonly peers: readonly PeerEntry[] }
   | { readonly kind: "refused"; readonly reason: string };
 
+const NO_DATA =
+  "no node has intact data; restore a backup, or use the data that a removed node has kept: " +
+  'see "All nodes have left" in troubleshooting.md';
+
 /** The usable node with the most up-to-date log, in the order that the nodes use at startup. */
 export function newestOf(reports: readonly InspectionReport[]): InspectionReport | undefined {
   return reports.filter(isUsable).sort((left, right) =>
@@ -59,7 +63,7 @@ export function planRecovery(reports: readonly InspectionReport[]): RecoveryPlan
   }
   const newest = newestOf(reports);
   if (newest === undefined) {
-    return { kind: "impossible", reason: "no node has intact data; restore a backup" };
+    return { kind: "impossible", reason: NO_DATA };
   }
   const halves = newest.state?.voters ?? [];
   const votingIds = new Set(reports.filter(isVoting).map(({ log }) => log?.nodeId));

@@ -1,9 +1,10 @@
 /** A removed member only joins (M4): its cluster may live on in a node that is not running yet. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync } from "node:fs";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, get, type Member, mustExecute, values } from "../support/cluster.ts";
 import {
+  dust,
   freePort,
   isReady,
   READY_MS_MAX,
@@ -65,7 +66,7 @@ Deno.test("removed members wait for the node that has the data, and so does an e
   deepStrictEqual(Object.keys(JSON.parse(await get(emptied, "/nodes"))).sort(), [..."abcde"]);
 });
 
-Deno.test("removed members give up with advice that lets them begin a new cluster (M4)", async () => {
+Deno.test("removed members give up with advice that keeps their data, and lets them begin a new cluster (M4)", async () => {
   using folder = new TemporaryFolder();
   await using stack = new AsyncDisposableStack();
   const { members, start, ready } = await stoppedInTurn(stack, folder);
@@ -74,6 +75,26 @@ Deno.test("removed members give up with advice that lets them begin a new cluste
   await eventually(() => Promise.resolve(three.every(({ node }) => node.ended())), "the timeout");
   const [{ dataDirectory, at }] = three;
   await rejects(startNode({ nodeId: "a", dataDirectory, at }), /without -join.*only joins/);
+
+  // The steps of "All nodes have left" in troubleshooting.md.
+  const { stdout } = await dust("check", dataDirectory);
+  match(stdout, /removed-\d+ is archived data; keep it/);
+  const archive = readdirSync(dataDirectory).find((name) => name.startsWith("removed-"));
+  const rescued = folder.file("rescued");
+  cpSync(`${dataDirectory}/${archive}`, rescued, { recursive: true });
+  mkdirSync(`${rescued}/raft`);
+  const peers = [{ id: "a", address: at.raftAddress }];
+  Deno.writeTextFileSync(`${rescued}/raft/peers.json`, JSON.stringify(peers));
+  {
+    await using node = await startNode({
+      nodeId: "a",
+      dataDirectory: rescued,
+      at,
+      flags: ["--on-disk"],
+    });
+    strictEqual(await values({ node }, COUNT), "[[1]]");
+  }
+
   for (const { node } of three) Deno.removeSync(/delete (\S+REJOIN)/.exec(node.log())?.[1] ?? "");
   await start(three);
   await ready(three);
