@@ -126,19 +126,15 @@ function send(address: Uint8Array<ArrayBuffer>, text: string): string | undefine
   const library = openCLibrary(SYMBOLS);
   if (library === undefined) return "the C library cannot be loaded";
   const { socket, sendto, close } = library.symbols;
-  try {
-    const descriptor = socket(AF_UNIX, SOCK_DGRAM_CLOSED_ON_EXEC, 0);
-    if (descriptor < 0) return "cannot open a socket";
-    const bytes = new TextEncoder().encode(text);
-    const length = BigInt(bytes.length);
-    const sent = sendto(
-      ...[descriptor, bytes, length, MSG_DONTWAIT_NO_SIGNAL, address, address.length] as const,
-    );
-    close(descriptor);
-    return BigInt(sent) === length ? undefined : "cannot send to NOTIFY_SOCKET";
-  } finally {
-    library.close();
-  }
+  const descriptor = socket(AF_UNIX, SOCK_DGRAM_CLOSED_ON_EXEC, 0);
+  if (descriptor < 0) return "cannot open a socket";
+  const bytes = new TextEncoder().encode(text);
+  const length = BigInt(bytes.length);
+  const sent = sendto(
+    ...[descriptor, bytes, length, MSG_DONTWAIT_NO_SIGNAL, address, address.length] as const,
+  );
+  close(descriptor);
+  return BigInt(sent) === length ? undefined : "cannot send to NOTIFY_SOCKET";
 }
 
 /** Returns the watchdog timeout, or undefined if there is none or it is for another process. */

@@ -21,17 +21,13 @@ export function findFunction(path: string, names: readonly string[]): Deno.Point
   const system = openCLibrary(SYMBOLS);
   if (system === undefined) throw new Error("this system has no dlopen()");
   const { dlopen, dlsym, dlerror } = system.symbols;
-  try {
-    const handle = dlopen(bytesOf(path), RESOLVE_NOW);
-    if (handle === null) throw new Error(textAt(dlerror()));
-    for (const name of names) {
-      const address = dlsym(handle, bytesOf(name));
-      if (address !== null) return address;
-    }
-    throw new Error(`it has no function ${names.join(" or ")}`);
-  } finally {
-    system.close();
+  const handle = dlopen(bytesOf(path), RESOLVE_NOW);
+  if (handle === null) throw new Error(textAt(dlerror()));
+  for (const name of names) {
+    const address = dlsym(handle, bytesOf(name));
+    if (address !== null) return address;
   }
+  throw new Error(`it has no function ${names.join(" or ")}`);
 }
 
 function bytesOf(text: string): Uint8Array<ArrayBuffer> {

@@ -30,5 +30,4 @@ export function disableInspectorSignal(): void {
   Deno.addSignalListener("SIGUSR1", () => {});
   const library = openCLibrary({ signal: { parameters: ["i32", "usize"], result: "usize" } });
   library?.symbols.signal(SIGUSR1, SIG_IGN);
-  library?.close();
 }

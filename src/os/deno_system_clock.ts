@@ -15,7 +15,7 @@ const CLOCK_IDS = {
 } as const;
 
 /** Create it on the thread that reads it. */
-export class SystemClock implements Disposable {
+export class SystemClock {
   readonly #library = Deno.build.os === "linux" ? openCLibrary(SYMBOLS) : undefined;
   readonly #id: number;
   /** A `struct timespec`. */
@@ -37,9 +37,5 @@ export class SystemClock implements Disposable {
   nowMs(): number {
     if (this.#library?.symbols.clock_gettime(this.#id, this.#time) !== 0) return 0;
     return Number(this.#time[0]) * 1e3 + Number(this.#time[1]) / 1e6;
-  }
-
-  [Symbol.dispose](): void {
-    this.#library?.close();
   }
 }

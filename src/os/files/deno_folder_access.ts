@@ -17,11 +17,7 @@ export async function isUnwritable(folder: string): Promise<boolean> {
   if (library === undefined) return false;
   const allows = async (path: string, mode: number): Promise<boolean> =>
     await library.symbols.access(new TextEncoder().encode(`${path}\0`), mode) === 0;
-  try {
-    let path = resolve(folder);
-    while (path !== "/" && !await allows(path, F_OK)) path = dirname(path);
-    return !await allows(path, W_OK + X_OK);
-  } finally {
-    library.close();
-  }
+  let path = resolve(folder);
+  while (path !== "/" && !await allows(path, F_OK)) path = dirname(path);
+  return !await allows(path, W_OK + X_OK);
 }

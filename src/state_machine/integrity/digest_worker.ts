@@ -99,7 +99,7 @@ function computeDigest(
   { connection, gate, wanted }: Opened,
   { index, range, files, nextId }: DigestRequest,
 ): ReturnType<typeof compare> {
-  using cpuClock = new SystemClock("thread_cpu");
+  const cpuClock = new SystemClock("thread_cpu");
   const cpuBeforeMs = cpuClock.nowMs();
   let isDamaged = false;
   const onDamage = (damage: FileDamage): void => {

@@ -244,7 +244,6 @@ export class WriterThread implements WriterPort {
    */
   end({ isClean }: { readonly isClean: boolean }): void {
     this.#watchdog.stop();
-    this.#cpuClock?.[Symbol.dispose]();
     this.#cpuClock = undefined;
     if (isClean) endWorker(this.#worker);
     else this.#worker.terminate();

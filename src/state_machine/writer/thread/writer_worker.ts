@@ -52,7 +52,6 @@ interface Opened {
   readonly defaultFile: OpenFile;
   readonly mailbox: WriterMailbox;
   readonly progress: ProgressWriter;
-  readonly cpuClock: SystemClock;
   readonly path: string;
 }
 
@@ -159,7 +158,7 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
   const mailbox = new WriterMailbox(request.mailbox);
   mailbox.onReceived();
   const progress = new ProgressWriter(dataDirectory);
-  opened = { databases, defaultFile, mailbox, progress, cpuClock, path };
+  opened = { databases, defaultFile, mailbox, progress, path };
   reply({
     kind: "opened",
     id: request.id,
@@ -169,8 +168,8 @@ function handleOpen(request: WriterRequest & { readonly kind: "open" }): void {
 }
 
 function handleClose(id: number): void {
-  const { databases, progress, cpuClock } = require();
-  for (const each of [databases, progress, cpuClock]) each[Symbol.dispose]();
+  const { databases, progress } = require();
+  for (const each of [databases, progress]) each[Symbol.dispose]();
   opened = undefined;
   reply({ kind: "closed", id, catalog: databases.capture() });
 }
