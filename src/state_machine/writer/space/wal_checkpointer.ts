@@ -8,6 +8,9 @@
  *   heavy writes are slowed until each pass is half the last, and the writer copies the small rest.
  * - During a digest or a scan, and while read transactions are open, the limit depends on the free
  *   space. A scan can be repeated, so it gets no more than the database's size.
+ * - The file would keep its largest size for ever. Under light writes, a file above its usual size
+ *   is therefore truncated when no reader is in the way. `journal_size_limit` cannot do that: a write
+ *   may read it, so it must be equal on all replicas.
  * - When space is low, even a small WAL is truncated, because that may free just enough.
  * - During a copy of the database, which cannot be interrupted, the gate stays open. Otherwise
  *   reads would wait for minutes.
@@ -51,6 +54,9 @@ const LARGE_WAL_MS_MAX = 5_000;
 /** Bounds that start, whatever the cache. */
 const CHECKPOINT_BYTES_MAX = 128 * 1024 * 1024;
 const PAGE_BYTES = 4096;
+
+/** The usual size of the WAL file over that of its pages: room for frame headers and the last batch. */
+const WAL_SLACK = 1 + 1 / 32;
 
 interface Pass {
   readonly work: Pick<BackgroundCheckpoint, "isRunning" | typeof Symbol.dispose>;
@@ -129,8 +135,9 @@ export class WalCheckpointer {
     const justWritten = counterIncrease({ before: this.#pagesAtLastCall, now: pages });
     this.#pagesAtLastCall = pages;
     const mustFreeSpace = isLowOnSpace && walBytes() > 0;
-    const isCalm = (written >= WAL_CHECKPOINT_PAGES || this.#isWalLarge) &&
-      nowMs() - this.#checkpointMs >= LARGE_WAL_MS_MAX;
+    const isCalm = nowMs() - this.#checkpointMs >= LARGE_WAL_MS_MAX &&
+      (written >= WAL_CHECKPOINT_PAGES || this.#isWalLarge ||
+        justWritten > 0 && this.#isEnlarged());
     const last = this.#pass;
     if (last !== undefined) {
       if (!this.#awaitPass(last, { written, justWritten })) return;
@@ -165,6 +172,10 @@ export class WalCheckpointer {
     const sizeBytes = Math.min(this.#options.fitCache(), CHECKPOINT_BYTES_MAX);
     const pagesMin = this.#options.checkpointPagesMin?.() ?? WAL_CHECKPOINT_PAGES;
     this.#checkpointPages = Math.max(pagesMin, sizeBytes / PAGE_BYTES);
+  }
+
+  #isEnlarged(): boolean {
+    return this.#options.walBytes() > this.#checkpointPages * PAGE_BYTES * WAL_SLACK;
   }
 
   /** @returns whether the pass has ended. */
@@ -211,7 +222,7 @@ export class WalCheckpointer {
     gate.isWalHeld = outcome === "blocked";
     this.#wasFull = false;
     this.#pagesBefore = this.#pagesAtLastCall;
-    if (isCalm && this.#isWalLarge) this.tryTruncating(0);
+    if (isCalm && (this.#isWalLarge || this.#isEnlarged())) this.tryTruncating(0);
     this.#isWalLarge = walBytes() >= WAL_GATE_BYTES;
     if (mustFreeSpace || this.#isTooLarge()) this.#truncate();
   }

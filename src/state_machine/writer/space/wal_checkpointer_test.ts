@@ -104,6 +104,18 @@ class KeptWal implements Disposable {
     }
   }
 
+  /** Writes one page every 100 ms. @returns the largest size of the WAL meanwhile. */
+  trickle(pageCount: number): number {
+    let sizeBytesMax = 0;
+    for (let count = 0; count < pageCount; count++) {
+      this.nowMs += 100;
+      this.connection.exec("REPLACE INTO t(rowid, a) VALUES(1, random())");
+      this.checkpointer.maintain({ isLowOnSpace: false });
+      sizeBytesMax = Math.max(sizeBytesMax, this.walBytes);
+    }
+    return sizeBytesMax;
+  }
+
   [Symbol.dispose](): void {
     this.connection.close();
     this.#folder[Symbol.dispose]();
@@ -116,6 +128,30 @@ Deno.test("WalCheckpointer keeps the WAL near its threshold when there are no re
   ok(wal.walBytes < 2 * WAL_CHECKPOINT_PAGES * PAGE_BYTES, `${wal.walBytes} bytes`);
   strictEqual(wal.complaints, 0);
   ok(wal.isGateOpen);
+});
+
+Deno.test("WalCheckpointer soon repeats a checkpoint that a short read has blocked", () => {
+  using wal = new KeptWal();
+  using reader = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
+  wal.trickle(WAL_CHECKPOINT_PAGES - 10);
+  reader.exec("BEGIN; SELECT count(*) FROM t");
+  wal.trickle(20);
+  reader.exec("COMMIT");
+  const sizeBytes = wal.trickle(WAL_CHECKPOINT_PAGES);
+  ok(sizeBytes < 1.05 * WAL_CHECKPOINT_PAGES * PAGE_BYTES, `${sizeBytes} bytes`);
+});
+
+Deno.test("WalCheckpointer reuses an enlarged WAL under heavy writes, and shrinks it under light ones", () => {
+  using wal = new KeptWal();
+  using reader = Connection.open(testLibrary(), { path: wal.path, mode: "readonly" });
+  reader.exec("BEGIN; SELECT count(*) FROM t");
+  wal.write(40_000_000);
+  reader.exec("COMMIT");
+  wal.write(40_000_000);
+  ok(wal.walBytes > 40_000_000, `${wal.walBytes} bytes`);
+  wal.trickle(60);
+  ok(wal.walBytes < 1.05 * WAL_CHECKPOINT_PAGES * PAGE_BYTES, `${wal.walBytes} bytes`);
+  strictEqual(reader.query("SELECT count(*) FROM t")[0]?.[0], 1);
 });
 
 Deno.test("WalCheckpointer closes the gate for a long-running reader, reports it, and eventually truncates the WAL", () => {
