@@ -244,8 +244,10 @@ export class CatalogEditor {
   #record(kind: CatalogChange["kind"], database: CatalogDatabase): EntryResult {
     if (kind !== "configured") this.#options.files.close(database.id);
     if (kind !== "configured" && kind !== "lost") this.outages.end(database.id);
-    if (kind === "dropped") this.#catalog.remove(database);
-    else this.#catalog.add(database);
+    if (kind === "dropped") {
+      this.#catalog.remove(database);
+      this.outages.forget(database.id);
+    } else this.#catalog.add(database);
     (this.#changes ??= []).push({ kind, database });
     return "[]";
   }

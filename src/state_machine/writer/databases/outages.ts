@@ -76,6 +76,11 @@ export class Outages {
     this.#passed.delete(id);
   }
 
+  /** The database is dropped. Its id is never used again. */
+  forget(id: number): void {
+    this.#ends.delete(id);
+  }
+
   /** @see DatabaseCopiesPort.repair */
   repair(id: number, repair: Repair): boolean {
     const [database, wasHeld] = [this.#options.catalog.get(id), this.#held.has(id)];
