@@ -69,7 +69,6 @@ export interface SocketAddress {
   readonly port: number;
 }
 
-let library: { readonly calls: Calls | undefined } | undefined;
 /** Where the next search begins. New sockets mostly follow the last one. */
 let lastDescriptor = 0;
 /** A socket on which nothing arrives; -1 where `withoutInput` cannot work. */
@@ -245,8 +244,7 @@ export function openFilesLimit(): number {
 const IS_LITTLE_ENDIAN = true;
 
 function callsOf(): Calls | undefined {
-  library ??= { calls: Deno.build.os === "linux" ? openCLibrary(SYMBOLS)?.symbols : undefined };
-  return library.calls;
+  return Deno.build.os === "linux" ? openCLibrary(SYMBOLS)?.symbols : undefined;
 }
 
 /** SO_RCVLOWAT wakes a reader from Linux 4.18 on. */
