@@ -40,7 +40,7 @@ for (const name of ["backups", "tmp"]) Deno.mkdirSync(folder.file(name));
 Deno.writeTextFileSync(
   folder.file("backup.json"),
   JSON.stringify({
-    ...{ version: 1, type: "file", interval: "3s", timestamp: true, retention: { keep_last: 5 } },
+    ...{ version: 1, type: "file", interval: "2s", timestamp: true, retention: { keep_last: 5 } },
     sub: { dir: folder.file("backups"), name: "db.gz" },
   }),
 );
@@ -48,7 +48,7 @@ await using cluster = await TestCluster.start(0, {
   flags: [
     ...production.flags,
     ...[`--on-disk=${memory !== true}`, "--raft-log-level=INFO"],
-    ...["--history-retention=20s", "--changes-retention=10s"],
+    ...["--history-retention=7s", "--changes-retention=2s"],
     ...["--raft-snap=500", "--raft-snap-int=1s", "--auto-backup", folder.file("backup.json")],
     // The events keep both cores of a small machine busy.
     "--raft-heartbeat-timeout=3s",
@@ -87,7 +87,7 @@ async function sendRequests({ node }: Member, prefix: string): Promise<void> {
     } catch {
       requests.failed += 1;
     }
-    await sleep(25 * CLIENT_PAUSE_MS);
+    await sleep(10 * CLIENT_PAUSE_MS);
   }
 }
 

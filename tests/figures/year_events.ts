@@ -9,11 +9,11 @@ import { sleep } from "../support/process.ts";
 import { AUTHORIZATION, dustWithInput, type Production } from "../support/production.ts";
 
 export const TENANTS = ["healed", "template", "busy"];
-export const ROWS = 200;
+export const ROWS = 50;
 export const UPDATE = `UPDATE t SET a = randomblob(500) WHERE rowid = 1 + abs(random()) % ${ROWS}`;
 
 /** How often the frequent events come in a round, in which the others come once. */
-const REPEATS = 8;
+const REPEATS = 10;
 const BACKUPS = ["/db/backup", "/d/busy/db/backup?fmt=sql", "/db/backup?fmt=tar&compress"];
 const SERIES = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
