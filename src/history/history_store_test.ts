@@ -1,4 +1,5 @@
-import { ok, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
+import { gzipSync } from "node:zlib";
 import { FakeS3, refusal } from "../../tests/support/fakes/fake_s3.ts";
 import { NotFoundError } from "../backup/storage.ts";
 import { NoBackoffClock, testS3Storage } from "../backup/testing/test_s3_storage.ts";
@@ -58,4 +59,19 @@ Deno.test("HistoryStore takes only missing or wrong bytes for damage", async () 
   const writeToFolder = (content: ReadableStream<Uint8Array>): Promise<void> =>
     Deno.writeFile(import.meta.dirname ?? "", content).finally(() => content.cancel());
   await rejects(read(server, writeToFolder), isReported("os error"));
+});
+
+Deno.test("HistoryStore never takes a base with a flipped bit or without its end for other data", async () => {
+  await using server = new FakeS3("backups");
+  const stored = new Uint8Array(gzipSync(DATABASE));
+  for (const [at, byte] of stored.entries()) {
+    server.objects.set(FILE.name, stored.slice(0, at));
+    await rejects(read(server), DamagedFileError);
+    server.objects.set(FILE.name, stored.with(at, byte ^ 1 << at % 8));
+    let restored: Uint8Array = DATABASE;
+    // Some bits, such as those of gzip's time, do not affect the content.
+    await read(server, async (content) => void (restored = await new Response(content).bytes()))
+      .catch((error) => ok(error instanceof DamagedFileError, error));
+    deepStrictEqual(restored, DATABASE);
+  }
 });
