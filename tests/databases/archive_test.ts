@@ -1,5 +1,6 @@
 /** `dust backup --all`, and the restores of its tar file. The steps share the cluster. */
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { Encrypter, generateIdentity, identityToRecipient } from "age-encryption";
@@ -147,6 +148,49 @@ Deno.test("a tar file of all databases", async (t) => {
     deepStrictEqual(await rowsInCluster(api), { ...SAVED, newer: "newer" });
     const config = await api.json("GET /v1/namespaces/a/config");
     deepStrictEqual([config.epoch, config.name_tokens, config.max_db_size], [epoch, false, null]);
+  });
+
+  await t.step("a flipped bit in a value is found, and costs only its database", async () => {
+    const sub = { dir: folder.path, name: "bad" };
+    const flip = (part: string, value: string) => {
+      const bytes = readFileSync(plain);
+      // The record's header, and then its one text.
+      const record = Buffer.from([2, 13 + 2 * value.length, ...Buffer.from(value)]);
+      const at = bytes.indexOf(record, bytes.indexOf(part)) + 2;
+      bytes.writeUInt8(bytes.readUInt8(at) ^ 0x20, at);
+      Deno.writeFileSync(bad, bytes);
+    };
+    flip("dust/b/", "b");
+    deepStrictEqual(rowsInTar(bad), { ...SAVED, b: "B" });
+    for (const choice of ["--all", "--db b"]) {
+      match(await api.dust(`restore ${choice} --yes ${bad}`, 1), /the database b: .*checksum/);
+    }
+    await api.dust(`restore --db a --yes ${bad}`);
+    await rejects(
+      rowsAfterAutoRestore(sub, { continue_on_failure: true }),
+      /the database b;.*accept_loss/,
+    );
+    const { b: _, ...others } = SAVED;
+    deepStrictEqual(await rowsAfterAutoRestore(sub, { accept_loss: true }), others);
+
+    flip("dust/default", "default");
+    deepStrictEqual(rowsInTar(bad), { ...SAVED, default: "Default" });
+    const refusal = /the database default: .*checksum/;
+    match(await api.dust(`restore --all --yes ${bad}`, 1), refusal);
+    await rejects(rowsAfterAutoRestore(sub, { accept_loss: true }), refusal);
+    deepStrictEqual(await rowsInCluster(api), { ...SAVED, newer: "newer" });
+  });
+
+  await t.step("a database named catalog", async () => {
+    await api.create("catalog");
+    const rows = { ...SAVED, newer: "newer" };
+    await api.dust(`backup --all ${packed}`);
+    deepStrictEqual(rowsInTar(packed), { ...rows, _catalog: "catalog" });
+    await api.write("catalog", "DELETE FROM t");
+    await api.dust(`restore --db catalog --yes ${packed}`);
+    strictEqual(await api.rows("catalog"), "catalog");
+    const restored = await rowsAfterAutoRestore({ dir: folder.path, name: "all.tar.gz" });
+    deepStrictEqual(restored, { ...rows, catalog: "catalog" });
   });
 
   await t.step("an archive that lacks a database", async () => {

@@ -7,8 +7,9 @@ import { unpack } from "../../os/unpacked_stream.ts";
 import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
 import { decodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
 import { fileNameOf } from "../../state_machine/catalog/catalog_paths.ts";
-import { CATALOG_PART, streamParts } from "../../state_machine/cut/archive.ts";
+import { streamParts } from "../../state_machine/cut/archive.ts";
 import { DEFAULT_FILE } from "../../state_machine/cut/cut_target.ts";
+import { CATALOG_PART } from "../../state_machine/cut/tar_header.ts";
 import { checkFile } from "./backup_check.ts";
 
 export interface ArchivedDatabase {

@@ -15,8 +15,9 @@ import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
-import { CATALOG_PART, isArchive, packArchive } from "../cut/archive.ts";
+import { isArchive, packArchive } from "../cut/archive.ts";
 import { DEFAULT_FILE } from "../cut/cut_target.ts";
+import { CATALOG_PART } from "../cut/tar_header.ts";
 import { asRefusal } from "../thread_errors.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
@@ -65,7 +66,7 @@ function vacuumPart(library: Library, path: string, request: BackupRequest): voi
 /** The archive of a cluster that has never had a named database has one part, and no catalog. */
 function packAlone(path: string): string {
   renameSync(path, joinPath(parentPath(path), DEFAULT_FILE));
-  packArchive(path, parentPath(path), [DEFAULT_FILE]);
+  packArchive(path, parentPath(path), [{ name: DEFAULT_FILE }]);
   return path;
 }
 

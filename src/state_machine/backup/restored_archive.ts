@@ -1,18 +1,20 @@
 /** Prepares a downloaded archive for the start of a new cluster (restore_state.ts). */
-import { renameSync } from "node:fs";
+import { renameSync, rmSync } from "node:fs";
 import { OperatingError } from "../../base/errors.ts";
 import type { NamedDatabase } from "../../node/ports.ts";
 import { joinPath, parentPath } from "../../os/files/file_system.ts";
 import { decodeCatalog, encodeCatalog } from "../catalog/catalog_format.ts";
 import { fileNameOf } from "../catalog/catalog_paths.ts";
 import {
-  CATALOG_PART,
+  damagedPartError,
+  findDamagedParts,
   listParts,
   readPart,
   replaceLastPart,
   unpackArchive,
 } from "../cut/archive.ts";
 import { DEFAULT_FILE } from "../cut/cut_target.ts";
+import { CATALOG_PART } from "../cut/tar_header.ts";
 import { editArchive } from "./archive_edit.ts";
 
 /** An earlier state of a named database, with its system tables. */
@@ -21,21 +23,27 @@ export interface EarlierFile extends Pick<NamedDatabase, "id" | "fileIndex" | "l
 }
 
 /**
- * Removes the databases without a file from the archive's catalog. An archive that has only the default
+ * Removes the databases without an intact file from the archive's catalog. An archive that has only the default
  * database is replaced by that file.
  * @param earlier files that are moved into the archive, in place of those that it has.
  * @returns the names of the removed databases.
- * @throws {Error} if the archive is damaged.
+ * @throws {Error} if any other part of the archive is damaged.
  */
 export function prepareArchive(
   path: string,
   earlier: readonly EarlierFile[] = [],
 ): readonly string[] {
   const replacements = new Map(earlier.map((file) => [fileNameOf(file), file]));
-  if (earlier.length > 0) {
+  const damaged = new Set<string>();
+  for (const part of findDamagedParts(path)) {
+    if (part.database === undefined) throw damagedPartError(part);
+    damaged.add(part.name);
+  }
+  if (earlier.length + damaged.size > 0) {
     editArchive(path, (name, partPath) => {
       const file = replacements.get(name);
       if (file !== undefined) renameSync(file.path, partPath);
+      else if (damaged.has(name)) rmSync(partPath);
     });
   }
   const parts = listParts(path);

@@ -1,6 +1,6 @@
 /**
  * The tar file (ustar) in which several databases travel to another node (D10) or into a backup. It stays
- * valid without its first parts.
+ * valid without its first parts. In a backup, each part has a checksum (tar_header.ts).
  *
  * Packing and unpacking delete what they have read, so they need spare space only for the largest part.
  */
@@ -8,65 +8,80 @@ import { closeSync, ftruncateSync, openSync, readSync, rmSync, writeSync } from 
 import { assert } from "../../base/assert.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { OperatingError } from "../../base/errors.ts";
-import { ARCHIVE_FOLDER } from "../../command/parsing/file_head.ts";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { isArchiveHead } from "../../command/parsing/file_head.ts";
 import type { SkipPoint } from "../../node/ports.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { joinPath } from "../../os/files/file_system.ts";
+import {
+  BLOCK_BYTES,
+  CATALOG_PART,
+  decodeHeader,
+  encodeHeader,
+  type PartName,
+  type TarHeader,
+} from "./tar_header.ts";
 
-/** The last part. */
-export const CATALOG_PART = "catalog";
-
-const BLOCK_BYTES = 512;
-/** Offsets in the block before each part. */
-const FIELD = { mode: 100, size: 124, time: 136, checksum: 148, type: 156, magic: 257 } as const;
-/** A larger size is a binary number, as in GNU tar. */
-const OCTAL_SIZE_END = 8 ** 11;
-const NAME = new RegExp(`^${ARCHIVE_FOLDER}(?:([\\w-]+)/)?(\\w[\\w.-]*)\0`);
 const PIECE_BYTES = 1024 * 1024;
 
-interface Part {
-  readonly name: string;
-  /** Its folder, which has the name of its database; undefined for the default one and the catalog. */
-  readonly database?: string | undefined;
+interface Part extends TarHeader {
   /** Of its content. */
   readonly offset: number;
-  readonly sizeBytes: number;
 }
 
 /** The end of a part, and the CRC-32C up to there. */
 export type PartEnd = Omit<SkipPoint, "index">;
 
-/** Moves files of `folder` into a new archive, which is not synced. A name may add a folder in the archive. */
-export function packArchive(
+/** Moves files of `folder` into a new backup, which is not synced. */
+export function packArchive(path: string, folder: string, names: readonly PartName[]): void {
+  using archive = opened(path, "w");
+  const buffer = new Uint8Array(PIECE_BYTES);
+  for (const name of names) {
+    for (const piece of takePart(folder, name, { buffer, hasCrc: true })) {
+      writeAll(archive.descriptor, piece);
+    }
+  }
+  writeAll(archive.descriptor, new Uint8Array(2 * BLOCK_BYTES));
+}
+
+/** Like `packArchive`, for another node. A transfer has one checksum for all parts. */
+export function packTransfer(
   path: string,
   folder: string,
-  names: readonly string[],
+  names: readonly PartName[],
 ): readonly PartEnd[] {
   using archive = opened(path, "w");
   const buffer = new Uint8Array(PIECE_BYTES);
   let [offset, checksum] = [0, 0];
-  const append = (bytes: Uint8Array): void => {
-    writeAll(archive.descriptor, bytes);
-    offset += bytes.length;
-    checksum = crc32c(bytes, checksum);
-  };
   const ends = names.map((name) => {
-    const from = joinPath(folder, name.slice(name.indexOf("/") + 1));
-    using file = opened(from, "r");
-    const sizeBytes = fileBytes(from);
-    append(headOf(name, sizeBytes));
-    piecesOf(file.descriptor, { name, offset: 0, sizeBytes }, buffer).forEach(append);
-    append(new Uint8Array(padded(sizeBytes) - sizeBytes));
-    rmSync(from);
+    for (const piece of takePart(folder, name, { buffer, hasCrc: false })) {
+      writeAll(archive.descriptor, piece);
+      offset += piece.length;
+      checksum = crc32c(piece, checksum);
+    }
     return { offset, checksum };
   });
-  append(new Uint8Array(2 * BLOCK_BYTES));
+  writeAll(archive.descriptor, new Uint8Array(2 * BLOCK_BYTES));
   return ends;
 }
 
 export function isArchive(path: string): boolean {
   using file = opened(path, "r");
-  return partAt(file.descriptor, 0) !== undefined;
+  return isArchiveHead(blockAt(file.descriptor, 0));
+}
+
+/** Reads the whole archive. @returns the parts that fail their checksums. @throws as `listParts`. */
+export function findDamagedParts(path: string): readonly Part[] {
+  using archive = opened(path, "r");
+  const buffer = new Uint8Array(PIECE_BYTES);
+  return listParts(path).filter((part) =>
+    part.crc !== undefined && part.crc !== crcOf(piecesOf(archive.descriptor, part, buffer))
+  );
+}
+
+export function damagedPartError({ name, database = DEFAULT_NAME }: PartName): OperatingError {
+  const subject = name === CATALOG_PART ? "its catalog" : `the database ${database}`;
+  return new OperatingError("bad_request", `${subject}: it is corrupt, and fails its checksum`);
 }
 
 /** Moves the parts into `folder`, without syncing them. */
@@ -90,7 +105,7 @@ export function listParts(path: string): readonly Part[] {
   let offset = 0;
   for (
     let part;
-    (part = partAt(archive.descriptor, offset));
+    (part = partOf(blockAt(archive.descriptor, offset), offset));
     offset = part.offset + padded(part.sizeBytes)
   ) parts.push(part);
   if (offset + 2 * BLOCK_BYTES !== fileBytes(path)) throw truncated();
@@ -113,14 +128,13 @@ export function replaceLastPart(path: string, last: Part, bytes: Uint8Array): vo
   using archive = opened(path, "a");
   ftruncateSync(archive.descriptor, last.offset - BLOCK_BYTES);
   const end = new Uint8Array(padded(bytes.length) - bytes.length + 2 * BLOCK_BYTES);
-  for (const piece of [headOf(last.name, bytes.length), bytes, end]) {
-    writeAll(archive.descriptor, piece);
-  }
+  const header = encodeHeader({ ...last, sizeBytes: bytes.length, crc: crc32c(bytes) });
+  for (const piece of [header, bytes, end]) writeAll(archive.descriptor, piece);
 }
 
 /**
- * Reads an archive in one pass. Content that the caller has not read is skipped.
- * @throws {OperatingError} `bad_request` unless the archive is complete.
+ * Reads an archive in one pass. Content that the caller has not read is skipped, and not checked.
+ * @throws {OperatingError} `bad_request` unless the archive is complete, and at the end of damaged content.
  */
 export async function* streamParts(
   archive: AsyncIterator<Uint8Array>,
@@ -148,12 +162,26 @@ export async function* streamParts(
     for await (const piece of readTo(start + BLOCK_BYTES)) {
       head.set(piece, offset - piece.length - start);
     }
-    const part = parseHead(head, start);
-    if (part !== undefined) yield { ...part, content: readTo(part.offset + part.sizeBytes) };
+    const part = partOf(head, start);
+    if (part !== undefined) {
+      yield { ...part, content: checked(part, readTo(part.offset + part.sizeBytes)) };
+    }
     for await (const _ of readTo(start + BLOCK_BYTES + padded(part?.sizeBytes ?? BLOCK_BYTES)));
     if (part === undefined) break;
   }
   if (await hasMore()) throw truncated();
+}
+
+async function* checked(
+  part: Part,
+  content: AsyncIterable<Uint8Array>,
+): AsyncGenerator<Uint8Array> {
+  let crc = 0;
+  for await (const piece of content) {
+    crc = crc32c(piece, crc);
+    yield piece;
+  }
+  if (crc !== (part.crc ?? crc)) throw damagedPartError(part);
 }
 
 function truncated(): OperatingError {
@@ -164,44 +192,41 @@ function padded(sizeBytes: number): number {
   return Math.ceil(sizeBytes / BLOCK_BYTES) * BLOCK_BYTES;
 }
 
-function headOf(name: string, sizeBytes: number): Uint8Array {
-  const head = new Uint8Array(BLOCK_BYTES);
-  const put = (at: number, text: string): void => head.set(new TextEncoder().encode(text), at);
-  put(0, ARCHIVE_FOLDER + name);
-  put(FIELD.mode, "0000600");
-  if (sizeBytes < OCTAL_SIZE_END) put(FIELD.size, sizeBytes.toString(8).padStart(11, "0"));
-  else {
-    head[FIELD.size] = 0x80;
-    new DataView(head.buffer).setBigUint64(FIELD.size + 4, BigInt(sizeBytes));
-  }
-  put(FIELD.time, "1");
-  put(FIELD.checksum, " ".repeat(8));
-  put(FIELD.type, "0");
-  put(FIELD.magic, "ustar\x0000");
-  put(FIELD.checksum, `${head.reduce((sum, byte) => sum + byte).toString(8).padStart(6, "0")}\0`);
-  return head;
+/** Yields the header, content and padding of a file in `folder`, and then deletes the file. */
+function* takePart(
+  folder: string,
+  part: PartName,
+  { buffer, hasCrc }: { readonly buffer: Uint8Array; readonly hasCrc: boolean },
+): Generator<Uint8Array> {
+  const path = joinPath(folder, part.name);
+  using file = opened(path, "r");
+  const sizeBytes = fileBytes(path);
+  const content = (): Generator<Uint8Array> =>
+    piecesOf(file.descriptor, { offset: 0, sizeBytes }, buffer);
+  yield encodeHeader({ ...part, sizeBytes, crc: hasCrc ? crcOf(content()) : undefined });
+  yield* content();
+  yield new Uint8Array(padded(sizeBytes) - sizeBytes);
+  rmSync(path);
 }
 
-function partAt(descriptor: number, offset: number): Part | undefined {
-  const head = new Uint8Array(BLOCK_BYTES);
-  readSync(descriptor, head, 0, BLOCK_BYTES, offset);
-  return parseHead(head, offset);
+function crcOf(pieces: Generator<Uint8Array>): number {
+  return pieces.reduce((crc, piece) => crc32c(piece, crc), 0);
 }
 
-function parseHead(head: Uint8Array, offset: number): Part | undefined {
-  const text = new TextDecoder("latin1").decode(head);
-  const [, database, name] = NAME.exec(text) ?? [];
-  const sizeBytes = head[FIELD.size] === 0x80
-    ? Number(new DataView(head.buffer).getBigUint64(FIELD.size + 4))
-    : parseInt(text.slice(FIELD.size), 8);
-  return name !== undefined && sizeBytes >= 0
-    ? { name, database, offset: offset + BLOCK_BYTES, sizeBytes }
-    : undefined;
+function blockAt(descriptor: number, offset: number): Uint8Array {
+  const block = new Uint8Array(BLOCK_BYTES);
+  readSync(descriptor, block, 0, BLOCK_BYTES, offset);
+  return block;
+}
+
+function partOf(block: Uint8Array, offset: number): Part | undefined {
+  const header = decodeHeader(block);
+  return header && { ...header, offset: offset + BLOCK_BYTES };
 }
 
 function* piecesOf(
   descriptor: number,
-  { offset, sizeBytes }: Part,
+  { offset, sizeBytes }: Pick<Part, "offset" | "sizeBytes">,
   buffer: Uint8Array,
 ): Generator<Uint8Array> {
   for (let done = 0; done < sizeBytes;) {

@@ -22,9 +22,10 @@ import { assertIntact, checkDatabase } from "../integrity/database_check.ts";
 import { liveFileBytes } from "../storage/spill.ts";
 import { copyPages } from "../storage/state_file.ts";
 import { generationPath, type GenerationPlace, makeFolder } from "../storage/state_folders.ts";
-import { CATALOG_PART, isArchive, packArchive, type PartEnd, unpackArchive } from "./archive.ts";
+import { isArchive, packArchive, packTransfer, type PartEnd, unpackArchive } from "./archive.ts";
 import type { CutJob, CutWork } from "./cut_reader.ts";
 import { type CutChoice, type CutTarget, DEFAULT_FILE } from "./cut_target.ts";
+import { CATALOG_PART } from "./tar_header.ts";
 
 const STEP_PAGES = 256;
 
@@ -78,11 +79,20 @@ export const EXPORT: CutWork<ExportJob, number, readonly SkipPoint[]> = {
       : [];
     for (const each of lacking) writeBytes(databaseFile(folder, each).path, new Uint8Array(0));
     writeBytes(joinPath(folder, CATALOG_PART), encodeCatalog(catalog));
-    const names = [...databases, ...lacking].map((database) =>
-      `${database.name}/${fileNameOf(database)}`
-    );
-    const ends = packArchive(path, folder, [...names, DEFAULT_FILE, CATALOG_PART]);
-    if (job.compress === true) await compress(path);
+    const names = [
+      ...[...databases, ...lacking].map((each) => ({
+        name: fileNameOf(each),
+        database: each.name,
+      })),
+      { name: DEFAULT_FILE },
+      { name: CATALOG_PART },
+    ];
+    if (purpose === "backup") {
+      packArchive(path, folder, names);
+      if (job.compress === true) await compress(path);
+      return [];
+    }
+    const ends = packTransfer(path, folder, names);
     return databases.map(({ lastIndex }, at) => ({ index: lastIndex, ...ends[at] as PartEnd }));
   },
 };
