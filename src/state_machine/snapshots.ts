@@ -185,8 +185,7 @@ export class Snapshots {
   async release(generation: number): Promise<void> {
     const { host, named, current: { live: { dataDirectory } } } = this.#options;
     await host.removeOlderGenerations({ dataDirectory, generation });
-    // A copy may still need a replaced file, which then waits for the next snapshot.
-    if (!this.#current.database.isCopying) await named.onSnapshotRecorded();
+    await named.onSnapshotRecorded({ isCopying: this.#current.database.isCopying });
   }
 
   /** @see IntegrityPort.scan */

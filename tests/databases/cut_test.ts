@@ -108,6 +108,28 @@ Deno.test("an export has every database as of one entry, while they are written 
   }
 });
 
+Deno.test("a snapshot deletes old catalogs and drop markers even during a copy (D9)", async () => {
+  await using replica = await Replica.start([1, 2]);
+  await replica.machine.snapshot();
+  await replica.apply(command({ kind: "raise_level", level: FEATURE_LEVEL_HEALING }));
+  await replica.apply(command({ kind: "drop_database", id: 2 }));
+  await replica.machine.named.untilRemoved();
+  await replica.apply(insert(1));
+  const { generation, index } = await replica.machine.snapshot();
+  const records = () =>
+    readdirSync(replica.folder.file("data/state/databases"))
+      .filter((name) => /catalog|dropped/.test(name));
+  match(records().join(), /dropped/);
+  await Promise.all([
+    replica.machine.exportState(),
+    replica.machine.releaseGenerations(generation),
+  ]);
+  deepStrictEqual(records(), [`catalog-${index}`]);
+  await replica.restart();
+  deepStrictEqual(replica.rows(1, "SELECT a FROM t"), [index]);
+  deepStrictEqual(replica.machine.named.faults(), []);
+});
+
 Deno.test("a node that is behind its files makes no export and no digest (D10)", async () => {
   await using replica = await Replica.start([1]);
   await replica.machine.snapshot();

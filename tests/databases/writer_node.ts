@@ -86,7 +86,7 @@ export class WriterNode implements Disposable {
     const catalog = this.databases.capture();
     if (catalog === undefined) return;
     await writeCatalog(this.folder, catalog);
-    await removeOutdated(this.folder, catalog);
+    await removeOutdated(this.folder, catalog, { isCopying: false });
   }
 
   /** `change` runs while no file is open. */

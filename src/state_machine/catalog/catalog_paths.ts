@@ -38,6 +38,10 @@ export function dropMarkerPath(folder: string, id: number, index: number): strin
   return joinPath(folder, `${id}-${index}.dropped`);
 }
 
+export function isDropMarkerName(name: string): boolean {
+  return name.endsWith(".dropped");
+}
+
 /** The ID in a name; NaN if it has none. */
 export function idInName(name: string): number {
   return parseInt(name);

@@ -330,10 +330,10 @@ export class NamedDatabases implements NamedList {
   }
 
   /** @see removeOutdated */
-  async onSnapshotRecorded(): Promise<void> {
+  async onSnapshotRecorded({ isCopying }: { readonly isCopying: boolean }): Promise<void> {
     if (this.#saved === undefined) return;
-    if (this.lastLoadIndex <= this.#savedIndex) this.#replaced.clear();
-    await removeOutdated(this.#folder, this.#saved);
+    if (!isCopying && this.lastLoadIndex <= this.#savedIndex) this.#replaced.clear();
+    await removeOutdated(this.#folder, this.#saved, { isCopying });
   }
 }
 

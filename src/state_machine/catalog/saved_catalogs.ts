@@ -19,6 +19,7 @@ import {
   idInName,
   indexInName,
   isCatalogName,
+  isDropMarkerName,
   setAsidePath,
 } from "./catalog_paths.ts";
 
@@ -109,13 +110,18 @@ async function syncWal(path: string): Promise<void> {
   }
 }
 
-/** Deletes earlier catalogs, and dropped or replaced files. Call it once the catalog's snapshot is recorded. */
+/**
+ * Deletes earlier catalogs, drop markers, and dropped or replaced files. Call it once the catalog's snapshot
+ * is recorded. A running copy may still need a replaced file, which then waits for the next snapshot.
+ */
 export async function removeOutdated(
   folder: string,
   { position, databases }: CatalogRecord,
+  { isCopying }: { readonly isCopying: boolean },
 ): Promise<void> {
   const kept = new Map(databases.map(({ id, fileIndex }) => [id, fileIndex]));
   for (const name of await fs.readdir(folder)) {
+    if (isCopying && !isCatalogName(name) && !isDropMarkerName(name)) continue;
     const path = joinPath(folder, name);
     // Healing may have brought a later file, and a later entry may have dropped the database.
     const isKept = indexInName(name) >= (kept.get(idInName(name)) ?? Infinity);
