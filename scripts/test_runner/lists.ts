@@ -47,6 +47,7 @@ export const TEST_LISTS: TestLists = {
   slow: [
     "tests/cluster/history_faults_test.ts",
     "tests/features/history_shipping_test.ts",
+    "tests/damage/trials_test.ts",
     "tests/cluster/impairment_test.ts",
     "tests/cluster/one_address_test.ts",
     "tests/history/nodes_test.ts",
@@ -209,6 +210,8 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/databases/cut_test.ts": "keep their order",
   "tests/databases/healing_test.ts": "members heal single databases",
   "tests/databases/other_programs_test.ts": "set back",
+  "tests/damage/single_node_test.ts": "",
+  "tests/damage/members_test.ts": "heals without an exit",
   "tests/databases/archive_test.ts": "a tar file of all databases",
   "tests/cli/production_test.ts": "",
   "tests/orms/rollback_test.ts": "",

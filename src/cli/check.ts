@@ -119,8 +119,8 @@ Verifies the data directory of a stopped node without modifying it: every frame 
 database that the log refers to (pages, schema, records), whether the two belong together, and any
 leftover files. If the database's -wal file contains frames, a copy made in TMPDIR is checked.
 
-SQLite pages have no checksums. A changed byte inside a value is detected in the snapshot of an
-in-memory database, which has a checksum, but not in an --on-disk database.
+Every page is compared with its checksum. A database from before 0.7.0 has none until its next
+VACUUM, and a changed byte inside a value is then found only in the snapshot of an in-memory database.
 
 Exit status: 0 no damage, 1 damage found, 64 usage error, 66 no data, 74 I/O error, 75 the node is
 running or has an unfinished recovery, 77 the files belong to another user.

@@ -52,6 +52,8 @@ interface NodeReport {
   readonly named_databases: number;
   /** Null while the node has not measured them. */
   readonly named_databases_bytes: number | null;
+  /** Null for a release without page checksums. */
+  readonly databases_without_checksums: number | null;
   readonly term: number;
   readonly commit_index: number;
   readonly applied_index: number;
@@ -117,6 +119,7 @@ async function fetchNode(client: NodeClient): Promise<NodeReport> {
   const namedBytes = at("store.named_databases.count") === ""
     ? "0"
     : at("store.named_databases.size");
+  const unchecked = at("store.databases_without_checksums");
   return {
     id: at("store.node_id"),
     state: at("store.raft.state").toLowerCase(),
@@ -126,6 +129,7 @@ async function fetchNode(client: NodeClient): Promise<NodeReport> {
     database_bytes: Number(at("store.sqlite3.db_size")),
     named_databases: Number(at("store.named_databases.count")),
     named_databases_bytes: /^\d+$/.test(namedBytes) ? Number(namedBytes) : null,
+    databases_without_checksums: unchecked === "" ? null : Number(unchecked),
     term: Number(at("store.raft.term")),
     commit_index: Number(at("store.raft.commit_index")),
     applied_index: Number(at("store.raft.applied_index")),
@@ -159,6 +163,8 @@ function reportText({ address, error, node, members }: Report): string {
       } in ${node.storage} mode${namedText(node)}`,
       `Raft: ${node.state} in term ${node.term}, applied ${node.applied_index} of ${node.commit_index} committed entries`,
     );
+    const count = node.databases_without_checksums;
+    if (count) lines.push(`Databases without page checksums: ${count} (VACUUM adds them)`);
   }
   if (members.length > 0) lines.push("", ...memberTable(members));
   return `${lines.join("\n")}\n`;

@@ -31,6 +31,8 @@ export type CheckRange =
 /** A series of checks that together cover the database. Times are replicated times (T1). */
 export interface CheckPass {
   readonly beganMs: number;
+  /** That of its first check. Releases before 0.7.0 leave it out. */
+  readonly beganIndex?: number | undefined;
   /** Where it continues. */
   readonly next: RowCursor;
   /** The members that have agreed with the majority on each range so far. */
@@ -45,4 +47,6 @@ export interface CheckPlan {
   readonly pass?: CheckPass | undefined;
   /** By node id: when the last pass began in which the member agreed throughout. */
   readonly verifiedMs: Readonly<Record<number, number>>;
+  /** These members' copies from before `index` count as witnesses (V4). */
+  readonly confirmed?: { readonly members: readonly number[]; readonly index: number } | undefined;
 }

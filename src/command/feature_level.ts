@@ -13,7 +13,8 @@
  *       checks by ranges (V1); caches of any size; strict quotes
  *   5   Dust 0.5.0: apply version 5; named databases (D9)
  *   6   Dust 0.6.0: apply version 6; healing of single databases; request ids in the catalog
- *   7   Dust 0.7.0: change events with a future time expire in the order of the log
+ *   7   Dust 0.7.0: change events with a future time expire in the order of the log; page
+ *       checksums (S7)
  */
 import { FatalError } from "../base/errors.ts";
 
@@ -60,6 +61,9 @@ export const FEATURE_LEVEL_VECTOR_CODES = 6;
 
 /** The first level at which a change event with a future time does not keep the later ones. */
 export const FEATURE_LEVEL_FUTURE_EVENTS = 7;
+
+/** The first level at which a file may have page checksums, which an earlier release would not maintain. */
+export const FEATURE_LEVEL_CHECKSUMS = 7;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {

@@ -8,8 +8,9 @@
  */
 import { isCode } from "../base/errors.ts";
 import { crc32c } from "../base/crc32c.ts";
+import { checkedJson, readCheckedJson } from "../os/files/checked_json.ts";
 import { type FileSystem, joinPath, parentPath } from "../os/files/file_system.ts";
-import { readSmallFile, replaceSmallFile, TEMPORARY_SUFFIX } from "../os/files/small_file.ts";
+import { replaceSmallFile, TEMPORARY_SUFFIX } from "../os/files/small_file.ts";
 import { PREDECESSORS } from "../sqlite/build/lineage.ts";
 import type { Library } from "../sqlite/library.ts";
 import { recordMarkerPath } from "../state_machine/storage/state_folders.ts";
@@ -76,8 +77,8 @@ export function buildText(build: SqliteBuild | undefined): string {
 /** @returns undefined if there is no record, or if Dust 0.1.0 has run since it was written. */
 export async function readBuildRecord(place: RecordPlace): Promise<BuildRecord | undefined> {
   if (!(await place.fileSystem.exists(recordMarkerPath(place.path)))) return undefined;
-  const text = await readSmallFile(place.fileSystem, recordPath(place));
-  return text === undefined ? undefined : parseRecord(text);
+  const found = await readCheckedJson(place.fileSystem, recordPath(place));
+  return found === undefined ? undefined : parseRecord(found);
 }
 
 /**
@@ -89,7 +90,7 @@ export async function writeBuildRecord(
   { build, appliedMax }: BuildRecord & { readonly build: SqliteBuild },
 ): Promise<boolean> {
   const { fileSystem } = place;
-  const text = `${JSON.stringify({ format: FORMAT, ...build, appliedMax })}\n`;
+  const text = checkedJson({ format: FORMAT, ...build, appliedMax });
   const marker = recordMarkerPath(place.path);
   try {
     // The marker comes last, or a crash in between would make an outdated record count again.
@@ -117,16 +118,12 @@ function recordPath({ path }: RecordPlace): string {
   return joinPath(joinPath(path, "state"), NAME);
 }
 
-function parseRecord(text: string): BuildRecord {
-  const unknown: BuildRecord = { build: undefined, appliedMax: null };
-  try {
-    const { format, version, id, options, appliedMax } = Object(JSON.parse(text));
-    const isRecord = format === FORMAT && typeof version === "string" &&
-      typeof options === "string" && (id === null || typeof id === "string") &&
-      (appliedMax === null || Number.isSafeInteger(appliedMax));
-    return isRecord ? { build: { version, id, options }, appliedMax } : unknown;
-  } catch (error) {
-    if (error instanceof SyntaxError) return unknown;
-    throw error;
-  }
+function parseRecord(found: unknown): BuildRecord {
+  const { format, version, id, options, appliedMax } = Object(found);
+  const isRecord = format === FORMAT && typeof version === "string" &&
+    typeof options === "string" && (id === null || typeof id === "string") &&
+    (appliedMax === null || Number.isSafeInteger(appliedMax));
+  return isRecord
+    ? { build: { version, id, options }, appliedMax }
+    : { build: undefined, appliedMax: null };
 }

@@ -48,13 +48,17 @@ import {
   findStateIndex,
   openStateMachine,
 } from "../state_machine/storage/open_state.ts";
-import { generationPath } from "../state_machine/storage/state_folders.ts";
 import type { StateMachine } from "../state_machine/state_machine.ts";
 import { startWriterWorker } from "../state_machine/writer/thread/writer_thread.ts";
 import type { Logger } from "../telemetry/logger.ts";
 import { recoverCommitIndex } from "./commit_recovery.ts";
+import {
+  damageHandlers,
+  hasOtherVoters,
+  quarantine,
+  removeUnreadableFiles,
+} from "./damaged_state.ts";
 import { ReplayGuard } from "./replay_guard.ts";
-import { rewriteWal } from "./wal_rewrite.ts";
 import { membersByLog } from "./members_in_log.ts";
 
 export interface OpenDataOptions {
@@ -81,6 +85,8 @@ export interface OpenDataOptions {
   ) => Promise<SnapshotPoint | undefined>;
   /** Whether a removed member may archive its data and rejoin as a new member (M4). */
   readonly mayRejoin: boolean;
+  /** Whether a member may start without its default database, to be re-seeded (V2). */
+  readonly mayUsePlaceholder?: boolean;
   /** Whether a corrupt database may put this node in quarantine (V2) at its next start. */
   readonly mayQuarantine: () => Promise<boolean>;
   readonly onFatal: (error: unknown) => void;
@@ -152,11 +158,12 @@ async function openLocked(
   await fileSystem.makeDirectory(logOptions.directory);
   const isInitialized = await SegmentedLog.exists(logOptions);
   if (!isInitialized) await beginInitialization(fileSystem, path);
+  removeUnreadableFiles(options);
   const health = await HealthFile.open({ fileSystem, directory: joinPath(path, "state") });
   const replay = await ReplayGuard.open({ ...options, library });
   const isQuarantined = (): boolean => health.record.quarantine !== undefined;
   if (isInitialized && replay.isOtherBuild && !options.allowsCrossBuildReplay && !isQuarantined()) {
-    await assertNoReplay(options, { replay, library, logOptions });
+    await assertNoReplay(options, { replay, library, logOptions, health });
   }
   const log = isInitialized
     ? await openLog(options, () => SegmentedLog.open(logOptions))
@@ -178,7 +185,8 @@ async function openLocked(
 /** Reads the log on a file system that discards writes, so that a refused start changes nothing. */
 async function assertNoReplay(
   options: OpenDataOptions,
-  { replay, library, logOptions }: {
+  { replay, library, logOptions, health }: {
+    readonly health: HealthFile;
     readonly replay: ReplayGuard;
     readonly library: Library;
     readonly logOptions: LogOptions;
@@ -192,6 +200,15 @@ async function assertNoReplay(
     const { identity, snapshotPoint: { generation } } = log;
     const place = { ...options, dataDirectory: options.path, identity, generation };
     await replay.assertNoReplay(log, () => findStateIndex(library, place));
+  } catch (error) {
+    // The operator could not tell which build to start, and a copy needs no replay.
+    if (!(error instanceof FatalError && replay.isBuildUnknown && await hasOtherVoters(log))) {
+      throw error;
+    }
+    options.logger.error(
+      "The record of the SQLite build is unreadable; the node will be re-seeded",
+    );
+    await quarantine(health);
   } finally {
     await log.close();
   }
@@ -440,11 +457,6 @@ function quarantineThenCrash(
   runInBackground(marked.finally(() => onFatal(error)), onFatal);
 }
 
-/** Durably sets quarantine (V2): the next start serves no reads until the leader re-seeds it. */
-async function quarantine(health: HealthFile): Promise<void> {
-  await health.save({ ...health.record, quarantine: { index: 0, verdictIndex: 0 } });
-}
-
 /**
  * Handles a corrupt snapshot on disk when no in-memory database is available. In a cluster the node
  * is re-seeded from the leader; a single node must refuse to start.
@@ -482,9 +494,8 @@ async function openState(
 ): Promise<StateMachine> {
   const logger = options.logger.forComponent("state");
   const { generation } = log.snapshotPoint;
-  const file = generationPath({ dataDirectory: options.path, generation });
-  await rewriteWal(options.fileSystem, file);
   const stateMachine = await openStateMachine({
+    ...damageHandlers({ mayUsePlaceholder: false, ...options, logger, log, health }),
     dataDirectory: options.path,
     mode: options.mode,
     ramDirectory: options.ramDirectory,

@@ -32,7 +32,10 @@ export interface ReportedMember {
  */
 export async function membersByLog(
   log: SegmentedLog | undefined,
-  state: { readonly identity: StateIdentity; readonly appliedIndex: number },
+  state: {
+    readonly identity: Pick<StateIdentity, "configuration" | "members">;
+    readonly appliedIndex: number;
+  },
 ): Promise<{ members: readonly ReportedMember[]; voters: readonly (readonly number[])[] }> {
   let configuration = decodeConfiguration(state.identity.configuration) ?? EMPTY_CONFIGURATION;
   let table = state.identity.members;

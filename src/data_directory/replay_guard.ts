@@ -65,6 +65,10 @@ export class ReplayGuard {
     return this.#record !== undefined && !mayReplay(this.#options.library, this.#record.build);
   }
 
+  get isBuildUnknown(): boolean {
+    return this.#record !== undefined && this.#record.build === undefined;
+  }
+
   /**
    * Checks a start with another build without changing anything. `findStateIndex` gives the applied
    * index of the database that the start would use.

@@ -21,6 +21,7 @@ import {
   makeTestNode,
   MemoryLog,
   MemoryStateMachine,
+  NO_NAMED,
   QUIET_PEERS,
   settle,
   writePayload,
@@ -29,11 +30,15 @@ import { StalledReads } from "./read/stalled_reads.ts";
 import { AppliedWaiters } from "./read/applied_waiters.ts";
 
 /** A database on a real node, or on a fake one that is not quarantined. */
-function databaseOn(node: object, others: object): Database {
+function databaseOn(
+  node: object,
+  others: { readonly stateMachine?: object; readonly [name: string]: unknown },
+): Database {
   const parts = node instanceof Node
     ? node
     : asNodeParts(Object.assign(node, { assertReadable: () => {} }));
-  return new Database(() => ({ ...parts, ...others }) as unknown as OpenedNode);
+  const stateMachine = Object.assign(others.stateMachine ?? {}, { named: NO_NAMED });
+  return new Database(() => ({ ...parts, ...others, stateMachine }) as unknown as OpenedNode);
 }
 
 /**

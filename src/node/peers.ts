@@ -328,6 +328,7 @@ export class Peers implements PeersPort {
     const path = this.#received.get(wanted);
     assert(path !== undefined, "Peers.stage: no content");
     this.#received.delete(wanted);
+    await this.#options.health.markCopy(wanted);
     const staged = await this.#stateMachine.stageFile(path, this.#options.health);
     assert(staged.index === wanted, "Peers.stage: the snapshot has another index");
     this.keptOwnFiles = staged.keepsOwnFiles === true;

@@ -240,6 +240,8 @@ export interface NamedDatabase {
   lastIndex: number;
   /** Of the pages in use after that entry; 0 unless it had a quota then. It differs between nodes. */
   sizeBytes: number;
+  /** Whether its file has page checksums (S7). */
+  hasChecksums?: boolean;
 }
 
 /** What a run of entries has done to one database, in a cluster with named ones. */
@@ -250,6 +252,8 @@ export interface DatabaseWrite {
   readonly resultChain?: string | undefined;
   readonly tables: WrittenTables;
   readonly sizeBytes: number;
+  /** Set only if it has changed. */
+  readonly hasChecksums?: boolean;
 }
 
 /** A named database whose file is damaged or missing on this node (healing, V3). */
@@ -259,8 +263,21 @@ export interface DatabaseFault extends Pick<NamedDatabase, "id" | "name"> {
   readonly hasNoCopy: boolean;
 }
 
+/** Damage to the default database, until its file is replaced. */
+export interface DefaultDamagePort {
+  /** Undefined if none is known. */
+  readonly cause: string | undefined;
+  readonly hasFailedRequest: boolean;
+  /** Whether it is damaged, and another member may re-seed it. */
+  readonly isHealing: boolean;
+  onSourceFound(): void;
+  /** @param alone is set if this node has no other members, and may abort the entries after an index. */
+  onNoSource(alone: { readonly abortsAfter: number } | undefined): void;
+}
+
 /** The named databases as of the applied index. */
 export interface NamedList {
+  readonly defaultDamage: DefaultDamagePort;
   /** Whether the node has ever applied the creation of one. */
   readonly hasCatalog: boolean;
   /** No later entry has written one, or changed the list. */
@@ -354,8 +371,11 @@ export interface CostlyWork {
   readonly timeMs: number;
 }
 
-/** What a node lacks to run an entry. It is then past a limit at which the entry is abortable. */
-export type Shortage = "memory" | "disk";
+/**
+ * What a node lacks to run an entry. It is then past a limit at which the entry is abortable, or it is
+ * alone and needs a damaged page.
+ */
+export type Shortage = "memory" | "disk" | "page";
 
 /**
  * An entry that does not run before its decision: a poison entry (A4b), a large VACUUM, or a long
@@ -397,9 +417,9 @@ export interface ApplyOutcome {
    */
   readonly diskFull: boolean;
   /**
-   * True when the live file is about to move, which requires that no batch is in flight. The caller
-   * lets those return and then continues after `appliedIndex`, as after `diskFull`, but keeps
-   * accepting writes.
+   * True when the live file is about to move or to be replaced, which requires that no batch is in
+   * flight. The caller lets those return and then continues after `appliedIndex`, as after `diskFull`,
+   * but keeps accepting writes.
    */
   readonly mustDrain?: boolean;
   /** The writer's time for the batch, in whole milliseconds. */
@@ -620,6 +640,8 @@ export interface IntegrityPort {
    * Absent with a system SQLite, which cannot compute digests.
    */
   comparison?(index: LogIndex): Promise<StateDigest | undefined>;
+  /** Whether an empty database stands in for one that cannot be opened. No entry may be applied to it. */
+  readonly isPlaceholder?: boolean;
   /** The tables that may have been written since the last call. */
   takeWritten?(): WrittenTables;
   /** The named databases that were written last, since the last call. One check can cover them. */
@@ -630,11 +652,6 @@ export interface IntegrityPort {
    * only by the consistency check.
    */
   scan(): Promise<StateScan | undefined>;
-  /**
-   * Exits the process because the live file is corrupt. The next start re-seeds from the leader
-   * (quarantine, V2).
-   */
-  discardState(damage: string): void;
 }
 
 export type QueryOutcome =
@@ -690,6 +707,8 @@ export interface StateScan {
 
 /** The digest of a replica, for the consistency check (V1). */
 export interface StateDigest {
+  /** Set in the report of a member with a copy that no full comparison has confirmed (V4). */
+  readonly isCopy?: boolean | undefined;
   readonly index: LogIndex;
   /** Covers the results of all entries (hash chains, S3). */
   readonly resultChain: string;
@@ -722,6 +741,7 @@ export interface StateMachineStats {
   /** Index of the last entry that changed the database. */
   readonly lastWriteIndex: number;
   readonly foreignKeys: boolean;
+  readonly hasChecksums: boolean;
 }
 
 /** One client's stream of changes or results. It holds no messages: a client that reads slowly gets them later. */

@@ -18,6 +18,7 @@ import type { OpenedNode } from "../node/database.ts";
 import { type ForwardedWork, Forwarding, type LeaderCalls } from "../node/forwarding/forwarding.ts";
 import type { Healer } from "../node/healing/healer.ts";
 import { faultsText } from "../node/healing/healing_status.ts";
+import { DamageWatch } from "../node/integrity/damage_watch.ts";
 import { LogScrubber } from "../node/integrity/log_scrubber.ts";
 import type { Quarantine } from "../node/integrity/quarantine.ts";
 import { ReplicaHealth } from "../node/integrity/replica_health.ts";
@@ -191,7 +192,7 @@ export class ClusterNode {
     });
     this.healer = healer;
     this.scrubber = makeScrubber(parts, this.compaction);
-    this.stateScrubber = makeStateScrubber(parts, this.compaction, quarantine);
+    this.stateScrubber = makeStateScrubber(parts, this.compaction);
 
     this.commitStall = makeCommitStall(parts);
     this.catchUp = makeCatchUpProgress(parts);
@@ -216,6 +217,7 @@ export class ClusterNode {
       this.commitStall,
       this.catchUp,
       watch,
+      makeDamageWatch(parts, quarantine),
       quarantine,
       loads,
       healer,
@@ -449,17 +451,34 @@ function makeScrubber(parts: Parts, compaction: Compaction): LogScrubber {
   });
 }
 
-function makeStateScrubber(
-  parts: Parts,
-  compaction: Compaction,
-  quarantine: Quarantine,
-): StateScrubber {
-  const { config, stateMachine, writes, members, clock, logger, onFatal } = parts;
+const CORRUPTION_FOUND = "Database file corruption detected";
+const CORRUPTION_GONE = "Database file is intact again";
+
+function makeDamageWatch(parts: Parts, quarantine: Quarantine): DamageWatch {
+  const { stateMachine, status, members, health, log, logger, onFatal } = parts;
+  return new DamageWatch({
+    status,
+    members,
+    health,
+    quarantine,
+    onFatal,
+    damage: stateMachine.named.defaultDamage,
+    replayedIndex: log.lastIndex,
+    onChanged: (damage) =>
+      damage === undefined
+        ? logger.warn(CORRUPTION_GONE)
+        : logger.error(CORRUPTION_FOUND, { damage }),
+  });
+}
+
+function makeStateScrubber(parts: Parts, compaction: Compaction): StateScrubber {
+  const { config, stateMachine, writes, clock, logger, onFatal } = parts;
+  const { named } = stateMachine;
   return new StateScrubber({
     clock,
     onFatal,
     verifiedAgeMs: () => stateMachine.verifiedAgeMs,
-    namedDamage: () => faultsText(stateMachine.named.faults()),
+    liveDamage: () => named.defaultDamage.cause ?? faultsText(named.faults()),
     scan: () => stateMachine.scan(),
     replaceCopy: async () => {
       if (await compaction.snapshotOnRequest()) return;
@@ -467,11 +486,13 @@ function makeStateScrubber(
       await writes.barrier();
       await compaction.snapshotOnRequest();
     },
-    discardState: (damage) => stateMachine.discardState(damage),
-    mayDiscardState: async () => members.others.length > 0 && await quarantine.mayDiscardState(),
+    onLiveScanned: (cause) =>
+      cause === undefined
+        ? named.defaultDamage.clear()
+        : named.onDamage({ ...named.fileOf(), cause }),
     intervalMs: config.storage.scrubIntervalMs,
-    onFound: (damage) => logger.error("Database file corruption detected", { damage }),
-    onRepaired: () => logger.warn("Database file is intact again"),
+    onFound: (damage) => logger.error(CORRUPTION_FOUND, { damage }),
+    onRepaired: () => logger.warn(CORRUPTION_GONE),
   });
 }
 

@@ -1,4 +1,5 @@
 /** The number of named databases and the size of their files, for /status and /metrics. */
+import type { StateMachineStats } from "../node/ports.ts";
 import type { Clock } from "../os/clock.ts";
 import type { NamedDatabases } from "../state_machine/catalog/named_databases.ts";
 import { gauge } from "../telemetry/prometheus.ts";
@@ -26,9 +27,19 @@ export class NamedTotals {
     return { count: this.#named.list().length, size: await this.#currentBytes() ?? null };
   }
 
-  async metricsText(): Promise<string> {
+  /** The databases without page checksums (S7), including the default one. */
+  countUnchecked(defaultStats: Pick<StateMachineStats, "hasChecksums">): number {
+    return [defaultStats, ...this.#named.list()].filter((each) => !each.hasChecksums).length;
+  }
+
+  async metricsText(stats: StateMachineStats): Promise<string> {
     const sizeBytes = await this.#currentBytes();
     return gauge("dust_named_databases", this.#named.list().length, "Named databases") +
+      gauge(
+        "dust_databases_without_checksums",
+        this.countUnchecked(stats),
+        "Databases whose pages have no checksums",
+      ) +
       (sizeBytes === undefined ? "" : gauge(
         "dust_named_databases_bytes",
         sizeBytes,

@@ -158,7 +158,7 @@ export class NodeStart {
       path: config.dataDirectory,
       isReadOnly: config.cluster.isReadOnly,
       maxWriteMs: config.raft.maxWriteMs,
-      openData: () => this.#open(undefined),
+      openData: () => this.#open(undefined, { isForRecovery: true }),
       openPort: async ({ log }, round) => {
         assertPeerPortAllowed(config);
         const port = this.#makePort(log.identity, round);
@@ -173,7 +173,7 @@ export class NodeStart {
     return winner;
   }
 
-  #open(winner: Winner | undefined): Promise<OpenedData> {
+  #open(winner: Winner | undefined, { isForRecovery = false } = {}): Promise<OpenedData> {
     const { config, discovery, fileSystem, clock, entropy, logger, sqliteLibrary } = this.#parts;
     return openDataDirectory({
       ...config.storage,
@@ -187,6 +187,7 @@ export class NodeStart {
       initialization: (incarnation) => this.#initialize(incarnation, winner),
       restore: (snapshotPoint, clusterId) => this.#restore(snapshotPoint, clusterId),
       mayRejoin: discovery.isConfigured || winner !== undefined,
+      mayUsePlaceholder: !isForRecovery,
       mayQuarantine: async () => await this.#cluster?.replicas.quarantine.mayBegin() ?? true,
       onFatal: crash,
     });

@@ -4,6 +4,7 @@
  * The extended code decides: CORRUPT_VTAB is a misuse of FTS5, whereas CORRUPT stops the node.
  */
 import { OperatingError } from "../base/errors.ts";
+import { type Library, readCString } from "./library.ts";
 
 /** The result codes that Dust uses by name. sqlite.org/rescode.html lists the rest. */
 export const ResultCode = {
@@ -40,7 +41,15 @@ export const ResultCode = {
   IOERR_SHORT_READ: 522,
   IOERR_WRITE: 778,
   IOERR_SHMSIZE: 4874,
+  IOERR_DATA: 8202,
+  IOERR_CORRUPTFS: 8458,
 } as const;
+
+/** SQLite's own message for both is "disk I/O error". */
+const BAD_PAGE_MESSAGES: ReadonlyMap<number, string> = new Map([
+  [ResultCode.IOERR_DATA, "a page does not match its checksum"],
+  [ResultCode.IOERR_CORRUPTFS, "the disk cannot read a page"],
+]);
 
 /**
  * How to handle an error:
@@ -90,17 +99,28 @@ export class SqliteError extends OperatingError {
   readonly offset: number;
 
   constructor(extendedCode: number, message: string, offset = -1) {
-    super("internal", message);
+    super("internal", BAD_PAGE_MESSAGES.get(extendedCode) ?? message);
     this.extendedCode = extendedCode;
     this.offset = offset;
+  }
+
+  /** For a call that leaves no message on its connection. */
+  static ofCode({ symbols }: Library, code: number): SqliteError {
+    return new SqliteError(code, readCString(symbols.sqlite3_errstr(code)) ?? "");
   }
 
   get class(): ErrorClass {
     return classifyError(this.extendedCode);
   }
 
+  /** Whether a page has failed its checksum (S7) or the disk. Unlike CORRUPT, no bug in a statement can cause that. */
+  get isBadPage(): boolean {
+    return BAD_PAGE_MESSAGES.has(this.extendedCode);
+  }
+
   /** Whether the file is corrupt or not a database. */
   get isCorruption(): boolean {
+    if (this.isBadPage) return true;
     const code = this.extendedCode & 0xff;
     return this.class === "fatal" && (code === ResultCode.CORRUPT || code === ResultCode.NOTADB);
   }

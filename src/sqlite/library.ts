@@ -18,6 +18,20 @@ const FN = "function";
 const SYMBOLS = {
   memcpy_out: { name: "memcpy", parameters: [BUF, PTR, I32], result: "void" },
   memcpy_in: { name: "memcpy", parameters: [PTR, BUF, I32], result: "void" },
+  dust_begin_copy: { parameters: [PTR, PTR, I32, BUF], result: "void", optional: true },
+  dust_begin_with_checksums: { parameters: [PTR, BUF], result: "void", optional: true },
+  dust_choose_crc_code: { parameters: [I32], result: I32, optional: true },
+  dust_copy_header: { parameters: [PTR, PTR, BUF], result: "void", optional: true },
+  dust_copy_root: { parameters: [PTR, PTR, "u32", BUF], result: "void", optional: true },
+  dust_copy_tree: { parameters: [PTR, "u32", PTR, "u32", BUF], result: "void", optional: true },
+  dust_find_damaged_page: {
+    parameters: [BUF, I32, I32, "u32", "u32"],
+    result: "u32",
+    optional: true,
+  },
+  dust_has_checksums: { parameters: [PTR], result: I32, optional: true },
+  dust_is_marked: { parameters: [BUF], result: I32, optional: true },
+  dust_vacuum_adds_checksums: { parameters: [PTR], result: "void", optional: true },
   dust_cache_miss: { parameters: [], result: I32, optional: true },
   dust_open_reader: {
     parameters: [BUF, BUF, I32, BUF],
@@ -118,6 +132,7 @@ const SYMBOLS = {
   sqlite3_db_status: { parameters: [PTR, I32, BUF, BUF, I32], result: I32 },
   sqlite3_drop_modules: { parameters: [PTR, BUF], result: I32, optional: true },
   sqlite3_errmsg: { parameters: [PTR], result: PTR },
+  sqlite3_errstr: { parameters: [I32], result: PTR },
   sqlite3_error_offset: { parameters: [PTR], result: I32, optional: true },
   sqlite3_extended_errcode: { parameters: [PTR], result: I32 },
   sqlite3_finalize: { parameters: [PTR], result: I32 },

@@ -2,7 +2,7 @@
 import { assert } from "../base/assert.ts";
 import { runInBackground } from "../base/background.ts";
 import { type LogIndex, logIndex, term } from "../base/ids.ts";
-import { databaseOf } from "../command/database_id.ts";
+import { databaseOf, DEFAULT_DATABASE } from "../command/database_id.ts";
 import { FEATURE_LEVEL_HEALING } from "../command/feature_level.ts";
 import type { Repair } from "../node/healing/copies_port.ts";
 import type {
@@ -139,7 +139,7 @@ export class Applier {
   }
 
   readonly #outcomeOf = (reply: AppliedReply): ApplyOutcome => {
-    const { state, blocked } = reply;
+    const { state, blocked, damage } = reply;
     if (state.index !== this.applied.index) {
       this.applied = appliedState(state, this.applied);
       this.costs.record(state.index, reply.costMs);
@@ -162,8 +162,19 @@ export class Applier {
       ...reply.awaitedDatabase !== undefined && { awaitedDatabase: reply.awaitedDatabase },
       ...reply.answers.lengths.length > 0 && { costMs: reply.costMs },
       ...this.#current.spill.outcome(this.#current.live, reply),
+      ...damage !== undefined && this.#onDamage(damage),
     };
   };
+
+  /** The next entry needs a damaged page. It comes again after a pause, until a copy replaces the file. */
+  #onDamage(cause: string): Partial<ApplyOutcome> {
+    const { named } = this.#options;
+    const index = logIndex(this.applied.index + 1);
+    named.failRequest(DEFAULT_DATABASE, cause);
+    return named.defaultDamage.mayAbort(index)
+      ? { blocked: { state: "blocked", index, shortage: "page" } }
+      : { mustDrain: true };
+  }
 
   #followCatalog(reply: Pick<AppliedReply, "changes" | "writes">): void {
     const { named, onFatal, current: { database, threads, live } } = this.#options;
@@ -223,7 +234,10 @@ export class Applier {
   }
 
   decision(decision: Decision): void {
-    if (decision.decision === "abort") this.#options.crashes.onAborted(decision.index);
+    if (decision.decision === "abort") {
+      this.#options.crashes.onAborted(decision.index);
+      this.#options.named.defaultDamage.onAborted(decision.index);
+    }
     this.#options.pending.onDecision(decision);
     this.#notifyWriter((writer) => this.#options.pending.notify(writer));
   }
@@ -262,6 +276,7 @@ export class Applier {
       queriesInFlight: this.#current.threads.pool.inFlight,
       lastWriteIndex: stats.lastWriteIndex,
       foreignKeys: stats.foreignKeys,
+      hasChecksums: stats.hasChecksums,
     };
   }
 

@@ -13,6 +13,7 @@ import type { LiveState } from "./live_state.ts";
 import { OpenDatabase } from "./open_database.ts";
 import type { OutsideReaders } from "./reader/shared_file.ts";
 import type { PendingWrite } from "./runaway/pending_write.ts";
+import { readGenesis } from "./storage/placeholder.ts";
 import { emptyRamFolder } from "./storage/ram_folders.ts";
 import { Spill } from "./storage/spill.ts";
 import { generationPath } from "./storage/state_folders.ts";
@@ -111,7 +112,10 @@ export class CurrentDatabase {
     return this.#switch(async () => {
       await this.spill.settle(this.live, {});
       const catalog = await this.#options.named.activate({ dataDirectory, generation });
-      return { ...(await reseed?.(generation) ?? { path }), generation, catalog };
+      const place = await reseed?.(generation) ?? { path };
+      const { isPlaceholder, library } = this.live;
+      const genesis = isPlaceholder ? readGenesis(library, path) : this.live.genesis;
+      return { ...place, generation, catalog, isPlaceholder: false, ...genesis && { genesis } };
     });
   }
 

@@ -4,7 +4,7 @@ import { fileExists } from "../os/files/deno_plain_file.ts";
 import { ResultCode, SqliteError } from "../sqlite/errors.ts";
 import type { DatabaseFile } from "./catalog/catalog_paths.ts";
 
-/** A finding about a named database, as plain data. */
+/** A finding about a database, as plain data. */
 export interface FileDamage extends DatabaseFile {
   readonly cause: string;
   /** Whether a client's request has met it, and not a check. */
@@ -35,6 +35,12 @@ export function damageIn(error: unknown): string | undefined {
   if (!(error instanceof SqliteError)) return undefined;
   if (error.extendedCode === ResultCode.IOERR_SHORT_READ) return TRUNCATED_FILE;
   return error.isCorruption ? error.message : undefined;
+}
+
+/** Like `damageIn`, but only for a page that has failed its checksum (S7) or the disk. */
+export function badPageIn(error: unknown): string | undefined {
+  if (error instanceof FatalError) return badPageIn(error.cause);
+  return error instanceof SqliteError && error.isBadPage ? error.message : undefined;
 }
 
 /** Like `damageIn`. @throws the error if it has another cause. */

@@ -27,6 +27,8 @@ export interface LiveState {
   readonly record?: StateRecord | undefined;
   /** The catalog at which the writer starts, if there is one. */
   readonly catalog?: CatalogRecord | undefined;
+  /** @see storage/placeholder.ts */
+  readonly isPlaceholder?: boolean;
   readonly replay?: ReplayScope | undefined;
   /** The cluster's genesis record (command/genesis.ts). */
   readonly genesis?: Uint8Array | undefined;

@@ -196,10 +196,10 @@ export class OpenDatabase {
     }
   }
 
-  /** Corruption of the default database is fatal in any thread: the next start must not use the file. */
+  /** Notes damage that a copy of the default database has met. @returns the error for the caller. */
   #reported(error: unknown): unknown {
-    if (error instanceof FatalError && error.isStateDamaged) this.#options.onFatal(error);
-    return error;
+    if (!(error instanceof FatalError && error.isStateDamaged)) return error;
+    return this.#options.named.failRequest(DEFAULT_DATABASE, error.message);
   }
 
   /** Copies the databases as of one entry (D10). @throws {OperatingError} */

@@ -65,7 +65,9 @@ export class Readers implements ReadersPort {
       }
       return this.#named.hasCatalog ? withIndexAtLeast(done, appliedIndex) : done;
     } catch (error) {
-      if (isCode(error, "quarantined")) throw this.#named.refusal(request.database) ?? error;
+      if (isCode(error, "quarantined")) {
+        throw named ? this.#named.refusal(named.id) ?? error : this.#named.defaultDamage.failure;
+      }
       // A switch has aborted the query. It runs again, unless its body went to the old thread.
       const isSwitch = this.#gate.isClosed || named !== this.#named.find(request.database);
       const isAborted = isSwitch && !this.#isClosed() && isCode(error, "not_ready");

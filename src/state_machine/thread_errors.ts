@@ -23,14 +23,9 @@ export function asRefusal(caught: unknown): OperatingError {
     : new OperatingError("internal", messageOf(caught));
 }
 
-/**
- * Rethrows an error of a reader that must stop the node. A reader has changed nothing, so that is
- * only corruption. Any other surprise fails just its query.
- * @returns the error for that query.
- */
+/** A reader has changed nothing, so a surprise fails just its query. @returns the error for that query. */
 export function readFailure(caught: unknown): unknown {
   const error = caught instanceof SqliteError ? sqliteFailed("read", caught) : caught;
   if (!(error instanceof FatalError)) return error;
-  if (error.isStateDamaged) throw error;
   return Object.assign(new Error(error.message), { stack: error.stack });
 }

@@ -25,6 +25,14 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "a paused voter and a paused read replica miss a load, and copy the leader's database (S6)",
     ],
   },
+  S7: {
+    what: "Page checksums: a damaged page is found when it is read",
+    tests: [
+      "plain SQLite opens and changes a backup, and a load gives any file checksums (S7)",
+      "a single node refuses what needs a damaged page, names the database, and takes a restore (S7)",
+      "a member with a damaged page gives right answers, and heals without an exit (S7)",
+    ],
+  },
   M1: {
     what: "Unique node ids: they come from a replicated counter and are never reused",
     tests: [
@@ -166,6 +174,13 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "a single node serves the other databases, names the damaged one, and restores or drops it (V3)",
       "apply waits at the entry of a missing database, and refuses a copy that lacks a passed entry (V3)",
       "of the databases that a snapshot lacks, the receiver keeps those that it has in full (V3, D10)",
+    ],
+  },
+  V4: {
+    what: "Witnesses: a node and its copies count once, until a full comparison confirms them",
+    tests: [
+      "A node and its copies outvote nobody, and independent members still do (V4)",
+      "a leader with an outdated page and its copy do not outvote the good member (V4)",
     ],
   },
   X1: {

@@ -23,6 +23,12 @@ export const EXCEPTIONS: readonly Exception[] = [
   },
   {
     rule: "package",
+    path: "tests/damage/plain_file.ts",
+    count: 1,
+    reason: "An independent reference, which opens only its own copies",
+  },
+  {
+    rule: "package",
     path: "tests/databases/replay_test.ts",
     count: 1,
     reason: "An independent reference, which opens no file",
@@ -44,6 +50,12 @@ export const EXCEPTIONS: readonly Exception[] = [
     path: "src/state_machine/storage/spill.ts",
     count: 1,
     reason: "Copies the -wal after the last connection is closed",
+  },
+  {
+    rule: "database-file",
+    path: "src/state_machine/storage/lost_frames.ts",
+    count: 2,
+    reason: "Reads the -wal and the -shm at a start, before any connection is opened",
   },
   {
     rule: "database-file",

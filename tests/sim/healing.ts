@@ -149,21 +149,29 @@ function converges(world: World, clients: Clients, advance: Advance): boolean {
  * Whether the states never diverged, or a majority of all voters holds the same state, so that
  * diverged replicas can be identified. A node that is quarantined or needs a snapshot does not
  * count, whatever its file holds: it never reaches an index at which states are compared, and the
- * consistency check (V1) allows no snapshot while the correct state is unknown.
+ * consistency check (V1) allows no snapshot while the correct state is unknown. A majority that may be one
+ * node and its copies proves nothing (V4).
  */
 function isTold(world: World): boolean {
   if (!world.hasDiverged) return true;
   const { voters } = world.configuration;
   const firstIndex = firstIndexOfLeader(world);
-  const taints = new Map<number, number>();
-  for (const id of voters) {
+  const comparable = allMembers(world.configuration).flatMap((id) => {
     const machine = world.machines.get(id);
     const state = machine?.process?.database?.state;
-    if (isGone(world, id) || machine?.isQuarantined === true) continue;
-    if (state === undefined || state.index + 1 < firstIndex) continue;
-    taints.set(state.taint, (taints.get(state.taint) ?? 0) + 1);
-  }
-  return [...taints.values()].some((count) => count * 2 > voters.length);
+    if (isGone(world, id) || machine?.isQuarantined === true) return [];
+    if (state === undefined || state.index + 1 < firstIndex) return [];
+    const isCopy = machine?.process?.replicas?.isCopy === true;
+    return [{ isVoter: voters.includes(id), taint: state.taint, isCopy }];
+  });
+  const groups = [...Map.groupBy(comparable, ({ taint }) => taint).values()];
+  const majority = groups.find((group) =>
+    group.filter(({ isVoter }) => isVoter).length * 2 > voters.length
+  );
+  const witnesses = (group: typeof comparable) =>
+    Math.max(1, group.filter(({ isCopy }) => !isCopy).length);
+  return majority !== undefined &&
+    groups.every((group) => group === majority || witnesses(group) < witnesses(majority));
 }
 
 /** The first index from which the leader can replicate its log. */

@@ -89,6 +89,10 @@ export class SimReplicas {
       },
       onDiverged: (found) => this.quarantine.begin(found),
       onMissed: (count) => world.trace.note("not_compared", own, [count]),
+      onCopyConfirmed: (index) => {
+        world.isTaintConfirmed ||= process.database?.state.taint !== 0;
+        this.quarantine.onCopyConfirmed(index);
+      },
       onUndecided: () => world.count("undecided"),
       onFatal,
     });
@@ -98,10 +102,21 @@ export class SimReplicas {
     node.observers.push(this.quarantine);
   }
 
-  /** Quarantine (V2) must never cover a majority of the voters that this node knows of. */
+  get isCopy(): boolean {
+    return this.#parts.health.record.copyIndex !== undefined;
+  }
+
+  /**
+   * Quarantine (V2) must never cover a majority of the voters that this node knows of. Nor may copies of a
+   * wrong state outvote the right one (V4), unless all voters have agreed on that state before.
+   */
   #inspectQuarantined(): void {
-    const { world, node } = this.#parts;
+    const { world, node, process } = this.#parts;
     const { voters, votersOutgoing } = node.loop.members.configuration;
+    const isRight = process.database?.state.taint === 0 && !world.isTaintConfirmed;
+    if (isRight && voters.includes(process.machine.id)) {
+      world.judge.fail(`node ${process.machine.id} has the right state, and is outvoted`);
+    }
     for (const set of [voters, votersOutgoing]) {
       const out = set.filter((id) => world.machines.get(id)?.isQuarantined === true);
       if (set.length === 0 || out.length * 2 < set.length) continue;

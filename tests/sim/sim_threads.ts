@@ -28,6 +28,7 @@ export const STATS: WriterStats = {
   pages: { total: 0, free: 0, bytesEach: 4096 },
   lastWriteIndex: 0,
   foreignKeys: false,
+  hasChecksums: false,
   resultChain: "",
   lastTimeMs: 0,
   hasFreeSpace: true,

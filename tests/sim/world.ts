@@ -51,6 +51,8 @@ export class World implements Disposable {
   isHealingSlow = false;
   /** Whether divergence has been injected into any replica. */
   hasDiverged = false;
+  /** Whether a copy of a diverged state has come to count as a witness (V4). */
+  isTaintConfirmed = false;
   /** Makes the next write need a run/abort decision. */
   isHeavyNext = false;
   /** Entries that may be long and are known to terminate. */

@@ -33,7 +33,7 @@ import {
   type RestoredState,
 } from "../../recovery/history_replay.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
-import { eraseDeletedContent } from "../../state_machine/load/deleted_content.ts";
+import { rewriteFile } from "../../state_machine/load/file_rewrite.ts";
 import { JobControl } from "../../state_machine/load/prepare_messages.ts";
 import { WorkFile } from "../../state_machine/load/work_file.ts";
 import type { ClientRun } from "../client/client_command.ts";
@@ -108,8 +108,9 @@ async function eraseDeleted({ path }: ScratchFile): Promise<void> {
   const sqlite = await prepareLibrary({ path: undefined, signal: new AbortController().signal });
   const { library } = assertDefined(sqlite, "eraseDeleted: no library");
   try {
-    eraseDeletedContent(
+    rewriteFile(
       new WorkFile({ library, path, control: new JobControl(), nowMs: () => performance.now() }),
+      { hasChecksums: true, isFork: true },
     );
   } catch (error) {
     throw error instanceof OperatingError ? new ClientError(`TMPDIR: ${error.message}`) : error;

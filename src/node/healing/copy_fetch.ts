@@ -4,6 +4,7 @@ import { OperatingError, unlessFailed } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../raft/types.ts";
+import type { ReplicaHealth } from "../integrity/replica_health.ts";
 import { type CallMember, LONG_CALL_MS, type Need } from "../load/load_calls.ts";
 import type { Loads } from "../load/loads.ts";
 import type { Node } from "../node.ts";
@@ -21,6 +22,7 @@ export interface CopyFetchOptions
     Pick<Node, "status" | "members" | "runExclusive">,
     Pick<CopySourceOptions, "stateMachine"> {
   readonly log: Pick<LogPort, "lastIndex" | "entryChain" | "snapshotPoint">;
+  readonly health: Pick<ReplicaHealth, "markCopy">;
   readonly call: CallMember;
   readonly loads: Pick<Loads, "serve">;
 }
@@ -95,6 +97,7 @@ export async function fetchFrom(
   const copy = await copies.receive(results, signal);
   try {
     await untilInLog(parts, copy, signal);
+    await parts.health.markCopy(parts.stateMachine.applied.index);
     if (await copies.repair(database, { kind: "install", fileIndex, ...copy })) return;
     throw new OperatingError("conflict", "The copy was outdated before it could be installed");
   } finally {

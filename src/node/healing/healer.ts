@@ -48,7 +48,7 @@ export interface HealingEvent {
 }
 
 export interface HealerOptions extends CopyFetchOptions, Pick<Node, "apply" | "leadership"> {
-  readonly health: Pick<ReplicaHealth, "mayRead" | "awaitsCopy">;
+  readonly health: Pick<ReplicaHealth, "mayRead" | "awaitsCopy" | "markCopy">;
   readonly quarantine: Pick<Quarantine, "begin" | "onLoadPossible">;
   readonly files: Pick<LoadPort, "stagedNames">;
   /** @see LeaderCalls.silentMs */

@@ -22,6 +22,7 @@ export class CheckPlanner {
   /** That of the last check, updated by its outcome. */
   #plan: CheckPlan = { verifiedMs: {} };
   #appliedMs = 0;
+  #appliedIndex: number | undefined;
   #recentMs = -Infinity;
 
   constructor(
@@ -44,7 +45,12 @@ export class CheckPlanner {
     return this.#plan.verifiedMs[member];
   }
 
-  next(nowMs: number, { isWhole }: { readonly isWhole: boolean }): CheckPlan {
+  next(nowMs: number, options: { readonly isWhole: boolean }): CheckPlan {
+    const { confirmed } = this.#plan;
+    return { ...this.#nextRange(nowMs, options), ...confirmed && { confirmed } };
+  }
+
+  #nextRange(nowMs: number, { isWhole }: { readonly isWhole: boolean }): CheckPlan {
     const { pass, verifiedMs } = this.#plan;
     if (isWhole) return { verifiedMs };
     // Never twice in a row, or the pass might not advance.
@@ -60,18 +66,21 @@ export class CheckPlanner {
     return { range: { kind: "next", from: pass?.next, sizeBytes: RANGE_BYTES }, pass, verifiedMs };
   }
 
-  onApplied(plan: CheckPlan | undefined, timeMs: number): void {
+  onApplied(plan: CheckPlan | undefined, timeMs: number, index?: number): void {
+    this.#appliedIndex = index;
     this.#plan = plan ?? { verifiedMs: this.#plan.verifiedMs };
     this.#appliedMs = timeMs;
   }
 
   /**
    * The last check has found a majority equal, and no difference.
-   * @returns whether a pass is in progress, which continues without waiting for the interval.
+   * @returns whether the next check should not wait for the interval: a pass goes on, or has confirmed copies.
    */
-  onAgreed(agreed: readonly NodeId[], { next, all }: {
+  onAgreed(agreed: readonly NodeId[], { next, all, confirms }: {
     readonly next: RowCursor | undefined;
     readonly all: readonly NodeId[];
+    /** Whether there are copies that a pass with these members confirms (V4). */
+    readonly confirms?: (members: readonly NodeId[]) => boolean;
   }): boolean {
     const { range, pass, verifiedMs: before } = this.#plan;
     if (range?.kind === "recent") return true;
@@ -82,7 +91,14 @@ export class CheckPlanner {
       const timeMs = next === undefined && members.includes(id) ? beganMs : before[id];
       if (timeMs !== undefined) verifiedMs[id] = timeMs;
     }
-    this.#plan = { range, pass: next && { beganMs, next, members }, verifiedMs };
-    return next !== undefined;
+    const index = pass === undefined ? this.#appliedIndex : pass.beganIndex;
+    const isConfirmed = next === undefined && index !== undefined && confirms?.(members) === true;
+    this.#plan = {
+      range,
+      pass: next && { beganMs, ...index !== undefined && { beganIndex: index }, next, members },
+      verifiedMs,
+      ...isConfirmed && { confirmed: { members, index } },
+    };
+    return next !== undefined || isConfirmed;
   }
 }

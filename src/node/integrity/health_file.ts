@@ -3,8 +3,9 @@
  * one line of JSON, replaced atomically. The record is node-local data (S4), so it is in neither
  * the database nor the log. Its property names are the keys on disk and must not change.
  */
+import { checkedJson, readCheckedJson } from "../../os/files/checked_json.ts";
 import { type FileSystem, joinPath } from "../../os/files/file_system.ts";
-import { readSmallFile, replaceSmallFile, TEMPORARY_SUFFIX } from "../../os/files/small_file.ts";
+import { replaceSmallFile, TEMPORARY_SUFFIX } from "../../os/files/small_file.ts";
 import { CLEAN_RECORD, type HealthRecord, type HealthStore } from "./replica_health.ts";
 
 const NAME = "replica";
@@ -37,38 +38,34 @@ export class HealthFile implements HealthStore {
     options: { readonly fileSystem: FileSystem; readonly directory: string },
   ): Promise<HealthFile> {
     const { fileSystem, directory } = options;
-    const text = await readSmallFile(fileSystem, joinPath(directory, NAME));
-    return new HealthFile(options, text === undefined ? CLEAN_RECORD : parseRecord(text));
+    const found = await readCheckedJson(fileSystem, joinPath(directory, NAME));
+    return new HealthFile(options, found === undefined ? CLEAN_RECORD : parseRecord(found));
   }
 
   async save(record: HealthRecord): Promise<void> {
     const path = joinPath(this.#directory, NAME);
-    await replaceSmallFile(this.#fileSystem, { path, text: `${JSON.stringify(record)}\n` });
+    await replaceSmallFile(this.#fileSystem, { path, text: checkedJson(record) });
     this.#record = record;
   }
 }
 
 /**
- * An unparsable record counts as quarantine. The node is then re-seeded, which only costs a copy.
+ * A damaged record counts as quarantine. The node is then re-seeded, which only costs a copy.
  */
-function parseRecord(text: string): HealthRecord {
+function parseRecord(found: unknown): HealthRecord {
   const unknown: HealthRecord = { cleanIndex: 0, quarantine: { index: 0, verdictIndex: 0 } };
-  let found: unknown;
-  try {
-    found = JSON.parse(text);
-  } catch (error) {
-    if (error instanceof SyntaxError) return unknown;
-    throw error;
-  }
   if (!isRecord(found) || !isIndex(found.cleanIndex)) return unknown;
   const { cleanIndex, quarantine } = found;
-  const upgrade = found.isUpgrading === true ? { isUpgrading: true } as const : {};
-  if (quarantine === undefined) return { cleanIndex, quarantine: undefined, ...upgrade };
+  const rest = {
+    ...found.isUpgrading === true && { isUpgrading: true } as const,
+    ...isIndex(found.copyIndex) && { copyIndex: found.copyIndex },
+  };
+  if (quarantine === undefined) return { cleanIndex, quarantine: undefined, ...rest };
   if (!isRecord(quarantine)) return unknown;
   const { index, verdictIndex } = quarantine;
   if (!isIndex(index) || !isIndex(verdictIndex)) return unknown;
   const load = quarantine.hasMissedLoad === true ? { hasMissedLoad: true } as const : {};
-  return { cleanIndex, quarantine: { index, verdictIndex, ...load }, ...upgrade };
+  return { cleanIndex, quarantine: { index, verdictIndex, ...load }, ...rest };
 }
 
 function isRecord(value: unknown): value is Record<string, unknown> {

@@ -39,12 +39,6 @@ const QUARANTINE_STEP_MS = 500;
 export const CENSUS_INTERVAL_MS = 5_000;
 
 /**
- * How long a leader waits before it discards a corrupt but readable database, so that followers in
- * the same situation go first.
- */
-const LEADER_DISCARD_DELAY_MS = 5_000;
-
-/**
  * Three election timeouts. After this long without a leader the node resumes apply, because it may
  * have to campaign (durable commit index, D2).
  */
@@ -56,7 +50,7 @@ export interface QuarantineOptions
   readonly health: ReplicaHealth;
   readonly store: HealthStore;
   readonly log: LogPort;
-  readonly stateMachine: SwitchPort & Pick<StateMachinePort, "applied">;
+  readonly stateMachine: SwitchPort & Pick<StateMachinePort, "applied" | "isPlaceholder">;
   readonly peers: Pick<Peers, "receivedState" | "stageReceived" | "keptOwnFiles">;
   readonly clock: Clock;
   /**
@@ -93,7 +87,7 @@ export type QuarantineStep =
 export class Quarantine implements NodeObserver {
   readonly #options: QuarantineOptions;
   #isSaved = true;
-  #isSaving = false;
+  #saving: Promise<void> | undefined;
   #isWorking = false;
   #nextMs = -Infinity;
   readonly #census: QuarantineCensus;
@@ -115,6 +109,7 @@ export class Quarantine implements NodeObserver {
       configuration: () => members.configuration,
       ask: options.isMemberQuarantined,
     });
+    health.markCopy = (index) => this.#markCopy(index);
     if (!health.isQuarantined) return;
     if (!health.mayKeepFiles) apply.hold();
     this.#leaderSeenMs = options.clock.monotonicMs();
@@ -143,14 +138,11 @@ export class Quarantine implements NodeObserver {
 
   /**
    * Whether this node may discard a corrupt database that is still serving. Only one node at a time
-   * may do so, and only while another is healthy. If several find corruption at once, the leader
-   * asks last. Always false in quarantine: the leader's copy is about to replace this database, and
-   * exiting would abort that transfer after every restart.
+   * may do so, and only while another is healthy. Always false in quarantine.
    */
   async mayDiscardState(): Promise<boolean> {
-    const { status, health, clock } = this.#options;
+    const { health } = this.#options;
     if (health.isQuarantined) return false;
-    if (status.isLeader) await clock.sleep(LEADER_DISCARD_DELAY_MS);
     await this.#census.poll();
     return this.#census.hasFreeReseedSource && !health.isQuarantined;
   }
@@ -203,6 +195,18 @@ export class Quarantine implements NodeObserver {
     onChanged({ kind: "left", index });
   }
 
+  async #markCopy(index: number): Promise<void> {
+    const { record } = this.#options.health;
+    this.#setRecord({ ...record, copyIndex: Math.max(record.copyIndex ?? 0, index) });
+    await this.#saving;
+  }
+
+  /** A full comparison that began at `index` has confirmed the copies before it (V4). */
+  onCopyConfirmed(index: number): void {
+    const { copyIndex = Infinity, ...record } = this.#options.health.record;
+    if (copyIndex < index) this.#setRecord(record);
+  }
+
   /** Stores whether an upgrade is in progress. This class is the health record's only writer. */
   setUpgrading({ isUpgrading }: { readonly isUpgrading: boolean }): void {
     this.#setRecord({ ...this.#options.health.record, isUpgrading: isUpgrading || undefined });
@@ -223,8 +227,9 @@ export class Quarantine implements NodeObserver {
     if (!this.#isSaved && nowMs >= this.#nextMs) this.#save();
     if (status.appliedIndex >= (health.record.quarantine?.index ?? Infinity)) this.onLoadPossible();
     if (!health.isQuarantined) return;
-    // After a missed load, apply cannot pass the load's entry.
-    const needsCopy = health.quarantineCause === "missed_load";
+    // Apply cannot pass the entry of a missed load, and a placeholder has no data to fall back on.
+    const needsCopy = health.quarantineCause === "missed_load" ||
+      this.#options.stateMachine.isPlaceholder === true;
     if (!needsCopy && !health.mayStayQuarantined(status.id, members.configuration)) {
       return this.#leaveWithoutReseed();
     }
@@ -263,9 +268,10 @@ export class Quarantine implements NodeObserver {
    * before the leadership transfer.
    */
   #pauseOrResumeApply(nowMs: number): void {
-    const { status, leadership, apply } = this.#options;
-    if (status.isLeader) return apply.release();
+    const { status, leadership, apply, stateMachine } = this.#options;
+    if (status.isLeader && !stateMachine.isPlaceholder) return apply.release();
     this.#leaderSeenMs = Math.max(this.#leaderSeenMs, leadership.leaderContactMs ?? -Infinity);
+    if (stateMachine.isPlaceholder) return;
     const isLeaderless = this.#isLeaderless(nowMs);
     // After a missed load, apply stops at its entry, and healing looks for the file from there.
     if (this.#options.health.mayKeepFiles || isLeaderless && !this.#isWorking) apply.release();
@@ -362,12 +368,11 @@ export class Quarantine implements NodeObserver {
   }
 
   #save(): void {
-    if (this.#isSaving) return;
-    this.#isSaving = true;
-    const saved = this.#saveNewest().finally(() => {
-      this.#isSaving = false;
+    if (this.#saving !== undefined) return;
+    this.#saving = this.#saveNewest().finally(() => {
+      this.#saving = undefined;
     });
-    runInBackground(saved, this.#options.onFatal);
+    runInBackground(this.#saving, this.#options.onFatal);
   }
 
   /**

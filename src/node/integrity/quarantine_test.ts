@@ -117,6 +117,7 @@ class Follower {
       onAlarm: (alarm: ReplicaAlarm) => this.said.push(`alarm ${alarm.kind}`),
       onDiverged: (found) => this.quarantine.begin(found),
       onMissed: (count) => this.said.push(`missed ${count}`),
+      onCopyConfirmed: (index) => this.quarantine.onCopyConfirmed(index),
       onUndecided: () => this.said.push("undecided"),
       onFatal,
     });

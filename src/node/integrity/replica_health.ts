@@ -27,6 +27,8 @@ export interface HealthRecord {
   readonly quarantine:
     | { readonly index: number; readonly verdictIndex: number; readonly hasMissedLoad?: true }
     | undefined;
+  /** The index at which a database came from another member, until a full comparison confirms it (V4). */
+  readonly copyIndex?: number | undefined;
   /** Set from the start of a rolling upgrade until the replicas are equal (mixed_builds.ts). */
   readonly isUpgrading?: true | undefined;
 }
@@ -63,6 +65,8 @@ export class ReplicaHealth {
   awaitsCopy = false;
   /** The last check result that has found another member to have diverged, but not this node; 0 for none. */
   divergenceIndex = 0;
+  /** Durably sets `copyIndex`. Call it before a file from another member is installed. quarantine.ts provides it. */
+  markCopy: (index: number) => Promise<void> = () => Promise.resolve();
   #record: HealthRecord;
   #isUndecided = false;
   #areSnapshotsBlocked = false;

@@ -24,6 +24,7 @@ import type { Node, NodeObserver } from "../node.ts";
 import type { StateDigest, StateMachinePort, WrittenTables } from "../ports.ts";
 import type { ReplicaCommand } from "./replica_entries.ts";
 import type { ReplicaHealth } from "./replica_health.ts";
+import { confirmsCopies, type Copies, countedDigests } from "./witnesses.ts";
 
 /** How long digests may keep failing before the operator is warned, and between warnings. */
 export const COMPARE_MISSED_MS_MAX = 180_000;
@@ -89,6 +90,8 @@ export interface ReplicaWatchOptions extends Pick<Node, "status" | "writes" | "m
   readonly onDiverged: (
     found: { readonly index: LogIndex; readonly verdictIndex: LogIndex },
   ) => void;
+  /** @see Quarantine.onCopyConfirmed */
+  readonly onCopyConfirmed: (index: number) => void;
   /** Called when no digest has a majority, except for results replayed after a restart. */
   readonly onUndecided: () => void;
   readonly onFatal: (error: unknown) => void;
@@ -184,7 +187,7 @@ export class ReplicaWatch implements NodeObserver {
     const awaited = ids.filter((id) => id === status.id || isAlive(id));
     const expected = awaited.filter((id) => !health.diverged.has(id));
     const evaluate = (reports: ComparisonReports["reports"]): ConsistencyResult =>
-      evaluateDigests(contentsOf(reports), configuration);
+      evaluateDigests(this.#counted(reports), configuration);
     const ended = this.#comparison.maybeEnd(nowMs, {
       members: ids,
       awaited,
@@ -208,7 +211,10 @@ export class ReplicaWatch implements NodeObserver {
 
   onReplicaCommand(index: LogIndex, command: ReplicaCommand): void {
     if (command.kind === "check_result") return this.#applyResult(index, command);
-    this.#planner.onApplied(command.plan, this.#options.writes.timeMs);
+    const { status, writes, onCopyConfirmed } = this.#options;
+    this.#planner.onApplied(command.plan, writes.timeMs, index);
+    const confirmed = command.plan?.confirmed;
+    if (confirmed?.members.includes(status.id)) onCopyConfirmed(confirmed.index);
     this.#plannedIndex = index;
     if (index > this.#replayedIndex) this.#compare(index);
   }
@@ -255,9 +261,11 @@ export class ReplicaWatch implements NodeObserver {
 
   async #takeDigest(index: LogIndex): Promise<void> {
     const { status, stateMachine, clock, report } = this.#options;
-    const digest = await stateMachine.comparison?.(index);
-    this.#comparison.ownEnded(index, clock.monotonicMs(), digest?.cpuMs);
-    if (digest === undefined) return this.#missed();
+    const own = await stateMachine.comparison?.(index);
+    this.#comparison.ownEnded(index, clock.monotonicMs(), own?.cpuMs);
+    if (own === undefined) return this.#missed();
+    const isCopy = this.#options.health.record.copyIndex !== undefined;
+    const digest = isCopy ? { ...own, isCopy } : own;
     this.#missedCount = 0;
     this.#missedMs = undefined;
     for (let attempt = 1; attempt <= REPORT_ATTEMPTS_MAX; attempt++) {
@@ -290,8 +298,8 @@ export class ReplicaWatch implements NodeObserver {
   #evaluateReports({ index, reports }: ComparisonReports): void {
     const { status, members, health, clock, builds } = this.#options;
     this.#last = { index, reportCount: reports.size, wallMs: clock.wallMs() };
-    const digests = contentsOf(reports);
-    const result = evaluateDigests(digests, members.configuration);
+    const [digests, counted] = [contentsOf(reports), this.#counted(reports)];
+    const result = evaluateDigests(counted, members.configuration);
     const isDiffering = new Set(digests.map(({ digest }) => digest)).size > 1;
     const chains = listed(reports, ({ resultChain }) => resultChain);
     if (isDiffering) this.#alarm({ kind: "differs", index, digests });
@@ -301,16 +309,24 @@ export class ReplicaWatch implements NodeObserver {
     const own = index === this.#plannedIndex ? reports.get(status.id) : undefined;
     if (this.#planner.isRanged && this.#needsWhole) return this.#comparison.skipInterval();
     if (own !== undefined && result.kind === "decided" && !isDiffering) {
-      const outcome = { next: own.next, all: allMembers(members.configuration) };
+      const [{ configuration }, copies] = [members, copiesIn(reports)];
+      const confirms = (agreed: readonly NodeId[]): boolean =>
+        agreed.some((id) => copies.has(id)) && confirmsCopies(agreed, { copies, configuration });
+      const outcome = { next: own.next, all: allMembers(configuration), confirms };
       if (this.#planner.onAgreed(result.healthy, outcome)) this.#comparison.skipInterval();
     }
-    const ordinary = health.isWorthCommitting(result) ? digests : undefined;
+    const ordinary = health.isWorthCommitting(result) ? counted : undefined;
     const conclusion = builds?.isUpgrading === true
       ? builds.conclude({ contents: digests, chains }, clock.monotonicMs())
       : ordinary;
     if (conclusion !== undefined) {
       this.#propose(encodeCommand({ kind: "check_result", index, digests: conclusion }));
     }
+  }
+
+  #counted(reports: ComparisonReports["reports"]): readonly MemberDigest[] {
+    const { configuration } = this.#options.members;
+    return countedDigests(contentsOf(reports), { copies: copiesIn(reports), configuration });
   }
 
   /**
@@ -372,6 +388,10 @@ export class ReplicaWatch implements NodeObserver {
 
 function contentsOf(reports: ReadonlyMap<NodeId, StateDigest>): readonly MemberDigest[] {
   return listed(reports, ({ content }) => content);
+}
+
+function copiesIn(reports: ReadonlyMap<NodeId, StateDigest>): Copies {
+  return new Set(reports.keys().filter((id) => reports.get(id)?.isCopy));
 }
 
 function listed(

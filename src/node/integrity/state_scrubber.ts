@@ -3,11 +3,7 @@
  * before a query or a restart needs it. The scan also compares indexes with their tables, which the
  * replicas' digests do not cover.
  *
- * A corrupt durable copy is replaced by a new one. A corrupt live file on disk stops the node if
- * the cluster has the same content; the next start re-seeds it from the leader (quarantine, V2). In
- * a single-node cluster, or while other nodes are re-seeding, the node reports the corruption and
- * keeps running. Intact data stays readable, and the operator chooses between REINDEX and restoring
- * a backup.
+ * A corrupt durable copy is replaced by a new one. damage_watch.ts deals with a corrupt live file.
  */
 import { runInBackground } from "../../base/background.ts";
 import { unlessFailed } from "../../base/errors.ts";
@@ -26,18 +22,16 @@ export interface StateScrubberOptions {
   readonly scan: () => Promise<StateScan | undefined>;
   /** How long ago the whole file was last found intact, if this process has. */
   readonly verifiedAgeMs: () => number | undefined;
-  /** What is wrong with named databases, which healing (V3) deals with. */
-  readonly namedDamage?: () => string | undefined;
+  /** What is known to be wrong with the live files. */
+  readonly liveDamage?: () => string | undefined;
   /** Makes a new durable copy. May do nothing for now. */
   readonly replaceCopy: () => Promise<void>;
-  /** Exits the process, because the live file is corrupt and other nodes have its content. */
-  readonly discardState: (damage: string) => void;
-  /** Whether other nodes have the database and can spare this node during quarantine (V2). */
-  readonly mayDiscardState: () => Promise<boolean>;
+  /** Called after each scan of the default database's live file that was complete or has found damage. */
+  readonly onLiveScanned: (damage: string | undefined) => void;
   readonly clock: Clock;
   /** Delay before the first scan. Later scans are SCAN_PAUSE_INTERVALS times as far apart. */
   readonly intervalMs: number;
-  /** Called once for each corruption found. */
+  /** Called once for each corruption found in a copy. */
   readonly onFound: (damage: string) => void;
   /** Called when a full scan after a corruption finds the file intact. */
   readonly onRepaired: () => void;
@@ -66,7 +60,7 @@ export class StateScrubber {
   } {
     const age = ageSeconds(this.#options.verifiedAgeMs());
     return {
-      damage: this.#damage ?? this.#options.namedDamage?.() ?? "",
+      damage: this.#damage ?? this.#options.liveDamage?.() ?? "",
       passes: this.#passCount,
       verified_age_seconds: age,
     };
@@ -105,7 +99,12 @@ export class StateScrubber {
   async #step(): Promise<void> {
     const scan = await this.#options.scan();
     if (this.#isStopped) return;
-    if (scan?.damage !== undefined) return await this.#onDamage({ ...scan, damage: scan.damage });
+    if (scan?.isCopy && scan.damage !== undefined) {
+      return await this.#replaceCopy(`${scan.path}: ${scan.damage}`);
+    }
+    if (scan?.isCopy === false && (scan.isComplete || scan.damage !== undefined)) {
+      this.#options.onLiveScanned(scan.damage);
+    }
     if (scan?.isComplete === true) this.#onIntact();
     this.#schedule(Math.max(this.#pauseMs, scan?.owedMs ?? 0));
   }
@@ -117,14 +116,10 @@ export class StateScrubber {
     this.#options.onRepaired();
   }
 
-  async #onDamage(scan: StateScan & { readonly damage: string }): Promise<void> {
-    const { onFound, mayDiscardState, replaceCopy, discardState } = this.#options;
-    const damage = `${scan.path}: ${scan.damage}`;
+  async #replaceCopy(damage: string): Promise<void> {
+    const { onFound, replaceCopy } = this.#options;
     if (this.#damage !== damage) onFound(damage);
     this.#damage = damage;
-    if (!scan.isCopy) {
-      return await mayDiscardState() ? discardState(damage) : this.#schedule(this.#pauseMs);
-    }
     // Without a leader or free space, it is retried after the next scan.
     await unlessFailed(replaceCopy());
     this.#schedule(RESCAN_DELAY_MS);

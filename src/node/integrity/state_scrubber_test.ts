@@ -15,8 +15,8 @@ const DAMAGED: StateScan = { ...SOUND, damage: "page 7", isComplete: false };
 class Scrubbed {
   readonly clock = new FakeClock();
   readonly events: string[] = [];
+  readonly live: (string | undefined)[] = [];
   found: StateScan | undefined = SOUND;
-  mayDiscardState = true;
   mayRenew = true;
   readonly scrubber: StateScrubber;
 
@@ -33,8 +33,7 @@ class Scrubbed {
         this.found = { ...SOUND, isCopy: true };
         return Promise.resolve();
       },
-      discardState: (damage) => this.events.push(`give up ${damage}`),
-      mayDiscardState: () => Promise.resolve(this.mayDiscardState),
+      onLiveScanned: (damage) => this.live.push(damage),
       clock: this.clock,
       intervalMs: SCAN_FIRST_MS,
       onFound: (damage) => this.events.push(damage),
@@ -80,12 +79,14 @@ Deno.test("StateScrubber replaces a corrupt copy, retries on failure, and scans 
   parts.scrubber.stop();
 });
 
-Deno.test("StateScrubber discards a corrupt live file if other nodes have its content, else only reports it", async () => {
+Deno.test("StateScrubber reports on the live file after each scan that has a result", async () => {
   const parts = new Scrubbed();
   parts.found = DAMAGED;
-  parts.mayDiscardState = false;
-  deepStrictEqual(await parts.after(SCAN_FIRST_MS), ["scan", "f: page 7"]);
-  parts.mayDiscardState = true;
-  deepStrictEqual(await parts.after(SCAN_REST_MS), ["scan", "give up f: page 7"]);
-  deepStrictEqual(await parts.after(SCAN_REST_MS), [], "the process is about to end");
+  deepStrictEqual(await parts.after(SCAN_FIRST_MS), ["scan"]);
+  for (const found of [{ ...SOUND, isComplete: false }, { ...SOUND, isCopy: true }, SOUND]) {
+    parts.found = found;
+    deepStrictEqual(await parts.after(SCAN_REST_MS), ["scan"]);
+  }
+  deepStrictEqual(parts.live, ["page 7", undefined]);
+  parts.scrubber.stop();
 });

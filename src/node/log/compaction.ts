@@ -304,13 +304,14 @@ function shutdownError(): OperatingError {
 }
 
 /**
- * Waits for a snapshot or its record, and ignores a full disk and shutdown. Neither changes
- * anything, and after a full disk the snapshot is due again at the next interval.
+ * Waits for a snapshot or its record, and ignores a full disk, a damaged database and shutdown. None
+ * changes anything, and the snapshot is due again at the next interval.
  */
 async function ignoreDiskFull(snapshot: Promise<boolean>): Promise<void> {
   try {
     await snapshot;
   } catch (error) {
-    if (!isCode(error, "disk_full") && !isCode(error, "not_ready")) throw error;
+    const codes = ["disk_full", "quarantined", "not_ready"] as const;
+    if (!codes.some((code) => isCode(error, code))) throw error;
   }
 }

@@ -102,6 +102,17 @@ export class AppliedMembers implements Members {
     this.#table = tableOf(state);
   }
 
+  /**
+   * A node that has started with a placeholder takes the table of the copy that replaces it. The changes
+   * up to that copy then lead to the same table again.
+   * @returns whether it has.
+   */
+  fillTable(state: Pick<AppliedState, "members">): boolean {
+    if (this.#table?.members.length !== 0) return false;
+    this.#table = tableOf(state) ?? this.#table;
+    return this.#table.members.length > 0;
+  }
+
   /** The table with the change's rows added, and the rows of non-members removed. */
   #tableAfter(change: ConfChange, after: ConfState): MemberTable | undefined {
     if (this.#table === undefined) return undefined;

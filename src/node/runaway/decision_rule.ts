@@ -3,6 +3,7 @@
  * reason for an abort goes into the decision entry, so all replicas return the same text.
  */
 import { formatDuration } from "../../base/duration.ts";
+import { DEFAULT_NAME, noCopyText } from "../../base/named_database.ts";
 import type { Decision, PendingEntry, Shortage } from "../ports.ts";
 
 const TIMEOUT_REASON = "execute timeout";
@@ -10,6 +11,7 @@ const CANCELED_REASON = "statement aborted: an operator canceled it";
 const SHORTAGE_REASONS: { readonly [shortage in Shortage]: string } = {
   memory: "statement aborted: it needs more memory than the smallest node has for a write",
   disk: "statement aborted: not enough free space on the leader's disk",
+  page: `statement aborted: ${noCopyText(DEFAULT_NAME)}`,
 };
 
 export interface DecisionInputs {

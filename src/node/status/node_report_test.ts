@@ -16,6 +16,7 @@ const STATS: StateMachineStats = {
   queriesInFlight: 0,
   lastWriteIndex: 0,
   foreignKeys: false,
+  hasChecksums: true,
 };
 
 /** A report for a node whose writer completes each stats request when the test allows it. */

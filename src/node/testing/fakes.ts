@@ -499,6 +499,10 @@ function chainAt(index: number): string {
 
 /** The list of a node without named databases. */
 export const NO_NAMED: NamedList = {
+  defaultDamage: {
+    ...{ cause: undefined, hasFailedRequest: false, isHealing: false },
+    ...{ onSourceFound: () => {}, onNoSource: () => {} },
+  },
   ...{ hasCatalog: false, lastIndex: 0, version: 0, lastLoadIndex: 0 },
   ...{ find: () => undefined, list: () => [], lastIndexOf: () => undefined, watch: () => {} },
   ...{ faults: () => [], hasFault: () => false, isHealing: () => false },

@@ -126,7 +126,7 @@ export class ReplicaIntegrity {
       times: TIMES,
       builds: this.#builds,
       isAlive: (member) => options.port.isConnected(member),
-      report: (leader, { index, resultChain, content }) => {
+      report: (leader, { index, resultChain, content, isCopy }) => {
         const { isUpgrading } = this.#builds;
         return this.#call(leader, {
           kind: "report_digest",
@@ -134,11 +134,13 @@ export class ReplicaIntegrity {
           resultChain,
           content,
           isUpgrading,
+          isCopy,
         });
       },
       onAlarm: (alarm) => this.#logAlarm(alarm),
       onMissed: (count) => options.logger.error(MISSED, { comparisons: String(count) }),
       onDiverged: (found) => this.quarantine.begin(found),
+      onCopyConfirmed: (index) => this.quarantine.onCopyConfirmed(index),
       onUndecided: () => {
         if (options.onDivergence === "stop") onFatal(new FatalError(65, UNDECIDED_STOP));
       },
@@ -169,12 +171,13 @@ export class ReplicaIntegrity {
   }
 
   /** Handles a member's digest report. @throws {OperatingError} `not_leader`. */
-  onReport(from: NodeId, { index, resultChain, content, isUpgrading }: ReportDigestRequest): void {
+  onReport(from: NodeId, report: ReportDigestRequest): void {
+    const { index, resultChain, content, isUpgrading, isCopy } = report;
     if (!this.#options.status.isLeader) throw notLeader();
     if (isUpgrading === true) this.#builds.begin();
     this.watch.onReport(
       from,
-      { index: logIndex(index), resultChain, content } satisfies StateDigest,
+      { index: logIndex(index), resultChain, content, isCopy } satisfies StateDigest,
     );
   }
 
@@ -200,6 +203,7 @@ export class ReplicaIntegrity {
       compared_index: last?.index ?? 0,
       compared_members: last?.reportCount ?? 0,
       diverged: this.#namesOf([...health.diverged]),
+      is_unconfirmed_copy: health.record.copyIndex !== undefined,
       missed_comparisons: this.watch.missedCount,
       state: isQuarantined ? "quarantined" : health.isUndecided ? "undecided" : "ok",
       upgrade: this.#builds.isMixed ? "mixed" : this.#builds.isUpgrading ? "comparing" : "none",
@@ -250,9 +254,11 @@ export class ReplicaIntegrity {
     member: NodeId,
     request: Parameters<PeerPort["call"]>[1],
   ): Promise<void> {
-    const row = this.#options.members.row(member);
-    if (row === undefined) throw notLeader();
-    await this.#options.port.call(this.#options.port.addressOf(row), request, REPORT_TIMEOUT);
+    const { members, port } = this.#options;
+    const row = members.row(member);
+    const address = row === undefined ? port.addressOfLeader(member) : port.addressOf(row);
+    if (address === undefined) throw notLeader();
+    await port.call(address, request, REPORT_TIMEOUT);
   }
 
   async #isOut(member: NodeId): Promise<boolean> {

@@ -16,4 +16,6 @@ export const PREDECESSORS: readonly string[] = [
   "b34c876cabef8e92",
   // With footprints, in Dust 0.5.0.
   "11341ba8ba6edb26",
+  // With vector codes, in Dust 0.6.0.
+  "1e9edc68f804e682",
 ];

@@ -23,12 +23,14 @@ const ADDED_SQL = `errors table_function series hashes uuid
 /** Appended to the amalgamation in this order, because they use SQLite's internals. */
 const C_FILES = [
   "digest.c",
-  "void_calls.c",
   "memory_limit.c",
   "change_capture.c",
   "change_file.c",
   "cached_reads.c",
   "page_cache.c",
+  "page_checksums.c",
+  "tree_copy.c",
+  "void_calls.c",
   "quoted_strings.c",
   "footprint.c",
   "rowid_hook.c",

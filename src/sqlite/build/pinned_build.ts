@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "1e9edc68f804e682",
+  id: "ddab159fa38bd35e",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "1e9edc68f804e682af63ec21177f0c57c4dc9653774fa200576bf25a3b926ac7",
+  sha256: "ddab159fa38bd35e2edc21142799ce35260224d30914eea4fc8e7f6f5fcd8138",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

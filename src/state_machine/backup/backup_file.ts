@@ -3,15 +3,15 @@ import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import { parentPath } from "../../os/files/file_system.ts";
 import { BACKUP_CHUNK_BYTES, BACKUP_SPACE_CHECK_BYTES } from "../limits.ts";
 import { assertBackupSpace } from "./backup_space.ts";
-import { fileStream } from "./file_stream.ts";
+import { type DatabaseSource, databaseStream } from "./database_stream.ts";
 
 const ENCODER = new TextEncoder();
 
-/** Replaces a file by its gzip. @returns the new path. */
-export async function compress(path: string): Promise<string> {
+/** Replaces a file by its gzip. `source` is set for a database. @returns the new path. */
+export async function compress(path: string, source?: DatabaseSource): Promise<string> {
   const compressed = `${path}.gz`;
   using file = new BackupFile(compressed);
-  const pieces = fileStream(path, () => Promise.resolve()).pipeThrough(
+  const pieces = databaseStream(path, () => Promise.resolve(), source).pipeThrough(
     new CompressionStream("gzip"),
   );
   for await (const piece of pieces) file.write(piece);

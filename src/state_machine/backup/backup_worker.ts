@@ -21,9 +21,11 @@ import { CATALOG_PART } from "../cut/tar_header.ts";
 import { asRefusal } from "../thread_errors.ts";
 import { checkDatabase } from "../integrity/database_check.ts";
 import { installDeterministicMath } from "../determinism/deterministic_functions.ts";
+import { verifyPages } from "../storage/file_checksums.ts";
 import { editArchive } from "./archive_edit.ts";
 import { BackupFile, compress } from "./backup_file.ts";
 import { assertBackupSpace } from "./backup_space.ts";
+import { databaseSourceOf } from "./database_stream.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { removeSystemTables } from "./user_copy.ts";
 import { fillVectorIndexes } from "./vector_indexes.ts";
@@ -45,12 +47,14 @@ export async function makeBackup({ library: location, path, request }: BackupJob
     return request.compress ? await compress(path) : path;
   }
   if (request.isChecked === true) checkDatabase(library, { path });
-  if (request.isReplica === true) return request.compress ? await compress(path) : path;
+  const source = databaseSourceOf(library, request);
+  if (request.isReplica === true) return request.compress ? await compress(path, source) : path;
   removeSystemTables(library, path);
   const made = transform(library, path, request);
   if (request.format !== "sql") fillVectorIndexes(library, made);
+  if (request.format === "tar") verifyPages(library, made);
   const result = request.format === "tar" ? packAlone(made) : made;
-  return request.compress ? await compress(result) : result;
+  return request.compress ? await compress(result, source) : result;
 }
 
 function vacuumPart(library: Library, path: string, request: BackupRequest): void {

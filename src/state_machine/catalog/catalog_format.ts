@@ -23,7 +23,7 @@ export function encodeCatalog(record: CatalogRecord): Uint8Array {
 export function decodeCatalog(content: string, path: string): CatalogRecord {
   const text = content.slice(CHECKSUM_LENGTH);
   if (text === "" || !content.startsWith(checksumOf(text))) {
-    throw new FatalError(65, `Cannot start: ${path} is corrupt`);
+    throw new FatalError(65, `Cannot start: ${path} is corrupt`, { isStateDamaged: true });
   }
   const { format, configuration, members, ...rest } = JSON.parse(text);
   if (format !== FORMAT_VERSION) {

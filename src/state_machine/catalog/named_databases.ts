@@ -17,6 +17,7 @@ import type {
   NamedList,
   StageOptions,
 } from "../../node/ports.ts";
+import { DefaultDamage } from "../default_damage.ts";
 import type { FileDamage } from "../file_damage.ts";
 import type { ScannedFile } from "../integrity/state_scan_worker.ts";
 import type { CopiedState } from "../storage/copied_state.ts";
@@ -30,6 +31,7 @@ import { removeDropped, removeOutdated, syncDatabases, writeCatalog } from "./sa
 import { moveStaged, stageCatalog, stagedFolder } from "./staged_catalog.ts";
 
 export class NamedDatabases implements NamedList {
+  readonly defaultDamage = new DefaultDamage();
   hasCatalog = false;
   lastIndex = 0;
   version = 0;
@@ -115,6 +117,9 @@ export class NamedDatabases implements NamedList {
 
   /** Ignores a file that is no longer in use. */
   readonly onDamage = (damage: FileDamage): void => {
+    if (damage.id === DEFAULT_DATABASE && damage.path === this.#defaultFile.path) {
+      return this.defaultDamage.add(damage);
+    }
     const database = this.#byId.get(damage.id);
     if (database === undefined || databaseFile(this.#folder, database).path !== damage.path) return;
     if (this.#faults.add(database, damage)) this.version += 1;
@@ -123,14 +128,16 @@ export class NamedDatabases implements NamedList {
   /** Notes damage that a request has met. @returns the error for that request. */
   failRequest(id: number, cause: string): OperatingError {
     const database = this.#byId.get(id);
-    if (database) {
-      this.onDamage({ ...databaseFile(this.#folder, database), cause, hasFailedRequest: true });
-    }
+    const file = id === DEFAULT_DATABASE
+      ? this.#defaultFile
+      : database && databaseFile(this.#folder, database);
+    if (file !== undefined) this.onDamage({ ...file, cause, hasFailedRequest: true });
     return this.copyFailure(id);
   }
 
   /** The error for a copy of a damaged database, even one that is still in service. */
   copyFailure(id: number): OperatingError {
+    if (id === DEFAULT_DATABASE) return this.defaultDamage.failure;
     const database = this.#byId.get(id);
     if (database === undefined) return unknownDatabase();
     return this.refusal(id) ?? new OperatingError("quarantined", noCopyText(database.name));
@@ -213,6 +220,7 @@ export class NamedDatabases implements NamedList {
       if (database !== undefined && write.index > database.lastIndex) {
         [database.lastIndex, database.sizeBytes] = [write.index, write.sizeBytes];
       }
+      if (database && write.hasChecksums !== undefined) database.hasChecksums = write.hasChecksums;
       if (write.id === DEFAULT_DATABASE) this.#defaultIndex = write.index;
       else this.#notify(write);
     }
@@ -307,6 +315,7 @@ export class NamedDatabases implements NamedList {
     }
     if (staged !== undefined) await moveStaged(place);
     const catalog = staged && withOutages(this.#folder, staged);
+    this.defaultDamage.clear();
     this.#use(catalog);
     return catalog;
   }

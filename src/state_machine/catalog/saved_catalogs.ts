@@ -1,11 +1,12 @@
 /** Saves the catalog for a snapshot, and finds the one at which a node starts (D9). For the main thread. */
 import { existsSync, readFileSync } from "node:fs";
 import fs from "node:fs/promises";
-import { FatalError, isOutOfSpace, OperatingError } from "../../base/errors.ts";
+import { FatalError, isDiskFailure, isOutOfSpace, OperatingError } from "../../base/errors.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { namesIn } from "../../os/files/deno_plain_file.ts";
 import { joinPath } from "../../os/files/file_system.ts";
 import { replaceFile } from "../../os/files/small_file.ts";
+import { DamagedFile } from "../file_damage.ts";
 import { removeUnused, syncPathAsync } from "../storage/state_folders.ts";
 import type { StateRecord } from "../system_tables/state_record.ts";
 import { withOutages } from "./absent_files.ts";
@@ -41,7 +42,9 @@ export function findCatalog(
   const index = newestCatalogIndex([...names], state);
   if (index === undefined) {
     if (state.needsCatalog !== true) return undefined;
-    throw new FatalError(65, `Cannot start: the catalog of databases in ${folder} is missing`);
+    throw new FatalError(65, `Cannot start: the catalog of databases in ${folder} is missing`, {
+      isStateDamaged: true,
+    });
   }
   const catalog = readCatalog(catalogPath(folder, index));
   if (replay === undefined) return withOutages(folder, catalog);
@@ -69,7 +72,11 @@ export function newestCatalogIndex(
 
 /** @throws {FatalError} */
 export function readCatalog(path: string): CatalogRecord {
-  return decodeCatalog(readFileSync(path, "utf8"), path);
+  try {
+    return decodeCatalog(readFileSync(path, "utf8"), path);
+  } catch (error) {
+    throw isDiskFailure(error) ? new DamagedFile(path, error.message) : error;
+  }
 }
 
 /** @throws {OperatingError} `disk_full` */

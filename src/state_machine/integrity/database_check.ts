@@ -276,8 +276,7 @@ function findDamage(
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
     if (error.class === "interrupted") return "ok";
-    const code = error.extendedCode & 0xff;
-    if (code !== ResultCode.NOTADB && code !== ResultCode.CORRUPT) throw error;
+    if (!error.isCorruption && error.extendedCode !== ResultCode.CORRUPT_VTAB) throw error;
     return error.message;
   }
 }

@@ -62,7 +62,6 @@ function open(request: {
   });
   setSwitches(connection, { noCheckpointOnClose: true });
   connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
-  connection.exec(`PRAGMA cache_size=-${READER_CACHE_KIB}; PRAGMA temp_store=MEMORY`);
   opened = {
     connection,
     gate: new ReadGate(request.gate),
@@ -79,7 +78,7 @@ interface DigestRequest {
   readonly nextId: number | undefined;
 }
 
-/** Apply pauses until `onPinned`. @returns undefined if the digest was canceled, or a named database is damaged. */
+/** Apply pauses until `onPinned`. @returns undefined if the digest was canceled, or a database is damaged. */
 function compare(request: DigestRequest): Omit<StateDigest, "index"> | undefined {
   assert(opened !== undefined, "digest_worker: not open");
   const { connection, gate } = opened;
@@ -89,7 +88,9 @@ function compare(request: DigestRequest): Omit<StateDigest, "index"> | undefined
   } catch (error) {
     if (isCode(error, "not_ready")) return undefined;
     if (!(error instanceof SqliteError)) throw error;
-    return error.isUnreadable ? unreadableDigest(error) : undefined;
+    if (!error.isBadPage) return error.isUnreadable ? unreadableDigest(error) : undefined;
+    main.notify("onDamage", { id: DEFAULT_DATABASE, path: connection.path, cause: error.message });
+    return undefined;
   } finally {
     if (!connection.isAutocommit) connection.exec("ROLLBACK");
   }
@@ -108,7 +109,7 @@ function computeDigest(
   };
   const shouldCancel = (): boolean => isDamaged || gate.isClosed || !wanted.is(index);
   if (shouldCancel()) return undefined;
-  connection.exec("BEGIN");
+  connection.exec(`PRAGMA cache_size=-${READER_CACHE_KIB}; PRAGMA temp_store=MEMORY; BEGIN`);
   const [[appliedIndex, resultChain] = []] = connection.query(STATE);
   // A file that is ahead of the catalog (D9) abstains.
   if (Number(appliedIndex) > index) return undefined;

@@ -5,12 +5,15 @@
  * The staged file keeps its name until the log refers to the generation, so after a crash the job runs again.
  */
 import { assert } from "../../base/assert.ts";
+import { OperatingError } from "../../base/errors.ts";
 import type { ApplyEntry, EntryResult } from "../../node/ports.ts";
 import { serveJob } from "../../os/deno_worker_thread.ts";
 import { linkOrCopy } from "../../os/files/deno_published_file.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { damageIn, requireDamage } from "../file_damage.ts";
+import { assertIntact } from "../integrity/database_check.ts";
 import { type CopiedState, copiedState } from "../storage/copied_state.ts";
 import { writeCopyChecksum } from "../storage/copy_checksum.ts";
 import {
@@ -20,7 +23,7 @@ import {
   syncGeneration,
 } from "../storage/state_folders.ts";
 import { readState } from "../system_tables/state_record.ts";
-import { asRefusal } from "../thread_errors.ts";
+import { asFatal, asRefusal } from "../thread_errors.ts";
 import { ApplyBatch, packBatch } from "../writer/thread/apply_batch.ts";
 import { applyLoadEntry, copySystemTables } from "./staged_file.ts";
 
@@ -41,12 +44,25 @@ export interface InstallReply {
   readonly result: EntryResult | undefined;
 }
 
+/** @throws {OperatingError} `conflict` if the staged file is damaged. */
 export function install(job: InstallJob): InstallReply {
   try {
     return makeGeneration(job);
   } catch (error) {
     removeGeneration(job);
-    throw asRefusal(error);
+    throw damageIn(error) === undefined ? asRefusal(error) : damagedFileOf(job, error);
+  }
+}
+
+function damagedFileOf({ library, path }: InstallJob, cause: unknown): unknown {
+  try {
+    assertIntact(openLibrary(library), { path, skipsIndexes: true });
+    return asFatal(cause);
+  } catch (error) {
+    return new OperatingError(
+      "conflict",
+      `The file of the load is damaged: ${requireDamage(error)}`,
+    );
   }
 }
 

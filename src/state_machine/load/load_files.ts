@@ -9,7 +9,7 @@
  */
 import { existsSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { assertDefined } from "../../base/assert.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { isCode, OperatingError } from "../../base/errors.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import type {
   Installed,
@@ -25,7 +25,7 @@ import { ReusedThread } from "../../os/deno_reused_thread.ts";
 import { fileBytes } from "../../os/files/deno_disk_space.ts";
 import { DenoFileSystem } from "../../os/files/deno_file_system.ts";
 import { joinPath } from "../../os/files/file_system.ts";
-import { fileStream } from "../backup/file_stream.ts";
+import { databaseStream } from "../backup/database_stream.ts";
 import type { LiveState } from "../live_state.ts";
 import {
   loadsFolder,
@@ -71,6 +71,8 @@ export class LoadFiles implements LoadPort {
   readonly #staged: Set<string>;
   /** Staged files that `install` has begun to change. */
   readonly #changed = new Set<string>();
+  /** The paths of the uploads that are prepared. Any other may be SQL. */
+  readonly #prepared = new Set<string>();
   /** The uploads that are being staged or discarded. */
   readonly #busy = new Map<string, Promise<void>>();
   /** Ends each stream from `read`, with the name of its file. */
@@ -188,7 +190,9 @@ export class LoadFiles implements LoadPort {
         control: control.memory,
         featureLevel: featureLevel(),
       };
-      return await this.#threads.use((thread) => thread.call("run", whole));
+      const reply = await this.#threads.use((thread) => thread.call("run", whole));
+      this.#prepared.add(job.path);
+      return reply;
     } catch (error) {
       signal.throwIfAborted();
       throw error;
@@ -198,7 +202,10 @@ export class LoadFiles implements LoadPort {
   }
 
   discard(id: string): Promise<void> {
-    return this.#inTurn(id, () => removeUnused(this.#uploadFolder(id)));
+    return this.#inTurn(id, () => {
+      this.#prepared.delete(this.#uploadPath(id));
+      return removeUnused(this.#uploadFolder(id));
+    });
   }
 
   read(name: string): ReadableStream<Uint8Array> {
@@ -206,7 +213,10 @@ export class LoadFiles implements LoadPort {
       ? this.#stagedPath(name)
       : this.#uploadPath(uploadIdOf(name));
     if (!existsSync(path) || this.#changed.has(name)) throw noSuchFile();
-    const reader = fileStream(path, () => Promise.resolve()).getReader();
+    const source = { library: this.#options.live().library, isForClient: false };
+    const isDatabase = this.#staged.has(name) || this.#prepared.has(path);
+    const reader = databaseStream(path, () => Promise.resolve(), isDatabase ? source : undefined)
+      .getReader();
     const end = (): Promise<void> => {
       this.#readers.delete(end);
       return cancelQuietly(reader);
@@ -261,6 +271,7 @@ export class LoadFiles implements LoadPort {
     }
     // Only now may the load's entry rely on it.
     this.#staged.add(name);
+    this.#prepared.delete(joinPath(from, FILE_NAME));
   }
 
   async remove(name: string): Promise<void> {
@@ -293,7 +304,12 @@ export class LoadFiles implements LoadPort {
         entry: { ...entry, payload: entry.payload.slice() },
         isCopy: live.reseed !== undefined,
       };
-      const { state, result } = await installOnThread(job);
+      const { state, result } = await installOnThread(job).catch(async (error) => {
+        if (!isCode(error, "conflict")) throw error;
+        // Healing (V3) then finds another member's file.
+        await this.remove(name);
+        throw new OperatingError("not_ready", error.message);
+      });
       return { snapshot: { ...state, generation }, result };
     });
   }

@@ -8,10 +8,14 @@
  */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { quoteName } from "../../base/quote_name.ts";
-import { FEATURE_LEVEL_VECTOR_CODES } from "../../command/feature_level.ts";
+import {
+  FEATURE_LEVEL_CHECKSUMS,
+  FEATURE_LEVEL_VECTOR_CODES,
+} from "../../command/feature_level.ts";
 import { isDatabaseFile } from "../../command/parsing/file_head.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
+import { HEADER_BYTES, supportsChecksums } from "../../sqlite/page_checksums.ts";
 import { dropAllModules } from "../../sqlite/settings.ts";
 import { removeSystemTables } from "../backup/user_copy.ts";
 import { adoptVectorIndexes } from "../backup/vector_indexes.ts";
@@ -25,19 +29,30 @@ import {
   refusal,
   tablesToScan,
 } from "../integrity/database_check.ts";
+import { adoptChecksums, dropChecksums, fileHasChecksums } from "../storage/file_checksums.ts";
+import { rewriteFile } from "./file_rewrite.ts";
 import { areIndexesProven } from "./index_comparison.ts";
+import type { PrepareJob } from "./prepare_messages.ts";
 import { convertToUtf8 } from "./utf8_conversion.ts";
 import type { WorkFile } from "./work_file.ts";
 
 /** Offsets in the file's header; see sqlite.org/fileformat.html. */
 const HEADER = { pageSize: 16, writeVersion: 18, changes: 24, pageCount: 28, validFor: 92 };
-const HEADER_BYTES = 100;
 const WRITE_VERSION_MAX = 2;
 
 /** @throws {OperatingError} `bad_request` with the cause, `disk_full` or `canceled`. */
-export function prepareFile(file: WorkFile, featureLevel: number): void {
-  checkHeader(file.path);
+export function prepareFile(
+  file: WorkFile,
+  { featureLevel, origin }: Pick<PrepareJob, "featureLevel"> & {
+    readonly origin: "upload" | "script" | "fork";
+  },
+): void {
+  const { library, path } = file;
+  const needsChecksums = featureLevel >= FEATURE_LEVEL_CHECKSUMS && supportsChecksums(library);
+  checkHeader(path);
   try {
+    if (origin === "upload") adoptChecksums(library, path);
+    if (!needsChecksums) dropChecksums(library, path);
     file.run(() => {
       const encoding = leaveWalMode(file);
       if (encoding !== "UTF-8") {
@@ -51,6 +66,9 @@ export function prepareFile(file: WorkFile, featureLevel: number): void {
       connection.exec("PRAGMA temp_store=FILE");
       adoptVectorIndexes(connection, { hasCodes: featureLevel >= FEATURE_LEVEL_VECTOR_CODES });
     });
+    if (origin === "fork" || needsChecksums && !fileHasChecksums(library, path)) {
+      rewriteFile(file, { hasChecksums: needsChecksums, isFork: origin === "fork" });
+    }
   } catch (error) {
     throw error instanceof SqliteError && error.isCorruption ? corrupt(error.message) : error;
   }

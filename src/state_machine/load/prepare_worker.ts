@@ -9,9 +9,9 @@ import { type LibraryLocation, openLibrary } from "../../sqlite/library_location
 import { setMemoryLimit } from "../../sqlite/memory_limit.ts";
 import { RandomSource } from "../determinism/random_source.ts";
 import { isDiskFull } from "../disk_full.ts";
+import { DamagedFile } from "../file_damage.ts";
 import { copyState } from "../storage/state_file.ts";
 import { asRefusal } from "../thread_errors.ts";
-import { eraseDeletedContent } from "./deleted_content.ts";
 import { prepareFile } from "./prepare_file.ts";
 import { JobControl, type PrepareJob, type PrepareReply } from "./prepare_messages.ts";
 import { runScript } from "./script_runner.ts";
@@ -30,8 +30,7 @@ export function prepare(
     ? { isFailed: false, results: "[]", lastWriteIndex: 0 }
     : runScript(file, { ...script, random: newRandomSource() });
   if (isFailed) return { kind: "script_failed", ...outcome, freeBytes: 0 };
-  prepareFile(file, featureLevel);
-  if (isFork === true) eraseDeletedContent(file);
+  prepareFile(file, { featureLevel, origin: isFork ? "fork" : script ? "script" : "upload" });
   using connection = file.open();
   const numberOf = (pragma: string): number => Number(connection.query(`PRAGMA ${pragma}`)[0]?.[0]);
   return {
@@ -49,7 +48,8 @@ function newRandomSource(): RandomSource {
 }
 
 /** An invalid file is reported to the client and is never fatal to the node. */
-function failure(error: unknown): OperatingError {
+function failure(error: unknown): Error {
+  if (error instanceof DamagedFile) return error;
   if (!(error instanceof SqliteError) || isDiskFull(error)) return asRefusal(error);
   return new OperatingError("bad_request", `Cannot load: ${error.message}`);
 }

@@ -48,22 +48,23 @@ interface ReaderSettings {
  * @throws {SqliteError}
  */
 export function openReader(library: Library, options: ReaderFile & ReaderSettings): SqlSession {
-  const clock = clockOf(options);
-  using held = clock.hold(library);
-  const connection = clock.keepFor(
-    Connection.open(library, {
-      path: options.path,
-      mode: "readonly",
-      noFollow: true,
-      vfs: held.vfs.name,
-    }),
-  );
+  const connection = connectReader(library, options);
   try {
     return setUpReader(connection, options);
   } catch (error) {
     connection.close();
     throw error;
   }
+}
+
+/** The connection still needs `setUpReader`. @throws {SqliteError} */
+export function connectReader(library: Library, options: ReaderFile): Connection {
+  const clock = clockOf(options);
+  using held = clock.hold(library);
+  const { path } = options;
+  return clock.keepFor(
+    Connection.open(library, { path, mode: "readonly", noFollow: true, vfs: held.vfs.name }),
+  );
 }
 
 /** The connection still needs `setUpReader`. @see Connection.openInBackground */

@@ -23,6 +23,7 @@ import {
   type RequestBody,
 } from "../../command/request.ts";
 import { serveThread } from "../../os/deno_worker_thread.ts";
+import type { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
@@ -43,7 +44,7 @@ import { asFatal, readFailure } from "../thread_errors.ts";
 import { IdleReaders, type Reader } from "./idle_readers.ts";
 import { type QueryHost, QueryRunner, QueryStopped } from "./query_runner.ts";
 import { ReadGate } from "./read_gate.ts";
-import { limitQueryMemory, openReader, readerBytes } from "./reader.ts";
+import { connectReader, limitQueryMemory, openReader, readerBytes, setUpReader } from "./reader.ts";
 import {
   CELL,
   creditsOf,
@@ -60,7 +61,11 @@ import {
 const CREDIT_POLL_MS = 1000;
 
 /** The thread's state after the `open` request. */
-interface Opened extends Reader {
+interface Opened {
+  /** To the default database. The main thread can interrupt it. */
+  readonly connection: Connection;
+  /** Set at its first query, which fails if the schema is damaged. */
+  reader: Reader | undefined;
   readonly connect: (file?: DatabaseFile) => Reader;
   readonly cached: ConnectionCache<Reader>;
   readonly cells: Int32Array<SharedArrayBuffer>;
@@ -134,7 +139,7 @@ const host: QueryHost = {
   stopMessage,
   onInternalInterrupted: () => {
     // A progress handler would interrupt every retry too.
-    if (current !== opened && stopMessage() !== undefined) throw deadlineExceeded();
+    if (current !== opened?.reader && stopMessage() !== undefined) throw deadlineExceeded();
   },
   get memoryBytes(): number {
     return require().memoryBytes;
@@ -165,7 +170,7 @@ function stopMessage(): string | undefined {
  */
 function sendPiece(options: { readonly isLast: boolean }): void {
   const { cells } = require();
-  const { runner } = current ?? require();
+  const { runner } = current ?? defaultReader();
   if (sentCount === 0) results.flush();
   sentCount++;
   let credits = Atomics.load(cells, CELL.credits);
@@ -201,13 +206,23 @@ function open(request: Parameters<ReaderService["open"]>[0]): bigint {
     sizeOf: ({ session }) => readerBytes(session.connection),
     close: ({ session }) => session.connection.close(),
   });
-  opened = { ...connect(), connect, cached, cells, gate, memoryBytes: limitQueryMemory(library) };
-  return opened.session.connection.address;
+  const connection = connectReader(library, { path: request.path, gate });
+  const memoryBytes = limitQueryMemory(library);
+  opened = { connection, reader: undefined, connect, cached, cells, gate, memoryBytes };
+  return connection.address;
+}
+
+function defaultReader(): Reader {
+  const state = require();
+  if (state.reader !== undefined) return state.reader;
+  const session = setUpReader(state.connection, {});
+  const runner = new QueryRunner(session, json, host);
+  return state.reader = { database: DEFAULT_DATABASE, path: undefined, session, runner };
 }
 
 function readerOfQuery(): Reader {
   if (snapshot !== 0) return heldReader();
-  if (file === undefined) return require();
+  if (file === undefined) return defaultReader();
   const { cached } = require();
   const reader = cached.use(file.id);
   if (reader?.path === file.path) return reader;
@@ -260,7 +275,8 @@ function release(number: number): void {
 }
 
 function close(): void {
-  for (const reader of [opened, ...held.values()]) reader?.session.connection.close();
+  opened?.connection.close();
+  for (const reader of held.values()) reader.session.connection.close();
   idle.close();
   opened?.cached.closeAll();
 }
@@ -373,10 +389,11 @@ function replyWrite(payload: Uint8Array<ArrayBuffer> = new Uint8Array(0)): void 
 }
 
 function fail(caught: unknown): void {
-  const cause = file && damageIn(caught);
-  if (file !== undefined && cause !== undefined) {
-    main.notify("onDamage", { ...file, cause, hasFailedRequest: true });
-    forget(file.id);
+  const cause = damageIn(caught);
+  if (cause !== undefined) {
+    const damaged = file ?? { id: DEFAULT_DATABASE, path: require().connection.path };
+    main.notify("onDamage", { ...damaged, cause, hasFailedRequest: true });
+    forget(damaged.id);
   }
   const error = cause !== undefined
     ? new OperatingError(
@@ -386,8 +403,7 @@ function fail(caught: unknown): void {
     : caught instanceof QueryStopped
     ? new OperatingError("canceled", caught.message)
     // Opening a connection fails when the process is out of descriptors.
-    : (snapshot !== 0 || file !== undefined) && caught instanceof SqliteError &&
-        !caught.isCorruption
+    : (snapshot !== 0 || file !== undefined) && caught instanceof SqliteError
     ? new OperatingError("overloaded", `Cannot read: ${caught.message}`)
     : readFailure(caught);
   main.notify("onFailure", { ticket, error: packError(error) });

@@ -5,7 +5,6 @@ import { SqliteError } from "../../sqlite/errors.ts";
 import type { DatabaseFile } from "../catalog/catalog_paths.ts";
 import type { ConnectionBudget } from "../connection_budget.ts";
 import { CACHE_TICK_MS, ConnectionCache } from "../connection_cache.ts";
-import { sqliteFailed } from "../thread_errors.ts";
 import { connectInBackground, readerBytes } from "./reader.ts";
 import { ShortReader, type ShortReaderOptions } from "./short_reader.ts";
 
@@ -92,7 +91,6 @@ export class ShortConnections {
       } catch (error) {
         // A reader thread meets the same error, and reports it.
         if (!(error instanceof SqliteError)) throw error;
-        if (file.id === DEFAULT_DATABASE && error.isCorruption) throw sqliteFailed("read", error);
       } finally {
         deadline.cancel();
       }

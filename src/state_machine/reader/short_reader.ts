@@ -30,7 +30,7 @@ import {
 import type { LiveState } from "../live_state.ts";
 import { JsonWriter } from "../results/json_writer.ts";
 import type { SqlSession } from "../sql/sql_session.ts";
-import { readFailure, sqliteFailed } from "../thread_errors.ts";
+import { readFailure } from "../thread_errors.ts";
 import { QueryRunner, QueryStopped } from "./query_runner.ts";
 import { ReadGate } from "./read_gate.ts";
 import { setUpReader } from "./reader.ts";
@@ -116,21 +116,20 @@ export class ShortReader {
         return outcomes;
       });
     } catch (error) {
-      // Leave any other SQLite error to the reader threads, which also report a damaged named database.
+      // Leave any other SQLite error to the reader threads, which also report damage.
       const isLeft = error instanceof QueryStopped || error instanceof SqliteError ||
-        this.#isNamedDamage(error);
+        this.#isDamage(error);
       if (!isLeft) throw error;
       const miss = this.#takeCacheMiss();
-      if (miss === CACHE_MISS.none && this.#database === DEFAULT_DATABASE) throwDamage(error);
       const pauseMs = miss === CACHE_MISS.none ? LONG_READS_CACHED_MS : UNCACHED_READS_MS;
       this.#disabledUntilMs = miss === CACHE_MISS.unsupported ? Infinity : startMs + pauseMs;
       return [];
     }
   }
 
-  #isNamedDamage(error: unknown): boolean {
-    return this.#database !== DEFAULT_DATABASE &&
-      (error instanceof SqliteError || damageIn(error) !== undefined);
+  #isDamage(error: unknown): boolean {
+    return damageIn(error) !== undefined ||
+      this.#database !== DEFAULT_DATABASE && error instanceof SqliteError;
   }
 
   /** @throws {SqliteError} also if the deadline passes. */
@@ -172,7 +171,7 @@ export class ShortReader {
     try {
       return this.#run(runner, read, nowMs);
     } catch (error) {
-      if (this.#isNamedDamage(error)) return undefined;
+      if (this.#isDamage(error)) return undefined;
       return error instanceof OperatingError ? error : requestFailure(readFailure(error));
     }
   }
@@ -245,12 +244,4 @@ export class ShortReader {
 /** For how long new reads may be started in an event loop turn that has `count` of them. */
 function turnMsOf(count: number): number {
   return Math.min(Math.max(SHORT_READ_MS_MAX, count * SHORT_READS_MS_EACH), SHORT_READS_MS_MAX);
-}
-
-/**
- * Escalates corruption, so that the next startup does not reuse the file.
- * @throws {FatalError} if `error` reports corruption.
- */
-function throwDamage(error: unknown): void {
-  if (error instanceof SqliteError && error.isCorruption) throw sqliteFailed("read", error);
 }

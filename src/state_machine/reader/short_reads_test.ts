@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { FatalError, OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors.ts";
 import { logIndex } from "../../base/ids.ts";
 import { testUnless } from "../../base/testing/skip.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
@@ -56,7 +56,7 @@ class Bench implements AsyncDisposable {
 
   constructor(
     options: Partial<
-      { path: string } & Pick<ShortReadsOptions, "isPossible" | "isCachedOnly" | "onFatal">
+      { path: string } & Pick<ShortReadsOptions, "isPossible" | "isCachedOnly">
     > = {},
   ) {
     const path = this.#folder.file("db.sqlite");
@@ -69,9 +69,9 @@ class Bench implements AsyncDisposable {
       gate: this.gate,
       budget: SMALLEST_BUDGET,
       clock: this.clock,
-      onFatal: options.onFatal ?? ((error) => {
+      onFatal: (error) => {
         throw error;
-      }),
+      },
     });
   }
 
@@ -294,14 +294,12 @@ Deno.test("allowsShortReads() needs the pinned SQLite, and no extensions", () =>
   strictEqual(allowsShortReads({ isPinned: true }, "vec0.so"), false);
 });
 
-Deno.test("ShortReads.query() reports a corrupt file, so that the next startup does not reuse it", async () => {
+Deno.test("ShortReads.query() leaves a corrupt file to the reader threads, which report it", async () => {
   using folder = new TemporaryFolder();
   const path = folder.file("db.sqlite");
   Deno.writeTextFileSync(path, "no database ".repeat(1000));
-  const { promise, resolve } = Promise.withResolvers<unknown>();
-  await using bench = new Bench({ path, onFatal: resolve });
-  const error = await Promise.race([bench.query("SELECT 1"), promise]);
-  ok(error instanceof FatalError && error.isStateDamaged);
+  await using bench = new Bench({ path });
+  strictEqual(await bench.query("SELECT 1"), ELSEWHERE);
 });
 
 const FILE_SYSTEM = spawnSync("sh", ["-c", 'stat -f -c %T "${TMPDIR:-/tmp}"']).stdout.toString();

@@ -1,7 +1,7 @@
 /**
- * The checksum of the durable copy of the database in RAM mode. SQLite pages have no checksums, so
- * a row that the disk corrupts within a page looks valid to SQLite, and would become the
- * replicated state after the next power failure.
+ * The checksum of the durable copy of the database in RAM mode. Without page checksums (S7), a
+ * row that the disk corrupts looks valid to SQLite, and would become the replicated state after the
+ * next power failure. Unlike those, it also finds a page that the disk has not written.
  *
  *   state/GENERATION/checksum: "crc32c CHECKSUM SIZE\n"
  *
@@ -64,10 +64,11 @@ export function findCopyDamage(
 ): string | undefined {
   const path = checksumPath(place);
   if (!existsSync(path)) return undefined;
-  const recorded = readFileSync(path, "utf8");
-  if (!PATTERN.test(recorded)) return `${path} is not a valid checksum file`;
+  let recorded: string;
   let found: string | undefined;
   try {
+    recorded = readFileSync(path, "utf8");
+    if (!PATTERN.test(recorded)) return `${path} is not a valid checksum file`;
     found = checksumText(generationPath(place), shouldContinue);
   } catch (error) {
     if (!isDiskFailure(error)) throw error;

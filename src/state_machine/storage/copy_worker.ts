@@ -13,6 +13,7 @@ import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../sqlite/library_location.ts";
+import { hasChecksums } from "../../sqlite/page_checksums.ts";
 import { cutService, pinFile } from "../cut/cut_reader.ts";
 import { EXPORT, unpackGeneration } from "../cut/exported_cut.ts";
 import { DamagedFile, openChecked, requireDamage } from "../file_damage.ts";
@@ -20,6 +21,7 @@ import { SCAN_LARGE_BYTES } from "../limits.ts";
 import { asFatal, asRefusal } from "../thread_errors.ts";
 import { type CopiedState, copiedState } from "./copied_state.ts";
 import { writeCopyChecksum } from "./copy_checksum.ts";
+import { fileHasChecksums, verifyPages } from "./file_checksums.ts";
 import { assertIntact, checkDatabase } from "../integrity/database_check.ts";
 import { isDiskFull } from "../disk_full.ts";
 import {
@@ -75,8 +77,10 @@ function run(library: Library, request: CopyRequest): ReturnType<typeof readStat
     case "generation": {
       const to = prepareGeneration(request);
       const state = copyState(library, { from, to, isDurable: true });
-      // Log entries will be discarded on the strength of this copy, so verify it.
-      checkDatabase(library, { path: to, cacheBytes: request.cacheBytes });
+      // Log entries will be discarded on the strength of this copy. Its source's checksums have been verified.
+      if (!fileHasChecksums(library, to)) {
+        checkDatabase(library, { path: to, cacheBytes: request.cacheBytes });
+      }
       writeCopyChecksum(request);
       syncGeneration(request);
       return state;
@@ -101,10 +105,13 @@ function run(library: Library, request: CopyRequest): ReturnType<typeof readStat
     case "check": {
       using pinned = pinFile(library, { id: DEFAULT_DATABASE, path: from }, Infinity);
       const state = readState(pinned.connection);
-      // The sender has compared the indexes.
-      assertIntact(library, { path: from, skipsIndexes: request.isReceived === true });
+      const { isReceived = false } = request;
+      // The sender has checked the structure, and compared the indexes.
+      const isSummed = isReceived && hasChecksums(pinned.connection);
+      if (!isSummed) assertIntact(library, { path: from, skipsIndexes: isReceived });
       pinned.connection.close();
-      if (request.isReceived === true) syncPath(from);
+      if (isSummed) verifyPages(library, from);
+      if (isReceived) syncPath(from);
       return state;
     }
     case "nowhere": {

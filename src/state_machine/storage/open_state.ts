@@ -10,7 +10,7 @@ import { dirname } from "node:path";
 import { runInBackground } from "../../base/background.ts";
 import { asError, FatalError, isCode, OperatingError } from "../../base/errors.ts";
 import { assertLevelIsKnown } from "../../command/feature_level.ts";
-import type { AppliedState } from "../../node/ports.ts";
+import type { AppliedState, SnapshotPoint } from "../../node/ports.ts";
 import type { Clock } from "../../os/clock.ts";
 import { freeBytesOf } from "../../os/files/deno_disk_space.ts";
 import type { FolderLock } from "../../os/files/deno_folder_lock.ts";
@@ -38,6 +38,7 @@ import {
 } from "./ram_folders.ts";
 import { findCopyDamage, hasCopyChecksum, removeCopyChecksum } from "./copy_checksum.ts";
 import { copyOnThread } from "./copy_thread.ts";
+import { createPlaceholder } from "./placeholder.ts";
 import { findMemoryState } from "./memory_rescue.ts";
 import { CrashRecords, findOutOfMemoryIndex } from "../runaway/crash_records.ts";
 import { ramStateBytesMax } from "../writer/space/free_space_guard.ts";
@@ -68,7 +69,7 @@ import { EXPVAR } from "../../telemetry/expvar.ts";
 const RAM_DIRECTORY = "/dev/shm";
 
 /** A larger copy is read on another thread, whose start takes longer than reading this much. */
-const MAIN_THREAD_BYTES_MAX = 16 * 1024 * 1024;
+export const MAIN_THREAD_BYTES_MAX = 16 * 1024 * 1024;
 
 export interface OpenOptions {
   readonly dataDirectory: string;
@@ -102,6 +103,16 @@ export interface OpenOptions {
    * @throws {FatalError} if the copy must not be used.
    */
   readonly onDamagedCopy: (copy: DamagedCopy) => Promise<void>;
+  /** These two run before any database is opened, and once the live file is found. @throws {FatalError} */
+  readonly prepareFiles?: () => Promise<void>;
+  readonly checkState?: (
+    state: { readonly library: Library; readonly path: string; readonly index: number },
+  ) => void;
+  /**
+   * Called if the state is too damaged to be opened.
+   * @returns the position of the placeholder to start with. @throws {FatalError} to refuse the start.
+   */
+  readonly onDamaged?: (error: FatalError) => Promise<SnapshotPoint>;
   /** Called when a thread has failed. The process must exit. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -117,13 +128,45 @@ export interface DamagedCopy {
 
 /** Opens the state and starts its threads. @throws {FatalError} when it cannot be used. */
 export async function openStateMachine(options: OpenOptions): Promise<StateMachine> {
-  const { dataDirectory, generation, readers, clock, onFatal } = options;
-  const { library, location } = findLibrary({ path: options.sqliteLibrary });
-  if (!library.isPinned) {
+  const { readers, clock, onFatal, onDamaged } = options;
+  const found = findLibrary({ path: options.sqliteLibrary });
+  if (!found.library.isPinned) {
     options.logger.warn("SQLite is not the pinned build: this node cannot be part of a cluster", {
-      path: library.path,
+      path: found.library.path,
     });
   }
+  const live = await findLive(options, found).catch(async (error) => {
+    if (onDamaged === undefined || !isDamage(error)) throw error;
+    return await placeholderFor(await onDamaged(error), options, found);
+  });
+  return await startStateMachine({
+    live,
+    // Opened last, because a start that is refused must leave the data directory as it was.
+    crashes: await CrashRecords.open(options),
+    readers: Math.max(1, readers),
+    logger: options.logger,
+    cacheBytes: options.cacheBytes,
+    clock,
+    onFatal: (error) => {
+      // Invalidate the file, so that the next startup rebuilds it from the durable copy and the
+      // log.
+      if (isDamage(error) && live.isRam) removeLiveIdentity(live.path);
+      onFatal(error);
+    },
+    writer: options.writer,
+  });
+}
+
+function isDamage(error: unknown): error is FatalError {
+  return error instanceof FatalError && error.isStateDamaged;
+}
+
+async function findLive(
+  options: OpenOptions,
+  { library, location }: Pick<RamParts, "library" | "location">,
+): Promise<LiveState> {
+  const { dataDirectory, generation } = options;
+  await options.prepareFiles?.();
   const copy = generationPath({ dataDirectory, generation });
   const copyBytes = requireFile(copy);
   // Disk mode sweeps later, after verifying its file: memory may hold the only intact state.
@@ -146,8 +189,9 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
   assertLevelIsKnown(record.featureLevel, `Cannot start on ${found.path}`);
   if (options.mode === "disk") await sweep(options);
   await moveStaged({ dataDirectory, generation });
+  options.checkState?.({ library, path: found.path, index: record.appliedIndex });
   const { mode } = options;
-  const live: LiveState = {
+  return {
     library,
     location,
     mode,
@@ -159,23 +203,22 @@ export async function openStateMachine(options: OpenOptions): Promise<StateMachi
     replay: options.replay,
     ...found,
   };
-  return await startStateMachine({
-    live,
-    // Opened last, because a start that is refused must leave the data directory as it was.
-    crashes: await CrashRecords.open(options),
-    readers: Math.max(1, readers),
-    logger: options.logger,
-    cacheBytes: options.cacheBytes,
-    clock,
-    onFatal: (error) => {
-      // Invalidate the file, so that the next startup rebuilds it from the durable copy and the
-      // log.
-      const isDamaged = error instanceof FatalError && error.isStateDamaged;
-      if (isDamaged && live.isRam) removeLiveIdentity(live.path);
-      onFatal(error);
-    },
-    writer: options.writer,
-  });
+}
+
+async function placeholderFor(
+  point: SnapshotPoint,
+  options: OpenOptions,
+  found: Pick<RamParts, "library" | "location">,
+): Promise<LiveState> {
+  const { mode, dataDirectory, generation, identity: { clusterId } } = options;
+  const parts = { ...found, durableIndex: point.index };
+  const { hold, reseed } = mode === "ram"
+    ? placeIn(await chooseFolder(options), options, parts)
+    : { hold: undefined, reseed: undefined };
+  removeTransfers(dataDirectory);
+  const path = createPlaceholder(found.library, { dataDirectory, clusterId, point });
+  const place = { path, isRam: false, hold, ...reseed && { reseed } };
+  return { ...parts, ...place, mode, dataDirectory, generation, isPlaceholder: true };
 }
 
 /**
@@ -218,6 +261,7 @@ async function openRam(options: OpenOptions, parts: RamParts): Promise<LivePlace
   try {
     return await spillAfterOutOfMemory(await openIn(folder, options, parts), options, parts);
   } catch (error) {
+    if (isDamage(error)) folder.hold?.release();
     if (folder.hold === undefined || !isDiskFull(error)) throw error;
     await emptyRamFolder(folder.path);
     folder.hold.release();
@@ -297,7 +341,7 @@ async function openIn(
 function placeIn(
   folder: LiveFolder,
   options: OpenOptions,
-  parts: RamParts & { readonly durableIndex: number },
+  parts: Pick<RamParts, "location"> & { readonly durableIndex: number },
 ): LivePlace {
   const { location: library, durableIndex } = parts;
   const { hold } = folder;
@@ -469,7 +513,10 @@ function peek(library: Library, path: string): ReturnType<typeof readState> {
       throw new FatalError(74, `Cannot open state ${path}: ${error.message}`, { cause: error });
     }
     const what = "it is corrupt or not a Dust state file";
-    throw new FatalError(65, `Cannot open state ${path}: ${what}`, { cause: error });
+    throw new FatalError(65, `Cannot open state ${path}: ${what}`, {
+      cause: error,
+      isStateDamaged: true,
+    });
   }
 }
 

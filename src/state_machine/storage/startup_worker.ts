@@ -8,11 +8,13 @@ import { serveThread } from "../../os/deno_worker_thread.ts";
 import { type EarlierFile, prepareArchive } from "../backup/restored_archive.ts";
 import { asRefusal } from "../thread_errors.ts";
 import { findCopyDamage } from "./copy_checksum.ts";
+import { hasLostFrames } from "./lost_frames.ts";
 import { createRecoveredState } from "./recovered_state.ts";
 import type { GenerationPlace } from "./state_folders.ts";
 
 export interface StartupService {
   readonly findCopyDamage: (place: GenerationPlace) => string | undefined;
+  readonly hasLostFrames: typeof hasLostFrames;
   readonly prepareArchive: (
     archive: { readonly path: string; readonly earlier: readonly EarlierFile[] | undefined },
   ) => readonly string[];
@@ -22,6 +24,7 @@ export interface StartupService {
 serveThread<Record<never, never>, StartupService>({
   service: {
     findCopyDamage: (place) => findCopyDamage(place),
+    hasLostFrames,
     prepareArchive: ({ path, earlier }) => prepareArchive(path, earlier),
     createRecoveredState,
   },

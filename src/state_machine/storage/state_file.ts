@@ -15,6 +15,7 @@ import { Backup } from "../../sqlite/backup.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
+import { DamagedFile, requireDamage } from "../file_damage.ts";
 import { BUSY_TIMEOUT_MS } from "../limits.ts";
 import {
   createState,
@@ -72,11 +73,22 @@ function genesisChain(identity: InitialIdentity): EntryChain {
  * @returns the copy's state record and identity.
  * @throws {OperatingError} `disk_full` if there is not enough space; nothing was copied.
  * @throws {SqliteError} FULL if the space was used up during the copy; the target is then invalid.
+ * @throws {DamagedFile}
  */
 export function copyState(
   library: Library,
   options: CopyOptions & { readonly from: string; readonly onBegun?: () => void },
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
+  try {
+    return copyIntact(library, options);
+  } catch (error) {
+    throw new DamagedFile(options.from, requireDamage(error));
+  }
+}
+
+function copyIntact(
+  ...[library, options]: Parameters<typeof copyState>
+): ReturnType<typeof copyState> {
   using source = Connection.open(library, { path: options.from, mode: "readwrite" });
   setSwitches(source, { noCheckpointOnClose: true });
   source.setBusyTimeoutMs(BUSY_TIMEOUT_MS);

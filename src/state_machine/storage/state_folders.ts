@@ -250,8 +250,8 @@ async function removeGenerations(
  */
 export function requireFile(path: string): number {
   const stats = statSync(path, { throwIfNoEntry: false });
-  if (stats === undefined) throw new FatalError(65, `Cannot start: ${path} is missing`);
-  return stats.size;
+  if (stats !== undefined) return stats.size;
+  throw new FatalError(65, `Cannot start: ${path} is missing`, { isStateDamaged: true });
 }
 
 /** The folder for a live file that cannot be kept in memory. */

@@ -6,7 +6,7 @@
  * Invariant: the row commits in the same transaction as the effects of the entries up to its index.
  * It is written with UPDATE, never REPLACE (system table protection, Q7).
  */
-import { assert } from "../../base/assert.ts";
+import { assert, AssertionError } from "../../base/assert.ts";
 import {
   type EntryChain,
   entryChainText,
@@ -16,12 +16,14 @@ import {
 import { FatalError } from "../../base/errors.ts";
 import { logIndex, term } from "../../base/ids.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
-import { FEATURE_LEVEL_CONNECTIONS } from "../../command/feature_level.ts";
+import { FEATURE_LEVEL_CHECKSUMS, FEATURE_LEVEL_CONNECTIONS } from "../../command/feature_level.ts";
 import { encodeMemberTable, type MemberTable, NO_MEMBERS } from "../../command/member_table.ts";
 import type { AppliedState } from "../../node/ports.ts";
 import type { Connection } from "../../sqlite/connection.ts";
+import { beginWithChecksums } from "../../sqlite/page_checksums.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../determinism/replicated_limits.ts";
+import { DamagedFile } from "../file_damage.ts";
 import { createMembers, MEMBER_TABLE, MemberWriter, readMembers } from "./member_record.ts";
 import type { ForeignKeyDefaults } from "../sql/connection_settings.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
@@ -150,9 +152,11 @@ export function createState(
   state: { readonly record: StateRecord; readonly identity: InitialIdentity },
 ): void {
   const { record, identity } = state;
+  if (record.featureLevel >= FEATURE_LEVEL_CHECKSUMS) beginWithChecksums(connection);
+  else connection.exec("BEGIN");
   // The placeholder reserves page 2 and then frees it, so that the first user table gets it, as
   // rqlite clients that compare `rootpage` expect.
-  connection.exec("BEGIN; CREATE TABLE placeholder(x)");
+  connection.exec("CREATE TABLE placeholder(x)");
   setSwitches(connection, { writableSchema: true });
   connection.exec(CREATE);
   for (const sql of [MEMBER_TABLE, CDC_TABLE, ...DEDUP_TABLES]) connection.exec(sql);
@@ -173,10 +177,19 @@ export function createState(
   connection.exec("COMMIT");
 }
 
-/** Reads the row. @throws {FatalError} if it is missing or has a different format version. */
+/** Reads the row. @throws {FatalError} if it is missing or invalid, or has a different format version. */
 export function readState(
   connection: Connection,
 ): { readonly record: StateRecord; readonly identity: StateIdentity } {
+  try {
+    return readRow(connection);
+  } catch (error) {
+    if (!(error instanceof AssertionError)) throw error;
+    throw new DamagedFile(connection.path, `Dust's state row is invalid (${error.message})`);
+  }
+}
+
+function readRow(connection: Connection): ReturnType<typeof readState> {
   const format = readFormat(connection);
   const [row = []] = connection.query(
     `SELECT cluster_id, genesis, configuration, next_node_id, ${COLUMNS} FROM sqlite_dust_state`,
@@ -230,9 +243,7 @@ export function readState(
 
 function readFormat(connection: Connection): number {
   const [[format] = []] = connection.query("SELECT format FROM sqlite_dust_state WHERE id=1");
-  if (format === undefined) {
-    throw new FatalError(65, `Cannot use ${connection.path}: Dust's state row is missing`);
-  }
+  if (format === undefined) throw new DamagedFile(connection.path, "Dust's state row is missing");
   if (format !== FORMAT_VERSION && format !== FORMAT_VERSION_CATALOG) {
     throw new FatalError(
       65,

@@ -20,6 +20,7 @@ import { FootprintRecorder } from "../../sqlite/hooks/footprint.ts";
 import { SharedClock } from "../../sqlite/hooks/shared_clock.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { hasPageCounts, resizeCache } from "../../sqlite/page_cache.ts";
+import { supportsChecksums } from "../../sqlite/page_checksums.ts";
 import { setLimits, setLookaside, setSwitches } from "../../sqlite/settings.ts";
 import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
 import {
@@ -90,6 +91,8 @@ export interface WriterOptions {
   readonly poisonIndexes?: readonly number[] | undefined;
   /** Set if `path` is the staged file of this name, so that its entry can be applied (S6). */
   readonly loadedFile?: string;
+  /** @see BatchHost.reportsDamage */
+  readonly reportsDamage?: boolean;
   /** Set in the replay of a history, if it needs the changed rows. */
   readonly recording?: Recording | undefined;
   readonly onNotice?: (notice: WriterNotice) => void;
@@ -177,7 +180,7 @@ export class Writer implements Disposable {
       entries,
       dedup: this.#dedup,
       changes: this.#changes,
-      host: this.#host(options.loadedFile),
+      host: this.#host(options),
       vacuum: new Vacuum(this.#session, { freeBytes, temporary }),
       temporary,
       stateWriter: new StateWriter(this.#session),
@@ -327,9 +330,10 @@ export class Writer implements Disposable {
     this.#session.trusted(() => this.connection.exec(`PRAGMA synchronous=${mode}`));
   }
 
-  #host(loadedFile: string | undefined): BatchHost {
+  #host({ loadedFile, reportsDamage = false }: WriterOptions): BatchHost {
     return {
       loadedFile,
+      reportsDamage,
       beginEntry: ({ nowMs, seed }) => {
         this.#clock.setTimeMs(nowMs);
         this.#timeMs = nowMs;
@@ -354,6 +358,10 @@ function configureWriter(
   assert(mode === "wal", "Writer: the file is not in WAL mode");
   connection.exec(`PRAGMA synchronous=${synchronous}; PRAGMA cache_size=-${WRITER_CACHE_KIB}`);
   setAutomaticCheckpoint(connection, 0);
+  if (!supportsChecksums(connection.library)) {
+    // Writing the header turns off the checksums (S7), which this library would leave stale.
+    connection.exec(`PRAGMA user_version=${connection.query("PRAGMA user_version")[0]?.[0]}`);
+  }
   setLimits(connection, SQL_LIMITS);
   setSwitches(connection, {
     defensive: true,

@@ -209,6 +209,7 @@ const REQUESTS: {
     resultChain: text,
     content: text,
     isUpgrading: optional(flag),
+    isCopy: optional(flag),
   }),
   send_state: object({ kind: oneOf("send_state"), indexMin: count }),
   entry_status: object({ kind: oneOf("entry_status"), index: count, abortReason: optional(text) }),

@@ -167,6 +167,8 @@ export interface ReportDigestRequest {
   readonly content: string;
   /** Whether the sender knows of an unfinished upgrade (node/integrity/mixed_builds.ts). */
   readonly isUpgrading?: boolean | undefined;
+  /** @see StateDigest.isCopy */
+  readonly isCopy?: boolean | undefined;
 }
 
 /**

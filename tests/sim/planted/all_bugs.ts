@@ -4,6 +4,7 @@
  */
 import { DATABASE_BUGS } from "./database_bugs.ts";
 import { DISK_BUGS } from "./disk_bugs.ts";
+import { DIVERGENCE_BUGS } from "./divergence_bugs.ts";
 import { LONG_WRITE_BUGS } from "./long_write_bugs.ts";
 import { NODE_BUGS } from "./node_bugs.ts";
 import { bug, type PlantedBug } from "./planted_bug.ts";
@@ -22,6 +23,7 @@ export const ALL_BUGS: readonly PlantedBug[] = [
   ...SQL_BUGS,
   ...STATE_BUGS,
   ...DATABASE_BUGS,
+  ...DIVERGENCE_BUGS,
 ];
 
 /** Results are wrong from the first entry on. */

@@ -2,6 +2,7 @@
  * Runs the simulator or the explorer on a copy of the code with one planted bug.
  */
 import { DATABASE_BUGS } from "./database_bugs.ts";
+import { DIVERGENCE_BUGS } from "./divergence_bugs.ts";
 import { type PlantedBug, type PlantedRun, runPlanted } from "./planted_bug.ts";
 
 /** Real-time limit: a bug may cause an endless loop in which no simulated time passes. */
@@ -40,6 +41,7 @@ export async function trial(bug: PlantedBug, search: Search): Promise<TrialOutco
       "--lines",
       "1",
       ...DATABASE_BUGS.includes(bug) ? ["--databases"] : [],
+      ...DIVERGENCE_BUGS.includes(bug) ? ["--diverge"] : [],
     ]
     : ["tests/explore/main.ts", "--states", String(search.states), ...search.options];
   const signal = AbortSignal.timeout(TRIAL_MS_MAX);

@@ -13,7 +13,9 @@ import type { CatalogCommand, CreateDatabaseCommand } from "../../../command/com
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
 import { unknownDatabase } from "../../../command/database_id.ts";
+import { FEATURE_LEVEL_CHECKSUMS } from "../../../command/feature_level.ts";
 import type { EntryResult } from "../../../node/ports.ts";
+import { supportsChecksums } from "../../../sqlite/page_checksums.ts";
 import {
   type Catalog,
   type CatalogChange,
@@ -209,12 +211,15 @@ export class CatalogEditor {
 
   /** Records a database with a new file. `name` is that of the staged file that `make` needs, if any. */
   #publish(
-    database: CatalogDatabase,
+    planned: CatalogDatabase,
     { name, make }: {
       readonly name: string | undefined;
       readonly make: (path: string, staged?: string) => void;
     },
   ): Outcome {
+    const hasChecksums = this.#catalog.position.featureLevel >= FEATURE_LEVEL_CHECKSUMS &&
+      supportsChecksums(this.#options.defaultWriter.connection.library);
+    const database = { ...planned, ...hasChecksums && { hasChecksums } };
     const { id, fileIndex: index } = database;
     const [old, path] = [this.#catalog.get(id), this.#pathOf(database)];
     const kind = old === undefined ? "created" : "loaded";

@@ -10,6 +10,7 @@ import { databaseOf, DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { Repair } from "../../../node/healing/copies_port.ts";
 import type { DatabaseWrite, Decision, EntryResult } from "../../../node/ports.ts";
 import type { TransactionStep } from "../../../node/transaction/step.ts";
+import { hasChecksums } from "../../../sqlite/page_checksums.ts";
 import {
   Catalog,
   type CatalogDatabase,
@@ -19,7 +20,13 @@ import {
 import { databaseFile } from "../../catalog/catalog_paths.ts";
 import { saveFirstCatalog } from "../../catalog/new_files.ts";
 import { isDiskFull } from "../../disk_full.ts";
-import { DamagedFile, requireDamage, staleFileText, TRUNCATED_FILE } from "../../file_damage.ts";
+import {
+  badPageIn,
+  DamagedFile,
+  requireDamage,
+  staleFileText,
+  TRUNCATED_FILE,
+} from "../../file_damage.ts";
 import { isSound } from "../../runaway/writer_failure.ts";
 import { positionOf } from "../../system_tables/state_record.ts";
 import type { BatchOutcome, UntilDurable } from "../entries/batch_runner.ts";
@@ -151,8 +158,10 @@ export class DatabaseSet implements Disposable {
       if (this.#hasCatalogFile) this.time.end(id, outcome.kind === "ended" ? 0 : 1, 1);
       return outcome;
     } catch (error) {
-      if (!isDiskFull(error)) return { kind: "damaged", cause: this.#confirmDamage(id, error) };
-      return { kind: "ended", reason: "the disk is full", isDiskFull: true };
+      if (isDiskFull(error)) return { kind: "ended", reason: "the disk is full", isDiskFull: true };
+      const cause = id === DEFAULT_DATABASE ? badPageIn(error) : undefined;
+      if (cause !== undefined) this.#default.rollback();
+      return { kind: "damaged", cause: cause ?? this.#confirmDamage(id, error) };
     }
   }
 
@@ -224,7 +233,8 @@ export class DatabaseSet implements Disposable {
     const cause = requireDamage(error);
     const isOther = error instanceof DamagedFile
       ? error.path === this.#default.connection.path
-      : cause !== TRUNCATED_FILE && this.current !== this.#default &&
+      : cause !== TRUNCATED_FILE && badPageIn(error) === undefined &&
+        this.current !== this.#default &&
         isSound({ writer: this.current, nowMs });
     if (isOther) throw error;
     this.current = this.#default;
@@ -322,10 +332,15 @@ export class DatabaseSet implements Disposable {
   /** Notes that the current database has the last entry. */
   #report(id: number, { hasRun }: { readonly hasRun: boolean }): void {
     const [writer, database] = [this.current, this.catalog.get(id)];
+    let change: Pick<DatabaseWrite, "hasChecksums"> | undefined;
     if (database !== undefined) {
       database.sizeBytes = database.settings.sizeBytesMax > 0 ? writer.quotaBytes() : 0;
+      const has = hasChecksums(writer.connection);
+      if (has !== (database.hasChecksums ?? false)) change = { hasChecksums: has };
+      Object.assign(database, change);
     }
     (this.#writes ??= []).push({
+      ...change,
       id,
       index: this.appliedIndex,
       resultChain: hasRun ? entryChainText(writer.record.resultChain) : undefined,

@@ -59,7 +59,9 @@ function openDefault(place: Place, parts: ThreadParts): OpenFile {
   const walBytes = (): number => fileBytes(`${path}-wal`);
   const temporaryFolder = { path: joinPath(dataDirectory, "state"), isBesideDatabase: !isRam };
   const recording = place.replay?.database === DEFAULT_NAME ? place.replay.recording : undefined;
-  const file = new OpenFile({ ...parts, path, synchronous, temporaryFolder, recording }, {
+  const reportsDamage = place.replay === undefined;
+  const options = { ...parts, path, synchronous, temporaryFolder, recording, reportsDamage };
+  const file = new OpenFile(options, {
     spaceGuard: new FreeSpaceGuard({
       directory: parentPath(path),
       isRam,

@@ -25,7 +25,7 @@ import { logIndex } from "../../../base/ids.ts";
 import type { Blocked, Decision, EntryResult, Shortage } from "../../../node/ports.ts";
 import { widenJournal } from "../../../sqlite/page_cache.ts";
 import { ENTRY_WRITE_BYTES } from "../../determinism/replicated_limits.ts";
-import { DamagedFile, openChecked, staleFileText } from "../../file_damage.ts";
+import { badPageIn, DamagedFile, openChecked, staleFileText } from "../../file_damage.ts";
 import type { SharedRetention } from "../../system_tables/cdc_retention.ts";
 import type { ApplyBatch } from "../thread/apply_batch.ts";
 import type { CdcStore } from "../../system_tables/cdc_store.ts";
@@ -49,6 +49,8 @@ export interface BatchOutcome {
   readonly awaitedFile?: string | undefined;
   readonly awaitedDatabase?: number | undefined;
   readonly isDiskFull: boolean;
+  /** Set if the next entry needs a damaged page of the default database. */
+  readonly damage?: string | undefined;
 }
 
 /** What a database adopts from the catalog (D9) when a transaction begins. */
@@ -63,6 +65,8 @@ export interface SharedState {
 export interface BatchHost extends WriteHost {
   /** Sleeps briefly before a lock is retried. */
   pause(): void;
+  /** Whether a damaged page only ends the batch. Otherwise it is thrown. */
+  readonly reportsDamage: boolean;
 }
 
 /**
@@ -235,10 +239,13 @@ export class BatchRunner {
             return outcome(this.#blocked(batch, at, shortage));
           }
           const stop = this.#runVacuum(batch, at, answers);
-          if (stop !== undefined) return outcome({ isDiskFull: stop === "full" });
+          if (stop?.kind === "damaged") return outcome({ damage: stop.damage });
+          if (stop !== undefined) return outcome({ isDiskFull: stop.kind === "full" });
           committed = at + 1;
           break;
         }
+        case "damaged":
+          return outcome({ damage: cause.damage });
         case "load":
           return outcome({ awaitedFile: cause.name });
         case "rolled_back":
@@ -330,12 +337,17 @@ export class BatchRunner {
       this.#finish();
       return { at };
     } catch (error) {
-      const cause = causeOf(error);
+      const cause = this.#causeOf(error);
       this.#undo();
       // What follows may change the file, as VACUUM does.
       this.#untilDurable?.(batch.index(to - 1), undefined);
       return { at: Math.min(at, to - 1), cause };
     }
+  }
+
+  #causeOf(error: unknown): InterruptionCause {
+    const damage = this.#host.reportsDamage ? badPageIn(error) : undefined;
+    return damage === undefined ? causeOf(error) : { kind: "damaged", damage };
   }
 
   #start(): void {
@@ -479,7 +491,7 @@ export class BatchRunner {
     batch: ApplyBatch,
     at: number,
     answers: (EntryResult | undefined)[],
-  ): "full" | "stopped" | undefined {
+  ): InterruptionCause | undefined {
     const reader = batch.open(at, this.#reader);
     reader.nextStatement();
     const sql = new TextDecoder().decode(batch.bytes.subarray(reader.sqlFrom, reader.sqlTo));
@@ -497,9 +509,9 @@ export class BatchRunner {
         this.#mustReload = true;
         return undefined;
       } catch (error) {
-        const cause = causeOf(error);
+        const cause = this.#causeOf(error);
         this.#undo();
-        if (cause.kind === "full" || cause.kind === "stopped") return cause.kind;
+        if (["full", "stopped", "damaged"].includes(cause.kind)) return cause;
         assert(cause.kind === "busy", "BatchRunner: vacuum was interrupted");
         this.#host.pause();
       }
@@ -508,12 +520,12 @@ export class BatchRunner {
 
   /** A VACUUM that needed a decision is shown as a long write, and a stopping node interrupts it. */
   #watchedVacuum(index: number, sql: string): string | undefined {
-    if (this.#write.decisionOn(index) === undefined) return this.#vacuum.run(sql);
-    const { monitor } = this.#context;
+    const { monitor, record: { featureLevel } } = this.#context;
+    if (this.#write.decisionOn(index) === undefined) return this.#vacuum.run(sql, featureLevel);
     this.#write.watch({ index, isFirst: true });
     monitor.unwatch();
     try {
-      return this.#vacuum.run(sql);
+      return this.#vacuum.run(sql, featureLevel);
     } finally {
       monitor.end();
     }

@@ -29,6 +29,7 @@ export interface KnownFailure {
  *   load         the entry loads a file (S6), so it cannot be applied to this one
  *   busy         another connection holds a lock; retry indefinitely
  *   full         the disk is full; retry later
+ *   damaged      a page of the default database is damaged (S7)
  */
 export type InterruptionCause =
   | { readonly kind: "rolled_back"; readonly failure: KnownFailure }
@@ -38,7 +39,8 @@ export type InterruptionCause =
   | { readonly kind: "outside" }
   | { readonly kind: "load"; readonly name: string }
   | { readonly kind: "busy" }
-  | { readonly kind: "full" };
+  | { readonly kind: "full" }
+  | { readonly kind: "damaged"; readonly damage: string };
 
 /** Unwinds the run of an entry. Handled only at the level of the batch. */
 export class Interruption extends Error {

@@ -8,8 +8,10 @@
  * VACUUM therefore waits for a decision, like a long write (A4), but before it starts.
  */
 import { assert } from "../../../base/assert.ts";
+import { FEATURE_LEVEL_CHECKSUMS } from "../../../command/feature_level.ts";
 import type { Shortage } from "../../../node/ports.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
+import { letVacuumAddChecksums } from "../../../sqlite/page_checksums.ts";
 import { VACUUM_BYTES, VACUUM_FACTOR } from "../../determinism/replicated_limits.ts";
 import type { InternalStatement, SqlSession } from "../../sql/sql_session.ts";
 import type { TemporaryStorage } from "../space/temporary_storage.ts";
@@ -65,11 +67,12 @@ export class Vacuum {
   }
 
   /**
-   * Runs VACUUM.
+   * Runs VACUUM, which also gives the file page checksums (S7).
    * @returns the error message if SQLite rejects it.
    * @throws {SqliteError} for other errors, such as a full disk.
    */
-  run(sql: string): string | undefined {
+  run(sql: string, featureLevel: number): string | undefined {
+    if (featureLevel >= FEATURE_LEVEL_CHECKSUMS) letVacuumAddChecksums(this.#session.connection);
     return this.#usesFile() ? this.#run(sql) : this.#temporary.inMemory(() => this.#run(sql));
   }
 

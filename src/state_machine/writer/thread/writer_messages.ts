@@ -115,6 +115,8 @@ export type WriterReply =
     readonly blocked: Blocked | undefined;
     readonly awaitedFile?: string | undefined;
     readonly awaitedDatabase?: number | undefined;
+    /** @see BatchOutcome.damage */
+    readonly damage?: string | undefined;
     /** Whether a `long` message was sent during the batch. */
     readonly wasLong: boolean;
     readonly costMs: number;
@@ -165,6 +167,7 @@ export interface WriterStats {
   readonly pages: PageCounts;
   readonly lastWriteIndex: number;
   readonly foreignKeys: boolean;
+  readonly hasChecksums: boolean;
   readonly resultChain: string;
   readonly lastTimeMs: number;
   /** As in `AppliedReply`. */
@@ -246,7 +249,7 @@ export function writePlainReply(reply: BatchReply): string | undefined {
   const isPlain = configuration === undefined && members === undefined &&
     featureLevel === undefined && hasFreeSpace &&
     answers.others.length === 0 && blocked === undefined && reply.awaitedFile === undefined &&
-    !wasLong && !isDiskFull && reply.changes === undefined;
+    !wasLong && !isDiskFull && reply.changes === undefined && reply.damage === undefined;
   if (!isPlain || resultChain === undefined) return undefined;
   const { text, lengths } = answers;
   const head: PlainHead = [

@@ -12,6 +12,7 @@ import { SystemClock } from "../../../os/deno_system_clock.ts";
 import { openParentPort } from "../../../os/deno_thread_life.ts";
 import { fileBytes } from "../../../os/files/deno_disk_space.ts";
 import { openLibrary } from "../../../sqlite/library_location.ts";
+import { hasChecksums } from "../../../sqlite/page_checksums.ts";
 import { shareStatementCounters } from "../../../telemetry/statement_counters.ts";
 import { CACHE_TICK_MS } from "../../connection_cache.ts";
 import {
@@ -264,6 +265,7 @@ function appliedReply(id: number, outcome: BatchOutcome): AppliedReply {
     blocked,
     awaitedFile,
     awaitedDatabase: outcome.awaitedDatabase,
+    damage: outcome.damage,
     wasLong,
     costMs: Math.floor(nowMs() - batchStartedMs),
     costly: databases.time.takeCostly(),
@@ -334,6 +336,7 @@ function stats(): WriterStats {
     pages: writer.pageCounts(),
     lastWriteIndex,
     foreignKeys,
+    hasChecksums: hasChecksums(writer.connection),
     resultChain: entryChainText(resultChain),
     lastTimeMs,
     hasFreeSpace: databases.hasFreeSpace(),

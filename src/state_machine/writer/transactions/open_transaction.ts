@@ -358,4 +358,5 @@ const REASONS = {
   oversized: "it needs too much memory",
   outside: "cannot VACUUM from within a transaction",
   full: "the disk is full",
+  damaged: "the database is damaged",
 } as const;

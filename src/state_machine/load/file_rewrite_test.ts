@@ -1,11 +1,11 @@
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
-import { eraseDeletedContent } from "./deleted_content.ts";
+import { rewriteFile } from "./file_rewrite.ts";
 import { JobControl } from "./prepare_messages.ts";
 import { WorkFile } from "./work_file.ts";
 
-Deno.test("eraseDeletedContent() leaves no deleted text, and changes no row", () => {
+Deno.test("rewriteFile() leaves no deleted text in a fork, and changes no row", () => {
   for (const [pageBytes, vacuum] of [[512, 0], [1024, 2], [4096, 0], [65536, 1]] as const) {
     using folder = new TemporaryFolder();
     const path = folder.file("fork");
@@ -52,7 +52,7 @@ Deno.test("eraseDeletedContent() leaves no deleted text, and changes no row", ()
     ];
     const before = run(...queries);
     ok(readFileSync(path).includes("marker"));
-    eraseDeletedContent(file);
+    rewriteFile(file, { hasChecksums: true, isFork: true });
     ok(!readFileSync(path).includes("marker"), `${pageBytes}`);
     deepStrictEqual(run("PRAGMA integrity_check", ...queries), [[["ok"]], ...before]);
   }

@@ -1,0 +1,66 @@
+/**
+ * Decides what follows when a request, a copy or a check has found the default database damaged. If another
+ * member can re-seed it, the node enters quarantine (V2). Otherwise the intact pages stay in service, and
+ * whatever needs a damaged one fails.
+ */
+import { runInBackground } from "../../base/background.ts";
+import { NO_INDEX } from "../../raft/types.ts";
+import type { Node, NodeObserver } from "../node.ts";
+import type { DefaultDamagePort } from "../ports.ts";
+import { CENSUS_INTERVAL_MS, type Quarantine } from "./quarantine.ts";
+import type { ReplicaHealth } from "./replica_health.ts";
+
+/** A leader waits this long unless a request has failed, so that followers with the same damage go first. */
+const LEADER_DELAY_MS = 5_000;
+
+export interface DamageWatchOptions extends Pick<Node, "status" | "members"> {
+  readonly damage: DefaultDamagePort;
+  readonly health: Pick<ReplicaHealth, "isQuarantined">;
+  readonly quarantine: Pick<Quarantine, "begin" | "mayDiscardState">;
+  /** The last entry that an earlier process may have applied, and so have acknowledged. */
+  readonly replayedIndex: number;
+  /** `cause` is undefined once the damage is gone. */
+  readonly onChanged: (cause: string | undefined) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** One per node. */
+export class DamageWatch implements NodeObserver {
+  readonly #options: DamageWatchOptions;
+  #reported: string | undefined;
+  #foundMs = 0;
+  #nextMs = -Infinity;
+
+  constructor(options: DamageWatchOptions) {
+    this.#options = options;
+  }
+
+  onTick(nowMs: number): void {
+    const { damage: { cause, hasFailedRequest }, status, health, onChanged, onFatal } =
+      this.#options;
+    if (cause !== this.#reported) {
+      this.#foundMs = nowMs;
+      onChanged(this.#reported = cause);
+    }
+    if (cause === undefined || health.isQuarantined || nowMs < this.#nextMs) return;
+    if (status.isLeader && !hasFailedRequest && nowMs < this.#foundMs + LEADER_DELAY_MS) return;
+    this.#nextMs = Infinity;
+    const decided = this.#decide().then((pauseMs) => this.#nextMs = nowMs + pauseMs);
+    runInBackground(decided, onFatal);
+  }
+
+  /** @returns the pause before the next decision. */
+  async #decide(): Promise<number> {
+    const { damage, members, quarantine, replayedIndex } = this.#options;
+    const hasSource = members.others.length > 0 && await quarantine.mayDiscardState();
+    if (damage.cause === undefined || this.#options.health.isQuarantined) return 0;
+    if (hasSource) {
+      damage.onSourceFound();
+      quarantine.begin({ index: NO_INDEX, verdictIndex: NO_INDEX });
+      return 0;
+    }
+    // Any other member may have applied an entry that this node cannot.
+    damage.onNoSource(members.isAlone ? { abortsAfter: replayedIndex } : undefined);
+    return members.isAlone ? 0 : CENSUS_INTERVAL_MS;
+  }
+}

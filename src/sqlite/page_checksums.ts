@@ -1,0 +1,99 @@
+/** Page checksums (S7), through build/page_checksums.c. Only the pinned library has them. */
+import type { Connection } from "./connection.ts";
+import { ResultCode, SqliteError } from "./errors.ts";
+import { allocate, type Library } from "./library.ts";
+
+/** Offsets in a database's header; see sqlite.org/fileformat.html. */
+const HEADER = { pageSize: 16, writeVersion: 18, pageCount: 28, salt: 88, mark: 96 };
+export const HEADER_BYTES = 100;
+const WAL_VERSION = 2;
+/** The oldest SQLite that Dust supports. */
+const PLAIN_VERSION = 3_037_000;
+
+const CODE = new Int32Array(allocate(4).buffer);
+
+export function supportsChecksums({ symbols }: Library): boolean {
+  return symbols.dust_has_checksums !== null;
+}
+
+/** As of the connection's last transaction. */
+export function hasChecksums(connection: Connection): boolean {
+  return connection.library.symbols.dust_has_checksums?.(connection.pointer) === 1;
+}
+
+/** Begins the first transaction of an empty file, and gives it checksums if the library can. */
+export function beginWithChecksums(connection: Connection): void {
+  const begin = connection.library.symbols.dust_begin_with_checksums;
+  if (begin === null) return connection.exec("BEGIN");
+  begin(connection.pointer, CODE);
+  connection.check(CODE[0] ?? 0);
+}
+
+/** Any VACUUM keeps checksums. From now on, one on this connection also adds them. */
+export function letVacuumAddChecksums(connection: Connection): void {
+  connection.library.symbols.dust_vacuum_adds_checksums?.(connection.pointer);
+}
+
+/** Whether the file with this header has checksums. */
+export function isMarked({ symbols }: Library, header: Uint8Array): boolean {
+  return header.length >= HEADER_BYTES && symbols.dust_is_marked?.(header) === 1;
+}
+
+/** In WAL mode, another SQLite can change pages and leave the mark, so their checksums prove nothing. */
+export function isInWalMode(header: Uint8Array): boolean {
+  return header[HEADER.writeVersion] === WAL_VERSION;
+}
+
+/** Turns a file's checksums off, as any other SQLite does when it writes the header. */
+export function removeMark(header: Uint8Array): void {
+  viewOf(header).setUint32(HEADER.mark, PLAIN_VERSION);
+}
+
+/** Verifies a file that is read without SQLite. A file without checksums passes. */
+export class PageVerifier {
+  readonly #library: Library;
+  /** Undefined without checksums. */
+  #file:
+    | { readonly pageBytes: number; readonly pageCount: number; readonly salt: number }
+    | undefined;
+  #sizeBytes = 0;
+
+  constructor(library: Library) {
+    this.#library = library;
+  }
+
+  /** @param piece the file's next bytes: a multiple of 64 KiB, or the rest. @throws {SqliteError} */
+  add(piece: Uint8Array): void {
+    if (this.#sizeBytes === 0 && isMarked(this.#library, piece)) this.#readHeader(viewOf(piece));
+    const from = this.#sizeBytes;
+    this.#sizeBytes += piece.length;
+    if (this.#file === undefined) return;
+    const { pageBytes, salt } = this.#file;
+    const find = this.#library.symbols.dust_find_damaged_page;
+    const page = find?.(piece, piece.length, pageBytes, from / pageBytes + 1, salt) ?? 0;
+    if (page > 0) throw damaged();
+  }
+
+  /** @throws {SqliteError} if pages are missing. */
+  end(): void {
+    if (this.#file === undefined) return;
+    if (this.#sizeBytes < this.#file.pageCount * this.#file.pageBytes) throw damaged();
+  }
+
+  #readHeader(view: DataView): void {
+    // The value 1 stands for 64 KiB.
+    const stored = view.getUint16(HEADER.pageSize);
+    const pageBytes = stored === 1 ? 65_536 : stored;
+    if (pageBytes < 512 || !Number.isInteger(Math.log2(pageBytes))) throw damaged();
+    const [pageCount, salt] = [view.getUint32(HEADER.pageCount), view.getUint32(HEADER.salt)];
+    this.#file = { pageBytes, pageCount, salt };
+  }
+}
+
+function damaged(): SqliteError {
+  return new SqliteError(ResultCode.IOERR_DATA, "");
+}
+
+function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
