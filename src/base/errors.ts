@@ -96,12 +96,13 @@ export class FatalError extends Error {
   }
 }
 
-/** Matches EIO in an error message, because Deno gives this error no code. */
+/** Matches EIO in an error message, because Deno gives this error no code. `node:fs` does. */
 const DISK_FAILED = /\(os error 5\)/;
 
 /** Whether `error` is an I/O error (EIO) from the operating system. */
 export function isDiskFailure(error: unknown): error is Error {
-  return error instanceof Error && DISK_FAILED.test(error.message);
+  return error instanceof Error &&
+    (DISK_FAILED.test(error.message) || Object(error).code === "EIO");
 }
 
 /** ENOSPC, and EDQUOT on Linux and on macOS. Deno has no error class for these either. */

@@ -67,6 +67,11 @@ export function noCopyText(name: string): string {
     `Start any member that is down, or else ${restoreAdvice(name)}`;
 }
 
+/** For a node that cannot start or go on, and so takes no restore. */
+export const NEW_DIRECTORY_ADVICE =
+  `The database ${DEFAULT_NAME} has no other copy: move the data ` +
+  "directory aside, start the node on an empty one, and restore a backup or a history with dust restore";
+
 function restoreAdvice(database: string): string {
   return `restore it with: ${suggestedCommand("restore", { database }, { path: "FILE" })}` +
     " (a history has newer data: give --from HISTORY instead of the file)";

@@ -4,6 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { FatalError, isDiskFailure } from "../base/errors.ts";
+import { NEW_DIRECTORY_ADVICE } from "../base/named_database.ts";
 import { NO_MEMBERS } from "../command/member_table.ts";
 import type { SegmentedLog } from "../log/segmented_log.ts";
 import type { HealthFile } from "../node/integrity/health_file.ts";
@@ -12,7 +13,6 @@ import { fileExists, namesIn, removeFile } from "../os/files/deno_plain_file.ts"
 import { type FileSystem, joinPath } from "../os/files/file_system.ts";
 import { setAside } from "../state_machine/catalog/absent_files.ts";
 import { databasesFolder } from "../state_machine/catalog/catalog_paths.ts";
-import { NEW_DIRECTORY_ADVICE } from "../state_machine/default_damage.ts";
 import { DamagedFile, openChecked } from "../state_machine/file_damage.ts";
 import { hasLostFrames, LOST_FRAMES } from "../state_machine/storage/lost_frames.ts";
 import { MAIN_THREAD_BYTES_MAX, type OpenOptions } from "../state_machine/storage/open_state.ts";

@@ -65,6 +65,11 @@ export class ReplayGuard {
     return this.#record !== undefined && !mayReplay(this.#options.library, this.#record.build);
   }
 
+  /** Set by `onStarted`. @see earlierAppliedMax */
+  get earlierAppliedMax(): number {
+    return this.#earlierAppliedMax;
+  }
+
   get isBuildUnknown(): boolean {
     return this.#record !== undefined && this.#record.build === undefined;
   }

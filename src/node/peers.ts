@@ -85,6 +85,8 @@ interface HeldExport {
    * which takes minutes for a large database.
    */
   readonly installers: Set<NodeId>;
+  /** The receiver of each complete transfer. */
+  readonly deliveries: NodeId[];
   usedMs: number;
 }
 
@@ -155,7 +157,10 @@ export class Peers implements PeersPort {
 
   endSnapshot(to: NodeId, { wasAccepted }: { readonly wasAccepted: boolean }): void {
     if (this.#held === undefined) return;
-    if (this.#held.receivers.delete(to) && wasAccepted) this.#held.installers.add(to);
+    if (this.#held.receivers.delete(to) && wasAccepted) {
+      this.#held.installers.add(to);
+      this.#held.deliveries.push(to);
+    }
     this.#held.usedMs = this.#options.clock.monotonicMs();
   }
 
@@ -338,8 +343,10 @@ export class Peers implements PeersPort {
   /**
    * Whether an export is usable. The log must continue where it ends, or the receiver cannot catch
    * up. It must also postdate the last re-seed, because the replaced database may have been wrong.
+   * If a member has needed it twice, the disk may have damaged it.
    */
-  #isUsable({ metadata }: HeldExport, indexMin: LogIndex): boolean {
+  #isUsable({ metadata, deliveries }: HeldExport, indexMin: LogIndex): boolean {
+    if (new Set(deliveries).size < deliveries.length) return false;
     return metadata.index >= Math.max(indexMin, this.#options.health.record.cleanIndex) &&
       this.#log.firstIndex <= metadata.index + 1;
   }
@@ -359,6 +366,7 @@ export class Peers implements PeersPort {
         metadata: { index: logIndex(index), term, configuration },
         receivers: new Set(),
         installers: new Set(),
+        deliveries: [],
         usedMs: this.#options.clock.monotonicMs(),
       };
       this.#isExportFailureReported = false;

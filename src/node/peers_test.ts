@@ -120,6 +120,20 @@ Deno.test("Peers makes one export for all receivers, and deletes it after an idl
   ]);
 });
 
+Deno.test("Peers replaces an export that one member has needed twice, as it may be damaged (S7)", async () => {
+  const { peers, calls } = make();
+  peers.snapshotToSend(FIRST);
+  await settle();
+  for (const to of [SECOND, THIRD, SECOND]) {
+    strictEqual(peers.snapshotToSend(FIRST)?.index, 10);
+    peers.maybeSendSnapshot(snapshot(to, 10));
+    peers.endSnapshot(to, TAKEN);
+  }
+  strictEqual(peers.snapshotToSend(FIRST), undefined);
+  await settle();
+  deepStrictEqual(calls.slice(-2), ["drop copy-10", "make copy-10"]);
+});
+
 Deno.test("Peers retains the log from the start of an export, so that the export is usable (N3)", async () => {
   const { peers, disk } = make();
   strictEqual(peers.heldIndex, undefined);

@@ -271,8 +271,8 @@ export interface DefaultDamagePort {
   /** Whether it is damaged, and another member may re-seed it. */
   readonly isHealing: boolean;
   onSourceFound(): void;
-  /** @param alone is set if this node has no other members, and may abort the entries after an index. */
-  onNoSource(alone: { readonly abortsAfter: number } | undefined): void;
+  /** Only a node without other members may abort an entry for it. Any other may have applied the entry. */
+  onNoSource(members: { readonly isAlone: boolean }): void;
 }
 
 /** The named databases as of the applied index. */

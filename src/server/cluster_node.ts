@@ -348,6 +348,7 @@ function makeDecisions(parts: Parts, forwarding: Forwarding, longWrites: LongWri
     stateMachine,
     clock: parts.clock,
     onFatal: parts.onFatal,
+    earlierAppliedMax: parts.data.replay.earlierAppliedMax,
     leaderBarrier: () => forwarding.barrier(FORWARD_TIMEOUT_MS_DEFAULT),
     onDecision: (decision) => longWrites.onDecision(decision),
     othersMemoryBytes: () =>
@@ -455,7 +456,7 @@ const CORRUPTION_FOUND = "Database file corruption detected";
 const CORRUPTION_GONE = "Database file is intact again";
 
 function makeDamageWatch(parts: Parts, quarantine: Quarantine): DamageWatch {
-  const { stateMachine, status, members, health, log, logger, onFatal } = parts;
+  const { stateMachine, status, members, health, logger, onFatal } = parts;
   return new DamageWatch({
     status,
     members,
@@ -463,7 +464,6 @@ function makeDamageWatch(parts: Parts, quarantine: Quarantine): DamageWatch {
     quarantine,
     onFatal,
     damage: stateMachine.named.defaultDamage,
-    replayedIndex: log.lastIndex,
     onChanged: (damage) =>
       damage === undefined
         ? logger.warn(CORRUPTION_GONE)

@@ -159,7 +159,7 @@ async function stopCleanly(
   if ((isIdle || storage.mode === "ram") && await compaction.hasUnsavedWrites()) {
     options.allowSnapshot(stateMachine.sizeBytes);
     logger.info("Taking a snapshot before stopping", { index: stateMachine.applied.index });
-    await warnOnFullDisk(compaction.finish(), logger);
+    await warnWithoutSnapshot(compaction.finish(), logger);
   }
   if (isIdle) await waitForWriter(stateMachine.close(), options);
   if (await replay.onStopped(log, stateMachine.applied.index)) {
@@ -233,11 +233,11 @@ async function warnOnFailure(step: Promise<void>, logger: Logger): Promise<void>
   }
 }
 
-async function warnOnFullDisk(snapshot: Promise<void>, logger: Logger): Promise<void> {
+async function warnWithoutSnapshot(snapshot: Promise<void>, logger: Logger): Promise<void> {
   try {
     await snapshot;
   } catch (error) {
-    if (!isCode(error, "disk_full")) throw error;
+    if (!isCode(error, "disk_full") && !isCode(error, "quarantined")) throw error;
     logger.warn("Cannot take a snapshot before stopping", { reason: error.message });
   }
 }

@@ -1,13 +1,13 @@
 /** The main thread's record of damage to the default database. node/integrity/damage_watch.ts acts on it. */
 import { FatalError, OperatingError } from "../base/errors.ts";
-import { DEFAULT_NAME, healingText, noCopyText } from "../base/named_database.ts";
+import {
+  DEFAULT_NAME,
+  healingText,
+  NEW_DIRECTORY_ADVICE,
+  noCopyText,
+} from "../base/named_database.ts";
 import type { DefaultDamagePort } from "../node/ports.ts";
 import type { FileDamage } from "./file_damage.ts";
-
-/** For a node that cannot start or go on, so that it takes no restore. */
-export const NEW_DIRECTORY_ADVICE =
-  `The database ${DEFAULT_NAME} has no other copy: move the data ` +
-  "directory aside, start the node on an empty one, and restore a backup or a history with dust restore";
 
 export class DefaultDamage implements DefaultDamagePort {
   cause: string | undefined;
@@ -15,8 +15,7 @@ export class DefaultDamage implements DefaultDamagePort {
   /** Called when no member can help. It may end the process. */
   onHopeless: (cause: string) => void = () => {};
   #hasNoSource = false;
-  /** Undefined unless this node is alone. */
-  #abortsAfter: number | undefined;
+  #isAlone = false;
   #abortedIndex = 0;
 
   get isHealing(): boolean {
@@ -36,28 +35,26 @@ export class DefaultDamage implements DefaultDamagePort {
 
   /** The file was replaced, or has passed a check. */
   clear(): void {
-    this.cause = this.#abortsAfter = undefined;
-    this.hasFailedRequest = this.#hasNoSource = false;
+    this.cause = undefined;
+    this.hasFailedRequest = this.#hasNoSource = this.#isAlone = false;
   }
 
   onSourceFound(): void {
-    this.#hasNoSource = false;
-    this.#abortsAfter = undefined;
+    this.#hasNoSource = this.#isAlone = false;
   }
 
-  onNoSource(alone: { readonly abortsAfter: number } | undefined): void {
+  onNoSource({ isAlone }: { readonly isAlone: boolean }): void {
     this.#hasNoSource = true;
-    this.#abortsAfter = alone?.abortsAfter;
+    this.#isAlone = isAlone;
     this.onHopeless(this.cause ?? "");
   }
 
   /**
    * Decides on an entry that has met the damage. A node that is alone aborts it, or no restore could follow.
-   * @throws {FatalError} if it may have been acknowledged, or if even its abort needs a damaged page.
+   * @throws {FatalError} if even its abort needs a damaged page.
    */
   mayAbort(index: number): boolean {
-    if (this.#abortsAfter === undefined) return false;
-    if (index > this.#abortsAfter && index !== this.#abortedIndex) return true;
+    if (!this.#isAlone || index !== this.#abortedIndex) return this.#isAlone;
     throw new FatalError(65, `Cannot apply entry ${index}: ${this.cause}. ${NEW_DIRECTORY_ADVICE}`);
   }
 

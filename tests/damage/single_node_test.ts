@@ -3,11 +3,11 @@ import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { fileOf } from "../databases/damaged_files.ts";
 import { Tenants } from "../databases/tenants.ts";
-import { eventually, type Member, metric, TestCluster } from "../support/cluster.ts";
-import { liveFile } from "../support/diverging.ts";
-import { dust, dustWith } from "../support/process.ts";
+import { eventually, type Member, metric, TestCluster, values } from "../support/cluster.ts";
+import { endOf, liveFile } from "../support/diverging.ts";
+import { dust, dustWith, startNode } from "../support/process.ts";
 import { PlainSqlite } from "./plain_file.ts";
-import { flipText, RottingDisk } from "./rotting_disk.ts";
+import { filesIn, flipText, RottingDisk } from "./rotting_disk.ts";
 
 const TABLES = `CREATE TABLE t(a); INSERT INTO t VALUES('balance 1000');
   CREATE TABLE other(a); INSERT INTO other VALUES('intact')`;
@@ -113,4 +113,46 @@ Deno.test("an uncompressed automatic backup with a flipped bit is not restored (
   ok(code === 1 && /checksum/.test(stderr), stderr);
   strictEqual(await api().rows(), "balance 1000");
   doesNotMatch(member.node.log(), /corruption/);
+});
+
+Deno.test("a write that a single node has aborted for damage is not in a restore of its history (S7)", async () => {
+  using history = new TemporaryFolder();
+  const { cluster, member, api } = await startOne(["--history", history.path]);
+  await using _ = cluster;
+  await api().write("default", TABLES);
+  await eventually(() => filesIn(history.path).length > 1, "a base and a segment");
+  await member.node.stop("SIGTERM");
+  flipText(await liveFile(member), "1000");
+  await cluster.restart(member);
+  match(await api().send("POST /db/execute", ["UPDATE t SET a = 'aborted'"]), /is damaged/);
+  await api().write("default", "INSERT INTO other VALUES('later')");
+  const { code, stderr } = await dustWith(
+    { DUST_HOST: member.node.url },
+    ...["restore", "--yes", "--from", history.path],
+  );
+  strictEqual(code, 0, stderr);
+  strictEqual(
+    await values(member, "SELECT a FROM t UNION ALL SELECT a FROM other"),
+    '[["balance 1000"],["intact"],["later"]]',
+  );
+});
+
+Deno.test("a single node does not abort an acknowledged write whose replay needs a damaged page (S7)", async () => {
+  const { cluster, member, api } = await startOne();
+  await using _ = cluster;
+  await api().write("default", TABLES);
+  await member.node.stop("SIGTERM");
+  const path = await liveFile(member);
+  flipText(path, "1000");
+  const damaged = Deno.readFileSync(path);
+  flipText(path, "9000");
+  await cluster.restart(member);
+  await api().write("default", "UPDATE t SET a = 'acknowledged'");
+  await member.node.stop("SIGKILL");
+  // A power cut loses the WAL, and the log has the write.
+  for (const end of ["-wal", "-shm"]) Deno.removeSync(path + end);
+  Deno.writeFileSync(path, damaged);
+  member.node = await startNode({ ...member, nodeId: "n1", at: member.node, isNotAwaited: true });
+  strictEqual((await endOf(member)).code, 65);
+  match(member.node.log(), /needs a damaged page.*dust restore/);
 });

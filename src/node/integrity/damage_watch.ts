@@ -17,8 +17,6 @@ export interface DamageWatchOptions extends Pick<Node, "status" | "members"> {
   readonly damage: DefaultDamagePort;
   readonly health: Pick<ReplicaHealth, "isQuarantined">;
   readonly quarantine: Pick<Quarantine, "begin" | "mayDiscardState">;
-  /** The last entry that an earlier process may have applied, and so have acknowledged. */
-  readonly replayedIndex: number;
   /** `cause` is undefined once the damage is gone. */
   readonly onChanged: (cause: string | undefined) => void;
   readonly onFatal: (error: unknown) => void;
@@ -51,7 +49,7 @@ export class DamageWatch implements NodeObserver {
 
   /** @returns the pause before the next decision. */
   async #decide(): Promise<number> {
-    const { damage, members, quarantine, replayedIndex } = this.#options;
+    const { damage, members, quarantine } = this.#options;
     const hasSource = members.others.length > 0 && await quarantine.mayDiscardState();
     if (damage.cause === undefined || this.#options.health.isQuarantined) return 0;
     if (hasSource) {
@@ -59,8 +57,7 @@ export class DamageWatch implements NodeObserver {
       quarantine.begin({ index: NO_INDEX, verdictIndex: NO_INDEX });
       return 0;
     }
-    // Any other member may have applied an entry that this node cannot.
-    damage.onNoSource(members.isAlone ? { abortsAfter: replayedIndex } : undefined);
+    damage.onNoSource(members);
     return members.isAlone ? 0 : CENSUS_INTERVAL_MS;
   }
 }

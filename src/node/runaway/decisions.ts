@@ -7,8 +7,15 @@
  * poison entry may be aborted, and waiting_follower.ts handles a follower that gets no decision.
  */
 import { runInBackground } from "../../base/background.ts";
-import { failureOf, notLeader, OperatingError, unlessFailed } from "../../base/errors.ts";
+import {
+  failureOf,
+  FatalError,
+  notLeader,
+  OperatingError,
+  unlessFailed,
+} from "../../base/errors.ts";
 import type { LogIndex } from "../../base/ids.ts";
+import { NEW_DIRECTORY_ADVICE } from "../../base/named_database.ts";
 import { CRASH_REASON } from "../../command/command.ts";
 import { FEATURE_LEVEL_HEALING } from "../../command/feature_level.ts";
 import type { Cancellation } from "../../command/request.ts";
@@ -34,6 +41,8 @@ export interface DecisionsOptions extends WaitingFollowerOptions, Pick<Node, "wr
   readonly stateMachine: Pick<ApplyPort, "crashes" | "pending">;
   /** The smallest known memory limit among the other members; Infinity if there are none. */
   readonly othersMemoryBytes: () => number;
+  /** No earlier process of this node has applied a later entry. */
+  readonly earlierAppliedMax?: number;
   /** Called with each decision that this node obeys. */
   readonly onDecision: (decision: Decision) => void;
 }
@@ -99,10 +108,18 @@ export class Decisions implements DecisionSource, NodeObserver {
     // Only a leader that has committed in its term knows that the log holds no decision yet.
     if (!status.isOfOwnTerm(searchedIndex) || this.#deciding === index) return "wait";
     if (poison !== undefined) return this.#decideOnPoison(index);
+    if (entry.state === "blocked" && entry.shortage === "page") this.#assertUnacknowledged(index);
     const isCanceled = this.#canceled?.index === index;
     const decision = decide(entry, { nowMs: clock.monotonicMs(), maxWriteMs, isCanceled });
     if (decision !== undefined) this.#propose(index, decision);
     return "wait";
+  }
+
+  /** An abort would also take the write out of the history, which may have its only intact copy. */
+  #assertUnacknowledged(index: LogIndex): void {
+    if (index > (this.#options.earlierAppliedMax ?? 0)) return;
+    const problem = `Cannot replay entry ${index}, which needs a damaged page`;
+    throw new FatalError(65, `${problem}. ${NEW_DIRECTORY_ADVICE}`);
   }
 
   #decideOnPoison(index: LogIndex): LocalAction {
