@@ -230,6 +230,8 @@ async function replayFromBase<Result>(
     const isStuck = error instanceof FatalError || error instanceof AssertionError ||
       isCode(error, "disk_full");
     await (isStuck ? machine.abandon() : Promise.race([failure.promise, machine.close()]));
+    const { cause } = machine.named.defaultDamage;
+    if (cause !== undefined) throw new UnusableBaseError(cause.replace(path, base.name));
     if (!isCode(error, "bad_request")) throw error;
     // The result has failed its integrity check.
     throw new UnusableBaseError(`${base.name}: ${error.message}`, { cause: error });

@@ -4,7 +4,7 @@
  * Without one, this node decides as a leader would.
  */
 import { assert } from "../base/assert.ts";
-import { FatalError } from "../base/errors.ts";
+import { FatalError, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex } from "../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { CRASH_REASON } from "../command/command.ts";
@@ -55,7 +55,10 @@ export async function replayLog(options: ReplayOptions): Promise<void> {
   }
 }
 
-/** Applies the entries or a prefix of them. The caller continues after the applied index. */
+/**
+ * Applies the entries or a prefix of them. The caller continues after the applied index.
+ * @throws {OperatingError} `bad_request` if the default database is damaged.
+ */
 export async function replayBatch(
   entries: readonly ApplyEntry[],
   options: BatchOptions,
@@ -68,6 +71,8 @@ export async function replayBatch(
     stateMachine.crashes.isSuspect(entry.index)
   );
   const outcome = await applyBatch(cut < 0 ? entries : entries.slice(0, cut || 1), options);
+  const { cause } = stateMachine.named.defaultDamage;
+  if (cause !== undefined) throw new OperatingError("bad_request", `Cannot use ${cause}`);
   if (outcome.blocked !== undefined) await unblock(outcome.blocked, options);
   return outcome;
 }

@@ -199,7 +199,7 @@ export class OpenDatabase {
   /** Notes damage that a copy of the default database has met. @returns the error for the caller. */
   #reported(error: unknown): unknown {
     if (!(error instanceof FatalError && error.isStateDamaged)) return error;
-    return this.#options.named.failRequest(DEFAULT_DATABASE, error.message);
+    return this.#options.named.failRequest(DEFAULT_DATABASE, damageIn(error) ?? error.message);
   }
 
   /** Copies the databases as of one entry (D10). @throws {OperatingError} */

@@ -49,7 +49,8 @@ function filesOf({ dataDirectory }: RestartableNode): readonly string[] {
 
 function editRecord({ dataDirectory }: RestartableNode, change: object): void {
   const path = `${dataDirectory}/state/sqlite`;
-  const record = JSON.parse(Deno.readTextFileSync(path));
+  // Earlier releases wrote no checksum.
+  const { crc32c: _, ...record } = JSON.parse(Deno.readTextFileSync(path));
   Deno.writeTextFileSync(path, JSON.stringify({ ...record, ...change }));
 }
 

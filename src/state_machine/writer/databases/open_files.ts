@@ -59,8 +59,7 @@ function openDefault(place: Place, parts: ThreadParts): OpenFile {
   const walBytes = (): number => fileBytes(`${path}-wal`);
   const temporaryFolder = { path: joinPath(dataDirectory, "state"), isBesideDatabase: !isRam };
   const recording = place.replay?.database === DEFAULT_NAME ? place.replay.recording : undefined;
-  const reportsDamage = place.replay === undefined;
-  const options = { ...parts, path, synchronous, temporaryFolder, recording, reportsDamage };
+  const options = { ...parts, path, synchronous, temporaryFolder, recording, reportsDamage: true };
   const file = new OpenFile(options, {
     spaceGuard: new FreeSpaceGuard({
       directory: parentPath(path),

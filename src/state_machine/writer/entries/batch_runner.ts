@@ -520,7 +520,9 @@ export class BatchRunner {
 
   /** A VACUUM that needed a decision is shown as a long write, and a stopping node interrupts it. */
   #watchedVacuum(index: number, sql: string): string | undefined {
-    const { monitor, record: { featureLevel } } = this.#context;
+    const { monitor, record } = this.#context;
+    // The record adopts the cluster's level only in a transaction.
+    const featureLevel = Math.max(record.featureLevel, this.shared?.position.featureLevel ?? 0);
     if (this.#write.decisionOn(index) === undefined) return this.#vacuum.run(sql, featureLevel);
     this.#write.watch({ index, isFirst: true });
     monitor.unwatch();
