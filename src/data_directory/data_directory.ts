@@ -475,7 +475,8 @@ async function onDamagedCopy(
     throw new FatalError(
       65,
       `Cannot start: ${path} is damaged: ${damage}. It is the only copy of the data compacted from the log: ${memory}restore ` +
-        "a backup of the whole directory, or delete the file named checksum next to it to use it as it is",
+        "a backup of the whole directory, or delete the file named checksum next to it and start with --on-disk " +
+        "to read what is intact",
     );
   }
   logger.warn(

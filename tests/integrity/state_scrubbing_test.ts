@@ -17,8 +17,8 @@ import {
   untilFacts,
   values,
 } from "../support/cluster.ts";
-import { endOf, everywhere, liveFile, RENEWED, replicaFacts } from "../support/diverging.ts";
-import { dust, startNode } from "../support/process.ts";
+import { everywhere, liveFile, RENEWED, replicaFacts } from "../support/diverging.ts";
+import { dust } from "../support/process.ts";
 
 /** The database file is scanned right after startup, then every three seconds. */
 const SCRUB_SOON = ["--scrub-int=100ms"];
@@ -121,8 +121,10 @@ Deno.test("a single node does not start from a corrupt snapshot unless the opera
   match(refused, /ended with status 65/);
   match(refused, /db\.sqlite is damaged: checksum mismatch.* restore a backup/);
   await Deno.remove(copy.replace("db.sqlite", "checksum"));
-  await cluster.restart(node);
-  strictEqual(await values(node, CONTENT), RIGHT.replace(`${ROWS}]]`, `${ROWS - 1}]]`));
+  match(await cluster.restart(node).then(() => "", String), /a page does not match its checksum/);
+  await cluster.restart(node, ["--on-disk"]);
+  strictEqual(await values(node, "SELECT substr(v, 1, 5) FROM t WHERE id = 1"), '[["row 1"]]');
+  match(await get(node, `/db/query?q=${encodeURIComponent(CONTENT)}`), /default is damaged/);
 });
 
 Deno.test("a member with a corrupt snapshot serves none of it, and is re-seeded by the leader (D2, V2)", async () => {
@@ -157,15 +159,10 @@ Deno.test("a corrupt index in a live database on disk is detected, and the leade
   // Reading the rows does not use the index.
   await eventually(async () => (await values(victim, CONTENT, "none")) === RIGHT, "its rows");
   await victim.node.stop("SIGKILL");
-  // The scan may stop this process before it is ready.
-  const { name: nodeId, dataDirectory, node: at } = victim;
-  const flags = [...victim.flags, ...SCRUB_SOON];
-  victim.node = await startNode({ nodeId, dataDirectory, at, flags, isNotAwaited: true });
-  strictEqual((await endOf(victim)).code, 74);
-  match(victim.node.log(), /The state on disk is damaged: .*by_text/);
   await cluster.restart(victim, SCRUB_SOON);
   await untilRenewedByLeader(victim);
   deepStrictEqual(await everywhere(cluster, CONTENT), new Set([RIGHT]));
+  match(victim.node.log(), /corruption detected.* a page does not match its checksum/);
   const renewed = await untilScan(victim, ({ damage }) => damage === "");
   await untilScan(victim, ({ damage, passes }) => damage === "" && passes > renewed.passes);
 });
