@@ -134,9 +134,7 @@ export function peersFor(
       };
     }
     const report = reports.find((each) => nameOf(each) === peer.id);
-    if (report === undefined) {
-      return { kind: "refused", reason: `${peer.id} was not inspected; pass its directory too` };
-    }
+    if (report === undefined) return { kind: "refused", reason: notFoundText(peer.id, reports) };
     if (!isUsable(report)) {
       return {
         kind: "refused",
@@ -168,7 +166,7 @@ export function reasonAgainstTrust(
   { name, accepted }: { readonly name: string; readonly accepted: string },
 ): string | undefined {
   const report = reports.find((each) => nameOf(each) === name);
-  if (report === undefined) return `${name} was not inspected; pass its directory too`;
+  if (report === undefined) return notFoundText(name, reports);
   const right = reports.filter(isUsable);
   if (right.length > 0) {
     return `${
@@ -247,4 +245,11 @@ function lastTerm({ log }: InspectionReport): number {
 
 function lastIndex({ log }: InspectionReport): number {
   return log?.lastIndex ?? 0;
+}
+
+/** A node's name is stored in its database. */
+function notFoundText(name: string, reports: readonly InspectionReport[]): string {
+  const nameless = reports.filter((each) => nameOf(each) === undefined).map(titleOf);
+  return `${name} was not inspected; pass its directory too` +
+    (nameless.length === 0 ? "" : `. No node's name can be read from ${nameless.join(", ")}`);
 }

@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { rowsOf } from "../../src/state_machine/testing/loads.ts";
+import { PlainSqlite } from "../damage/plain_file.ts";
 import { startNode } from "../support/process.ts";
 import { Tenants } from "./tenants.ts";
 
@@ -12,10 +12,10 @@ export function rowsInTar(path: string): Record<string, string> {
   execFileSync("tar", ["xf", path, "-C", folder.path], { stdio: "pipe" });
   const files = readdirSync(folder.file("dust"), { recursive: true }).map(String);
   return Object.fromEntries(
-    files.filter((name) => name.endsWith(".sqlite")).map((name) => [
-      name.replace(/[/.].*/, ""),
-      `${rowsOf(folder.file(`dust/${name}`), "SELECT a FROM t")}`,
-    ]),
+    files.filter((name) => name.endsWith(".sqlite")).map((name) => {
+      using file = new PlainSqlite(Deno.readFileSync(folder.file(`dust/${name}`)));
+      return [name.replace(/[/.].*/, ""), `${file.rows("SELECT a FROM t")}`];
+    }),
   );
 }
 

@@ -1,6 +1,6 @@
 /** A history whose leader had a silently changed row in one named database. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, writeFileSync } from "node:fs";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import { eventually, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
@@ -8,11 +8,9 @@ import { rowsAfterAutoRestore } from "./backup_files.ts";
 import { fileOf } from "./damaged_files.ts";
 import { Tenants } from "./tenants.ts";
 
-function flipBit(path: string): void {
-  rowsOf(path, "PRAGMA wal_checkpoint(TRUNCATE)");
-  const bytes = readFileSync(path);
-  bytes.write("U", bytes.indexOf("unpaid"));
-  writeFileSync(path, bytes);
+/** Like an outdated page, the changed one has a valid checksum. */
+function changeRow(path: string): void {
+  rowsOf(path, "UPDATE t SET a = 'Unpaid' WHERE a = 'unpaid'");
 }
 
 Deno.test("a database whose replay gives other results does not stop the restore of the others", async () => {
@@ -35,7 +33,7 @@ Deno.test("a database whose replay gives other results does not stop the restore
   await api.create("good");
   await flush();
   await member.node.stop("SIGTERM");
-  for (const id of [1, 2]) flipBit(fileOf(member, id));
+  for (const id of [1, 2]) changeRow(fileOf(member, id));
   await cluster.restart(member);
   for (const sql of ["DELETE FROM t WHERE a = 'unpaid'", "INSERT INTO t VALUES('later')"]) {
     for (const name of ["bad", "fork", "good", "default"]) await api.write(name, sql);

@@ -304,7 +304,10 @@ Deno.test("a member that answers late is not taken to have no copy (V3)", async 
   Deno.kill(holder.node.pid, "SIGSTOP");
   try {
     DAMAGES.missing(fileOf(member, 1));
-    match(await api(member).send("GET /d/a/db/backup?noleader"), /^503 .*database a is damaged/);
+    match(
+      await api(member).send("GET /d/a/db/backup?noleader&timeout=1ms"),
+      /^503 .*database a is damaged/,
+    );
     await sleep(3_000);
     doesNotMatch(member.node.log(), /no running member/);
     await eventually(() => /no running member/.test(member.node.log()), "the advice to restore");

@@ -12,6 +12,7 @@ import { readdirSync, statSync } from "node:fs";
 import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import { post } from "../power_cuts/activities.ts";
 import { eventually, get, type Member, STEADY_LEADER, TestCluster } from "../support/cluster.ts";
+import { replicaFacts } from "../support/diverging.ts";
 import { dust, startNode } from "../support/process.ts";
 import { fileOf } from "./damaged_files.ts";
 import { call, create, fork, list, PROGRAM, run, untilCaughtUp } from "./named_client.ts";
@@ -154,9 +155,13 @@ Deno.test("members with named databases", async (t) => {
     async () => healsACorruptFile(...await roles()),
   );
   await t.step("heal an idle one that differs (V1)", async () => {
+    // A new leader begins with a check. Until one has agreed, the copies do not count (V4).
+    await post(await cluster.leader(), "/leader?wait");
+    for (const member of cluster.members) {
+      await eventually(async () => !(await replicaFacts(member)).is_unconfirmed_copy, "a check");
+    }
     const wrong = cluster.members[2] as Member;
     rowsOf(fileOf(wrong, 1), "UPDATE t SET a = 'wrong'");
-    // A new leader begins with a check.
     await post(await cluster.leader(), "/leader?wait");
     await untilLogged(wrong, "differs from the other replicas");
     await assertAll(wrong);

@@ -1,6 +1,7 @@
 /** `dust check` and `dust recover` where the files of named databases are dropped, damaged or missing (V3). */
 import { doesNotMatch, match, rejects, strictEqual } from "node:assert/strict";
-import { copyFileSync, existsSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, readdirSync, renameSync, rmSync } from "node:fs";
+import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import {
   eventually,
   type Member,
@@ -140,7 +141,7 @@ Deno.test("a node that lacks some databases can be trusted", async () => {
   const state = `${member.dataDirectory}/state`;
   const copy = `${state}/${readdirSync(state).find((name) => Number(name) > 0)}/db.sqlite`;
   // Only the checksum of the default database's snapshot shows another user_version.
-  writeFileSync(copy, Deno.readFileSync(copy).fill(1, 63, 64));
+  rowsOf(copy, "PRAGMA user_version=1");
   await recover("--trust", member.name, member.dataDirectory);
   await cluster.restart(member);
   await assertLacks(api, ["aside", "header", "page"]);
