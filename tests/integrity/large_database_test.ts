@@ -22,14 +22,19 @@ Deno.test("A large database is copied to new members, verified in ranges, and he
   const victim = await cluster.add("n2", ["--cache-size=4MiB"]);
   ok(Number(await get(victim, "/status?key=store.raft.first_log_index")) > 10);
   const third = await cluster.add("n3");
-  await meddle(victim, "UPDATE t SET v = 'wrong' WHERE id = 700");
+  // A new leader begins with a check. The copies count (V4) once all ranges have agreed.
   await handOverTo(leader, third);
+  for (const member of [victim, third]) {
+    await eventually(async () => !(await replicaFacts(member)).is_unconfirmed_copy, "a pass");
+  }
+  await meddle(victim, "UPDATE t SET v = 'wrong' WHERE id = 700");
+  await handOverTo(third, leader);
   for (const line of [QUARANTINED, RENEWED]) {
     await eventually(() => Promise.resolve(victim.node.log().includes(line)), `"${line}"`);
   }
   await eventually(async () => await values(victim, LENGTH, "none") === "[[100000]]", "the row");
   await eventually(
-    async () => /^dust_replica_verified_age_seconds \d/m.test(await get(leader, "/metrics")),
+    async () => /^dust_replica_verified_age_seconds \d/m.test(await get(third, "/metrics")),
     "a follower to learn of a complete pass",
   );
 });

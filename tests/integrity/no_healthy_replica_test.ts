@@ -2,8 +2,9 @@
  * All nodes of a cluster are in quarantine (V2) at once, as after corruption on several disks, so
  * no healthy replica can re-seed the others. Each node logs a recovery procedure, which must work.
  */
-import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { changeBytes } from "../../src/state_machine/testing/fixtures.ts";
+import { rowsOf } from "../../src/state_machine/testing/loads.ts";
 import {
   eventually,
   execute,
@@ -23,15 +24,11 @@ async function takeCopy({ node }: Member): Promise<void> {
   strictEqual(response.status, 200, await response.text());
 }
 
-/** Simulates a power failure and changes a row in the snapshot on disk. */
-async function damageCopy(member: Member, row: string): Promise<void> {
+/** Simulates a power failure and changes the snapshot on disk. */
+async function damageCopy(member: Member, damage: (path: string) => unknown): Promise<void> {
   const folder = `${member.dataDirectory}/state`;
   const names = [...Deno.readDirSync(folder)].map(({ name }) => Number(name));
-  await changeBytes(
-    `${folder}/${Math.max(...names.filter((name) => name > 0))}/db.sqlite`,
-    row,
-    "bad",
-  );
+  await damage(`${folder}/${Math.max(...names.filter((name) => name > 0))}/db.sqlite`);
   const memory = ramDirectoryOf(member);
   for (const { name } of Deno.readDirSync(memory)) {
     await Deno.remove(`${memory}/${name}`, { recursive: true });
@@ -44,8 +41,11 @@ async function startStranded(member: Member): Promise<void> {
   member.node = await startNode({ nodeId, dataDirectory, flags, at, isNotAwaited: true });
 }
 
-Deno.test("nodes that are all in quarantine log what to do, and continue from the replica that the operator chooses (V2)", async () => {
-  await using cluster = await TestCluster.start(3);
+/** Each node has another row damaged. @returns the data directories of the stopped nodes. */
+async function strand(
+  cluster: TestCluster,
+  damage: (path: string, row: string) => unknown,
+): Promise<string[]> {
   const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100)";
   await mustExecute(cluster.members[0] as Member, [
     "CREATE TABLE t(v)",
@@ -54,7 +54,9 @@ Deno.test("nodes that are all in quarantine log what to do, and continue from th
   await eventually(async () => (await everywhere(cluster, CONTENT)).size === 1, "all to have them");
   for (const member of cluster.members) await takeCopy(member);
   for (const { node } of cluster.members) await node.stop("SIGKILL");
-  for (const [at, member] of cluster.members.entries()) await damageCopy(member, `row ${at + 7}.`);
+  for (const [at, member] of cluster.members.entries()) {
+    await damageCopy(member, (path) => damage(path, `row ${at + 7}.`));
+  }
   await Promise.all(cluster.members.map(startStranded));
   for (const member of cluster.members) {
     await eventually(
@@ -65,7 +67,24 @@ Deno.test("nodes that are all in quarantine log what to do, and continue from th
     match(member.node.log(), /No healthy replica.*dust recover/);
   }
   for (const { node } of cluster.members) await node.stop("SIGTERM");
-  const directories = cluster.members.map(({ dataDirectory }) => dataDirectory);
+  return cluster.members.map(({ dataDirectory }) => dataDirectory);
+}
+
+Deno.test("nodes that all have a damaged page log what to do, and none can be trusted (S7)", async () => {
+  await using cluster = await TestCluster.start(3);
+  const directories = await strand(cluster, (path, row) => changeBytes(path, row, "bad"));
+  doesNotMatch((await dust("recover", ...directories)).stdout, /--trust/);
+  const { code, stderr } = await dust("recover", "--trust", "n2", ...directories);
+  strictEqual(code, 1);
+  match(stderr, /cannot be read completely.* restore a backup/);
+});
+
+Deno.test("nodes that are all in quarantine log what to do, and continue from the replica that the operator chooses (V2)", async () => {
+  await using cluster = await TestCluster.start(3);
+  // Like an outdated page, the changed one has a valid checksum.
+  const change = (path: string, row: string) =>
+    rowsOf(path, `UPDATE t SET v = 'bad' WHERE v = '${row}'`);
+  const directories = await strand(cluster, change);
   const shown = await dust("recover", ...directories);
   const words = "go on with what n2 holds, right or wrong";
   ok(shown.stdout.includes(`dust recover --trust n2 --accept-data-loss="${words}"`), shown.stdout);

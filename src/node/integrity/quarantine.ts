@@ -253,7 +253,10 @@ export class Quarantine implements NodeObserver {
     const { health, status, onChanged, onFatal } = this.#options;
     this.#nextCensusMs = nowMs + CENSUS_INTERVAL_MS;
     const polled = this.#census.poll().then(() => {
-      const { hasNoHealthyReplica } = this.#census;
+      // A placeholder learns the members' addresses from a leader, so without one it can ask nobody.
+      const isAbandoned = this.#options.stateMachine.isPlaceholder === true &&
+        this.#census.healthy.size === 0 && nowMs - this.#leaderSeenMs > 2 * CENSUS_INTERVAL_MS;
+      const hasNoHealthyReplica = isAbandoned || this.#census.hasNoHealthyReplica;
       const hadNoHealthyReplica = health.hasNoHealthyReplica;
       health.setNoHealthyReplica({ hasNoHealthyReplica });
       if (health.hasNoHealthyReplica && !hadNoHealthyReplica) {

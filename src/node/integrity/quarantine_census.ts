@@ -10,8 +10,8 @@ import type { ConfState } from "../../raft/types.ts";
 
 /** Advice for the operator when no healthy replica is left to re-seed from. */
 export const NO_HEALTHY_REPLICA_ADVICE =
-  "No healthy replica is reachable and a majority of the voters is in quarantine. Start a healthy node if one " +
-  "exists; otherwise stop all nodes and run dust recover on all data directories to choose which database to keep";
+  "No healthy replica is reachable, and this node is in quarantine. Start a healthy node if one exists; otherwise " +
+  "restore a backup, or stop all nodes and run dust recover on all data directories to choose which database to keep";
 
 export interface QuarantineCensusOptions {
   readonly self: NodeId;
