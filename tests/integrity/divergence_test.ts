@@ -29,8 +29,8 @@ const FILL =
   " SELECT i, 'right' FROM n";
 const WRONG = "SELECT count(*) FROM t WHERE v = 'wrong'";
 
-async function filled(flags: readonly string[]): Promise<TestCluster> {
-  const cluster = await TestCluster.start(3, { flags });
+async function filled(flags: readonly string[], size = 3): Promise<TestCluster> {
+  const cluster = await TestCluster.start(size, { flags });
   const leader = await cluster.leader();
   await mustExecute(leader, [
     "CREATE TABLE t(id INTEGER PRIMARY KEY, v)",
@@ -124,10 +124,9 @@ Deno.test("a follower with a corrupt database returns none of it, and is re-seed
   deepStrictEqual(await everywhere(cluster, "SELECT sum(length(v)) FROM t"), new Set(["[[5000]]"]));
 });
 
-Deno.test("a corrupt database in memory is rebuilt from its snapshot and the log, whichever operation finds the corruption", async () => {
-  await using cluster = await filled([]);
-  const [victim] = cluster.others(await cluster.leader());
-  ok(victim !== undefined);
+Deno.test("a single node rebuilds a corrupt database in memory from its snapshot and the log, whichever operation finds the corruption", async () => {
+  await using cluster = await filled([], 1);
+  const victim = await cluster.leader();
   const query = (): Promise<unknown> => values(victim, "SELECT sum(length(v)) FROM t", "none");
   const copy = (): Promise<unknown> => fetch(`${victim.node.url}/snapshot`, { method: "POST" });
   for (const meet of [query, copy]) {
