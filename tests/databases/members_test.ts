@@ -92,9 +92,12 @@ async function receivesOnlyChanges(
   await fork(leader, 1, "missed");
   expected.missed = "idle";
   await insert(leader, "a", "away");
-  // A load of the default database drops the log.
+  const indexOf = async (key: string) => Number(await get(leader, `/status?key=store.raft.${key}`));
+  const missedIndex = await indexOf("commit_index");
+  // A load of the default database drops the log, once the stopped follower counts as inactive.
   await call(leader, { kind: "restore", database: 0, source: 1 });
   expected.default = "idle";
+  await eventually(async () => await indexOf("first_log_index") > missedIndex, "a shorter log");
   await cluster.restart(follower);
   await assertAll(follower);
   strictEqual(statSync(fileOf(follower, 1)).ino, idle);
