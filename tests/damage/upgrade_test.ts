@@ -1,5 +1,6 @@
 /** Page checksums come to a cluster of 0.6.0 by the steps of docs/upgrading.md. */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
+import { testUnless } from "../../src/base/testing/skip.ts";
 import { fileOf } from "../databases/damaged_files.ts";
 import { Tenants } from "../databases/tenants.ts";
 import { hasCommit, OtherBuild } from "../support/builds.ts";
@@ -69,10 +70,10 @@ async function upgrade(): Promise<void> {
   ok(first.node.log().includes("does not match its checksum"));
 }
 
-Deno.test({
-  name: `a VACUUM after an upgrade from ${RELEASE} adds checksums, without a false alarm (S7)${
-    hasCommit(RELEASE) ? "" : " (skipped: the Git history lacks the release)"
-  }`,
-  ignore: !hasCommit(RELEASE),
-  fn: upgrade,
-});
+Deno.test(
+  testUnless(
+    hasCommit(RELEASE) ? undefined : "the Git history lacks the release",
+    `a VACUUM after an upgrade from ${RELEASE} adds checksums, without a false alarm (S7)`,
+  ),
+  upgrade,
+);
