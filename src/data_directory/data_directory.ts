@@ -197,18 +197,16 @@ async function assertNoReplay(
     SegmentedLog.openReadOnly({ ...logOptions, fileSystem });
   const log = await openLog(options, open);
   try {
+    if (replay.isBuildUnknown && await hasOtherVoters(log)) {
+      // The operator could not tell which build to start, and a copy needs no replay.
+      options.logger.error(
+        "The record of the SQLite build is unreadable; the node will be re-seeded",
+      );
+      return await quarantine(health);
+    }
     const { identity, snapshotPoint: { generation } } = log;
     const place = { ...options, dataDirectory: options.path, identity, generation };
     await replay.assertNoReplay(log, () => findStateIndex(library, place));
-  } catch (error) {
-    // The operator could not tell which build to start, and a copy needs no replay.
-    if (!(error instanceof FatalError && replay.isBuildUnknown && await hasOtherVoters(log))) {
-      throw error;
-    }
-    options.logger.error(
-      "The record of the SQLite build is unreadable; the node will be re-seeded",
-    );
-    await quarantine(health);
   } finally {
     await log.close();
   }
