@@ -31,7 +31,7 @@ export type CheckRange =
 /** A series of checks that together cover the database. Times are replicated times (T1). */
 export interface CheckPass {
   readonly beganMs: number;
-  /** That of its first check. Releases before 0.7.0 leave it out. */
+  /** The index of its first check. Releases before 0.7.0 leave it out. */
   readonly beganIndex?: number | undefined;
   /** Where it continues. */
   readonly next: RowCursor;

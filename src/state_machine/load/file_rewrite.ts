@@ -1,5 +1,5 @@
 /**
- * Writes the content of a work file anew. That makes room for page checksums (S7), and leaves out the
+ * Rewrites a work file. This makes room for page checksums (S7), and leaves out the
  * remains of deleted rows, which the owner of a fork could otherwise download.
  */
 import { renameSync } from "node:fs";
