@@ -154,6 +154,18 @@ def test_steps(case, isolation_level, url, tmp_path):
     assert not differences, "\n\n".join(differences)
 
 
+@pytest.mark.parametrize("values", ["1, 1, NULL", "NULL, 2, NULL", "2, -1, NULL", "2, 2, 9"])
+def test_a_constraint_fails_in_a_scripts_own_transaction(url, values):
+    for connection in (sqlite3.connect(":memory:"), dustdb.connect(url)):
+        connection.executescript(
+            """PRAGMA foreign_keys = ON;
+            CREATE TABLE s(a NOT NULL UNIQUE, b CHECK(b > 0), c REFERENCES s(a))"""
+        )
+        with pytest.raises(sqlite3.IntegrityError, match="constraint failed"), connection:
+            connection.executescript(f"BEGIN; INSERT INTO s VALUES(1, 1, 1), ({values}); COMMIT")
+        assert connection.execute("SELECT * FROM s").fetchall() == []
+
+
 def test_converters_rows_and_fetches(url, monkeypatch):
     monkeypatch.setitem(sqlite3.adapters, (decimal.Decimal, sqlite3.PrepareProtocol), str)
     monkeypatch.setitem(sqlite3.converters, "MONEY", lambda raw: decimal.Decimal(raw.decode()))

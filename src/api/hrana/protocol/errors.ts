@@ -138,6 +138,9 @@ const POSITIONED = new RegExp(
   "s",
 );
 
+/** The result of a script that fails within its own transaction has only SQLite's message. */
+const CONSTRAINT = /^(?:UNIQUE|NOT NULL|CHECK|FOREIGN KEY) constraint failed/;
+
 /** The codes that blame the statement, and not the cluster. */
 const CLIENT_CODE = /^(SQL_|SQLITE_(?!BUSY)|ARGS_|TOO_LARGE|BLOCKED)/;
 
@@ -154,6 +157,7 @@ export function statementError(
   if (sqlite === undefined) {
     const [, given] = PATTERNS.tooFewArguments.exec(message) ?? [];
     if (given !== undefined) return missingArgument(String(Number(given) + 1));
+    if (CONSTRAINT.test(message)) return { message, code: "SQLITE_CONSTRAINT" };
     return { message, code: limitCodeOf(message) ?? "SQL_INPUT_ERROR" };
   }
   if (sqlite.code === SQLITE_ERROR && SYNTAX.test(message)) {
