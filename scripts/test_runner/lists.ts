@@ -46,6 +46,7 @@ export const TEST_LISTS: TestLists = {
     "tests/released/hrana_upgrade_test.ts",
     "tests/released",
     "tests/features/loads",
+    "tests/features/python",
     "tests/features/cluster/upgrade_test.ts",
     "tests/features/orms/drizzle_test.ts",
     "tests/features/orms/prisma_test.ts",

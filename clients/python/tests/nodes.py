@@ -1,5 +1,6 @@
-"""Real nodes. DUST_COMMAND is the JSON of the command that runs Dust; by default, this checkout."""
+"""Real nodes. TEST_DUST_COMMAND has the command for Dust, as JSON; by default, this checkout."""
 
+import contextlib
 import json
 import os
 import signal
@@ -12,7 +13,12 @@ import urllib.request
 from pathlib import Path
 
 MAIN = Path(__file__).parents[3] / "main.ts"
-COMMAND = json.loads(os.environ.get("DUST_COMMAND", "null")) or ["deno", "run", "-Aq", str(MAIN)]
+COMMAND = json.loads(os.environ.get("TEST_DUST_COMMAND", "null")) or [
+    "deno",
+    "run",
+    "-Aq",
+    str(MAIN),
+]
 
 PASSWORD = "pä:ss@/word"
 USERS = [
@@ -77,6 +83,15 @@ class Node:
     def kill(self):
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
+
+    @contextlib.contextmanager
+    def killed(self):
+        self.kill()
+        try:
+            yield
+        finally:
+            self.start()
+            self.until_ready()
 
     def get(self, path):
         """None unless the status is 200."""

@@ -14,6 +14,9 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import sqlalchemy as sa
+from alembic import command
+from alembic.config import Config
 from nodes import PASSWORD, Cluster, eventually, free_port
 
 import dustdb
@@ -34,7 +37,7 @@ def connect(cluster):
     def open_connection(urls=cluster.urls, **options):
         return dustdb.connect(urls, **{**cluster.options, "connect_timeout": 30, **options})
 
-    open_connection().executescript("DROP TABLE IF EXISTS t; CREATE TABLE t(a)")
+    open_connection().executescript("DROP TABLE IF EXISTS t; CREATE TABLE t(a INTEGER)")
     return open_connection
 
 
@@ -44,16 +47,6 @@ def rows(connection):
 
 def pipelines(node):
     return json.loads(node.get("/debug/vars"))["http"]["pipelines"]
-
-
-@contextlib.contextmanager
-def killed(node):
-    node.kill()
-    try:
-        yield
-    finally:
-        node.start()
-        node.until_ready()
 
 
 def test_credentials_and_certificates(cluster):
@@ -128,7 +121,7 @@ def test_no_write_is_lost_or_doubled_while_leaders_are_killed(cluster, connect):
         try:
             for _ in range(int(os.environ.get("TEST_KILLS", 2))):
                 progress()
-                with killed(cluster.leader()):
+                with cluster.leader().killed():
                     progress()
         finally:
             stop.set()
@@ -143,7 +136,7 @@ def test_a_lost_transaction_commits_nothing_and_the_connection_goes_on(cluster, 
     connection = connect()
     connection.execute("PRAGMA foreign_keys=OFF")
     connection.execute(INSERT, [1])
-    with killed(cluster.leader()):
+    with cluster.leader().killed():
         for sql in ("INSERT INTO t VALUES(2)", "SELECT 1", "SAVEPOINT a", "COMMIT"):
             with pytest.raises(TransactionLost):
                 connection.execute(sql)
@@ -151,6 +144,41 @@ def test_a_lost_transaction_commits_nothing_and_the_connection_goes_on(cluster, 
             connection.execute(INSERT, [3])
     assert rows(connection) == [3]
     assert connection.execute("PRAGMA foreign_keys").fetchone() == (0,)
+
+
+MIGRATION = """
+import sqlalchemy as sa
+from alembic import context, op
+revision, down_revision = "first", None
+
+def upgrade():
+    op.create_table("tag", sa.Column("name", sa.String))
+    with op.batch_alter_table("t", recreate="always") as table:
+        table.add_column(sa.Column("b", sa.Integer))
+    context.config.attributes["midway"]()
+    op.create_index("by_name", "tag", ["name"])
+"""
+
+
+def test_alembic_runs_again_after_a_failover(cluster, connect, tmp_path):
+    connection = connect(isolation_level=None)
+    connection.execute(INSERT, [1])
+    first, *others = [node.port for node in cluster.nodes]
+    query = {"ca": str(cluster.ca), "host": [f"127.0.0.1:{port}" for port in others]}
+    url = sa.URL.create("sqlite+dust", "app", PASSWORD, "127.0.0.1", first, query=query)
+    command.init(Config(tmp_path / "alembic.ini"), str(tmp_path / "steps"))
+    (tmp_path / "steps/versions/first.py").write_text(MIGRATION)
+    config = Config()
+    config.set_main_option("script_location", str(tmp_path / "steps"))
+    config.set_main_option("sqlalchemy.url", url.render_as_string(False).replace("%", "%%"))
+    with contextlib.ExitStack() as restart:
+        config.attributes["midway"] = lambda: restart.enter_context(cluster.leader().killed())
+        with pytest.raises(sa.exc.OperationalError) as raised:
+            command.upgrade(config, "head")
+        assert isinstance(raised.value.orig, TransactionLost)
+        config.attributes["midway"] = lambda: None
+        command.upgrade(config, "head")
+    assert connection.execute("SELECT * FROM t, alembic_version").fetchall() == [(1, None, "first")]
 
 
 def test_a_pause_ends_a_transaction_but_no_connection(connect):
