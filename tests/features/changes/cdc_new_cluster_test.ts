@@ -1,7 +1,13 @@
 /** A cluster that begins with another's data uses its later indexes again, which a CDC receiver must learn. */
 import { deepStrictEqual, match, notStrictEqual, ok } from "node:assert/strict";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
-import { eventually, type Member, mustExecute, TestCluster } from "../../support/cluster.ts";
+import {
+  eventually,
+  type Member,
+  mustExecute,
+  TestCluster,
+  values,
+} from "../../support/cluster.ts";
 import { ChangeReceiver } from "../../support/fakes/change_receiver.ts";
 import { dustWith, startNode } from "../../support/process.ts";
 
@@ -52,6 +58,9 @@ Deno.test("a CDC receiver learns of a quorum recovery from a follower that was b
   const leader = await cluster.leader();
   const [behind] = cluster.others(leader) as [Member];
   await mustExecute(behind, ["CREATE TABLE t(a)"]);
+  // The other two can commit a write before the follower that has forwarded it has the entry.
+  const hasTable = async () => await values(behind, "SELECT count(*) FROM t", "none") === "[[0]]";
+  await eventually(hasTable, "the table on the follower");
   await behind.node.stop("SIGKILL");
   await insertLost(leader, receiver);
   for (const { node } of cluster.members) await node.stop("SIGKILL");
