@@ -24,6 +24,7 @@ DATABASES = {{"default": {database!r}}}
 SECRET_KEY = "for tests"
 ALLOWED_HOSTS = ["127.0.0.1"]
 MIDDLEWARE.insert(1, "whitenoise.middleware.WhiteNoiseMiddleware")
+WAGTAIL_AUTOSAVE_INTERVAL = 0
 WAGTAIL_ENABLE_UPDATE_CHECK = False
 WAGTAIL_GRAVATAR_PROVIDER_URL = None
 LOGGING = {{
@@ -133,6 +134,9 @@ def browser(site):
 def publish_and_find(browser, title, query):
     browser.goto(f"/admin/pages/add/home/homepage/{HOME}/")
     browser.fill("#id_title", title)
+    # Wagtail's script derives the slug from the title only after a delay.
+    browser.get_by_role("tab", name="Promote").click()
+    browser.fill("#id_slug", query)
     browser.get_by_role("button", name="More actions").click()
     browser.get_by_role("button", name="Publish").click()
     expect(browser.get_by_text(f"Page '{title}' created and published.")).to_be_visible()
