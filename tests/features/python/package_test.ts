@@ -1,12 +1,13 @@
 /** Runs the checks and the tests of clients/python. */
 import { testUnless } from "../../../src/base/testing/skip.ts";
-import { installPackage, MISSING_PYTHON } from "./environment.ts";
+import { assertSucceeds, installPackage, MISSING_PYTHON } from "./environment.ts";
 
 Deno.test({
   ...testUnless(MISSING_PYTHON, "The package for Python"),
   fn: async (t) => {
-    const run = await installPackage("python", "tests/requirements.txt");
-    const step = (name: string, script: string) => t.step(name, async () => void await run(script));
+    await installPackage("python", "tests/requirements.txt");
+    const step = (name: string, script: string) =>
+      t.step(name, async () => void await assertSucceeds("python", script));
     await step("ruff", "ruff check . && ruff format --check .");
     await step("mypy --strict", "mypy");
     await step("pytest", "pytest --quiet --tb=short");

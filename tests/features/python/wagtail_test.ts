@@ -2,7 +2,7 @@
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { print } from "../../../src/cli/print.ts";
 import { findMissingProgram } from "../../support/toolchains.ts";
-import { installPackage, MISSING_PYTHON } from "./environment.ts";
+import { assertSucceeds, installPackage, MISSING_PYTHON } from "./environment.ts";
 
 Deno.test({
   ...testUnless(
@@ -10,7 +10,8 @@ Deno.test({
     "Wagtail publishes and searches in a browser, and loses no write while leaders are killed",
   ),
   fn: async () => {
-    const run = await installPackage("wagtail", "tests/wagtail_requirements.txt");
-    print(Deno.stdout, await run("pytest --quiet --capture=no --tb=short tests/wagtail_site.py"));
+    await installPackage("wagtail", "tests/wagtail_requirements.txt");
+    const script = "pytest --quiet --capture=no --tb=short tests/wagtail_site.py";
+    print(Deno.stdout, await assertSucceeds("wagtail", script));
   },
 });
