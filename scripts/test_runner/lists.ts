@@ -190,6 +190,8 @@ export const LANDING_SOURCE_TESTS: readonly string[] = [
   "tests/features/databases/replay_test.ts",
   "tests/features/undo/cases_test.ts",
   "tests/features/undo/accidents_test.ts",
+  "tests/features/undo/assignments_test.ts",
+  "tests/features/undo/rebuilds_test.ts",
   "tests/features/cli/import_notes_test.ts",
   "tests/harnesses/log/log_model_test.ts",
   "tests/harnesses/log/log_recovery_table_test.ts",

@@ -133,7 +133,8 @@ export const UNDO_FLAGS = {
   "set": SET_FLAG,
   "keep-later": switchFlag({
     group: HISTORY,
-    description: "Where a later write changed the same value, keep it and undo the other columns",
+    description:
+      "Where a later write assigned the same column, keep its value and undo the other columns",
   }),
   "skip-conflicts": switchFlag({
     group: HISTORY,

@@ -49,7 +49,7 @@ function writeLine(write: ListedWrite): string {
 
 function nothingText({ tables, leftOut, kept }: UndoPlan): string {
   if (tables.some(({ contested }) => contested.size > 0)) {
-    return "Nothing to undo: only values that were changed later are left, and they stay.";
+    return "Nothing to undo: only values that were assigned later are left, and they stay.";
   }
   if (tables.length > 0 && kept.length > 0) return "Nothing to undo: what it lost is already back.";
   if (tables.length > 0) return "Nothing to undo: its rows are already as they were before.";
@@ -57,20 +57,16 @@ function nothingText({ tables, leftOut, kept }: UndoPlan): string {
 }
 
 function tableLines(table: TablePlan): readonly string[] {
-  const { name, counts, reasons, rows, touchedCount, undoneCount } = table;
+  const { name, counts, reasons, rows, undoneCount } = table;
   const conflictCount = reasons.values().reduce((total, each) => total + each, 0);
   const parts = ACTIONS.filter((action) => counts[action] > 0).map((action) =>
     `${action} ${counted(counts[action], "row")}`
   );
   if (conflictCount > 0) parts.push(counted(conflictCount, "conflict"));
-  const touched =
-    `later writes touched ${counted(touchedCount, "row")} without changing the undone values; ` +
-    "a value also goes back if they stored it again";
   return [
     `${name}: ${parts.join(", ") || "no change"}`,
     ...rows.map(({ sql }) => `  ${sql}`),
     ...undoneCount > 0 ? [`  ${counted(undoneCount, "row")} already as before`] : [],
-    ...touchedCount > 0 ? [`  ${touched}`] : [],
     ...conflictLines(table),
   ];
 }
@@ -82,7 +78,7 @@ function conflictLines({ reasons, conflicts, contested }: TablePlan): readonly s
       ...conflicts.filter((each) => each.reason === reason).map(({ sql }) => `    ${sql}`),
     ]),
     ...[...contested].map(([column, count]) =>
-      `  column ${column}: changed later in ${counted(count, "row")}`
+      `  column ${column}: assigned later in ${counted(count, "row")}`
     ),
   ];
 }

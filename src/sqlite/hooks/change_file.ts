@@ -17,6 +17,8 @@ export const RECORD_KIND = {
   write: 5,
   statement: 6,
   schema: 7,
+  /** Follows `statement`, with the JSON of the columns that the statement assigns. */
+  assigned: 8,
 } as const;
 
 export interface ChangeFileOptions {

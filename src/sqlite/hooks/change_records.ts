@@ -68,6 +68,15 @@ export function decodeRows(
   return [first, middle === bytes.length ? first : decode(middle, bytes.length)];
 }
 
+/** The rowids before and after the change, if the table has them. Quicker than `decodeRows`. */
+export function rowidsOf(rows: Uint8Array): readonly [number, number] | undefined {
+  if (rows[4] !== ValueType.INTEGER) return undefined;
+  const view = new DataView(rows.buffer, rows.byteOffset, rows.length);
+  const middle = 4 + view.getUint32(0, true);
+  const rowidAt = (at: number): number => Number(view.getBigInt64(at + 1, true));
+  return [rowidAt(4), rowidAt(middle === rows.length ? 4 : middle)];
+}
+
 const NUMBER = new DataView(new ArrayBuffer(8));
 
 function numberBytes(value: StoredValue): DataView {

@@ -32,8 +32,11 @@ const COPY_LENGTH_MAX = 256 * 1024;
 const MAY_COPY = /\bSELECT\b/i;
 const SCHEMA_KEYWORDS: ReadonlySet<string> = new Set(["CREATE", "DROP", "ALTER"]);
 
-type Session = Pick<SqlSession, "connection" | "trusted">;
-type Running = Pick<StatementInfo, "keyword" | "isDml" | "pragma" | "isRepeatedCreate">;
+type Session = Pick<SqlSession, "connection" | "trusted" | "cache">;
+type Running = Pick<
+  StatementInfo,
+  "keyword" | "isDml" | "pragma" | "isRepeatedCreate" | "assignedColumns"
+>;
 
 export class ChangeRecorder {
   readonly #session: Session;
@@ -54,6 +57,7 @@ export class ChangeRecorder {
       this.#file = new ChangeFile(this.#session.connection, this.#recording);
       this.#file.note(RECORD_KIND.start, JSON.stringify(schema));
       this.#file.commit();
+      this.#session.cache.clear();
     }
     this.#file.note(RECORD_KIND.write, String(index));
   }
@@ -64,7 +68,15 @@ export class ChangeRecorder {
     if (file === undefined || !info.isDml && !changesSchema(info)) return run();
     const mayCopy = sql.length <= COPY_LENGTH_MAX && MAY_COPY.test(sql);
     const start = file.note(RECORD_KIND.statement, mayCopy ? sql : "");
-    if (info.isDml) return run();
+    if (info.isDml) {
+      const { assignedColumns = [] } = info;
+      if (assignedColumns.length > 0 && this.#recording.hasValues) {
+        file.note(RECORD_KIND.assigned, JSON.stringify(assignedColumns));
+      }
+      return run();
+    }
+    // A cached statement would keep the assigned columns of its earlier triggers.
+    if (info.pragma === undefined) this.#session.cache.clear();
     try {
       const before = this.#read(objectsOf);
       const loss = lossOf(sql, info, before);

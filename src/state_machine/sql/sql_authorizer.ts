@@ -55,6 +55,8 @@ export interface Pragma {
   readonly value: string | undefined;
 }
 
+export type AssignedColumn = readonly [table: string, column: string];
+
 const SCHEMA_TABLES: ReadonlySet<string> = new Set(["sqlite_master", "sqlite_schema"]);
 /** Statements that can store what they read. ALTER and the like read the schema only internally. */
 const STORING_KEYWORDS: ReadonlySet<string> = new Set([...DML_KEYWORDS, "CREATE"]);
@@ -100,6 +102,8 @@ export class SqlAuthorizer {
   readsChanges = false;
   /** Receives the tables that a statement, its triggers and its cascades write, in lower case. */
   writtenTables = new Set<string>();
+  /** Receives the columns that a statement and its triggers assign with SET. Replaced by the caller. */
+  assignedColumns: AssignedColumn[] = [];
   /** Set once a statement may have changed the temporary database. Cleared when that is closed. */
   hasUsedTemporary = false;
   /** Set while the writer runs a query that stays out of the log, and so may read node-local values. */
@@ -218,6 +222,9 @@ export class SqlAuthorizer {
     const name = (request.first ?? "").toLowerCase();
     if (name.startsWith(SYSTEM_TABLE_PREFIX)) return "deny";
     this.writtenTables.add(name);
+    if (request.action === Action.UPDATE && this.isCompiling) {
+      this.assignedColumns.push([name, request.second ?? ""]);
+    }
     if (!name.startsWith(STATISTICS_PREFIX)) return "allow";
     // Dumps write statistics and the planner uses them, so treat this as a schema change (planner
     // statistics, A6; schema reload, Q5). Deny it in triggers, which could also fire from

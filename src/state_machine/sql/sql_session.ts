@@ -23,7 +23,13 @@ import { hashShape, type Shape } from "../../base/telemetry/statement_costs.ts";
 import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
 import { STATEMENTS_CACHED_MAX } from "../limits.ts";
 import { type AlterColumn, parseAlterColumn } from "./alter_column_syntax.ts";
-import { type Control, type Pragma, SqlAuthorizer, SYSTEM_TABLE_PREFIX } from "./sql_authorizer.ts";
+import {
+  type AssignedColumn,
+  type Control,
+  type Pragma,
+  SqlAuthorizer,
+  SYSTEM_TABLE_PREFIX,
+} from "./sql_authorizer.ts";
 import { DML_KEYWORDS, firstKeywordOf } from "./sql_keyword.ts";
 import { StatementError } from "./statement_error.ts";
 import { ViewCache } from "./view_cache.ts";
@@ -53,6 +59,8 @@ export interface StatementInfo {
   readonly showsForeignKeys?: boolean;
   /** @see SqlAuthorizer.writtenTables */
   readonly writtenTables: Set<string>;
+  /** As of its first compilation. @see SqlAuthorizer.assignedColumns */
+  readonly assignedColumns?: readonly AssignedColumn[];
   /** No other statement follows in the string. */
   readonly isOnlyStatement: boolean;
   /** Parameter numbers by name, without the prefix. Built when named values are first bound. */
@@ -355,6 +363,7 @@ export class SqlSession {
     authorizer.listsTables = false;
     authorizer.readsChanges = false;
     authorizer.writtenTables = new Set();
+    authorizer.assignedColumns = [];
     // Memoized: needed for every reference to certain columns, and a statement can have a million
     // of those after megabytes of comment.
     authorizer.keyword = () => keyword ??= findKeyword();
@@ -396,6 +405,7 @@ export class SqlSession {
       readsChanges: this.authorizer.readsChanges,
       showsForeignKeys: keyword === "EXPLAIN" || statement.isReadonly && /foreign_keys/i.test(sql),
       writtenTables: this.authorizer.writtenTables,
+      assignedColumns: this.authorizer.assignedColumns,
       isOnlyStatement,
       parameters: undefined,
       shape: undefined,

@@ -73,7 +73,7 @@ export async function applyUndo(
 /** A plan for the current state, provided that it needs no new decision of the user. */
 async function updated(session: UndoSession, earlier: UndoPlan): Promise<UndoPlan> {
   await session.catchUp();
-  if (!session.isOutdated(earlier)) return earlier;
+  if (!session.isOutdated()) return earlier;
   const plan = await session.plan();
   const { conflictCount, changeCount } = totalsOf(plan);
   if (changeCount === 0 || plan.notes.some((note) => !earlier.notes.includes(note))) {
@@ -93,7 +93,7 @@ async function reviewed(
     for (let attempt = 1; !await hasCaughtUp(session.catchUpTo(write), attempt); attempt++) {
       await session.options.replay.clock.sleep(RETRY_MS);
     }
-    return { index, plan: session.isOutdated(plan) ? await session.plan(plan.script) : plan };
+    return { index, plan: session.isOutdated() ? await session.plan(plan.script) : plan };
   } catch (error) {
     // Whatever has failed, the user must learn that the undo is applied.
     return { index, plan, failure: messageOf(error) };

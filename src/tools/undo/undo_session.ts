@@ -183,10 +183,10 @@ export class UndoSession {
       });
   }
 
-  /** Whether a write that was replayed since the last plan may concern it. Ask only once. */
-  isOutdated({ watched }: UndoPlan): boolean {
+  /** Whether any table has changed since the last plan, since each may hold a parent. Ask only once. */
+  isOutdated(): boolean {
     const written = this.#replayed.replay.takeWritten();
-    return written === "schema" || written.some((name) => watched.includes(name));
+    return written === "schema" || written.length > 0;
   }
 
   /** Replays the writes that the cluster has taken meanwhile. @throws {ClientError} */

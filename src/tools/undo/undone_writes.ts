@@ -20,6 +20,13 @@ export function reverses({ undos }: UndoneWrites, write: number, earlier: number
   return range !== undefined && range.first <= earlier && earlier <= range.last;
 }
 
+/** Whether `write` is known to be undone. An undo's range tells only its first and its last write. */
+export function isUndone(writes: UndoneWrites, write: number): boolean {
+  return writes.undos.entries().some(([undo, { first, last }]) =>
+    (write === first || write === last) && !writes.bad.has(undo) && !isUndone(writes, undo)
+  );
+}
+
 /** Whether a table or column that `write` has created stays, with what the bad writes have put into it. */
 export function isKeptMigration({ bad, undos }: UndoneWrites, write: number): boolean {
   return bad.has(write) && !undos.has(write);

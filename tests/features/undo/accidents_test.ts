@@ -75,7 +75,7 @@ const CASES: Record<string, Case> = {
       "UPDATE user SET credit = credit + 10 WHERE id = 1",
     ],
     wanted: "",
-    conflicts: ["user: a later write changed the same value"],
+    conflicts: ["user: a later write assigned the same column"],
   },
   "a value that was corrected, and then really set": {
     writes: [
@@ -83,7 +83,7 @@ const CASES: Record<string, Case> = {
       "UPDATE user SET seen = 0 WHERE id = 1",
       "UPDATE user SET seen = 1 WHERE id = 1",
     ],
-    conflicts: ["user: a later write changed the same value"],
+    conflicts: ["user: a later write assigned the same column"],
   },
   "a later timestamp": {
     writes: [
@@ -127,7 +127,7 @@ const CASES: Record<string, Case> = {
       KEYS_OFF + rebuild("id, name, 100 * credit, seen FROM user"),
     ],
     wanted: "UPDATE user SET credit = 0",
-    conflicts: ["user: a later write changed the same value"],
+    conflicts: ["user: a later write assigned the same column"],
   },
   "a rebuild with other types": {
     writes: [
@@ -262,25 +262,6 @@ Deno.test(pinnedOnly("An undo is refused where values or rows would have to be g
   }
 });
 
-Deno.test(
-  pinnedOnly("The preview names the values that a rebuild has converted or swapped"),
-  () => {
-    const warnings = (sql: string): string => {
-      using database = new LocalDatabase([SITE, sql]);
-      return database.plan(2).notes.join("\n");
-    };
-    match(
-      warnings(rebuild("id, CAST(name AS DATETIME), credit, seen FROM user")),
-      /user.name from an expression.*not undone.*--before 2/,
-    );
-    match(
-      warnings(rebuild("* FROM user", USER.replace("credit INT, seen", "seen INT, credit"))),
-      /user.seen from the column credit.*\n.*user.credit from the column seen/,
-    );
-    deepStrictEqual(warnings(rebuild("* FROM user", USER.replace("seen", "visits"))), "");
-  },
-);
-
 Deno.test(pinnedOnly("Rows that a trigger has replaced twice do not return silently"), () => {
   const withCopy = (table: string): LocalDatabase =>
     new LocalDatabase([
@@ -314,14 +295,14 @@ Deno.test(pinnedOnly("Writes can be undone one by one, the last first"), () => {
   deepStrictEqual(contentOf(database.rows), plainContent([SITE]));
 });
 
-Deno.test(pinnedOnly("A plan counts conflicts by column, and rows that were touched later"), () => {
+Deno.test(pinnedOnly("A plan counts conflicts by column"), () => {
   using database = new LocalDatabase([
     SITE,
     "UPDATE user SET credit = 1, seen = 1",
     "UPDATE user SET credit = 1, seen = id",
   ]);
-  const { contested, touchedCount, mergeableCount } = database.plan(2).tables[0] ?? {};
-  deepStrictEqual([contested, touchedCount, mergeableCount], [new Map([["seen", 1]]), 1, 1]);
+  const { contested, mergeableCount } = database.plan(2).tables[0] ?? {};
+  deepStrictEqual([contested, mergeableCount], [new Map([["credit", 2], ["seen", 2]]), 2]);
 });
 
 Deno.test(
@@ -344,7 +325,7 @@ Deno.test(
   () => {
     using database = new LocalDatabase([SITE, "UPDATE user SET seen = 1"]);
     const { stages } = database.plan(2);
-    database.write("UPDATE user SET seen = 0 WHERE id = 2; UPDATE user SET seen = 1");
+    database.write("UPDATE user SET seen = 0 WHERE id = 2; UPDATE user SET seen = 1 WHERE id = 2");
     deepStrictEqual(database.plan(2, { applied: stages }).overwritten.map(({ sql }) => sql), [
       'UPDATE "user" SET "seen" = 0 WHERE "id" = 2;',
     ]);

@@ -139,7 +139,7 @@ for (const [name, writes] of Object.entries(INDEPENDENT)) {
 /** The writes, the conflicts, and what is left of the bad write if they are skipped. */
 const CONFLICTS: readonly (readonly [string[], string[], string])[] = [
   [[SHOP, "UPDATE orders SET paid = 5", "UPDATE orders SET paid = 5.0 WHERE id = 1"], [
-    "orders: a later write changed the same value",
+    "orders: a later write assigned the same column",
   ], ""],
   [[SHOP, "UPDATE orders SET paid = 5", "DELETE FROM orders WHERE id = 1"], [
     "orders: the row was deleted later",
@@ -166,7 +166,7 @@ const CONFLICTS: readonly (readonly [string[], string[], string])[] = [
       "INSERT INTO orders(id) VALUES(4), (5)",
       "ALTER TABLE orders ADD x; UPDATE orders SET x = 1 WHERE id = 4",
     ],
-    ["orders: a later write changed the same value"],
+    ["orders: a later write assigned the same column"],
     "INSERT INTO orders(id) VALUES(4)",
   ],
   [

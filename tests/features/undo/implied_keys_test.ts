@@ -111,6 +111,7 @@ const CASES: Record<string, readonly [readonly string[], readonly string[]]> = {
   ], []],
   "the names only look alike": [[
     `CREATE TABLE songs(title); CREATE TABLE favorites(song_count, singer_id);
+    CREATE TABLE singers(name);
     INSERT INTO songs VALUES('a'); INSERT INTO favorites VALUES(1, 1)`,
     DELETE_ALL,
     ADD,
@@ -127,6 +128,75 @@ for (const [name, [writes, expected]] of Object.entries(CASES)) {
     compare(contentOf(database.rows), plainContent(writes.toSpliced(1, 1)));
   });
 }
+
+const NUMBERS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 40)";
+
+/** The parent's name and key, the child's column, and its value in the post `i`. The last parent is 40. */
+const UNNAMED = [
+  ...[
+    "author_id",
+    "authorId",
+    "autor_id TEXT",
+    "uid",
+    "created_by",
+    "assigned_to",
+    "owner",
+    "recipient",
+  ]
+    .map((column) => ["users", "id INTEGER", column, "iif(i % 2, 39, 40)"]),
+  ["teams", "id INTEGER", "holder_id", "iif(i % 2, 39, 40)"],
+  ["teams", "id INTEGER", "x", "i"],
+  ["teams", "id INT", "x", "i"],
+  ["logins", "id TEXT", "x", "iif(i % 2, 'u39', 'u40')"],
+];
+
+for (const [table, key, column, value] of UNNAMED) {
+  Deno.test(
+    pinnedOnly(`A reused id is a conflict: ${column} with the values of ${table}(${key})`),
+    () => {
+      const [name, prefix] = [column?.split(" ")[0], key === "id TEXT" ? "'u' ||" : ""];
+      const schema =
+        `CREATE TABLE ${table}(${key} PRIMARY KEY, name); CREATE TABLE posts(id INTEGER PRIMARY KEY, ${column});
+      ${NUMBERS} INSERT INTO ${table} SELECT ${prefix} i, 'old' FROM n;
+      ${NUMBERS} INSERT INTO posts SELECT i, ${value} FROM n;`;
+      const [leave, join] = [
+        `DELETE FROM ${table} WHERE id = ${prefix} 40;`,
+        `INSERT INTO ${table} VALUES(${prefix} 40, 'new');`,
+      ];
+      const others = `DELETE FROM posts WHERE ${name} = ${prefix} 40;`;
+      for (
+        const [bad, later] of [["DELETE FROM posts", leave + join], [
+          `DELETE FROM posts; ${leave}`,
+          join,
+        ]]
+      ) {
+        using database = new LocalDatabase([schema, `${bad}`, `${later}`]);
+        const { script, conflicts } = database.plan(2);
+        match(
+          conflicts.join(),
+          new RegExp(`posts: its parent .*, if posts.${name} refers to ${table}`),
+        );
+        database.write(script);
+        deepStrictEqual(contentOf(database.rows), plainContent([schema, others, leave, join]));
+      }
+    },
+  );
+}
+
+Deno.test(pinnedOnly("Numbers that are ids of a table only by chance are no references"), () => {
+  const schema =
+    `CREATE TABLE users(id INTEGER PRIMARY KEY); CREATE TABLE jobs(id INTEGER PRIMARY KEY);
+    CREATE TABLE posts(id INTEGER PRIMARY KEY, author_id, quantity, tier DEFAULT 1);
+    INSERT INTO users VALUES(1), (2), (3); ${NUMBERS} INSERT INTO jobs SELECT i FROM n;
+    ${NUMBERS} INSERT INTO posts SELECT i, 1 + i % 2, 1 + i % 3, 3 FROM n;`;
+  const later =
+    "DELETE FROM jobs; INSERT INTO jobs VALUES(NULL); DELETE FROM users WHERE id = 3; INSERT INTO users VALUES(NULL);";
+  using database = new LocalDatabase([schema, "DELETE FROM posts", later]);
+  database.write(database.plan(2).script);
+  deepStrictEqual(contentOf(database.rows), plainContent([schema, later]));
+  using own = new LocalDatabase([schema, "DELETE FROM posts", "INSERT INTO posts(id) VALUES(1)"]);
+  deepStrictEqual(own.plan(2).conflicts, ["posts: its key is in use again"]);
+});
 
 Deno.test(
   pinnedOnly("A parent gets its own rowid back from a row that the bad write has added"),

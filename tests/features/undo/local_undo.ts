@@ -4,7 +4,9 @@ import { assertDefined } from "../../../src/base/assert.ts";
 import { undoneRangeOf } from "../../../src/services/history/undo_mark.ts";
 import { firstKeyword, firstTokens } from "../../../src/base/sql_text/statements.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
+import { Action, setAuthorizer } from "../../../src/sqlite/hooks/authorizer.ts";
 import { SqlText } from "../../../src/sqlite/sql_text.ts";
+import { StatementCache } from "../../../src/sqlite/statement_cache.ts";
 import { TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
 import { ChangeRecorder } from "../../../src/state_machine/recording/change_recorder.ts";
 import { DML_KEYWORDS } from "../../../src/state_machine/sql/sql_keyword.ts";
@@ -40,7 +42,13 @@ function runWrite(connection: Connection, run: () => void): void {
 
 function runRecorded(connection: Connection, recorder: ChangeRecorder, sql: string): void {
   const text = new SqlText(sql);
+  const assigned: [string, string][] = [];
+  setAuthorizer(connection, ({ action, first = "", second = "" }) => {
+    if (action === Action.UPDATE) assigned.push([first, second]);
+    return "allow";
+  });
   for (let from = 0; from < text.sizeBytes;) {
+    assigned.length = 0;
     const prepared = connection.prepareNext(text, from);
     using statement = prepared.statement;
     from = prepared.tail;
@@ -49,7 +57,7 @@ function runRecorded(connection: Connection, recorder: ChangeRecorder, sql: stri
     const pragma = keyword === "PRAGMA" ? { name: `${name?.text}`, value: undefined } : undefined;
     recorder.statement(
       statement,
-      { keyword, isDml: DML_KEYWORDS.has(keyword), pragma },
+      { keyword, isDml: DML_KEYWORDS.has(keyword), pragma, assignedColumns: assigned },
       () => statement.run(),
     );
   }
@@ -110,7 +118,11 @@ export class LocalDatabase implements Disposable {
     Deno.copyFileSync(this.#folder.file(`${fromIndex - 1}`), copy);
     Deno.writeTextFileSync(path, "");
     using connection = Connection.open(testLibrary(), { path: copy, mode: "readwrite" });
-    const recorder = new ChangeRecorder({ connection, trusted: (work) => work() }, {
+    const recorder = new ChangeRecorder({
+      connection,
+      cache: new StatementCache(connection, 1),
+      trusted: (work) => work(),
+    }, {
       path,
       fromIndex,
       hasValues: true,

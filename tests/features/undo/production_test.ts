@@ -56,7 +56,7 @@ async function undoesAJob(database: SiteDatabase): Promise<void> {
   const job = `--grep "SET status='gone'" --since 1h`;
   match(
     await database.undo(job, 1),
-    /^30 writes[^]*column updated_at: changed later in 10 rows[^]*--keep-later/,
+    /^30 writes[^]*column updated_at: assigned later in 10 rows[^]*--keep-later/,
   );
   await database.undo(`${job} --keep-later`);
   deepStrictEqual(await database.rows("SELECT status, sum(updated_at) FROM orders GROUP BY 1"), [[
@@ -64,6 +64,25 @@ async function undoesAJob(database: SiteDatabase): Promise<void> {
     20,
   ]]);
   match(await database.undo(`${job} --keep-later`), /Nothing to undo/);
+}
+
+async function keepsARealPayment(database: SiteDatabase): Promise<void> {
+  await database.write(
+    "CREATE TABLE bill(id INTEGER PRIMARY KEY, paid); CREATE TABLE payment(bill)",
+  );
+  await database.write("INSERT INTO bill VALUES(1, 0), (2, 0), (3, 0)");
+  const index = await database.write("UPDATE bill SET paid = 1");
+  await database.write("UPDATE bill SET paid = 1 WHERE id = 2");
+  // The statement is in the cache before it has a trigger.
+  const pay = "INSERT INTO payment VALUES(3)";
+  await database.write(pay);
+  await database.write(
+    "CREATE TRIGGER pay AFTER INSERT ON payment BEGIN UPDATE bill SET paid = 1 WHERE id = new.bill; END",
+  );
+  await database.write(pay);
+  match(await database.undo(index, 1), /2 conflicts: a later write assigned the same column/);
+  await database.undo(`${index} --keep-later`);
+  deepStrictEqual(await database.rows("SELECT paid FROM bill"), [[0], [1], [1]]);
 }
 
 async function keepsAMigrationRecorded(database: SiteDatabase): Promise<void> {
@@ -129,6 +148,7 @@ async function getsThroughTraffic(database: SiteDatabase): Promise<void> {
 const STEPS = {
   "finds a write in any spelling, and by its rows": countsRows,
   "undoes a job, and keeps later timestamps": undoesAJob,
+  "keeps a wrong value that a later write has really set": keepsARealPayment,
   "keeps the record of dust migrate": keepsAMigrationRecorded,
   "follows rows through VACUUM and an undo that is a load": passesALargeUndo,
   "gets through traffic, and reports what it skipped": getsThroughTraffic,

@@ -72,7 +72,7 @@ Deno.test(pinnedOnly("The saved file shows the old, wrong and current values of 
     `UPDATE t SET a = 'a' || char(10) || 'DROP TABLE t;' WHERE id = 1; DELETE FROM t WHERE id = 3;
     INSERT INTO t VALUES(4, 'other', 5); UPDATE log SET a = NULL`,
   ]);
-  const changed = "-- a later write changed the same value.";
+  const changed = "-- a later write assigned the same column.";
   deepStrictEqual(
     new Set(database.plan(2).skipped.match(/^--.*/gm)),
     new Set([

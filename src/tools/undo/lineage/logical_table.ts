@@ -1,6 +1,7 @@
 /** A table as its users know it: the same through renames and rebuilds, and so are its columns. */
 import { assertDefined } from "../../../base/assert.ts";
 import { isSameName } from "../../../base/same_name.ts";
+import type { Shape } from "../../../state_machine/recording/table_shape.ts";
 import { isKeptMigration, reverses, type UndoneWrites } from "../undone_writes.ts";
 import type { StoredTable, TableVersion } from "./schema_history.ts";
 import type { TableCopy } from "./table_copies.ts";
@@ -38,6 +39,14 @@ export interface Rebuild extends Pick<TableCopy, "statements" | "write"> {
   readonly carried: readonly LogicalColumn[];
   /** The columns that tell which row is the copy of which. Empty if the key was not copied as it was. */
   readonly pairedBy: readonly LogicalColumn[];
+}
+
+/** How the column was declared in that layout, if it existed. */
+export function definitionIn(
+  layout: RowLayout | undefined,
+  column: LogicalColumn,
+): Shape["columns"][number] | undefined {
+  return layout?.version.object.shape?.columns[layout.columns.indexOf(column)];
 }
 
 export class LogicalTable {
@@ -94,6 +103,15 @@ export class LogicalTable {
     return this.columns.filter(({ dropped, created }) =>
       this.#writes.bad.has(dropped?.write ?? 0) && !isKeptMigration(this.#writes, created)
     );
+  }
+
+  /** The write that has dropped the generation before this one. */
+  replacedBy(generation: number): number {
+    return this.generations[generation - 1]?.dropped?.write ?? 0;
+  }
+
+  isBadGeneration(generation: number): boolean {
+    return this.#writes.bad.has(this.replacedBy(generation));
   }
 
   /** The column that has this name after the undo. */

@@ -9,6 +9,7 @@ import type {
 } from "../../../state_machine/recording/schema_objects.ts";
 import { rangeOf, type UndoneWrites } from "../undone_writes.ts";
 import { parseCopy } from "./copy_statement.ts";
+import { KeyReuse } from "./key_reuse.ts";
 import { type CopyEnd, noteCopy } from "./table_copies.ts";
 
 /** A table as SQLite knows it. A rebuild makes a new one. */
@@ -22,6 +23,7 @@ export interface StoredTable {
   /** The first write that has inserted a row. */
   firstInsert: number | undefined;
   hasBadInsert: boolean;
+  readonly keys: KeyReuse;
 }
 
 export interface Moment {
@@ -63,7 +65,7 @@ export class SchemaHistory {
     this.#writes = writes;
     const { first } = rangeOf(writes);
     let beforeBad: readonly TableVersion[] | undefined;
-    for (const { kind, text } of records) {
+    for (const { kind, text, rows } of records) {
       if (kind === RECORD_KIND.write || kind === RECORD_KIND.statement) this.#endStatement();
       if (kind === RECORD_KIND.write) {
         this.#write = Number(text);
@@ -72,15 +74,19 @@ export class SchemaHistory {
       } else if (kind === RECORD_KIND.statement) this.#sql = text;
       else if (kind === RECORD_KIND.start || kind === RECORD_KIND.schema) {
         this.#onSchema(JSON.parse(text));
-      } else if (kind !== RECORD_KIND.renumber) this.#onRow(kind, text);
+      } else if (kind !== RECORD_KIND.renumber && kind !== RECORD_KIND.assigned) {
+        this.#onRow(kind, text, rows);
+      }
     }
     this.#endStatement();
     this.beforeBad = beforeBad ?? [];
   }
 
-  #onRow(kind: number, name: string): void {
-    const stored = this.#current.get(foldName(name))?.stored;
-    if (stored === undefined) return;
+  #onRow(kind: number, name: string, rows: Uint8Array): void {
+    const version = this.#current.get(foldName(name));
+    if (version === undefined) return;
+    const { stored, object } = version;
+    if (name === object.name) stored.keys.add(kind, rows, object.shape);
     if (kind === RECORD_KIND.insert) stored.firstInsert ??= this.#write;
     if (!this.#writes.bad.has(this.#write)) return;
     stored.firstBad ??= this.#write;
@@ -147,6 +153,7 @@ export class SchemaHistory {
       firstBad: undefined,
       firstInsert: undefined,
       hasBadInsert: false,
+      keys: new KeyReuse(),
     };
     this.tables.push(stored);
     return stored;

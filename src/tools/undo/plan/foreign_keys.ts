@@ -26,6 +26,8 @@ export interface ForeignKey {
     readonly to: string;
     readonly collation: string | undefined;
   }[];
+  /** Set if only the child's values point to this parent (guessed_keys.ts). */
+  readonly isGuessed?: boolean;
 }
 
 /** One side of a foreign key that the undo of a table may violate. */
@@ -99,10 +101,13 @@ export function foreignKeysOf(
 
 /** SQLite accepts a key whose parent table or columns do not exist. */
 export function hasSide(state: Connection, key: ForeignKey, side: "parent" | "child"): boolean {
-  const columns = columnsOf(state, key[side]);
   return key.parts.every(({ from, to }) =>
-    columns.some(({ name }) => isSameName(name, side === "child" ? from : to))
+    hasColumn(state, key[side], side === "child" ? from : to)
   );
+}
+
+export function hasColumn(state: Connection, table: string, column: string): boolean {
+  return columnsOf(state, table).some(({ name }) => isSameName(name, column));
 }
 
 /** A generated column may follow any other. */

@@ -5,9 +5,9 @@
  */
 import { quoteName } from "../../../base/quote_name.ts";
 import { foldName } from "../../../base/same_name.ts";
-import { columnsOf } from "../../../state_machine/backup/table_schema.ts";
 import type { LogicalTable } from "../lineage/logical_table.ts";
-import type { ForeignKey } from "./foreign_keys.ts";
+import { type ForeignKey, hasColumn } from "./foreign_keys.ts";
+import { guessedKeys, type Likeness } from "./guessed_keys.ts";
 import type { PlanContext } from "./plan_context.ts";
 import { hasRows } from "./states.ts";
 
@@ -15,6 +15,9 @@ type Context = Pick<PlanContext, "lineage" | "states">;
 
 /** What surrounds the noun in the name of a reference, as words that each end with a space. */
 const MARKS = /^(?:id|fk) |(?:(?:(?:row|uu|gu) ?)?id|(?<= )(?:fk|pk|ref|key|no|nr|num)) $/g;
+
+/** The last word of a name such as `owner`, `author`, `assignee`, `recipient` or `created_by`. */
+const ROLE = /(?:\w{3}(?:er|or|ee|ent|ant)|(?:^| )(?:by|to|from|admin|who)) $/;
 
 /** The endings of a noun and of its plural, besides an added "s" or "es". */
 const PLURALS: readonly (readonly [RegExp, string])[] = [
@@ -43,8 +46,15 @@ export function impliedKeys(
   );
   return tables.flatMap((child) =>
     [...child.last.columns, ...child.lostColumns].flatMap((column) => {
-      const parent = known.has(column) ? undefined : parents.find(child, column.name);
-      if (parent === undefined || (child.firstBad ?? parent.firstBad) === undefined) return [];
+      if (known.has(column)) return [];
+      const parent = parents.find(child, column.name);
+      if (parent === undefined) {
+        const isOwnId = child.last.key.length === 1 && child.last.key[0] === column &&
+          isIdName(column.name, child);
+        const likeness = likenessOf(column.name);
+        return isOwnId ? [] : guessedKeys(context, { child, column, likeness }, tables);
+      }
+      if ((child.firstBad ?? parent.firstBad) === undefined) return [];
       const to = idOf(context, { child, from: column.name, parent });
       if (to === undefined || parent.column(to) === column) return [];
       const parts = [{ from: column.name, to, collation: undefined }];
@@ -94,6 +104,11 @@ class ParentNames {
   }
 }
 
+function likenessOf(column: string): Likeness {
+  const words = spaced(column);
+  return words.replace(MARKS, "") !== words ? "id" : ROLE.test(words) ? "role" : "none";
+}
+
 /** The column of the parent that a reference means, or the name of its rowid. */
 function idOf(
   context: Context,
@@ -130,7 +145,7 @@ function hasIntegers({ states, lineage }: Context, table: LogicalTable, column: 
     [states.before, lineage.earlierName(table.name), lineage.earlierName(table.name, column)],
   ] as const;
   return places.some(([state, name, own]) =>
-    columnsOf(state, name).some((each) => each.name === own) &&
+    hasColumn(state, name, own) &&
     hasRows(
       state,
       `SELECT 1 FROM main.${quoteName(name)} WHERE ${quoteName(own)} = CAST(${

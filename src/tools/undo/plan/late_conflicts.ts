@@ -164,7 +164,8 @@ export function checkParentIds(
   { references, tables }: StagedRows,
   changes: readonly TableChange[],
 ): string {
-  return references.map((each) => {
+  // A wrong guess, such as a queue that keeps reusing its ids, would fail every script.
+  return references.filter(({ key }) => !key.isGuessed).map((each) => {
     const [change, { table, columns: [id] }] = [findChange(changes, each.key.child), each.parent];
     const { columns, key, version: { object: { shape, sql } } } = table.last;
     const unique = uniqueKeys(now, table.name);

@@ -138,7 +138,7 @@ export class References {
     const hasParent = (condition: string): string =>
       `EXISTS(${this.#sameValue("parent", "p", "c")} AND ${condition})`;
     const abandoned = parent === undefined ? 0 : skip(
-      "its parent has a conflict",
+      `its parent has a conflict${this.#doubt}`,
       hasParent(
         `p.state = 'old' AND p.since <= c.lost AND c.since <= p.lost AND p.row IN (SELECT id FROM ${parent.skipped})`,
       ),
@@ -148,7 +148,7 @@ export class References {
     );
     return abandoned +
         skip(
-          `its parent in ${this.key.parent} is another row now`,
+          `its parent in ${this.key.parent} is another row now${this.#doubt}`,
           this.#hasOtherParentTable() ? "1" : isStranger,
         ) > 0;
   }
@@ -167,8 +167,17 @@ export class References {
       EXISTS(${this.#sameValue("child", "c", "p")} AND ${
         holds("c", child)
       } AND c.since >= (${taken})))`;
-    return (parent?.skip(`a row of ${this.key.child} means a later row with its key`, condition) ??
+    return (parent?.skip(
+      `a row of ${this.key.child} means a later row with its key${this.#doubt}`,
+      condition,
+    ) ??
       0) > 0;
+  }
+
+  /** Ends the reason for a conflict. */
+  get #doubt(): string {
+    const { isGuessed, child, parent, parts: [part] } = this.key;
+    return isGuessed ? `, if ${child}.${part?.from} refers to ${parent}` : "";
   }
 
   #sameValue(side: string, own: string, other: string): string {

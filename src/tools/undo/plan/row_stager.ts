@@ -184,7 +184,9 @@ export class RowStager {
     { from, row }: { readonly from: string; readonly row: TrackedRow },
   ): string {
     const { name, last, firstBad = 0 } = this.#table;
-    const isOutdated = column.computedIn.some((generation) => generation > row.layout.generation);
+    const isOutdated = column.computedIn.some((generation) =>
+      generation > row.layout.generation && !this.#table.isBadGeneration(generation)
+    );
     // Where some rows may need --set, those that have the right value keep it.
     const isPartial = column.created >= firstBad || column.computedIn.length > 0 ||
       column.dropped !== undefined;

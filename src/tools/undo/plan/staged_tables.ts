@@ -9,6 +9,7 @@ import { RowTracker } from "../rows/row_tracker.ts";
 import { refusal } from "../undone_writes.ts";
 import { FilledRows, filledTables } from "./filled_tables.ts";
 import type { PlanContext } from "./plan_context.ts";
+import { RetypedColumns } from "./rebuilds.ts";
 import { type References, referencesOf } from "./references.ts";
 import { matchRows, settleKeys } from "./row_matching.ts";
 import { RowStager } from "./row_stager.ts";
@@ -24,7 +25,6 @@ export interface StagedTable {
   /** The rows that a bad write has changed, and that are as before again. */
   undoneCount: number;
   /** @see RowReversal */
-  touchedCount: number;
   mergeableCount: number;
   /** By name, the number of rows in which a good write has changed a bad value. */
   readonly contested: Map<string, number>;
@@ -53,7 +53,8 @@ export function stageRows(
   using store = new EventStore(now.library, storePath);
   const fills = filledTables(context, references);
   const movable = fills.filter(({ rowids }) => rowids !== "id").map(({ table }) => table);
-  const tracker = new RowTracker(store, lineage, { tables, movable });
+  const derived = tables.filter(({ last }) => isFilledByTriggers(now, last.version.object));
+  const tracker = new RowTracker(store, lineage, { tables, movable, derived });
   tracker.run(records);
   const staged = tables.map((table) => stageTable(context, table, { store, tracker, references }));
   for (const each of references) each.finish();
@@ -77,7 +78,6 @@ function stageTable(
     change: undefined,
     isLeftOut: false,
     undoneCount: 0,
-    touchedCount: 0,
     mergeableCount: 0,
     contested: new Map(),
     changing: new Set(),
@@ -94,6 +94,7 @@ function stageTable(
   const newStager = (): RowStager =>
     new RowStager(context, table, { hasNullKey: tracker.withNullKeys.has(table) });
   let stager = context.appliedStages.includes(stageName(table.id)) ? newStager() : undefined;
+  using retyped = new RetypedColumns(context.states.now, table);
   let isRewritten = false;
   for (const row of trackedRows(store.eventsOf(table), lineage.writes, onValues)) {
     for (const side of sides) side.add(row);
@@ -105,6 +106,7 @@ function stageTable(
     } else {
       const obstacle = stager ? undefined : lineage.obstacle(table);
       if (obstacle !== undefined) throw refusal(obstacle);
+      retyped.assertHold(reversal);
       stager ??= newStager();
       stager.add(row, reversal);
       addToCounts(staged, reversal);
@@ -143,10 +145,9 @@ function reportRewrite({ notes, states }: PlanContext, { name, last }: LogicalTa
 
 function addToCounts(
   staged: StagedTable,
-  { reason, isTouched, isMergeable, contested }: RowReversal,
+  { reason, isMergeable, contested }: RowReversal,
 ): void {
-  if (reason === undefined) staged.touchedCount += Number(isTouched);
-  else staged.mergeableCount += Number(isMergeable);
+  if (reason !== undefined) staged.mergeableCount += Number(isMergeable);
   for (const number of contested) {
     const name = staged.table.columns[number]?.name ?? "";
     staged.contested.set(name, (staged.contested.get(name) ?? 0) + 1);

@@ -22,7 +22,7 @@ import { dryRun } from "./dry_run.ts";
 import { checkParentIds, keepLateValues, skipLateConflicts } from "./late_conflicts.ts";
 import { addLostColumns, fillLaterRows } from "./lost_columns.ts";
 import type { PlanContext } from "./plan_context.ts";
-import { assertWholeRebuilds, keptValueWarnings } from "./rebuilds.ts";
+import { assertColumnsInPlace, assertWholeRebuilds } from "./rebuilds.ts";
 import { check, CREATE_CHECKS } from "./reversal.ts";
 import { type RowText, rowTexts, stageStatements } from "./row_texts.ts";
 import {
@@ -68,8 +68,7 @@ export interface UndoJob extends UndoChoices {
 }
 
 export interface TablePlan
-  extends
-    Readonly<Pick<StagedTable, "undoneCount" | "touchedCount" | "mergeableCount" | "contested">> {
+  extends Readonly<Pick<StagedTable, "undoneCount" | "mergeableCount" | "contested">> {
   readonly name: string;
   readonly counts: Readonly<Record<Action, number>>;
   /** The number of conflicts for each reason. */
@@ -88,8 +87,6 @@ export interface UndoPlan extends SchemaChange {
   /** The triggers of the tables that have skipped rows. */
   readonly skippedTriggers: readonly string[];
   readonly notes: readonly string[];
-  /** The tables in which a write may outdate the plan, in lower case. */
-  readonly watched: readonly string[];
   readonly script: ScriptStages;
   /** The file with the rows that the script leaves out. */
   readonly skippedPath: string;
@@ -150,7 +147,6 @@ export function planUndo(library: Library, job: UndoJob): UndoPlan {
     leftOut,
     skippedTriggers: triggersOn(now, skipping).map(({ name }) => name),
     notes: [...context.notes, ...context.values.notes],
-    watched: staged.tables.map(({ table }) => table.name.toLowerCase()),
     script: {
       path,
       startBytes,
@@ -172,10 +168,11 @@ function contextOf(
     lineage,
     keepsLater,
     appliedStages: applied?.names ?? [],
-    notes: new Set(keptValueWarnings(lineage)),
+    notes: new Set<string>(),
   };
   assertWholeRebuilds(lineage);
   const chosen = chooseTables(base, tables);
+  chosen.forEach(assertColumnsInPlace);
   return {
     ...base,
     values: new ColumnValues(states.now, lineage, values),
@@ -221,7 +218,7 @@ function tablesAmong(objects: readonly SchemaObject[]): readonly SchemaObject[] 
 }
 
 function tablePlanOf(now: Connection, staged: StagedTable): TablePlan {
-  const { table: { name }, change, undoneCount, touchedCount, mergeableCount, contested } = staged;
+  const { table: { name }, change, undoneCount, mergeableCount, contested } = staged;
   const reasons = change
     ? now.query(`SELECT reason, count(*) FROM ${change.skipped} GROUP BY 1`)
     : [];
@@ -229,7 +226,6 @@ function tablePlanOf(now: Connection, staged: StagedTable): TablePlan {
   return {
     name,
     undoneCount,
-    touchedCount,
     mergeableCount,
     contested,
     counts: { insert: count("insert"), update: count("update"), delete: count("delete") },

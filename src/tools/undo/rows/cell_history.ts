@@ -14,6 +14,8 @@ export interface CellChange {
   readonly isBad: boolean;
   readonly before: CellValue;
   readonly after: CellValue;
+  /** Set if a good write has stored the value again. That matters only if the value is a bad one. */
+  readonly isRepeat?: boolean;
 }
 
 export interface CellOutcome {
@@ -43,8 +45,13 @@ export class CellHistory {
     const isMerged = last !== undefined && last.isBad === change.isBad &&
       (last.write === change.write ||
         !change.isBad && this.#isFinal(last) && this.#isFinal(change));
+    if (isMerged && change.isRepeat) return;
     if (isMerged) this.#changes.pop();
     this.#changes.push(isMerged ? { ...change, before: last.before } : change);
+  }
+
+  addFirst(change: CellChange): void {
+    this.#changes.unshift(change);
   }
 
   /** For a row's existence: takes its deletion back if `write` has made it. @returns whether it has. */
@@ -67,11 +74,11 @@ export class CellHistory {
     let since = 0;
     let undo: BadChanges | undefined;
     let conflict: BadChanges | undefined;
-    for (const { write, isBad, before, after } of this.#changes) {
+    for (const { write, isBad, before, after, isRepeat } of this.#changes) {
       if (isBad) {
         undo = { first: write, before, ...undo, last: write, after };
         if (undo.before === after) undo = undefined;
-      } else [conflict, undo, since] = [conflict ?? undo, undefined, write];
+      } else if (!isRepeat || undo) [conflict, undo, since] = [conflict ?? undo, undefined, write];
     }
     return { since, undo, conflict, changes: this.#changes };
   }
@@ -100,6 +107,7 @@ export class CellHistory {
     const textOf = (value: CellValue): CellValue => value && untypedText(value);
     let found: number | undefined;
     for (let at = position - 1, change; (change = this.#changes[at]); at--) {
+      if (change.isRepeat) continue;
       if (!reverses(this.#writes, undo.write, change.write)) at = this.#firstReversedBy(at) ?? 0;
       else if (change.before === undo.after) return at;
       // The column may have got another type in between.

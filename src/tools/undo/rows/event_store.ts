@@ -22,16 +22,18 @@ export interface RowEvent {
   readonly layout: RowLayout;
   /** @see decodeRows */
   readonly rows: Uint8Array;
+  /** The numbers of the columns that a good statement has set, even to the values that they had. */
+  readonly assigned: readonly number[];
 }
 
 const SCHEMA =
   `PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF; PRAGMA temp_store=FILE; PRAGMA cache_size=-8192; BEGIN;
-  CREATE TABLE event(id INTEGER PRIMARY KEY, row INT, kind INT, write INT, layout INT, owner INT, rows);
+  CREATE TABLE event(id INTEGER PRIMARY KEY, row INT, kind INT, write INT, layout INT, owner INT, rows, assigned);
   CREATE TABLE live(stored, place, row, PRIMARY KEY(stored, place)) WITHOUT ROWID;
   CREATE TABLE deleted(owner, key, write, event INT, PRIMARY KEY(owner, key, write, event)) WITHOUT ROWID;
   CREATE TABLE moved(stored, key, kind, event INT, row INT);`;
 
-const EVENT = "e.id, e.row, e.kind, e.write, e.layout, e.rows";
+const EVENT = "e.id, e.row, e.kind, e.write, e.layout, e.rows, e.assigned";
 
 /** Rows that one key has had within the writes of one undo. Earlier ones count as other rows. */
 const DELETED_MAX = 8;
@@ -47,10 +49,10 @@ export class EventStore implements Disposable {
     this.#connection.exec(SCHEMA);
   }
 
-  add({ id, row, kind, write, layout, rows }: RowEvent): void {
+  add({ id, row, kind, write, layout, rows, assigned }: RowEvent): void {
     const { table } = layout;
     this.#run(
-      "INSERT INTO event VALUES(?, ?, ?, ?, ?, ?, ?)",
+      "INSERT INTO event VALUES(?, ?, ?, ?, ?, ?, ?, ?)",
       id,
       row,
       kind,
@@ -58,6 +60,7 @@ export class EventStore implements Disposable {
       table.layouts.indexOf(layout),
       table.id,
       rows,
+      JSON.stringify(assigned),
     );
   }
 
@@ -158,6 +161,7 @@ export class EventStore implements Disposable {
         write: select.columnReal(3),
         layout: assertDefined(table.layouts[select.columnReal(4)], "EventStore: no layout"),
         rows: select.columnBytes(5),
+        assigned: JSON.parse(select.columnText(6)),
       };
     }
   }

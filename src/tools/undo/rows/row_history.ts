@@ -1,7 +1,12 @@
 /** Turns the events of one row into the changes of its cells. */
 import { RECORD_KIND } from "../../../sqlite/hooks/change_file.ts";
-import { decodeRows, STORED_NULL, type StoredValue } from "../../../sqlite/hooks/change_records.ts";
-import type { LogicalColumn, RowLayout } from "../lineage/logical_table.ts";
+import {
+  decodeRows,
+  STORED_NULL,
+  type StoredValue,
+  untypedText,
+} from "../../../sqlite/hooks/change_records.ts";
+import { definitionIn, type LogicalColumn, type RowLayout } from "../lineage/logical_table.ts";
 import { isKeptMigration, type UndoneWrites } from "../undone_writes.ts";
 import {
   type CellChange,
@@ -56,6 +61,11 @@ export function* trackedRows(
   if (row !== undefined) yield row.resolve();
 }
 
+interface Copy extends Pick<RowEvent, "layout" | "write"> {
+  readonly values: readonly StoredValue[];
+  readonly columns: readonly LogicalColumn[];
+}
+
 class RowHistory {
   readonly id: number;
   readonly #writes: UndoneWrites;
@@ -66,6 +76,8 @@ class RowHistory {
   #rowids: CellHistory | undefined;
   /** The writes that have deleted it and inserted it with other values. */
   #replacedBy: readonly number[] = [];
+  /** The copy of a bad rebuild, until the drop of its original shows the values that it had. */
+  #unmatched: Copy | undefined;
   #layout: RowLayout;
   #rowid = STORED_NULL;
   #isPresent = true;
@@ -99,9 +111,10 @@ class RowHistory {
         this.#setPresent(event, undefined);
       }
     }
-    if (kind !== MOVE_KIND.left && kind !== RECORD_KIND.dropColumn) return;
+    if (kind === MOVE_KIND.left) this.#onLeft(layout, before);
+    else if (kind !== RECORD_KIND.dropColumn) return;
     for (const column of layout.lost) {
-      this.#values[column.number] = before[layout.columns.indexOf(column) + 1];
+      this.#values[column.number] = valueIn(layout, before, column);
       this.#change(column, undefined, event.write);
     }
   }
@@ -153,24 +166,65 @@ class RowHistory {
     );
   }
 
-  /** What a rebuild makes of a value stays, even if the rebuild is a bad write. */
   #onCopied({ layout, write }: RowEvent, values: readonly StoredValue[]): void {
-    const { table, generation, columns } = layout;
-    for (const column of table.rebuilds.get(generation)?.carried ?? []) {
-      const [before, after] = [this.#values[column.number], values[columns.indexOf(column) + 1]];
-      const isFilled = before === STORED_NULL && after !== before;
-      if (!isFilled && !column.computedIn.includes(generation)) continue;
-      this.#cell(column).add({ write, isBad: false, before, after });
+    const { table, generation } = layout;
+    const carried = table.rebuilds.get(generation)?.carried ?? [];
+    const columns = table.isBadGeneration(generation)
+      ? carried.filter(({ number }) => this.#values[number] === undefined)
+      : [];
+    const copy = this.#unmatched = { layout, write, values, columns };
+    for (const column of carried.filter((each) => !columns.includes(each))) {
+      const change = this.#conversion(copy, column, this.#values[column.number]);
+      if (change !== undefined) this.#cell(column).add(change);
     }
     this.#rowids = undefined;
     this.#adopt(values);
   }
 
+  #onLeft(layout: RowLayout, values: readonly StoredValue[]): void {
+    const copy = this.#unmatched;
+    if (copy?.layout.generation !== layout.generation + 1) return;
+    for (const column of copy.columns) {
+      const change = this.#conversion(copy, column, valueIn(layout, values, column));
+      if (change?.isBad) this.#cell(column).addFirst(change);
+    }
+  }
+
+  /** The change of a value by a rebuild. One that the column's type alone makes, as from 1 to '1', is none. */
+  #conversion(
+    { layout, write, values }: Copy,
+    column: LogicalColumn,
+    before: CellValue,
+  ): CellChange | undefined {
+    const { table, generation } = layout;
+    const after = valueIn(layout, values, column);
+    const { isRequired, type } = definitionIn(table.last, column) ?? {};
+    const isComputed = column.computedIn.includes(generation);
+    const isFilled = before === STORED_NULL && after !== before;
+    // A column that has become NOT NULL cannot get its NULL back.
+    if (
+      !table.isBadGeneration(generation) || isFilled && isRequired
+    ) {
+      return isFilled || isComputed ? { write, isBad: false, before, after } : undefined;
+    }
+    if (before === undefined || after === undefined || before === after) return undefined;
+    if (type !== "" && untypedText(before) === untypedText(after)) return undefined;
+    this.#hasBad = true;
+    // The old value is lost with the old table.
+    return { write: table.replacedBy(generation), isBad: true, before, after };
+  }
+
   /** @returns the numbers of the columns that have changed. */
-  #update({ layout, write }: RowEvent, values: readonly StoredValue[]): readonly number[] {
+  #update(
+    { layout, write, assigned }: RowEvent,
+    values: readonly StoredValue[],
+  ): readonly number[] {
     const changed: number[] = [];
     for (const [at, column] of layout.columns.entries()) {
       const old = this.#values[column.number];
+      if (old === values[at + 1] && this.#hasBad && assigned.includes(column.number)) {
+        this.#cell(column).add({ write, isBad: false, before: old, after: old, isRepeat: true });
+      }
       if (old === values[at + 1] || old === undefined && !this.#cells.has(column.number)) continue;
       this.#change(column, values[at + 1], write);
       changed.push(column.number);
@@ -227,4 +281,13 @@ class RowHistory {
   #cell({ number }: LogicalColumn): CellHistory {
     return this.#cells.getOrInsertComputed(number, () => new CellHistory(this.#writes));
   }
+}
+
+function valueIn(
+  layout: RowLayout,
+  values: readonly StoredValue[],
+  column: LogicalColumn,
+): CellValue {
+  const at = layout.columns.indexOf(column);
+  return at < 0 ? undefined : values[at + 1];
 }

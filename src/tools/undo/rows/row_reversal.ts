@@ -4,7 +4,7 @@ import type { Action } from "../plan/table_change.ts";
 import type { BadChanges, CellOutcome, CellValue } from "./cell_history.ts";
 import type { TrackedRow } from "./row_history.ts";
 
-export const CHANGED_LATER = "a later write changed the same value";
+export const CHANGED_LATER = "a later write assigned the same column";
 export const DELETED_LATER = "the row was deleted later";
 
 export interface RowReversal {
@@ -20,8 +20,6 @@ export interface RowReversal {
   readonly contested: readonly number[];
   /** Whether the row can be undone with the later values of those columns. */
   readonly isMergeable: boolean;
-  /** Whether a good write has updated it since, and may have stored a bad value again on purpose. */
-  readonly isTouched: boolean;
 }
 
 export interface MergeRules {
@@ -35,20 +33,18 @@ export function reverseRow(
   row: TrackedRow,
   { keepsLater, keys }: MergeRules,
 ): RowReversal | undefined {
-  const { values, existence, isPresent, oldRowid, lastGood } = row;
+  const { values, existence, isPresent, oldRowid } = row;
   const cells = [...row.cells];
   const { undo, conflict } = existence;
   const wrong: CellValue[] = [];
   if (undo !== undefined && isPresent) {
-    const contested = cells.filter(([number, { since }]) =>
-      since > undo.first && values[number] !== undefined
-    )
-      .map(([number]) => number);
-    const reason = contested.length > 0 ? CHANGED_LATER : undefined;
-    const isTouched = lastGood > undo.first;
+    const contested: number[] = [];
     for (const [number, { changes }] of cells) {
-      wrong[number] = changes.find(({ isBad, write }) => !isBad && write > undo.first)?.before;
+      const later = changes.find(({ isBad, write }) => !isBad && write > undo.first);
+      wrong[number] = later?.before;
+      if (later !== undefined && values[number] !== undefined) contested.push(number);
     }
+    const reason = contested.length > 0 ? CHANGED_LATER : undefined;
     return {
       action: "delete",
       old: [],
@@ -57,7 +53,6 @@ export function reverseRow(
       reason,
       contested,
       isMergeable: false,
-      isTouched,
     };
   }
   const isDeleted = !isPresent && undo === undefined;
@@ -90,7 +85,6 @@ export function reverseRow(
     reason: isDeleted ? DELETED_LATER : hasConflict ? CHANGED_LATER : undefined,
     contested: isDeleted ? [] : contested,
     isMergeable,
-    isTouched: undone.some(([, { undo }]) => undo?.after !== undefined && undo.first < lastGood),
   };
 }
 

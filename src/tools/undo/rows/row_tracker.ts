@@ -8,6 +8,7 @@
  * - An undo brings it back.
  */
 import { createHash } from "node:crypto";
+import { isSameName } from "../../../base/same_name.ts";
 import type { UndoneRange } from "../../../services/history/undo_mark.ts";
 import { RECORD_KIND } from "../../../sqlite/hooks/change_file.ts";
 import {
@@ -18,9 +19,15 @@ import {
   untypedText,
 } from "../../../sqlite/hooks/change_records.ts";
 import { namesWithRows } from "../../../state_machine/recording/schema_objects.ts";
+import type { AssignedColumn } from "../../../state_machine/sql/sql_authorizer.ts";
 import type { Lineage } from "../lineage/lineage.ts";
-import type { LogicalColumn, LogicalTable, RowLayout } from "../lineage/logical_table.ts";
-import { rangeOf } from "../undone_writes.ts";
+import {
+  definitionIn,
+  type LogicalColumn,
+  type LogicalTable,
+  type RowLayout,
+} from "../lineage/logical_table.ts";
+import { isUndone, rangeOf } from "../undone_writes.ts";
 import type { EventStore, RowEvent } from "./event_store.ts";
 
 /** Longer keys are hashed. */
@@ -38,6 +45,8 @@ export class RowTracker {
   readonly #tables: readonly LogicalTable[];
   /** The virtual tables in which an undo may bring a row back under another rowid. */
   readonly #movable: readonly LogicalTable[];
+  /** The virtual tables that triggers keep up to date. */
+  readonly #derived: readonly LogicalTable[];
   readonly #bad: UndoneRange;
   readonly #byName = new Map<string, RowLayout | undefined>();
   /** The tables from which the current write has deleted rows. */
@@ -45,18 +54,23 @@ export class RowTracker {
   /** With foreign keys on, DROP TABLE also reports each row as deleted. */
   readonly #dropping = new Set<RowLayout>();
   readonly #lasting = new Map<LogicalTable, readonly LogicalColumn[]>();
+  /** What the current statement assigns, and the same as numbers for each table that it has met. */
+  #assigned = { text: "", numbers: new Map<RowLayout, readonly number[]>() };
   #write = 0;
+  /** Whether the values that the current write stores again are meant to stay. */
+  #isDeliberate = false;
   #statement = { id: 0, sql: "" };
 
   constructor(
     store: EventStore,
     lineage: Lineage,
-    { tables, movable }: Record<"tables" | "movable", readonly LogicalTable[]>,
+    { tables, movable, derived }: Record<"tables" | "movable" | "derived", readonly LogicalTable[]>,
   ) {
     this.#store = store;
     this.#lineage = lineage;
     this.#tables = tables;
     this.#movable = movable;
+    this.#derived = derived;
     this.#bad = rangeOf(lineage.writes);
   }
 
@@ -70,7 +84,8 @@ export class RowTracker {
       id++;
       if (kind === RECORD_KIND.write || kind === RECORD_KIND.statement) {
         this.#begin(kind, { id, sql: text });
-      } else if (kind === RECORD_KIND.start || kind === RECORD_KIND.schema) {
+      } else if (kind === RECORD_KIND.assigned) this.#assigned = { text, numbers: new Map() };
+      else if (kind === RECORD_KIND.start || kind === RECORD_KIND.schema) {
         for (const version of this.#lineage.history.steps[step++] ?? []) {
           const { name, shadows } = version.object;
           for (const each of shadows) this.#byName.delete(each);
@@ -81,7 +96,8 @@ export class RowTracker {
       } else {
         const layout = this.#byName.get(text);
         if (layout !== undefined) {
-          this.#onRow({ id, row: id, kind, write: this.#write, layout, rows });
+          const assigned = this.#assignedBy(kind, layout);
+          this.#onRow({ id, row: id, kind, write: this.#write, layout, rows, assigned });
         }
       }
     }
@@ -90,10 +106,27 @@ export class RowTracker {
 
   #begin(kind: number, statement: { readonly id: number; readonly sql: string }): void {
     this.#statement = statement;
+    this.#assigned.text = "";
     if (this.#dropping.size > 0) this.#dropping.clear();
     if (kind !== RECORD_KIND.write) return;
     this.#write = Number(statement.sql);
     this.#shrunk.clear();
+    const { writes } = this.#lineage;
+    this.#isDeliberate = !writes.bad.has(this.#write) && !writes.undos.has(this.#write) &&
+      !isUndone(writes, this.#write);
+  }
+
+  /** A REPLACE assigns all columns. A virtual table records an UPDATE as a delete and an insert. */
+  #assignedBy(kind: number, layout: RowLayout): readonly number[] {
+    const isInsert = kind === RECORD_KIND.insert;
+    if (!this.#isDeliberate || this.#derived.includes(layout.table)) return [];
+    if (isInsert ? !this.#shrunk.has(layout.table) : kind !== RECORD_KIND.update) return [];
+    const { text, numbers } = this.#assigned;
+    const named = text === ""
+      ? []
+      : numbers.getOrInsertComputed(layout, () => numbersOf(JSON.parse(text), layout));
+    const isUpdate = !isInsert || named.length > 0 && layout.version.object.shadows.length > 0;
+    return isUpdate ? named : layout.columns.map(({ number }) => number);
   }
 
   #onRow(unknown: RowEvent): void {
@@ -198,6 +231,13 @@ export class RowTracker {
       );
     return keyText(pick(layout, values, columns));
   }
+}
+
+function numbersOf(assigned: readonly AssignedColumn[], layout: RowLayout): readonly number[] {
+  const names = assigned.filter(([table]) => isSameName(table, layout.version.object.name));
+  return layout.columns
+    .filter((column) => names.some(([, name]) => name === definitionIn(layout, column)?.name))
+    .map(({ number }) => number);
 }
 
 /** Where the row is in its b-tree. */
