@@ -24,7 +24,7 @@ export function copyTrees(
     if (code !== ResultCode.OK) throw SqliteError.ofCode(target.library, code);
   };
   const [to, from] = [target.pointer, source.pointer];
-  source.exec("BEGIN");
+  source.exec("SAVEPOINT dust_copy");
   const objects = source.query("SELECT rootpage, type, name, tbl_name, sql FROM sqlite_schema");
   call("dust_begin_copy")(to, from, Number(hasChecksums), OUT);
   check();
@@ -51,5 +51,5 @@ export function copyTrees(
   call("dust_copy_header")(to, from, OUT);
   check();
   commit.run();
-  source.exec("COMMIT");
+  source.exec("RELEASE dust_copy");
 }

@@ -234,7 +234,8 @@ export class SqlSession {
 
   /**
    * Forces a schema reload (Q5). Rolling back a CREATE makes SQLite discard its cached schema and
-   * statistics. Table names are tried until one is not in use by a client.
+   * statistics. Names are tried until one is not in use by a client. Unlike a table, a view takes no
+   * page from the freelist, which may be damaged (S7).
    */
   reloadSchema(): void {
     this.#views.onSchemaReloaded();
@@ -242,7 +243,7 @@ export class SqlSession {
       this.connection.exec("SAVEPOINT dust_reset");
       for (let attempt = 0;; attempt++) {
         try {
-          this.connection.exec(`CREATE TABLE dust_reset_${attempt}(x)`);
+          this.connection.exec(`CREATE VIEW dust_reset_${attempt} AS SELECT 1`);
           break;
         } catch (error) {
           if (!(error instanceof SqliteError) || error.class !== "result") throw error;

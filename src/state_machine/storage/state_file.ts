@@ -13,8 +13,10 @@ import { spaceOf } from "../../base/os/files/deno_disk_space.ts";
 import { parentPath } from "../../base/os/files/file_system.ts";
 import { Backup } from "../../sqlite/backup.ts";
 import { Connection } from "../../sqlite/connection.ts";
+import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
+import { copyTrees } from "../../sqlite/tree_copy.ts";
 import { DamagedFile, requireDamage } from "../failures/file_damage.ts";
 import { BUSY_TIMEOUT_MS } from "../limits.ts";
 import {
@@ -121,16 +123,33 @@ export function* copyPages(
   },
 ): Generator<void, void, void> {
   assertCopySpace(source, to);
-  using target = Connection.open(source.library, { path: to, mode: "create" });
+  try {
+    using target = createCopy(source, { to, isDurable });
+    using backup = new Backup({ source, target });
+    while (backup.step(stepPages) !== "done") yield;
+    backup.finish();
+    if (!isDurable && !isSelfContained) return;
+    const [[mode] = []] = target.query("PRAGMA journal_mode=DELETE");
+    assert(mode === "delete", "copyPages: the copy is not in rollback mode");
+  } catch (error) {
+    if (!(error instanceof SqliteError) || error.extendedCode !== ResultCode.IOERR_DATA) {
+      throw error;
+    }
+    // The damaged page may be a free one. This copy reads only the others, and verifies each (S7).
+    Deno.removeSync(to);
+    using target = createCopy(source, { to, isDurable });
+    copyTrees({ source, target }, { hasChecksums: true });
+  }
+}
+
+function createCopy(source: Connection, { to, isDurable }: CopyOptions): Connection {
+  using stack = new DisposableStack();
+  const target = stack.use(Connection.open(source.library, { path: to, mode: "create" }));
   target.exec(
     isDurable ? "PRAGMA synchronous=FULL" : "PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF",
   );
-  using backup = new Backup({ source, target });
-  while (backup.step(stepPages) !== "done") yield;
-  backup.finish();
-  if (!isDurable && !isSelfContained) return;
-  const [[mode] = []] = target.query("PRAGMA journal_mode=DELETE");
-  assert(mode === "delete", "copyPages: the copy is not in rollback mode");
+  stack.move();
+  return target;
 }
 
 /** Refuses a copy that cannot fit. It would fill the disk for other writers, such as the log. */

@@ -3,13 +3,14 @@ import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "
 import { Buffer } from "node:buffer";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { NAMES_CHECK_MS } from "../../../src/state_machine/writer/databases/open_file.ts";
+import { rowsOf } from "../../../src/state_machine/testing/loads.ts";
 import { fileOf } from "../databases/damaged_files.ts";
 import { Tenants } from "../databases/tenants.ts";
 import { eventually, type Member, metric, TestCluster, values } from "../../support/cluster.ts";
 import { endOf, liveFile } from "../../support/diverging.ts";
 import { dust, dustWith, sleep, startNode } from "../../support/process.ts";
 import { PlainSqlite } from "../../harnesses/damage/plain_file.ts";
-import { filesIn, flipText, RottingDisk } from "../../harnesses/damage/rotting_disk.ts";
+import { filesIn, flipBit, flipText, RottingDisk } from "../../harnesses/damage/rotting_disk.ts";
 
 const TABLES = `CREATE TABLE t(a); INSERT INTO t VALUES('balance 1000');
   CREATE TABLE other(a); INSERT INTO other VALUES('intact')`;
@@ -57,6 +58,50 @@ Deno.test("a single node refuses what needs a damaged page, names the database, 
   await eventually(async () => await metric(member, "dust_state_damaged") === 0, "no damage");
   strictEqual(await unchecked(member), 0);
 });
+
+for (const kind of ["leaf", "trunk"]) {
+  Deno.test(`a single node with a damaged ${kind} of its freelist saves its rows in every kind of backup (S7)`, async () => {
+    using folder = new TemporaryFolder();
+    const { cluster, member, api } = await startOne(["--scrub-int=100ms"]);
+    await using _ = cluster;
+    await api().manage("acme/create");
+    for (const name of ["default", "acme"]) {
+      await api().write(name, `${TABLES}; INSERT INTO other VALUES(zeroblob(100000))`);
+      await api().write(name, "UPDATE t SET rowid = 7; DELETE FROM other WHERE rowid > 1");
+    }
+    await member.node.stop("SIGTERM");
+    for (const path of [await liveFile(member), fileOf(member, 1)]) {
+      rowsOf(path, "PRAGMA wal_checkpoint(TRUNCATE)");
+      const bytes = Buffer.from(Deno.readFileSync(path));
+      const startOf = (pointer: number) =>
+        (bytes.readUInt32BE(pointer) - 1) * bytes.readUInt16BE(16);
+      flipBit(path, (kind === "trunk" ? startOf(32) : startOf(startOf(32) + 8)) + 2000, 3);
+    }
+    await cluster.restart(member);
+    await eventually(async () => await metric(member, "dust_state_damaged") === 1, "the scan");
+    if (kind === "trunk") {
+      match(await api().send("POST /db/execute", ["CREATE TABLE u(a)"]), /is damaged/);
+    }
+    const download = async (path: string) => {
+      const response = await api().fetch(`GET ${path}`);
+      const bytes = Buffer.from(await response.bytes());
+      strictEqual(response.status, 200, `${path}: ${bytes.subarray(0, 300)}`);
+      return bytes;
+    };
+    for (const name of ["default", "acme"]) {
+      for (const query of ["", "?vacuum", "?fmt=sql"]) {
+        ok((await download(`/d/${name}/db/backup${query}`)).includes("balance 1000"));
+      }
+      using plain = new PlainSqlite(await download(`/d/${name}/db/backup`));
+      strictEqual(plain.database.prepare("SELECT rowid FROM t").get()?.rowid, 7);
+      strictEqual(plain.database.prepare("PRAGMA integrity_check").get()?.integrity_check, "ok");
+    }
+    await api().dust(`backup --all ${folder.file("all.tar")}`);
+    await api().dust(`restore --all --yes ${folder.file("all.tar")}`);
+    for (const name of ["default", "acme"]) strictEqual(await api().rows(name), "balance 1000");
+    await eventually(async () => await metric(member, "dust_state_damaged") === 0, "no damage");
+  });
+}
 
 Deno.test("a bad sector in one tenant's file stops no other, and a damaged state row gets advice (S7)", async () => {
   using disk = new RottingDisk();
