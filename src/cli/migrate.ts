@@ -121,6 +121,7 @@ async function migrateAll(folder: MigrationFolder, { client, values }: Target): 
   const [visited, failed] = [new Map<string, string>(), new Set<string>()];
   for (let wasBehind = true, count = 0; wasBehind;) {
     const epochs = await listEpochs(client, { afterForks: true });
+    if (count === 0) checkSelection([...epochs.keys()], values.match);
     const added = [...epochs].filter(([name, epoch]) =>
       isMatch(name, values.match) && visited.get(name) !== epoch
     );
@@ -138,7 +139,6 @@ async function migrateAll(folder: MigrationFolder, { client, values }: Target): 
       wasBehind ||= outcome === "behind" && !values["dry-run"];
     }
   }
-  print(Deno.stderr, checkSelection([...visited.keys()], values.match));
   const names = failed.size === 0
     ? []
     : (await listDatabases(client)).filter((name) => failed.has(name));

@@ -82,7 +82,7 @@ export const RESTORE_FROM_FLAGS = {
   "yes": switchFlag({ group: HISTORY, description: "Replace the database without asking" }),
   "accept-loss": switchFlag({
     group: HISTORY,
-    description: "Replace the database even if it has writes that the history lacks",
+    description: "Restore even if the cluster has writes that the history lacks",
   }),
   "cluster": CLUSTER_FLAG,
   "extensions-path": HISTORY_FLAGS["extensions-path"],

@@ -266,7 +266,7 @@ function candidatesOf(
 /**
  * Only the cluster that wrote a history knows whether later writes exist.
  * @returns a warning unless the result is known to have all writes up to the target.
- * @throws {ClientError} if it lacks writes of the database that it would replace.
+ * @throws {ClientError} if it is known to lack some.
  */
 function checkEnd(plan: RestorePlan, last: ClusterFlush["last"], values: Run["values"]): string {
   const { history, range } = plan;
@@ -275,7 +275,7 @@ function checkEnd(plan: RestorePlan, last: ClusterFlush["last"], values: Run["va
   const end = `the history ends at ${momentText(range.endMs)} (index ${range.last})`;
   if (!isOwn) return `Warning: ${end}. Any later write is missing from the result.\n`;
   const cause = `${end}, but the cluster has writes up to index ${last.index}`;
-  if (values.output === "" && !values["accept-loss"]) throw lossError(`${values.from}: ${cause}`);
+  if (!values["accept-loss"]) throw lossError(`${values.from}: ${cause}`);
   return `Warning: ${cause}.\n`;
 }
 
@@ -325,14 +325,14 @@ async function rebuild(
         nowMs: startedMs,
       });
     }
-    print(Deno.stderr, stateText(state) + warning + (state.hint ?? ""));
     if (target.kind === "before" && client.target.database === undefined && state.nextDatabase) {
-      print(
-        Deno.stderr,
-        `Warning: this is the default database, but write ${target.index} went to another. ` +
-          `To restore that one, add --db ${state.nextDatabase}\n`,
+      await state.content.cancel();
+      throw new ClientError(
+        `write ${target.index} went to another database than the default one; nothing was changed. ` +
+          `Add --db ${state.nextDatabase}, or --db ${DEFAULT_NAME}`,
       );
     }
+    print(Deno.stderr, stateText(state) + warning + (state.hint ?? ""));
     return state;
   } catch (error) {
     throw historyError(historyTarget({ client, values }), error);

@@ -6,7 +6,6 @@ import { elementsOf, formatExactJson, type Json, memberOf } from "../../tools/cl
 import { checkSelection, isMatch, listDatabases } from "../../tools/client/namespaces.ts";
 import type { NodeClient, NodeRequest, NodeResponse } from "../../tools/client/node_client.ts";
 import { type NodeConnection, parseResponse, statusError } from "../../tools/client/responses.ts";
-import { print } from "../print.ts";
 import { tableOf } from "./result_text.ts";
 import { runDotCommand } from "./shell_commands.ts";
 import { INCOMPLETE, type ShellSession } from "./shell_session.ts";
@@ -78,7 +77,7 @@ export class AllDatabases implements NodeConnection {
         : error;
     });
     const selected = names.filter((name) => isMatch(name, this.#patterns));
-    print(Deno.stderr, checkSelection(selected, this.#patterns));
+    checkSelection(selected, this.#patterns);
     return selected;
   }
 }

@@ -71,17 +71,13 @@ export function isMatch(name: string, patterns: readonly string[]): boolean {
     patterns.some((pattern) => new RegExp(`^${pattern.replace(/\*+/g, ".*")}$`).test(name));
 }
 
-/**
- * Returns a warning if a pattern has selected none of `names`, and otherwise "".
- * @throws {ClientError} if nothing is selected.
- */
-export function checkSelection(names: readonly string[], patterns: readonly string[]): string {
+/** @throws {ClientError} if there is no name, or a pattern selects none of them. */
+export function checkSelection(names: readonly string[], patterns: readonly string[]): void {
   const unused = patterns.filter((pattern) => !names.some((name) => isMatch(name, [pattern])));
-  const problem = `no named database matches ${unused.join(" or ")}`;
-  if (names.length > 0) return unused.length === 0 ? "" : `Warning: ${problem}.\n`;
-  throw new ClientError(
-    patterns.length === 0 ? "the cluster has only the default database; leave out --all" : problem,
-  );
+  if (unused.length > 0) throw new ClientError(`no named database matches ${unused.join(" or ")}`);
+  if (names.length === 0) {
+    throw new ClientError("the cluster has only the default database; leave out --all");
+  }
 }
 
 /** The usage error for `--all` beside the choice of a database. */

@@ -182,6 +182,15 @@ function pairColumns(file: TableFile, { table, existingColumns }: ImportTarget):
     if (file.columns.length === 0) {
       fail("it has no rows, and so no columns; create the table first");
     }
+    // Years are common names of columns.
+    const numeric = file.columns.find(({ name, type, decimalMark }) =>
+      type !== "TEXT" && numberText(name, decimalMark) !== undefined && !/^(19|20)\d\d$/.test(name)
+    );
+    if (numeric !== undefined && file.typing === "fields") {
+      fail(
+        `its header has the number ${numeric.name}; if that line is data, set --no-header, and otherwise create the table first`,
+      );
+    }
     return file.columns.map((column, at) => ({ at, column, existing: undefined }));
   }
   const listed = `its columns are ${existingColumns.map(({ name }) => name).join(", ")}`;

@@ -252,13 +252,6 @@ function columnsOf(reader: TableReader, { inferences, texts, hasHeader, options,
       },
     }];
   });
-  // Years are common names of columns.
-  const numeric = kept.find(({ column: { name, type, decimalMark } }) =>
-    type !== "TEXT" && numberText(name, decimalMark) !== undefined && !/^(19|20)\d\d$/.test(name)
-  );
-  if (numeric !== undefined && reader.typing === "fields") {
-    notes.push(`the header has the number ${numeric.column.name}; if it is data, set --no-header`);
-  }
   return kept;
 }
 

@@ -1,4 +1,4 @@
-import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, match, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { importNotes, importScript, type ImportTarget } from "./import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "./table_file.ts";
@@ -230,13 +230,14 @@ Deno.test("a stray value that makes a column of numbers TEXT is reported", async
   ]);
 });
 
-Deno.test("a repeated name is numbered, and a header with a number is reported", async () => {
+Deno.test("a repeated name is numbered, and a header with a number is refused", async () => {
   const file = await scan("a,A,a_2,a\nw,x,y,z\n");
   strictEqual(columnsOf(file), "a TEXT, A_3 TEXT, a_2 TEXT, a_4 TEXT");
   strictEqual(file.notes[0], "column 2 repeats the name A, and is renamed A_3");
   strictEqual(columnsOf(await scan('{"a":1,"A":2}')), "a INTEGER, A_2 INTEGER");
-  match((await scan("Al,30\nBo,25\n")).notes.join(), /has the number 30; .* --no-header/);
-  deepStrictEqual((await scan("country,2024\nDE,25\n")).notes, []);
+  const [data, years] = [await scan("Al,30\nBo,25\n"), await scan("country,2024\nDE,25\n")];
+  throws(() => importNotes(data, targetOf()), /has the number 30; .* --no-header/);
+  deepStrictEqual(importNotes(years, targetOf()), []);
 });
 
 Deno.test("options override what is detected", async () => {

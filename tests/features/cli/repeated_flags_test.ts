@@ -1,5 +1,5 @@
 /** A flag that selects something is honoured or refused when it is repeated, and never dropped. */
-import { deepStrictEqual, doesNotMatch, match, ok, strictEqual, throws } from "node:assert/strict";
+import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { parseImportArguments } from "../../../src/cli/shell/import_options.ts";
 import { parseShellOptions } from "../../../src/cli/shell/shell_options.ts";
@@ -71,10 +71,9 @@ Deno.test("migrate and shell cover the databases of each --match", async () => {
   strictEqual(await output(all), "database,n\neast-1,1\nnorth-1,0\nwest-1,1\n");
   strictEqual(await output(both), "database,n\neast-1,1\nwest-1,1\n");
   for (const [command = "", ...rest] of [["migrate", folder.path], ["shell", "SELECT 1"]]) {
-    doesNotMatch((await dust(command, ...both, ...rest)).stderr, /Warning/);
-    const { code, stderr } = await dust(command, "--match", "nroth-*", ...both, ...rest);
-    strictEqual(code, 0);
-    match(stderr, /^Warning: no named database matches nroth-\*\.$/m);
+    const { code, stdout, stderr } = await dust(command, "--match", "nroth-*", ...both, ...rest);
+    deepStrictEqual([code, stdout], [1, ""]);
+    match(stderr, /no named database matches nroth-\*$/m);
   }
 });
 

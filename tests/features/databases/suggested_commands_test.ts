@@ -94,8 +94,13 @@ Deno.test("suggested commands keep their target", async (t) => {
         /^Warning: .* triggers booked/m,
       );
       const restore = `dust restore --from history --before ${index}`;
-      match(await run(`${restore} --output other.sqlite`), /^Warning: .* add --db a$/m);
-      doesNotMatch(await run(`${restore} --db default --output default.sqlite`), /add --db/);
+      for (const flags of ["--output other.sqlite", `-H ${url} --yes`]) {
+        match(
+          await run(`${restore} ${flags}`, 1),
+          /nothing was changed. Add --db a, or --db default$/m,
+        );
+      }
+      doesNotMatch(await run(`${restore} --db default --output default.sqlite`), /Add --db/);
     },
   );
 

@@ -120,11 +120,13 @@ Deno.test("three nodes with an interval of an hour", async (t) => {
       assertEnds(unasked, 0, /Warning: the history ends at 20\S+ \(index \d+\)/);
       const asked = await dust("restore", host, "--from", source, "--output", folder.file("2"));
       assertEnds(asked, 0, /hashes.\nSaved/);
-      assertEnds(
-        await dust("restore", host, "--from", stale, "--yes"),
-        1,
-        /but the cluster has writes/,
-      );
+      for (const flag of ["--yes", `--output=${folder.file("3")}`]) {
+        assertEnds(
+          await dust("restore", host, "--from", stale, flag),
+          1,
+          /but the cluster has writes/,
+        );
+      }
       strictEqual(await values(leader, COUNT), "[[3]]");
     },
   );
