@@ -263,6 +263,10 @@ export class ClusterNode {
     ];
   }
 
+  get isRemoved(): boolean {
+    return this.#parts.isRemoved();
+  }
+
   get hasPeers(): boolean {
     return this.node.members.others.length > 0;
   }

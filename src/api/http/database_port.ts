@@ -54,6 +54,8 @@ export interface SubscriptionsPort {
 export interface AdminPort {
   /** This node's name. */
   readonly nodeId: string;
+  /** Whether this node has learned that it was removed from its cluster. */
+  readonly isRemoved: boolean;
   /** Makes a point-in-time backup of the user database. @throws {OperatingError} */
   backup(request: BackupRequest, options: {
     /** Whether to use this node's data as it is, without consulting the leader. */

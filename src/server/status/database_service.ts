@@ -82,6 +82,10 @@ export class DatabaseService implements AdminPort {
     return this.#options.identity.name;
   }
 
+  get isRemoved(): boolean {
+    return this.#options.cluster()?.isRemoved === true;
+  }
+
   get role(): AdminPort["role"] {
     const status = this.#options.cluster()?.node.status;
     if (status === undefined) return "closed";

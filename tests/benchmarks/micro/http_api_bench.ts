@@ -25,6 +25,7 @@ const database: DatabasePort & AdminPort = {
   named: {} as DatabasePort["named"],
   role: "leader",
   nodeId: "1",
+  isRemoved: false,
   writeRefusal: () => undefined,
   execute: () => Promise.resolve({ results: RESULTS, raftIndex: 7 }),
   query: () => Promise.resolve({ results: RESULTS, raftIndex: 0 }),

@@ -21,7 +21,7 @@ Deno.test("/nodes?health has every member's figures, and /db/query?typed every v
   ]]);
 });
 
-Deno.test("/console/session lists what the user may do, and /console/sign-in asks for a user", async () => {
+Deno.test("/console-session lists what the user may do, and /console-sign-in asks for a user", async () => {
   using folder = new TemporaryFolder();
   const users = [
     { username: "*", perms: ["ui", "ready"] },
@@ -32,10 +32,13 @@ Deno.test("/console/session lists what the user may do, and /console/sign-in ask
   const cases = [["a:pw", "query,ready,ui", 200], ["a:wrong", "ready,ui", 401]] as const;
   for (const [credentials, permissions, status] of cases) {
     const headers = { authorization: `Basic ${btoa(credentials)}` };
-    const session = await (await fetch(`${node.url}/console/session`, { headers })).json();
-    strictEqual(session.permissions.join(), permissions);
-    const signIn = await fetch(`${node.url}/console/sign-in`, { headers });
-    await signIn.body?.cancel();
-    strictEqual(signIn.status, status);
+    for (const start of [`${node.url}/console-`, `${node.url}/console/`]) {
+      const session = await (await fetch(`${start}session`, { headers })).json();
+      strictEqual(session.permissions.join(), permissions);
+      strictEqual(session.user, status === 200 ? "a" : undefined);
+      const signIn = await fetch(`${start}sign-in`, { headers });
+      await signIn.body?.cancel();
+      strictEqual(signIn.status, status);
+    }
   }
 });

@@ -1,4 +1,5 @@
 /** /console/: the files of the web console (src/console/), and what it must know of its user. */
+import { parseAuthorization } from "../../auth/credentials.ts";
 import { PERMISSIONS } from "../../auth/permission.ts";
 import type { Users } from "../../auth/users.ts";
 import { DEFAULT_NAME } from "../../../base/named_database.ts";
@@ -28,7 +29,7 @@ export const CONSOLE_LOCATION = "console/";
 const PLAIN_PATH = /^\/\w[\w./~-]*$/;
 
 export interface ConsoleOptions {
-  readonly admin: Pick<AdminPort, "nodeId" | "readiness">;
+  readonly admin: Pick<AdminPort, "nodeId" | "isRemoved" | "readiness">;
   readonly responses: Responses;
   readonly users: Users | undefined;
   readonly version: string;
@@ -48,8 +49,9 @@ export function consoleLocation({ headers }: ClientRequest): string {
 export async function serveConsole(exchange: Exchange, options: ConsoleOptions): Promise<Response> {
   const { path, sender, client } = exchange;
   const { responses, users } = options;
-  if (path === "/console/session") return await session(exchange, options);
-  if (path === "/console/sign-in") {
+  // The page uses the form with a hyphen (console/api/session.ts). Pages of 0.7.0 use the slash.
+  if (/^\/console[-/]session$/.test(path)) return await session(exchange, options);
+  if (/^\/console[-/]sign-in$/.test(path)) {
     // The 401 makes the browser ask for a name and password.
     const isUser = sender !== undefined &&
       await users?.hasValidCredentials(sender.credentials, client);
@@ -86,9 +88,10 @@ async function session(
     JSON.stringify({
       node: admin.nodeId,
       version,
-      state,
+      state: admin.isRemoved ? "removed" : state,
       permissions,
       may_sign_in,
+      user: parseAuthorization(credentials)?.name,
       database: database?.name,
     }),
   );

@@ -21,6 +21,7 @@ import type { AdminPort, DatabasePort, NodesEntry, SubscriptionsPort } from "../
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
 export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort {
   readonly nodeId = "1";
+  readonly isRemoved = false;
   readonly calls: { readonly name: string; readonly argument: unknown }[] = [];
   answer: DatabaseResponse | Error | (() => Promise<DatabaseResponse>) = {
     results: "[]",
