@@ -26,6 +26,8 @@ export interface Outcome<Result> {
   readonly response?: { readonly result?: Result; readonly is_autocommit?: boolean };
 }
 
+type Request = { readonly type: string } & Readonly<Record<string, unknown>>;
+
 export interface PipelineResponse<Result> {
   readonly baton: string | null;
   readonly results: readonly Outcome<Result>[];
@@ -41,6 +43,8 @@ export interface HranaClientOptions<Result> {
   readonly errorClass: new (message: string) => Error;
   /** Called when a request fails, also between statements. */
   readonly onLost?: () => void;
+  /** The `idleBaton` of a lost stream, whose pragmas this one takes over. */
+  readonly baton?: string | null;
 }
 
 /** The message of an SQL error as /db/request has it. */
@@ -50,7 +54,8 @@ export function withoutErrorPrefix(message: string): string {
 
 export class HranaClient<Result> {
   readonly #options: HranaClientOptions<Result>;
-  #baton: string | null = null;
+  #baton: string | null;
+  #idleBaton: string | null;
   /** A baton is valid once, so each request waits for the previous one, and shares its failure. */
   #previous: Promise<unknown> = Promise.resolve();
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -58,6 +63,12 @@ export class HranaClient<Result> {
 
   constructor(options: HranaClientOptions<Result>) {
     this.#options = options;
+    this.#baton = this.#idleBaton = options.baton ?? null;
+  }
+
+  /** The last baton outside a transaction. It has the stream's pragmas, and stays valid on any node. */
+  get idleBaton(): string | null {
+    return this.#idleBaton;
   }
 
   /** Whether the stream has a usable transaction. */
@@ -67,17 +78,30 @@ export class HranaClient<Result> {
 
   /** @throws if the stream is lost, now or since the previous statement. */
   execute(sql: string, signal?: AbortSignal): Promise<Outcome<Result>> {
-    return this.#enqueue({ type: "execute", stmt: { sql } }, signal);
+    return this.#enqueue(() => this.#send([{ type: "execute", stmt: { sql } }], signal));
+  }
+
+  /**
+   * Like `execute`, for a browser, which sends a request again if its connection closes without a
+   * response. A stream with a stored text has a baton that is valid once, so the second one fails.
+   */
+  executeOnce(sql: string, signal?: AbortSignal): Promise<Outcome<Result>> {
+    return this.#enqueue(async () => {
+      const stored = await this.#send([{ type: "store_sql", sql_id: 0, sql: "" }], signal);
+      if (stored.error !== undefined) return stored;
+      const requests = [{ type: "execute", stmt: { sql } }, { type: "close_sql", sql_id: 0 }];
+      return await this.#send(requests, signal);
+    });
   }
 
   /** Runs a script up to its first error, without results. @throws as `execute` */
   sequence(sql: string): Promise<Outcome<Result>> {
-    return this.#enqueue({ type: "sequence", sql });
+    return this.#enqueue(() => this.#send([{ type: "sequence", sql }]));
   }
 
-  #enqueue(request: object, signal?: AbortSignal): Promise<Outcome<Result>> {
+  #enqueue(send: () => Promise<Outcome<Result>>): Promise<Outcome<Result>> {
     clearTimeout(this.#timer);
-    const sent = this.#previous.then(() => this.#send([request], signal));
+    const sent = this.#previous.then(send);
     this.#previous = sent;
     return sent;
   }
@@ -91,7 +115,7 @@ export class HranaClient<Result> {
     await Promise.allSettled([this.#options.post(pipeline, { isBackground: true })]);
   }
 
-  async #send(statements: readonly object[], signal?: AbortSignal): Promise<Outcome<Result>> {
+  async #send(statements: readonly Request[], signal?: AbortSignal): Promise<Outcome<Result>> {
     clearTimeout(this.#timer);
     const { post, errorClass, onLost } = this.#options;
     const requests = [...statements, { type: "get_autocommit" }];
@@ -107,7 +131,8 @@ export class HranaClient<Result> {
       const isOpen = results.at(-1)?.response?.is_autocommit === false;
       // A request without a baton would open a new stream, and commit on its own.
       this.#isInTransaction = isOpen && !isAborted && baton !== null;
-      this.#baton = baton;
+      this.#baton = baton ?? this.#idleBaton;
+      if (!isOpen && statements[0]?.type !== "store_sql") this.#idleBaton = this.#baton;
       if (this.#isInTransaction) this.#timer = setTimeout(() => this.#keepAlive(), KEEP_ALIVE_MS);
       else if (isBackground) throw new errorClass("the node has closed the stream");
       return outcome;
