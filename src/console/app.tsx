@@ -4,16 +4,17 @@
  */
 import { render, type VNode } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { getJson, type Session } from "./api/cluster.ts";
 import { Connection, type TransactionState } from "./api/connection.ts";
-import { request } from "./api/http.ts";
+import { selectDatabase } from "./api/http.ts";
 import { readSchema } from "./api/schema.ts";
+import { readSession, type Session } from "./api/session.ts";
 import { BackupPage } from "./pages/backup_page.tsx";
 import { ClusterPage } from "./pages/cluster_page.tsx";
 import { DatabasesPage } from "./pages/databases_page.tsx";
 import { SqlPage } from "./pages/sql_page.tsx";
 import { StatementsPage } from "./pages/statements_page.tsx";
 import { TablesPage } from "./pages/tables_page.tsx";
+import { Account } from "./parts/account.tsx";
 import { useLoaded } from "./parts/hooks.ts";
 import { ErrorText } from "./parts/notices.tsx";
 
@@ -30,6 +31,8 @@ const SESSION_POLL_MS = 1_000;
 
 const NO_LEADER = "The cluster has no leader. Reads and writes wait until it has elected one.";
 const STATE_TEXTS: Readonly<Record<string, string>> = {
+  removed: "This node was removed from the cluster, and gets no more data. " +
+    "Open the console of a member, or restart this node with --join.",
   no_leader: NO_LEADER,
   leader_not_contactable: "This node has lost contact with the leader.",
   store_not_ready: "This node is not ready: it is starting, catching up or stopping.",
@@ -38,12 +41,18 @@ const STATE_TEXTS: Readonly<Record<string, string>> = {
 };
 
 function App(): VNode {
-  const { value: session, error } = useLoaded(
-    () => getJson<Session>("/console/session"),
-    [],
-    SESSION_POLL_MS,
-  );
-  if (session === undefined) return <main>{error ?? "Loading…"}</main>;
+  const { value: session, error } = useLoaded(readSession, [], SESSION_POLL_MS);
+  // A page serves one user and one database, so that no draft, dialog or script reaches another.
+  const first = useMemo(() => {
+    if (session !== undefined) selectDatabase(session.database);
+    return session;
+  }, [session === undefined]);
+  const isOutdated = session?.user !== first?.user || session?.database !== first?.database;
+  useEffect(() => {
+    if (isOutdated) location.reload();
+    else if (first !== undefined) document.title = `Dust: ${first.database}`;
+  }, [first, isOutdated]);
+  if (session === undefined || isOutdated) return <main>{error ?? "Loading…"}</main>;
   const trouble = error === undefined ? STATE_TEXTS[session.state] : `${error}. Trying again…`;
   return <Console session={session} trouble={trouble} />;
 }
@@ -64,16 +73,18 @@ function Console({ session, trouble }: {
   );
   useEffect(() => {
     // Makes the browser ask before the page closes.
-    globalThis.onbeforeunload = transaction === "open" ? (event) => event.preventDefault() : null;
+    globalThis.onbeforeunload = (event) => {
+      if (connection.isInTransaction) event.preventDefault();
+    };
     globalThis.onpagehide = () => connection.close();
-  }, [transaction]);
+    return () => globalThis.onbeforeunload = null;
+  }, []);
   const onChanged = (): void => setChangeCount((count) => count + 1);
   const shared = { session, may, schema, onChanged, transaction, connection };
-  const signIn = (): Promise<unknown> => Promise.allSettled([request("/console/sign-in")]);
   return (
     <>
       <header>
-        <h1>Dust{session.database && `: ${session.database}`}</h1>
+        <h1>Dust: {session.database}</h1>
         <nav>
           {PAGES.filter(({ hash }) => hash !== "#databases" || may("databases")).map((page) => (
             <a
@@ -86,7 +97,7 @@ function Console({ session, trouble }: {
           ))}
         </nav>
         <small>Node {session.node}, version {session.version}</small>
-        {session.may_sign_in && <button type="button" onClick={signIn}>Sign in</button>}
+        <Account session={session} connection={connection} />
       </header>
       <main>
         <ErrorText text={trouble} />

@@ -1,18 +1,8 @@
-/** The session and the members, as the node reports them. */
+/** The members and the running write, as the node reports them. */
 import { request } from "./http.ts";
 
 /** A node that stays silent this long counts as lost. */
 const RESPONSE_MS_MAX = 5_000;
-
-export interface Session {
-  /** Absent for the default database. */
-  readonly database?: string;
-  readonly node: string;
-  readonly version: string;
-  readonly state: string;
-  readonly permissions: readonly string[];
-  readonly may_sign_in: boolean;
-}
 
 export interface Member {
   readonly id: string;
@@ -33,6 +23,7 @@ export interface Member {
     readonly requests: number;
     readonly request_microseconds: number;
     readonly alarms: readonly string[];
+    readonly ready?: boolean;
     readonly leader_priority?: number;
     readonly backup?: {
       readonly destination: string;
@@ -58,8 +49,8 @@ export interface RunningWrite {
   readonly elapsed_seconds: number;
 }
 
-export async function getJson<T>(path: string, headers: HeadersInit = {}): Promise<T> {
-  return JSON.parse(await request(path, { headers, signal: AbortSignal.timeout(RESPONSE_MS_MAX) }));
+export async function getJson<T>(path: string): Promise<T> {
+  return JSON.parse(await request(path, { signal: AbortSignal.timeout(RESPONSE_MS_MAX) }));
 }
 
 export async function readMembers(): Promise<readonly Member[]> {

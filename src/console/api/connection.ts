@@ -5,6 +5,7 @@
  * too. Its remaining statements would otherwise commit one by one.
  */
 import { hasReason, receivedError } from "../../base/error_reasons.ts";
+import { messageOf } from "../../base/errors.ts";
 import {
   HranaClient,
   type Outcome,
@@ -15,7 +16,7 @@ import {
 import { UNCOUNTED } from "../../base/sql_text/shape.ts";
 import type { Statement } from "../sql/statements.ts";
 import type { Rows, Value } from "../sql/values.ts";
-import { NoResponse, request, streamLines } from "./http.ts";
+import { request, streamLines } from "./http.ts";
 
 export interface Result extends Rows {
   readonly changedRows: number;
@@ -37,11 +38,16 @@ interface TypedResponse {
 
 const COMMIT = /^(COMMIT|END)\b/;
 const ROLLBACK = /^ROLLBACK( TRANSACTION)?$/;
+/** Running one of these twice does no harm. */
+const REPEATABLE = /^(SELECT|VALUES|EXPLAIN|BEGIN)\b/;
+const FOREIGN_BATON = /^The baton is not valid/;
+const RESET =
+  "The node now belongs to another cluster, so this did not run, and all pragmas are reset";
 const LOST = "The transaction was rolled back, so this did not run. Run ROLLBACK to continue";
 const NOT_COMMITTED = "The transaction was rolled back, so nothing was committed";
 const UNKNOWN = "If this was a write, check whether it took effect";
 
-/** Runs one of the console's own statements outside any transaction. @throws {Error} */
+/** Runs one of the console's own queries outside any transaction. @throws {Error} */
 export async function query(
   sql: string,
   { args = [], signal = null }: {
@@ -91,12 +97,18 @@ export async function* liveResults(
 export class Connection {
   readonly #onChange: (state: TransactionState) => void;
   #state: TransactionState = "none";
-  #stream = this.#openStream();
+  #stream = this.#openStream(null);
+  /** Those set in the open or lost transaction. The stream's `idleBaton` lacks them. */
+  #pragmas: string[] = [];
   /** Statements take turns, so that each sees the state that the previous one has left. */
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(onChange: (state: TransactionState) => void) {
     this.#onChange = onChange;
+  }
+
+  get isInTransaction(): boolean {
+    return this.#state === "open";
   }
 
   /** @throws {Error} with a message for the user. */
@@ -120,30 +132,55 @@ export class Connection {
       throw new Error(isEnd ? NOT_COMMITTED : LOST);
     }
     const wasOpen = this.#state === "open";
+    const isOnce = !wasOpen && !REPEATABLE.test(head);
     let outcome: Outcome<WireResult>;
     try {
-      outcome = await this.#stream.execute(sql, signal);
+      if (!wasOpen) await this.#restorePragmas();
+      outcome = await this.#stream[isOnce ? "executeOnce" : "execute"](sql, signal);
     } catch (error) {
       if (isEnd) this.#setState("none");
-      const mayHaveRun = error instanceof NoResponse && (!wasOpen || COMMIT.test(head));
-      throw mayHaveRun ? new Error(`${error.message}. ${UNKNOWN}`) : error;
+      const message = messageOf(error);
+      if (FOREIGN_BATON.test(message)) {
+        [this.#stream, this.#pragmas] = [this.#openStream(null), []];
+        throw new Error(RESET);
+      }
+      throw isOnce || COMMIT.test(head) ? new Error(`${message}. ${UNKNOWN}`) : error;
     }
-    if (this.#stream.isInTransaction) this.#setState("open");
-    else if (outcome.error !== undefined && wasOpen && !isEnd) this.#lose();
-    else this.#setState("none");
+    if (this.#stream.isInTransaction) {
+      this.#setState("open");
+      if (setsPragma({ sql, head }, outcome)) this.#pragmas.push(sql);
+    } else if (outcome.error !== undefined && wasOpen && !isEnd) this.#lose();
+    else {
+      this.#setState("none");
+      this.#pragmas = [];
+    }
     return wasOpen ? resultOf(outcome) : await wholeResultOf(outcome, sql, signal);
   }
 
-  #openStream(): HranaClient<WireResult> {
+  /** Sets those of a lost transaction in another, so that each has the effect that it had there. */
+  async #restorePragmas(): Promise<void> {
+    if (this.#pragmas.length === 0) return;
+    const { error } = await this.#stream.sequence(
+      ["BEGIN", ...this.#pragmas, "ROLLBACK"].join(";"),
+    );
+    if (error !== undefined) {
+      this.#lose();
+      throw new Error(`Cannot restore the connection's pragmas: ${error.message}`);
+    }
+    this.#pragmas = [];
+  }
+
+  #openStream(baton: string | null): HranaClient<WireResult> {
     return new HranaClient({
       post: (json, { isBackground: keepalive, signal = null }) => post(json, { keepalive, signal }),
       errorClass: Error,
       onLost: () => this.#lose(),
+      baton,
     });
   }
 
   #lose(): void {
-    this.#stream = this.#openStream();
+    this.#stream = this.#openStream(this.#stream.idleBaton);
     if (this.#state === "open") this.#setState("lost");
   }
 
@@ -153,7 +190,16 @@ export class Connection {
   }
 }
 
-async function post(json: object, init: RequestInit): Promise<PipelineResponse<WireResult>> {
+function setsPragma({ sql, head }: Statement, { response }: Outcome<WireResult>): boolean {
+  const columnCount = response?.result?.cols.length;
+  return /^PRAGMA\b/.test(head) && columnCount !== undefined &&
+    (columnCount === 0 || sql.includes("="));
+}
+
+async function post(
+  json: object,
+  init: Pick<RequestInit, "keepalive" | "signal">,
+): Promise<PipelineResponse<WireResult>> {
   return JSON.parse(await request(`/${PIPELINE_PATH}`, { ...init, method: "POST", json }));
 }
 

@@ -7,8 +7,37 @@ export class NoResponse extends Error {}
 /** A larger response would exhaust the page's memory. */
 const RESPONSE_BYTES_MAX = 128 * 1024 * 1024;
 
+/** The routes that work on one database. The others must work even if that one is missing. */
+const DATA_PATH = /^\/(db|v3|statements)\b/;
+
+let database: string | undefined;
+
+/** Names the database of all later requests. Otherwise it would depend on the browser's user. */
+export function selectDatabase(name: string): void {
+  database = name;
+}
+
+function headersOf(path: string): Record<string, string> {
+  return database !== undefined && DATA_PATH.test(path) ? { "x-namespace": database } : {};
+}
+
+/** The path that a proxy puts before the node's own; "" without one. */
+export function proxyPrefix(): string {
+  return location.pathname.replace(/(\/d\/[^/]+)?\/console\/[^/]*$/, "");
+}
+
+export function newIdempotencyKey(): string {
+  // `randomUUID` is missing in a page that came over plain HTTP.
+  return [Date.now(), ...crypto.getRandomValues(new Uint32Array(4))].join("-");
+}
+
+type Init = Omit<RequestInit, "headers"> & {
+  readonly json?: unknown;
+  readonly headers?: Readonly<Record<string, string>>;
+};
+
 /** Relative to /console/, so that the page also works behind a proxy that adds a prefix. */
-function urlOf(path: string): string {
+export function urlOf(path: string): string {
   // `location.origin` omits credentials, with which `fetch` rejects a URL.
   return new URL(`..${path}`, location.origin + location.pathname).href;
 }
@@ -16,12 +45,12 @@ function urlOf(path: string): string {
 /** @returns the body. @throws {Error} with a message for the user. */
 export async function request(
   path: string,
-  { json, ...init }: RequestInit & { readonly json?: unknown } = {},
+  init: Init = {},
 ): Promise<string> {
   let response: Response;
   let text: string;
   try {
-    response = await fetch(urlOf(path), { ...init, ...json === undefined ? {} : jsonBody(json) });
+    response = await send(path, init);
     text = await readText(response);
   } catch (error) {
     throw noResponse(error);
@@ -36,7 +65,7 @@ export async function* streamLines(
   { json, signal }: { readonly json: unknown; readonly signal: AbortSignal },
 ): AsyncGenerator<string> {
   try {
-    const response = await fetch(urlOf(path), { method: "POST", signal, ...jsonBody(json) });
+    const response = await send(path, { method: "POST", signal, json });
     if (!response.ok || response.body === null) {
       throw failure(response.status, await response.text());
     }
@@ -46,8 +75,10 @@ export async function* streamLines(
   }
 }
 
-function jsonBody(json: unknown): RequestInit {
-  return { body: JSON.stringify(json), headers: { "content-type": "application/json" } };
+function send(path: string, { json, ...init }: Init): Promise<Response> {
+  const headers = new Headers({ ...headersOf(path), ...init.headers });
+  if (json !== undefined) headers.set("content-type", "application/json");
+  return fetch(urlOf(path), { ...init, headers, body: JSON.stringify(json) });
 }
 
 /** Other errors than those of `fetch` are unchanged. */
@@ -57,38 +88,28 @@ function noResponse(error: unknown): unknown {
 }
 
 /** Downloads, or with `upload` uploads, and reports the share that is done. */
-export function transfer(path: string, { upload, onProgress }: {
+export function transfer(path: string, { upload, headers, onProgress }: Pick<Init, "headers"> & {
   readonly upload?: Blob;
-  readonly onProgress: (share: number) => void;
+  readonly onProgress?: (share: number) => void;
 }): Promise<Blob> {
   // `fetch` reports no progress of an upload.
   const xhr = new XMLHttpRequest();
   xhr.open(upload === undefined ? "GET" : "POST", urlOf(path));
+  for (const [name, value] of Object.entries({ ...headersOf(path), ...headers })) {
+    xhr.setRequestHeader(name, value);
+  }
   xhr.responseType = "blob";
   (upload === undefined ? xhr : xhr.upload).onprogress = ({ loaded, total }) => {
-    if (total > 0) onProgress(loaded / total);
+    if (total > 0) onProgress?.(loaded / total);
   };
   return new Promise<Blob>((resolve, reject) => {
-    const doubt = upload === undefined ? "" : ". Check whether the data has changed";
     xhr.onload = () => resolve(xhr.response);
-    xhr.onerror = () => reject(new NoResponse(`The connection to the node was lost${doubt}`));
+    xhr.onerror = () => reject(new NoResponse("The connection to the node was lost"));
     xhr.send(upload);
   }).then(async (blob) => {
     if (xhr.status !== 200) throw failure(xhr.status, await blob.text());
     return blob;
   });
-}
-
-/** Uploads SQL or a database file. @throws {Error} also for an SQL error, which has status 200. */
-export async function load(
-  path: string,
-  options: Required<Parameters<typeof transfer>[1]>,
-): Promise<void> {
-  const body: { error?: string; results?: { error?: string }[] } = JSON.parse(
-    await (await transfer(path, options)).text(),
-  );
-  const error = body.error ?? body.results?.find((result) => result.error !== undefined)?.error;
-  if (error !== undefined) throw new Error(error);
 }
 
 export function saveFile(name: string, content: Blob): void {
@@ -119,6 +140,8 @@ async function readText(response: Response): Promise<string> {
 
 function failure(status: number, text: string): Error {
   if (status === 401) return new Error("Your user lacks the permission for this");
+  // The idempotency key is that of another request.
+  if (status === 422) return new Error("An earlier attempt has already run: check the data");
   const message: unknown = /^\{("error":.*)?"message":/.test(text)
     ? JSON.parse(text).message
     : text.trim();

@@ -1,16 +1,21 @@
 /** The Backup page: download, restore, automatic backups and the history. */
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
+import { messageOf } from "../../base/errors.ts";
 import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";
 import { getJson, type Member, readMembers } from "../api/cluster.ts";
-import { load, saveFile, transfer } from "../api/http.ts";
+import { saveFile, transfer } from "../api/http.ts";
+import { Write } from "../api/write.ts";
 import { Confirm } from "../parts/confirm.tsx";
 import { useLoaded } from "../parts/hooks.ts";
 import { ErrorText, Needs } from "../parts/notices.tsx";
 import { useJob } from "../parts/progress.tsx";
 import type { PageProps } from "./page.ts";
+
+const NEEDS_EMPTY = "Nothing was restored: an SQL backup needs an empty database. " +
+  "Restore it into a new database, or replace this one with an SQLite file";
 
 interface LoadStatus {
   readonly stage: string;
@@ -19,7 +24,7 @@ interface LoadStatus {
 }
 
 /** The leader's report, and the page's database. */
-type Report = Required<Pick<Member, "id" | "health">> & { readonly database: string | undefined };
+type Report = Required<Pick<Member, "id" | "health">> & { readonly database: string };
 
 export function BackupPage(props: PageProps): VNode {
   const isPolled = props.isShown && props.may("status");
@@ -69,7 +74,8 @@ function Download({ session }: PageProps): VNode {
         onProgress,
       });
       const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
-      const name = `dust-${time}.${isSql ? "sql" : "sqlite"}${isCompressed ? ".gz" : ""}`;
+      const ending = `${isSql ? "sql" : "sqlite"}${isCompressed ? ".gz" : ""}`;
+      const name = `dust-${session.database}-${time}.${ending}`;
       saveFile(name, blob);
       return `Downloaded ${name} (${blob.size.toLocaleString("en")} bytes).`;
     });
@@ -100,15 +106,16 @@ function Download({ session }: PageProps): VNode {
         </button>
       </div>
       <p>
-        It has only the database <code>{session.database ?? DEFAULT_NAME}</code>.
+        It has only the database <code>{session.database}</code>.
       </p>
       {job.view}
     </>
   );
 }
 
-function Restore({ may, onChanged }: PageProps): VNode {
+function Restore({ may, onChanged, session: { database } }: PageProps): VNode {
   const [file, setFile] = useState<File>();
+  const write = useMemo(() => new Write(), [file]);
   const [isAsking, setAsking] = useState(false);
   const job = useJob();
   const { value: status } = useLoaded(
@@ -123,9 +130,12 @@ function Restore({ may, onChanged }: PageProps): VNode {
     job.start(async (report) => {
       const onProgress = (share: number): void =>
         share < 1 ? report("Uploading", share) : report("Loading");
-      await load("/db/load", { upload, onProgress });
+      await write.post("/db/load", { upload, onProgress }).catch((error) => {
+        const message = messageOf(error);
+        throw / already exists\b/.test(message) ? new Error(`${message}. ${NEEDS_EMPTY}`) : error;
+      });
       onChanged();
-      return `Restored ${upload.name}.`;
+      return `Restored ${upload.name} into ${database}.`;
     });
   return (
     <>
@@ -149,14 +159,15 @@ function Restore({ may, onChanged }: PageProps): VNode {
       )}
       {isAsking && file && (
         <Confirm
-          title={`Restore ${file.name}?`}
+          title={`Restore ${file.name} into ${database}?`}
           verb="Restore"
           action={() => restore(file)}
           onClose={() => setAsking(false)}
         >
           <p>
-            <b>An SQLite file replaces all data on all nodes.</b>{" "}
-            SQL text runs on the existing data. Either takes effect completely or not at all.
+            <b>An SQLite file replaces all data of the database {database}, on all nodes.</b>{" "}
+            SQL text runs on the existing data, so an SQL backup needs an empty database. Either
+            takes effect completely or not at all.
           </p>
         </Confirm>
       )}
@@ -197,7 +208,10 @@ function History({ health: { history }, database }: Report): VNode {
   const { destination, oldest_time, newest_time, lag_seconds, last_error } = history;
   // A bucket is named by its settings file, of which the node does not report the path.
   const source = /^(\/|s3:|gs:)/.test(destination) ? destination : "SETTINGS_FILE";
-  const target = { database, history: { from: source } };
+  const target = {
+    database: database === DEFAULT_NAME ? undefined : database,
+    history: { from: source },
+  };
   const flags = { at: newest_time, output: "restored.sqlite" };
   const local = (time: string): string => new Date(time).toLocaleString();
   return (

@@ -23,13 +23,15 @@ export function alarmsOf(members: readonly Member[]): readonly string[] {
   return [
     ...spare < 0 ? ["Too few voters are reachable, so the cluster cannot write."] : [],
     ...spare >= 0 && !members.some(({ leader }) => leader) ? ["There is no leader."] : [],
-    ...members.flatMap(({ id, reachable, error, health }) =>
-      reachable
-        ? health?.alarms.map((alarm) => `Node ${id}: ${alarm}.`) ?? []
-        : [`Node ${id} is unreachable (${error}).`]
-    ),
+    ...members.flatMap(memberAlarms),
     ...spare === 0 && isShort ? ["If one more voter fails, the cluster cannot write."] : [],
   ];
+}
+
+function memberAlarms({ id, reachable, error, health }: Member): readonly string[] {
+  if (!reachable) return [`Node ${id} is unreachable (${error}).`];
+  const alarms = health?.alarms.map((alarm) => `Node ${id}: ${alarm}.`) ?? [];
+  return alarms.length === 0 && health?.ready === false ? [`Node ${id} is not ready.`] : alarms;
 }
 
 export function sampleOf(before: Reading, now: Reading): Sample {

@@ -43,6 +43,7 @@ type Operation =
   | { readonly kind: "cancel"; readonly write: RunningWrite };
 
 export function ClusterPage(props: PageProps): VNode {
+  if (props.session.state === "removed") return <p>Only a member can show the cluster.</p>;
   return props.may("status") ? <Cluster {...props} /> : <Needs permission="status" />;
 }
 
@@ -68,7 +69,7 @@ function Cluster({ session, may, isShown }: PageProps): VNode {
     <div class={error === undefined ? "" : "stale"}>
       {error !== undefined && <p class="notice">These figures are out of date: {error}</p>}
       {alarms.map((text) => <p key={text} class="notice bad" role="alert">{text}</p>)}
-      {alarms.length === 0 && error === undefined && (
+      {alarms.length === 0 && error === undefined && session.state === "ready" && (
         <p class="notice good">All is well: {counted(members.length, "node")}, and no alarms.</p>
       )}
       {write && (

@@ -1,8 +1,8 @@
 /** The Databases page: lists, creates and forks databases, and links to the console of each. */
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import type { DatabaseOrder } from "../../base/named_database.ts";
-import { request } from "../api/http.ts";
+import { newIdempotencyKey, proxyPrefix, request } from "../api/http.ts";
 import { Confirm } from "../parts/confirm.tsx";
 import { useLoaded } from "../parts/hooks.ts";
 import { bytesText, countText, durationText, ErrorText, Needs } from "../parts/notices.tsx";
@@ -107,7 +107,7 @@ export function DatabasesPage({ may, isShown, session }: PageProps): VNode | nul
             {rows.map(({ name, usage }) => (
               <tr key={name}>
                 <td>
-                  <a href={consoleOf(name)}>{name}</a>
+                  <a href={`${proxyPrefix()}/d/${name}/console/#tables`}>{name}</a>
                 </td>
                 {FIGURES.map(({ order, text }) => <td key={order}>{usage && text(usage)}</td>)}
                 <td class="actions">
@@ -133,6 +133,7 @@ function NewDatabase(
   { source, onClose }: { readonly source?: string; readonly onClose: () => void },
 ): VNode {
   const [name, setName] = useState("");
+  const headers = useMemo(() => ({ "idempotency-key": newIdempotencyKey() }), [name]);
   const path = source
     ? `${source}/fork/${encodeURIComponent(name)}`
     : `${encodeURIComponent(name)}/create`;
@@ -141,7 +142,7 @@ function NewDatabase(
       title={source ? `Fork ${source}` : "New database"}
       verb="Create"
       isReady={name !== ""}
-      action={() => request(`/v1/namespaces/${path}`, { method: "POST" })}
+      action={() => request(`/v1/namespaces/${path}`, { method: "POST", headers })}
       onClose={onClose}
     >
       <label>
@@ -149,9 +150,4 @@ function NewDatabase(
       </label>
     </Confirm>
   );
-}
-
-/** Keeps the path prefix of a proxy. */
-function consoleOf(name: string): string {
-  return location.pathname.replace(/(\/d\/[^/]+)?\/console\/[^/]*$/, `/d/${name}/console/#tables`);
 }

@@ -6,8 +6,8 @@ import { messageOf } from "../../base/errors.ts";
 import { importNotes, importScript, type ImportTarget } from "../../tools/import/import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "../../tools/import/table_file.ts";
 import { type Cell, cellText, type ImportOptions } from "../../tools/import/table_reader.ts";
-import { load } from "../api/http.ts";
 import { readSchema, type SchemaEntry } from "../api/schema.ts";
+import { Write } from "../api/write.ts";
 import { Grid } from "../parts/grid.tsx";
 import { counted, ErrorText } from "../parts/notices.tsx";
 import { useJob } from "../parts/progress.tsx";
@@ -15,12 +15,20 @@ import { NULL, type Value } from "../sql/values.ts";
 import { ImportOptionFields, withLabels } from "./import_options.tsx";
 import type { PageProps } from "./page.ts";
 
-export function FileImport({ may, schema, onChanged }: PageProps): VNode {
+export interface Imported {
+  readonly table: string;
+  readonly rowCount: number;
+}
+
+export function FileImport({ may, schema, onImported }: PageProps & {
+  readonly onImported: (outcome: Imported) => void;
+}): VNode {
   const [chosen, setChosen] = useState<File>();
   const [choiceCount, setChoiceCount] = useState(0);
   const [options, setOptions] = useState<ImportOptions>({});
   const [table, setTable] = useState("");
   const job = useJob();
+  const write = useMemo(() => new Write(), [chosen]);
   const scanned = useScan(chosen, options);
   const file = typeof scanned === "object" ? scanned : undefined;
   const preview = useMemo(() =>
@@ -48,13 +56,13 @@ export function FileImport({ may, schema, onChanged }: PageProps): VNode {
       }
       if (parts.every(({ size }) => size === 0)) return "The file has no rows.";
       // Only a load may be larger than one request.
-      await load(may("load") ? "/db/load" : "/db/execute?transaction", {
+      await write.post(may("load") ? "/db/load" : "/db/execute?transaction", {
         upload: new Blob(parts, { type: "text/plain" }),
         onProgress: (share) => share < 1 ? report("Uploading", share) : report("Importing"),
       });
       setChosen(undefined);
-      onChanged();
-      return `Imported ${counted(source.rowCount, "row")} into ${table}.`;
+      onImported({ table, rowCount: source.rowCount });
+      return "";
     });
   return (
     <>

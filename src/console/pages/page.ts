@@ -1,7 +1,7 @@
 /** What the application gives each page. */
-import type { Session } from "../api/cluster.ts";
 import type { TransactionState } from "../api/connection.ts";
 import type { SchemaEntry } from "../api/schema.ts";
+import type { Session } from "../api/session.ts";
 import type { Loaded } from "../parts/hooks.ts";
 
 export interface PageProps {

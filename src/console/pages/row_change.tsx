@@ -1,9 +1,10 @@
 /** The dialog that edits a cell, adds a row or deletes one. It first shows the SQL and its effects. */
 import type { ComponentChildren, VNode } from "preact";
-import { useState } from "preact/hooks";
-import { query } from "../api/connection.ts";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { readEffects } from "../api/effects.ts";
+import { Write } from "../api/write.ts";
 import { Confirm } from "../parts/confirm.tsx";
+import { Grid } from "../parts/grid.tsx";
 import { useLoaded } from "../parts/hooks.ts";
 import { ErrorText } from "../parts/notices.tsx";
 import { withLineEndingsOf, withLineFeeds } from "../sql/edited_text.ts";
@@ -15,10 +16,15 @@ import {
   type Table,
   updateSql,
 } from "../sql/table_sql.ts";
+import { typeChangeOf } from "../sql/type_change.ts";
 import { textOf, type Value } from "../sql/values.ts";
 
 /** Of longer SQL, the dialog shows the start and the end. */
 const SHOWN_CHARACTERS_MAX = 20_000;
+
+const NOT_ADDED = "No row was added: a trigger or a conflict clause has ignored it";
+const NOT_CHANGED = "Nothing was done. The row has changed or was deleted since it was read, " +
+  "or a trigger or a conflict clause has ignored this. Go back to see the current rows";
 
 export type Change =
   & { readonly table: Table }
@@ -35,6 +41,7 @@ export type Change =
 
 export function ChangeDialog({ change, onDone, onClose }: {
   readonly change: Change;
+  /** Called after each attempt, since even a failed one may have changed the rows. */
   readonly onDone: () => void;
   readonly onClose: () => void;
 }): VNode {
@@ -47,17 +54,34 @@ export function ChangeDialog({ change, onDone, onClose }: {
     [change],
   );
   const isChecked = effects !== undefined || error !== undefined;
+  const write = useMemo(() => new Write(), [change]);
+  const data = useMemo(() => ({
+    columns: table.columns.map(({ name }) => name),
+    rows: change.kind === "add" ? [] : [change.row],
+  }), [change]);
+  // An Enter before the check has ended takes effect then, unless there is something to read first.
+  const [enteredForm, setEnteredForm] = useState<HTMLFormElement | null>(null);
+  useEffect(() => {
+    if (effects?.length === 0) enteredForm?.requestSubmit();
+  }, [effects]);
+  const onKeyDown = (event: KeyboardEvent & { currentTarget: HTMLTextAreaElement }): void => {
+    if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+    event.preventDefault();
+    if (event.repeat) return;
+    if (isChecked) event.currentTarget.form?.requestSubmit();
+    else setEnteredForm(event.currentTarget.form);
+  };
   /** `sql` is undefined while there is nothing to change. */
   const dialog = (title: string, sql: string | undefined, fields?: ComponentChildren): VNode => {
     const run = async (): Promise<void> => {
       if (sql === undefined) return;
-      const { changedRows } = await query(sql);
-      onDone();
-      if (changedRows === 0) throw new Error("No row was changed: it may no longer exist");
+      const changedRows = await write.execute(sql).finally(onDone);
+      if (changedRows === 0) throw new Error(change.kind === "add" ? NOT_ADDED : NOT_CHANGED);
     };
     return (
       <Confirm title={title} verb="Run" action={run} isReady={isChecked} onClose={onClose}>
         {fields}
+        {change.kind !== "add" && <Grid data={data} label="The row" />}
         <pre aria-label="SQL to run">{shortened(sql ?? "-- The value is unchanged.")}</pre>
         <ErrorText text={error && `Cannot check what else this changes: ${error}`} />
         {change.kind === "delete" && !error && !effects?.length && (
@@ -89,7 +113,10 @@ export function ChangeDialog({ change, onDone, onClose }: {
         </label>
       )
     );
-    return dialog("Add a row", insertSql(table, inputs), fields);
+    const consents = table.columns.map((column, at) =>
+      inputs[at] && consent(typeChangeOf(inputs[at], column))
+    );
+    return dialog("Add a row", insertSql(table, inputs), <>{fields}{consents}</>);
   }
   const { row, column, old } = change;
   const oldText = old.type === "null" ? null : textOf(old);
@@ -105,8 +132,10 @@ export function ChangeDialog({ change, onDone, onClose }: {
         aria-label="Value"
         rows={Math.min(12, 2 + (oldInput ?? "").split("\n").length)}
         value={text ?? ""}
-        onInput={({ currentTarget }) => setInput(currentTarget.value)}
+        onInput={({ currentTarget }) => (setInput(currentTarget.value), setEnteredForm(null))}
+        onKeyDown={onKeyDown}
       />
+      <small>Enter runs, Shift+Enter adds a line</small>
       <label class="bar">
         <input
           type="checkbox"
@@ -115,7 +144,17 @@ export function ChangeDialog({ change, onDone, onClose }: {
         />
         NULL
       </label>
+      {text !== null && text !== oldInput && consent(typeChangeOf(text, column, old))}
     </>,
+  );
+}
+
+/** The browser submits the form only once this box is checked. */
+function consent(text: string | undefined): VNode | undefined {
+  return text === undefined ? undefined : (
+    <label key={text} class="notice warning bar">
+      <input type="checkbox" required /> {text}
+    </label>
   );
 }
 

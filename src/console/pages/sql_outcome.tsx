@@ -3,12 +3,12 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { messageOf } from "../../base/errors.ts";
-import { type ExportFormat, exportText } from "../../tools/import/table_writer.ts";
 import { liveResults, type Result } from "../api/connection.ts";
-import { saveFile } from "../api/http.ts";
+import { ExportButtons } from "../parts/export_buttons.tsx";
 import { Grid, type Place } from "../parts/grid.tsx";
 import { counted, ErrorText } from "../parts/notices.tsx";
 import { Plan } from "../parts/plan.tsx";
+import { useJob } from "../parts/progress.tsx";
 import { needsPreview, ValueView } from "../parts/value_view.tsx";
 import type { Statement } from "../sql/statements.ts";
 import type { Rows } from "../sql/values.ts";
@@ -68,8 +68,7 @@ function RowsView({ statement, first, time }: {
     });
     return () => stop.abort();
   }, [isLive]);
-  const save = (format: ExportFormat): void =>
-    saveFile(`result.${format}`, new Blob([exportText(format, data)]));
+  const exporting = useJob();
   return (
     <>
       <Grid
@@ -93,9 +92,9 @@ function RowsView({ statement, first, time }: {
             Live
           </label>
         )}
-        <button type="button" onClick={() => save("csv")}>Export CSV</button>
-        <button type="button" onClick={() => save("json")}>Export JSON</button>
+        <ExportButtons name="result" read={() => data} job={exporting} />
       </div>
+      {exporting.view}
     </>
   );
 }

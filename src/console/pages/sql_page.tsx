@@ -5,8 +5,9 @@ import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { messageOf } from "../../base/errors.ts";
 import type { Connection } from "../api/connection.ts";
+import { ignoreSecondClick } from "../parts/double_click.ts";
 import { appendSql, Editor, textToRun } from "../parts/editor.tsx";
-import { readStored, store } from "../parts/hooks.ts";
+import { readStored, storageKey, store } from "../parts/hooks.ts";
 import { counted, ErrorText, Needs } from "../parts/notices.tsx";
 import { splitStatements, type Statement } from "../sql/statements.ts";
 import type { PageProps } from "./page.ts";
@@ -19,13 +20,14 @@ const OUTCOMES_MAX = 50;
 const NO_TABLES = [] as const;
 
 export function SqlPage(props: PageProps & { readonly connection: Connection }): VNode {
-  const { connection, schema, transaction, onChanged } = props;
+  const { connection, schema, session, transaction, onChanged } = props;
+  const historyKey = storageKey("history", session);
   const view = useRef<EditorView>(null);
   const [hasSelection, setHasSelection] = useState(false);
   const [running, setRunning] = useState<AbortController>();
   const [outcomes, setOutcomes] = useState<readonly Outcome[]>([]);
   const [skippedCount, setSkippedCount] = useState(0);
-  const [history, setHistory] = useState(readHistory);
+  const [history, setHistory] = useState(() => readHistory(historyKey));
   if (!props.may("query")) return <Needs permission="query" />;
 
   const run = async (statements: readonly Statement[]): Promise<void> => {
@@ -53,8 +55,11 @@ export function SqlPage(props: PageProps & { readonly connection: Connection }):
     const text = editorText();
     if (text !== "" && text.length <= HISTORY_CHARACTERS_MAX) {
       // Read again, because another tab may have added to it.
-      const next = [text, ...readHistory().filter((each) => each !== text)].slice(0, HISTORY_MAX);
-      store("history", next);
+      const next = [text, ...readHistory(historyKey).filter((each) => each !== text)].slice(
+        0,
+        HISTORY_MAX,
+      );
+      store(historyKey, next);
       setHistory(next);
     }
     return run(splitStatements(text));
@@ -80,11 +85,12 @@ export function SqlPage(props: PageProps & { readonly connection: Connection }):
       <div>
         <Editor
           view={view}
+          draftKey={storageKey("draft", session)}
           tables={schema.value ?? NO_TABLES}
           onRun={runEditor}
           onSelection={(state) => setHasSelection(state.hasSelection)}
         />
-        <div class="bar">
+        <div class="bar" onClickCapture={ignoreSecondClick}>
           <button type="button" class="primary" aria-disabled={!!running} onClick={runEditor}>
             {hasSelection ? "Run selection" : "Run"}
           </button>
@@ -106,9 +112,9 @@ export function SqlPage(props: PageProps & { readonly connection: Connection }):
       </div>
       <aside aria-label="History">
         <div class="bar">
-          <h2>History</h2>
+          <h2>History of {session.database}</h2>
           {history.length > 0 && (
-            <button type="button" onClick={() => (store("history", []), setHistory([]))}>
+            <button type="button" onClick={() => (store(historyKey, []), setHistory([]))}>
               Clear
             </button>
           )}
@@ -129,7 +135,7 @@ export function SqlPage(props: PageProps & { readonly connection: Connection }):
   );
 }
 
-function readHistory(): readonly string[] {
-  const stored = readStored("history");
+function readHistory(key: string): readonly string[] {
+  const stored = readStored(key);
   return Array.isArray(stored) ? stored.map(String) : [];
 }

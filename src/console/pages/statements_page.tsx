@@ -2,6 +2,7 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
 import { CUT, UNCOUNTED } from "../../base/sql_text/shape.ts";
 import { tokensOf } from "../../base/sql_text/tokenizer.ts";
 import { getJson } from "../api/cluster.ts";
@@ -40,17 +41,12 @@ export function StatementsPage({ may, isShown, session }: PageProps): VNode {
   const [sort, setSort] = useState({ by: FIGURES[1] as typeof FIGURES[number], sign: -1 });
   const [opened, setOpened] = useState<string>();
   const [isResetting, setResetting] = useState(false);
-  // Without a name, the route shows the default database, even to a user with a home database.
-  const headers = session.database ? { "x-namespace": session.database } : {};
-  const missing = (session.database ? ["query"] : ["status", "query"]).find((permission) =>
-    !may(permission)
-  );
+  const needed = session.database === DEFAULT_NAME ? ["status", "query"] : ["query"];
+  const missing = needed.find((permission) => !may(permission));
   const isRead = isShown && missing === undefined;
   const { value: shapes, error } = useLoaded(
     async () =>
-      isRead
-        ? (await getJson<{ statements: Shape[] }>("/statements", headers)).statements
-        : undefined,
+      isRead ? (await getJson<{ statements: Shape[] }>("/statements")).statements : undefined,
     [isRead, readCount],
   );
   if (missing !== undefined) return <Needs permission={missing} />;
@@ -128,7 +124,7 @@ export function StatementsPage({ may, isShown, session }: PageProps): VNode {
         <Confirm
           title="Reset the statistics?"
           verb="Reset"
-          action={() => request("/statements", { method: "DELETE", headers }).then(refresh)}
+          action={() => request("/statements", { method: "DELETE" }).then(refresh)}
           onClose={() => setResetting(false)}
         >
           <p>Node {session.node} begins to count again, for all users.</p>

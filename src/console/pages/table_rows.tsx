@@ -2,16 +2,20 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { messageOf } from "../../base/errors.ts";
-import { query } from "../api/connection.ts";
+import { UNCOUNTED } from "../../base/sql_text/shape.ts";
+import { query, readOnlyQuery } from "../api/connection.ts";
+import { ExportButtons } from "../parts/export_buttons.tsx";
 import { FilterInput } from "../parts/filter_input.tsx";
 import { Grid, type Place } from "../parts/grid.tsx";
 import { useLoaded, useSettled } from "../parts/hooks.ts";
 import { counted, ErrorText } from "../parts/notices.tsx";
+import { useJob } from "../parts/progress.tsx";
 import { needsPreview, ValueView } from "../parts/value_view.tsx";
 import {
   cellSql,
   type Column,
   countSql,
+  exportSql,
   isCut,
   keysOf,
   PAGE_ROWS,
@@ -33,10 +37,12 @@ interface Cell {
   readonly value: Value;
 }
 
-export function TableRows({ table, view, mayEdit }: {
+export function TableRows({ table, view, mayEdit, onRefresh }: {
   readonly table: Table;
   readonly view: TablesView;
   readonly mayEdit: boolean;
+  /** Has the schema read again. */
+  readonly onRefresh: () => void;
 }): VNode {
   const [changeCount, setChangeCount] = useState(0);
   const [selected, setSelected] = useState<
@@ -44,6 +50,8 @@ export function TableRows({ table, view, mayEdit }: {
   >();
   const [change, setChange] = useState<Change>();
   const [editError, setEditError] = useState<string>();
+  const exporting = useJob();
+  const readAgain = (): void => setChangeCount((count) => count + 1);
   const { filter, columnFilters, sort, page } = view;
   const [rowsSql, totalSql] = [selectSql(table, view), countSql(table, view)];
   const { value: loaded, error } = useLoaded(async () => {
@@ -73,7 +81,10 @@ export function TableRows({ table, view, mayEdit }: {
   const edit = (edited: Cell): void => {
     setEditError(undefined);
     wholeValue(edited).then(
-      (old) => setChange({ kind: "edit", ...edited, old }),
+      (old) => {
+        const row = edited.row.with(edited.table.columns.indexOf(edited.column), old);
+        setChange({ kind: "edit", ...edited, row, old });
+      },
       (reason) => setEditError(messageOf(reason)),
     );
   };
@@ -109,6 +120,14 @@ export function TableRows({ table, view, mayEdit }: {
             <a href={hashOf({ table: table.name, sort })}>Clear filters</a>
           )}
         </span>
+        <div class="bar">
+          <button type="button" onClick={() => (readAgain(), onRefresh())}>Refresh</button>
+          <ExportButtons
+            name={table.name}
+            read={() => readOnlyQuery([UNCOUNTED + exportSql(table, view)])}
+            job={exporting}
+          />
+        </div>
         {isEditable && (
           <div class="bar">
             <button type="button" onClick={() => setChange({ kind: "add", table })}>Add row</button>
@@ -131,6 +150,7 @@ export function TableRows({ table, view, mayEdit }: {
         )}
       </div>
       <ErrorText text={error ?? editError} />
+      {exporting.view}
       <div class="rows">
         {data && (
           <Grid
@@ -170,7 +190,7 @@ export function TableRows({ table, view, mayEdit }: {
       {change && (
         <ChangeDialog
           change={change}
-          onDone={() => setChangeCount(changeCount + 1)}
+          onDone={readAgain}
           onClose={() => setChange(undefined)}
         />
       )}
@@ -196,6 +216,8 @@ function Preview({ cell, onClose }: { readonly cell: Cell; readonly onClose: () 
 async function wholeValue({ table, row, column, value }: Cell): Promise<Value> {
   if (!isCut(table, value)) return value;
   const whole = (await query(cellSql(table, row, column))).rows[0]?.[0];
-  if (whole === undefined) throw new Error("This row no longer exists");
+  if (whole === undefined) {
+    throw new Error("This row has changed or no longer exists: refresh the rows");
+  }
   return whole;
 }

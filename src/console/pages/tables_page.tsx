@@ -1,33 +1,49 @@
 /** The Tables page: the list of tables and views, the rows and structure of one, and the import. */
 import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
 import { isSameName } from "../../base/same_name.ts";
 import { query } from "../api/connection.ts";
 import type { SchemaEntry } from "../api/schema.ts";
 import { useLoaded } from "../parts/hooks.ts";
-import { ErrorText, Needs } from "../parts/notices.tsx";
+import { counted, ErrorText, Needs } from "../parts/notices.tsx";
 import { quoteText } from "../sql/statements.ts";
 import { textOf } from "../sql/values.ts";
-import { FileImport } from "./file_import.tsx";
+import { FileImport, type Imported } from "./file_import.tsx";
 import type { PageProps } from "./page.ts";
 import { TableList } from "./table_list.tsx";
 import { TableRows } from "./table_rows.tsx";
-import { type Part, show, viewOf } from "./tables_url.ts";
+import { type Part, show, type TablesView, viewOf } from "./tables_url.ts";
 
 export function TablesPage(props: PageProps): VNode {
-  const { may, schema: { value: tables, error }, transaction, isShown } = props;
+  const { may, schema: { value: tables, error }, transaction, isShown, onChanged } = props;
+  const asked = viewOf(props.search);
+  const isImport = asked.part === "import";
+  const [imported, setImported] = useState<Imported>();
+  const importedName = tables?.find(({ name }) => imported && isSameName(name, imported.table))
+    ?.name;
+  useEffect(() => {
+    // A user who has gone elsewhere during the import stays there.
+    if (importedName !== undefined && isShown && isImport) show({ table: importedName });
+  }, [imported, importedName]);
   if (!may("query")) return <Needs permission="query" />;
   if (tables === undefined) {
     return error === undefined ? <p>Loading…</p> : <ErrorText text={error} />;
   }
-  const asked = viewOf(props.search);
   const table = tables.find(({ name }) => isSameName(name, asked.table ?? name));
   const view = { ...asked, table: table?.name ?? asked.table };
-  const isImport = view.part === "import";
+  const onImported = (outcome: Imported): void => {
+    setImported(outcome);
+    onChanged();
+  };
+  const turnTo = (next: Partial<TablesView>): void => {
+    setImported(undefined);
+    show(next);
+  };
   const tab = (part: Part, label: string): VNode => (
     <button
       type="button"
       aria-pressed={view.part === part}
-      onClick={() => show({ ...view, part })}
+      onClick={() => turnTo({ ...view, part })}
     >
       {label}
     </button>
@@ -41,7 +57,7 @@ export function TablesPage(props: PageProps): VNode {
     if (view.part === "structure") return <Structure key={table.name} table={table} />;
     if (table.error !== undefined) return <ErrorText text={table.error} />;
     const mayEdit = may("execute") && transaction !== "open";
-    return <TableRows key={table.name} {...{ table, view, mayEdit }} />;
+    return <TableRows key={table.name} {...{ table, view, mayEdit }} onRefresh={onChanged} />;
   };
   return (
     <div class="split list-first">
@@ -49,7 +65,7 @@ export function TablesPage(props: PageProps): VNode {
         <TableList
           tables={tables}
           current={isImport ? undefined : table?.name}
-          onChoose={(name) => show({ table: name, part: isImport ? "rows" : view.part })}
+          onChoose={(name) => turnTo({ table: name, part: isImport ? "rows" : view.part })}
         />
       )}
       <div class="table-view">
@@ -58,11 +74,16 @@ export function TablesPage(props: PageProps): VNode {
           {table && <div class="tabs">{tab("rows", "Rows")}{tab("structure", "Structure")}</div>}
           {(may("load") || may("execute")) && tab("import", "Import a file")}
         </div>
+        {imported && (
+          <p class="notice good" role="status">
+            Imported {counted(imported.rowCount, "row")} into {imported.table}.
+          </p>
+        )}
         {isShown && !isImport && content()}
         {/* It stays in the document, so that an import keeps its progress. */}
         <section class="card" aria-label="Import a file" hidden={!isImport}>
           {may("load") || may("execute")
-            ? <FileImport {...props} />
+            ? <FileImport {...props} onImported={onImported} />
             : <Needs permission="execute" />}
         </section>
       </div>

@@ -3,6 +3,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { messageOf } from "../../base/errors.ts";
+import { ignoreSecondClick } from "./double_click.ts";
 import { ErrorText } from "./notices.tsx";
 
 export function Confirm({ title, verb, action, isReady = true, onClose, children }: {
@@ -44,7 +45,7 @@ export function Confirm({ title, verb, action, isReady = true, onClose, children
       onClose={onClose}
       onCancel={(event) => isBusy && event.preventDefault()}
     >
-      <form onSubmit={submit}>
+      <form onSubmit={submit} onClickCapture={ignoreSecondClick}>
         <h2>{title}</h2>
         {children}
         <ErrorText text={error} />

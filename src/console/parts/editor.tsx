@@ -3,7 +3,7 @@ import { acceptCompletion, autocompletion, closeCompletion } from "@codemirror/a
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { sql, SQLite } from "@codemirror/lang-sql";
 import { bracketMatching, syntaxHighlighting } from "@codemirror/language";
-import { Compartment, type Extension } from "@codemirror/state";
+import { Compartment, type Extension, Prec } from "@codemirror/state";
 import { EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { classHighlighter } from "@lezer/highlight";
 import type { RefObject, VNode } from "preact";
@@ -30,8 +30,10 @@ export function appendSql(view: EditorView, text: string): void {
   view.focus();
 }
 
-export function Editor({ view, tables, onRun, onSelection }: {
+export function Editor({ view, draftKey, tables, onRun, onSelection }: {
   readonly view: RefObject<EditorView | null>;
+  /** Where the browser stores the text. */
+  readonly draftKey: string;
   readonly tables: readonly Table[];
   readonly onRun: () => void;
   readonly onSelection: (state: { readonly hasSelection: boolean }) => void;
@@ -46,12 +48,17 @@ export function Editor({ view, tables, onRun, onSelection }: {
       return true;
     };
     const editor = new EditorView({
-      doc: String(readStored("draft") ?? ""),
+      doc: String(readStored(draftKey) ?? ""),
       extensions: [
         ...[lineNumbers(), history(), bracketMatching(), syntaxHighlighting(classHighlighter)],
         // Enter must not accept a completion that the user has not asked for.
         autocompletion({ selectOnOpen: false, icons: false }),
         placeholder("SELECT * FROM …"),
+        // A key that is held down must not run a write again.
+        Prec.highest(EditorView.domEventHandlers({
+          keydown: ({ key, repeat, ctrlKey, metaKey }) =>
+            key === "Enter" && repeat && (ctrlKey || metaKey),
+        })),
         keymap.of([
           { key: "Mod-Enter", run },
           { key: "Tab", run: acceptCompletion },
@@ -61,7 +68,7 @@ export function Editor({ view, tables, onRun, onSelection }: {
         LANGUAGE.of(languageOf([])),
         EditorView.contentAttributes.of({ "aria-label": "SQL" }),
         EditorView.updateListener.of(({ state, docChanged }) => {
-          if (docChanged) store("draft", state.doc.toString());
+          if (docChanged) store(draftKey, state.doc.toString());
           onSelection({ hasSelection: !state.selection.main.empty });
         }),
       ],

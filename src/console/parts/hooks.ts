@@ -1,6 +1,9 @@
 /** State that comes from requests, or that outlasts the page. */
 import { useEffect, useState } from "preact/hooks";
 import { messageOf } from "../../base/errors.ts";
+import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { proxyPrefix } from "../api/http.ts";
+import type { Session } from "../api/session.ts";
 
 export interface Loaded<T> {
   /** After an error, the last value that was read. */
@@ -48,10 +51,16 @@ export function useSettled<T>(value: T, delayMs: number): T {
   return settled;
 }
 
+/** Each cluster, database and user has its own values. */
+export function storageKey(name: string, { database, user }: Session): string {
+  const scope = database === DEFAULT_NAME ? "" : `:${database}`;
+  return `dust.${name}${proxyPrefix()}${scope}${user === undefined ? "" : `@${user}`}`;
+}
+
 /** Undefined also if the browser forbids storage. */
 export function readStored(key: string): unknown {
   try {
-    return JSON.parse(localStorage.getItem(`dust.${key}`) ?? "null") ?? undefined;
+    return JSON.parse(localStorage.getItem(key) ?? "null") ?? undefined;
   } catch (error) {
     if (error instanceof DOMException || error instanceof SyntaxError) return undefined;
     throw error;
@@ -61,7 +70,7 @@ export function readStored(key: string): unknown {
 /** @returns false if the browser's storage is full or forbidden. */
 export function store(key: string, value: unknown): boolean {
   try {
-    localStorage.setItem(`dust.${key}`, JSON.stringify(value));
+    localStorage.setItem(key, JSON.stringify(value));
     return true;
   } catch (error) {
     if (error instanceof DOMException) return false;

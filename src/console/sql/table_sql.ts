@@ -1,5 +1,6 @@
 /** The SQL with which the Tables page reads and changes rows. */
 import { quoteName } from "../../base/quote_name.ts";
+import { blobText } from "../../tools/import/sql_value.ts";
 import { quoteText } from "./statements.ts";
 import { blobBytes } from "./value_kinds.ts";
 import { literalOf, NULL, type Value } from "./values.ts";
@@ -62,7 +63,6 @@ export function keysOf({ kind, hasRowid, columns }: Table): readonly string[] {
 
 /** One page. Each row has the table's columns, and then its keys. */
 export function selectSql(table: Table, selection: Selection): string {
-  const { sort, page } = selection;
   const keys = keysOf(table);
   const values = table.columns.map(({ name }) => quoteName(name)).map((name) =>
     keys.length === 0
@@ -70,11 +70,13 @@ export function selectSql(table: Table, selection: Selection): string {
       : `iif(typeof(${name}) = 'blob' AND length(${name}) > ${PAGE_BLOB_BYTES}, ` +
         `substr(${name}, 1, ${PAGE_BLOB_BYTES}), ${name})`
   );
-  const first = table.columns.filter(({ name }) => name === sort?.column)
-    .map(({ name }) => `${quoteName(name)}${sort?.isDescending ? " DESC" : ""}`);
-  const order = [...first, ...keys].join(", ");
-  return `SELECT ${[...values, ...keys].join(", ")} ${fromSql(table, selection)}` +
-    `${order && ` ORDER BY ${order}`} LIMIT ${PAGE_ROWS} OFFSET ${page * PAGE_ROWS}`;
+  return `SELECT ${[...values, ...keys].join(", ")} ${orderedSql(table, selection)} ` +
+    `LIMIT ${PAGE_ROWS} OFFSET ${selection.page * PAGE_ROWS}`;
+}
+
+/** The rows of all pages, with whole values. */
+export function exportSql(table: Table, selection: Selection): string {
+  return `SELECT * ${orderedSql(table, selection)}`;
 }
 
 /** Whether a value from `selectSql` may be only the start of one, which `cellSql` reads in full. */
@@ -95,7 +97,7 @@ export function equalsFilter(value: Value): string {
   return `=${value.type === "text" ? `'${value.value}'` : literalOf(value)}`;
 }
 
-/** `row` is from `selectSql`. */
+/** `row` is from `selectSql`. No row is changed unless it still has these values. */
 export function updateSql(
   table: Table,
   { row, column, literal }: {
@@ -128,6 +130,14 @@ export function inputLiteral(input: string, { type }: Column, old: Value = NULL)
   const isText = old.type === "text" || /char|clob|text/i.test(type);
   const isBlob = old.type === "blob" || /blob/i.test(type);
   return !isText && NUMBER.test(input) || isBlob && isBlobLiteral(input) ? input : quoteText(input);
+}
+
+function orderedSql(table: Table, selection: Selection): string {
+  const { sort } = selection;
+  const first = table.columns.filter(({ name }) => name === sort?.column)
+    .map(({ name }) => `${quoteName(name)}${sort?.isDescending ? " DESC" : ""}`);
+  const order = [...first, ...keysOf(table)].join(", ");
+  return `${fromSql(table, selection)}${order && ` ORDER BY ${order}`}`;
 }
 
 function fromSql({ name, columns }: Table, { filter, columnFilters }: Selection): string {
@@ -164,7 +174,28 @@ function isBlobLiteral(text: string): boolean {
   return text.length % 2 === 1 && BLOB.test(text);
 }
 
+/** Also matches the values, because after a VACUUM or a delete the keys may be those of another row. */
 function whereSql(table: Table, row: readonly Value[]): string {
   const keys = row.slice(table.columns.length);
-  return `WHERE ${keysOf(table).map((key, at) => `${key} = ${literalOf(keys[at])}`).join(" AND ")}`;
+  const tests = keysOf(table).map((key, at) => `${key} = ${literalOf(keys[at])}`);
+  const shown = table.columns.flatMap(({ name, isGenerated }, at) =>
+    isGenerated ? [] : [comparandsOf(table, quoteName(name), row[at] ?? NULL)]
+  );
+  // One AND for each column would exceed SQLite's depth of expressions in a wide table.
+  const [names, values] = [0, 1].map((side) => shown.map((each) => each[side]).join(", "));
+  return `WHERE ${tests.join(" AND ")} AND (${names}) IS (${values})`;
+}
+
+/** Two expressions that are equal only while the column has this value. */
+function comparandsOf(table: Table, name: string, value: Value): readonly [string, string] {
+  if (isCut(table, value)) {
+    return [`substr(CAST(${name} AS BLOB), 1, ${PAGE_BLOB_BYTES})`, literalOf(value)];
+  }
+  // Text that is not UTF-8 arrives as a blob.
+  if (value.type === "blob") return [`CAST(${name} AS BLOB)`, literalOf(value)];
+  if (value.type !== "text") return [name, literalOf(value)];
+  // The literal of a text with many NULs would be too deep an expression too.
+  return value.value.includes("\0")
+    ? [`CAST(${name} AS BLOB)`, blobText(new TextEncoder().encode(value.value))]
+    : [name, `${literalOf(value)} COLLATE BINARY`];
 }

@@ -297,7 +297,7 @@ function blankSql({ typing }: TableFile, { existing }: Pair, blank: Blank | unde
   return isWord ? quoteText(defaultValue) : defaultValue;
 }
 
-function hasNumericAffinity(column: ExistingColumn | undefined): boolean {
+export function hasNumericAffinity(column: ExistingColumn | undefined): boolean {
   return !hasTextAffinity(column) && !/^(?:ANY)?$|^(?!.*INT).*BLOB/is.test(column?.type ?? "");
 }
 

@@ -1,5 +1,6 @@
 /** Drives the web console in an installed Chromium. */
 import { deepStrictEqual } from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { existsSync } from "node:fs";
 import { type BrowserContextOptions, chromium, type Locator, type Page } from "playwright-core";
 
@@ -70,6 +71,43 @@ export async function confirm(page: Page, verb: string): Promise<void> {
   await dialog.waitFor({ state: "detached" }).catch(async (cause) => {
     throw new Error(`The dialog stays open: ${await dialog.innerText()}`, { cause });
   });
+}
+
+export function cell(page: Page, name: string): Locator {
+  return page.getByRole("gridcell", { name, exact: true }).first();
+}
+
+export async function open(page: Page, table: string): Promise<void> {
+  await button(page.getByLabel("Tables"), table).click();
+  await page.getByRole("heading", { name: table, exact: true }).waitFor();
+}
+
+export async function filterBy(page: Page, column: string, text: string): Promise<void> {
+  await page.getByLabel(`Filter by ${column}`).fill(text);
+  await page.keyboard.press("Enter");
+}
+
+export async function chooseImport(
+  page: Page,
+  name: string,
+  content: Uint8Array | string,
+): Promise<void> {
+  await go(page, "Tables");
+  await button(page, "Import a file").click();
+  const file = { name, mimeType: "text/plain", buffer: Buffer.from(content) };
+  await page.getByLabel("File to import").setInputFiles(file);
+}
+
+/** Ends with the open dialog. */
+export async function askToRestore(
+  page: Page,
+  name: string,
+  content: Uint8Array | string,
+): Promise<void> {
+  await go(page, "Backup");
+  const file = { name, mimeType: "", buffer: Buffer.from(content) };
+  await page.getByLabel("Backup file").setInputFiles(file);
+  await button(page, "Restore").click();
 }
 
 export function editorOf(page: Page): Locator {

@@ -18,8 +18,10 @@ import {
 } from "../../support/cluster.ts";
 import { dust, sleep } from "../../support/process.ts";
 import {
+  askToRestore,
   type Browser,
   button,
+  chooseImport,
   confirm,
   download,
   editorOf,
@@ -236,8 +238,6 @@ async function checkStatements({ page, own }: Scene): Promise<void> {
 }
 
 async function checkBackup({ page, own }: Scene): Promise<void> {
-  const choose = (label: string, name: string, content: Uint8Array | string) =>
-    page.getByLabel(label).setInputFiles({ name, mimeType: "", buffer: Buffer.from(content) });
   await go(page, "Backup");
   await shown(page, "The last one was made at");
   const history = page.getByRole("region", { name: "History" });
@@ -248,23 +248,18 @@ async function checkBackup({ page, own }: Scene): Promise<void> {
   const backup = await download(page, "Download");
   deepStrictEqual([...backup.subarray(0, 2)], [0x1f, 0x8b]);
   await screenshot(page, "backup");
-  await go(page, "Tables");
-  await button(page, "Import a file").click();
-  await choose("File to import", "zips.csv", "\ufeffzip;town\r\n01234;Zürich\r\n99999;Bern\r\n");
+  await chooseImport(page, "zips.csv", "\ufeffzip;town\r\n01234;Zürich\r\n99999;Bern\r\n");
   await shown(page.getByLabel("Preview"), "01234");
   await screenshot(page, "import");
   await button(page, "Import").click();
   await shown(page, "Imported 2 rows into zips");
   strictEqual(await values(own, "SELECT * FROM zips"), '[["01234","Zürich"],["99999","Bern"]]');
   await button(page.getByLabel("Tables"), "zips").waitFor();
-  await go(page, "Backup");
-  await choose("Backup file", "bad.sql", "DROP TABLE zips;\nDROP TABLE nope;");
-  await button(page, "Restore").click();
+  await askToRestore(page, "bad.sql", "DROP TABLE zips;\nDROP TABLE nope;");
   await confirm(page, "Restore");
   await shown(page, "no such table: nope");
   strictEqual(await values(own, "SELECT count(*) FROM zips"), "[[2]]");
-  await choose("Backup file", "backup.gz", backup);
-  await button(page, "Restore").click();
+  await askToRestore(page, "backup.gz", backup);
   await confirm(page, "Restore");
   await shown(page, "Restored backup.gz");
   match(await values(own, "SELECT * FROM zips"), /no such table/);
@@ -361,7 +356,7 @@ async function checkReader({ browser, own, cluster }: Scene, usersPath: string):
     viewport: { width: 375, height: 700 },
   });
   await editorOf(page).waitFor();
-  for (let count = 0; count < 6; count++) await page.keyboard.press("Tab");
+  for (let count = 0; count < 7; count++) await page.keyboard.press("Tab");
   await page.keyboard.insertText("SELECT * FROM customer; DELETE FROM k");
   await page.keyboard.press("Control+Enter");
   await shown(page, "writing needs the permission execute");

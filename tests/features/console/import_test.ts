@@ -1,27 +1,23 @@
 /** The console's import form and export buttons in Chromium, against one node. */
-import { deepStrictEqual, match } from "node:assert/strict";
+import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import type { Page } from "playwright-core";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { query } from "../limits/client.ts";
 import { startNode } from "../../support/process.ts";
 import {
   button,
+  cell,
+  chooseImport,
   download,
+  filterBy,
   go,
+  open,
   run,
   screenshot,
   shown,
   SKIP_REASON,
   startBrowser,
 } from "./browser.ts";
-
-async function choose(page: Page, name: string, content: Uint8Array): Promise<void> {
-  await go(page, "Tables");
-  await button(page, "Import a file").click();
-  const file = { name, mimeType: "text/plain", buffer: Buffer.from(content) };
-  await page.getByLabel("File to import").setInputFiles(file);
-}
 
 Deno.test({
   ...testUnless(SKIP_REASON, "The console imports and exports files"),
@@ -45,7 +41,7 @@ Deno.test({
         json: await download(page, "Export JSON"),
       };
       for (const [format, content] of Object.entries(files)) {
-        await choose(page, `from_${format}.${format}`, content);
+        await chooseImport(page, `from_${format}.${format}`, content);
         await shown(page, `4 rows: ${format.toUpperCase()} from an export`);
         await button(page, "Import").click();
         await shown(page, `Imported 4 rows into from_${format}`);
@@ -56,7 +52,7 @@ Deno.test({
 
     await test.step("the preview follows the options, and an error names the field", async () => {
       const text = "Lager Köln\nZoë:1.234:NA:7:-\nAl:5:3:8:9\n";
-      await choose(page, "legacy.txt", Buffer.from(text, "latin1"));
+      await chooseImport(page, "legacy.txt", Buffer.from(text, "latin1"));
       await shown(page, "line 1 is not valid UTF-8; set “Encoding”");
       const form = page.getByRole("form", { name: "Import options" });
       await form.getByLabel("Encoding").fill("windows-1252");
@@ -82,6 +78,37 @@ Deno.test({
         ["Zoë", 1234, null, "7", null],
         ["Al", 5, 3, "8", 9],
       ]);
+    });
+
+    await test.step("opens the table after an import, also an existing one", async () => {
+      for (const [name, value] of [["towns.csv", "Oslo"], ["TOWNS.csv", "Bern"]] as const) {
+        await chooseImport(page, name, `town\n${value}\n`);
+        await button(page, "Import").click();
+        await shown(page, /Imported 1 row into towns/i);
+        await page.getByRole("heading", { name: "towns", exact: true }).waitFor();
+        await cell(page, value).waitFor();
+      }
+    });
+
+    await test.step("exports all filtered rows of a table in order, with whole blobs", async () => {
+      await go(page, "SQL");
+      await run(
+        page,
+        `CREATE TABLE many AS SELECT value AS n, iif(value = 250, zeroblob(20000), '=1+1') AS v
+         FROM generate_series(1, 250)`,
+      );
+      await go(page, "Tables");
+      await open(page, "many");
+      await filterBy(page, "n", ">100");
+      await button(page, "n").click();
+      await page.locator('[aria-sort="ascending"]').waitFor();
+      await button(page, "n").click();
+      await cell(page, "250").waitFor();
+      const lines = Buffer.from(await download(page, "Export CSV")).toString().trim().split("\r\n");
+      strictEqual(lines.length, 1 + 150);
+      match(lines[1] ?? "", /^250,x'0{40000}'$/);
+      strictEqual(lines.at(-1), `101,"'=1+1"`);
+      match(Buffer.from(await download(page, "Export JSON")).toString(), /"n":101,"v":"=1\+1"/);
     });
     browser.assertClean();
   },

@@ -1,14 +1,17 @@
 /** The Tables page in Chromium. One node serves it, behind a proxy with the prefix /dust/. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import type { Locator, Page } from "playwright-core";
+import type { Page } from "playwright-core";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { eventually, mustExecute, values } from "../../support/cluster.ts";
 import { startNode, type TestNode } from "../../support/process.ts";
 import { RoundRobinProxy } from "../../support/round_robin_proxy.ts";
 import {
   button,
+  cell,
   confirm,
+  filterBy,
   go,
+  open,
   run,
   screenshot,
   shown,
@@ -50,20 +53,6 @@ const SCHEMA = `
 interface Scene {
   readonly node: TestNode;
   readonly page: Page;
-}
-
-function cell(page: Page, name: string): Locator {
-  return page.getByRole("gridcell", { name, exact: true }).first();
-}
-
-async function open(page: Page, table: string): Promise<void> {
-  await button(page.getByLabel("Tables"), table).click();
-  await page.getByRole("heading", { name: table, exact: true }).waitFor();
-}
-
-async function filterBy(page: Page, column: string, text: string): Promise<void> {
-  await page.getByLabel(`Filter by ${column}`).fill(text);
-  await page.keyboard.press("Enter");
 }
 
 function untilRows(page: Page, text: string): Promise<void> {
@@ -143,7 +132,8 @@ async function checkEdit({ page, node }: Scene): Promise<void> {
   await page.getByRole("gridcell", { name: "one" }).dblclick();
   const field = page.getByRole("textbox", { name: "Value" });
   await field.press("Control+End");
-  await field.pressSequentially("4\n");
+  await field.pressSequentially("4");
+  await field.press("Shift+Enter");
   await confirm(page, "Run");
   // Text that is not UTF-8 is shown as a blob.
   await page.getByRole("gridcell", { name: "62ff" }).dblclick();
