@@ -92,3 +92,24 @@ Deno.test(testUnless(SKIP_REASON, "the console of a removed node says so"), asyn
   }
   browser.assertClean();
 });
+
+Deno.test(testUnless(SKIP_REASON, "all is not well while a node is not ready"), async () => {
+  await using node = await startNode();
+  await using browser = await startBrowser();
+  const page = await browser.open(`${node.url}/console/`);
+  const cases = [
+    [/\/nodes/, '"ready":true', '"ready":false', "Node 1 is not ready"],
+    [/session$/, '"state":"ready"', '"state":"database_failed"', "cannot read its database"],
+  ] as const;
+  for (const [path, healthy, sick, text] of cases) {
+    await shown(page, "All is well");
+    await page.route(path, async (route) => {
+      const body = await (await fetch(route.request().url())).text();
+      await route.fulfill({ body: body.replace(healthy, sick) });
+    });
+    await shown(page, text);
+    strictEqual(await page.getByText("All is well").count(), 0);
+    await page.unrouteAll({ behavior: "wait" });
+  }
+  browser.assertClean();
+});

@@ -218,6 +218,20 @@ async function checkLostSql(scene: Scene): Promise<void> {
   match(text, /check whether it took effect/);
 }
 
+async function checkLostCreation(scene: Scene): Promise<void> {
+  const { page, write, show } = scene;
+  await write("CREATE TABLE listed(a)");
+  await show("listed");
+  await go(page, "Databases");
+  await button(page, "New database").click();
+  await page.getByRole("dialog").getByLabel("Name").fill("created");
+  await spoil(scene, /created\/create/, CUT);
+  await button(page, "Create").click();
+  await page.getByRole("alert").waitFor();
+  await confirm(page, "Create");
+  await page.getByRole("link", { name: "created" }).waitFor();
+}
+
 async function checkDoubleClick({ page, write, read, show }: Scene): Promise<void> {
   await write("CREATE TABLE clicked(a)");
   await show("clicked");
@@ -248,6 +262,7 @@ const CHECKS = [
   ["adds one row after a lost response", checkLostRow],
   ["loads a file once after a lost response", checkLostFile],
   ["runs SQL once although the browser sends it again", checkLostSql],
+  ["creates a database after a lost response", checkLostCreation],
   ["runs SQL once for a double click or a held key", checkDoubleClick],
 ] as const;
 
