@@ -232,6 +232,7 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/features/cluster/proxy_restart_test.ts": "No HTTP thread of a leader whose proxy restarts",
   "tests/features/api/access_control_test.ts": "cannot join",
   "tests/features/console/rebinding_test.ts": "",
+  "tests/features/console/users_test.ts": "home database",
   "tests/features/changes/live_time_test.ts": "",
   "tests/features/changes/cdc_schema_test.ts": "",
   "tests/features/changes/reused_indexes_test.ts": "all.tar",

@@ -177,15 +177,32 @@ async function checkSqlBackup({ api, browser, url }: Scene): Promise<void> {
   strictEqual(await api.rows("acme"), "acme");
 }
 
-const CASES = [
-  ["a user with a home database works only there, and signs out", ["all"], checkHome],
-  ["a page keeps its database when the browser's user changes", ["all"], checkOtherTab],
-  ["a signed-in admin writes where everybody may read", ["ui", "query", "status"], checkAdmin],
-  ["a user who signs in to open the page is used for all requests", ["query"], checkLoginFirst],
-  ["each database has its own draft, history and backup names", [], checkDatabases],
-  ["the refusal of an SQL backup says that it needs an empty database", [], checkSqlBackup],
-] as const;
+Deno.test(
+  testUnless(SKIP_REASON, "a user with a home database works only there, and signs out"),
+  () => withScene(["all"], (scene) => checkHome(scene)),
+);
 
-for (const [name, perms, check] of CASES) {
-  Deno.test(testUnless(SKIP_REASON, name), () => withScene([...perms], check));
-}
+Deno.test(
+  testUnless(SKIP_REASON, "a page keeps its database when the browser's user changes"),
+  () => withScene(["all"], (scene) => checkOtherTab(scene)),
+);
+
+Deno.test(
+  testUnless(SKIP_REASON, "a signed-in admin writes where everybody may read"),
+  () => withScene(["ui", "query", "status"], (scene) => checkAdmin(scene)),
+);
+
+Deno.test(
+  testUnless(SKIP_REASON, "a user who signs in to open the page is used for all requests"),
+  () => withScene(["query"], (scene) => checkLoginFirst(scene)),
+);
+
+Deno.test(
+  testUnless(SKIP_REASON, "each database has its own draft, history and backup names"),
+  () => withScene([], (scene) => checkDatabases(scene)),
+);
+
+Deno.test(
+  testUnless(SKIP_REASON, "the refusal of an SQL backup says that it needs an empty database"),
+  () => withScene([], (scene) => checkSqlBackup(scene)),
+);

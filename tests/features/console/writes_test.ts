@@ -254,18 +254,6 @@ async function checkDoubleClick({ page, write, read, show }: Scene): Promise<voi
   strictEqual(await read("SELECT count(*) FROM clicked"), "2");
 }
 
-const CHECKS = [
-  ["changes no row that differs from the one shown", checkOtherRow],
-  ["shows and finds a row with any values, and refreshes", checkOwnRow],
-  ["submits a cell on Enter", checkEnter],
-  ["asks before it stores another type", checkTypes],
-  ["adds one row after a lost response", checkLostRow],
-  ["loads a file once after a lost response", checkLostFile],
-  ["runs SQL once although the browser sends it again", checkLostSql],
-  ["creates a database after a lost response", checkLostCreation],
-  ["runs SQL once for a double click or a held key", checkDoubleClick],
-] as const;
-
 for (const name of ["default", "acme"]) {
   Deno.test(testUnless(SKIP_REASON, `the console of the database ${name}`), async (test) => {
     // The console enforces foreign keys even so.
@@ -287,7 +275,17 @@ for (const name of ["default", "acme"]) {
         await page.getByRole("grid").waitFor();
       },
     };
-    for (const [title, check] of CHECKS) await test.step(title, () => check(scene));
+    await test.step("changes no row that differs from the one shown", () => checkOtherRow(scene));
+    await test.step("shows and finds a row with any values, and refreshes", () =>
+      checkOwnRow(scene));
+    await test.step("submits a cell on Enter", () => checkEnter(scene));
+    await test.step("asks before it stores another type", () => checkTypes(scene));
+    await test.step("adds one row after a lost response", () => checkLostRow(scene));
+    await test.step("loads a file once after a lost response", () => checkLostFile(scene));
+    await test.step("runs SQL once although the browser sends it again", () => checkLostSql(scene));
+    await test.step("creates a database after a lost response", () => checkLostCreation(scene));
+    await test.step("runs SQL once for a double click or a held key", () =>
+      checkDoubleClick(scene));
     browser.assertClean();
   });
 }
