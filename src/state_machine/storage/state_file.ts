@@ -5,6 +5,7 @@
  *
  * state_folders.ts chooses and syncs the folders.
  */
+import { rmSync } from "node:fs";
 import { assert } from "../../base/assert.ts";
 import { type EntryChain, nextEntryChain, startEntryChain } from "../../base/entry_chain.ts";
 import { OperatingError } from "../../base/errors.ts";
@@ -136,7 +137,7 @@ export function* copyPages(
       throw error;
     }
     // The damaged page may be a free one. This copy reads only the others, and verifies each (S7).
-    Deno.removeSync(to);
+    rmSync(to);
     using target = createCopy(source, { to, isDurable });
     copyTrees({ source, target }, { hasChecksums: true });
   }
