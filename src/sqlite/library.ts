@@ -73,6 +73,7 @@ const SYMBOLS = {
   dust_checkpoint: { parameters: [PTR, BUF], result: "void", nonblocking: true, optional: true },
   dust_set_quote_rule: { parameters: [PTR, I32], result: "void", optional: true },
   dust_set_process_zone: { parameters: [I32], result: "void", optional: true },
+  dust_set_case_sensitive_like: { parameters: [PTR, I32], result: "void", optional: true },
   dust_set_zone: { parameters: [PTR, I32], result: "void", optional: true },
   dust_step: { parameters: [PTR, BUF], result: "void", optional: true },
   dust_write_and_sync: {

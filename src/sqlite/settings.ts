@@ -155,6 +155,14 @@ export function setZone(
   connection.library.symbols.dust_set_zone?.(connection.pointer, Number(isUtc ?? -1));
 }
 
+/** See build/case_sensitive_like.c. Only the pinned build has it. */
+export function setCaseSensitiveLike(
+  connection: Connection,
+  { isOn }: { readonly isOn: boolean },
+): void {
+  connection.library.symbols.dust_set_case_sensitive_like?.(connection.pointer, Number(isOn));
+}
+
 /** Whether new vector indexes get codes (build/added_sql/vector_index.c). On a new connection they do. */
 export function useVectorCodes(
   connection: Connection,

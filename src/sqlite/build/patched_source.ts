@@ -33,6 +33,7 @@ const C_FILES = [
   "void_calls.c",
   "quoted_strings.c",
   "local_time.c",
+  "case_sensitive_like.c",
   "footprint.c",
   "rowid_hook.c",
   "write_and_sync.c",

@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "ca026edb0003afce",
+  id: "a964db4bb06a86b9",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "ca026edb0003afce5084ce26aedf6de3f9716340a22077bbee6eae3f42f38372",
+  sha256: "a964db4bb06a86b9e97cbafb5f557db4ef6bc2f51423ab5e3c71b52ad257a791",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */
@@ -64,6 +64,8 @@ export const SQLITE_OPTIONS: readonly string[] = [
   // Temporary storage (Q14) is in memory, unless a connection asks for files, as the writer does.
   "SQLITE_TEMP_STORE=2",
   "SQLITE_MAX_WORKER_THREADS=0",
+  // As in Debian's and Ubuntu's builds. Each apply version has its own limit within this one.
+  "SQLITE_MAX_VARIABLE_NUMBER=250000",
   "SQLITE_OMIT_SHARED_CACHE",
   "SQLITE_ENABLE_COLUMN_METADATA",
   "SQLITE_ENABLE_DBSTAT_VTAB",

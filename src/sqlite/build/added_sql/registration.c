@@ -46,6 +46,7 @@ int dustAddFunctions(const char *zUnused){
     const char *z = azEnabled[i];
     sqlite3FunctionSearch(SQLITE_FUNC_HASH(z[0], sqlite3Strlen30(z)), z)->funcFlags |= DUST_FUNC_ADDED;
   }
+  dustAddLikeWithCase();
   dust_choose_vector_code(0);
   return SQLITE_OK;
 }
