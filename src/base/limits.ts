@@ -52,5 +52,12 @@ export const LARGE_BODY_CHARACTERS = 64 * 1024;
 /** The JSON result of one statement of an interactive transaction. It is built in memory. */
 export const TRANSACTION_RESULT_BYTES_MAX = 16 * 1024 * 1024;
 
+/** The same if its client fetches it in pages: a share of the node's memory, within these bounds. */
+export const PAGED_RESULT_BYTES = {
+  share: 1 / 16,
+  least: 32 * 2 ** 20,
+  most: 250 * 2 ** 20,
+} as const;
+
 /** A write that takes the writer this long is costly. Cheaper ones are never throttled (A7). */
 export const COSTLY_WRITE_MS_MIN = 10;

@@ -492,6 +492,14 @@ export function statementCountOf(payload: Uint8Array): number {
   return header.getUint32(OFFSET.statementCount, LITTLE_ENDIAN);
 }
 
+/** The `lockWaitMs` of the connection in an encoded command, if it has one. */
+export function lockWaitMsOf(payload: Uint8Array): number | undefined {
+  if (((payload[OFFSET.flags] ?? 0) & FLAG.connection) === 0) return undefined;
+  const reader = new CommandReader();
+  reader.open(payload);
+  return reader.connection?.lockWaitMs;
+}
+
 /** Sets `isScript` in the first statement of an encoded execute command, in place. */
 export function markAsScript(payload: Uint8Array): void {
   const reader = new CommandReader();

@@ -5,6 +5,8 @@
  * In an entry, little-endian:
  *
  *   u32 switches | u32 analysis limit | i64 last insert rowid | f64 changes | f64 total changes
+ *
+ * From feature level 8 on, the upper 20 bits of the switches are `lockWaitMs` plus 1, or else 0.
  */
 import { OperatingError } from "../base/errors.ts";
 import { LITTLE_ENDIAN } from "./command_format.ts";
@@ -19,6 +21,7 @@ export const SWITCH = {
   query_only: 32,
   /** Dust's own: a name in double quotes is no string, except in stored views and triggers. */
   strict_quotes: 128,
+  case_sensitive_like: 1024,
 } as const;
 
 /** Set once the client has set `foreign_keys`. Until then the cluster's default applies. */
@@ -30,7 +33,11 @@ export const FOREIGN_KEYS_CHOSEN = 64;
  */
 export const QUOTED_VALUES = 512;
 
-const SWITCHES_KNOWN = 255 | QUOTED_VALUES;
+const SWITCHES_KNOWN = 255 | QUOTED_VALUES | SWITCH.case_sensitive_like;
+const SWITCH_BITS = 12;
+
+/** The longest `lockWaitMs`. */
+export const CHOSEN_LOCK_WAIT_MS_MAX = 1_000_000;
 
 /**
  * Set once the client has turned `strict_quotes` off, which overrides `--strict-quotes`. Only streams
@@ -44,6 +51,11 @@ export interface ConnectionState {
   readonly lastInsertRowid: bigint;
   readonly changes: number;
   readonly totalChanges: number;
+  /**
+   * How long its writes wait for the write lock (F2), if the client has said so. It sends that with
+   * each request, so the text form lacks it. In an entry, only the leader that proposes it uses it.
+   */
+  readonly lockWaitMs?: number | undefined;
 }
 
 export const NEW_CONNECTION: ConnectionState = {
@@ -56,7 +68,7 @@ export const NEW_CONNECTION: ConnectionState = {
 
 export const CONNECTION_BYTES = 32;
 
-const TEXT = /^(\d{1,3})_(\d{1,9})_(-?\d{1,19})_(\d{1,15})_(\d{1,15})$/;
+const TEXT = /^(\d{1,4})_(\d{1,9})_(-?\d{1,19})_(\d{1,15})_(\d{1,15})$/;
 
 /** The form in request bodies, results and batons. */
 export function connectionText(state: ConnectionState): string {
@@ -85,7 +97,8 @@ function isInt64(value: bigint): boolean {
 }
 
 export function writeConnection(view: DataView, at: number, state: ConnectionState): void {
-  view.setUint32(at, state.switches, LITTLE_ENDIAN);
+  const wait = (state.lockWaitMs ?? -1) + 1;
+  view.setUint32(at, state.switches | wait << SWITCH_BITS, LITTLE_ENDIAN);
   view.setUint32(at + 4, state.analysisLimit, LITTLE_ENDIAN);
   view.setBigInt64(at + 8, state.lastInsertRowid, LITTLE_ENDIAN);
   view.setFloat64(at + 16, state.changes, LITTLE_ENDIAN);
@@ -94,8 +107,10 @@ export function writeConnection(view: DataView, at: number, state: ConnectionSta
 
 /** @returns undefined if it is malformed, or has a switch that only a newer build knows. */
 export function readConnection(view: DataView, at: number): ConnectionState | undefined {
+  const bits = view.getUint32(at, LITTLE_ENDIAN);
+  const wait = bits >>> SWITCH_BITS;
   const state = {
-    switches: view.getUint32(at, LITTLE_ENDIAN),
+    switches: bits % 2 ** SWITCH_BITS,
     analysisLimit: view.getUint32(at + 4, LITTLE_ENDIAN),
     lastInsertRowid: view.getBigInt64(at + 8, LITTLE_ENDIAN),
     changes: view.getFloat64(at + 16, LITTLE_ENDIAN),
@@ -103,5 +118,6 @@ export function readConnection(view: DataView, at: number): ConnectionState | un
   };
   const isValid = isKnown(state.switches) && Number.isSafeInteger(state.changes) &&
     Number.isSafeInteger(state.totalChanges);
-  return isValid ? state : undefined;
+  if (!isValid) return undefined;
+  return wait === 0 ? state : { ...state, lockWaitMs: wait - 1 };
 }

@@ -4,6 +4,7 @@ import { decodeCommand } from "./command_decoder.ts";
 import { encodeCommand } from "./command_encoder.ts";
 import { checkCommand } from "./command_reader.ts";
 import {
+  CHOSEN_LOCK_WAIT_MS_MAX,
   CONNECTION_BYTES,
   type ConnectionState,
   connectionText,
@@ -42,6 +43,13 @@ Deno.test("A connection's state is unchanged by its text and its command (F4)", 
   for (const state of STATES) {
     deepStrictEqual(parseConnection(connectionText(state)), state);
     deepStrictEqual(decodeCommand(encodeCommand(command(state))), command(state));
+  }
+});
+
+Deno.test("A command keeps a connection's wait for the lock apart from its switches (F4)", () => {
+  for (const lockWaitMs of [0, 1, CHOSEN_LOCK_WAIT_MS_MAX]) {
+    const original = command({ ...NEW_CONNECTION, switches: 1024 + 65, lockWaitMs });
+    deepStrictEqual(decodeCommand(encodeCommand(original)), original);
   }
 });
 

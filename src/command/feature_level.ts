@@ -16,7 +16,7 @@
  *   7   Dust 0.7.0: apply version 7; change events with a future time expire in the order of the
  *       log; page checksums (S7)
  *   8   Dust 0.8.0: apply version 8; leases (E3); strict quotes by default; text parameters that
- *       look like blobs
+ *       look like blobs; `case_sensitive_like`; a client's own wait for the write lock; paged results
  */
 import { FatalError } from "../base/errors.ts";
 
@@ -78,6 +78,15 @@ export const FEATURE_LEVEL_BLOCKS = 8;
 
 /** The first level at which every member keeps the promise of a lease (E3), also after a restart. */
 export const FEATURE_LEVEL_LEASES = 8;
+
+/** The first level at which a connection may have the switch `case_sensitive_like`. */
+export const FEATURE_LEVEL_LIKE = 8;
+
+/** The first level at which an entry's connection may have `lockWaitMs`. */
+export const FEATURE_LEVEL_LOCK_WAIT = 8;
+
+/** The first level at which every node relays `has_more`, without which a page looks like a whole result. */
+export const FEATURE_LEVEL_PAGES = 8;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {

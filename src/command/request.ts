@@ -84,6 +84,8 @@ export const FORMAT = {
   protobuf: 256,
   /** Values as up to apply version 7: see `ApplyRules.keepsValues`. Only the writer adds it. */
   lossy: 512,
+  /** With `records`, in a transaction: the client fetches pages, so the result may be larger. */
+  paged: 1024,
 } as const;
 
 /**
@@ -124,6 +126,8 @@ export interface TransactionRequest {
   readonly body: ParsedRequest;
   /** Describe the statement instead of running it. */
   readonly describes: boolean;
+  /** Whether the results, which are of one statement, may have a `rest`. */
+  readonly isPaged?: boolean | undefined;
   /**
    *   read     must not write, and fails if it would
    *   write    needs the write lock
@@ -140,6 +144,8 @@ export interface StreamCall extends Pick<ExecuteRequest, "database"> {
   readonly body: string;
   /** The client's `Authorization` header. */
   readonly credentials: string | undefined;
+  /** That of its pipeline. It extends the call's deadline. */
+  readonly lockWaitMs?: number | undefined;
   /** How often it has been forwarded already. */
   readonly hops: number;
   /** Aborted when the client disconnects. */

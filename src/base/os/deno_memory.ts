@@ -3,6 +3,7 @@
  * container if that is lower. Beyond it, the kernel kills the process.
  */
 import { runInBackground } from "../background.ts";
+import { PAGED_RESULT_BYTES } from "../limits.ts";
 import { openCLibrary } from "./deno_c_library.ts";
 import { readText } from "./files/deno_plain_file.ts";
 
@@ -60,6 +61,14 @@ export function keepTrimmingMemory(onBug: (error: unknown) => void): void {
 /** Returns the memory limit of this process, in bytes. */
 export function memoryBytesMax(): number {
   return Math.min(Deno.systemMemoryInfo().total, groupBytesMax(readText));
+}
+
+let pagedBytesMax: number | undefined;
+
+/** Returns the limit of a paged result. While it passes between threads, it takes several times that. */
+export function pagedResultBytesMax(): number {
+  const { least, most, share } = PAGED_RESULT_BYTES;
+  return pagedBytesMax ??= Math.min(Math.max(Math.floor(memoryBytesMax() * share), least), most);
 }
 
 /** Returns the memory from which caches take their shares. Above `memory.high`, the kernel throttles the process. */

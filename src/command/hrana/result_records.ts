@@ -31,6 +31,9 @@ export const RECORD = {
 
 export const RECORDS_FORMAT: ResultFormat = FORMAT.hrana | FORMAT.errorCodes | FORMAT.records;
 
+/** A page ends with the row that passes this length. */
+const PAGE_CHARACTERS = 2 * 1024 * 1024;
+
 /** A value in a row. It comes from this cluster, so it is not validated. */
 export type JsonValue =
   | { readonly type: "null" }
@@ -53,7 +56,7 @@ interface Description {
 export interface SqlError {
   readonly message: string;
   /** Absent if the error is not SQLite's. */
-  readonly sqlite?: { readonly code: number };
+  readonly sqlite?: { readonly code: number; readonly extended_code?: number };
 }
 
 /** The result of one statement. Columns, rows and descriptions are encoded, ready to be sent. */
@@ -74,6 +77,8 @@ export interface Results {
   readonly statements: readonly StatementResult[];
   /** Set if the request has changed it. */
   readonly connection: ConnectionState | undefined;
+  /** Set if these are a page of one statement's result, and not its last. */
+  readonly rest?: RecordPages;
 }
 
 export function newResult(columns = "[]"): StatementResult {
@@ -117,6 +122,31 @@ function omitNull(_: string, value: unknown): unknown {
 /** Decodes the complete results of a request. */
 export function decodeRecords(text: string): Results {
   return new RecordReader().read(text);
+}
+
+/** Decodes the complete result of one statement a page at a time. */
+export class RecordPages {
+  readonly #text: string;
+  readonly #reader = new RecordReader();
+  #at = 0;
+
+  constructor(text: string) {
+    this.#text = text;
+  }
+
+  /** The length of all pages, which stay in memory until the last. */
+  get characters(): number {
+    return this.#text.length;
+  }
+
+  next(): Results {
+    const from = this.#at;
+    this.#at = this.#text.indexOf("\n", from + PAGE_CHARACTERS) + 1 || this.#text.length;
+    const page = this.#reader.read(this.#text.slice(from, this.#at));
+    const [result] = page.statements;
+    if (this.#at === this.#text.length || result?.isComplete === true) return page;
+    return result === undefined ? this.next() : { ...page, rest: this };
+  }
 }
 
 /** Decodes the records of one request. */

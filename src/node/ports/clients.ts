@@ -128,6 +128,8 @@ export interface TransactionOptions extends Pick<ExecuteRequest, "database"> {
   readonly isLocalRead?: boolean;
   /** Whether the first statement opens the transaction, so that no BEGIN must be added. */
   readonly beginsItself: boolean;
+  /** @see ConnectionState.lockWaitMs */
+  readonly lockWaitMs?: number | undefined;
   /** The limit on its statements that write. */
   readonly sizeBytesMax: number;
   readonly entropy: Entropy;

@@ -40,7 +40,7 @@ import type { QueryPort } from "../ports/queries.ts";
 import { ConcurrentCommit } from "./concurrent_commit.ts";
 import type { Attempt, Contention } from "./contention.ts";
 import type { DatabaseLock } from "./database_locks.ts";
-import { formatOf, resultHash, SnapshotReads } from "./snapshot_reads.ts";
+import { formatOf, resultHash, resultsOf, SnapshotReads } from "./snapshot_reads.ts";
 import { TransactionLock } from "./transaction_lock.ts";
 import { leaderChanged } from "./write_lock.ts";
 import { sizeOf, type StepResult, WriteTransaction } from "./write_transaction.ts";
@@ -218,7 +218,7 @@ export class InteractiveTransaction implements Transaction {
 
   async #acquire(): Promise<void> {
     this.#assertLeading();
-    await this.#lock.acquire();
+    await this.#lock.acquire(this.#options.lockWaitMs);
     this.#assertAlive();
   }
 
@@ -291,8 +291,7 @@ export class InteractiveTransaction implements Transaction {
     if (this.#isConcurrent) this.#lock.releaseIfIdle(this.#patienceMs);
     else if (!writes.isCheap) this.#lock.makeExclusive();
     const failure = end && await this.#commit(end.entry, request);
-    return failure ??
-      { statements: decodeRecords(`${results.join("\n")}\n`).statements, connection };
+    return failure ?? { ...resultsOf(`${results.join("\n")}\n`, request), connection };
   }
 
   async #step(
@@ -307,7 +306,8 @@ export class InteractiveTransaction implements Transaction {
       this.#inTurn(() => writes.run(statements, { format, mayTakeRowids }));
     for (;;) {
       if (this.#isConcurrent && lock.isExclusive) {
-        await new Promise<void>((resolve, reject) => lock.defer(resolve, reject));
+        const waitMs = this.#options.lockWaitMs;
+        await new Promise<void>((resolve, reject) => lock.defer(resolve, reject, { waitMs }));
       }
       if (this.#isConcurrent) this.#assertLeading();
       const outcome = await (mayTakeRowids ? lock.share(run) : run());

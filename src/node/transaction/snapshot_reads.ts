@@ -4,8 +4,14 @@
  */
 import { assert } from "../../base/assert.ts";
 import { entryChainText, nextEntryChain } from "../../base/entry_chain.ts";
+import { TRANSACTION_RESULT_BYTES_MAX } from "../../base/limits.ts";
 import type { Statement } from "../../command/command.ts";
-import { decodeRecords, RECORDS_FORMAT, type Results } from "../../command/hrana/result_records.ts";
+import {
+  decodeRecords,
+  RecordPages,
+  RECORDS_FORMAT,
+  type Results,
+} from "../../command/hrana/result_records.ts";
 import { FORMAT, type ResultFormat, type TransactionRequest } from "../../command/request.ts";
 import type { ReadSnapshot } from "../ports/queries.ts";
 import { sizeOf } from "./write_transaction.ts";
@@ -16,7 +22,7 @@ const UTF8 = new TextEncoder();
 export class SnapshotReads {
   /** The entry as of which the snapshot was taken; undefined before the first query. */
   index: number | undefined;
-  /** Undefined if there were too many to remember. */
+  /** Undefined if there were too many to remember, or a result was too large to compare. */
   queries: { readonly statement: Statement; readonly hash: string }[] | undefined = [];
   readonly #snapshot: ReadSnapshot;
   #sizeBytes = 0;
@@ -35,14 +41,15 @@ export class SnapshotReads {
     });
     if (answer.kind === "write") return undefined;
     assert(typeof answer.results === "string", "SnapshotReads: a streamed result");
-    const results = decodeRecords(answer.results);
+    const results = resultsOf(answer.results, request);
     const [statement] = body.statements;
     if (statement === undefined || describes) return results;
     this.index ??= answer.index;
     // A pragma that has changed the connection has read nothing.
     if (results.connection !== undefined) return results;
     this.#sizeBytes += sizeOf(statement);
-    if (this.#sizeBytes > REMEMBERED_BYTES_MAX) this.queries = undefined;
+    const isTooLarge = answer.results.length > TRANSACTION_RESULT_BYTES_MAX;
+    if (isTooLarge || this.#sizeBytes > REMEMBERED_BYTES_MAX) this.queries = undefined;
     this.queries?.push({ statement, hash: resultHash(answer.results) });
     return results;
   }
@@ -57,6 +64,10 @@ export function resultHash(records: string): string {
   return entryChainText(nextEntryChain({ high: 0, low: 0 }, { index: 0, term: 0, payload }));
 }
 
-export function formatOf({ describes }: TransactionRequest): ResultFormat {
-  return RECORDS_FORMAT | (describes ? FORMAT.description : 0);
+export function formatOf({ describes, isPaged }: TransactionRequest): ResultFormat {
+  return RECORDS_FORMAT | (describes ? FORMAT.description : 0) | (isPaged ? FORMAT.paged : 0);
+}
+
+export function resultsOf(records: string, { isPaged }: TransactionRequest): Results {
+  return isPaged ? new RecordPages(records).next() : decodeRecords(records);
 }

@@ -120,13 +120,13 @@ export class StreamHost {
     call: StreamCall,
     onAttempt: (leader: number) => void,
   ): Promise<string | undefined> {
-    const options = { timeoutMs: this.#callMsMax, onAttempt };
+    const options = { timeoutMs: this.#callMsMax(call), onAttempt };
     const response = await this.#forwarding.streamToLeader(call, options);
     return response && await textOf(response);
   }
 
   async callNode(id: number, call: StreamCall): Promise<string> {
-    return await textOf(await this.#forwarding.stream(nodeId(id), call, this.#callMsMax));
+    return await textOf(await this.#forwarding.stream(nodeId(id), call, this.#callMsMax(call)));
   }
 
   async revoke(id: number, call: StreamCall): Promise<boolean> {
@@ -161,8 +161,8 @@ export class StreamHost {
   }
 
   /** A call may wait for the lock, run for the time limit of a write, and commit within another. */
-  get #callMsMax(): number {
-    return LOCK_WAIT_MS_MAX + 2 * this.#options.opened().writes.maxWriteMs;
+  #callMsMax({ lockWaitMs = LOCK_WAIT_MS_MAX }: StreamCall): number {
+    return lockWaitMs + 2 * this.#options.opened().writes.maxWriteMs;
   }
 }
 

@@ -36,11 +36,11 @@ export class TransactionLock {
   }
 
   /** Does nothing if it has the lock. @throws as `LockTicket.granted`. */
-  async acquire(): Promise<void> {
+  async acquire(waitMs: number | undefined): Promise<void> {
     if (this.#ticket !== undefined) return;
     const { transactionCounts } = this.#writes;
     const startedMs = this.#clock.monotonicMs();
-    this.#ticket = this.#lock.acquire(() => this.#abort(leaderChanged()));
+    this.#ticket = this.#lock.acquire(() => this.#abort(leaderChanged()), waitMs);
     try {
       await this.#ticket.granted;
     } finally {

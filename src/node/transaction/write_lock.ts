@@ -14,8 +14,8 @@ import { ReasonError } from "../../base/error_reasons.ts";
 import { notLeader, OperatingError } from "../../base/errors.ts";
 
 /**
- * How long a write or a transaction waits for the lock. It is less than the default
- * timeout of a forwarded write, so that its client learns that the write had no effect.
+ * How long a write or a transaction waits for the lock, unless its client has chosen a time. It is less
+ * than the default timeout of a forwarded write, so that its client learns that the write had no effect.
  */
 export const LOCK_WAIT_MS_MAX = 25_000;
 
@@ -40,6 +40,12 @@ export interface WriteLockOptions {
   readonly isStalled: () => boolean;
   /** Called before it stops being idle. It needs `poll` and `tick` from then on. */
   readonly onUse?: () => void;
+}
+
+interface DeferOptions {
+  /** @see WaitingWrite.isBackground */
+  readonly isBackground?: boolean;
+  readonly waitMs?: number | undefined;
 }
 
 interface Waiter {
@@ -113,10 +119,10 @@ export class WriteLock {
   }
 
   /** `onLost` is called if this node stops leading after the lock was granted. */
-  acquire(onLost: () => void): LockTicket {
+  acquire(onLost: () => void, waitMs = LOCK_WAIT_MS_MAX): LockTicket {
     this.#options.onUse?.();
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const contender = { untilMs: this.#untilMs, proceed: resolve, reject, onLost };
+    const contender = { untilMs: this.#clockMs + waitMs, proceed: resolve, reject, onLost };
     this.#line.push(contender);
     this.poll();
     return {
@@ -151,9 +157,9 @@ export class WriteLock {
   defer(
     propose: () => void,
     reject: (error: OperatingError) => void,
-    { isBackground = false } = {},
+    { isBackground = false, waitMs = LOCK_WAIT_MS_MAX }: DeferOptions = {},
   ): void {
-    this.#writes.push({ untilMs: this.#untilMs, proceed: propose, reject, isBackground });
+    this.#writes.push({ untilMs: this.#clockMs + waitMs, proceed: propose, reject, isBackground });
   }
 
   /** Call when the role has changed or entries were applied. */
@@ -177,8 +183,8 @@ export class WriteLock {
     if (this.isClosed && !this.#options.isStalled()) this.#clockMs += nowMs - this.#tickMs;
     this.#tickMs = nowMs;
     this.poll();
-    this.#expire(this.#writes, 0);
-    this.#expire(this.#line, this.#isGranted ? 1 : 0);
+    this.#writes = this.#expire(this.#writes, 0);
+    this.#line = this.#expire(this.#line, this.#isGranted ? 1 : 0);
     this.poll();
     if (this.#options.isDrained()) this.#lastWrite = undefined;
   }
@@ -187,16 +193,13 @@ export class WriteLock {
     return this.#writes.length > 0 && (this.#isWritesTurn || !this.isClosed);
   }
 
-  get #untilMs(): number {
-    return this.#clockMs + LOCK_WAIT_MS_MAX;
-  }
-
-  #expire(waiters: Waiter[], from: number): void {
-    let end = from;
-    while ((waiters[end]?.untilMs ?? Infinity) <= this.#clockMs) end++;
-    for (const { reject } of waiters.splice(from, end - from)) {
-      reject(new ReasonError("locked"));
-    }
+  /** Rejects the waiters from index `from` on whose time is up. @returns the others. */
+  #expire<Kind extends Waiter>(waiters: readonly Kind[], from: number): Kind[] {
+    return waiters.filter(({ untilMs, reject }, at) => {
+      const isExpired = at >= from && untilMs <= this.#clockMs;
+      if (isExpired) reject(new ReasonError("locked"));
+      return !isExpired;
+    });
   }
 
   #release(contender: Contender): void {

@@ -9,7 +9,7 @@ import { LARGE_ENTRY_BYTES } from "../../base/limits.ts";
 import type { Command } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { changesCatalog, KIND, kindByteOf } from "../../command/command_format.ts";
-import { CommandReader } from "../../command/command_reader.ts";
+import { CommandReader, lockWaitMsOf } from "../../command/command_reader.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { Clock } from "../../base/os/clock.ts";
@@ -211,7 +211,7 @@ export class WriteGate implements Writes {
       if (!this.#options.health.mayLead) throw notLeader();
       const { lock } = this.locks.of(databaseOf(payload));
       const mustWait = lock.isClosed && kindByteOf(payload) !== KIND.createDatabase;
-      return await (mustWait ? defer(lock, propose) : propose());
+      return await (mustWait ? defer(lock, payload, propose) : propose());
     }
     let outcome: Promise<WriteOutcome>;
     try {
@@ -331,12 +331,12 @@ export class WriteGate implements Writes {
     const { lock } = this.locks.of(databaseOf(proposal.payload));
     if (!lock.holdsWrites) return this.#proposePlain(proposal, waitMs);
     const kind = kindByteOf(proposal.payload);
-    // A session may be for the write of another database.
-    if (changesCatalog(kind) || kind === KIND.openSession && this.#options.named.hasCatalog) {
-      return this.#propose(proposal, waitMs);
-    }
-    const isBackground = kind !== KIND.execute && kind !== KIND.openSession;
-    return defer(lock, () => this.#proposePlain(proposal, waitMs), { isBackground });
+    // A session may be for the write of another database, or for one that must not wait as long.
+    if (changesCatalog(kind) || kind === KIND.openSession) return this.#propose(proposal, waitMs);
+    const isBackground = kind !== KIND.execute;
+    return defer(lock, proposal.payload, () => this.#proposePlain(proposal, waitMs), {
+      isBackground,
+    });
   }
 
   #proposePlain(
@@ -441,9 +441,11 @@ export class WriteGate implements Writes {
 
 function defer(
   lock: WriteLock,
+  payload: Uint8Array,
   propose: () => Promise<WriteOutcome>,
-  options?: { readonly isBackground: boolean },
+  { isBackground = false } = {},
 ): Promise<WriteOutcome> {
+  const options = { isBackground, waitMs: lockWaitMsOf(payload) };
   return new Promise((resolve, reject) => lock.defer(() => resolve(propose()), reject, options));
 }
 

@@ -66,6 +66,12 @@ export interface ApplyRules {
   readonly refusesIgnoredPragmas?: true;
   /** Whether results have the stored value where rqlite's conversion would lose it. */
   readonly keepsValues?: true;
+  /** Whether `PRAGMA case_sensitive_like` can be turned on. */
+  readonly hasCaseSensitiveLike?: true;
+  /** Whether the error of a denied pragma names it. */
+  readonly namesDeniedPragmas?: true;
+  /** Replaces `SQL_LIMITS.parameterCount`. */
+  readonly parameterCount?: number;
   /**
    * `timeoutMs` is the client's `db_timeout`, 0 for none. `softLimitSteps` is the replicated
    * setting of that name, which only tests set below `DECISION_STEPS`.
@@ -161,6 +167,9 @@ const VERSION_8: ApplyRules = {
   refusesIgnoredPragmas: true,
   keepsValues: true,
   marksReshapes: true,
+  hasCaseSensitiveLike: true,
+  namesDeniedPragmas: true,
+  parameterCount: 250_000,
 };
 
 const RULES: readonly ApplyRules[] = [

@@ -52,7 +52,7 @@ const DIGESTS = [
   "b9d65eae51c0",
   "a4a6b4ae6532",
   "9b05c03c9755",
-  "4c8a8b54682c",
+  "8920625137be",
 ];
 
 /** The digest that Dust 0.1.0 puts into its build fingerprint, and its limits that are gone. */

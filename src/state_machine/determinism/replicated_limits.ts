@@ -2,8 +2,7 @@
  * Limits that affect the result of an entry: a statement must fail on every node or on none.
  *
  * They are constants, never flags. Configurable values belong in the replicated settings
- * (system_tables/state_record.ts). All apply versions share them; apply_rules.ts says how to change
- * one.
+ * (system_tables/state_record.ts). All apply versions share them, unless apply_rules.ts replaces one.
  */
 
 /** The default of the replicated setting `soft_limit_steps`; see apply_rules.ts. */

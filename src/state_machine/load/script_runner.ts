@@ -34,12 +34,7 @@ import {
 } from "../determinism/replicated_limits.ts";
 import { WRITER_SLOT_BYTES, WRITER_SLOTS } from "../limits.ts";
 import { errorResult, executeResult } from "../results/result_encoder.ts";
-import {
-  ConnectionSettings,
-  defaultKeysRefusal,
-  isSetting,
-  isTrue,
-} from "../sql/connection_settings.ts";
+import { ConnectionSettings, defaultKeysRefusal, isTrue } from "../sql/connection_settings.ts";
 import { installLocalFunctions } from "../sql/local_functions.ts";
 import { ScriptKeys } from "../sql/script_keys.ts";
 import type { Pragma } from "../sql/sql_authorizer.ts";
@@ -225,7 +220,7 @@ class ScriptRunner {
       this.#settings.deferForeignKeys(value);
       return true;
     }
-    if (!isSetting(pragma)) return this.#setWritableSchema();
+    if (!this.#settings.isSetting(pragma)) return this.#setWritableSchema();
     this.#settings.set(pragma, { isInTransaction: this.#user.isOpen });
     this.#settings.applyForeignKeys(this.#record);
     return true;

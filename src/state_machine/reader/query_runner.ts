@@ -45,7 +45,6 @@ import {
 import {
   ConnectionSettings,
   type ForeignKeyDefaults,
-  isSetting,
   substituteOf,
 } from "../sql/connection_settings.ts";
 import { bindValues, type ValueList } from "../sql/parameters.ts";
@@ -455,7 +454,7 @@ export class QueryRunner {
     // All statements of a read see one snapshot anyway.
     if (info.control !== undefined) return this.#json.raw(emptyResult(run.format));
     this.#settings.checkCounters(info);
-    if (info.pragma !== undefined && isSetting(info.pragma) && this.#isLastString) {
+    if (info.pragma !== undefined && this.#settings.isSetting(info.pragma) && this.#isLastString) {
       this.#settings.assertUseful(info.pragma, () => this.#foreignKeyDefaults());
     }
     this.#maybeSet(info);
@@ -518,7 +517,7 @@ export class QueryRunner {
   }
 
   #maybeSet({ pragma }: StatementInfo): void {
-    if (pragma === undefined || !isSetting(pragma)) return;
+    if (pragma === undefined || !this.#settings.isSetting(pragma)) return;
     uninterrupted(() => this.#settings.set(pragma, { isInTransaction: this.#isTransaction }));
   }
 

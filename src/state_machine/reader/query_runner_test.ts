@@ -223,7 +223,7 @@ Deno.test("Reads may see node-local information but cannot leave connection stat
   match(test.sql("EXPLAIN INSERT INTO foo VALUES(1, 2)"), /"columns":\["addr","opcode"/);
   for (
     const sql of [
-      "PRAGMA case_sensitive_like=1",
+      "PRAGMA reverse_unordered_selects=1",
       "PRAGMA writable_schema=1",
       "SELECT load_extension('x')",
     ]

@@ -10,7 +10,6 @@
 import { AssertionError } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
-import { TRANSACTION_RESULT_BYTES_MAX } from "../../base/limits.ts";
 import { packError } from "../../base/packed_error.ts";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
@@ -40,6 +39,7 @@ import {
   STREAM_STALL_MS_MAX,
 } from "../limits.ts";
 import { JsonWriter } from "../results/json_writer.ts";
+import { excessMessage } from "../results/transaction_result.ts";
 import { asFatal, readFailure } from "../failures/thread_errors.ts";
 import { IdleReaders, type Reader } from "./idle_readers.ts";
 import { type QueryHost, QueryRunner, QueryStopped } from "./query_runner.ts";
@@ -114,6 +114,7 @@ const idle = new IdleReaders();
 let cacheTimer: ReturnType<typeof setTimeout> | undefined;
 let ticket = 0;
 let snapshot = 0;
+let format = 0;
 let file: DatabaseFile | undefined;
 /** That of the current query. */
 let current: Reader | undefined;
@@ -127,11 +128,8 @@ let filters: typeof import("../../command/table_filter.ts") | undefined;
 const host: QueryHost = {
   onChunk(): void {
     if (isStreamed()) return sendPiece({ isLast: false });
-    if (json.size <= TRANSACTION_RESULT_BYTES_MAX) return;
-    throw new OperatingError(
-      "too_large",
-      `The response exceeds ${TRANSACTION_RESULT_BYTES_MAX} bytes`,
-    );
+    const message = excessMessage(json, format);
+    if (message !== undefined) throw new OperatingError("too_large", message);
   },
   get sentCount(): number {
     return sentCount;
@@ -291,6 +289,7 @@ function run(list: readonly QueryFields[number][]): void {
     file = named;
     ticket = number;
     snapshot = within;
+    format = flags >> FORMAT_SHIFT;
     sentCount = 0;
     json.clear();
     Atomics.store(cells, CELL.credits, STREAM_CHUNKS_IN_FLIGHT_MAX);
@@ -341,7 +340,7 @@ function handleQuery(query: {
   // long entry. A snapshot has passed the gate before, and may be what keeps it closed.
   if (snapshot === 0) gate.pass(Math.max(startedMs + READ_GATE_MS_MAX - performance.now(), 0));
   Atomics.store(cells, CELL.current, ticket);
-  runner.run(parsed, { format: flags >> FORMAT_SHIFT, isTransaction: transaction });
+  runner.run(parsed, { format, isTransaction: transaction });
   if (snapshot === 0) runner.countRun(body, isUnified);
   if (runner.firstError !== undefined) {
     main.notify("onError", { ticket, message: runner.firstError });

@@ -14,7 +14,13 @@ import {
   SWITCH,
 } from "../../command/connection_state.ts";
 import { createFunction } from "../../sqlite/hooks/functions.ts";
-import { type QuoteRule, setQuoteRule, setSwitches, setZone } from "../../sqlite/settings.ts";
+import {
+  type QuoteRule,
+  setCaseSensitiveLike,
+  setQuoteRule,
+  setSwitches,
+  setZone,
+} from "../../sqlite/settings.ts";
 import { RequestRowid } from "./request_rowid.ts";
 import type { Pragma } from "./sql_authorizer.ts";
 import { DEFAULT_KEYS_PRAGMA } from "./sql_policy.ts";
@@ -28,8 +34,11 @@ const FLAG_PRAGMAS = [
   "ignore_check_constraints",
 ] as const;
 
-/** Their bits. */
-const COMPILED = FLAG_PRAGMAS.reduce<number>((all, name) => all | SWITCH[name], 0);
+/** The bits that change how a statement is compiled. */
+const COMPILED = FLAG_PRAGMAS.reduce<number>(
+  (all, name) => all | SWITCH[name],
+  SWITCH.case_sensitive_like,
+);
 
 const QUOTES = SWITCH.strict_quotes | QUOTED_VALUES;
 
@@ -211,12 +220,24 @@ export class ConnectionSettings {
     );
   }
 
+  /** Whether the pragma changes a setting of the connection. */
+  isSetting({ name, value }: Pragma): boolean {
+    if (value === undefined) return false;
+    if (name === "case_sensitive_like") return this.#session.rules.hasCaseSensitiveLike === true;
+    return isSwitch(name) || name === "analysis_limit" && /^\d{1,9}$/.test(value);
+  }
+
   /** Sets a pragma for which `isSetting` holds. For foreign keys, call `applyForeignKeys` next. */
   set({ name, value = "" }: Pragma, { isInTransaction }: { isInTransaction: boolean }): void {
     // In a transaction, SQLite resets the first of these at the end, and ignores the second. A
     // request may be a transaction as a whole, so it could not send the pragma before that.
     if (name === "defer_foreign_keys" && (isInTransaction || !this.hasConnection)) return;
     if (name === "foreign_keys" && isInTransaction && this.hasConnection) return;
+    if (
+      name === "case_sensitive_like" && isTrue(value) && !this.#session.connection.library.isPinned
+    ) {
+      throw new StatementError("PRAGMA case_sensitive_like needs Dust's own build of SQLite");
+    }
     if (name === "strict_quotes") {
       this.#switches &= ~QUOTED_VALUES;
       if (value.toLowerCase() === "columns") this.#switches |= QUOTED_VALUES;
@@ -282,6 +303,10 @@ export class ConnectionSettings {
     const session = this.#session;
     this.#isApplying = true;
     if (pragmas.length > 0) session.trusted(() => session.connection.exec(pragmas.join("")));
+    if ((changed & SWITCH.case_sensitive_like) !== 0) {
+      const isOn = (switches & SWITCH.case_sensitive_like) !== 0;
+      setCaseSensitiveLike(session.connection, { isOn });
+    }
     setQuoteRule(session.connection, quoteRule);
     this.#quoteRule = quoteRule;
     applied.switches = switches;
@@ -311,12 +336,6 @@ export function defaultKeysRefusal(): StatementError {
   return new StatementError(
     `PRAGMA ${DEFAULT_KEYS_PRAGMA} takes ON or OFF, and cannot be part of a transaction or a load`,
   );
-}
-
-/** Whether the pragma changes a setting of the connection. */
-export function isSetting({ name, value }: Pragma): boolean {
-  if (value === undefined) return false;
-  return isSwitch(name) || name === "analysis_limit" && /^\d{1,9}$/.test(value);
 }
 
 function isSwitch(name: string): name is keyof typeof SWITCH {

@@ -133,14 +133,19 @@ Deno.test("A pragma may ask for the state that holds anyway, but not for another
   const accepted = `encoding='UTF-8' auto_vacuum=NONE synchronous=NORMAL wal_autocheckpoint=100
     wal_checkpoint(TRUNCATE) case_sensitive_like=OFF trusted_schema=OFF writable_schema=0
     short_column_names=ON reverse_unordered_selects=false`.split(/\s+/);
-  const denied = `encoding='UTF-16' auto_vacuum=FULL case_sensitive_like=ON trusted_schema=ON
+  const denied = `encoding='UTF-16' auto_vacuum=FULL trusted_schema=ON
     writable_schema=1 short_column_names=OFF reverse_unordered_selects=1`.split(/\s+/);
   for (const hasConnection of [false, true]) {
     using database = open({ hasConnection });
     for (const side of ["read", "write"] as const) {
       const run = (pragma: string): Outcome[] => database[side]([`PRAGMA ${pragma}`]);
       for (const pragma of accepted) deepStrictEqual(run(pragma), [[]], pragma);
-      for (const pragma of denied) deepStrictEqual(run(pragma), ["not authorized"], pragma);
+      for (const pragma of denied) {
+        match(
+          String(run(pragma)),
+          new RegExp(`^not authorized: .* PRAGMA ${pragma.split("=")[0]}$`),
+        );
+      }
       for (const mode of ["WAL", "DELETE"]) {
         deepStrictEqual(run(`journal_mode=${mode}`), [[["wal"]]]);
       }

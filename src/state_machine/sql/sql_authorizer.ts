@@ -113,6 +113,8 @@ export class SqlAuthorizer {
   /** Set if the statement compiled last is of this kind. Cleared by the caller. */
   control: Control | undefined;
   pragma: Pragma | undefined;
+  /** The name of the pragma that was denied last. Cleared by the caller. */
+  deniedPragma: string | undefined;
   readonly #isWriter: boolean;
   /**
    * The rule for functions and modules that the policy does not list. In the pinned build they come
@@ -136,9 +138,11 @@ export class SqlAuthorizer {
     this.isPastExistenceCheck ||= request.database !== "main" ||
       !BEFORE_EXISTENCE_CHECK.has(action);
     const isRead = action === Action.READ || action === Action.SELECT || action === Action.FUNCTION;
-    return !isRead && request.database === "temp"
+    const decision = !isRead && request.database === "temp"
       ? this.#temporary(request)
       : this.#byAction(request);
+    if (decision === "deny" && action === Action.PRAGMA) this.deniedPragma = request.first;
+    return decision;
   }
 
   #byAction(request: AuthorizationRequest): Authorization {

@@ -174,10 +174,11 @@ const PRAGMA_RULES_5: ReadonlyMap<string, PragmaRules> = new Map<string, PragmaR
   words("defer_foreign_keys", { write: "ignore", read: "ignore" } as const),
 );
 
-/** These would promise what Dust does not do. */
+/** The first two would promise what Dust does not do. */
 const PRAGMA_RULES_8: ReadonlyMap<string, PragmaRules> = new Map<string, PragmaRules>([
   ...words("secure_delete", { write: "same", read: "same" } as const),
   ...words(SIZE_PRAGMAS, { write: "refuse", read: "get" } as const),
+  ...words("case_sensitive_like", { write: "ignore", read: "ignore" } as const),
 ]);
 
 /** For the rule `same`. A pragma that is not listed is off. */

@@ -14,13 +14,19 @@ import { shapeOf, UNCOUNTED } from "../../base/sql_text/shape.ts";
 import { firstKeyword, isBlank } from "../../base/sql_text/statements.ts";
 import type { Connection, Prepared } from "../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
-import { showAddedSql, showLaterFunctions, useVectorCodes } from "../../sqlite/settings.ts";
+import {
+  setLimits,
+  showAddedSql,
+  showLaterFunctions,
+  useVectorCodes,
+} from "../../sqlite/settings.ts";
 import { SqlText } from "../../sqlite/sql_text.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { StatementCache } from "../../sqlite/statement_cache.ts";
 import type { BindValue, ReadValue } from "../../sqlite/values.ts";
 import { hashShape, type Shape } from "../../base/telemetry/statement_costs.ts";
 import { type ApplyRules, applyRulesOf } from "../determinism/apply_rules.ts";
+import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
 import { STATEMENTS_CACHED_MAX } from "../limits.ts";
 import { type AlterColumn, parseAlterColumn } from "./alter_column_syntax.ts";
 import {
@@ -185,6 +191,7 @@ export class SqlSession {
     this.cache = new StatementCache(connection, statementsCachedMax);
     this.authorizer = new SqlAuthorizer(connection, options);
     this.#views = new ViewCache(connection, () => this.reloadSchema());
+    this.#limitParameters();
   }
 
   get rules(): ApplyRules {
@@ -201,6 +208,12 @@ export class SqlSession {
     showLaterFunctions(this.connection, { isShown: hasLaterFunctions });
     showAddedSql(this.connection, { isShown: hasAddedSql });
     useVectorCodes(this.connection, { isUsed: hasVectorCodes });
+    this.#limitParameters();
+  }
+
+  #limitParameters(): void {
+    const { parameterCount = SQL_LIMITS.parameterCount } = this.rules;
+    setLimits(this.connection, { parameterCount });
   }
 
   /** Compiles a statement that Dust runs in place of a client's. The caller must finalize it. */
@@ -358,6 +371,7 @@ export class SqlSession {
     let keyword: string | undefined;
     authorizer.control = undefined;
     authorizer.pragma = undefined;
+    authorizer.deniedPragma = undefined;
     authorizer.touchesStatistics = false;
     authorizer.isPastExistenceCheck = false;
     authorizer.createsTemporary = false;
@@ -373,8 +387,9 @@ export class SqlSession {
       return compile();
     } catch (error) {
       if (!HARMLESS.has(authorizer.keyword())) this.schemaTouched = true;
-      if (isDenied(error) && rules.refusesIgnoredPragmas && this.#pragmaName === "secure_delete") {
-        throw new StatementError(SECURE_DELETE_MESSAGE, { cause: error });
+      const { deniedPragma } = this.authorizer;
+      if (rules.namesDeniedPragmas && isDenied(error) && deniedPragma !== undefined) {
+        throw pragmaRefusal(deniedPragma.toLowerCase(), error);
       }
       // SQL that contains NUL is an ordinary statement error.
       const isRefused = isCode(error, "bad_request");
@@ -418,6 +433,12 @@ export class SqlSession {
     infoOf.set(statement, info);
     return info;
   }
+}
+
+function pragmaRefusal(name: string, cause: unknown): StatementError {
+  if (name === "secure_delete") return new StatementError(SECURE_DELETE_MESSAGE, { cause });
+  const message = `not authorized: Dust does not support this use of PRAGMA ${name}`;
+  return new StatementError(message, { cause, code: ResultCode.AUTH });
 }
 
 function isDenied(error: unknown): boolean {

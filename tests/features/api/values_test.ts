@@ -190,7 +190,7 @@ Deno.test("32,000 parameters and named parameters are bound correctly; one more 
     [`SELECT count(*) FROM p WHERE x IN (${values.map(() => "?").join()})`, ...values],
   ]);
   ok(text.includes('"values":[[34000,34000]]') && text.includes('"values":[[34000]]'), text);
-  const zeros = Array(32_767).fill(0);
+  const zeros = Array(250_001).fill(0);
   for (const path of ["/db/query", "/db/execute"]) {
     const sql = `SELECT 1 WHERE 0 IN (${zeros.map(() => "?").join()})`;
     const tooMany = await post(node.url, path, JSON.stringify([[sql, ...zeros]]));

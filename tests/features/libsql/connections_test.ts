@@ -91,7 +91,7 @@ Deno.test("the pragmas that applications send succeed, and those that change res
     await rqliteWrite(node.url, "PRAGMA encoding='UTF-8'", "PRAGMA auto_vacuum=NONE"),
     /^(?!.*error)/,
   );
-  for (const pragma of ["encoding='UTF-16'", "case_sensitive_like=ON"]) {
+  for (const pragma of ["encoding='UTF-16'", "writable_schema=ON"]) {
     await rejects(client.execute(`PRAGMA ${pragma}`), { code: "SQLITE_AUTH" }, pragma);
   }
 

@@ -10,6 +10,8 @@ import type { SqlError } from "../../../command/hrana/result_records.ts";
 export interface HranaError {
   readonly message: string;
   readonly code: string;
+  /** Dust's own: SQLite's extended result code, where it says more than `code`. */
+  readonly extended_code?: number;
 }
 
 /** An error that ends the stream, and that the client gets in place of any results. */
@@ -169,7 +171,9 @@ export function statementError(
     return { message: `SQL input error: ${message}`, code: "SQL_INPUT_ERROR" };
   }
   const code = NAMES.get(sqlite.code) ?? "SQLITE_UNKNOWN";
-  return { message: `SQLite error: ${message}`, code };
+  const error = { message: `SQLite error: ${message}`, code };
+  const { extended_code = sqlite.code } = sqlite;
+  return extended_code === sqlite.code ? error : { ...error, extended_code };
 }
 
 /** `parameter` is its name, or its number from 1. */

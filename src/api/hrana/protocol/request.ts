@@ -6,6 +6,7 @@
 import { OperatingError } from "../../../base/errors.ts";
 import { utf8Length } from "../../../base/text_encoding.ts";
 import { type Eventual, whenKnown } from "../../../base/when_known.ts";
+import { CHOSEN_LOCK_WAIT_MS_MAX } from "../../../command/connection_state.ts";
 import { joinInSlices, mapInSlices } from "../../../base/os/deno_time_slices.ts";
 import { assertShape } from "./json_shape.ts";
 import { parseInSlices, PIECE_CHARACTERS } from "../../../base/os/deno_large_json.ts";
@@ -16,6 +17,8 @@ const ITEMS_MAX = 100_000;
 /** Maximum nesting depth of conditions. */
 const CONDITION_DEPTH_MAX = 100;
 
+const TRANSACTION_ID = /^[0-9a-f]{32}$/;
+
 const TOO_DEEP = "The request is nested too deeply";
 
 /** A statement's SQL and its unvalidated arguments. */
@@ -25,6 +28,8 @@ export interface Stmt {
   readonly named_args?: unknown;
   /** If false, the result has no rows. */
   readonly want_rows?: false | undefined;
+  /** Dust's own: in a transaction, a large result may end with `has_more`, and go on at `next_page`. */
+  readonly paged?: true | undefined;
 }
 
 /** The condition under which a batch step runs. */
@@ -47,7 +52,7 @@ export type StreamRequest =
   | { readonly type: "sequence" | "describe"; readonly sql: string }
   | { readonly type: "store_sql"; readonly sqlId: number; readonly sql: string }
   | { readonly type: "close_sql"; readonly sqlId: number }
-  | { readonly type: "get_autocommit" | "close" };
+  | { readonly type: "get_autocommit" | "next_page" | "close" };
 
 /** Requests for one stream. */
 export interface Pipeline {
@@ -62,6 +67,12 @@ export interface Pipeline {
   readonly source?: string | undefined;
   /** Set by a node that moves a stream with a lost transaction to the leader. */
   readonly lost?: LostTransaction | undefined;
+  /** Dust's own `lock_timeout_ms`. @see ConnectionState.lockWaitMs */
+  readonly lockWaitMs?: number | undefined;
+  /** Dust's own `transaction_id` (routing/transaction_ids.ts). */
+  readonly transactionId?: string | undefined;
+  /** Dust's own: the pipeline only rolls back the transaction with that id. */
+  readonly abandons?: boolean;
 }
 
 /** A transaction that is rolled back, but that its client has not ended (stream/lost_transaction.ts). */
@@ -136,6 +147,7 @@ export async function relayedText(
     before_hrana3: isBeforeHrana3,
     linearizable: isLinearizable || undefined,
     lost_transaction: pipeline.lost,
+    lock_timeout_ms: pipeline.lockWaitMs,
   });
   return `${(await pipelineText(pipeline)).trimEnd().slice(0, -1)},${members.slice(1)}`;
 }
@@ -189,8 +201,22 @@ export async function readPipeline(
     lost: body.lost_transaction
       ? { savepoint: typeof savepoint === "string" ? savepoint : undefined }
       : undefined,
+    lockWaitMs: readLockWaitMs(body),
+    transactionId: readTransactionId(body),
+    abandons: body.abandons === true,
     source: revokes ? undefined : text,
   };
+}
+
+function readLockWaitMs(body: Unchecked): number | undefined {
+  if ((body.lock_timeout_ms ?? null) === null) return undefined;
+  return Math.min(Math.max(integerOf(body, "lock_timeout_ms"), 0), CHOSEN_LOCK_WAIT_MS_MAX);
+}
+
+function readTransactionId({ transaction_id: id = null }: Unchecked): string | undefined {
+  if (id === null) return undefined;
+  if (typeof id === "string" && TRANSACTION_ID.test(id)) return id;
+  throw protocolError("transaction_id must have 32 hexadecimal digits");
 }
 
 /** @throws {OperatingError} `bad_request` */
@@ -220,6 +246,7 @@ export function readRequest(value: unknown, texts: StoredTexts): Eventual<Stream
     case "close_sql":
       return { type, sqlId: integerOf(request, "sql_id") };
     case "get_autocommit":
+    case "next_page":
     case "close":
       return { type };
     default:
@@ -240,7 +267,8 @@ export function readStmt(value: unknown, texts: StoredTexts): Stmt {
   const stmt: Unchecked = Object(value);
   const { args, named_args } = stmt;
   const want_rows = stmt.want_rows === false ? false : undefined;
-  return { sql: sqlOf(stmt, texts), args, named_args, want_rows };
+  const read = { sql: sqlOf(stmt, texts), args, named_args, want_rows } as const;
+  return stmt.paged === true ? { ...read, paged: true } : read;
 }
 
 function readCondition(value: unknown, depth: number): Condition {

@@ -13,6 +13,8 @@ export interface Success {
   readonly rowid: string | undefined;
   readonly readCount: number;
   readonly durationMs: number;
+  /** @see Stmt.paged */
+  readonly hasMore?: true | undefined;
 }
 
 export interface Failure {
@@ -122,10 +124,11 @@ export function entryJson(entry: CursorEntry): string {
 }
 
 function successJson(result: Success): string {
-  const { columns, rows } = result;
+  const { columns, rows, hasMore } = result;
+  const more = hasMore ? ',"has_more":true' : "";
   return `{"cols":${columns},"rows":[${rows.join()}],${changeMembers(result)},${
     costMembers(result)
-  }}`;
+  }${more}}`;
 }
 
 function changeMembers({ changeCount, rowid }: Pick<Success, "changeCount" | "rowid">): string {

@@ -32,7 +32,7 @@ const RANDOM_BYTES = 16;
 const EMPTY = /^empty-[0-9a-f]{32}$/;
 const STATE = /^(state-([-\d_]+)-[0-9a-f]{32})-([0-9a-f]+)$/;
 const HELD = /^(held|open)-([1-9]\d{0,14})-[0-9a-f]{32}$/;
-const IN_TRANSACTION = /^(.*-([0-3]..)(.{4}).{20})(.{5})$/;
+const IN_TRANSACTION = /^(.*-([0-7]..)(.{4}).{20})(.{5})$/;
 const UTF8 = new TextEncoder();
 
 export type Baton =
@@ -53,6 +53,10 @@ export function statelessBaton(state: ConnectionState, cluster: Cluster, entropy
 
 export function heldBaton(kind: "held" | "open", nodeId: number, entropy: Entropy): string {
   return `${kind}-${nodeId}-${random(entropy)}`;
+}
+
+export function isHeldBaton(text: string): boolean {
+  return HELD.test(text);
 }
 
 /** Tells the batons of this process from those that the node gave out before a restart. */

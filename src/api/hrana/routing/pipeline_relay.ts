@@ -157,7 +157,8 @@ export class PipelineRelay {
     const body = await relayedText(pipeline, { isBeforeHrana3, isLinearizable });
     const abort = new AbortController();
     caller.begin(() => abort.abort());
-    return { body, credentials, database: database?.id, hops: hops + 1, signal: abort.signal };
+    const [{ signal }, { lockWaitMs }] = [abort, pipeline];
+    return { body, credentials, database: database?.id, hops: hops + 1, signal, lockWaitMs };
   }
 }
 

@@ -51,6 +51,7 @@ import { HranaStream } from "../stream/stream.ts";
 import { encodeRelayed } from "./relayed_response.ts";
 import { onlyRollsBack, rollsBackFirst } from "./retry_safety.ts";
 import { StreamRegistry } from "./stream_registry.ts";
+import { TransactionIds } from "./transaction_ids.ts";
 
 export interface PipelinesOptions extends ConnectionOptions {
   readonly host: StreamsPort;
@@ -75,6 +76,7 @@ export class Pipelines {
   readonly #registry: StreamRegistry;
   readonly #relay: PipelineRelay;
   readonly #runId: string;
+  readonly #ids = new TransactionIds((pipeline, caller) => this.#run(pipeline, caller, undefined));
   /** While a stopping leader hands over, new transactions wait for this. */
   #handover: Promise<unknown> | undefined;
 
@@ -93,7 +95,7 @@ export class Pipelines {
    * which Hrana has a form.
    */
   run(pipeline: Pipeline, caller: Caller): Promise<PipelineResponse> {
-    if (!beginsAndCloses(pipeline)) return this.#run(pipeline, caller, undefined);
+    if (!beginsAndCloses(pipeline)) return this.#ids.run(pipeline, caller);
     const between = readRequests(pipeline).slice(2)
       .map(() => ({ kind: "get_autocommit", isAutocommit: true } as const));
     return Promise.resolve({
@@ -150,6 +152,7 @@ export class Pipelines {
     const { relay, database } = caller;
     stream.database = database?.id;
     stream.isNew = pipeline.baton === undefined && pipeline.lost === undefined;
+    stream.lockWaitMs = pipeline.lockWaitMs;
     if (relay !== undefined) {
       this.#registry.beginRelay(stream, { baton: pipeline.baton ?? "", relay });
     }
@@ -173,7 +176,7 @@ export class Pipelines {
    * @throws `error` for any other pipeline.
    */
   #rollBackEnded(
-    { baton = "", requests }: Pipeline,
+    { baton = "", requests, lockWaitMs }: Pipeline,
     { caller, cursor, error }: {
       readonly caller: Caller;
       readonly cursor: Cursor | undefined;
@@ -183,7 +186,7 @@ export class Pipelines {
     const origin = originOf(baton, this.#host);
     if (origin === undefined || !rollsBackFirst(requests)) throw error;
     const fresh = statelessBaton(origin.connection, this.#host, this.#options.entropy);
-    return this.#run({ baton: fresh, requests, lost: {} }, caller, cursor);
+    return this.#run({ baton: fresh, requests, lockWaitMs, lost: {} }, caller, cursor);
   }
 
   async #runHere(
@@ -283,7 +286,8 @@ export class Pipelines {
   ): Promise<PipelineResponse | undefined> {
     const stores = stream.storeRequests();
     const baton = statelessBaton(stream.connection, this.#host, this.#options.entropy);
-    const pipeline = { baton, requests: [...stores, ...rest], lost: stream.lost };
+    const { lost, lockWaitMs } = stream;
+    const pipeline = { baton, requests: [...stores, ...rest], lost, lockWaitMs };
     const response = await this.#relay.toLeader(pipeline, caller);
     return response && { ...response, results: response.results.slice(stores.length) };
   }

@@ -67,6 +67,7 @@ async function successOf(result: Json): Promise<Success> {
     rowid: result.last_insert_rowid ?? undefined,
     readCount: result.rows_read ?? 0,
     durationMs: result.query_duration_ms ?? 0,
+    hasMore: result.has_more,
   };
 }
 

@@ -6,7 +6,7 @@ import { isScript, nextStatement, skipBlank } from "../../../base/sql_text/state
 import { controlOf } from "../../../base/sql_text/transaction_scope.ts";
 import { mayEndTransaction, transactionControlOf } from "../stream/control.ts";
 
-const WITHOUT_SQL = ["close", "close_sql", "get_autocommit"];
+const WITHOUT_SQL = ["close", "close_sql", "get_autocommit", "next_page"];
 
 /** The objects with `sql` or `sql_id` in a request that has not been validated. */
 function sqlHoldersOf(request: unknown): readonly { sql?: unknown; condition?: unknown }[] {

@@ -19,10 +19,12 @@ export async function runStateless(
   caller: Caller,
   options: ConnectionOptions & { readonly host: Pick<StreamsPort, "clusterId"> },
 ): Promise<PipelineResponse | undefined> {
+  if (pipeline.abandons === true) return undefined;
   const baton = parseBaton(pipeline.baton, options.host);
   if (baton.kind !== "stateless" || !await staysStateless(pipeline, caller)) return undefined;
   const stream = new HranaStream(options, baton.connection);
   stream.isNew = pipeline.baton === undefined;
+  stream.lockWaitMs = pipeline.lockWaitMs;
   const results: StreamResult[] = [];
   for (const request of readRequests(pipeline)) {
     results.push(await stream.handle(await stream.read(request), caller));

@@ -8,11 +8,16 @@ import { formatDuration } from "../../../base/duration.ts";
 import { OperatingError } from "../../../base/errors.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
+import { pagedResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { HranaStream } from "../stream/stream.ts";
 
 /** Limits on the number of held streams, and on the total length of their SQL texts. */
 export const STREAMS_MAX = 10_000;
 const CHARACTERS_MAX = 64 * 1024 * 1024;
+
+/** The paged results of all streams may total this many of the largest. */
+const PAGED_RESULTS_MAX = 2;
+const TOO_MANY_PAGES = "too many large results wait for their clients: begin it again";
 
 /** How many revoked batons are remembered. Their requests arrive within seconds, or never. */
 const REVOKED_MAX = 10_000;
@@ -25,6 +30,7 @@ interface Waiting {
   readonly baton: string;
   readonly stream: HranaStream;
   readonly characters: number;
+  readonly pagedCharacters: number;
   readonly untilMs: number;
   readonly endPause: (() => void) | undefined;
   /** The baton of the last request, if that stayed within one transaction. Its response may be lost. */
@@ -39,6 +45,7 @@ export class StreamRegistry {
   /** In the order of their expiry. */
   readonly #waiting = new Map<string, Waiting>();
   #characters = 0;
+  #pagedCharacters = 0;
   readonly #host: Pick<StreamsPort, "relayLeases">;
   /** The streams whose latest request came through another node, with the baton of that request. */
   readonly #relayed = new Map<
@@ -70,11 +77,15 @@ export class StreamRegistry {
   }
 
   keep(baton: string, stream: HranaStream): void {
-    const { characters } = stream;
+    if (stream.pagedCharacters > 0 && !this.#hasSpaceFor(stream)) {
+      stream.abortTransaction(new OperatingError("overloaded", TOO_MANY_PAGES));
+    }
+    const { characters, pagedCharacters } = stream;
     this.#waiting.set(baton, {
       baton,
       stream,
       characters,
+      pagedCharacters,
       untilMs: this.#clock.monotonicMs() + this.#idleMsMax,
       endPause: stream.keepsLock
         ? this.#host.relayLeases.watchPause(() => abort(stream, PAUSED))
@@ -82,7 +93,12 @@ export class StreamRegistry {
       previous: this.#previousOf(stream),
     });
     this.#characters += characters;
+    this.#pagedCharacters += pagedCharacters;
     this.#timer ??= this.#clock.startTimer(this.#idleMsMax, () => this.#expire());
+  }
+
+  #hasSpaceFor({ pagedCharacters }: HranaStream): boolean {
+    return this.#pagedCharacters + pagedCharacters <= PAGED_RESULTS_MAX * pagedResultBytesMax();
   }
 
   #expire(): void {
@@ -132,6 +148,7 @@ export class StreamRegistry {
     this.#taken.set(found.stream, { baton: found.baton, unfinished: found.stream.unfinished });
     this.#waiting.delete(baton);
     this.#characters -= found.characters;
+    this.#pagedCharacters -= found.pagedCharacters;
     return found.stream;
   }
 

@@ -1,6 +1,7 @@
-import { rejects, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { NEW_CONNECTION } from "../../../command/connection_state.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
+import { pagedResultBytesMax } from "../../../base/os/deno_memory.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { Caller } from "../stream/caller.ts";
 import type { ConnectionOptions } from "../stream/connection.ts";
@@ -22,4 +23,25 @@ Deno.test("a pipeline whose relay has given up begins no transaction, but the ne
   registry.take("second");
   await begin();
   strictEqual(stream.isInTransaction, true);
+});
+
+Deno.test("a transaction is rolled back if the paged results of others leave no space for its own", () => {
+  const host = {} as StreamsPort;
+  const registry = new StreamRegistry({ clock: new FakeClock(), idleMsMax: 1, host });
+  const aborted: string[] = [];
+  const keep = (baton: string) => {
+    const stream = {
+      characters: 0,
+      pagedCharacters: pagedResultBytesMax(),
+      abortTransaction() {
+        aborted.push(baton);
+        stream.pagedCharacters = 0;
+      },
+    };
+    registry.keep(baton, stream as unknown as HranaStream);
+  };
+  ["a", "b", "c"].forEach(keep);
+  registry.take("a");
+  ["d", "e"].forEach(keep);
+  deepStrictEqual(aborted, ["c", "e"]);
 });

@@ -1,5 +1,5 @@
 /** A stream's way to the database. It sends parsed statements, and turns their results into outcomes. */
-import type { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors.ts";
 import { type Eventual, whenKnown } from "../../../base/when_known.ts";
 import {
   type ConnectionState,
@@ -10,6 +10,9 @@ import {
 import {
   FEATURE_LEVEL_CONNECTIONS,
   FEATURE_LEVEL_DECLINED_QUOTES,
+  FEATURE_LEVEL_LIKE,
+  FEATURE_LEVEL_LOCK_WAIT,
+  FEATURE_LEVEL_PAGES,
   FEATURE_LEVEL_QUOTE_RULES,
   FEATURE_LEVEL_QUOTES,
 } from "../../../command/feature_level.ts";
@@ -82,6 +85,8 @@ interface RunOptions {
 export class HranaConnection {
   /** Its pragmas and counters (F4). */
   state: ConnectionState;
+  /** That of the running pipeline. */
+  lockWaitMs: number | undefined;
   readonly #options: ConnectionOptions;
 
   constructor(options: ConnectionOptions, state: ConnectionState) {
@@ -105,7 +110,15 @@ export class HranaConnection {
     if ((switches & STRICT_QUOTES_DECLINED) !== 0) switches &= ~STRICT_QUOTES_DECLINED;
     else if (this.#beginsStrict) switches |= SWITCH.strict_quotes;
     if (featureLevel < FEATURE_LEVEL_QUOTES) switches &= ~SWITCH.strict_quotes;
+    const { lockWaitMs } = this;
+    if (lockWaitMs !== undefined && featureLevel >= FEATURE_LEVEL_LOCK_WAIT) {
+      return { ...this.state, switches, lockWaitMs };
+    }
     return switches === this.state.switches ? this.state : { ...this.state, switches };
+  }
+
+  get hasPages(): boolean {
+    return this.#options.host.featureLevel >= FEATURE_LEVEL_PAGES;
   }
 
   /** At earlier levels, strict quotes break stored views and triggers, and so need the flag. */
@@ -114,10 +127,19 @@ export class HranaConnection {
     return hasStrictQuotes ?? host.featureLevel >= FEATURE_LEVEL_QUOTE_RULES;
   }
 
-  /** Takes over the state in which the statements have left the connection. */
+  /**
+   * Takes over the state in which the statements have left the connection.
+   * @throws {OperatingError} if a reader has accepted a pragma that some member could not apply.
+   */
   adopt({ statements, connection }: Results): readonly StatementResult[] {
     if (connection === undefined) return statements;
     let { switches } = connection;
+    const hasLike = (switches & SWITCH.case_sensitive_like) !== 0;
+    if (hasLike && this.#options.host.featureLevel < FEATURE_LEVEL_LIKE) {
+      const message =
+        "PRAGMA case_sensitive_like needs Dust 0.8.0 on all nodes: finish the upgrade";
+      throw new OperatingError("unauthorized", message);
+    }
     if (this.#declinesStrictQuotes(connection)) switches |= STRICT_QUOTES_DECLINED;
     if (this.#options.host.featureLevel < FEATURE_LEVEL_QUOTE_RULES) switches &= ~QUOTED_VALUES;
     this.state = switches === connection.switches ? connection : { ...connection, switches };

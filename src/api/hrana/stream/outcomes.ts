@@ -44,8 +44,8 @@ export class Outcomes {
     return this.list.at(-1)?.kind === "error" ? undefined : this.#stmts[this.list.length];
   }
 
-  /** @throws {OperatingError} `too_large` */
-  add(result: StatementResult): void {
+  /** With `rest`, the rows so far are an outcome of their own. @throws {OperatingError} `too_large` */
+  add(result: StatementResult, { rest: laterPages }: Pick<Results, "rest"> = {}): void {
     const stmt = this.#current;
     if (stmt === undefined) return;
     const { rows, columns, error } = result;
@@ -54,11 +54,13 @@ export class Outcomes {
       this.#rows.push(row);
       this.#characters += rowCharacters(row) + 1;
     }
-    if (!result.isComplete) return this.#caller.assertSpace(this.#characters, this);
+    const hasMore = laterPages !== undefined;
+    if (!result.isComplete && !hasMore) return this.#caller.assertSpace(this.#characters, this);
     const rest = RESULT_CHARACTERS + (error?.message ?? columns).length;
     this.#caller.reserveSpace(this.#characters + rest, this);
     const failed = error && failure(statementError(error, this.#caller));
-    this.list.push(failed ?? this.#successOf(result, stmt));
+    const outcome = failed ?? this.#successOf(result, stmt);
+    this.list.push(hasMore && outcome.kind === "ok" ? { ...outcome, hasMore } : outcome);
     this.#rows = [];
     this.#characters = this.#rowCount = 0;
   }

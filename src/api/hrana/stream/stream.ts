@@ -133,6 +133,20 @@ export class HranaStream {
     return this.#connection.state;
   }
 
+  /** @see Pipeline.lockWaitMs */
+  get lockWaitMs(): number | undefined {
+    return this.#connection.lockWaitMs;
+  }
+
+  set lockWaitMs(waitMs: number | undefined) {
+    this.#connection.lockWaitMs = waitMs;
+  }
+
+  /** The length of the result that it holds for `next_page`. */
+  get pagedCharacters(): number {
+    return this.#transaction?.pagedCharacters ?? 0;
+  }
+
   /** Total length of the stored SQL texts. */
   get characters(): number {
     let characters = 0;
@@ -186,6 +200,11 @@ export class HranaStream {
         const result = validateStatement(request.stmt) ??
           await this.#statement(request.stmt, caller);
         return result.kind === "error" ? result : { kind, result };
+      }
+      case "next_page": {
+        const result = this.#transaction?.nextPage(caller);
+        if (result === undefined) throw protocolError("No result has another page");
+        return result.kind === "error" ? result : { kind: "execute", result };
       }
       case "batch":
         return { kind, outcomes: await this.#batch(request.steps, caller) };
@@ -250,7 +269,7 @@ export class HranaStream {
       stmt !== undefined && stmts.length < TOGETHER_MAX;
       stmt = stmtAt(stmts.length)
     ) {
-      if (!isPlainStatement(stmt)) break;
+      if (!isPlainStatement(stmt) || stmt.paged) break;
       stmts.push(stmt);
     }
     return stmts.length > 1 ? this.#transaction.runAll(stmts, caller) : undefined;
@@ -384,6 +403,7 @@ export class HranaStream {
         isConcurrent,
         isLocalRead: !mayWrite && caller.level === "default",
         beginsItself,
+        lockWaitMs: this.lockWaitMs,
         sizeBytesMax,
         entropy,
         onLockExpired: (expiry) => onLockExpired?.(expiry, caller),

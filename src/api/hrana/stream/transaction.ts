@@ -1,6 +1,6 @@
 /** Interactive transactions over Hrana. */
 import type { OperatingError } from "../../../base/errors.ts";
-import type { Results } from "../../../command/hrana/result_records.ts";
+import type { RecordPages, Results } from "../../../command/hrana/result_records.ts";
 import { type TransactionRequest } from "../../../command/request.ts";
 import type { Transaction } from "../../../node/ports/clients.ts";
 import type { Clock } from "../../../base/os/clock.ts";
@@ -30,6 +30,8 @@ export class HranaTransaction {
   readonly #onLost: (caller: Caller) => void;
   #isOpen = true;
   #failure: Failure | undefined;
+  /** The last statement, while its client has not fetched all its rows. */
+  #paged: { readonly stmt: Stmt; readonly pages: RecordPages } | undefined;
 
   constructor(options: {
     readonly transaction: Transaction;
@@ -81,13 +83,36 @@ export class HranaTransaction {
     const stmts = refusals.some((each) => each !== undefined) ? all.slice(0, 1) : all;
     const access = this.isWriting ? "write" : mayWrite ? accessOf(stmts[0]?.sql ?? "") : "read";
     const outcomes = new Outcomes(stmts, caller, this.#clock);
-    const failed = await this.#send({ stmts, access, describes: false }, caller, (results) => {
+    const [first] = stmts;
+    const isPaged = first?.paged === true && this.#connection.hasPages;
+    this.#paged = undefined;
+    const request = { stmts, access, describes: false, isPaged };
+    const failed = await this.#send(request, caller, (results) => {
       outcomes.isWritten = !this.#transaction.isOpen;
-      for (const result of this.#connection.adopt(results)) outcomes.add(result);
+      for (const result of this.#connection.adopt(results)) outcomes.add(result, results);
+      this.#paged = first && results.rest && { stmt: first, pages: results.rest };
       return undefined;
     });
     if (!this.#isOpen && !stmts.some(({ sql }) => mayEndTransaction(sql))) this.#onLost(caller);
     return failed === undefined ? outcomes.list : [...outcomes.list, failed];
+  }
+
+  /** @returns undefined if the last statement has no more rows. */
+  nextPage(caller: Caller): Outcome | undefined {
+    if (this.#paged === undefined) return this.#failure;
+    const { stmt, pages } = this.#paged;
+    const [outcomes, page] = [new Outcomes([stmt], caller, this.#clock), pages.next()];
+    if (page.rest === undefined) this.#paged = undefined;
+    try {
+      for (const result of page.statements) outcomes.add(result, page);
+      return outcomes.list[0];
+    } catch (error) {
+      return this.#fail(error);
+    }
+  }
+
+  get pagedCharacters(): number {
+    return this.#paged?.pages.characters ?? 0;
   }
 
   /** Whether it has a schema of its own, which only `describe` shows. */
@@ -119,6 +144,7 @@ export class HranaTransaction {
   /** Idempotent. */
   rollback(): void {
     this.#isOpen = false;
+    this.#paged = undefined;
     this.#transaction.rollback();
   }
 
@@ -126,11 +152,12 @@ export class HranaTransaction {
   abort(cause: OperatingError): void {
     if (!this.#transaction.isOpen) return;
     this.#failure ??= { kind: "error", error: transactionError(cause) };
+    this.#paged = undefined;
     this.#transaction.rollback(cause);
   }
 
   async #send<Answer>(
-    { stmts, access, describes }: Pick<TransactionRequest, "access" | "describes"> & {
+    { stmts, access, describes, isPaged }: Omit<TransactionRequest, "body"> & {
       stmts: readonly Stmt[];
     },
     caller: Caller,
@@ -143,6 +170,7 @@ export class HranaTransaction {
       const results = await this.#transaction.run({
         body: await this.#connection.bodyOf(stmts),
         describes,
+        isPaged,
         access,
         credentials: caller.credentials,
       });
@@ -157,6 +185,7 @@ export class HranaTransaction {
   }
 
   #fail(error: unknown): Failure {
+    this.#paged = undefined;
     this.#transaction.rollback();
     if (!isStatementFailure(error)) throw error;
     this.#failure = { kind: "error", error: transactionError(error) };

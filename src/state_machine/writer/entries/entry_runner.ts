@@ -26,12 +26,7 @@ import { runAlterColumn } from "./alter_column.ts";
 import { Interruption, type KnownFailure, WHOLE_ENTRY } from "./interruption.ts";
 import { type BlockHost, RequestBlocks } from "./request_blocks.ts";
 import { temporaryNameError } from "../../sql/temporary_names.ts";
-import {
-  defaultKeysRefusal,
-  isSetting,
-  isTrue,
-  substituteOf,
-} from "../../sql/connection_settings.ts";
+import { defaultKeysRefusal, isTrue, substituteOf } from "../../sql/connection_settings.ts";
 import { bindFromCommand, bindValues, readValues } from "../../sql/parameters.ts";
 import {
   connectionResult,
@@ -530,7 +525,7 @@ export class EntryRunner {
       this.#context.setForeignKeys({ isOn: isTrue(value) });
       return true;
     }
-    if (pragma !== undefined && isSetting(pragma)) {
+    if (pragma !== undefined && this.#context.settings.isSetting(pragma)) {
       return this.#set(pragma, { isOnlyStatement });
     }
     if (pragma?.name !== EMPTYING_PRAGMA) return false;

@@ -440,7 +440,7 @@ Deno.test("VACUUM runs only when it is alone in its entry (A2)", () => {
     ],
     [
       "PRAGMA writable_schema=1; VACUUM INTO '/tmp/dust-must-not-exist'",
-      '[{"error":"not authorized"}]',
+      '[{"error":"not authorized: Dust does not support this use of PRAGMA writable_schema"}]',
     ],
     ["SELECT 1; VACUUM", `[{"error":"${crowded}"}]`],
     ["VACUUM; VACUUM", `[{"error":"${crowded}"}]`],

@@ -136,7 +136,8 @@ Deno.test("Temporary objects get no access that others lack, and ALTER COLUMN ru
     "ALTER TABLE t ALTER COLUMN a TO a TEXT",
   ]);
   deepStrictEqual(outcomes, [
-    ...Array(3).fill("not authorized"),
+    ...Array(2).fill("not authorized"),
+    "not authorized: Dust does not support this use of PRAGMA journal_mode",
     [],
     "cannot alter a column of a table that has a temporary trigger",
   ]);

@@ -10,7 +10,6 @@
  * earlier place in the serial order (serial_order.ts).
  */
 import { assertDefined } from "../../../base/assert.ts";
-import { TRANSACTION_RESULT_BYTES_MAX } from "../../../base/limits.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
 import { connectionText } from "../../../command/connection_state.ts";
 import { TRANSACTION_BUDGET } from "../../../command/limits.ts";
@@ -21,6 +20,7 @@ import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import { hranaDescription } from "../../results/hrana_result.ts";
 import { emptyResult, errorResult, writeRows } from "../../results/result_encoder.ts";
+import { excessMessage } from "../../results/transaction_result.ts";
 import { bindFromCommand } from "../../sql/parameters.ts";
 import { codeOf, StatementError } from "../../sql/statement_error.ts";
 import { temporaryNameError } from "../../sql/temporary_names.ts";
@@ -299,8 +299,8 @@ export class OpenTransaction {
         bindFromCommand(session, statement, this.#command);
         json.clear();
         const onChunk = (): void => {
-          if (json.size <= TRANSACTION_RESULT_BYTES_MAX) return;
-          throw new StatementError(`The response exceeds ${TRANSACTION_RESULT_BYTES_MAX} bytes`);
+          const message = excessMessage(json, format);
+          if (message !== undefined) throw new StatementError(message);
         };
         const startedMs = this.#context.nowMs();
         const rows = random.detached(() =>
