@@ -228,3 +228,18 @@ def test_atomic_rolls_back():
         assert Event.objects.count() == count + 1
         raise KeyError
     assert Event.objects.count() == count
+
+
+def test_large_queries_in_a_transaction():
+    def run(alias):
+        objects, many = Event.objects.using(alias), range(5, 40_005)
+        with transaction.atomic(alias):
+            objects.filter(pk__in=many).update(text="x" * 200_000)
+            seen = []
+            for event in objects.filter(pk__in=many).order_by("pk").iterator(chunk_size=10):
+                seen.append((event.pk, len(event.text), objects.filter(pk=event.pk).count()))
+            transaction.set_rollback(True, alias)
+        assert sum(length for _, length, _ in seen) > 20_000_000
+        return seen, objects.filter(pk__in=many).update(number=F("number"))
+
+    assert run("default") == run("plain")

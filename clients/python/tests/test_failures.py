@@ -1,6 +1,7 @@
 """Nodes that fail, responses that get lost, and processes that fork."""
 
 import contextlib
+import http.client
 import http.server
 import itertools
 import json
@@ -135,6 +136,7 @@ def test_no_write_is_lost_or_doubled_while_leaders_are_killed(cluster, connect):
 def test_a_lost_transaction_commits_nothing_and_the_connection_goes_on(cluster, connect):
     connection = connect()
     connection.execute("PRAGMA foreign_keys=OFF")
+    connection.execute("PRAGMA case_sensitive_like=ON")
     connection.execute(INSERT, [1])
     with cluster.leader().killed():
         for sql in ("INSERT INTO t VALUES(2)", "SELECT 1", "SAVEPOINT a", "COMMIT"):
@@ -143,7 +145,10 @@ def test_a_lost_transaction_commits_nothing_and_the_connection_goes_on(cluster, 
         with connection:
             connection.execute(INSERT, [3])
     assert rows(connection) == [3]
-    assert connection.execute("PRAGMA foreign_keys").fetchone() == (0,)
+    assert connection.execute("SELECT *, 'a' LIKE 'A' FROM pragma_foreign_keys").fetchone() == (
+        0,
+        0,
+    )
 
 
 MIGRATION = """
@@ -193,19 +198,113 @@ def test_a_pause_ends_a_transaction_but_no_connection(connect):
     assert idle.execute("SELECT last_insert_rowid()").fetchone() == (1,)
 
 
-def test_a_frozen_node_is_left(cluster, connect):
+PHASES = ["new socket", "wait", "upload", "download"]
+
+
+@pytest.mark.parametrize("phase", PHASES)
+def test_a_frozen_node_is_left(cluster, connect, monkeypatch, phase):
     leader = cluster.leader()
     nodes = sorted(cluster.nodes, key=lambda node: node is leader)
-    connection = connect([node.url for node in nodes], keep_order=True)
-    nodes[0].process.send_signal(signal.SIGSTOP)
+    # Connections with other URLs share neither sockets nor the preferred node.
+    urls = [node.url for node in nodes] + [leader.url] * (1 + PHASES.index(phase))
+    thaw = threading.Timer(25, nodes[0].process.send_signal, [signal.SIGCONT])
+
+    frozen_at = []
+
+    def freeze():
+        frozen_at.append(time.monotonic())
+        nodes[0].process.send_signal(signal.SIGSTOP)
+        thaw.start()
+
+    def freeze_before(owner, name):
+        original = getattr(owner, name)
+
+        def replacement(*args, **kwargs):
+            if threading.current_thread() is threading.main_thread():
+                monkeypatch.undo()
+                # On a new socket, the session tickets arrive meanwhile.
+                time.sleep(0.5)
+                freeze()
+            return original(*args, **kwargs)
+
+        monkeypatch.setattr(owner, name, replacement)
+
+    size = 15_000_000
     try:
-        assert rows(connection) == []
+        if phase == "new socket":
+            freeze_before(http.client.HTTPConnection, "request")
+        connection = connect(urls, keep_order=True)
+        if phase == "download":
+            freeze_before(http.client.HTTPResponse, "read")
+            assert (
+                len(connection.execute("SELECT printf('%.*c', ?, 'x')", [size]).fetchone()[0])
+                == size
+            )
+        elif phase != "new socket":
+            freeze()
+            text = "x" * (size if phase == "upload" else 1)
+            assert connection.execute("SELECT length(?)", [text]).fetchone() == (len(text),)
+        assert 7 <= time.monotonic() - frozen_at[0] < 22
     finally:
+        thaw.cancel()
         nodes[0].process.send_signal(signal.SIGCONT)
 
 
-def test_a_timeout_ends_a_query_and_leaves_a_write_unknown(url):
-    connection = dustdb.connect(url, timeout=1, isolation_level=None)
+@pytest.fixture
+def follower(cluster):
+    leader = cluster.leader()
+    return next(node.url for node in cluster.nodes if node is not leader)
+
+
+@pytest.mark.parametrize("isolation_level", ["", None, "CONCURRENT"])
+def test_the_timeout_passes_through_a_follower(connect, follower, isolation_level):
+    holder, waiter = connect(), connect([follower], timeout=0.2, isolation_level=isolation_level)
+    holder.execute(INSERT, [1])
+    with pytest.raises(sqlite3.OperationalError, match="database is locked"), waiter:
+        waiter.execute(INSERT, [2])
+    holder.commit()
+    assert rows(holder) == [1]
+
+
+def test_a_timeout_can_outlast_the_default_and_that_of_forwarding(connect, follower):
+    holder = connect()
+    holder.execute(INSERT, [1])
+
+    def write(isolation_level):
+        with connect([follower], timeout=60, isolation_level=isolation_level) as connection:
+            connection.execute(INSERT, [2])
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, level) for level in ("", None)]
+        until = time.monotonic() + 33
+        while time.monotonic() < until:
+            assert rows(holder) == [1]
+            time.sleep(0.2)
+        holder.commit()
+    for writer in writers:
+        writer.result()
+    assert rows(holder) == [1, 2, 2]
+
+
+@pytest.mark.parametrize("begin", ["BEGIN", "BEGIN IMMEDIATE", "BEGIN CONCURRENT"])
+def test_a_large_result_in_a_transaction_passes_through_a_follower(connect, follower, begin):
+    def run(connection, begin):
+        connection.execute(begin)
+        cursor = connection.execute(
+            """WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 2000)
+            SELECT i, printf('%.*c', 5000, 'é'), (SELECT count(*) FROM t) FROM n"""
+        )
+        connection.execute(INSERT, [1])
+        connection.commit()
+        return cursor.description, cursor.fetchall(), rows(connection)
+
+    plain = sqlite3.connect(":memory:")
+    plain.execute("CREATE TABLE t(a)")
+    assert (run(connect([follower]), begin) == run(plain, "BEGIN")) is True
+
+
+def test_a_deadline_ends_a_query_and_leaves_a_write_unknown(url):
+    connection = dustdb.connect(url, response_timeout=1, isolation_level=None)
     endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n"
     with pytest.raises(sqlite3.OperationalError, match="timeout of 1 s") as raised:
         connection.execute(endless)

@@ -5,6 +5,7 @@ import contextlib
 import datetime
 import decimal
 import enum
+import re
 import sqlite3
 import tracemalloc
 
@@ -73,6 +74,33 @@ CASES = {
         *("SELECT abs(-9223372036854775808)", "CREATE TABLE t(a)", "RELEASE nothing_here"),
         *((INSERT, ["one"]), "INSERT INTO t VALUES('text', 1)", "BEGIN", ("commit",)),
     ],
+    "error codes": [
+        "CREATE TABLE s(a INT NOT NULL, b INT CHECK(b > 0), c INT REFERENCES t) STRICT",
+        "CREATE TRIGGER r BEFORE INSERT ON s WHEN new.a = 7 BEGIN SELECT RAISE(ABORT, 'no'); END",
+        *[f"INSERT INTO s VALUES({row})" for row in ("NULL, 1, 1", "1, 0, 1", "1, 1, 9")],
+        *[f"INSERT INTO s VALUES({row})" for row in ("7, 1, 1", "'x', 1, 1")],
+        *("INSERT INTO t VALUES(1, 'new')", "INSERT INTO s(rowid, a) VALUES(1, 1), (1, 1)"),
+        *("INSERT OR ROLLBACK INTO s VALUES(NULL, 1, 1)", "SELECT zeroblob(2000000000)"),
+        *((INSERT, [3]), ("commit",), "PRAGMA query_only=ON", (INSERT, [4])),
+    ],
+    "case_sensitive_like": [
+        "CREATE VIEW v AS SELECT a FROM t WHERE a LIKE 'O%'",
+        "CREATE TRIGGER r AFTER INSERT ON t WHEN new.a LIKE 'X%' BEGIN DELETE FROM t; END",
+        *("SELECT * FROM v", "PRAGMA case_sensitive_like = true", "SELECT * FROM v"),
+        *("SELECT 'a' LIKE 'A', like('A', 'a'), 'a%' NOT LIKE 'A!%' ESCAPE '!', 'a' LIKE 'a'",),
+        *("DELETE FROM t WHERE a LIKE 'T%'", (INSERT, ["x"]), "SELECT * FROM v", ("commit",)),
+        *("ALTER TABLE t RENAME COLUMN id TO k", ("SELECT k FROM t WHERE a LIKE ?", ["t%"])),
+        *((INSERT, [3]), "PRAGMA case_sensitive_like = 0", "DELETE FROM t WHERE a LIKE 'T%'"),
+        *(("commit",), "SELECT * FROM v"),
+    ],
+    "busy_timeout": [
+        *("PRAGMA busy_timeout = 1500", "PRAGMA busy_timeout;", "pragma main.BUSY_TIMEOUT('7')"),
+        *(
+            "PRAGMA /* = 1 */ busy_timeout",
+            "PRAGMA busy_timeout=-1",
+            "PRAGMA busy_timeout; SELECT 1",
+        ),
+    ],
     "counts": [
         *((INSERT, [3]), "INSERT OR IGNORE INTO t(a) VALUES(3)", "/* all */ update t SET a = -id"),
         *("DELETE FROM t WHERE id > 9", "DELETE FROM t WHERE id = 1 RETURNING *", ("commit",)),
@@ -133,7 +161,10 @@ def observe(connection, other, step):
     except Exception as error:
         # The others are worded by the module, and differ between versions of Python.
         is_sqlites = isinstance(error, sqlite3.IntegrityError | sqlite3.OperationalError)
-        seen = (type(error), is_sqlites and str(error))
+        codes = [getattr(error, name, None) for name in ("sqlite_errorcode", "sqlite_errorname")]
+        # The manual has this difference.
+        is_coarse = "OR ROLLBACK" in str(args) and "UNIQUE" in str(error)
+        seen = (type(error), is_sqlites and str(error), is_coarse or codes)
     with contextlib.suppress(sqlite3.ProgrammingError):
         seen = (seen, connection.in_transaction)
     return repr((step, seen, other.execute("SELECT count(*), max(a) FROM t").fetchall()))
@@ -200,6 +231,46 @@ def test_converters_rows_and_fetches(url, monkeypatch):
     assert run(dustdb, url) == run(sqlite3, ":memory:")
 
 
+def test_case_sensitive_like_changes_neither_other_connections_nor_indexes(url):
+    sensitive, other = dustdb.connect(url, isolation_level=None), dustdb.connect(url)
+    sensitive.execute("PRAGMA case_sensitive_like=ON")
+    sensitive.executescript(
+        """CREATE TABLE t(a TEXT, is_a AS (a LIKE 'a%'));
+        CREATE INDEX part ON t(a) WHERE a LIKE 'a%';
+        CREATE INDEX truth ON t(a LIKE 'a%');
+        INSERT INTO t VALUES('a'), ('A'), ('b')"""
+    )
+    for condition in ("a LIKE 'a%'", "(a LIKE 'a%') = 1"):
+        query = f"SELECT a FROM t WHERE {condition} ORDER BY a"
+        assert sensitive.execute(query).fetchall() == [("a",)]
+        assert other.execute(query).fetchall() == [("A",), ("a",)]
+    assert sensitive.execute("SELECT sum(is_a) FROM t").fetchall() == [(2,)]
+    assert other.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+    assert other.execute("DELETE FROM t WHERE a LIKE 'B'").rowcount == 1
+
+
+@pytest.mark.parametrize("before", ["", "BEGIN", "BEGIN IMMEDIATE"])
+def test_the_error_of_a_refused_pragma_names_it(url, before):
+    connection = dustdb.connect(url)
+    connection.execute(before)
+    for pragma in ("writable_schema=ON", "Auto_Vacuum(2)", "max_page_count=9", "temp.encoding=x"):
+        name = re.search(r"(\w+)[=(]", pragma)[1].lower()
+        with pytest.raises(sqlite3.DatabaseError, match=f"PRAGMA {name}") as raised:
+            connection.execute(f"PRAGMA {pragma}")
+        assert raised.value.sqlite_errorcode == sqlite3.SQLITE_AUTH
+
+
+def test_only_a_listed_function_that_the_node_has_is_accepted(url):
+    connection = dustdb.connect(url, builtin_functions=["REGEXP", "median", "mine"])
+    connection.create_function("regexp", 2, None, deterministic=True)
+    connection.create_aggregate("Median", 1, None)
+    for name, count in [("mine", 1), ("regexp", 3), ("median", 1)]:
+        with pytest.raises(sqlite3.NotSupportedError, match=f"{name}.*no such function"):
+            connection.create_function(name, count, None)
+    with pytest.raises(sqlite3.NotSupportedError, match=r"md5.*builtin_functions"):
+        connection.create_function("md5", 1, None)
+
+
 @pytest.mark.parametrize("name", ["autocommit", "text_factory"])
 def test_a_setting_that_would_be_ignored_is_refused(url, name):
     with pytest.raises(AttributeError):
@@ -213,6 +284,13 @@ LARGE = "SELECT value, printf('%.1000c', 'é') FROM generate_series(1, ?)"
 def test_results_on_both_sides_of_the_limit_of_a_response(url, count):
     rows = dustdb.connect(url).execute(LARGE, [count])
     assert [number for number, text in rows if text == "é" * 1000] == list(range(1, count + 1))
+
+
+def test_a_result_in_a_transaction_has_a_limit(url):
+    connection = dustdb.connect(url)
+    connection.execute("BEGIN IMMEDIATE")
+    with pytest.raises(sqlite3.OperationalError, match="outside a transaction"):
+        connection.execute("SELECT zeroblob(1000000) FROM generate_series(1, 300)")
 
 
 def test_an_endless_result_streams_beside_other_statements(url):

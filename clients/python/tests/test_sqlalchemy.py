@@ -3,6 +3,8 @@
 import asyncio
 import datetime
 import decimal
+import re
+import statistics
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -116,6 +118,116 @@ def test_alembic_rebuilds_a_table_and_keeps_the_rows_that_refer_to_it(engine):
         assert connection.execute(sa.select(Pet.owner, Owner.name).join(Owner)).all() == [(1, "a")]
 
 
+@pytest.fixture
+def engines(engine, tmp_path):
+    """Dust's, and one for a SQLite file."""
+    plain = sa.create_engine(f"sqlite:///{tmp_path}/plain.db")
+    Base.metadata.create_all(plain)
+    for each in (engine, plain):
+        each.dispose()
+    yield engine, plain
+    plain.dispose()
+
+
+KEYS_OFF = "PRAGMA foreign_keys=OFF"
+
+
+@pytest.mark.parametrize(
+    "midway",
+    [
+        lambda op: op.execute(KEYS_OFF),
+        lambda op: op.get_bind().connection.execute('/**/ pragma main."foreign_keys"(0);'),
+        lambda op: [op.execute(sql) for sql in ("VACUUM", KEYS_OFF, "BEGIN")],
+        # SQLite ignores the pragma here too.
+        lambda op: [op.execute(sql) for sql in ("UPDATE owner SET count = 1", KEYS_OFF)],
+    ],
+)
+def test_a_pragma_after_a_schema_change_has_the_effect_that_it_has_on_a_file(engines, midway):
+    def run(engine):
+        sa.event.listen(engine, "connect", lambda raw, _: raw.execute("PRAGMA foreign_keys=ON"))
+        with engine.begin() as connection:
+            connection.execute(sa.insert(Owner).values(id=1, name="a"))
+            connection.execute(sa.insert(Pet).values(owner=1))
+        with engine.begin() as connection:
+            op = Operations(MigrationContext.configure(connection))
+            op.add_column("pet", sa.Column("age", sa.Integer))
+            midway(op)
+            with op.batch_alter_table("owner") as table:
+                table.alter_column("name", nullable=False)
+        with engine.connect() as connection:
+            return connection.exec_driver_sql("SELECT * FROM pet").all()
+
+    assert run(engines[0]) == run(engines[1])
+
+
+@pytest.mark.parametrize("first", ["lock", "savepoint"])
+def test_a_pragma_that_only_dust_would_ignore_fails_if_it_cannot_commit(engine, first):
+    with engine.connect() as connection:
+        if first == "lock":
+            connection.execute(NAMES.with_for_update())
+        else:
+            with connection.begin_nested():
+                connection.execute(sa.insert(Owner).values(name="a"))
+        sa.Table("tag", sa.MetaData(), sa.Column("name", sa.String)).create(connection)
+        with pytest.raises(sa.exc.OperationalError, match=f"foreign_keys.*{first}"):
+            connection.exec_driver_sql(KEYS_OFF)
+        connection.rollback()
+        assert not sa.inspect(connection).has_table("tag")
+
+
+@pytest.mark.parametrize("default", [None, "SERIALIZABLE", "AUTOCOMMIT"])
+@pytest.mark.parametrize("level", ["IMMEDIATE", "CONCURRENT", None])
+def test_a_pooled_connection_gets_its_isolation_level_back(engine, default, level):
+    pooled = sa.create_engine(
+        engine.url, isolation_level=default, connect_args={"isolation_level": level}
+    )
+
+    def level_with(**options):
+        with pooled.connect().execution_options(**options) as connection:
+            return connection.connection.dbapi_connection.isolation_level
+
+    before = level_with()
+    assert level_with(isolation_level="AUTOCOMMIT") is None
+    assert level_with() == before
+    assert level_with(isolation_level="SERIALIZABLE") == (level or "")
+    assert level_with() == before
+
+
+def test_the_set_up_of_mlflow(engines):
+    class Percentile(list):
+        def step(self, value, percent):
+            self.append(value)
+            self.percent = percent
+
+        def finalize(self):
+            return statistics.quantiles(self, n=100, method="inclusive")[self.percent - 1]
+
+    def register(raw, _):
+        raw.create_function("regexp", 2, lambda pattern, text: bool(re.search(pattern, text)))
+        raw.create_aggregate("percentile", 2, Percentile)
+
+    def run(engine):
+        sa.event.listen(engine, "connect", register)
+        with engine.begin() as connection:
+            for pragma in ("busy_timeout = 20000", "case_sensitive_like = true"):
+                connection.exec_driver_sql(f"PRAGMA {pragma};")
+            owners = [
+                {"name": name, "count": at} for at, name in enumerate(["a1", "A2", "a3", "a"])
+            ]
+            connection.execute(sa.insert(Owner), owners)
+        with engine.connect() as connection:
+            return connection.exec_driver_sql(
+                "SELECT percentile(count, 25) FROM owner "
+                "WHERE name LIKE 'a%' AND name REGEXP '[0-9]'"
+            ).all()
+
+    ours, plain = engines
+    url = ours.url.update_query_dict({"builtin_functions": "regexp,percentile"})
+    assert run(sa.create_engine(url)) == run(plain)
+    with pytest.raises(sa.exc.NotSupportedError, match="builtin_functions"):
+        run(ours)
+
+
 def test_pandas(engine):
     frame = pandas.DataFrame({"n": range(2**60, 2**60 + 5000), "x": 0.5, "s": "é"})
     assert frame.to_sql("frame", engine, index=False) == 5000
@@ -143,8 +255,7 @@ def test_async_sessions_share_the_event_loop_and_survive_a_cancellation(engine):
         await asyncio.gather(*map(add, names))
         with pytest.raises(sa.exc.IntegrityError):
             await add(names[0])
-        slow = create_async_engine(engine.url, connect_args={"timeout": 2})
-        async with slow.connect() as connection:
+        async with async_engine.connect() as connection:
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(connection.exec_driver_sql(endless), 0.1)
         async with async_engine.connect() as connection:

@@ -11,6 +11,11 @@ from urllib.parse import quote, unquote, urlsplit
 
 PORT_DEFAULT = 4001
 
+# The wait for the write lock, as for other clients.
+TIMEOUT_DEFAULT = 25.0
+# A little more than the nodes' default limit for a write.
+STATEMENT_SECONDS = 305.0
+
 _PATH = re.compile(r"(.*?)(?:/d/([^/]+))?/*")
 
 Authority = str | os.PathLike[str] | ssl.SSLContext
@@ -27,10 +32,17 @@ class Address:
     ca: str | ssl.SSLContext | None
     keep_order: bool
     timeout: float
+    response_timeout: float | None
     connect_timeout: float
+    builtin_functions: frozenset[str]
+    """In lower case."""
     credentials: str = field(repr=False)
     """`NAME:PASSWORD`, or empty."""
     token: str = field(repr=False)
+
+    def response_seconds(self, lock_seconds: float) -> float:
+        """By default, a request outlasts its wait for the lock, so that its outcome is known."""
+        return self.response_timeout or STATEMENT_SECONDS + max(lock_seconds, 0)
 
     @property
     def path(self) -> str:
@@ -55,15 +67,16 @@ def read_address(
     token: str | None = None,
     ca: Authority | None = None,
     keep_order: bool = False,
-    timeout: float = 330,
+    timeout: float = TIMEOUT_DEFAULT,
+    response_timeout: float | None = None,
     connect_timeout: float = 10,
+    builtin_functions: str | Sequence[str] = (),
 ) -> Address:
     """See `connect`. No error shows a URL, because it may have a password."""
-    texts = [text.strip() for text in (urls.split(",") if isinstance(urls, str) else urls)]
-    parsed = [_read_url(text, has_ca=ca is not None) for text in texts if text]
+    parsed = [_read_url(text, has_ca=ca is not None) for text in _items_of(urls)]
     if not parsed:
         raise sqlite3.ProgrammingError("Cannot connect: no URL is given")
-    if timeout <= 0 or connect_timeout < 0:
+    if (response_timeout is not None and response_timeout <= 0) or connect_timeout < 0:
         raise sqlite3.ProgrammingError("Cannot connect: a timeout must be above 0 seconds")
     if password and not user:
         raise sqlite3.ProgrammingError("Cannot connect: a password needs a user")
@@ -78,7 +91,22 @@ def read_address(
         )
     name = _only([*databases, database or ""], "databases")
     ca = os.fspath(ca) if isinstance(ca, os.PathLike) else ca
-    return Address(bases, name, ca, keep_order, timeout, connect_timeout, credentials, token)
+    return Address(
+        urls=bases,
+        database=name,
+        ca=ca,
+        keep_order=keep_order,
+        timeout=timeout,
+        response_timeout=response_timeout,
+        connect_timeout=connect_timeout,
+        builtin_functions=frozenset(map(str.lower, _items_of(builtin_functions))),
+        credentials=credentials,
+        token=token,
+    )
+
+
+def _items_of(items: str | Sequence[str]) -> list[str]:
+    return list(filter(None, map(str.strip, items.split(",") if isinstance(items, str) else items)))
 
 
 def _read_url(text: str, *, has_ca: bool) -> tuple[str, str, str]:

@@ -3,15 +3,20 @@
 import sqlite3
 import weakref
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from typing import Any, Literal
 
-from .address import Address, Authority, read_address
+from .address import TIMEOUT_DEFAULT, Address, Authority, read_address
 from .cursor import Cursor, RowFactory
-from .statement import read_statement
+from .errors import sql_error
+from .statement import Statement, read_statement
 from .stream import Stream
 
 _BEGIN_MODES = ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE", "CONCURRENT")
 _COMMIT = read_statement("COMMIT")
+_FIND_FUNCTION = """SELECT 1 FROM pragma_function_list
+    WHERE name = ?1 AND (narg = ?2 OR min(narg, ?2) < 0) AND instr(?3, type)"""
+
+Purpose = Literal["schema change", "lock", "savepoint"]
 
 
 def connect(
@@ -23,8 +28,10 @@ def connect(
     token: str | None = None,
     ca: Authority | None = None,
     keep_order: bool = False,
-    timeout: float = 330,
+    timeout: float = TIMEOUT_DEFAULT,
+    response_timeout: float | None = None,
     connect_timeout: float = 10,
+    builtin_functions: str | Sequence[str] = (),
     isolation_level: str | None = "",
     detect_types: int = 0,
     check_same_thread: bool = False,
@@ -36,8 +43,10 @@ def connect(
         database: A named database. A URL can also end in `/d/NAME/`.
         ca: The file with the certificate of a private CA, or a context for TLS.
         keep_order: Use the first node that is ready, and not the leader.
-        timeout: Seconds to wait for a statement. The default outlasts a node's limit for writes.
+        timeout: As in `sqlite3`: seconds to wait for the write lock.
+        response_timeout: Seconds to wait for a statement. By default 305 more than `timeout`.
         connect_timeout: Seconds to go on trying the nodes after a failure.
+        builtin_functions: The names for which `create_function` and the like accept Dust's own.
         isolation_level: As in `sqlite3`. It can also be `CONCURRENT`.
         detect_types: As in `sqlite3`.
         check_same_thread: Has no effect, because threads can share a connection.
@@ -51,7 +60,9 @@ def connect(
         ca=ca,
         keep_order=keep_order,
         timeout=timeout,
+        response_timeout=response_timeout,
         connect_timeout=connect_timeout,
+        builtin_functions=builtin_functions,
     )
     connection = Connection(address, isolation_level=isolation_level, detect_types=detect_types)
     connection._open_stream().check()
@@ -64,6 +75,8 @@ class Connection:
     # A setting of sqlite3 that this lacks, such as `autocommit`, must not be accepted and ignored.
     __slots__ = (
         "__weakref__",
+        "_begun_for",
+        "_builtin_functions",
         "_finalizer",
         "_isolation_level",
         "_stream",
@@ -77,6 +90,9 @@ class Connection:
         self.detect_types = detect_types
         self.row_factory: RowFactory | None = None
         self._stream = Stream(address)
+        self._builtin_functions = address.builtin_functions
+        self._begun_for: Purpose | None = None
+        """Set while a transaction is open only because of `_begin_early`."""
         # A forgotten transaction would keep the write lock until the node's idle timeout.
         self._finalizer = weakref.finalize(self, self._stream.rollback)
         self.isolation_level = isolation_level
@@ -139,10 +155,20 @@ class Connection:
         with self._stream.lock:
             self._finalizer()
 
-    def create_function(self, *_args: Any, **_kwargs: Any) -> None:
-        raise sqlite3.NotSupportedError("Dust runs SQL on its nodes, which cannot call Python")
+    def create_function(
+        self, name: str, narg: int, func: Any, *, deterministic: bool = False
+    ) -> None:
+        """Never calls `func`. See the option `builtin_functions`."""
+        self._accept_builtin(name, narg, types="s")
 
-    create_aggregate = create_collation = create_window_function = create_function
+    def create_aggregate(self, name: str, n_arg: int, aggregate_class: Any) -> None:
+        self._accept_builtin(name, n_arg, types="aw")
+
+    def create_window_function(self, name: str, num_params: int, aggregate_class: Any, /) -> None:
+        self._accept_builtin(name, num_params, types="w")
+
+    def create_collation(self, name: str, callback: Any, /) -> None:
+        raise sqlite3.NotSupportedError(f"Cannot create collation {name}: nodes cannot call Python")
 
     def __enter__(self) -> "Connection":
         return self
@@ -158,3 +184,38 @@ class Connection:
         if not self._finalizer.alive:
             raise sqlite3.ProgrammingError("Cannot operate on a closed database.")
         return self._stream
+
+    def _accept_builtin(self, name: str, argument_count: int, *, types: str) -> None:
+        """`types` has the letters by which `pragma_function_list` tells the kinds of function."""
+        refusal = f"Cannot create function {name}: nodes cannot call Python"
+        if not self.execute(_FIND_FUNCTION, [name.lower(), argument_count, types]).fetchall():
+            raise sqlite3.NotSupportedError(f"{refusal}, and Dust has no such function")
+        if name.lower() not in self._builtin_functions:
+            raise sqlite3.NotSupportedError(
+                f"{refusal}. To use Dust's own {name}, add it to the option builtin_functions"
+            )
+
+    def _begin_early(self, purpose: Purpose) -> None:
+        """Begins a transaction where `sqlite3` would go on committing each statement."""
+        with self._open_stream().lock:
+            if self._isolation_level is not None and not self.in_transaction:
+                mode = "" if purpose == "savepoint" else "IMMEDIATE"
+                self.execute(f"BEGIN {self._isolation_level or mode}")
+                self._begun_for = purpose
+            elif self._begun_for == "schema change":
+                self._begun_for = purpose
+
+    def _before(self, statement: Statement) -> None:
+        """Keeps an early transaction from changing what the statement does in `sqlite3`."""
+        # There, a change begins a transaction too, but the release of a first savepoint ends it.
+        if not self.in_transaction or (statement.is_change and self._begun_for != "savepoint"):
+            self._begun_for = None
+        elif self._begun_for and statement.keyword == "SAVEPOINT":
+            self._begun_for = "savepoint"
+        elif self._begun_for == "schema change" and statement.needs_autocommit:
+            self.commit()
+        elif self._begun_for and statement.needs_autocommit:
+            what = f"{statement.keyword} {statement.pragma}".strip()
+            raise sql_error(
+                f"Cannot run {what} in the transaction of a {self._begun_for}: commit first"
+            )

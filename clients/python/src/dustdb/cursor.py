@@ -64,6 +64,7 @@ class Cursor:
         stream, statement = self._start(), read_statement(sql)
         bound, mode = statement.bind(parameters), self.connection.isolation_level
         with stream.lock:
+            self.connection._before(statement)
             if statement.is_change and mode is not None and not stream.in_transaction:
                 result = stream.execute_all([bound], mode)
             else:
@@ -84,13 +85,17 @@ class Cursor:
             raise sqlite3.ProgrammingError("executemany() can only execute DML statements.")
         mode = self.connection.isolation_level
         with stream.lock:
+            self.connection._before(statement)
             must_commit = not stream.in_transaction and (mode is None or not statement.is_change)
             changes = 0
             try:
                 for batch in _batches(statement, parameter_sets):
                     changes += stream.execute_all(batch, mode or "").changes
             finally:
-                if must_commit:
+                # The commit of a lost transaction would raise its error in place of the first.
+                if must_commit and stream.is_lost:
+                    stream.rollback()
+                elif must_commit:
                     self.connection.__exit__(None, None, None)
         self.rowcount = changes if statement.is_change else -1
         return self
@@ -100,6 +105,7 @@ class Cursor:
         stream = self._start()
         with stream.lock:
             self.connection.commit()
+            self.connection._begun_for = None
             stream.execute_script(sql)
         return self
 

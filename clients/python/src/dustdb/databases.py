@@ -8,6 +8,7 @@ from urllib.parse import quote
 from .address import Address
 from .cluster import on_any_node
 from .errors import Failure
+from .watched_socket import Patience
 
 
 def exists(address: Address, name: str) -> bool:
@@ -38,10 +39,11 @@ def _call(
     body = b"" if settings is None else json.dumps(settings).encode()
     # With a key, a repeated change gets the first response.
     headers = {**address.headers, "Idempotency-Key": str(uuid.uuid4())}
+    patience = Patience(address.response_seconds(address.timeout))
     try:
         return on_any_node(
             address,
-            lambda node: node.call(method, path, body, headers, address.timeout),
+            lambda node: node.call(method, path, body, headers, patience),
             is_repeatable=True,
         )
     except Failure as failure:

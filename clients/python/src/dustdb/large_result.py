@@ -1,19 +1,20 @@
-"""Reads a result of any size, in constant memory, from Hrana's cursor route."""
+"""Reads a large result in constant memory: from Hrana's cursor route, or a transaction's pages."""
 
 import contextlib
 import http.client
 import os
+import pickle
 import queue
 import socket
-import sqlite3
 import tempfile
 import threading
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from typing import Any
 
-from .errors import Failure
+from .errors import RESPONSE_LOST, Failure, sql_error
 from .node import NETWORK_ERRORS
 from .values import read_json
+from .watched_socket import Overdue, Stopped
 
 CHUNK_BYTES = 256 * 1024
 CHUNKS_AHEAD_MAX = 4096
@@ -33,8 +34,20 @@ def entries_of(
                 case "step_end":
                     return
                 case "step_error" | "error":
-                    raise Failure(entry["error"]["code"], entry["error"]["message"]).error()
-    raise sqlite3.OperationalError("The result was cut off: the node has ended the response")
+                    raise Failure.of(entry["error"]).error()
+    raise Failure(RESPONSE_LOST, "The result was cut off: the node has ended the response").error()
+
+
+def entries_of_pages(columns: Any, pages: Iterable[list[Any]]) -> Generator[Any]:
+    """Like `entries_of`. It stores all pages first, so that their transaction can go on."""
+    with tempfile.TemporaryFile() as file:
+        for rows in pages:
+            pickle.dump(rows, file)
+        size = file.tell()
+        file.seek(0)
+        yield columns
+        while file.tell() < size:
+            yield from pickle.load(file)
 
 
 def _lines_of(spool: "_Spool") -> Iterator[Any]:
@@ -59,7 +72,7 @@ class _Spool:
         self, connection: http.client.HTTPConnection, response: http.client.HTTPResponse
     ) -> None:
         self._pid = os.getpid()
-        self._socket: socket.socket | None = connection.sock
+        self._socket: socket.socket | None = connection.sock and connection.sock.plain
         self._file = tempfile.TemporaryFile()  # noqa: SIM115
         self._lock = threading.Lock()
         self._chunks: queue.SimpleQueue[tuple[int, int] | Exception] = queue.SimpleQueue()
@@ -69,10 +82,10 @@ class _Spool:
     def read(self) -> bytes:
         """Returns no bytes at the end."""
         if os.getpid() != self._pid:
-            raise sqlite3.OperationalError("The result belongs to the process before the fork")
+            raise sql_error("The result belongs to the process before the fork")
         chunk = self._chunks.get()
         if isinstance(chunk, Exception):
-            raise sqlite3.OperationalError(f"The result was cut off: {chunk!r}") from chunk
+            raise Failure(RESPONSE_LOST, f"The result was cut off: {chunk!r}").error() from chunk
         with self._lock:
             self._file.seek(chunk[0])
             return self._file.read(chunk[1])
@@ -101,7 +114,7 @@ class _Spool:
                     self._chunks.put((self._file.seek(0, os.SEEK_END), self._file.write(chunk)))
                 if not chunk:
                     return
-        except (*NETWORK_ERRORS, ValueError) as error:
+        except (*NETWORK_ERRORS, Overdue, Stopped, ValueError) as error:
             self._chunks.put(error)
         finally:
             response.close()

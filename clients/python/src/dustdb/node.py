@@ -14,13 +14,11 @@ from urllib.parse import urlsplit
 
 from . import errors
 from .errors import Failure
+from .signals import raise_if_from_signal
 from .values import read_json
+from .watched_socket import CHECK_INTERVAL_SECONDS, Overdue, Patience, WatchedSocket
 
 CONNECT_SECONDS_MAX = 2.0
-
-# While a response is due, the node's health is checked at this interval, with this timeout.
-# A frozen node or a cut link would otherwise look like a long statement.
-CHECK_INTERVAL_SECONDS = 2.0
 CHECK_SECONDS_MAX = 5.0
 
 # A firewall may drop an idle connection silently, and a write on it would have an unknown outcome.
@@ -47,26 +45,25 @@ class Node:
         self._idle: deque[tuple[float, http.client.HTTPConnection]] = deque()
 
     def call(
-        self, method: str, path: str, body: bytes, headers: Mapping[str, str], timeout: float
+        self, method: str, path: str, body: bytes, headers: Mapping[str, str], patience: Patience
     ) -> Any:
         """Returns the JSON of a successful response. Raises `Failure`."""
-        connection, response = self.open(method, path, body, headers, timeout)
-        with self._reading(connection, timeout):
+        connection, response = self.open(method, path, body, headers, patience)
+        with self._reading(connection, patience):
             content = read_json(response.read().decode(errors="replace"))
         self._keep(connection)
         return content
 
     def open(
-        self, method: str, path: str, body: bytes, headers: Mapping[str, str], timeout: float
+        self, method: str, path: str, body: bytes, headers: Mapping[str, str], patience: Patience
     ) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
         """Like `call`, but the caller reads the response and closes the connection."""
-        connection = self._take() or self._connect()
-        with self._reading(connection, timeout):
-            connection.sock.settimeout(timeout)
+        connection = self._take() or self._connect_watched()
+        with self._reading(connection, patience):
+            connection.sock.patience = patience
             # A node may refuse a body, and close the connection, before it has read all of it.
             with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
                 connection.request(method, self._prefix + path, body, headers)
-            self._await_response(connection.sock, timeout)
             response = connection.getresponse()
             if response.status != 200:
                 raise self._refusal(response)
@@ -78,10 +75,16 @@ class Node:
             with contextlib.closing(self._connect(CHECK_SECONDS_MAX)) as connection:
                 connection.request("GET", self._prefix + path, headers=headers)
                 return connection.getresponse().status
-        except (Failure, *NETWORK_ERRORS):
+        except (Failure, *NETWORK_ERRORS) as error:
+            raise_if_from_signal(error)
             return None
 
-    def _connect(self, timeout: float = CONNECT_SECONDS_MAX) -> http.client.HTTPConnection:
+    def _connect_watched(self) -> http.client.HTTPConnection:
+        connection = self._connect(CONNECT_SECONDS_MAX)
+        connection.sock = WatchedSocket(connection.sock, self._is_silent)
+        return connection
+
+    def _connect(self, timeout: float) -> http.client.HTTPConnection:
         connection = (
             http.client.HTTPSConnection(self._host, timeout=timeout, context=self._context)
             if self._context
@@ -91,6 +94,7 @@ class Node:
             connection.connect()
         except OSError as error:
             connection.close()
+            raise_if_from_signal(error)
             is_certificate = isinstance(error, ssl.SSLCertVerificationError)
             code = errors.BAD_CERTIFICATE if is_certificate else errors.UNREACHABLE
             raise Failure(code, f"Cannot connect to {self.url}: {error}") from error
@@ -105,7 +109,7 @@ class Node:
             # Unlike the monotonic clock, this one advances while the machine is suspended.
             is_recent = 0 <= time.time() - since < IDLE_SECONDS_MAX
             # An idle connection is readable only if the node has closed it.
-            if is_recent and not _is_readable(connection.sock, 0):
+            if is_recent and not _is_readable(connection.sock.plain):
                 return connection
             connection.close()
 
@@ -120,28 +124,23 @@ class Node:
             connection.close()
 
     @contextlib.contextmanager
-    def _reading(self, connection: http.client.HTTPConnection, timeout: float) -> Iterator[None]:
+    def _reading(
+        self, connection: http.client.HTTPConnection, patience: Patience
+    ) -> Iterator[None]:
         """Closes the connection after any exception, and turns the network's into `Failure`."""
         try:
             yield
         except BaseException as error:
             connection.close()
-            # The kernel's own timeout of a connection has an errno.
-            if isinstance(error, TimeoutError) and error.errno is None:
-                message = f"{self.url} has not responded within the timeout of {timeout:g} s"
+            raise_if_from_signal(error)
+            if isinstance(error, Overdue):
+                limit = f"the response_timeout of {patience.seconds:g} s"
+                message = f"{self.url} has not responded within {limit}"
                 raise Failure(errors.RESPONSE_TIMEOUT, message) from error
             if isinstance(error, (*NETWORK_ERRORS, json.JSONDecodeError)):
                 message = f"The response of {self.url} was lost: {error}"
                 raise Failure(errors.RESPONSE_LOST, message) from error
             raise
-
-    def _await_response(self, sock: socket.socket, timeout: float) -> None:
-        deadline = time.monotonic() + timeout
-        while not _is_readable(sock, min(CHECK_INTERVAL_SECONDS, deadline - time.monotonic())):
-            if time.monotonic() >= deadline:
-                raise TimeoutError
-            if self._is_silent() and not _is_readable(sock, 0):
-                raise ConnectionError("the node does not answer health checks")
 
     def _is_silent(self) -> bool:
         """A stopping node refuses new connections at once, but completes its requests."""
@@ -168,7 +167,7 @@ class Node:
         return Failure(code, f"{self.url} has responded with status {status}: {text[:300]}")
 
 
-def _is_readable(sock: socket.socket, seconds: float) -> bool:
+def _is_readable(sock: socket.socket) -> bool:
     with _Selector() as selector:
         selector.register(sock, selectors.EVENT_READ)
-        return bool(selector.select(seconds))
+        return bool(selector.select(0))

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ClassVar
@@ -14,6 +15,7 @@ from sqlalchemy.engine import URL, AdaptedConnection
 import dustdb
 
 from .address import PORT_DEFAULT
+from .connection import Purpose
 
 # What the URL's query may set, besides further hosts and `tls`.
 _OPTIONS: dict[str, Callable[[str], Any]] = {
@@ -21,10 +23,15 @@ _OPTIONS: dict[str, Callable[[str], Any]] = {
     "token": str,
     "keep_order": util.asbool,
     "timeout": float,
+    "response_timeout": float,
     "connect_timeout": float,
+    "builtin_functions": str,
     "isolation_level": str,
     "detect_types": int,
 }
+
+# The `isolation_level` that each connection had before SQLAlchemy set its own.
+_own_levels: weakref.WeakKeyDictionary[Any, str | None] = weakref.WeakKeyDictionary()
 
 
 class DustCompiler(SQLiteCompiler):
@@ -105,16 +112,21 @@ class DustDialect(SQLiteDialect_pysqlite):
         return "SERIALIZABLE"
 
     def set_isolation_level(self, dbapi_connection: Any, level: str) -> None:
-        is_autocommit = level == "AUTOCOMMIT"
-        mode = None if is_autocommit else dbapi_connection.isolation_level or ""
-        dbapi_connection.isolation_level = mode
+        own = _own_levels.setdefault(dbapi_connection, dbapi_connection.isolation_level)
+        dbapi_connection.isolation_level = None if level == "AUTOCOMMIT" else own or ""
+
+    def reset_isolation_level(self, dbapi_conn: Any) -> None:
+        if self._on_connect_isolation_level is None and dbapi_conn in _own_levels:
+            dbapi_conn.isolation_level = _own_levels.pop(dbapi_conn)
+        elif self._on_connect_isolation_level is not None:
+            super().reset_isolation_level(dbapi_conn)  # type: ignore[no-untyped-call]
 
     def do_execute(self, cursor: Any, statement: str, parameters: Any, context: Any = None) -> None:
         # A failover must not leave half of a migration, or a dropped table without its rows.
-        if context is not None and (
-            context.isddl or getattr(context.compiled, "needs_lock", False)
-        ):
-            _begin(context.root_connection, "IMMEDIATE")
+        if context is not None and context.isddl:
+            _begin(context.root_connection, "schema change")
+        elif context is not None and getattr(context.compiled, "needs_lock", False):
+            _begin(context.root_connection, "lock")
         super().do_execute(cursor, statement, parameters, context)  # type: ignore[no-untyped-call]
 
     def do_execute_no_params(self, cursor: Any, statement: str, context: Any = None) -> None:
@@ -122,7 +134,7 @@ class DustDialect(SQLiteDialect_pysqlite):
 
     def do_savepoint(self, connection: Any, name: str) -> None:
         # Outside a transaction, the savepoint's release would commit.
-        _begin(connection, "")
+        _begin(connection, "savepoint")
         super().do_savepoint(connection, name)  # type: ignore[no-untyped-call]
 
     def is_disconnect(self, e: Any, connection: Any, cursor: Any) -> bool:
@@ -133,13 +145,11 @@ class DustDialect(SQLiteDialect_pysqlite):
         )
 
 
-def _begin(connection: Any, mode: str) -> None:
-    driver = connection.connection.dbapi_connection
-    if driver.isolation_level is not None and not driver.in_transaction:
-        try:
-            driver.cursor().execute(f"BEGIN {driver.isolation_level or mode}")
-        except dustdb.Error as error:
-            raise exc.DBAPIError.instance("BEGIN", None, error, dustdb.Error) from error
+def _begin(connection: Any, purpose: Purpose) -> None:
+    try:
+        connection.connection.dbapi_connection._begin_early(purpose)
+    except dustdb.Error as error:
+        raise exc.DBAPIError.instance("BEGIN", None, error, dustdb.Error) from error
 
 
 class _AsyncConnection(AdaptedConnection):
@@ -170,6 +180,15 @@ class _AsyncConnection(AdaptedConnection):
     def cursor(self) -> "_AsyncCursor":
         return _AsyncCursor(self, self._connection.cursor())
 
+    def create_function(self, *args: Any, **kwargs: Any) -> None:
+        self.run(functools.partial(self._connection.create_function, *args, **kwargs))
+
+    def create_aggregate(self, *args: Any, **kwargs: Any) -> None:
+        self.run(functools.partial(self._connection.create_aggregate, *args, **kwargs))
+
+    def _begin_early(self, purpose: Purpose) -> None:
+        self.run(self._connection._begin_early, purpose)
+
     def commit(self) -> None:
         self.run(self._connection.commit)
 
@@ -182,6 +201,7 @@ class _AsyncConnection(AdaptedConnection):
 
     def terminate(self) -> None:
         """For a canceled task, whose statement may still be running."""
+        self._connection._stream.stop.set()
         self._executor.submit(self._connection.close)
         self._executor.shutdown(wait=False)
 

@@ -18,6 +18,10 @@ _TOKEN = re.compile(
 _CHANGES = ("INSERT", "REPLACE", "UPDATE", "DELETE")
 _QUERIES = ("SELECT", "VALUES", "EXPLAIN")
 _STORING_PRAGMA = re.compile(r"(?:user_version|application_id).*[=(]", re.DOTALL | re.IGNORECASE)
+_PRAGMA = re.compile(
+    r"""[\s;]*PRAGMA\b(?:[^.=(;]*\.)?[\s"'`\[]*(\w+)[\s"'`\]]*(?:[=(]([^;]*))?(?:;[\s;]*)?""",
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True)
@@ -32,6 +36,15 @@ class Statement:
     names: Mapping[int, str]
     """The parameters that have a name, by their number."""
     parameter_count: int
+    pragma: str
+    """Its name in lower case. Empty unless the SQL is one pragma."""
+    pragma_value: str | None
+
+    @property
+    def needs_autocommit(self) -> bool:
+        """Whether it fails in a transaction, or has no effect there."""
+        sets_keys = self.pragma == "foreign_keys" and self.pragma_value is not None
+        return sets_keys or self.keyword in ("BEGIN", "VACUUM")
 
     @property
     def is_change(self) -> bool:
@@ -92,6 +105,7 @@ def _read(sql: str) -> Statement:
     keyword = words[0] if words else ""
     is_query = keyword in _QUERIES or (keyword == "WITH" and not _has_change(words))
     is_setting = keyword == "PRAGMA" and not _STORING_PRAGMA.search(sql)
+    pragma, pragma_value = _read_pragma(sql) if keyword == "PRAGMA" else ("", None)
     return Statement(
         sql=sql,
         sql_json=encode_text(sql),
@@ -100,7 +114,17 @@ def _read(sql: str) -> Statement:
         is_repeatable=is_query or is_setting or keyword in ("", "BEGIN", "SAVEPOINT"),
         names={number: name for name, number in numbers.items()},
         parameter_count=count,
+        pragma=pragma,
+        pragma_value=pragma_value,
     )
+
+
+def _read_pragma(sql: str) -> tuple[str, str | None]:
+    bare = _TOKEN.sub(lambda token: " " if token[0][:2] in ("--", "/*") else token[0], sql)
+    found = _PRAGMA.fullmatch(bare.lstrip("\ufeff"))
+    if found is None:
+        return "", None
+    return found[1].lower(), found[2] and found[2].strip("\"') \t\r\n")
 
 
 def _has_change(words: list[str]) -> bool:

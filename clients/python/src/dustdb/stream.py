@@ -9,24 +9,30 @@ import contextlib
 import copy
 import json
 import os
+import re
+import secrets
 import sqlite3
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from . import errors
 from .address import Address
 from .cluster import cluster_of, on_any_node
-from .errors import Failure, OutcomeUnknown, TransactionLost
-from .large_result import entries_of
+from .errors import Failure, OutcomeUnknown, TransactionLost, sql_error
+from .large_result import entries_of, entries_of_pages
 from .node import Node
 from .statement import Statement, read_statement
 from .values import Cell, Column, encode_text
+from .watched_socket import Patience
 
 _ASK_STATE = '{"type":"get_autocommit"}'
 _COMMITS = ("COMMIT", "END")
 _ROLLBACK = read_statement("ROLLBACK")
+_INTERRUPTION = Failure(
+    errors.INTERRUPTED, "A request of the transaction was interrupted: roll it back"
+)
 
 # After these, the baton may still be unused.
 _UNDELIVERED = (
@@ -59,13 +65,21 @@ class Stream:
         self.last_rowid = 0
         self.lock = threading.RLock()
         """Callers hold it."""
+        self.stop = threading.Event()
+        """Another thread sets it to end the running request and all later ones."""
         self._address = address
+        # As in sqlite3, this is a C int.
+        self._lock_ms = int(min(max(address.timeout * 1000, 0), 2**31 - 1))
         self._headers = address.headers
         self._baton: str | None = None
         self._baton_before: str | None = None
         """The last one outside a transaction."""
         self._pid = 0
         """Of the process that has begun the transaction."""
+        self._transaction_id = ""
+        """Lets a node find the transaction if its latest baton was never read."""
+        self._last_node: Node | None = None
+        """The one that got the last request, while a transaction may be open."""
         self._began_with_savepoint = False
         self._lost: sqlite3.Error | None = None
         """Fails every statement until a rollback. Otherwise they would commit one by one."""
@@ -79,18 +93,27 @@ class Stream:
         self._run_outside(_ASK_STATE, is_repeatable=True)
 
     def execute(self, statement: Statement, bound: str) -> Result:
-        keyword, request = statement.keyword, f'{{"type":"execute","stmt":{bound}}}'
+        keyword = statement.keyword
+        if statement.pragma == "busy_timeout":
+            return self._busy_timeout(statement.pragma_value)
+        if self.in_transaction and statement.is_query:
+            return self._query_inside(bound)
+        request = f'{{"type":"execute","stmt":{bound}}}'
         if self.in_transaction:
             if keyword == "ROLLBACK":
                 self.rollback()
                 return Result()
-            return self._result_of(self._run_inside(request, keyword))
+            return (
+                Result()
+                if self._unwinds(keyword)
+                else self._result_of(self._run_inside(request, keyword))
+            )
         # A node accepts these outside a transaction, which would hide an automatic rollback.
         if keyword == "ROLLBACK":
-            raise sqlite3.OperationalError("cannot rollback - no transaction is active")
+            raise sql_error("cannot rollback - no transaction is active")
         if keyword in ("RELEASE", "ROLLBACK TO"):
             name = statement.sql.replace(";", " ").split()[-1].strip('"')
-            raise sqlite3.OperationalError(f"no such savepoint: {name}")
+            raise sql_error(f"no such savepoint: {name}")
         self._began_with_savepoint = keyword == "SAVEPOINT"
         try:
             reply = self._run_outside(
@@ -123,34 +146,77 @@ class Stream:
     def execute_script(self, sql: str) -> None:
         """No transaction may be open. After an error of its own, a part may have committed."""
         request = f'{{"type":"sequence","sql":{encode_text(sql)}}},{_ASK_STATE}'
-        try:
-            reply = on_any_node(
-                self._address, lambda node: self._send(node, request), is_repeatable=False
-            )
-        except Failure as failure:
-            raise failure.error() from failure.__cause__
-        self._began_with_savepoint = True
-        self._adopt(reply)
+        with self._ending_if_interrupted():
+            try:
+                reply = on_any_node(
+                    self._address,
+                    lambda node: self._send(node, request, begins=True),
+                    is_repeatable=False,
+                )
+            except Failure as failure:
+                raise failure.error() from failure.__cause__
+            self._began_with_savepoint = True
+            self._adopt(reply)
         if reply.failure is not None:
-            raise reply.failure.error(OutcomeUnknown if reply.failure.is_unknown else None)
+            raise _as_in_sqlite3(reply.failure).error(
+                OutcomeUnknown if reply.failure.is_unknown else None
+            )
 
     def rollback(self) -> None:
         """Always succeeds: without this client, the transaction can never commit."""
         if self.in_transaction and self._lost is None and self._pid == os.getpid():
             request = f'{{"type":"execute","stmt":{_ROLLBACK.bind(())}}},{_ASK_STATE}'
-            for node in cluster_of(self._address).attempts(self._address, 0):
-                try:
-                    self._adopt(self._send(node, request))
-                    break
-                except Failure as failure:
-                    if failure.code not in _UNDELIVERED:
+            with self._ending_if_interrupted():
+                for node in cluster_of(self._address).attempts(self._address, 0):
+                    try:
+                        self._adopt(self._send(node, request))
                         break
+                    except Failure as failure:
+                        if failure.code not in _UNDELIVERED:
+                            break
         if self.in_transaction:
             self._baton, self._lost, self.in_transaction = self._baton_before, None, False
+            self._last_node = None
+
+    def _busy_timeout(self, value: str | None) -> Result:
+        """The nodes ignore this pragma, because each request tells them how long to wait."""
+        if value is not None:
+            number = re.match(r"\+?(\d{1,9})(?!\d)", value)
+            self._lock_ms = int(number[1]) if number else 0
+        row = [{"type": "integer", "value": self._lock_ms}]
+        return Result([{"name": "timeout", "decltype": None}], [row])
+
+    def _unwinds(self, keyword: str) -> bool:
+        """Whether a savepoint's block ends after an interruption, which its error would replace."""
+        is_interrupted = getattr(self._lost, "code", None) == errors.INTERRUPTED
+        return (
+            is_interrupted
+            and keyword in ("ROLLBACK TO", "RELEASE")
+            and not self._may_commit(keyword)
+        )
+
+    def _may_commit(self, keyword: str) -> bool:
+        return keyword in _COMMITS or (keyword == "RELEASE" and self._began_with_savepoint)
+
+    @contextlib.contextmanager
+    def _ending_if_interrupted(self, *, may_commit: bool = False) -> Iterator[None]:
+        """After a signal's exception or `stop`, the write lock must not stay."""
+        try:
+            yield
+        except sqlite3.Error:
+            raise
+        except BaseException:
+            if self.in_transaction:
+                self._lost = _INTERRUPTION.error(OutcomeUnknown if may_commit else None)
+            if self._last_node is not None:
+                self._discard(self._last_node, self._baton)
+            raise
 
     def _run_outside(self, request: str, *, is_repeatable: bool, begins: bool = False) -> _Reply:
         def attempt(node: Node) -> _Reply:
-            reply = self._send(node, f"{request},{_ASK_STATE}" if begins else request)
+            reply = self._send(
+                node, f"{request},{_ASK_STATE}" if begins else request, begins=begins
+            )
             failure = reply.failure
             if failure and (failure.is_transient or _has_ended_transaction(failure)):
                 if reply.in_transaction:
@@ -159,34 +225,31 @@ class Stream:
             self._adopt(reply)
             return reply
 
-        try:
-            reply = on_any_node(self._address, attempt, is_repeatable=is_repeatable)
-        except Failure as failure:
-            is_lost = begins and failure.code == "SQLITE_BUSY"
-            raise failure.error(TransactionLost if is_lost else None) from failure.__cause__
+        with self._ending_if_interrupted():
+            try:
+                reply = on_any_node(self._address, attempt, is_repeatable=is_repeatable)
+            except Failure as failure:
+                self._last_node = None
+                kind = TransactionLost if begins and failure.code == "SQLITE_BUSY" else None
+                raise _as_in_sqlite3(failure).error(kind) from failure.__cause__
         if reply.failure is not None:
-            raise reply.failure.error()
+            raise _as_in_sqlite3(reply.failure).error()
         return reply
 
     def _run_inside(self, request: str, keyword: str) -> _Reply:
         if self._pid != os.getpid():
-            self._lost = TransactionLost("The transaction belongs to the process before the fork")
+            message = "The transaction belongs to the process before the fork"
+            self._lost = Failure(errors.REFUSED, message).error(TransactionLost)
         if self._lost is None:
-            may_commit = keyword in _COMMITS or (
-                keyword == "RELEASE" and self._began_with_savepoint
-            )
-            # This stays if a signal's exception interrupts the request.
-            self._lost = (OutcomeUnknown if may_commit else sqlite3.OperationalError)(
-                "A request of the transaction was interrupted: roll it back"
-            )
-            outcome = self._send_inside(f"{request},{_ASK_STATE}", may_commit=may_commit)
-            if isinstance(outcome, _Reply):
-                self._lost = None
-                self._adopt(outcome)
-                if outcome.failure is not None:
-                    raise outcome.failure.error()
-                return outcome
-            self._lost = outcome
+            may_commit = self._may_commit(keyword)
+            with self._ending_if_interrupted(may_commit=may_commit):
+                outcome = self._send_inside(f"{request},{_ASK_STATE}", may_commit=may_commit)
+                if isinstance(outcome, _Reply):
+                    self._adopt(outcome)
+                    if outcome.failure is not None:
+                        raise outcome.failure.error()
+                    return outcome
+                self._lost = outcome
         error = copy.copy(self._lost)
         if keyword in _COMMITS:
             self.rollback()
@@ -222,15 +285,24 @@ class Stream:
 
     def _discard(self, node: Node, baton: str | None) -> None:
         """Frees the write lock early. If that fails, the node's idle timeout does."""
-        body = _body_of(baton, '"requests":[{"type":"close"}]')
+        abandons = f'"transaction_id":"{self._transaction_id}","abandons":true'
+        body = _body_of(baton, f'{abandons},"requests":[{{"type":"close"}}]')
         with contextlib.suppress(Failure):
-            node.call("POST", f"{self._address.path}/v3/pipeline", body, self._headers, 1)
+            node.call("POST", f"{self._address.path}/v3/pipeline", body, self._headers, Patience(1))
 
-    def _send(self, node: Node, requests: str) -> _Reply:
-        body, address = _body_of(self._baton, f'"requests":[{requests}]'), self._address
-        content = node.call(
-            "POST", f"{address.path}/v3/pipeline", body, self._headers, address.timeout
-        )
+    @property
+    def _patience(self) -> Patience:
+        return Patience(self._address.response_seconds(self._lock_ms / 1000), self.stop)
+
+    def _send(self, node: Node, requests: str, *, begins: bool = False) -> _Reply:
+        members = f'"lock_timeout_ms":{self._lock_ms},"requests":[{requests}]'
+        if begins:
+            self._transaction_id = secrets.token_hex(16)
+        if begins or self.in_transaction:
+            self._last_node = node
+            members = f'"transaction_id":"{self._transaction_id}",{members}'
+        path, body = f"{self._address.path}/v3/pipeline", _body_of(self._baton, members)
+        content = node.call("POST", path, body, self._headers, self._patience)
         reply = _Reply(content["baton"], False, [], None)
         problems = [each["error"] for each in content["results"] if each["type"] == "error"]
         for response in [each["response"] for each in content["results"] if each["type"] == "ok"]:
@@ -242,7 +314,7 @@ class Stream:
             elif response["type"] == "get_autocommit":
                 reply.in_transaction = not response["is_autocommit"]
         if problems and problems[0]["code"] != "SQL_NO_STATEMENT":
-            reply.failure = Failure(problems[0]["code"], problems[0]["message"])
+            reply.failure = Failure.of(problems[0])
         return reply
 
     def _adopt(self, reply: _Reply) -> None:
@@ -250,6 +322,8 @@ class Stream:
             self._baton_before, self._pid = self._baton, os.getpid()
         self._baton = reply.baton or self._baton_before
         self.in_transaction = reply.in_transaction
+        if not reply.in_transaction:
+            self._last_node = None
 
     def _result_of(self, reply: _Reply) -> Result:
         if not reply.results:
@@ -260,13 +334,27 @@ class Stream:
         changes = int(sum([each["affected_row_count"] for each in reply.results]))
         return Result(last["cols"], last["rows"], changes)
 
+    def _query_inside(self, bound: str) -> Result:
+        reply = self._run_inside(f'{{"type":"execute","stmt":{bound[:-1]},"paged":true}}}}', "")
+        if not (reply.results and reply.results[0].get("has_more")):
+            return self._result_of(reply)
+
+        def pages(page: Any) -> Iterator[list[Any]]:
+            yield page["rows"]
+            while page.get("has_more"):
+                (page,) = self._run_inside('{"type":"next_page"}', "").results
+                yield page["rows"]
+
+        entries = entries_of_pages(reply.results[0]["cols"], pages(reply.results[0]))
+        return Result(next(entries), entries)
+
     def _query_large(self, bound: str) -> Result:
         address = self._address
         body = _body_of(self._baton, f'"batch":{{"steps":[{{"stmt":{bound}}}]}}')
 
         def attempt(node: Node) -> Any:
             return node.open(
-                "POST", f"{address.path}/v3/cursor", body, self._headers, address.timeout
+                "POST", f"{address.path}/v3/cursor", body, self._headers, self._patience
             )
 
         try:
@@ -279,6 +367,11 @@ class Stream:
 def _has_ended_transaction(failure: Failure) -> bool:
     """After an error of SQLite itself, the node's answer tells whether the transaction is open."""
     return failure.is_transient or failure.message.startswith("The transaction was rolled back")
+
+
+def _as_in_sqlite3(failure: Failure) -> Failure:
+    """For a failure that leaves no transaction open. Programs compare this message."""
+    return Failure(failure.code, errors.LOCKED) if failure.is_locked else failure
 
 
 def _body_of(baton: str | None, members: str) -> bytes:

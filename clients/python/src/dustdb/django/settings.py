@@ -9,7 +9,15 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ..address import Address, read_address
 
-_ADDRESS_OPTIONS = ("ca", "token", "keep_order", "timeout", "connect_timeout")
+_ADDRESS_OPTIONS = (
+    "ca",
+    "token",
+    "keep_order",
+    "timeout",
+    "response_timeout",
+    "connect_timeout",
+    "builtin_functions",
+)
 _OPTIONS = (*_ADDRESS_OPTIONS, "transaction_mode", "init_command")
 
 _WITHOUT_PORT = re.compile(r"((?:\w+://)?(?:\[[^\]]*\]|[^:/]+))/?")
