@@ -205,6 +205,7 @@ PHASES = ["new socket", "wait", "upload", "download"]
 def test_a_frozen_node_is_left(cluster, connect, monkeypatch, phase):
     leader = cluster.leader()
     nodes = sorted(cluster.nodes, key=lambda node: node is leader)
+    nodes[0].until_ready()
     # Connections with other URLs share neither sockets nor the preferred node.
     urls = [node.url for node in nodes] + [leader.url] * (1 + PHASES.index(phase))
     thaw = threading.Timer(25, nodes[0].process.send_signal, [signal.SIGCONT])
@@ -214,6 +215,7 @@ def test_a_frozen_node_is_left(cluster, connect, monkeypatch, phase):
     def freeze():
         frozen_at.append(time.monotonic())
         nodes[0].process.send_signal(signal.SIGSTOP)
+        os.waitpid(nodes[0].process.pid, os.WUNTRACED)
         thaw.start()
 
     def freeze_before(owner, name):
@@ -264,6 +266,21 @@ def test_the_timeout_passes_through_a_follower(connect, follower, isolation_leve
         waiter.execute(INSERT, [2])
     holder.commit()
     assert rows(holder) == [1]
+
+
+def test_a_follower_passes_on_the_end_of_an_interrupted_transaction(connect, follower, monkeypatch):
+    interrupted, other = connect([follower]), connect(timeout=0.5)
+
+    def read(*_):
+        monkeypatch.undo()
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(http.client.HTTPResponse, "read", read)
+    with pytest.raises(KeyboardInterrupt):
+        interrupted.execute(INSERT, [1])
+    with other:
+        other.execute(INSERT, [2])
+    assert rows(interrupted) == [2]
 
 
 def test_a_timeout_can_outlast_the_default_and_that_of_forwarding(connect, follower):

@@ -12,7 +12,7 @@ from collections.abc import Generator, Iterable, Iterator
 from typing import Any
 
 from .errors import RESPONSE_LOST, Failure, sql_error
-from .node import NETWORK_ERRORS
+from .node import NETWORK_ERRORS, socket_of
 from .values import read_json
 from .watched_socket import Overdue, Stopped
 
@@ -72,7 +72,7 @@ class _Spool:
         self, connection: http.client.HTTPConnection, response: http.client.HTTPResponse
     ) -> None:
         self._pid = os.getpid()
-        self._socket: socket.socket | None = connection.sock and connection.sock.plain
+        self._socket = socket_of(connection).plain if connection.sock else None
         self._file = tempfile.TemporaryFile()  # noqa: SIM115
         self._lock = threading.Lock()
         self._chunks: queue.SimpleQueue[tuple[int, int] | Exception] = queue.SimpleQueue()

@@ -9,7 +9,7 @@ import ssl
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, cast
 from urllib.parse import urlsplit
 
 from . import errors
@@ -60,7 +60,7 @@ class Node:
         """Like `call`, but the caller reads the response and closes the connection."""
         connection = self._take() or self._connect_watched()
         with self._reading(connection, patience):
-            connection.sock.patience = patience
+            socket_of(connection).patience = patience
             # A node may refuse a body, and close the connection, before it has read all of it.
             with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
                 connection.request(method, self._prefix + path, body, headers)
@@ -109,7 +109,7 @@ class Node:
             # Unlike the monotonic clock, this one advances while the machine is suspended.
             is_recent = 0 <= time.time() - since < IDLE_SECONDS_MAX
             # An idle connection is readable only if the node has closed it.
-            if is_recent and not _is_readable(connection.sock.plain):
+            if is_recent and not _is_readable(socket_of(connection).plain):
                 return connection
             connection.close()
 
@@ -165,6 +165,11 @@ class Node:
             # A proxy's error does not tell whether the request has reached a node.
             code = errors.RESPONSE_LOST
         return Failure(code, f"{self.url} has responded with status {status}: {text[:300]}")
+
+
+def socket_of(connection: http.client.HTTPConnection) -> WatchedSocket:
+    """For an open connection of `Node.open`."""
+    return cast(WatchedSocket, connection.sock)
 
 
 def _is_readable(sock: socket.socket) -> bool:

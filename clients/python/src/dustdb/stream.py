@@ -103,11 +103,9 @@ class Stream:
             if keyword == "ROLLBACK":
                 self.rollback()
                 return Result()
-            return (
-                Result()
-                if self._unwinds(keyword)
-                else self._result_of(self._run_inside(request, keyword))
-            )
+            if self._unwinds(keyword):
+                return Result()
+            return self._result_of(self._run_inside(request, keyword))
         # A node accepts these outside a transaction, which would hide an automatic rollback.
         if keyword == "ROLLBACK":
             raise sql_error("cannot rollback - no transaction is active")
