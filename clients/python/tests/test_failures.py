@@ -304,12 +304,14 @@ def test_a_timeout_can_outlast_the_default_and_that_of_forwarding(connect, follo
 
 
 @pytest.mark.parametrize("begin", ["BEGIN", "BEGIN IMMEDIATE", "BEGIN CONCURRENT"])
-def test_a_large_result_in_a_transaction_passes_through_a_follower(connect, follower, begin):
+@pytest.mark.parametrize("count", [600, 2000])
+def test_a_large_result_in_a_transaction_passes_through_a_follower(connect, follower, begin, count):
     def run(connection, begin):
         connection.execute(begin)
         cursor = connection.execute(
-            """WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 2000)
-            SELECT i, printf('%.*c', 5000, 'é'), (SELECT count(*) FROM t) FROM n"""
+            """WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ?)
+            SELECT i, printf('%.*c', 5000, 'é'), (SELECT count(*) FROM t) FROM n""",
+            [count],
         )
         connection.execute(INSERT, [1])
         connection.commit()

@@ -65,7 +65,7 @@ export function memoryBytesMax(): number {
 
 let pagedBytesMax: number | undefined;
 
-/** Returns the limit of a paged result. While it passes between threads, it takes several times that. */
+/** Returns the limit of a paged result. It takes up to twice that while it grows. */
 export function pagedResultBytesMax(): number {
   const { least, most, share } = PAGED_RESULT_BYTES;
   return pagedBytesMax ??= Math.min(Math.max(Math.floor(memoryBytesMax() * share), least), most);

@@ -31,8 +31,10 @@ export const RECORD = {
 
 export const RECORDS_FORMAT: ResultFormat = FORMAT.hrana | FORMAT.errorCodes | FORMAT.records;
 
-/** A page ends with the row that passes this length. */
-const PAGE_CHARACTERS = 2 * 1024 * 1024;
+/** A page ends with the row that passes this size. */
+export const PAGE_BYTES = 2 * 1024 * 1024;
+const LINE_BREAK = 0x0a;
+const UTF8 = new TextDecoder();
 
 /** A value in a row. It comes from this cluster, so it is not validated. */
 export type JsonValue =
@@ -126,25 +128,26 @@ export function decodeRecords(text: string): Results {
 
 /** Decodes the complete result of one statement a page at a time. */
 export class RecordPages {
-  readonly #text: string;
+  readonly #bytes: Uint8Array;
   readonly #reader = new RecordReader();
   #at = 0;
 
-  constructor(text: string) {
-    this.#text = text;
+  /** @param bytes its records in UTF-8. */
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
   }
 
-  /** The length of all pages, which stay in memory until the last. */
-  get characters(): number {
-    return this.#text.length;
+  /** The size of all pages, which stay in memory until the last. */
+  get sizeBytes(): number {
+    return this.#bytes.length;
   }
 
   next(): Results {
     const from = this.#at;
-    this.#at = this.#text.indexOf("\n", from + PAGE_CHARACTERS) + 1 || this.#text.length;
-    const page = this.#reader.read(this.#text.slice(from, this.#at));
+    this.#at = this.#bytes.indexOf(LINE_BREAK, from + PAGE_BYTES) + 1 || this.sizeBytes;
+    const page = this.#reader.read(`${UTF8.decode(this.#bytes.subarray(from, this.#at))}\n`);
     const [result] = page.statements;
-    if (this.#at === this.#text.length || result?.isComplete === true) return page;
+    if (this.#at === this.sizeBytes || result?.isComplete === true) return page;
     return result === undefined ? this.next() : { ...page, rest: this };
   }
 }

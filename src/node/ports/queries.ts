@@ -20,6 +20,8 @@ export type QueryOutcome =
   | {
     readonly kind: "answer";
     readonly results: DatabaseResponse["results"];
+    /** Replaces `results` if they are large, and have `FORMAT.paged`. */
+    readonly pages?: Uint8Array;
     readonly index: LogIndex;
     /** The error of the first statement that failed. For streamed results, it is set at their end. */
     error?: string;

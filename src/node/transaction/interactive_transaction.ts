@@ -283,7 +283,7 @@ export class InteractiveTransaction implements Transaction {
     const writes = this.#writes ?? await this.#takeOverReads(request.body);
     const entry = request.describes ? undefined : writes.entryWith(first);
     if (entry !== undefined) return await this.#commit(entry, request) ?? COMMITTED;
-    const { results, connection, end } = await this.#step(
+    const { results, pages, connection, end } = await this.#step(
       writes,
       request.body.statements,
       formatOf(request),
@@ -291,7 +291,7 @@ export class InteractiveTransaction implements Transaction {
     if (this.#isConcurrent) this.#lock.releaseIfIdle(this.#patienceMs);
     else if (!writes.isCheap) this.#lock.makeExclusive();
     const failure = end && await this.#commit(end.entry, request);
-    return failure ?? { ...resultsOf(`${results.join("\n")}\n`, request), connection };
+    return failure ?? { ...resultsOf(pages ?? `${results.join("\n")}\n`, request), connection };
   }
 
   async #step(

@@ -4,10 +4,10 @@
  */
 import { assert } from "../../base/assert.ts";
 import { entryChainText, nextEntryChain } from "../../base/entry_chain.ts";
-import { TRANSACTION_RESULT_BYTES_MAX } from "../../base/limits.ts";
 import type { Statement } from "../../command/command.ts";
 import {
   decodeRecords,
+  PAGE_BYTES,
   RecordPages,
   RECORDS_FORMAT,
   type Results,
@@ -41,14 +41,14 @@ export class SnapshotReads {
     });
     if (answer.kind === "write") return undefined;
     assert(typeof answer.results === "string", "SnapshotReads: a streamed result");
-    const results = resultsOf(answer.results, request);
+    const results = resultsOf(answer.pages ?? answer.results, request);
     const [statement] = body.statements;
     if (statement === undefined || describes) return results;
     this.index ??= answer.index;
     // A pragma that has changed the connection has read nothing.
     if (results.connection !== undefined) return results;
     this.#sizeBytes += sizeOf(statement);
-    const isTooLarge = answer.results.length > TRANSACTION_RESULT_BYTES_MAX;
+    const isTooLarge = answer.pages !== undefined;
     if (isTooLarge || this.#sizeBytes > REMEMBERED_BYTES_MAX) this.queries = undefined;
     this.queries?.push({ statement, hash: resultHash(answer.results) });
     return results;
@@ -68,6 +68,8 @@ export function formatOf({ describes, isPaged }: TransactionRequest): ResultForm
   return RECORDS_FORMAT | (describes ? FORMAT.description : 0) | (isPaged ? FORMAT.paged : 0);
 }
 
-export function resultsOf(records: string, { isPaged }: TransactionRequest): Results {
-  return isPaged ? new RecordPages(records).next() : decodeRecords(records);
+export function resultsOf(records: string | Uint8Array, { isPaged }: TransactionRequest): Results {
+  if (typeof records !== "string") return new RecordPages(records).next();
+  const mayExceedPage = isPaged && records.length > PAGE_BYTES;
+  return mayExceedPage ? new RecordPages(UTF8.encode(records)).next() : decodeRecords(records);
 }

@@ -41,6 +41,8 @@ export interface RanStep {
   readonly kind: "ran";
   /** One encoded result for each new statement that has run. */
   readonly results: readonly string[];
+  /** Replaces the last result if that is large, and has `FORMAT.paged`. */
+  readonly pages?: Uint8Array<ArrayBuffer> | undefined;
   /** For each, a hash of the results up to it; 0 if the statement stays out of the entry. */
   readonly marks: readonly number[];
   /** The connection's new state (F4) as text, if it has changed. */
@@ -67,7 +69,7 @@ export interface RanStep {
   readonly digest: EntryChain | undefined;
 }
 
-/** After all but `ran`, the transaction is rolled back. All of it survives JSON. */
+/** After all but `ran`, the transaction is rolled back. All of it but `pages` survives JSON. */
 export type StepOutcome =
   | RanStep
   /** It must come again: whole, with the lock, when it may take rowids, or in the next turn. */

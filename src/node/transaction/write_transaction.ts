@@ -50,7 +50,7 @@ export interface WriteTransactionOptions {
   readonly sizeBytesMax: number;
 }
 
-export interface StepResult {
+export interface StepResult extends Pick<RanStep, "pages"> {
   /** The encoded results of one or more of the statements. Only the last can be an error. */
   readonly results: readonly string[];
   /** The connection's new state, if it has changed. */
@@ -194,9 +194,9 @@ export class WriteTransaction {
   }
 
   #onRan(outcome: RanStep, statements: readonly Statement[]): StepResult {
-    const { results, marks, held, isOver } = outcome;
+    const { results, pages, marks, held, isOver } = outcome;
     // The results may be large.
-    this.#last = { ...outcome, results: [] };
+    this.#last = { ...outcome, results: [], pages: undefined };
     this.#hasOtherReads ||= marks.includes(0);
     this.#options.rowids?.hold(this.#options.id, held);
     this.#isOnWriter &&= !isOver;
@@ -204,6 +204,7 @@ export class WriteTransaction {
     marks.forEach((mark, at) => mark !== 0 && this.#keep(statements[at] as Statement, mark));
     return {
       results: statements[0] === BEGIN ? results.slice(1) : results,
+      ...(pages && { pages }),
       connection: outcome.connection === undefined
         ? undefined
         : parseConnection(outcome.connection),

@@ -98,6 +98,11 @@ export class PendingQuery {
     this.#resolve(Object.assign(this.#answer, { results, index: logIndex(index) }));
   }
 
+  /** Settles the query with a complete result that its client fetches in pages. */
+  pages(pages: Uint8Array, index: number): void {
+    this.#resolve({ ...this.#answer, results: "", pages, index: logIndex(index) });
+  }
+
   /** Settles the query as a write, with the payload to propose. */
   write(payload: Uint8Array): void {
     this.#resolve({ kind: "write", payload });

@@ -39,7 +39,7 @@ import {
   STREAM_STALL_MS_MAX,
 } from "../limits.ts";
 import { JsonWriter } from "../results/json_writer.ts";
-import { excessMessage } from "../results/transaction_result.ts";
+import { excessMessage, takePages } from "../results/transaction_result.ts";
 import { asFatal, readFailure } from "../failures/thread_errors.ts";
 import { IdleReaders, type Reader } from "./idle_readers.ts";
 import { type QueryHost, QueryRunner, QueryStopped } from "./query_runner.ts";
@@ -364,7 +364,10 @@ function tablePredicate(tableFilter: string): (table: string) => boolean {
 }
 
 function replyResult({ stateIndex }: QueryRunner): void {
-  if (isStreamed()) sendPiece({ isLast: true });
+  const pages = takePages(json, format);
+  if (pages !== undefined) {
+    main.notify("onPages", { ticket, pages, index: stateIndex }, [pages.buffer]);
+  } else if (isStreamed()) sendPiece({ isLast: true });
   else results.add(ticket, json.text(), stateIndex);
 }
 

@@ -30,7 +30,7 @@ interface Waiting {
   readonly baton: string;
   readonly stream: HranaStream;
   readonly characters: number;
-  readonly pagedCharacters: number;
+  readonly pagedBytes: number;
   readonly untilMs: number;
   readonly endPause: (() => void) | undefined;
   /** The baton of the last request, if that stayed within one transaction. Its response may be lost. */
@@ -45,7 +45,7 @@ export class StreamRegistry {
   /** In the order of their expiry. */
   readonly #waiting = new Map<string, Waiting>();
   #characters = 0;
-  #pagedCharacters = 0;
+  #pagedBytes = 0;
   readonly #host: Pick<StreamsPort, "relayLeases">;
   /** The streams whose latest request came through another node, with the baton of that request. */
   readonly #relayed = new Map<
@@ -77,15 +77,15 @@ export class StreamRegistry {
   }
 
   keep(baton: string, stream: HranaStream): void {
-    if (stream.pagedCharacters > 0 && !this.#hasSpaceFor(stream)) {
+    if (stream.pagedBytes > 0 && !this.#hasSpaceFor(stream)) {
       stream.abortTransaction(new OperatingError("overloaded", TOO_MANY_PAGES));
     }
-    const { characters, pagedCharacters } = stream;
+    const { characters, pagedBytes } = stream;
     this.#waiting.set(baton, {
       baton,
       stream,
       characters,
-      pagedCharacters,
+      pagedBytes,
       untilMs: this.#clock.monotonicMs() + this.#idleMsMax,
       endPause: stream.keepsLock
         ? this.#host.relayLeases.watchPause(() => abort(stream, PAUSED))
@@ -93,12 +93,12 @@ export class StreamRegistry {
       previous: this.#previousOf(stream),
     });
     this.#characters += characters;
-    this.#pagedCharacters += pagedCharacters;
+    this.#pagedBytes += pagedBytes;
     this.#timer ??= this.#clock.startTimer(this.#idleMsMax, () => this.#expire());
   }
 
-  #hasSpaceFor({ pagedCharacters }: HranaStream): boolean {
-    return this.#pagedCharacters + pagedCharacters <= PAGED_RESULTS_MAX * pagedResultBytesMax();
+  #hasSpaceFor({ pagedBytes }: HranaStream): boolean {
+    return this.#pagedBytes + pagedBytes <= PAGED_RESULTS_MAX * pagedResultBytesMax();
   }
 
   #expire(): void {
@@ -148,7 +148,7 @@ export class StreamRegistry {
     this.#taken.set(found.stream, { baton: found.baton, unfinished: found.stream.unfinished });
     this.#waiting.delete(baton);
     this.#characters -= found.characters;
-    this.#pagedCharacters -= found.pagedCharacters;
+    this.#pagedBytes -= found.pagedBytes;
     return found.stream;
   }
 

@@ -32,10 +32,10 @@ Deno.test("a transaction is rolled back if the paged results of others leave no 
   const keep = (baton: string) => {
     const stream = {
       characters: 0,
-      pagedCharacters: pagedResultBytesMax(),
+      pagedBytes: pagedResultBytesMax(),
       abortTransaction() {
         aborted.push(baton);
-        stream.pagedCharacters = 0;
+        stream.pagedBytes = 0;
       },
     };
     registry.keep(baton, stream as unknown as HranaStream);

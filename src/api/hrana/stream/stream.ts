@@ -142,9 +142,9 @@ export class HranaStream {
     this.#connection.lockWaitMs = waitMs;
   }
 
-  /** The length of the result that it holds for `next_page`. */
-  get pagedCharacters(): number {
-    return this.#transaction?.pagedCharacters ?? 0;
+  /** The size of the result that it holds for `next_page`. */
+  get pagedBytes(): number {
+    return this.#transaction?.pagedBytes ?? 0;
   }
 
   /** Total length of the stored SQL texts. */

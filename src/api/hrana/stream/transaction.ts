@@ -111,8 +111,8 @@ export class HranaTransaction {
     }
   }
 
-  get pagedCharacters(): number {
-    return this.#paged?.pages.characters ?? 0;
+  get pagedBytes(): number {
+    return this.#paged?.pages.sizeBytes ?? 0;
   }
 
   /** Whether it has a schema of its own, which only `describe` shows. */

@@ -233,7 +233,9 @@ export function writePlainReply(reply: BatchReply): string | undefined {
   if (reply.costly !== undefined) return undefined;
   if (reply.kind === "stepped") {
     const isLarge = reply.outcomes.some((outcome) =>
-      outcome.kind === "ran" && outcome.results.some(({ length }) => length > PACKED_LENGTH_MAX)
+      outcome.kind === "ran" &&
+      (outcome.pages !== undefined ||
+        outcome.results.some(({ length }) => length > PACKED_LENGTH_MAX))
     );
     return isLarge ? undefined : packOutcomes(reply.outcomes);
   }

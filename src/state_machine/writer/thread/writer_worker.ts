@@ -214,7 +214,7 @@ function handleBatches(first: BatchRequest): void {
     const plain = count === 0 ? undefined : writePlainReply(done);
     if (plain === undefined || !mailbox.answer(plain)) {
       if (count > 0) mailbox.answer("");
-      reply(done, done.kind === "applied" ? [done.answers.lengths.buffer] : []);
+      reply(done, buffersOf(done));
     }
     maintain();
     next = listens ? mailbox.take(MAILBOX_WAIT_MS) : undefined;
@@ -242,6 +242,13 @@ function handleApply(id: number, batch: ApplyBatch): AppliedReply {
   if (answers.length > 0 || !wasLong) progress.note(databases.appliedIndex, NO_RUN);
   stop = answers.length < batch.count ? { isDiskFull } : undefined;
   return appliedReply(id, outcome);
+}
+
+function buffersOf(done: BatchReply): ArrayBuffer[] {
+  if (done.kind === "applied") return [done.answers.lengths.buffer];
+  return done.outcomes.flatMap((each) =>
+    each.kind === "ran" && each.pages ? [each.pages.buffer] : []
+  );
 }
 
 function handleSteps(id: number, batch: ArrayBuffer): BatchReply {

@@ -20,7 +20,7 @@ import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import { hranaDescription } from "../../results/hrana_result.ts";
 import { emptyResult, errorResult, writeRows } from "../../results/result_encoder.ts";
-import { excessMessage } from "../../results/transaction_result.ts";
+import { excessMessage, takePages } from "../../results/transaction_result.ts";
 import { bindFromCommand } from "../../sql/parameters.ts";
 import { codeOf, StatementError } from "../../sql/statement_error.ts";
 import { temporaryNameError } from "../../sql/temporary_names.ts";
@@ -38,6 +38,10 @@ const CHANGED: StepOutcome = { kind: "changed", marks: [] };
 
 /** Where in the serial order a step runs. */
 type Position = Pick<RanStep, "nowMs" | "isOvertaken">;
+
+type NewResults = Pick<RanStep, "results" | "marks" | "pages">;
+
+type ReadResult = ReturnType<EntryRunner["step"]> & Pick<RanStep, "pages">;
 
 /** One per writer. */
 export class OpenTransaction {
@@ -190,14 +194,14 @@ export class OpenTransaction {
   }
 
   /** @returns an outcome if one of them cannot run. */
-  #newStatements(step: TransactionStep): Pick<RanStep, "results" | "marks"> | StepOutcome {
+  #newStatements(step: TransactionStep): NewResults | StepOutcome {
     const { monitor, digest } = this.#context;
     const format = step.format & ~FORMAT.description;
     const [results, marks]: [string[], number[]] = [[], []];
     let length = 0;
     for (let left = this.#command.statementCount - step.earlierCount; left > 0; left--) {
       this.#command.nextStatement();
-      const read = left === 1 && format !== step.format
+      const read: ReadResult | undefined = left === 1 && format !== step.format
         ? { text: this.#describe(format), isFailed: false }
         : step.keepsReads
         ? undefined
@@ -207,6 +211,7 @@ export class OpenTransaction {
       if (isFailed && step.isConcurrent && this.#isLocalRead()) return NEEDS_LOCK;
       results.push(text);
       marks.push(read === undefined ? digest.mark() : 0);
+      if (read?.pages !== undefined) return { results, marks, pages: read.pages };
       length += text.length;
       if (isFailed || !this.#entries.isInTransaction || length > TRANSACTION_BUDGET.resultBytes) {
         break;
@@ -217,7 +222,7 @@ export class OpenTransaction {
 
   #outcomeOf(
     step: TransactionStep,
-    { results, marks }: Pick<RanStep, "results" | "marks">,
+    { results, marks, pages }: NewResults,
     { nowMs, isOvertaken }: Position,
   ): StepOutcome {
     const { monitor, settings, digest, rowids, order, session, resultBytes } = this.#context;
@@ -241,6 +246,7 @@ export class OpenTransaction {
     return {
       kind: "ran",
       results,
+      ...(pages && { pages }),
       marks,
       connection: state && connectionText(state),
       rowids: runs,
@@ -285,7 +291,7 @@ export class OpenTransaction {
    * values of this node. Pragmas that the entry can run stay in it, because some change settings.
    * @returns undefined for any other SQL, including SQL that does not compile.
    */
-  #read(format: ResultFormat): ReturnType<EntryRunner["step"]> | undefined {
+  #read(format: ResultFormat): ReadResult | undefined {
     const { session, json, random, monitor } = this.#context;
     let isRead = false;
     try {
@@ -307,7 +313,8 @@ export class OpenTransaction {
           writeRows(json, statement, { format, sink: { onChunk } })
         );
         this.#context.addCost(statement, { startedMs, rows });
-        return { text: json.text(), isFailed: false };
+        const pages = takePages(json, format);
+        return { text: json.text(), isFailed: false, pages };
       });
     } catch (error) {
       const text = failure(error, format);
