@@ -18,7 +18,7 @@ import { shrink } from "./shrink.ts";
 import { applyEdit } from "../sim/planted/planted_bug.ts";
 import { ALLOWED_MODULES, FUNCTION_RULES } from "../../../src/state_machine/sql/sql_policy.ts";
 
-const SEEDS = [1, 2, 3, 4];
+const SEEDS = [1, 2, 3, 4, 5];
 const STATEMENTS = 800;
 const EVERY = 100;
 /** Bugs that are detected early; the others need more statements. */
