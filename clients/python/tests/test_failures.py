@@ -192,9 +192,11 @@ def test_a_pause_ends_a_transaction_but_no_connection(connect):
         idle.execute(INSERT, [1])
     pausing.execute(INSERT, [2])
     time.sleep(3.5)
-    with pytest.raises(TransactionLost, match="transaction-idle-timeout"):
-        pausing.commit()
+    for _ in range(2):
+        with pytest.raises(TransactionLost, match="transaction-idle-timeout"):
+            pausing.commit()
     assert rows(pausing) == [1]
+    pausing.commit()
     assert idle.execute("SELECT last_insert_rowid()").fetchone() == (1,)
 
 

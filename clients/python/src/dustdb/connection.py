@@ -8,11 +8,10 @@ from typing import Any, Literal
 from .address import TIMEOUT_DEFAULT, Address, Authority, read_address
 from .cursor import Cursor, RowFactory
 from .errors import sql_error
-from .statement import Statement, read_statement
+from .statement import Statement
 from .stream import Stream
 
 _BEGIN_MODES = ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE", "CONCURRENT")
-_COMMIT = read_statement("COMMIT")
 _FIND_FUNCTION = """SELECT 1 FROM pragma_function_list
     WHERE name = ?1 AND (narg = ?2 OR min(narg, ?2) < 0) AND instr(?3, type)"""
 
@@ -105,7 +104,8 @@ class Connection:
     @isolation_level.setter
     def isolation_level(self, level: str | None) -> None:
         if level is None:
-            self.commit()
+            if self.in_transaction:
+                self.commit()
         elif level.upper() not in _BEGIN_MODES:
             raise ValueError(f"isolation_level must be None or one of {_BEGIN_MODES}")
         self._isolation_level = level and level.upper()
@@ -142,8 +142,7 @@ class Connection:
     def commit(self) -> None:
         stream = self._open_stream()
         with stream.lock:
-            if stream.in_transaction:
-                stream.execute(_COMMIT, _COMMIT.bind(()))
+            stream.commit()
 
     def rollback(self) -> None:
         stream = self._open_stream()

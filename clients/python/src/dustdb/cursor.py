@@ -104,7 +104,8 @@ class Cursor:
         """Commits the open transaction first."""
         stream = self._start()
         with stream.lock:
-            self.connection.commit()
+            if stream.in_transaction:
+                stream.commit()
             self.connection._begun_for = None
             stream.execute_script(sql)
         return self

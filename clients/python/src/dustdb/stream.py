@@ -29,6 +29,7 @@ from .watched_socket import Patience
 
 _ASK_STATE = '{"type":"get_autocommit"}'
 _COMMITS = ("COMMIT", "END")
+_COMMIT = read_statement("COMMIT")
 _ROLLBACK = read_statement("ROLLBACK")
 _INTERRUPTION = Failure(
     errors.INTERRUPTED, "A request of the transaction was interrupted: roll it back"
@@ -83,6 +84,8 @@ class Stream:
         self._began_with_savepoint = False
         self._lost: sqlite3.Error | None = None
         """Fails every statement until a rollback. Otherwise they would commit one by one."""
+        self._failed_commit: sqlite3.Error | None = None
+        """Of the commit that has ended the transaction, until a rollback or another statement."""
 
     @property
     def is_lost(self) -> bool:
@@ -160,8 +163,16 @@ class Stream:
                 OutcomeUnknown if reply.failure.is_unknown else None
             )
 
+    def commit(self) -> None:
+        """Fails again if it is repeated, as by a loop that expects `database is locked`."""
+        if self.in_transaction:
+            self.execute(_COMMIT, _COMMIT.bind(()))
+        elif self._failed_commit is not None:
+            raise copy.copy(self._failed_commit)
+
     def rollback(self) -> None:
         """Always succeeds: without this client, the transaction can never commit."""
+        self._failed_commit = None
         if self.in_transaction and self._lost is None and self._pid == os.getpid():
             request = f'{{"type":"execute","stmt":{_ROLLBACK.bind(())}}},{_ASK_STATE}'
             with self._ending_if_interrupted():
@@ -251,6 +262,7 @@ class Stream:
         error = copy.copy(self._lost)
         if keyword in _COMMITS:
             self.rollback()
+            self._failed_commit = copy.copy(error)
         raise error
 
     def _send_inside(self, request: str, *, may_commit: bool) -> _Reply | sqlite3.Error:
@@ -293,6 +305,7 @@ class Stream:
         return Patience(self._address.response_seconds(self._lock_ms / 1000), self.stop)
 
     def _send(self, node: Node, requests: str, *, begins: bool = False) -> _Reply:
+        self._failed_commit = None
         members = f'"lock_timeout_ms":{self._lock_ms},"requests":[{requests}]'
         if begins:
             self._transaction_id = secrets.token_hex(16)
