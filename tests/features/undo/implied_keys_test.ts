@@ -89,6 +89,24 @@ const CASES: Record<string, readonly [readonly string[], readonly string[]]> = {
     "DELETE FROM pages",
     "INSERT INTO pages VALUES('new', NULL)",
   ], ["pages: its key is in use again", "pages: its parent has a conflict"]],
+  ...Object.fromEntries(
+    [["user_id", ""], ["author_id", ", if posts.author_id refers to users"]].map((
+      [column, doubt],
+    ) => [
+      `a later row has a wrongly inserted parent as its ${column}`,
+      [[
+        `CREATE TABLE users(id INTEGER PRIMARY KEY); CREATE TABLE posts(${column}); INSERT INTO users VALUES(1)`,
+        "INSERT INTO users VALUES(2)",
+        "INSERT INTO posts VALUES(2)",
+      ], [`users: a row of posts refers to it${doubt}`]],
+    ]),
+  ),
+  "a queue reuses one of the ids": [[
+    `CREATE TABLE users(id INTEGER PRIMARY KEY); CREATE TABLE posts(author_id); CREATE TABLE job(id INTEGER PRIMARY KEY, task);
+    INSERT INTO users VALUES(1), (3); INSERT INTO posts VALUES(1), (3); INSERT INTO job VALUES(1, 'a')`,
+    "DELETE FROM posts",
+    "DELETE FROM job; INSERT INTO job VALUES(1, 'b')",
+  ], []],
   "no rowid is taken": [[SONGS, DELETE_ALL], []],
   "the bad write itself has taken the rowid": [[SONGS, DELETE_ALL + ADD], []],
   "no row refers to the rowid": [[

@@ -1,6 +1,6 @@
 /**
  * The name of a column such as `author_id`, `created_by` or `owner` does not tell its table. Such a column
- * counts as a reference to each table that has its values as keys, and may have reused one of them.
+ * counts as a reference to each table that has its values as keys, and may have reused one or will lose one.
  */
 import { quoteName } from "../../../base/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
@@ -54,8 +54,8 @@ export function guessedKeys(
     );
   const parents = keyed.filter((parent) =>
     (child.firstBad ?? parent.firstBad) !== undefined &&
-    parent.generations.some(({ keys }, at) =>
-      keys.isPossible || at > 0 && !parent.rebuilds.has(at)
+    parent.generations.some(({ keys, hasBadInsert }, at) =>
+      keys.isPossible || hasBadInsert || at > 0 && !parent.rebuilds.has(at)
     ) &&
     isParent(parent) &&
     // Most numbers are among a table's own ids, so any other table is the better guess.
@@ -76,11 +76,10 @@ function isTelling(
   parent: LogicalTable,
 ): boolean {
   if (keyCount === 0) return false;
-  if (likeness === "none") {
-    return keyCount >= 0.9 * valueCount && (isText || isSpread && keyCount >= TELLING_NUMBERS_MIN);
-  }
-  // Without a foreign key, many rows may have lost their parent.
-  return keyCount >= valueCount / 2 && (isText || isSpread || PEOPLE.test(parent.name));
+  // Without a foreign key, many rows may have outlived their user.
+  if (likeness !== "none" && PEOPLE.test(parent.name)) return keyCount >= valueCount / 2;
+  const isEnough = likeness !== "none" || keyCount >= TELLING_NUMBERS_MIN;
+  return keyCount >= 0.9 * valueCount && (isText || isSpread && isEnough);
 }
 
 /** Before the bad writes and today, wherever both columns exist. */

@@ -1,7 +1,7 @@
 /**
  * Many schemas declare no foreign keys. A column such as `user_id`, `idUser` or `last_user_fk` beside a
  * table such as `users` or `app_user` is taken for one, but only to keep it off another row with that id.
- * It needs no parent. If the table has no column for its ids, the reference means its rowid.
+ * It needs no parent, unless a later write has given it one. If the table has no column for its ids, the reference means its rowid.
  */
 import { quoteName } from "../../../base/quote_name.ts";
 import { foldName } from "../../../base/same_name.ts";

@@ -48,7 +48,9 @@ export function referencesOf(context: PlanContext): readonly References[] {
     if (!child || !parent || from.length + to.length < 2 * key.parts.length) return [];
     if (child.firstBad === undefined && parent.firstBad === undefined) return [];
     const ends = { child: { table: child, columns: from }, parent: { table: parent, columns: to } };
-    return [new References(context, key, { ...ends, number })];
+    return [
+      new References(context, key, { ...ends, number, isDeclared: number < declared.length }),
+    ];
   });
 }
 
@@ -67,17 +69,22 @@ export class References {
   readonly child: ReferenceSide;
   readonly parent: ReferenceSide;
   readonly #context: PlanContext;
+  readonly #isDeclared: boolean;
   readonly #holders: string;
   readonly #values: readonly string[];
 
   constructor(
     context: PlanContext,
     key: ForeignKey,
-    { child, parent, number }: Record<"child" | "parent", KeyEnd> & { readonly number: number },
+    { child, parent, number, isDeclared }: Record<"child" | "parent", KeyEnd> & {
+      readonly number: number;
+      readonly isDeclared: boolean;
+    },
   ) {
     const { now } = context.states;
     this.key = key;
     this.#context = context;
+    this.#isDeclared = isDeclared;
     this.#holders = `dust_undo_holders_${number}`;
     this.#values = key.parts.map((_, at) => `v${at}`);
     const columns = columnsOf(now, key.parent);
@@ -167,11 +174,15 @@ export class References {
       EXISTS(${this.#sameValue("child", "c", "p")} AND ${
         holds("c", child)
       } AND c.since >= (${taken})))`;
-    return (parent?.skip(
-      `a row of ${this.key.child} means a later row with its key${this.#doubt}`,
-      condition,
-    ) ??
-      0) > 0;
+    const skip = (reason: string, rows: string): number =>
+      parent?.skip(`a row of ${this.key.child} ${reason}${this.#doubt}`, rows) ?? 0;
+    // The next row with that key would get the orphans. foreign_keys.ts checks declared keys for them.
+    const leavesOrphans =
+      `id IN (SELECT row FROM ${this.#holders} p WHERE side = 'parent' AND state = 'new' AND
+      NOT EXISTS(${this.#sameValue("parent", "o", "p")} AND o.state = 'old') AND
+      EXISTS(${this.#sameValue("child", "c", "p")} AND c.state = 'both' AND c.since > p.since))`;
+    return skip("means a later row with its key", condition) +
+        (this.#isDeclared ? 0 : skip("refers to it", leavesOrphans)) > 0;
   }
 
   /** Ends the reason for a conflict. */
