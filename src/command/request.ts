@@ -144,7 +144,7 @@ export interface StreamCall extends Pick<ExecuteRequest, "database"> {
   readonly body: string;
   /** The client's `Authorization` header. */
   readonly credentials: string | undefined;
-  /** That of its pipeline. It extends the call's deadline. */
+  /** The pipeline's wait for the write lock, which extends the call's deadline. */
   readonly lockWaitMs?: number | undefined;
   /** How often it has been forwarded already. */
   readonly hops: number;

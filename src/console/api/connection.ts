@@ -98,7 +98,7 @@ export class Connection {
   readonly #onChange: (state: TransactionState) => void;
   #state: TransactionState = "none";
   #stream = this.#openStream(null);
-  /** Those set in the open or lost transaction. The stream's `idleBaton` lacks them. */
+  /** The pragmas set in the open or lost transaction. The stream's `idleBaton` lacks them. */
   #pragmas: string[] = [];
   /** Statements take turns, so that each sees the state that the previous one has left. */
   #last: Promise<unknown> = Promise.resolve();

@@ -85,7 +85,7 @@ interface RunOptions {
 export class HranaConnection {
   /** Its pragmas and counters (F4). */
   state: ConnectionState;
-  /** That of the running pipeline. */
+  /** The wait for the write lock that the running pipeline has asked for. */
   lockWaitMs: number | undefined;
   readonly #options: ConnectionOptions;
 
