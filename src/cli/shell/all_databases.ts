@@ -8,8 +8,8 @@ import type { NodeClient, NodeRequest, NodeResponse } from "../../tools/client/n
 import { type NodeConnection, parseResponse, statusError } from "../../tools/client/responses.ts";
 import { tableOf } from "./result_text.ts";
 import { runDotCommand } from "./shell_commands.ts";
-import { INCOMPLETE, type ShellSession } from "./shell_session.ts";
-import { errorOf } from "./sql_runner.ts";
+import type { ShellSession } from "./shell_session.ts";
+import { errorOf, INCOMPLETE } from "./sql_runner.ts";
 
 const QUERY_ROUTE = /^db\/(?:request|query)\b/;
 const ONLY_QUERIES = "--all runs only queries; change many databases with dust migrate --all";

@@ -15,7 +15,7 @@ import { findErrorOffset, formatLocation } from "./error_location.ts";
 import { formatTable, type ResultMode, type ResultTable, tableOf } from "./result_text.ts";
 import { ShellStatement, type StatementPart } from "./shell_statement.ts";
 import type { TransactionState } from "./shell_transaction.ts";
-import { errorOf, SqlRunner } from "./sql_runner.ts";
+import { errorOf, INCOMPLETE, SqlRunner } from "./sql_runner.ts";
 
 /** The read consistency levels that `.consistency` accepts. */
 export const SHELL_LEVELS = ["none", "weak", "linearizable", "strong"] as const;
@@ -49,9 +49,6 @@ export type PeekLine = () => Promise<string | undefined> | string | undefined;
 
 /** Runs a dot command. @returns false if the shell should exit. */
 export type DotCommandRunner = (session: ShellSession, line: string) => Promise<boolean>;
-
-/** SQLite's error for a truncated statement. No part of that statement has been executed. */
-export const INCOMPLETE = "incomplete input";
 
 const CHANGES_ROWS = /^(?:INSERT|REPLACE|UPDATE|DELETE)$/;
 
@@ -312,7 +309,7 @@ export class ShellSession {
     if (statement.isEmpty) return;
     const { parts } = statement;
     if (this.#sql.isOneRequest(parts)) {
-      await this.#report(await this.#sql.request(statement.text), statement, undefined);
+      await this.#report(await this.#sql.runTogether(statement), statement, undefined);
     } else await this.#runParts(statement, parts);
     this.#hasUsedOnceFile ||= !this.isInStatement;
   }
@@ -364,8 +361,10 @@ export class ShellSession {
       if (part === undefined || controlOf(part.sql) === undefined) {
         this.#printResult(result, part ?? statement.parts.at(-1));
       }
-    } else if (message === INCOMPLETE && !statement.hasTerminator) this.#unfinished = statement;
-    else {
+    } else if (message === INCOMPLETE && statement.mayContinue) {
+      // The statements before it have run.
+      this.#unfinished = statement.hasTerminator ? statement.rest() : statement;
+    } else {
       this.#printFailure(`Error: ${message}\n`);
       await this.#abortScriptTransaction(part);
       await this.#printLocation(message, statement, part);

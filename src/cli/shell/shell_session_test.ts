@@ -109,23 +109,26 @@ Deno.test("runLine() distinguishes statement errors from request failures", asyn
 Deno.test("runLine() buffers lines until the node accepts them as a complete statement", async () => {
   const incomplete = '{"results":[{"error":"incomplete input"}]}';
   const { session, sent, printed } = script(incomplete, ROW, incomplete, incomplete);
-  const lines = ["CREATE VIEW v AS", " SELECT 1;", "INSERT INTO t VALUES(1); SELECT", "SELECT"];
+  const lines = ["CREATE VIEW v AS", " SELECT 1;", "DELETE FROM t; INSERT INTO t", "SELECT"];
   const waits: boolean[] = [];
   for (const line of lines) {
     await session.runLine(line);
     waits.push(session.isInStatement);
   }
   // The third contains a terminated statement, which has already run and must not be resent.
-  deepStrictEqual(waits, [true, false, false, true]);
+  deepStrictEqual(waits, [true, false, true, true]);
   deepStrictEqual(sent.map((each) => each.slice(27)), [
     '["CREATE VIEW v AS"]',
     '["CREATE VIEW v AS\\n SELECT 1;"]',
-    '["INSERT INTO t VALUES(1); SELECT"]',
-    '["SELECT"]',
+    '["DELETE FROM t; INSERT INTO t"]',
+    '["INSERT INTO t\\nSELECT"]',
   ]);
   printed();
   session.endStatement();
-  strictEqual(printed(), "Error: incomplete input; nothing was run from this line on: SELECT\n");
+  strictEqual(
+    printed(),
+    "Error: incomplete input; nothing was run from this line on: INSERT INTO t\n",
+  );
   ok(!session.isInStatement);
 });
 

@@ -97,6 +97,13 @@ export class ShellStatement {
     return this.#hasTerminator;
   }
 
+  /** The text after the last terminated statement, as a statement of its own. */
+  rest(): ShellStatement {
+    const rest = new ShellStatement();
+    for (const line of this.source.slice(this.#current?.from).split("\n")) rest.add(line);
+    return rest;
+  }
+
   /** The CR of a CRLF is dropped, except inside a string literal, where it is data. */
   add(line: string): void {
     this.#scan(line);

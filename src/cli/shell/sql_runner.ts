@@ -10,7 +10,7 @@ import { ClientError, PermissionError } from "../../tools/client/client_error.ts
 import { elementsOf, type Json, memberOf, plainText } from "../../tools/client/exact_json.ts";
 import { fetchJson, type NodeConnection } from "../../tools/client/responses.ts";
 import { type ResultTable, tableOf } from "./result_text.ts";
-import type { StatementPart } from "./shell_statement.ts";
+import type { ShellStatement, StatementPart } from "./shell_statement.ts";
 import { ShellTransaction } from "./shell_transaction.ts";
 
 /** The settings that affect requests. */
@@ -20,6 +20,9 @@ export interface RequestSettings {
   readonly forceWrites: boolean;
   readonly blobArray: boolean;
 }
+
+/** SQLite's error for a truncated statement. No part of that statement has been executed. */
+export const INCOMPLETE = "incomplete input";
 
 const WRITES: ReadonlySet<string> = new Set([
   "INSERT",
@@ -63,6 +66,20 @@ export class SqlRunner {
     if (scope !== undefined) return false;
     return !parts.slice(0, -1).some(({ isQuery }) => isQuery) ||
       parts.some(({ sql }) => REQUEST_STATE.test(keysOf(sql)));
+  }
+
+  /** Runs statements as one request. A `PRAGMA foreign_keys` among them holds for later ones too. */
+  async runTogether({ text, parts }: ShellStatement): Promise<Json> {
+    const result = await this.request(text);
+    // An error does not tell which statements have run.
+    const hasRun = (errorOf(result) ?? INCOMPLETE) === INCOMPLETE;
+    let scope: Scope;
+    for (const { sql } of parts) {
+      if (!hasRun && firstKeyword(sql) !== "PRAGMA") break;
+      scope = scopeAfter(scope, controlOf(sql));
+      if (scope === undefined) this.foreignKeys = foreignKeysSetBy(sql) ?? this.foreignKeys;
+    }
+    return result;
   }
 
   /** Runs one statement, unless the transaction has failed. @returns its result or SQL error. */

@@ -147,6 +147,19 @@ async function failsAsAWhole(client: Client): Promise<void> {
   deepStrictEqual(await client.sql("SELECT a FROM f ORDER BY a"), [[1], [9]]);
 }
 
+async function continuesAfterOtherStatements(client: Client): Promise<void> {
+  const { code, stdout } = await client.shell(`
+    CREATE TABLE up(id INTEGER PRIMARY KEY); CREATE TABLE down(id REFERENCES up ON DELETE CASCADE);
+    INSERT INTO up VALUES(7);
+    DELETE FROM up; INSERT INTO up\nSELECT 1 UNION\nSELECT 2;
+    BEGIN; INSERT INTO down\nSELECT id FROM up;\nCOMMIT;
+    PRAGMA foreign_keys=OFF; DELETE FROM up WHERE id IN (\nSELECT 1);
+    DELETE FROM up;`);
+  strictEqual(code, 0, stdout);
+  deepStrictEqual(await client.sql("SELECT * FROM up"), []);
+  deepStrictEqual(await client.sql("SELECT * FROM down"), [[1], [2]]);
+}
+
 async function waitsAtTerminal(client: Client): Promise<void> {
   await client.sql("CREATE TABLE k(a UNIQUE)");
   await client.atTerminal(async (type) => {
@@ -287,6 +300,7 @@ Deno.test("dust shell against a node", async (test) => {
   const steps = {
     "commits and rolls back, also at the end of the input": rollsBack,
     "commits nothing of a script's transaction after an error": failsAsAWhole,
+    "continues a statement that shares its line with others": continuesAfterOtherStatements,
     "keeps a transaction open at a terminal, and shows its state": waitsAtTerminal,
     "prints the same results inside and outside a transaction": printsTheSame,
     "reads its own dump completely or not at all": readsDumps,
