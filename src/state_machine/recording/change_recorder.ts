@@ -26,10 +26,11 @@ export interface Recording extends ChangeFileOptions {
   readonly fromIndex: number;
 }
 
-/** Longer SQL is data, and not the copy of a table. */
-const COPY_LENGTH_MAX = 256 * 1024;
+/** Longer SQL is data, and neither copies a table nor converts a column. */
+const MIGRATION_LENGTH_MAX = 256 * 1024;
 
 const MAY_COPY = /\bSELECT\b/i;
+const SELECTS_ROWS = /\bWHERE\b(?!\s*\S+\s+IS\s+NOT\s+NULL)/i;
 const SCHEMA_KEYWORDS: ReadonlySet<string> = new Set(["CREATE", "DROP", "ALTER"]);
 
 type Session = Pick<SqlSession, "connection" | "trusted" | "cache">;
@@ -66,8 +67,9 @@ export class ChangeRecorder {
   statement<Result>({ sql }: Pick<Statement, "sql">, info: Running, run: () => Result): Result {
     const file = this.#file;
     if (file === undefined || !info.isDml && !changesSchema(info)) return run();
-    const mayCopy = sql.length <= COPY_LENGTH_MAX && MAY_COPY.test(sql);
-    const start = file.note(RECORD_KIND.statement, mayCopy ? sql : "");
+    const mayMigrate = sql.length <= MIGRATION_LENGTH_MAX &&
+      (MAY_COPY.test(sql) || info.keyword === "UPDATE" && !SELECTS_ROWS.test(sql));
+    const start = file.note(RECORD_KIND.statement, mayMigrate ? sql : "");
     if (info.isDml) {
       const { assignedColumns = [] } = info;
       if (assignedColumns.length > 0 && this.#recording.hasValues) {

@@ -27,6 +27,11 @@ export function isUndone(writes: UndoneWrites, write: number): boolean {
   );
 }
 
+/** Whether `write` is a good one whose values are meant to stay. */
+export function isDeliberate(writes: UndoneWrites, write: number): boolean {
+  return !writes.bad.has(write) && !writes.undos.has(write) && !isUndone(writes, write);
+}
+
 /** Whether a table or column that `write` has created stays, with what the bad writes have put into it. */
 export function isKeptMigration({ bad, undos }: UndoneWrites, write: number): boolean {
   return bad.has(write) && !undos.has(write);

@@ -37,6 +37,19 @@ const CASES: Record<string, Case> = {
     writes: ["DELETE FROM token", EVE],
     conflicts: ["token: its parent in user is another row now"],
   },
+  "a conversion between two deletions": {
+    writes: [
+      "UPDATE user SET credit = id; DELETE FROM token",
+      "DELETE FROM user WHERE id = 2",
+      "UPDATE user SET credit = 100 * credit, seen = 0",
+      "DELETE FROM user",
+    ],
+    bad: [3, 5],
+    set: ["user.credit=100 * credit"],
+  },
+  "ordinary updates of other rows": {
+    writes: ["DELETE FROM user WHERE id = 2", "UPDATE user SET credit = credit + 1 WHERE id = 1"],
+  },
   "a reference that only its name shows": {
     writes: [
       "CREATE TABLE note(userId); INSERT INTO note VALUES(1), (2), (9)",
@@ -242,6 +255,16 @@ Deno.test(pinnedOnly("An undo is refused where values or rows would have to be g
       "DELETE FROM user",
       rebuild("id, name, 100 * credit, seen FROM user"),
     ]],
+    ...[
+      "UPDATE user SET seen = 1, credit = round(credit * 100)",
+      "UPDATE main.user AS u SET credit = u.credit * 100 WHERE credit IS NOT NULL",
+      `UPDATE user SET credit = 500 WHERE id = 1; ${
+        rebuild("* FROM user", USER.replace("credit INT", "credit REAL"))
+      }`,
+    ].map((migration): [RegExp, string[]] => [
+      /has converted user.credit .*--set/,
+      ["DELETE FROM user WHERE id = 2", migration],
+    ]),
     [/gave its rows other keys/, [
       "UPDATE user SET seen = 1",
       rebuild("id + 1, name, credit, seen FROM user"),

@@ -1,6 +1,6 @@
 /** Parses the INSERT ... SELECT or CREATE TABLE ... AS SELECT with which a rebuild copies a table. */
 import { isSameName } from "../../../base/same_name.ts";
-import { nameIn, type Part, partsOf, splitAtCommas, withoutSchema } from "./sql_parts.ts";
+import { nameIn, namesIn, type Part, partsOf, splitAtCommas, withoutSchema } from "./sql_parts.ts";
 
 export interface CopyStatement {
   readonly target: string;
@@ -65,10 +65,4 @@ function columnIn(parts: readonly Part[], aliases: readonly string[]): string | 
   }
   const isOwn = aliases.some((alias) => isSameName(alias, nameIn(first)));
   return parts.length === 3 && second?.key === "." && isOwn ? nameIn(third) : undefined;
-}
-
-function namesIn(parts: readonly Part[]): readonly string[] {
-  return parts.flatMap((part) =>
-    part.kind === "word" || part.kind === "quoted_name" ? [nameIn(part)] : namesIn(part.inner)
-  );
 }

@@ -1,6 +1,6 @@
 /** A table as its users know it: the same through renames and rebuilds, and so are its columns. */
 import { assertDefined } from "../../../base/assert.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { foldName, isSameName } from "../../../base/same_name.ts";
 import type { Shape } from "../../../state_machine/recording/table_shape.ts";
 import { isKeptMigration, reverses, type UndoneWrites } from "../undone_writes.ts";
 import type { StoredTable, TableVersion } from "./schema_history.ts";
@@ -17,6 +17,8 @@ export interface LogicalColumn {
   dropped: { readonly write: number; readonly layout: RowLayout } | undefined;
   /** The generations that have got its values from an expression. */
   readonly computedIn: number[];
+  /** The last good write that has converted its values with UPDATE; 0 for none. */
+  converted: number;
 }
 
 /** Stands for the rowid of a table, where none of its columns does. It has no cell, and no place among the values. */
@@ -65,6 +67,13 @@ export class LogicalTable {
       const previous = generations[generation - 1];
       if (previous !== undefined) this.#replace(previous, stored.copies.get(previous.id));
       for (const version of stored.versions) this.#addLayout(version, generation);
+    }
+    for (const [id, { last, lastConversion }] of generations.flatMap((each) => [...each.updates])) {
+      const column = this.#byId.get(id);
+      if (column === undefined) continue;
+      // An ORM converts row by row, which only the change of the type tells from other updates.
+      const beforeRetyping = Math.min(last, this.#lastRetyping(column));
+      column.converted = Math.max(column.converted, lastConversion, beforeRetyping);
     }
   }
 
@@ -117,6 +126,16 @@ export class LogicalTable {
   /** The column that has this name after the undo. */
   column(name: string): LogicalColumn | undefined {
     return [...this.last.columns, ...this.lostColumns].find((each) => isSameName(each.name, name));
+  }
+
+  /** The last good write that has given the column a type for other values; 0 for none. */
+  #lastRetyping(column: LogicalColumn): number {
+    const found = this.layouts.findLast((layout, at) => {
+      const [old, next] = [this.layouts[at - 1], layout].map((each) => definitionIn(each, column));
+      return old && next && kindOf(old.type) !== kindOf(next.type) &&
+        !this.isBadGeneration(layout.generation);
+    });
+    return found === undefined ? 0 : this.replacedBy(found.generation);
   }
 
   #replace(old: StoredTable, copy: TableCopy | undefined): void {
@@ -175,6 +194,7 @@ export class LogicalTable {
       name,
       dropped: undefined,
       computedIn: [],
+      converted: 0,
     };
     this.columns.push(column);
     return column;
@@ -185,4 +205,13 @@ export class LogicalTable {
     layout.lost = layout.columns.filter((each) => !kept.includes(each));
     for (const column of layout.lost) column.dropped = { write, layout };
   }
+}
+
+/** A type, apart from its length and from other names for integers and text. */
+function kindOf(type: string): string {
+  return /INT/i.test(type)
+    ? "INT"
+    : /CHAR|CLOB|TEXT/i.test(type)
+    ? "TEXT"
+    : foldName(type).replace(/\s*\(.*/s, "");
 }

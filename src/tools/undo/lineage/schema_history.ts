@@ -7,7 +7,9 @@ import type {
   SchemaNote,
   SchemaObject,
 } from "../../../state_machine/recording/schema_objects.ts";
-import { rangeOf, type UndoneWrites } from "../undone_writes.ts";
+import type { AssignedColumn } from "../../../state_machine/sql/sql_authorizer.ts";
+import { isDeliberate, rangeOf, type UndoneWrites } from "../undone_writes.ts";
+import { convertedColumns } from "./conversion_statement.ts";
 import { parseCopy } from "./copy_statement.ts";
 import { KeyReuse } from "./key_reuse.ts";
 import { type CopyEnd, noteCopy } from "./table_copies.ts";
@@ -24,6 +26,15 @@ export interface StoredTable {
   firstInsert: number | undefined;
   hasBadInsert: boolean;
   readonly keys: KeyReuse;
+  /** By column id. */
+  readonly updates: Map<number, ColumnUpdates>;
+}
+
+/** The good writes that have assigned a column, and were not undone. */
+export interface ColumnUpdates {
+  last: number;
+  /** The last that has converted it in all rows; 0 for none. */
+  lastConversion: number;
 }
 
 export interface Moment {
@@ -74,9 +85,8 @@ export class SchemaHistory {
       } else if (kind === RECORD_KIND.statement) this.#sql = text;
       else if (kind === RECORD_KIND.start || kind === RECORD_KIND.schema) {
         this.#onSchema(JSON.parse(text));
-      } else if (kind !== RECORD_KIND.renumber && kind !== RECORD_KIND.assigned) {
-        this.#onRow(kind, text, rows);
-      }
+      } else if (kind === RECORD_KIND.assigned) this.#onAssigned(JSON.parse(text));
+      else if (kind !== RECORD_KIND.renumber) this.#onRow(kind, text, rows);
     }
     this.#endStatement();
     this.beforeBad = beforeBad ?? [];
@@ -91,6 +101,20 @@ export class SchemaHistory {
     if (!this.#writes.bad.has(this.#write)) return;
     stored.firstBad ??= this.#write;
     stored.hasBadInsert ||= kind === RECORD_KIND.insert;
+  }
+
+  #onAssigned(assigned: readonly AssignedColumn[]): void {
+    const write = this.#write;
+    if (!isDeliberate(this.#writes, write)) return;
+    const converted = convertedColumns(this.#sql);
+    for (const [table, name] of assigned) {
+      const version = this.#current.get(foldName(table));
+      const id = version && columnIdIn(version, name);
+      if (version === undefined || id === undefined) continue;
+      const updates = version.stored.updates.getOrInsert(id, { last: 0, lastConversion: 0 });
+      updates.last = write;
+      if (converted.some((each) => isSameName(each, name))) updates.lastConversion = write;
+    }
   }
 
   #onSchema({ removed, added, isAlter }: SchemaNote): void {
@@ -154,6 +178,7 @@ export class SchemaHistory {
       firstInsert: undefined,
       hasBadInsert: false,
       keys: new KeyReuse(),
+      updates: new Map(),
     };
     this.tables.push(stored);
     return stored;

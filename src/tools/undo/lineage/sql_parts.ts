@@ -21,6 +21,12 @@ export function nameIn(part: Part | undefined): string {
   return unquote(part?.text ?? "");
 }
 
+export function namesIn(parts: readonly Part[]): readonly string[] {
+  return parts.flatMap((part) =>
+    part.kind === "word" || part.kind === "quoted_name" ? [nameIn(part)] : namesIn(part.inner)
+  );
+}
+
 export function withoutSchema(parts: readonly Part[]): readonly Part[] {
   return parts.slice(parts[1]?.key === "." ? 2 : 0);
 }

@@ -56,7 +56,14 @@ export function referencesOf(context: PlanContext): readonly References[] {
 
 function rowidColumn(table: LogicalTable | undefined, name: string): LogicalColumn | undefined {
   if (table?.last.version.object.shape?.rowid !== name) return undefined;
-  return { number: ROWID_NUMBER, created: 0, name, dropped: undefined, computedIn: [] };
+  return {
+    number: ROWID_NUMBER,
+    created: 0,
+    name,
+    dropped: undefined,
+    computedIn: [],
+    converted: 0,
+  };
 }
 
 interface KeyEnd {

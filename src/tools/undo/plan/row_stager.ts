@@ -60,8 +60,10 @@ export class RowStager {
   add(row: TrackedRow, reversal: RowReversal): void {
     const { action, reason, old, new: current } = reversal;
     let form = `${action} ${reason === undefined} ${row.layout.generation} `;
-    for (const { number } of this.#table.columns) {
-      form += (old[number] === undefined ? 0 : 1) + (current[number] === undefined ? 0 : 2);
+    for (const column of this.#table.columns) {
+      const { number } = column;
+      form += (old[number] === undefined ? 0 : 1) + (current[number] === undefined ? 0 : 2) +
+        (missedConversion(row, column) ? 4 : 0);
     }
     const statement = this.#statements.getOrInsertComputed(
       form,
@@ -184,19 +186,20 @@ export class RowStager {
     { from, row }: { readonly from: string; readonly row: TrackedRow },
   ): string {
     const { name, last, firstBad = 0 } = this.#table;
-    const isOutdated = column.computedIn.some((generation) =>
-      generation > row.layout.generation && !this.#table.isBadGeneration(generation)
-    );
+    const isOutdated = missedConversion(row, column) ||
+      column.computedIn.some((generation) =>
+        generation > row.layout.generation && !this.#table.isBadGeneration(generation)
+      );
     // Where some rows may need --set, those that have the right value keep it.
     const isPartial = column.created >= firstBad || column.computedIn.length > 0 ||
-      column.dropped !== undefined;
+      column.converted > 0 || column.dropped !== undefined;
     const given = isOutdated || !isPartial ? this.#context.values.take(column, from) : undefined;
     if (given !== undefined && last.key.includes(column)) {
       throw wrongOption(`--set cannot change ${name}.${column.name}, which is part of the key`);
     }
     if (given !== undefined || !isOutdated) return given ?? `?${parameterOf(column, "old")}`;
     throw wrongOption(
-      `a rebuild has converted ${name}.${column.name} since; convert the old values with ${
+      `a later write has converted ${name}.${column.name} since; convert the old values with ${
         setOption(name, column.name)
       }`,
     );
@@ -219,6 +222,11 @@ export class RowStager {
     );
     return defaultExpression(initial);
   }
+}
+
+/** Whether the row was missing when a good write converted the column. */
+function missedConversion({ existence }: TrackedRow, { converted }: LogicalColumn): boolean {
+  return converted > (existence.undo?.last ?? Infinity);
 }
 
 function parameterOf({ number }: LogicalColumn, side: "old" | "new"): number {

@@ -27,7 +27,7 @@ import {
   type LogicalTable,
   type RowLayout,
 } from "../lineage/logical_table.ts";
-import { isUndone, rangeOf } from "../undone_writes.ts";
+import { isDeliberate, rangeOf } from "../undone_writes.ts";
 import type { EventStore, RowEvent } from "./event_store.ts";
 
 /** Longer keys are hashed. */
@@ -111,9 +111,7 @@ export class RowTracker {
     if (kind !== RECORD_KIND.write) return;
     this.#write = Number(statement.sql);
     this.#shrunk.clear();
-    const { writes } = this.#lineage;
-    this.#isDeliberate = !writes.bad.has(this.#write) && !writes.undos.has(this.#write) &&
-      !isUndone(writes, this.#write);
+    this.#isDeliberate = isDeliberate(this.#lineage.writes, this.#write);
   }
 
   /** A REPLACE assigns all columns. A virtual table records an UPDATE as a delete and an insert. */
