@@ -6,9 +6,11 @@ import process from "node:process";
 import { PATTERNS } from "../../base/error_reasons.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import {
+  droppingRuleQuery,
   importNotes,
   type ImportStatement,
   importStatements,
+  MAY_KEEP_FEWER,
 } from "../../tools/import/import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "../../tools/import/table_file.ts";
 import { plural } from "../../tools/import/table_reader.ts";
@@ -44,6 +46,7 @@ export async function importFile(session: ShellSession, argument: string): Promi
   const found = await session.columnsOf(table);
   const existingColumns = found.length === 0 ? undefined : found;
   const refersToItself = existingColumns && await hasKeyToItself(session, table);
+  const mayDrop = (await session.query(droppingRuleQuery(table))).rows.length > 0;
   const target = { table, existingColumns, refersToItself, foreignKeys: session.foreignKeys };
   using interrupt = watchInterrupt(session);
   try {
@@ -62,7 +65,8 @@ export async function importFile(session: ShellSession, argument: string): Promi
     if (origins.length > 0) await runScript(session, { file, text, origins, statements });
     session.progress?.stop();
     const into = `${existingColumns === undefined ? "new table " : ""}${table}`;
-    session.print(`imported ${plural(file.rowCount, "row")} into ${into} (${file.description})\n`);
+    const rows = `${plural(file.rowCount, "row")} into ${into} (${file.description})`;
+    session.print(mayDrop ? `read ${rows}; ${MAY_KEEP_FEWER}\n` : `imported ${rows}\n`);
     if (existingColumns === undefined) {
       // Shows a column that one stray value has made TEXT.
       const columns = file.columns.map(({ name, type }) => `${name} ${type}`.trimEnd());

@@ -41,6 +41,13 @@ export const IMPORT_FLAGS = {
     placeholder: "TEXT",
     description: "What separates the fields; \\t is a tab",
   }),
+  "quotes": choiceFlag({
+    group,
+    choices: ["csv", "text"],
+    initial: "csv",
+    defaultText: "",
+    description: "Whether double quotes enclose fields, or are text",
+  }),
   "no-header": switchFlag({ group, description: "The first row is data" }),
   "skip": countFlag({
     group,
@@ -95,6 +102,7 @@ export function parseImportArguments(argument: string): ImportArguments | string
   const options = {
     encoding: given.has("encoding") ? values.encoding : undefined,
     delimiter: given.has("delimiter") ? values.delimiter : undefined,
+    ...given.has("quotes") && { quotes: values.quotes },
     hasNoHeader: values["no-header"],
     skipLines: given.has("skip") ? values.skip : undefined,
     nullTexts: values.null,

@@ -3,10 +3,16 @@ import type { VNode } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { foldName } from "../../base/same_name.ts";
 import { messageOf } from "../../base/errors.ts";
-import { importNotes, importScript, type ImportTarget } from "../../tools/import/import_script.ts";
+import {
+  droppingRuleQuery,
+  importNotes,
+  importScript,
+  type ImportTarget,
+} from "../../tools/import/import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "../../tools/import/table_file.ts";
 import { type Cell, cellText, type ImportOptions } from "../../tools/import/table_reader.ts";
 import { readSchema, type SchemaEntry } from "../api/schema.ts";
+import { query } from "../api/connection.ts";
 import { Write } from "../api/write.ts";
 import { Grid } from "../parts/grid.tsx";
 import { counted, ErrorText } from "../parts/notices.tsx";
@@ -18,6 +24,8 @@ import type { PageProps } from "./page.ts";
 export interface Imported {
   readonly table: string;
   readonly rowCount: number;
+  /** Whether the table may have dropped some of them. */
+  readonly mayDrop: boolean;
 }
 
 export function FileImport({ may, schema, onImported }: PageProps & {
@@ -55,13 +63,14 @@ export function FileImport({ may, schema, onImported }: PageProps & {
         parts.push(new Blob([text]));
       }
       if (parts.every(({ size }) => size === 0)) return "The file has no rows.";
+      const mayDrop = (await query(droppingRuleQuery(table))).rows.length > 0;
       // Only a load may be larger than one request.
       await write.post(may("load") ? "/db/load" : "/db/execute?transaction", {
         upload: new Blob(parts, { type: "text/plain" }),
         onProgress: (share) => share < 1 ? report("Uploading", share) : report("Importing"),
       });
       setChosen(undefined);
-      onImported({ table, rowCount: source.rowCount });
+      onImported({ table, rowCount: source.rowCount, mayDrop });
       return "";
     });
   return (

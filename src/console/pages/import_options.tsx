@@ -7,6 +7,7 @@ import type { ImportOptions } from "../../tools/import/table_reader.ts";
 const LABELS = {
   "--encoding": "Encoding",
   "--delimiter": "Delimiter",
+  "--quotes": "Quotes",
   "--skip": "Skip lines",
   "--null": "Read as NULL",
   "--decimal": "Decimal mark",
@@ -50,6 +51,14 @@ export function ImportOptionFields({ isDisabled, onChange }: {
         {ENCODINGS.map((name) => <option key={name} value={name} />)}
       </datalist>
       {field("--delimiter", <input {...common} name="delimiter" size={5} title="\t is a tab" />)}
+      {field(
+        "--quotes",
+        <select name="quotes" disabled={isDisabled}>
+          <option value="">detect</option>
+          <option>csv</option>
+          <option>text</option>
+        </select>,
+      )}
       {field("--skip", <input {...common} name="skip" size={5} inputMode="numeric" />)}
       {field("--null", <input {...common} name="null" size={10} placeholder="-, ?, none" />)}
       {field(
@@ -74,10 +83,11 @@ function optionsOf(form: FormData): ImportOptions {
   const text = (name: string): string | undefined => String(form.get(name) ?? "") || undefined;
   const list = (name: string): string[] | undefined =>
     text(name)?.split(",").map((each) => each.trim()).filter((each) => each !== "");
-  const [skip, decimal] = [text("skip")?.trim(), text("decimal")];
+  const [skip, decimal, quotes] = [text("skip")?.trim(), text("decimal"), text("quotes")];
   return {
     encoding: text("encoding"),
     delimiter: text("delimiter"),
+    quotes: quotes === "csv" || quotes === "text" ? quotes : undefined,
     hasNoHeader: form.has("no-header"),
     skipLines: skip ? Number(skip) : undefined,
     arrayName: text("array"),

@@ -1,6 +1,7 @@
 /** The Tables page: the list of tables and views, the rows and structure of one, and the import. */
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { MAY_KEEP_FEWER } from "../../tools/import/import_script.ts";
 import { isSameName } from "../../base/same_name.ts";
 import { query } from "../api/connection.ts";
 import type { SchemaEntry } from "../api/schema.ts";
@@ -76,7 +77,9 @@ export function TablesPage(props: PageProps): VNode {
         </div>
         {imported && (
           <p class="notice good" role="status">
-            Imported {counted(imported.rowCount, "row")} into {imported.table}.
+            {imported.mayDrop ? "Read" : "Imported"} {counted(imported.rowCount, "row")} into{" "}
+            {imported.table}
+            {imported.mayDrop && `; ${MAY_KEEP_FEWER}`}.
           </p>
         )}
         {isShown && !isImport && content()}

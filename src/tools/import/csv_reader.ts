@@ -8,7 +8,7 @@ import {
   quoteError,
 } from "./csv_records.ts";
 import { addName, type ImportOptions, plural, type Row, type TableReader } from "./table_reader.ts";
-import { FormatError } from "./text_chunks.ts";
+import { countOf, FormatError } from "./text_chunks.ts";
 
 /** The number of fields that each row must have. */
 interface Shape {
@@ -35,12 +35,13 @@ const NUMBER = /^-?\d[\d.,:/-]*$/;
 
 /** @param head the start of the file's text; it ends with a line break if that is all of it. */
 export function csvReader(head: string, options: ImportOptions): TableReader {
-  const { hasNoHeader = false, skipLines } = options;
+  const { hasNoHeader = false, skipLines, quotes } = options;
   const firstLine = (skipLines ?? 0) + 1;
   const newline = /^[^\r\n]*\r+[^\r\n]/.test(head.replace(/"[^"]*"/g, "x")) ? "\r" : "\n";
   const declared = SEP_LINE.exec(head)?.[1];
-  const delimiter = givenDelimiter(options) ?? declared ?? detectDelimiter(head, newline);
-  const dialect: Dialect = { newline, delimiter };
+  const lexical = { newline, hasNoQuoting: quotes === "text" } as const;
+  const delimiter = givenDelimiter(options) ?? declared ?? detectDelimiter(head, lexical);
+  const dialect: Dialect = { ...lexical, delimiter };
   const parsed = parseRecords(head, dialect, firstLine);
   const records = parsed.records.slice(declared === undefined ? 0 : 1);
   const isGuessed = !hasNoHeader && skipLines === undefined;
@@ -52,6 +53,7 @@ export function csvReader(head: string, options: ImportOptions): TableReader {
   const invalid = [...titles, first].find((each) => each.hasInvalidQuote);
   if (invalid !== undefined) throw quoteError(invalid.line);
   if (isGuessed) {
+    if (options.delimiter === undefined && declared === undefined) requireTitles(titles, first);
     requireOneHeaderRow(first, records);
     requireNames(first);
   }
@@ -71,8 +73,9 @@ export function csvReader(head: string, options: ImportOptions): TableReader {
     names,
     async *rows(chunks): AsyncGenerator<readonly Row[]> {
       for await (const batch of csvRecords(chunks, dialect, firstLine)) {
-        yield batch.filter((each) => each.line >= dataLine && each.fields.some(isFilled))
-          .map((each) => toRow(each, shape, delimiter));
+        const rows = batch.filter((each) => each.line >= dataLine && each.fields.some(isFilled));
+        if (quotes === undefined) rows.forEach((each) => requireOneRow(each, shape, dialect));
+        yield rows.map((each) => toRow(each, shape, dialect));
       }
     },
   };
@@ -89,10 +92,10 @@ function givenDelimiter({ delimiter }: ImportOptions): string | undefined {
  * Picks the delimiter that splits the most records into the same number of fields. Papa Parse's
  * own guess looks at ten records, and is misled by titles and decimal commas.
  */
-function detectDelimiter(head: string, newline: Dialect["newline"]): string {
+function detectDelimiter(head: string, lexical: Omit<Dialect, "delimiter">): string {
   let best = { delimiter: ",", count: 0, width: 0 };
   for (const delimiter of FORMATS.keys()) {
-    const widths = parseRecords(head, { delimiter, newline }, 1).records
+    const widths = parseRecords(head, { ...lexical, delimiter }, 1).records
       .filter((each) => !each.hasInvalidQuote && filledCount(each) > 0)
       .map((each) => each.fields.length);
     const common = mostCommon(widths);
@@ -123,6 +126,18 @@ function findHeader(records: readonly CsvRecord[]): CsvRecord | undefined {
   );
 }
 
+/** In a single column, values such as `Doe, Jane` would make titles of the lines above them. */
+function requireTitles(titles: readonly CsvRecord[], header: CsvRecord): void {
+  const [first] = titles;
+  const isAdjacent = titles.at(-1)?.line === header.line - 1;
+  const isProse = header.fields.slice(1).every((field) => field.startsWith(" "));
+  if (!first || !isAdjacent || !isProse || titles.some(({ fields }) => fields.length > 1)) return;
+  throw new FormatError(
+    `line ${first.line} is a title, or the header of one column; ` +
+      `for a title, set --skip to ${header.line - 1}, and for one column, set --delimiter to tab`,
+  );
+}
+
 /** Rejects a row of merged cells above the names, which would otherwise be imported as data. */
 function requireOneHeaderRow(header: CsvRecord, records: readonly CsvRecord[]): void {
   const [next, ...rest] = records.filter((each) => each.line > header.line);
@@ -147,7 +162,23 @@ function requireNames({ fields, line }: CsvRecord): void {
   }
 }
 
-function toRow(record: CsvRecord, { source, width, widthMin }: Shape, delimiter: string): Row {
+/** In a file without quoting, two stray quotes would make one value of all rows between them. */
+function requireOneRow({ raw, line }: CsvRecord, { width }: Shape, dialect: Dialect): void {
+  const { delimiter, newline } = dialect;
+  if (raw.indexOf(newline) === raw.length - 1) return;
+  const lines = raw.split(newline).filter(isFilled);
+  // Real text has commas and semicolons, so a few of its lines may look like rows by chance.
+  const linesMin = /[,;]/.test(delimiter) || width === 1 ? 10 : 2;
+  if (lines.length < linesMin || lines.some((each) => countOf(delimiter, each) !== width - 1)) {
+    return;
+  }
+  throw new FormatError(
+    `lines ${line} to ${line + countOf(newline, raw) - 1} are one row or ${lines.length}, ` +
+      "depending on their quotes; set --quotes to csv if quotes enclose fields, or else to text",
+  );
+}
+
+function toRow(record: CsvRecord, { source, width, widthMin }: Shape, dialect: Dialect): Row {
   const { fields, line } = record;
   if (record.hasInvalidQuote) throw quoteError(line);
   if (fields.length < widthMin || (fields.length > width && fields.slice(width).some(isFilled))) {
@@ -155,8 +186,9 @@ function toRow(record: CsvRecord, { source, width, widthMin }: Shape, delimiter:
     throw new FormatError(`line ${line} has ${count}, but ${source} has ${width}`);
   }
   const values = fields.map((field) => field === "" ? null : field);
-  if (!record.raw.includes('""')) return { line, values };
-  const blanks = quotedFields(record, delimiter).map((isQuoted) => isQuoted ? "quotes" : undefined);
+  if (dialect.hasNoQuoting || !record.raw.includes('""')) return { line, values };
+  const blanks = quotedFields(record, dialect.delimiter)
+    .map((isQuoted) => isQuoted ? "quotes" : undefined);
   return { line, values, blanks };
 }
 

@@ -6,6 +6,8 @@ export interface Dialect {
   readonly delimiter: string;
   /** "\n" also covers CRLF, so a file may mix the two. */
   readonly newline: "\n" | "\r";
+  /** Whether a double quote is a character like any other. */
+  readonly hasNoQuoting?: boolean;
 }
 
 export interface CsvRecord {
@@ -49,7 +51,8 @@ export function parseRecords(text: string, dialect: Dialect, line: number): Pars
   };
   // Papa.parse streams only from a File or a Node.js stream; both of its streamers use this class.
   const ignoreLastRow = true;
-  new Papa.Parser({ ...dialect, step }).parse(text, 0, ignoreLastRow);
+  const fastMode = dialect.hasNoQuoting || undefined;
+  new Papa.Parser({ ...dialect, fastMode, step }).parse(text, 0, ignoreLastRow);
   return { records, rest: text.slice(start), line };
 }
 
@@ -79,7 +82,8 @@ export async function* csvRecords(
 
 export function quoteError(line: number): FormatError {
   return new FormatError(
-    `line ${line} has a quoted field without a closing quote, or with a quote that is not doubled`,
+    `line ${line} has a quoted field without a closing quote, or with a quote that is not doubled; ` +
+      "if the file does not quote its fields, set --quotes to text",
   );
 }
 

@@ -145,6 +145,16 @@ export function importNotes(file: TableFile, target: ImportTarget): string[] {
   return [...file.notes, ...notes];
 }
 
+/** Finds a row if the table's definition or a trigger may drop inserted rows without an error. */
+export function droppingRuleQuery(table: string): string {
+  return `SELECT 1 FROM sqlite_schema WHERE tbl_name = ${quoteText(table)} COLLATE NOCASE ` +
+    String.raw`AND sql REGEXP '(?i)\bON\s+CONFLICT\s+(IGNORE|REPLACE)\b|\bRAISE\s*\(\s*IGNORE'`;
+}
+
+/** Said instead of a count of imported rows, which a load does not return. */
+export const MAY_KEEP_FEWER =
+  "the table may keep fewer, because it has a rule to ignore or replace rows";
+
 /** About text in a table's numeric column, or else among the numbers of a file's column. */
 function textNotes(pair: Pair): string[] {
   const { column: { stray, textValues, isExact }, existing } = pair;

@@ -97,7 +97,8 @@ export async function scanTableFile(
 async function scanInput(input: Input): Promise<TableFile> {
   const { options, encoding } = input;
   const head = await readHead(input.chunks());
-  const isDescribed = options.hasNoHeader || options.skipLines || options.delimiter !== undefined;
+  const isDescribed = options.hasNoHeader || options.skipLines ||
+    options.delimiter !== undefined || options.quotes === "text";
   const exported = isDescribed || JSON_NAME.test(input.name)
     ? undefined
     : exportedCsvReader(head, encoding);

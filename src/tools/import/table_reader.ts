@@ -11,6 +11,8 @@ export interface ImportOptions {
   readonly encoding?: string | undefined;
   /** `\t` and `tab` stand for a tab. */
   readonly delimiter?: string | undefined;
+  /** Whether double quotes enclose fields, as in CSV, or are part of the text. */
+  readonly quotes?: "csv" | "text" | undefined;
   /** Whether the first row is data. */
   readonly hasNoHeader?: boolean | undefined;
   /** The number of lines to ignore. The next row is then the header, whatever it looks like. */

@@ -12,6 +12,8 @@ const TREE = "a INTEGER PRIMARY KEY, b REFERENCES t";
 const children = (parent: number) =>
   `a,"b"\r\n${Array.from({ length: 150 }, (_, at) => `${at + 1},${parent}\r\n`).join("")}`;
 const indented = (value: unknown) => JSON.stringify(value, null, 2);
+const SONGS = 'a\tb\tc\n1\t"Weird Al\t1999\n2\tPlain\t2000\n3\tThe 12"\t2001\n';
+const NAMES = "name\nSmith, Bob\nDoe, Jane\nRoe, Kim\n";
 const TWO_ARRAYS = indented({ data: { users: [{ a: "]" }] }, tags: ["x"], errors: [] });
 
 /** The table's columns, the file, what the shell says, the first rows, and options. */
@@ -64,6 +66,18 @@ const CASES: readonly (readonly [string, string, RegExp, unknown[][], string?])[
   ["", '{"a":1,"items":[{"b":2}]}', /set --array to items/, [[1, '[{"b":2}]']]],
   ["a", TWO_ARRAYS, /arrays data.users, errors; set --array/, []],
   ["a", TWO_ARRAYS, /1 row/, [["]"]], "--array data.users"],
+  ["", SONGS, /cannot import .*lines 2 to 4 are one row or 3.* --quotes/, []],
+  ["", SONGS, /3 rows/, [[1, '"Weird Al', 1999], [2, "Plain", 2000]], "--quotes text"],
+  ["", SONGS, /1 row/, [[1, "Weird Al\t1999\n2\tPlain\t2000\n3\tThe 12", 2001]], "--quotes csv"],
+  ["a, b", `a,b\n1,"x\n${"2,y\n".repeat(20)}3,12"\n`, /lines 2 to 23 are one row or 22/, []],
+  ["a, b", 'a,b\n1,"5 Main St\nAmes, IA"\n', /1 row/, [["1", "5 Main St\nAmes, IA"]], "--text"],
+  ["a, b", 'a\tb\n"Al" Y\t""\n', /not doubled.* --quotes/, []],
+  ["a, b", 'a\tb\n"Al" Y\t""\n', /1 row/, [['"Al" Y', '""']], "--quotes text"],
+  ["name", NAMES, /cannot import .*line 1 is a title, or the header of one column/, []],
+  ["name", NAMES, /3 rows/, [["Smith, Bob"], ["Doe, Jane"]], "--delimiter tab"],
+  ["", "Staff\nlast, first\nDoe, Jane\n", /1 row/, [["Doe", " Jane"]], "--skip 1"],
+  ["a UNIQUE ON CONFLICT IGNORE", "a\nx\nx\ny\n", /^read 3 rows .* may keep fewer/, [["x"], ["y"]]],
+  ["a UNIQUE on conflict replace", "a\nx\nx\n", /^read 2 rows .* may keep fewer/, [["x"]]],
 ];
 
 Deno.test("An import follows the table, and says what it has changed", async () => {
