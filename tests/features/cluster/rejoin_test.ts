@@ -29,7 +29,7 @@ const REQUESTS: readonly (readonly [path: string, body?: unknown])[] = [
   ["/readyz?sync"],
   ["/statements"],
   ["/running-write"],
-  ["/console/session"],
+  ["/console-session"],
   ["/v1/namespaces"],
   [`/db/query?${QUERY}`],
   [`/db/query?${QUERY}&level=none`],

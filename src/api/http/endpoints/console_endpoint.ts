@@ -49,9 +49,8 @@ export function consoleLocation({ headers }: ClientRequest): string {
 export async function serveConsole(exchange: Exchange, options: ConsoleOptions): Promise<Response> {
   const { path, sender, client } = exchange;
   const { responses, users } = options;
-  // The page uses the form with a hyphen (console/api/session.ts). Pages of 0.7.0 use the slash.
-  if (/^\/console[-/]session$/.test(path)) return await session(exchange, options);
-  if (/^\/console[-/]sign-in$/.test(path)) {
+  if (path === "/console-session") return await session(exchange, options);
+  if (path === "/console-sign-in") {
     // The 401 makes the browser ask for a name and password.
     const isUser = sender !== undefined &&
       await users?.hasValidCredentials(sender.credentials, client);
