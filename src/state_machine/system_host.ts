@@ -24,9 +24,9 @@ import type { LongWriteReport } from "./runaway/supervisor.ts";
 import { NO_ENTRY, Watchdog, WriterHeartbeat } from "./runaway/watchdog.ts";
 import { StateMachine, type StateMachineOptions } from "./state_machine.ts";
 import { CopyThreads } from "./storage/copy_thread.ts";
-import { liveFileBytes } from "./storage/spill.ts";
 import {
   adoptFile,
+  liveFileBytes,
   outgoingPath,
   removeOlderGenerations,
   removeUnused,

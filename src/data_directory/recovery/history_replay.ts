@@ -36,7 +36,7 @@ import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import type { EarlierFile } from "../../state_machine/backup/restored_archive.ts";
-import type { Recording } from "../../state_machine/recording/change_recorder.ts";
+import type { Recording } from "../../state_machine/catalog/catalog.ts";
 import type { StateMachine } from "../../state_machine/state_machine.ts";
 import { openStateMachine } from "../../state_machine/storage/open_state.ts";
 import { prepareGeneration } from "../../state_machine/storage/state_folders.ts";

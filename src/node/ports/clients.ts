@@ -17,7 +17,6 @@ import type {
 } from "../../command/request.ts";
 import type { Entropy } from "../../base/os/entropy.ts";
 import type { NamedDatabase } from "./named_databases.ts";
-import type { RelayLeases } from "../transaction/relay_leases.ts";
 
 /** Implemented by the node's `Database`, and on each HTTP thread. */
 export interface DataPort {
@@ -116,7 +115,7 @@ export interface StreamsPort {
     nodeId: number,
     evidence: { readonly revoked: Promise<boolean>; readonly isRelay: boolean },
   ): Promise<boolean>;
-  readonly relayLeases: Pick<RelayLeases, "grant" | "isSilent" | "poll" | "watchPause">;
+  readonly relayLeases: RelayLeasesPort;
   /** Sets the handler for the calls of other nodes. */
   onCall(serve: (call: StreamCall, from: number) => Promise<string>): void;
 }
@@ -164,4 +163,22 @@ export interface Transaction {
   run(request: TransactionRequest): Promise<Results>;
   /** Rolls it back, and fails its running request with `cause`. Idempotent. */
   rollback(cause?: OperatingError): void;
+}
+
+/** Relay leases (F5), as the leader's streams use them. */
+export interface RelayLeasesPort {
+  /** Whether a lease of this member would end now. */
+  isSilent(relay: number): boolean;
+  /**
+   * Calls `onEnd` once, when `relay` has been silent for too long.
+   * @returns a function that gives the lease back.
+   */
+  grant(relay: number, onEnd: () => void): () => void;
+  /**
+   * A lock's holder now waits for its client. Calls `onEnd` once, if it must give way.
+   * @returns a function to call when the client is back.
+   */
+  watchPause(onEnd: () => void): () => void;
+  /** Call on each tick, and before a transaction continues. */
+  poll(): void;
 }

@@ -9,6 +9,7 @@
 import { retainKeys } from "../../base/retain_keys.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { WriteLock } from "./write_lock.ts";
+import type { RelayLeasesPort } from "../ports/clients.ts";
 
 /** The longest gap between two heartbeat responses that a transaction survives. */
 export const RELAY_LEASE_MS = 1_500;
@@ -36,7 +37,7 @@ interface Pause {
 }
 
 /** One per node. Only a leader ends leases. */
-export class RelayLeases {
+export class RelayLeases implements RelayLeasesPort {
   readonly #clock: Clock;
   readonly #heardMs = new Map<number, number>();
   readonly #leases = new Map<number, Set<() => void>>();
@@ -50,27 +51,18 @@ export class RelayLeases {
     this.#lock = lock;
   }
 
-  /** Whether a lease of this member would end now. */
   isSilent(relay: number): boolean {
     const heardMs = Math.max(this.#heardMs.get(relay) ?? -Infinity, this.#leadingSinceMs);
     const isUrgent = this.#gone.has(relay) && this.#lock.waitingCount > 0;
     return this.#clock.monotonicMs() - heardMs > (isUrgent ? GONE_LEASE_MS : RELAY_LEASE_MS);
   }
 
-  /**
-   * Calls `onEnd` once, when `relay` has been silent for too long.
-   * @returns a function that gives the lease back.
-   */
   grant(relay: number, onEnd: () => void): () => void {
     const leases = this.#leases.get(relay) ?? new Set();
     this.#leases.set(relay, leases.add(onEnd));
     return () => void leases.delete(onEnd);
   }
 
-  /**
-   * A lock's holder now waits for its client. Calls `onEnd` once, if it must give way.
-   * @returns a function to call when the client is back.
-   */
   watchPause(onEnd: () => void): () => void {
     const pause = { sinceMs: this.#clock.monotonicMs(), onEnd, untilMs: Infinity };
     this.#pauses.add(pause);
@@ -97,7 +89,6 @@ export class RelayLeases {
     for (const each of [this.#heardMs, this.#gone]) retainKeys(each, [...members, ...recent]);
   }
 
-  /** Call on each tick, and before a transaction continues. */
   poll(): void {
     for (const relay of this.#leases.keys()) this.#expire(relay);
     for (const pause of this.#pauses) this.#limitPause(pause);

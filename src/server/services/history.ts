@@ -19,7 +19,7 @@ import { encodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
 import type { CutChoice } from "../../state_machine/cut/cut_target.ts";
 import type { StateMachine } from "../../state_machine/state_machine.ts";
 import type { CopiedState } from "../../state_machine/storage/copied_state.ts";
-import { liveFileBytes } from "../../state_machine/storage/spill.ts";
+import { liveFileBytes } from "../../state_machine/storage/state_folders.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import type { PeerPort } from "../network/peer_port.ts";
 import { checkFolder, checkRecipients } from "./backups.ts";

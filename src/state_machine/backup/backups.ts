@@ -28,12 +28,11 @@ import type { CopyTarget } from "../storage/copy_worker.ts";
 import { BackupDownloads } from "./backup_downloads.ts";
 import { assertBackupSpace } from "./backup_space.ts";
 import type { makeBackup } from "./backup_worker.ts";
-import { liveFileBytes } from "../storage/spill.ts";
 import type { CopiedState } from "../storage/copied_state.ts";
 import { databaseStream, isDatabaseBackup } from "./database_stream.ts";
 import { fileStream } from "./file_stream.ts";
 import { BACKUPS_AT_ONCE_MAX } from "../limits.ts";
-import { makeBackupFolder, removeUnused } from "../storage/state_folders.ts";
+import { liveFileBytes, makeBackupFolder, removeUnused } from "../storage/state_folders.ts";
 import type { LiveState } from "../live/live_state.ts";
 
 /** A conversion step has two files on disk at once: its input and its output. */

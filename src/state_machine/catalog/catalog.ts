@@ -9,12 +9,11 @@ import { advancesTime, ELAPSED_MS_MAX, KIND } from "../../command/command_format
 import { CommandReader } from "../../command/command_reader.ts";
 import { decodeMemberTable } from "../../command/member_table.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
-import { CHANGES_KEPT_MS } from "../determinism/replicated_limits.ts";
-import type { Recording } from "../recording/change_recorder.ts";
+import type { ChangeFileOptions } from "../../sqlite/hooks/change_file.ts";
+import { CHANGES_KEPT_MS, UNIX_MS_MAX } from "../determinism/replicated_limits.ts";
 import type { SharedRetention } from "../system_tables/cdc_retention.ts";
 import { nonceText, type OpenSession } from "../system_tables/dedup_store.ts";
 import { type Position, positionOf, type StateRecord } from "../system_tables/state_record.ts";
-import { UNIX_MS_MAX } from "../writer/entries/client_write.ts";
 import type { ApplyBatch } from "../writer/thread/apply_batch.ts";
 import { CatalogRequests, type RequestsRecord } from "./catalog_requests.ts";
 
@@ -50,6 +49,11 @@ export interface ReplayScope {
   readonly database: string | undefined;
   /** Where the changes of `database` are recorded. */
   readonly recording?: Recording | undefined;
+}
+
+export interface Recording extends ChangeFileOptions {
+  /** The first entry to record. */
+  readonly fromIndex: number;
 }
 
 export interface CatalogChange {

@@ -10,8 +10,8 @@ import { fileNameOf } from "./catalog_paths.ts";
 import type { CurrentDatabase } from "../live/current_database.ts";
 import type { Host } from "../host.ts";
 import { writeUpload } from "../load/upload_file.ts";
-import { liveFileBytes } from "../storage/spill.ts";
 import {
+  liveFileBytes,
   livePath,
   makeFolder,
   makeIncomingFolder,

@@ -19,9 +19,13 @@ import { readCatalog } from "../catalog/saved_catalogs.ts";
 import { stagedFolder } from "../catalog/staged_catalog.ts";
 import { DamagedFile, staleFileText } from "../failures/file_damage.ts";
 import { assertIntact, checkDatabase } from "../integrity/database_check.ts";
-import { liveFileBytes } from "../storage/spill.ts";
 import { copyPages } from "../storage/state_file.ts";
-import { generationPath, type GenerationPlace, makeFolder } from "../storage/state_folders.ts";
+import {
+  generationPath,
+  type GenerationPlace,
+  liveFileBytes,
+  makeFolder,
+} from "../storage/state_folders.ts";
 import { isArchive, packArchive, packTransfer, type PartEnd, unpackArchive } from "./archive.ts";
 import type { CutJob, CutWork } from "./cut_reader.ts";
 import { type CutChoice, type CutTarget, DEFAULT_FILE } from "./cut_target.ts";

@@ -8,7 +8,7 @@ import { isSameName } from "../../base/same_name.ts";
 import { firstTokens } from "../../base/sql_text/statements.ts";
 import { unquote } from "../../base/sql_text/tokenizer.ts";
 import type { Connection } from "../../sqlite/connection.ts";
-import { ChangeFile, type ChangeFileOptions, RECORD_KIND } from "../../sqlite/hooks/change_file.ts";
+import { ChangeFile, RECORD_KIND } from "../../sqlite/hooks/change_file.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { EMPTYING_PRAGMA } from "../sql/sql_policy.ts";
 import type { SqlSession, StatementInfo } from "../sql/sql_session.ts";
@@ -20,11 +20,7 @@ import {
   type SchemaObject,
   VERSION_PRAGMAS,
 } from "./schema_objects.ts";
-
-export interface Recording extends ChangeFileOptions {
-  /** The first entry to record. */
-  readonly fromIndex: number;
-}
+import type { Recording } from "../catalog/catalog.ts";
 
 /** Longer SQL is data, and neither copies a table nor converts a column. */
 const MIGRATION_LENGTH_MAX = 256 * 1024;

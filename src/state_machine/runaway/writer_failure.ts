@@ -3,12 +3,13 @@
  * (crash-loop breaker, A4b). Only the first kind counts toward aborting an entry.
  */
 import { FatalError, isDiskFailure, isOutOfSpace } from "../../base/errors.ts";
-import { type PackedError, packError } from "../../base/packed_error.ts";
+import { packError } from "../../base/packed_error.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { PROGRESS_STEPS } from "../limits.ts";
 import { asFatal } from "../failures/thread_errors.ts";
 import type { Writer } from "../writer/writer.ts";
+import type { WriterFailure } from "../writer/thread/writer_messages.ts";
 
 /** How long the integrity check may delay the exit. A timeout counts as corruption. */
 const CHECK_MS_MAX = 20_000;
@@ -21,12 +22,6 @@ const MACHINE_CODES: ReadonlySet<number> = new Set([
   ResultCode.FULL,
   ResultCode.CANTOPEN,
 ]);
-
-export interface WriterFailure {
-  readonly kind: "fatal";
-  readonly error: PackedError;
-  readonly isEntryAtFault: boolean;
-}
 
 /** What the integrity check needs. */
 export interface FailedWriter {

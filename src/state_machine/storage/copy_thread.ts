@@ -4,7 +4,7 @@ import { SharedThread } from "../../base/os/deno_shared_thread.ts";
 import { runOnThread } from "../../base/os/deno_worker_thread.ts";
 import type { CopiedState } from "./copied_state.ts";
 import type { copy, CopyRequest } from "./copy_worker.ts";
-import { liveFileBytes } from "./spill.ts";
+import { liveFileBytes } from "./state_folders.ts";
 
 export const COPY_WORKER: URL = new URL("./copy_worker.ts", import.meta.url);
 

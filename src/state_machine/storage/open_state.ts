@@ -43,7 +43,7 @@ import { createPlaceholder } from "./placeholder.ts";
 import { findMemoryState } from "./memory_rescue.ts";
 import { CrashRecords, findOutOfMemoryIndex } from "../runaway/crash_records.ts";
 import { ramStateBytesMax } from "../writer/space/free_space_guard.ts";
-import { canHold, liveFileBytes } from "./spill.ts";
+import { canHold } from "./spill.ts";
 import { onStartupThread } from "./startup_thread.ts";
 import { copyState } from "./state_file.ts";
 import {
@@ -51,6 +51,7 @@ import {
   generationPath,
   inspectFolder,
   isLiveFolderOf,
+  liveFileBytes,
   livePath,
   makeLiveFolder,
   removeFallback,

@@ -25,7 +25,7 @@ import { BUSY_TIMEOUT_MS, FREE_BYTES_MIN, FREE_SHARE_MIN, NO_SPACE_RETRY_MS } fr
 import type { LiveState } from "../live/live_state.ts";
 import type { ReadGate } from "../reader/read_gate.ts";
 import { ramStateBytesMax } from "../writer/space/free_space_guard.ts";
-import { removeFallback } from "./state_folders.ts";
+import { liveFileBytes, removeFallback } from "./state_folders.ts";
 
 /** A file of this size is copied early, once only this share of its size is left for the WAL. */
 export const EARLY_BYTES_MIN = 128 * 1024 * 1024;
@@ -33,11 +33,6 @@ const EARLY_FREE_SHARE = 1 / 4;
 const EARLY_CHECK_MS = 250;
 
 type Place = Partial<LiveState>;
-
-/** Size of a database file and its WAL; 0 if there is none. */
-export function liveFileBytes(path: string): number {
-  return fileBytes(path) + fileBytes(`${path}-wal`);
-}
 
 /** Whether a folder can take `sizeBytes` and, if `keepsReserve`, still accept writes afterwards. */
 export function canHold(

@@ -43,6 +43,7 @@ import { FatalError, isDiskFailure, OperatingError } from "../../base/errors.ts"
 import { syncPath } from "../../base/os/files/deno_published_file.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import { isDiskFull } from "../failures/disk_full.ts";
+import { fileBytes } from "../../base/os/files/deno_disk_space.ts";
 
 const FILE_NAME = "db.sqlite";
 const LIVE_NAME = "live";
@@ -305,4 +306,9 @@ export function writeLiveIdentity(folder: string, identity: string | undefined):
 /** Invalidates a corrupt live file in memory, so that it is not reused. */
 export function removeLiveIdentity(path: string): void {
   rmSync(joinPath(dirname(path), IDENTITY_NAME), { force: true });
+}
+
+/** Size of a database file and its WAL; 0 if there is none. */
+export function liveFileBytes(path: string): number {
+  return fileBytes(path) + fileBytes(`${path}-wal`);
 }

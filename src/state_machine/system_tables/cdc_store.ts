@@ -24,7 +24,7 @@ import {
   ENTRY_CHANGES_BYTES_MAX,
 } from "../determinism/replicated_limits.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
-import type { WriterContext } from "../writer/writer_context.ts";
+import type { StoreContext } from "./store_context.ts";
 import { RetentionRow, type SharedRetention } from "./cdc_retention.ts";
 import { encodeReshaped } from "./reshaped_tables.ts";
 
@@ -63,7 +63,7 @@ const ENDS = `SELECT
 
 /** One per writer. */
 export class CdcStore {
-  readonly #context: WriterContext;
+  readonly #context: StoreContext;
   readonly #capture: ChangeCapture;
   readonly #add: InternalStatement;
   readonly #ends: InternalStatement;
@@ -79,7 +79,7 @@ export class CdcStore {
   /** The running totals before the first and after the last row, read once per transaction. */
   #totals: { readonly before: number; last: number } | undefined;
 
-  constructor(context: WriterContext) {
+  constructor(context: StoreContext) {
     this.#context = context;
     const { session } = context;
     this.#capture = new ChangeCapture(session.connection, {

@@ -31,7 +31,7 @@ import {
   SESSIONS_MAX,
 } from "../determinism/replicated_limits.ts";
 import type { InternalStatement } from "../sql/sql_session.ts";
-import type { WriterContext } from "../writer/writer_context.ts";
+import type { StoreContext } from "./store_context.ts";
 
 /** Kinds of stored result. These values are stored on disk and must not change. */
 const OUTCOME = { results: 1, error: 2, tooLarge: 3 } as const;
@@ -86,7 +86,7 @@ export function closeSessions(connection: Connection, sessions: readonly OpenSes
 
 /** One per writer. */
 export class DedupStore {
-  readonly #context: WriterContext;
+  readonly #context: StoreContext;
   readonly #statements: Statements;
   /** Cached from the tables, including the open transaction. Undefined if not loaded. */
   #range: KeyRange | undefined;
@@ -94,7 +94,7 @@ export class DedupStore {
   readonly #sessions = new Map<number, Session>();
   #adopted: readonly OpenSession[] | undefined;
 
-  constructor(context: WriterContext) {
+  constructor(context: StoreContext) {
     this.#context = context;
     this.#statements = new Statements(context);
   }
@@ -342,7 +342,7 @@ class Statements {
   readonly addAnswer: InternalStatement;
   readonly dropAnswers: InternalStatement;
 
-  constructor({ session }: WriterContext) {
+  constructor({ session }: StoreContext) {
     const own = (sql: string): InternalStatement => session.ownLazily(sql);
     this.key = own(`SELECT request, raft_index, outcome, answer FROM sqlite_dust_key
       WHERE user=? AND key=?`);

@@ -38,7 +38,8 @@ import {
   WRITER_SLOT_BYTES,
   WRITER_SLOTS,
 } from "../limits.ts";
-import { ChangeRecorder, type Recording } from "../recording/change_recorder.ts";
+import type { Recording } from "../catalog/catalog.ts";
+import { ChangeRecorder } from "../recording/change_recorder.ts";
 import { type Supervisor, UNSUPERVISED } from "../runaway/supervisor.ts";
 import type { WriterHeartbeat } from "../runaway/watchdog.ts";
 import { WriteMonitor } from "../runaway/write_monitor.ts";
@@ -65,9 +66,7 @@ import { OpenTransaction } from "./transactions/open_transaction.ts";
 import { SerialOrder } from "./transactions/serial_order.ts";
 import { WriterContext } from "./writer_context.ts";
 import type { WriterNotice } from "./writer_notice.ts";
-
-/** SQLite's `synchronous` setting. `off` is for files that need not survive a power cut. */
-export type Synchronous = "off" | "normal" | "full";
+import type { Synchronous } from "./thread/writer_messages.ts";
 
 export interface WriterOptions {
   readonly library: Library;

@@ -33,12 +33,7 @@ import type { BatchOutcome } from "../entries/batch_runner.ts";
 import type { FileCache } from "./file_cache.ts";
 import type { Writer } from "../writer.ts";
 import { Outages } from "./outages.ts";
-
-/** The file of a load or a fork (S6), which the main thread has handed over. */
-export interface StagedFile {
-  readonly name: string;
-  readonly path: string;
-}
+import type { StagedFile } from "../thread/writer_messages.ts";
 
 export interface CatalogEditorOptions {
   readonly catalog: Catalog;

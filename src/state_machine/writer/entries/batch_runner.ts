@@ -24,12 +24,12 @@ import { RESULTS_DROPPED_MESSAGE, ResultsBudget } from "../../../command/results
 import { logIndex } from "../../../base/ids.ts";
 import type { Blocked, Decision, EntryResult, Shortage } from "../../../node/ports/apply.ts";
 import { widenJournal } from "../../../sqlite/page_cache.ts";
-import { ENTRY_WRITE_BYTES } from "../../determinism/replicated_limits.ts";
+import { ENTRY_WRITE_BYTES, UNIX_MS_MAX } from "../../determinism/replicated_limits.ts";
 import { badPageIn, DamagedFile, openChecked, staleFileText } from "../../failures/file_damage.ts";
 import type { SharedRetention } from "../../system_tables/cdc_retention.ts";
 import type { ApplyBatch } from "../thread/apply_batch.ts";
 import type { CdcStore } from "../../system_tables/cdc_store.ts";
-import { ClientWrite, UNIX_MS_MAX, type WriteHost } from "./client_write.ts";
+import { ClientWrite, type WriteHost } from "./client_write.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import type { InterruptionCause } from "./interruption.ts";
 import type { InternalStatement } from "../../sql/sql_session.ts";

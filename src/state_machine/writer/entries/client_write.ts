@@ -24,6 +24,7 @@ import { isOutOfMemory } from "./statement_runner.ts";
 import type { RunMode } from "../../runaway/write_monitor.ts";
 import { applyRulesOf } from "../../determinism/apply_rules.ts";
 import type { WriterContext } from "../writer_context.ts";
+import { UNIX_MS_MAX } from "../../determinism/replicated_limits.ts";
 
 /** The services that a write needs from the writer. */
 export interface WriteHost {
@@ -45,8 +46,6 @@ export interface WriteEntry {
 }
 
 const NO_FAILURES: readonly KnownFailure[] = [];
-/** The end of SQLite's calendar, year 9999. */
-export const UNIX_MS_MAX = 253_402_300_799_999;
 
 /** One per writer. Its reader must be positioned at the start of the command. */
 export class ClientWrite {

@@ -5,6 +5,7 @@
  * Results are sent as one string with a table of lengths, because cloning many small strings costs
  * more than applying the entries.
  */
+import type { PackedError } from "../../../base/packed_error.ts";
 import type { Repair } from "../../../node/healing/copies_port.ts";
 import type { Blocked, CostlyWork, Decision, EntryResult } from "../../../node/ports/apply.ts";
 import type { DatabaseWrite, WrittenTables } from "../../../node/ports/named_databases.ts";
@@ -14,10 +15,22 @@ import type { LibraryLocation } from "../../../sqlite/library_location.ts";
 import type { CatalogChange, CatalogRecord, ReplayScope } from "../../catalog/catalog.ts";
 import type { ConnectionBudget } from "../../connections/connection_budget.ts";
 import type { LongWriteReport } from "../../runaway/supervisor.ts";
-import type { WriterFailure } from "../../runaway/writer_failure.ts";
-import type { StagedFile } from "../databases/catalog_editor.ts";
-import type { Synchronous } from "../writer.ts";
 import type { WriterNotice } from "../writer_notice.ts";
+
+/** The file of a load or a fork (S6), which the main thread has handed over. */
+export interface StagedFile {
+  readonly name: string;
+  readonly path: string;
+}
+
+/** SQLite's `synchronous` setting. `off` is for files that need not survive a power cut. */
+export type Synchronous = "off" | "normal" | "full";
+
+export interface WriterFailure {
+  readonly kind: "fatal";
+  readonly error: PackedError;
+  readonly isEntryAtFault: boolean;
+}
 
 /** Entries (apply_batch.ts) or steps (step_batch.ts). The buffer is transferred. */
 export interface BatchRequest {
