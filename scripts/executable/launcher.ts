@@ -16,8 +16,8 @@ const BOOTSTRAP = "scripts/executable/bootstrap.js";
  * would cost every node memory: the AWS SDK and the `node:` modules that it imports about 10 MB.
  */
 const ON_DEMAND = [
-  "src/server/services/otlp_export.ts",
-  "src/server/services/profiles.ts",
+  "src/server/process/otlp_export.ts",
+  "src/server/process/profiles.ts",
   "src/services/backup/age_cipher.ts",
   "src/services/backup/aws_credentials.ts",
   "src/api/http/console/console_files.ts",

@@ -6,11 +6,11 @@ import type { TestLists } from "./files.ts";
 
 /** Tests beside the source that take seconds, because they use real threads, sockets or large files. */
 const SLOW_UNIT_TESTS: readonly string[] = [
-  "src/state_machine/reader/reader_pool_test.ts",
-  "src/state_machine/state_machine_test.ts",
-  "src/state_machine/storage/open_state_test.ts",
+  "src/state_machine/main/reads/reader_pool_test.ts",
+  "src/state_machine/main/state_machine_test.ts",
+  "src/state_machine/startup/open_state_test.ts",
   "src/transport/rpc/peer_calls_test.ts",
-  "src/state_machine/backup/sql_dump_test.ts",
+  "src/state_machine/jobs/backup/sql_dump_test.ts",
   "src/transport/hostile_port_test.ts",
   "src/api/http/server/server_test.ts",
 ];
@@ -78,14 +78,14 @@ export const TEST_LISTS: TestLists = {
     "tests/features/integrity/state_scrubbing_test.ts",
     "tests/features/limits/limits_test.ts",
     "tests/features/changes/cdc_test.ts",
-    "src/state_machine/backup/backups_test.ts",
+    "src/state_machine/main/backups_test.ts",
     "src/command/parsing/statement_parser_test.ts",
     "src/state_machine/writer/entries/batch_boundaries_test.ts",
     "src/sqlite/build/compatibility_test.ts",
     "src/sqlite/build/interrupts_test.ts",
     "src/sqlite/build/pinned_build_test.ts",
     "src/log/large_entry_test.ts",
-    "src/state_machine/load/prepare_worker_test.ts",
+    "src/state_machine/jobs/load/prepare_worker_test.ts",
     "src/sqlite/build/added_sql/vector_code_test.ts",
     ...SLOW_UNIT_TESTS,
     // Late, so that the Go programs are built by then.

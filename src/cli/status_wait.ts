@@ -5,7 +5,7 @@ import { elementsOf, type Json, memberOf, plainText } from "../tools/client/exac
 import type { NodeClient } from "../tools/client/node_client.ts";
 import { fetchJson } from "../tools/client/responses.ts";
 import { DenoClock } from "../base/os/deno_clock.ts";
-import { IMPAIRMENTS } from "../node/impairment/impairment.ts";
+import { IMPAIRMENTS } from "../node/member/health/impairment.ts";
 import { print } from "./print.ts";
 
 const POLL_MS = 250;

@@ -6,7 +6,7 @@
  *   session   u32 format | u64 node id | u64 boot nonce | u64 sequence | u64 lowest outstanding
  *
  * The id includes the result format, because every replica stores the result in that format.
- * See state_machine/system_tables/dedup_store.ts for what the database stores.
+ * See state_machine/shared/system_tables/dedup_store.ts for what the database stores.
  */
 import { assert } from "../base/assert.ts";
 import { OperatingError } from "../base/errors.ts";

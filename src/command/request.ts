@@ -181,7 +181,7 @@ export interface QueryRequest extends Pick<ExecuteRequest, "database"> {
   readonly credentials?: string | undefined;
 }
 
-/** Selects stored change events (system_tables/cdc_reader.ts). */
+/** Selects stored change events (readers/cdc_reader.ts). */
 export type ChangesRequest = DeliveryRequest | StreamRequest | SizeRequest;
 
 /** For the size of a database without its change events, which is what its quota counts. */

@@ -13,7 +13,7 @@ import { type FileSystem, joinPath, parentPath } from "../base/os/files/file_sys
 import { replaceSmallFile, TEMPORARY_SUFFIX } from "../base/os/files/small_file.ts";
 import { PREDECESSORS } from "../sqlite/build/lineage.ts";
 import type { Library } from "../sqlite/library.ts";
-import { recordMarkerPath } from "../state_machine/storage/state_folders.ts";
+import { recordMarkerPath } from "../state_machine/shared/files/state_folders.ts";
 
 const NAME = "sqlite";
 const FORMAT = 1;

@@ -6,14 +6,14 @@
 import { logIndex } from "../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { databaseOf } from "../command/database_id.ts";
-import { recordSnapshot } from "../node/log/database_switch.ts";
-import { assertMatchesLog } from "../node/log/history_check.ts";
+import { recordSnapshot } from "../node/loop/log/database_switch.ts";
+import { assertMatchesLog } from "../node/upkeep/log/history_check.ts";
 import type { LogPort } from "../node/ports/log.ts";
 import { namesIn } from "../base/os/files/deno_plain_file.ts";
 import { joinPath } from "../base/os/files/file_system.ts";
 import type { Library } from "../sqlite/library.ts";
-import { databasesFolder } from "../state_machine/catalog/catalog_paths.ts";
-import { tryPeek } from "../state_machine/storage/open_state.ts";
+import { databasesFolder } from "../state_machine/shared/files/catalog_paths.ts";
+import { tryPeek } from "../state_machine/startup/open_state.ts";
 
 /** Raises the log's commit index to the newest entry in any database. @throws {FatalError} as `assertMatchesLog`. */
 export async function recoverCommitIndex(

@@ -1,7 +1,7 @@
 /**
  * Opens a data directory and keeps it locked for the life of the process. The log is recovered
  * first, then the database is opened; the two must pass the startup check (D4,
- * node/log/history_check.ts).
+ * node/upkeep/log/history_check.ts).
  *
  * An empty directory is initialized in an order that is crash-safe at every step: create the file
  * BIRTH, create database generation 1 (from a backup, if configured), create the log that refers to
@@ -25,9 +25,9 @@ import type { Genesis } from "../command/genesis.ts";
 import { INCARNATION_BYTES, type MemberRow } from "../command/member_table.ts";
 import { LogDamageError } from "../log/damage.ts";
 import { type LogOptions, SegmentedLog } from "../log/segmented_log.ts";
-import { HealthFile } from "../node/integrity/health_file.ts";
+import { HealthFile } from "../node/upkeep/integrity/health_file.ts";
 import type { SnapshotPoint } from "../node/ports/log.ts";
-import { assertMatchesLog, matchesLog } from "../node/log/history_check.ts";
+import { assertMatchesLog, matchesLog } from "../node/upkeep/log/history_check.ts";
 import type { Clock } from "../base/os/clock.ts";
 import type { Entropy } from "../base/os/entropy.ts";
 import { DenoFileSystem } from "../base/os/files/deno_file_system.ts";
@@ -41,17 +41,17 @@ import { OverlayFileSystem } from "../base/os/files/overlay_file_system.ts";
 import { encodeConfiguration, votersOnly } from "../raft/membership/configuration.ts";
 import { type Library, writeAndSyncOf } from "../sqlite/library.ts";
 import { findLibrary } from "../sqlite/loader.ts";
-import { databasesFolder } from "../state_machine/catalog/catalog_paths.ts";
-import { createInitialState } from "../state_machine/storage/initial_state.ts";
+import { databasesFolder } from "../state_machine/shared/files/catalog_paths.ts";
+import { createInitialState } from "../state_machine/startup/initial_state.ts";
 import { FEATURE_LEVEL } from "../command/feature_level.ts";
-import { SOFT_LIMIT_STEPS_DEFAULT } from "../state_machine/determinism/replicated_limits.ts";
+import { SOFT_LIMIT_STEPS_DEFAULT } from "../state_machine/shared/determinism/replicated_limits.ts";
 import {
   type DamagedCopy,
   findStateIndex,
   openStateMachine,
-} from "../state_machine/storage/open_state.ts";
-import type { StateMachine } from "../state_machine/state_machine.ts";
-import { startWriterWorker } from "../state_machine/writer/thread/writer_thread.ts";
+} from "../state_machine/startup/open_state.ts";
+import type { StateMachine } from "../state_machine/main/state_machine.ts";
+import { startWriterWorker } from "../state_machine/main/writes/writer_thread.ts";
 import type { Logger } from "../base/telemetry/logger.ts";
 import { recoverCommitIndex } from "./commit_recovery.ts";
 import {

@@ -1,7 +1,7 @@
 /**
  * Installs the SQLite extensions of `-extensions-path`, given as files, directories, or `.zip` and
  * `.tar.gz` archives. They are copied into the data directory, and the state machine loads them
- * from there (state_machine/extensions/extensions.ts), because the flag may change while the
+ * from there (state_machine/main/writes/extensions.ts), because the flag may change while the
  * database still needs the old ones.
  */
 import { createHash } from "node:crypto";
@@ -21,7 +21,7 @@ import {
   isIntactFile,
   loadExtensionList,
   loadExtensions,
-} from "../state_machine/extensions/extensions.ts";
+} from "../state_machine/main/writes/extensions.ts";
 
 /** The limit on the total unpacked size of an archive; far above any real set of extensions. */
 const FILE_BYTES_MAX = 512 * 1024 * 1024;

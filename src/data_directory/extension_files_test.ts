@@ -6,7 +6,7 @@ import { extensionNames } from "../command/extension_list.ts";
 import { DenoFileSystem } from "../base/os/files/deno_file_system.ts";
 import { findLibrary } from "../sqlite/loader.ts";
 import { TemporaryFolder } from "../sqlite/testing/fixtures.ts";
-import { removeOldExtensions } from "../state_machine/extensions/extensions.ts";
+import { removeOldExtensions } from "../state_machine/main/writes/extensions.ts";
 import { compileExtension } from "../../tests/support/test_extension.ts";
 import { installExtensions } from "./extension_files.ts";
 

@@ -16,7 +16,7 @@ import {
 } from "../raft/membership/configuration.ts";
 import { changeConfiguration } from "../raft/membership/configuration_changer.ts";
 import type { ConfState } from "../raft/types.ts";
-import type { StateIdentity } from "../state_machine/system_tables/state_record.ts";
+import type { StateIdentity } from "../state_machine/shared/system_tables/state_record.ts";
 
 /** A member of the cluster, as of the last log entry. */
 export interface ReportedMember {

@@ -6,11 +6,11 @@
  * durable database may lack, was applied by the recorded build (build_record.ts) or a predecessor.
  */
 import { FatalError, isCode } from "../base/errors.ts";
-import { recordSnapshot } from "../node/log/database_switch.ts";
-import { hasSqlEntry } from "../node/log/sql_entries.ts";
+import { recordSnapshot } from "../node/loop/log/database_switch.ts";
+import { hasSqlEntry } from "../node/upkeep/log/sql_entries.ts";
 import type { LogPort } from "../node/ports/log.ts";
 import type { SnapshotPort } from "../node/ports/snapshots.ts";
-import { findAppliedMax } from "../state_machine/runaway/crash_records.ts";
+import { findAppliedMax } from "../state_machine/main/writes/crash_records.ts";
 import type { Logger } from "../base/telemetry/logger.ts";
 import {
   buildOf,

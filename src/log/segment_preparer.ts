@@ -17,7 +17,7 @@ export const TEMPORARY_SUFFIX = ".tmp";
 /** A file is preallocated only if the free space is at least `freeFactor` times its size. */
 const PURPOSES = {
   segment: { name: `prepared${TEMPORARY_SUFFIX}`, freeFactor: 2 },
-  /** It only holds space (node/log/drop_reserve.ts), and must leave enough for writes. */
+  /** It only holds space (node/loop/log/drop_reserve.ts), and must leave enough for writes. */
   spare: { name: `spare${TEMPORARY_SUFFIX}`, freeFactor: 4 },
 };
 

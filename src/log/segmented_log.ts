@@ -25,7 +25,7 @@ import { runInBackground } from "../base/background.ts";
 import { FatalError, OperatingError } from "../base/errors.ts";
 import { type LogIndex, logIndex, nodeId, type Term, term } from "../base/ids.ts";
 import { LARGE_ENTRY_BYTES, LARGE_PIECE_BYTES } from "../base/limits.ts";
-import type { LogCheck, VerifiableLog } from "../node/integrity/log_scrubber.ts";
+import type { LogCheck, VerifiableLog } from "../node/upkeep/integrity/log_scrubber.ts";
 import type { HardState, LogEntry, LogPort, SnapshotPoint } from "../node/ports/log.ts";
 import type { FileSystem, SyncOptions } from "../base/os/files/file_system.ts";
 import { type EntryRange, EntryReader } from "./entry_reader.ts";

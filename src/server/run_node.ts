@@ -20,8 +20,8 @@ import { untestedDenoNotice } from "../config/version.ts";
 import { otherOwnerOf } from "../data_directory/deno_owner.ts";
 import { DenoNameService } from "../services/discovery/deno_name_service.ts";
 import { openDiscovery } from "../services/discovery/discovery.ts";
-import { Database } from "../node/database.ts";
-import type { NodeIdentity } from "../node/status/store_status.ts";
+import { Database } from "../node/requests/database.ts";
+import type { NodeIdentity } from "../node/upkeep/status/store_status.ts";
 import { DenoClock } from "../base/os/deno_clock.ts";
 import { embeddedPath } from "../base/os/deno_embedded_files.ts";
 import { DenoEntropy } from "../base/os/deno_entropy.ts";
@@ -35,20 +35,20 @@ import { prepareLibrary } from "../sqlite/loader.ts";
 import { type SubscribedNode, Subscriptions } from "../api/subscriptions/subscriptions.ts";
 import type { Logger } from "../base/telemetry/logger.ts";
 import { assertAccessControlKept } from "./access/access_control.ts";
-import { loadAccess } from "./access/access_files.ts";
-import { banner, readyLine } from "./process/banner.ts";
+import { loadAccess } from "./node/access_files.ts";
+import { banner, readyLine } from "./lifecycle/banner.ts";
 import { deletePromise } from "./bootstrap/cluster_bootstrap.ts";
 import type { Registration } from "./bootstrap/registration.ts";
-import type { ClusterNode } from "./cluster_node.ts";
+import type { ClusterNode } from "./node/cluster_node.ts";
 import { crash, exitStatusOf, printFatal } from "./process/crash.ts";
-import { DatabaseService } from "./status/database_service.ts";
-import { type HttpPort, listenForClients, loadHttpTls } from "./network/http_port.ts";
-import { NodeLog } from "./logging/node_log.ts";
-import { NodeStart, type NodeStartOptions, type RunningNode } from "./node_start.ts";
-import { type ProcessParts, untilStopped } from "./process_parts.ts";
-import { BackgroundServices } from "./services/background_services.ts";
-import type { OtlpOptions } from "./services/otlp_export.ts";
-import { closeData, leaveService, shutDown } from "./shutdown.ts";
+import { DatabaseService } from "./node/database_service.ts";
+import { type HttpPort, listenForClients, loadHttpTls } from "./node/http_port.ts";
+import { NodeLog } from "./process/node_log.ts";
+import { NodeStart, type NodeStartOptions, type RunningNode } from "./lifecycle/node_start.ts";
+import { type ProcessParts, untilStopped } from "./node/process_parts.ts";
+import { BackgroundServices } from "./node/background_services.ts";
+import type { OtlpOptions } from "./process/otlp_export.ts";
+import { closeData, leaveService, shutDown } from "./lifecycle/shutdown.ts";
 import { handleSignals } from "./process/signals.ts";
 import { describeBuild } from "./network/sqlite_fingerprint.ts";
 
@@ -278,8 +278,8 @@ async function openProfiles(
   if (profiles.cpuPath === undefined && profiles.memoryPath === undefined) return undefined;
   // Imported lazily: only profiling needs the inspector.
   const embedded = embeddedPath("profiles.ts");
-  const { startProfiles }: typeof import("./services/profiles.ts") = embedded === undefined
-    ? await import("./services/profiles.ts")
+  const { startProfiles }: typeof import("./process/profiles.ts") = embedded === undefined
+    ? await import("./process/profiles.ts")
     : await import(`file://${embedded}`);
   return await startProfiles(profiles, logger);
 }
@@ -292,8 +292,8 @@ async function openOtlp(
   if (otlp === undefined) return undefined;
   // Imported lazily: the SDK is large, and most nodes do not use it.
   const embedded = embeddedPath("otlp_export.ts");
-  const { startOtlpExport }: typeof import("./services/otlp_export.ts") = embedded === undefined
-    ? await import("./services/otlp_export.ts")
+  const { startOtlpExport }: typeof import("./process/otlp_export.ts") = embedded === undefined
+    ? await import("./process/otlp_export.ts")
     : await import(`file://${embedded}`);
   return startOtlpExport(otlp, { ...sources, nodeId, clock, logger });
 }

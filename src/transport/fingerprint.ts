@@ -4,7 +4,7 @@
  * cannot know its successors, so it relies on what the newer one announces.
  *
  * Other differences, such as in the Dust version or in V8's mathematics, only make the builds mixed
- * (node/integrity/mixed_builds.ts).
+ * (node/upkeep/integrity/mixed_builds.ts).
  */
 import { REFUSALS } from "../base/error_reasons.ts";
 

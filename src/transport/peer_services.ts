@@ -5,10 +5,10 @@
  * bug and goes to `onBug`.
  */
 import type { NodeId } from "../base/ids.ts";
-import type { ForwardedWrite } from "../node/forwarding/forwarding.ts";
+import type { ForwardedWrite } from "../node/requests/forwarding/forwarding.ts";
 import type { ProgressReport } from "../node/ports/peers.ts";
 import type { SkipPoint } from "../node/ports/snapshots.ts";
-import type { WriteOutcome } from "../node/write/proposals.ts";
+import type { WriteOutcome } from "../node/loop/write/proposals.ts";
 import type { Message, SnapshotMessage } from "../raft/message.ts";
 import type { PeerRequest, PeerResponses } from "./rpc/peer_calls.ts";
 import type { RemoteIdentity } from "./peer_identity.ts";

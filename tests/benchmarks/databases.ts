@@ -10,7 +10,7 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import {
   CACHE_TICK_MS,
   IDLE_TICKS_MAX,
-} from "../../src/state_machine/connections/connection_cache.ts";
+} from "../../src/state_machine/shared/connections/connection_cache.ts";
 import { call, list, PROGRAM } from "../features/databases/named_client.ts";
 import { Tenants } from "../features/databases/tenants.ts";
 import { post } from "../harnesses/power_cuts/activities.ts";

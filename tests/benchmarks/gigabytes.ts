@@ -11,7 +11,7 @@ import { ok, strictEqual } from "node:assert";
 import { fileBytes } from "../../src/base/os/files/deno_disk_space.ts";
 import { Connection } from "../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../src/sqlite/testing/fixtures.ts";
-import { cacheBytesFor } from "../../src/state_machine/writer/space/cache_size.ts";
+import { cacheBytesFor } from "../../src/state_machine/shared/connections/cache_size.ts";
 import { readFigures } from "../features/limits/process_figures.ts";
 import { dustCommand, sleep } from "../support/process.ts";
 import { SizedNode, until } from "./sized_cluster.ts";

@@ -47,19 +47,19 @@ export const EXCEPTIONS: readonly Exception[] = [
   },
   {
     rule: "database-file",
-    path: "src/state_machine/storage/spill.ts",
+    path: "src/state_machine/main/storage/spill.ts",
     count: 1,
     reason: "Copies the -wal after the last connection is closed",
   },
   {
     rule: "database-file",
-    path: "src/state_machine/storage/lost_frames.ts",
+    path: "src/state_machine/jobs/copy/lost_frames.ts",
     count: 2,
     reason: "Reads the -wal and the -shm at a start, before any connection is opened",
   },
   {
     rule: "database-file",
-    path: "src/state_machine/integrity/state_inspection.ts",
+    path: "src/state_machine/startup/state_inspection.ts",
     count: 1,
     reason:
       "Bytes of the -wal of a node that does not run; its lock is held and no connection is open",
@@ -72,13 +72,13 @@ export const EXCEPTIONS: readonly Exception[] = [
   },
   {
     rule: "clock",
-    path: "src/state_machine/reader/reader.ts",
+    path: "src/state_machine/readers/reader.ts",
     count: 1,
     reason: "The time in queries, which SQLite would otherwise read itself",
   },
   {
     rule: "console",
-    path: "src/server/logging/node_log.ts",
+    path: "src/server/process/node_log.ts",
     count: 2,
     reason: "Redirects what libraries print into the log",
   },

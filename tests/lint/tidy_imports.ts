@@ -112,7 +112,7 @@ const PACKAGES_ALLOWED: readonly string[] = [
 ];
 
 /** Threads that run on every node. */
-const LASTING_THREADS = ["writer/thread/writer", "reader/reader"].map((name) =>
+const LASTING_THREADS = ["writer/writer", "readers/reader"].map((name) =>
   `src/state_machine/${name}_worker.ts`
 );
 
@@ -120,15 +120,15 @@ const LASTING_THREADS = ["writer/thread/writer", "reader/reader"].map((name) =>
 const CORE_IMPORTERS: readonly (readonly [RegExp, RegExp])[] = [
   [
     /^src\/raft\/(raft|state)\.ts$/,
-    /^src\/(raft\/|node\/(event_loop|membership\/membership_gate|write\/delayed_appends)\.ts$)/,
+    /^src\/(raft\/|node\/loop\/(event_loop|membership\/membership_gate|write\/delayed_appends)\.ts$)/,
   ],
   [
-    /^src\/node\/(membership\/membership_gate|write\/delayed_appends)\.ts$/,
-    /^src\/node\/event_loop\.ts$/,
+    /^src\/node\/loop\/(membership\/membership_gate|write\/delayed_appends)\.ts$/,
+    /^src\/node\/loop\/event_loop\.ts$/,
   ],
   [
-    /^src\/node\/event_loop\.ts$/,
-    /^src\/node\/(node|status\/node_status|read\/reads|write\/writes|impairment\/(handover|progress_watch))\.ts$/,
+    /^src\/node\/loop\/event_loop\.ts$/,
+    /^src\/node\/member\/(node|status\/node_status|read\/reads|write\/writes|health\/(handover|progress_watch))\.ts$/,
   ],
 ];
 

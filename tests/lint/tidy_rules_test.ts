@@ -97,33 +97,38 @@ Deno.test("checkCircles() finds a cycle of any length also through a type import
 
 Deno.test("checkRaftCore() finds every way to the Raft core that bypasses the event loop", () => {
   for (
-    const target of ["raft/raft", "raft/state", "node/event_loop", "node/write/delayed_appends"]
+    const target of [
+      "raft/raft",
+      "raft/state",
+      "node/loop/event_loop",
+      "node/loop/write/delayed_appends",
+    ]
   ) {
     const text = `import type { A } from "../${target}.ts";`;
     const message = `1 src/${target}.ts may not be imported here`;
-    deepStrictEqual(judge(checkRaftCore, "src/node/database.ts", text), [message]);
+    deepStrictEqual(judge(checkRaftCore, "src/node/a.ts", text), [message]);
     deepStrictEqual(judge(checkRaftCore, "src/server/a.ts", text), [message]);
     deepStrictEqual(judge(checkRaftCore, "src/node/a_test.ts", text), []);
   }
   for (const text of ["loop.raft.tick();", "const { raft: core } = loop;", 'loop["raft"];']) {
-    deepStrictEqual(judge(checkRaftCore, "src/node/node.ts", text), [
+    deepStrictEqual(judge(checkRaftCore, "src/node/member/node.ts", text), [
       "1 EventLoop.raft is for tests only",
     ]);
   }
-  const own = 'import { Raft } from "../raft/raft.ts";\nthis.#raft.tick();';
-  deepStrictEqual(judge(checkRaftCore, "src/node/event_loop.ts", own), []);
+  const own = 'import { Raft } from "../../raft/raft.ts";\nthis.#raft.tick();';
+  deepStrictEqual(judge(checkRaftCore, "src/node/loop/event_loop.ts", own), []);
 });
 
 Deno.test("checkThreads() finds exactly what a thread loads transitively", () => {
   const files = {
-    "src/state_machine/writer/thread/writer_worker.ts":
+    "src/state_machine/writer/writer_worker.ts":
       'import { a } from "./a.ts";\nimport type { c } from "./c.ts";',
-    "src/state_machine/writer/thread/a.ts":
+    "src/state_machine/writer/a.ts":
       'import { b } from "node:fs";\nimport { d } from "node:buffer";',
-    "src/state_machine/writer/thread/c.ts": 'import { e } from "node:crypto";',
+    "src/state_machine/writer/c.ts": 'import { e } from "node:crypto";',
   };
   deepStrictEqual(findings(checkThreads, files), [
-    "src/state_machine/writer/thread/a.ts:1 node:fs is loaded by a thread that every node has",
+    "src/state_machine/writer/a.ts:1 node:fs is loaded by a thread that every node has",
   ]);
 });
 
@@ -204,7 +209,7 @@ Deno.test("checkMachine() finds misplaced uses of Deno and allows its types", ()
   const allowed = [
     "src/base/os/deno_clock.ts",
     "src/sqlite/a.ts",
-    "src/state_machine/writer/thread/writer_worker.ts",
+    "src/state_machine/writer/writer_worker.ts",
     "src/api/http/server/server.ts",
     "src/cli/a.ts",
     "scripts/a.ts",

@@ -1,6 +1,6 @@
 /**
  * Corrupts the log of a running node, as a disk might, by overwriting bytes of one entry. Also
- * reads the status of the node's log scrubber (src/node/integrity/log_scrubber.ts).
+ * reads the status of the node's log scrubber (src/node/upkeep/integrity/log_scrubber.ts).
  */
 import { get, type Member } from "./cluster.ts";
 

@@ -15,10 +15,10 @@ import { OperatingError } from "../../src/base/errors.ts";
 import { serve } from "../../src/cli/serve.ts";
 import { Pipelines } from "../../src/api/hrana/routing/pipelines.ts";
 import { HranaStream } from "../../src/api/hrana/stream/stream.ts";
-import { Healer } from "../../src/node/healing/healer.ts";
-import { Peers } from "../../src/node/peers.ts";
+import { Healer } from "../../src/node/upkeep/healing/healer.ts";
+import { Peers } from "../../src/node/member/peers.ts";
 import { DenoClock } from "../../src/base/os/deno_clock.ts";
-import { LoadFiles } from "../../src/state_machine/load/load_files.ts";
+import { LoadFiles } from "../../src/state_machine/main/load/load_files.ts";
 
 const YEAR_MS = 365 * 24 * 60 * 60 * 1000;
 

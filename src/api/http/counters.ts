@@ -4,7 +4,7 @@
  */
 import { Histogram, HISTOGRAM_CELLS } from "../../base/telemetry/histogram.ts";
 import { counter, metricText } from "../../base/telemetry/prometheus.ts";
-import type { Traffic } from "../../node/status/member_health.ts";
+import type { Traffic } from "../../node/upkeep/status/member_health.ts";
 import { statementCounts } from "../../base/telemetry/statement_counters.ts";
 
 /** In output order. */

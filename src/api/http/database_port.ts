@@ -21,8 +21,8 @@ import type { ChangesSubscription, LiveSubscription } from "../../command/subscr
 import type { DatabasesPort, DataPort, StreamsPort } from "../../node/ports/clients.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { Subscription } from "../../node/ports/subscription.ts";
-import type { MemberHealth } from "../../node/status/member_health.ts";
-import type { Readiness } from "../../node/status/node_report.ts";
+import type { MemberHealth } from "../../node/upkeep/status/member_health.ts";
+import type { Readiness } from "../../node/upkeep/status/node_report.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
 
 /** Reads and writes. Implemented by the node's `Database`. */
@@ -50,7 +50,7 @@ export interface SubscriptionsPort {
   live(request: LiveSubscription): Promise<Subscription>;
 }
 
-/** Status, administration and leader lookup. Implemented by server/status/database_service.ts. */
+/** Status, administration and leader lookup. Implemented by server/node/database_service.ts. */
 export interface AdminPort {
   /** This node's name. */
   readonly nodeId: string;

@@ -2,7 +2,7 @@
 import type { Users } from "../auth/users.ts";
 import { Pipelines, type PipelinesOptions } from "../hrana/routing/pipelines.ts";
 import type { DataPort } from "../../node/ports/clients.ts";
-import type { Traffic } from "../../node/status/member_health.ts";
+import type { Traffic } from "../../node/upkeep/status/member_health.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { Entropy } from "../../base/os/entropy.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";

@@ -34,7 +34,7 @@ export const RESPONSE_STALL_MS_MAX = 30_000;
 
 /**
  * The same limit for a backup. It can be longer because the backup is a file by then, and is
- * evicted when others need its place (state_machine/backup/backup_downloads.ts). It must be longer
+ * evicted when others need its place (state_machine/main/backup_downloads.ts). It must be longer
  * because nginx buffers the first GB at once, then reads nothing until its own client has all that.
  */
 export const BACKUP_STALL_MS_MAX = 15 * 60_000;

@@ -16,12 +16,12 @@ import type {
   HttpServerOptions,
   ServerCertificate,
 } from "../http/server/http_server.ts";
-import type { Database } from "../../node/database.ts";
-import type { NodeObserver } from "../../node/node.ts";
-import type { ConfirmedLevel } from "../../node/read/read_confirmations.ts";
+import type { Database } from "../../node/requests/database.ts";
+import type { NodeObserver } from "../../node/member/node.ts";
+import type { ConfirmedLevel } from "../../node/member/read/read_confirmations.ts";
 import { WorkerThread } from "../../base/os/deno_worker_thread.ts";
-import { connectionBudget } from "../../state_machine/connections/connection_budget.ts";
-import type { OutsideReaders, SharedFile } from "../../state_machine/reader/shared_file.ts";
+import { connectionBudget } from "../../state_machine/shared/connections/connection_budget.ts";
+import type { OutsideReaders, SharedFile } from "../../state_machine/main/reads/shared_file.ts";
 import { ReadPermit } from "./read_permit.ts";
 import { RelayServer } from "./relay_server.ts";
 import type { ChannelToThread, MainService, Results, ThreadService } from "./services.ts";

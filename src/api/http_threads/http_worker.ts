@@ -11,7 +11,7 @@ import { startHttpServer } from "../http/server/server.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { countResourceIds } from "../../base/os/deno_workarounds/deno_resource_ids.ts";
 import { serveThread } from "../../base/os/deno_worker_thread.ts";
-import { asFatal } from "../../state_machine/failures/thread_errors.ts";
+import { asFatal } from "../../state_machine/shared/files/thread_errors.ts";
 import { CatalogStamps } from "./catalog_stamps.ts";
 import { ReadPermit } from "./read_permit.ts";
 import type { MainService, ThreadService, ThreadSetup } from "./services.ts";

@@ -1,13 +1,13 @@
 /**
  * Tells the HTTP threads, through shared memory, which reads need no confirmation on this node. It
- * mirrors the checks that node/read/database_reads.ts makes without waiting; all other reads go there.
+ * mirrors the checks that node/requests/database_reads.ts makes without waiting; all other reads go there.
  *
  * The main thread updates it before Raft's messages leave, so a leader that steps down has
  * withdrawn it before its vote can elect another node. If the main thread stalls, the permission for
  * weak reads (E4) expires with the lease (E3), and that for local reads (E8) by itself too.
  */
 import type { QueryRequest } from "../../command/request.ts";
-import type { Node } from "../../node/node.ts";
+import type { Node } from "../../node/member/node.ts";
 import { SystemClock } from "../../base/os/deno_system_clock.ts";
 
 /** Bits that say what is permitted. */

@@ -15,10 +15,10 @@ import type { ServerCertificate } from "../http/server/http_server.ts";
 import type { SocketMessage, SocketUpgrade } from "../http/server/websocket.ts";
 import type { StreamsPort } from "../../node/ports/clients.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
-import type { ConfirmedLevel } from "../../node/read/read_confirmations.ts";
+import type { ConfirmedLevel } from "../../node/member/read/read_confirmations.ts";
 import type { ThreadChannel } from "../../base/os/thread_channel.ts";
-import type { ConnectionBudget } from "../../state_machine/connections/connection_budget.ts";
-import type { SharedFile } from "../../state_machine/reader/shared_file.ts";
+import type { ConnectionBudget } from "../../state_machine/shared/connections/connection_budget.ts";
+import type { SharedFile } from "../../state_machine/main/reads/shared_file.ts";
 
 export interface ThreadSetup extends DispatcherSettings {
   /** Counts from 1. */

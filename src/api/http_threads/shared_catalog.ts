@@ -1,5 +1,5 @@
 /** The main thread's side of catalog_stamps.ts. It shares only the databases that refuse nothing. */
-import { quotaRefusal } from "../../node/databases/write_limits.ts";
+import { quotaRefusal } from "../../node/member/write/write_limits.ts";
 import type { DatabaseWrite, NamedDatabase, NamedList } from "../../node/ports/named_databases.ts";
 import { CatalogStamps } from "./catalog_stamps.ts";
 import type { SharedDatabase } from "./services.ts";

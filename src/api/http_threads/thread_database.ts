@@ -17,24 +17,24 @@ import type { Counters } from "../http/counters.ts";
 import type { DataPort } from "../../node/ports/clients.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT } from "../../node/limits.ts";
 import type { QueryOutcome, ShortReadOutcome } from "../../node/ports/queries.ts";
-import { type ConfirmedLevel, isAnswerAt } from "../../node/read/read_confirmations.ts";
+import { type ConfirmedLevel, isAnswerAt } from "../../node/member/read/read_confirmations.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { openLibrary } from "../../sqlite/library_location.ts";
-import { databaseFile } from "../../state_machine/catalog/catalog_paths.ts";
-import type { ConnectionBudget } from "../../state_machine/connections/connection_budget.ts";
-import { SHORT_READ_CHARACTERS_MAX } from "../../state_machine/limits.ts";
-import { withIndexAtLeast } from "../../state_machine/reader/answer_index.ts";
-import { ReadGate } from "../../state_machine/reader/read_gate.ts";
-import type { SharedFile } from "../../state_machine/reader/shared_file.ts";
-import { ShortReads } from "../../state_machine/reader/short_reads.ts";
+import { databaseFile } from "../../state_machine/shared/files/catalog_paths.ts";
+import type { ConnectionBudget } from "../../state_machine/shared/connections/connection_budget.ts";
+import { SHORT_READ_CHARACTERS_MAX } from "../../state_machine/shared/limits.ts";
+import { withIndexAtLeast } from "../../state_machine/main/answer_index.ts";
+import { ReadGate } from "../../state_machine/shared/connections/read_gate.ts";
+import type { SharedFile } from "../../state_machine/main/reads/shared_file.ts";
+import { ShortReads } from "../../state_machine/main/reads/short_reads.ts";
 import { shareStatementCounters } from "../../base/telemetry/statement_counters.ts";
 import type { ReadPermit } from "./read_permit.ts";
 import type { ChannelToMain, Results } from "./services.ts";
 import { receiveContent } from "./streams.ts";
 import type { ThreadCatalog } from "./thread_catalog.ts";
 // Loaded now, because there may be no file descriptor for it at the first read.
-import "../../state_machine/reader/short_connections.ts";
+import "../../state_machine/main/reads/short_connections.ts";
 
 export interface ThreadDatabaseOptions {
   readonly main: ChannelToMain;

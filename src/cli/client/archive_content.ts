@@ -4,12 +4,12 @@ import { messageOf } from "../../base/errors.ts";
 import { type DatabaseSettings, DEFAULT_NAME } from "../../base/named_database.ts";
 import { isArchiveHead } from "../../command/parsing/file_head.ts";
 import { unpack } from "../../base/os/unpacked_stream.ts";
-import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
-import { decodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
-import { fileNameOf } from "../../state_machine/catalog/catalog_paths.ts";
-import { streamParts } from "../../state_machine/cut/archive.ts";
-import { DEFAULT_FILE } from "../../state_machine/cut/cut_target.ts";
-import { CATALOG_PART } from "../../state_machine/cut/tar_header.ts";
+import type { CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
+import { decodeCatalog } from "../../state_machine/shared/catalog/catalog_format.ts";
+import { fileNameOf } from "../../state_machine/shared/files/catalog_paths.ts";
+import { streamParts } from "../../state_machine/jobs/cut/archive.ts";
+import { DEFAULT_FILE } from "../../state_machine/shared/catalog/cut_target.ts";
+import { CATALOG_PART } from "../../state_machine/jobs/cut/tar_header.ts";
 import { checkFile } from "./backup_check.ts";
 
 export interface ArchivedDatabase {

@@ -4,8 +4,8 @@
  */
 import { isDatabaseFile } from "../../command/parsing/file_head.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
-import { DUMP_END, DUMP_HEAD } from "../../state_machine/backup/sql_dump.ts";
-import { checkDatabase } from "../../state_machine/integrity/database_check.ts";
+import { DUMP_END, DUMP_HEAD } from "../../state_machine/jobs/backup/sql_dump.ts";
+import { checkDatabase } from "../../state_machine/jobs/files/database_check.ts";
 import { gunzip, readHead, ScratchFile, writeStream } from "./scratch_file.ts";
 
 export interface BackupFormat {

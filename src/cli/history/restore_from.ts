@@ -42,9 +42,9 @@ import {
   type RestoredState,
 } from "../../data_directory/recovery/history_replay.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
-import { rewriteFile } from "../../state_machine/load/file_rewrite.ts";
-import { JobControl } from "../../state_machine/load/prepare_messages.ts";
-import { WorkFile } from "../../state_machine/load/work_file.ts";
+import { rewriteFile } from "../../state_machine/jobs/load/file_rewrite.ts";
+import { JobControl } from "../../state_machine/shared/channels/prepare_messages.ts";
+import { WorkFile } from "../../state_machine/jobs/load/work_file.ts";
 import type { ClientRun } from "../client/client_command.ts";
 import {
   limitsOf,

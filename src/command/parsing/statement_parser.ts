@@ -8,7 +8,7 @@
  * since a valid body nests at most four levels deep.
  *
  * A lone surrogate in JSON (`"\ud800"`) becomes U+FFFD, as in Go. Placeholder names and counts are
- * checked later, at binding. See state_machine/sql/sql_policy.ts for which statements are allowed.
+ * checked later, at binding. See state_machine/shared/determinism/sql_policy.ts for which statements are allowed.
  */
 import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";

@@ -8,8 +8,8 @@ import type { CatalogFile } from "../../services/history/history_file.ts";
 import type { HistoryStore } from "../../services/history/history_store.ts";
 import { isWrite, type TimedEntry } from "../../services/history/segment.ts";
 import { DatabaseNames } from "./database_names.ts";
-import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
-import { decodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
+import type { CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
+import { decodeCatalog } from "../../state_machine/shared/catalog/catalog_format.ts";
 
 /** A write or a load, or the entry that has created or dropped a database. */
 export interface DatabaseEntry {

@@ -5,8 +5,8 @@ import type { CatalogCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import type { LogEntry } from "../../node/ports/log.ts";
-import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
-import { CatalogRequests } from "../../state_machine/catalog/catalog_requests.ts";
+import type { CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
+import { CatalogRequests } from "../../state_machine/shared/catalog/catalog_requests.ts";
 
 export interface NameChange {
   readonly kind: "create" | "replace" | "drop";

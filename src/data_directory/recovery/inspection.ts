@@ -3,7 +3,7 @@
  * recovered on a file system that discards writes; the database is read in place or from a copy.
  * The directory lock is held throughout, so a running node is refused and none can start.
  *
- * state_machine/integrity/state_inspection.ts checks the database file, and inspection_report.ts
+ * state_machine/startup/state_inspection.ts checks the database file, and inspection_report.ts
  * formats the report.
  */
 import { entryChainText } from "../../base/entry_chain.ts";
@@ -12,10 +12,10 @@ import { logIndex, term } from "../../base/ids.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
 import { LogDamageError } from "../../log/damage.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
-import { HEALTH_NAMES, HealthFile } from "../../node/integrity/health_file.ts";
-import { AGE_FILE_NAME } from "../../node/read/age_file.ts";
-import { matchesLog } from "../../node/log/history_check.ts";
-import { hasSqlEntry } from "../../node/log/sql_entries.ts";
+import { HEALTH_NAMES, HealthFile } from "../../node/upkeep/integrity/health_file.ts";
+import { AGE_FILE_NAME } from "../../node/member/read/age_file.ts";
+import { matchesLog } from "../../node/upkeep/log/history_check.ts";
+import { hasSqlEntry } from "../../node/upkeep/log/sql_entries.ts";
 import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import { type FileSystem, joinPath } from "../../base/os/files/file_system.ts";
 import { OverlayFileSystem } from "../../base/os/files/overlay_file_system.ts";
@@ -26,9 +26,9 @@ import {
   inspectState,
   listStates,
   type StateInspection,
-} from "../../state_machine/integrity/state_inspection.ts";
-import { PROGRESS_FILE_NAME } from "../../state_machine/runaway/progress_file.ts";
-import { generationPath, holdsOnlyMarker } from "../../state_machine/storage/state_folders.ts";
+} from "../../state_machine/startup/state_inspection.ts";
+import { PROGRESS_FILE_NAME } from "../../state_machine/shared/channels/progress_file.ts";
+import { generationPath, holdsOnlyMarker } from "../../state_machine/shared/files/state_folders.ts";
 import { BUILD_RECORD_NAMES, buildText, readBuildRecord } from "../build_record.ts";
 import { earlierAppliedMax } from "../replay_guard.ts";
 import { adviceFor } from "./inspection_advice.ts";

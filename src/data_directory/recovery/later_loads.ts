@@ -5,7 +5,7 @@ import { decodeCommand } from "../../command/command_decoder.ts";
 import { changesCatalog, kindByteOf } from "../../command/command_format.ts";
 import { databaseOf } from "../../command/database_id.ts";
 import type { LogEntry, LogPort } from "../../node/ports/log.ts";
-import type { CatalogDatabase, CatalogRecord } from "../../state_machine/catalog/catalog.ts";
+import type { CatalogDatabase, CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
 import { DatabaseNames } from "./database_names.ts";
 
 export interface LaterLoad {

@@ -19,24 +19,24 @@ import { nodeId } from "../../base/ids.ts";
 import { type LogPrefix, readLogPrefix } from "../../log/log_prefix.ts";
 import type { LogIdentity } from "../../log/format/record.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
-import { recordSnapshot } from "../../node/log/database_switch.ts";
+import { recordSnapshot } from "../../node/loop/log/database_switch.ts";
 import type { SnapshotPoint } from "../../node/ports/log.ts";
-import { matchesLog } from "../../node/log/history_check.ts";
+import { matchesLog } from "../../node/upkeep/log/history_check.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import { replaceSmallFile } from "../../base/os/files/small_file.ts";
 import type { Library } from "../../sqlite/library.ts";
-import { databasesFolder } from "../../state_machine/catalog/catalog_paths.ts";
-import { loadExtensionList } from "../../state_machine/extensions/extensions.ts";
-import { findMemoryState, rescueMemoryState } from "../../state_machine/storage/memory_rescue.ts";
+import { databasesFolder } from "../../state_machine/shared/files/catalog_paths.ts";
+import { loadExtensionList } from "../../state_machine/main/writes/extensions.ts";
+import { findMemoryState, rescueMemoryState } from "../../state_machine/startup/memory_rescue.ts";
 import {
   inspectState,
   listStates,
   type StateInspection,
   syncState,
-} from "../../state_machine/integrity/state_inspection.ts";
-import { appliedState } from "../../state_machine/system_tables/state_record.ts";
+} from "../../state_machine/startup/state_inspection.ts";
+import { appliedState } from "../../state_machine/shared/system_tables/state_record.ts";
 import { rewriteWal } from "../wal_rewrite.ts";
 import { membersByLog } from "../members_in_log.ts";
 import { completeIndex, repairNamed } from "./named_repair.ts";

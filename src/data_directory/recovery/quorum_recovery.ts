@@ -33,7 +33,7 @@ import {
 } from "../../base/os/files/small_file.ts";
 import { decodeGenesis } from "../../command/genesis.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
-import { onStartupThread } from "../../state_machine/storage/startup_thread.ts";
+import { onStartupThread } from "../../state_machine/startup/startup_thread.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import type { OpenedData } from "../data_directory.ts";
 import { recordPredecessor } from "../ancestry.ts";

@@ -9,22 +9,25 @@ import { joinPath } from "../../base/os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
-import type { CatalogDatabase } from "../../state_machine/catalog/catalog.ts";
+import type { CatalogDatabase } from "../../state_machine/shared/catalog/catalog.ts";
 import {
   catalogPath,
   databasesFolder,
   fileNameOf,
   indexInName,
   isCatalogName,
-} from "../../state_machine/catalog/catalog_paths.ts";
-import { readCatalog, writeCatalog } from "../../state_machine/catalog/saved_catalogs.ts";
-import { generationPath, type GenerationPlace } from "../../state_machine/storage/state_folders.ts";
+} from "../../state_machine/shared/files/catalog_paths.ts";
+import { readCatalog, writeCatalog } from "../../state_machine/shared/catalog/saved_catalogs.ts";
+import {
+  generationPath,
+  type GenerationPlace,
+} from "../../state_machine/shared/files/state_folders.ts";
 import {
   appliedState,
   type Position,
   positionOf,
   readState,
-} from "../../state_machine/system_tables/state_record.ts";
+} from "../../state_machine/shared/system_tables/state_record.ts";
 
 /** What is known from the saved catalog and the intact entries after it. */
 export interface Replayed {

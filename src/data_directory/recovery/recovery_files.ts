@@ -2,11 +2,11 @@
  * The changes that `dust recover` makes to the data directory of a stopped node. They take effect
  * at the node's next start.
  */
-import { HealthFile } from "../../node/integrity/health_file.ts";
+import { HealthFile } from "../../node/upkeep/integrity/health_file.ts";
 import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import { replaceSmallFile } from "../../base/os/files/small_file.ts";
-import { removeCopyChecksum } from "../../state_machine/storage/copy_checksum.ts";
+import { removeCopyChecksum } from "../../state_machine/jobs/files/copy_checksum.ts";
 import { withDirectoryLock } from "../data_directory.ts";
 import { otherOwnerOf } from "../deno_owner.ts";
 import { InspectionError } from "./inspection.ts";

@@ -8,13 +8,13 @@ import { FatalError, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
 import { CRASH_REASON } from "../../command/command.ts";
-import { switchDatabase } from "../../node/log/database_switch.ts";
+import { switchDatabase } from "../../node/loop/log/database_switch.ts";
 import type { ApplyEntry, ApplyOutcome, Blocked, Decision } from "../../node/ports/apply.ts";
-import { abortOf, decide } from "../../node/runaway/decision_rule.ts";
-import { DecisionSearch } from "../../node/runaway/decision_search.ts";
+import { abortOf, decide } from "../../node/loop/apply/decision_rule.ts";
+import { DecisionSearch } from "../../node/loop/apply/decision_search.ts";
 import type { Clock } from "../../base/os/clock.ts";
-import { isExtensionsEntry } from "../../state_machine/extensions/extensions.ts";
-import { isCompareEntry } from "../../state_machine/integrity/comparisons.ts";
+import { isExtensionsEntry } from "../../state_machine/main/writes/extensions.ts";
+import { isCompareEntry } from "../../state_machine/main/integrity/comparisons.ts";
 import type { OpenedData } from "../data_directory.ts";
 
 const POLL_MS = 50;
@@ -77,7 +77,7 @@ export async function replayBatch(
   return outcome;
 }
 
-/** Switches to the file of a load (S6), as node/load/load_switch.ts does. */
+/** Switches to the file of a load (S6), as node/requests/load/load_switch.ts does. */
 async function load(
   entry: ApplyEntry,
   name: string,

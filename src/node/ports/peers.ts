@@ -68,7 +68,7 @@ export interface ProgressReport {
   readonly passedIndex: number;
   /** Whether it would be a good leader. */
   readonly isFit: boolean;
-  /** What it sees of the link from the receiver; see impairment/link_meter.ts. */
+  /** What it sees of the link from the receiver; see member/health/link_meter.ts. */
   readonly isLinkStalled: boolean;
   readonly isLinkLossy: boolean;
   readonly transitMsMin?: number | undefined;

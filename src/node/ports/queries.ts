@@ -11,7 +11,7 @@ import type {
   RequestBody,
   ResultFormat,
 } from "../../command/request.ts";
-import type { StepOutcome, TransactionStep } from "../transaction/step.ts";
+import type { StepOutcome, TransactionStep } from "./step.ts";
 import type { AppliedState } from "./apply.ts";
 import type { NamedList } from "./named_databases.ts";
 
@@ -67,7 +67,7 @@ export interface ReadersPort {
   /** Begins a read transaction. @throws {OperatingError} `overloaded`, `conflict`. */
   openSnapshot(database?: number): Promise<ReadSnapshot>;
   /**
-   * Reads change events, as system_tables/cdc_reader.ts describes. The result's `index` is the last
+   * Reads change events, as readers/cdc_reader.ts describes. The result's `index` is the last
    * entry that they cover.
    */
   changes(request: ChangesRequest): Promise<QueryOutcome>;
@@ -84,7 +84,7 @@ export interface QueryPort {
   readonly applied: AppliedState;
   readonly named: NamedList;
   readonly readers: ReadersPort;
-  /** Continues an interactive transaction (state_machine/writer/transactions/open_transaction.ts). */
+  /** Continues an interactive transaction (state_machine/writer/open_transaction.ts). */
   runStep(step: TransactionStep): Promise<StepOutcome>;
   /** Rolls back an interactive transaction, and stops its running step. */
   rollback(transactionId: number): void;

@@ -1,11 +1,15 @@
 /** A node for tests and the simulator, with the components that it needs, and its event loop in reach. */
 import { assert } from "../../base/assert.ts";
 import { OperatingError } from "../../base/errors.ts";
-import { EventLoop } from "../event_loop.ts";
-import type { ReplicaHealth } from "../integrity/replica_health.ts";
-import { Compaction, type CompactionPolicy, type CompactionSource } from "../log/compaction.ts";
-import { Node, type NodeObserver, type NodeOptions } from "../node.ts";
-import { Decisions, type DecisionsOptions } from "../runaway/decisions.ts";
+import { EventLoop } from "../loop/event_loop.ts";
+import type { ReplicaHealth } from "../member/health/replica_health.ts";
+import {
+  Compaction,
+  type CompactionPolicy,
+  type CompactionSource,
+} from "../upkeep/log/compaction.ts";
+import { Node, type NodeObserver, type NodeOptions } from "../member/node.ts";
+import { Decisions, type DecisionsOptions } from "../upkeep/runaway/decisions.ts";
 
 export interface ExposedNodeOptions
   extends

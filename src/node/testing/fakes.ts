@@ -12,8 +12,8 @@ import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import type { SyncOptions } from "../../base/os/files/file_system.ts";
 import { productionConfig } from "../../raft/config.ts";
 import { encodeConfiguration } from "../../raft/membership/configuration.ts";
-import type { DecisionSource } from "../apply/pending_decision.ts";
-import { ReplicaHealth } from "../integrity/replica_health.ts";
+import type { DecisionSource } from "../loop/apply/pending_decision.ts";
+import { ReplicaHealth } from "../member/health/replica_health.ts";
 import type {
   AppliedState,
   ApplyEntry,

@@ -11,8 +11,8 @@ import { failureOf, FatalError, unlessFailed } from "../../base/errors.ts";
 import { type FileSystem, joinPath } from "../../base/os/files/file_system.ts";
 import { replaceSmallFile } from "../../base/os/files/small_file.ts";
 import type { Config } from "../../config/config.ts";
-import type { NodeObserver } from "../../node/node.ts";
-import type { NodeStatus } from "../../node/status/node_status.ts";
+import type { NodeObserver } from "../../node/member/node.ts";
+import type { NodeStatus } from "../../node/member/status/node_status.ts";
 import type { PeerStatus } from "../../transport/peer_status.ts";
 import type { PeerPort } from "../network/peer_port.ts";
 

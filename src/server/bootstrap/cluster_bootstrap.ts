@@ -23,7 +23,7 @@ import type { Entropy } from "../../base/os/entropy.ts";
 import { type FileSystem, joinPath } from "../../base/os/files/file_system.ts";
 import { readSmallFile, replaceSmallFile } from "../../base/os/files/small_file.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
-import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/determinism/replicated_limits.ts";
+import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/shared/determinism/replicated_limits.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { fingerprintRefusal } from "../../transport/fingerprint.ts";
 import type {

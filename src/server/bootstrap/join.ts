@@ -2,7 +2,7 @@
  * How an empty node joins an existing cluster (`--join`). It tries every discovered address, in
  * rounds, until it receives its node id and the cluster's initial state. Repeating the request is
  * harmless, because the node's incarnation is stored before the first one
- * (data_directory/data_directory.ts). The leader's side is in node/membership/membership.ts.
+ * (data_directory/data_directory.ts). The leader's side is in node/upkeep/membership/membership.ts.
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";

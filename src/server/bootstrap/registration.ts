@@ -9,10 +9,10 @@
  * leader keeps the key up to date. No node overwrites the key of another cluster.
  */
 import { OperatingError, unlessFailed } from "../../base/errors.ts";
-import type { NodeStatus } from "../../node/status/node_status.ts";
-import type { NodeIdentity } from "../../node/status/store_status.ts";
+import type { NodeStatus } from "../../node/member/status/node_status.ts";
+import type { NodeIdentity } from "../../node/upkeep/status/store_status.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
-import type { Membership } from "../../node/membership/membership.ts";
+import type { Membership } from "../../node/upkeep/membership/membership.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { SharedKey, SharedValue } from "../../services/discovery/shared_key.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";

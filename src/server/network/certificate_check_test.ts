@@ -5,7 +5,7 @@ import {
   type TestCertificateOptions,
 } from "../../base/os/testing/test_certificate.ts";
 import { checkCertificates } from "./certificate_check.ts";
-import { loadHttpTls } from "./http_port.ts";
+import { loadHttpTls } from "../node/http_port.ts";
 
 const AUTHORITY = makeTestCertificate({ commonName: "ca", isAuthority: true });
 const FOLDER = "--cert-dir DIR";

@@ -8,7 +8,7 @@ import { DUST_VERSION } from "../../config/version.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { PREDECESSORS } from "../../sqlite/build/lineage.ts";
 import { declaredBuildId } from "../../sqlite/build/pinned_build.ts";
-import { mathDigest } from "../../state_machine/determinism/math_digest.ts";
+import { mathDigest } from "../../state_machine/shared/determinism/math_digest.ts";
 import type { Build } from "../../transport/fingerprint.ts";
 
 /** The pinned SQLite of Dust 0.1.0: its id, and how that release describes it. */

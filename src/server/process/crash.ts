@@ -13,7 +13,7 @@ import {
   OperatingError,
   withReadOnlyAdvice,
 } from "../../base/errors.ts";
-import { asFatal } from "../../state_machine/failures/thread_errors.ts";
+import { asFatal } from "../../state_machine/shared/files/thread_errors.ts";
 import { tryWrite } from "./output.ts";
 
 /** EX_IOERR: a failure of the disk or the operating system. */

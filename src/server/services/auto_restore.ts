@@ -30,14 +30,14 @@ import {
   type Divergence,
   divergenceText,
 } from "../../data_directory/recovery/replayed_databases.ts";
-import { type FillOptions, fillState } from "../../state_machine/backup/restore_state.ts";
-import { isArchive } from "../../state_machine/cut/archive.ts";
-import { onStartupThread } from "../../state_machine/storage/startup_thread.ts";
+import { type FillOptions, fillState } from "../../state_machine/startup/restore_state.ts";
+import { isArchive } from "../../state_machine/jobs/cut/archive.ts";
+import { onStartupThread } from "../../state_machine/startup/startup_thread.ts";
 import {
   makeIncomingFolder,
   removeTransfers,
   removeUnused,
-} from "../../state_machine/storage/state_folders.ts";
+} from "../../state_machine/shared/files/state_folders.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { storageFor } from "./backups.ts";
 import { EXPVAR } from "../../base/telemetry/expvar.ts";

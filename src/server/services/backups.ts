@@ -14,7 +14,7 @@ import type { Clock } from "../../base/os/clock.ts";
 import { DenoEntropy } from "../../base/os/deno_entropy.ts";
 import { isUnwritable } from "../../base/os/files/deno_folder_access.ts";
 import { DenoMount } from "../../base/os/files/deno_mount.ts";
-import { assertBackupSpace } from "../../state_machine/backup/backup_space.ts";
+import { assertBackupSpace } from "../../state_machine/shared/files/backup_space.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { readSettingsSource } from "../../base/os/deno_settings_file.ts";
 import { crash } from "../process/crash.ts";

@@ -4,7 +4,7 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../command/hrana/own_statements.ts";
-import type { Database } from "../../node/database.ts";
+import type { Database } from "../../node/requests/database.ts";
 import type { MaintenanceSource } from "../../services/maintenance/scheduler.ts";
 
 export class MaintainedDatabase implements MaintenanceSource {

@@ -20,7 +20,7 @@ import {
   replayTrusted,
 } from "../../data_directory/recovery/history_replay.ts";
 import type { Divergence } from "../../data_directory/recovery/replayed_databases.ts";
-import type { EarlierFile } from "../../state_machine/backup/restored_archive.ts";
+import type { EarlierFile } from "../../state_machine/jobs/copy/restored_archive.ts";
 import { isDirectory, type ListedHistory, listHistory } from "./history_location.ts";
 
 /** The backup has a journal beside it. No retry can help. */

@@ -1,5 +1,5 @@
 /** The history's part of /metrics. */
-import type { HistoryHealth } from "../../node/status/member_health.ts";
+import type { HistoryHealth } from "../../node/upkeep/status/member_health.ts";
 import { counter, gauge } from "../../base/telemetry/prometheus.ts";
 
 export function historyMetricsText(health: HistoryHealth, failureCount: number): string {

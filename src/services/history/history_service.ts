@@ -16,7 +16,7 @@ import { requestFailure } from "../../base/internal_errors.ts";
 import { databasesText } from "../../base/named_database.ts";
 import type { HistoryPort } from "../../node/ports/history.ts";
 import type { DatabaseWrite, NamedDatabase } from "../../node/ports/named_databases.ts";
-import type { HistoryHealth } from "../../node/status/member_health.ts";
+import type { HistoryHealth } from "../../node/upkeep/status/member_health.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { BaseCopies } from "./base_copies.ts";

@@ -4,8 +4,8 @@ import type { AppliedState } from "../../node/ports/apply.ts";
 import type { LogPort } from "../../node/ports/log.ts";
 import type { NamedDatabase, NamedList } from "../../node/ports/named_databases.ts";
 import type { CatchUpCosts } from "../../node/ports/snapshots.ts";
-import type { DecisionScan } from "../../node/runaway/decision_scan.ts";
-import type { MemberHealth } from "../../node/status/member_health.ts";
+import type { DecisionScan } from "../../node/loop/apply/decision_scan.ts";
+import type { MemberHealth } from "../../node/upkeep/status/member_health.ts";
 import { type Build, isTimed, timeAfter } from "./segment.ts";
 
 /** Thousands of entries without SQL. */

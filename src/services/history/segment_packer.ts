@@ -2,7 +2,7 @@
 import { logIndex } from "../../base/ids.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry } from "../../node/ports/log.ts";
-import type { DecisionScan } from "../../node/runaway/decision_scan.ts";
+import type { DecisionScan } from "../../node/loop/apply/decision_scan.ts";
 import type { HistorySource, Position } from "./history_source.ts";
 import type { PackedSegment } from "./history_store.ts";
 import { type Check, encodeEntries, isLoad, timeAfter } from "./segment.ts";

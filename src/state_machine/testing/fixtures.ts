@@ -19,15 +19,15 @@ import { setSwitches } from "../../sqlite/settings.ts";
 import { testLibrary, testLibraryLocation } from "../../sqlite/testing/fixtures.ts";
 import type { ReadValue } from "../../sqlite/values.ts";
 import { Logger } from "../../base/telemetry/logger.ts";
-import { createInitialState } from "../storage/initial_state.ts";
-import { CrashRecords } from "../runaway/crash_records.ts";
-import { openStateMachine } from "../storage/open_state.ts";
-import { SOFT_LIMIT_STEPS_DEFAULT } from "../determinism/replicated_limits.ts";
-import { ApplyBatch, packBatch } from "../writer/thread/apply_batch.ts";
+import { createInitialState } from "../startup/initial_state.ts";
+import { CrashRecords } from "../main/writes/crash_records.ts";
+import { openStateMachine } from "../startup/open_state.ts";
+import { SOFT_LIMIT_STEPS_DEFAULT } from "../shared/determinism/replicated_limits.ts";
+import { ApplyBatch, packBatch } from "../shared/apply_batch.ts";
 import type { BatchOutcome } from "../writer/entries/batch_runner.ts";
-import { createStateFile } from "../storage/state_file.ts";
-import type { LiveState } from "../live/live_state.ts";
-import type { StateMachine } from "../state_machine.ts";
+import { createStateFile } from "../jobs/files/state_file.ts";
+import type { LiveState } from "../main/storage/live_state.ts";
+import type { StateMachine } from "../main/state_machine.ts";
 import { Writer, type WriterOptions } from "../writer/writer.ts";
 
 /** Shorthand for a statement: SQL alone, or with positional or named values. */

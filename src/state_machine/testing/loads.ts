@@ -10,11 +10,15 @@ import {
   testLibraryLocation,
 } from "../../sqlite/testing/fixtures.ts";
 import type { ReadValue } from "../../sqlite/values.ts";
-import { fillState } from "../backup/restore_state.ts";
-import { prepareOnThread } from "../load/load_threads.ts";
-import { JobControl, type PrepareJob, type PrepareReply } from "../load/prepare_messages.ts";
-import { createInitialState } from "../storage/initial_state.ts";
-import { generationPath } from "../storage/state_folders.ts";
+import { fillState } from "../startup/restore_state.ts";
+import { prepareOnThread } from "../main/load/load_threads.ts";
+import {
+  JobControl,
+  type PrepareJob,
+  type PrepareReply,
+} from "../shared/channels/prepare_messages.ts";
+import { createInitialState } from "../startup/initial_state.ts";
+import { generationPath } from "../shared/files/state_folders.ts";
 import { CLUSTER_ID, CONFIGURATION, createTestState, TestWriter } from "./fixtures.ts";
 
 export function prepare(

@@ -5,7 +5,7 @@
 import { entryChainText } from "../../base/entry_chain.ts";
 import { createFunction } from "../../sqlite/hooks/functions.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
-import type { LongWriteReport, Signal, Supervisor } from "../runaway/supervisor.ts";
+import type { LongWriteReport, Signal, Supervisor } from "../shared/channels/supervisor.ts";
 import { contentOf, TestWriter, type TestWriterOptions } from "./fixtures.ts";
 
 /** VM steps per row of `counting`. A test in write_monitor_test.ts checks it. */

@@ -3,13 +3,13 @@ import { APPLY_VERSION, OFFSET } from "../../command/command_format.ts";
 import { type ConnectionState, parseConnection } from "../../command/connection_state.ts";
 import { FEATURE_LEVEL } from "../../command/feature_level.ts";
 import type { ParsedRequest } from "../../command/request.ts";
-import { WriteTransaction } from "../../node/transaction/write_transaction.ts";
+import { WriteTransaction } from "../../node/requests/transaction/write_transaction.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
-import { QueryRunner } from "../reader/query_runner.ts";
-import { openReader } from "../reader/reader.ts";
-import { JsonWriter } from "../results/json_writer.ts";
-import type { SqlSession } from "../sql/sql_session.ts";
-import { createStateFile } from "../storage/state_file.ts";
+import { QueryRunner } from "../readers/query_runner.ts";
+import { openReader } from "../readers/reader.ts";
+import { JsonWriter } from "../shared/results/json_writer.ts";
+import type { SqlSession } from "../shared/sql/sql_session.ts";
+import { createStateFile } from "../jobs/files/state_file.ts";
 import {
   CLUSTER_ID,
   CONFIGURATION,

@@ -1,11 +1,11 @@
 /** Drives interactive transactions (F2) on a writer of this thread. */
 import type { Statement } from "../../command/command.ts";
-import type { TransactionStep } from "../../node/transaction/step.ts";
+import type { TransactionStep } from "../../node/ports/step.ts";
 import type {
   StepResult,
   WriteTransaction,
   WriteTransactionOptions,
-} from "../../node/transaction/write_transaction.ts";
+} from "../../node/requests/transaction/write_transaction.ts";
 import type { Writer } from "../writer/writer.ts";
 
 export function stepsOn(writer: Writer): WriteTransactionOptions["stateMachine"] {

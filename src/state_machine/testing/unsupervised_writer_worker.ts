@@ -3,10 +3,10 @@
  * entry long, so a busy machine does not end a batch early, and a write that is long for another
  * reason runs. Product code does not import this file.
  */
-import { SharedSignal, UNSUPERVISED } from "../runaway/supervisor.ts";
-import { NO_ENTRY } from "../runaway/watchdog.ts";
-import { WriteMonitor } from "../runaway/write_monitor.ts";
-import "../writer/thread/writer_worker.ts";
+import { SharedSignal, UNSUPERVISED } from "../shared/channels/supervisor.ts";
+import { NO_ENTRY } from "../shared/channels/watchdog.ts";
+import { WriteMonitor } from "../writer/entries/write_monitor.ts";
+import "../writer/writer_worker.ts";
 
 const decision = { steps: Infinity, ms: Infinity };
 const { begin } = WriteMonitor.prototype;

@@ -5,8 +5,8 @@
 import { deepStrictEqual, doesNotMatch, match, strictEqual } from "node:assert/strict";
 import { FORMAT } from "../../command/request.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
-import { INTERNAL_FUNCTIONS } from "../sql/sql_policy.ts";
-import { copyState } from "../storage/state_file.ts";
+import { INTERNAL_FUNCTIONS } from "../shared/determinism/sql_policy.ts";
+import { copyState } from "../jobs/files/state_file.ts";
 import { contentOf, entry, TestWriter } from "../testing/fixtures.ts";
 
 /**

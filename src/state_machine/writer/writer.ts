@@ -13,7 +13,7 @@ import { encodeMemberTable } from "../../command/member_table.ts";
 import type { Decision } from "../../node/ports/apply.ts";
 import type { WrittenTables } from "../../node/ports/named_databases.ts";
 import type { PageCounts } from "../../node/ports/queries.ts";
-import type { StepOutcome, TransactionStep } from "../../node/transaction/step.ts";
+import type { StepOutcome, TransactionStep } from "../../node/ports/step.ts";
 import { freeBytesOf } from "../../base/os/files/deno_disk_space.ts";
 import { parentPath } from "../../base/os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -28,26 +28,26 @@ import { setAutomaticCheckpoint } from "../../sqlite/wal.ts";
 import {
   installDeterministicMath,
   installWriterFunctions,
-} from "../determinism/deterministic_functions.ts";
-import { RandomSource } from "../determinism/random_source.ts";
-import { SQL_LIMITS } from "../determinism/replicated_limits.ts";
+} from "../shared/determinism/deterministic_functions.ts";
+import { RandomSource } from "../shared/determinism/random_source.ts";
+import { SQL_LIMITS } from "../shared/determinism/replicated_limits.ts";
 import {
   BUSY_PAUSE_MS,
   BUSY_TIMEOUT_MS,
   WRITER_CACHE_KIB,
   WRITER_SLOT_BYTES,
   WRITER_SLOTS,
-} from "../limits.ts";
-import type { Recording } from "../catalog/catalog.ts";
-import { ChangeRecorder } from "../recording/change_recorder.ts";
-import { type Supervisor, UNSUPERVISED } from "../runaway/supervisor.ts";
-import type { WriterHeartbeat } from "../runaway/watchdog.ts";
-import { WriteMonitor } from "../runaway/write_monitor.ts";
-import { installLocalFunctions } from "../sql/local_functions.ts";
-import { SqlSession } from "../sql/sql_session.ts";
-import { CdcStore } from "../system_tables/cdc_store.ts";
-import { DedupStore } from "../system_tables/dedup_store.ts";
-import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
+} from "../shared/limits.ts";
+import type { Recording } from "../shared/catalog/catalog.ts";
+import { ChangeRecorder } from "./entries/change_recorder.ts";
+import { type Supervisor, UNSUPERVISED } from "../shared/channels/supervisor.ts";
+import type { WriterHeartbeat } from "../shared/channels/watchdog.ts";
+import { WriteMonitor } from "./entries/write_monitor.ts";
+import { installLocalFunctions } from "./entries/local_functions.ts";
+import { SqlSession } from "../shared/sql/sql_session.ts";
+import { CdcStore } from "../shared/system_tables/cdc_store.ts";
+import { DedupStore } from "../shared/system_tables/dedup_store.ts";
+import { readState, type StateRecord, StateWriter } from "../shared/system_tables/state_record.ts";
 import {
   type BatchHost,
   type BatchOutcome,
@@ -59,14 +59,14 @@ import { EntryRunner } from "./entries/entry_runner.ts";
 import { Savepoints } from "./entries/savepoints.ts";
 import { StatementRunner } from "./entries/statement_runner.ts";
 import { Vacuum } from "./entries/vacuum.ts";
-import { BASE_CACHE_BYTES } from "./space/cache_size.ts";
-import { type TemporaryFolder, TemporaryStorage } from "./space/temporary_storage.ts";
-import type { ApplyBatch } from "./thread/apply_batch.ts";
-import { OpenTransaction } from "./transactions/open_transaction.ts";
-import { SerialOrder } from "./transactions/serial_order.ts";
-import { WriterContext } from "./writer_context.ts";
-import type { WriterNotice } from "./writer_notice.ts";
-import type { Synchronous } from "./thread/writer_messages.ts";
+import { BASE_CACHE_BYTES } from "../shared/connections/cache_size.ts";
+import { type TemporaryFolder, TemporaryStorage } from "./entries/temporary_storage.ts";
+import type { ApplyBatch } from "../shared/apply_batch.ts";
+import { OpenTransaction } from "./open_transaction.ts";
+import { SerialOrder } from "./entries/serial_order.ts";
+import { WriterContext } from "./entries/writer_context.ts";
+import type { WriterNotice } from "../shared/channels/writer_notice.ts";
+import type { Synchronous } from "../shared/channels/writer_messages.ts";
 
 export interface WriterOptions {
   readonly library: Library;

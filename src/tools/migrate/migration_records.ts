@@ -1,5 +1,5 @@
 /** Dust's own table of applied migrations. Earlier releases read and write it too. */
-import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
+import { textLiteral } from "../../state_machine/shared/schema/sql_literal.ts";
 import type { NodeConnection } from "../client/responses.ts";
 import type { Migration } from "./migration_folder.ts";
 import { MigrationError, MigrationStream } from "./migration_stream.ts";

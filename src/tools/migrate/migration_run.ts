@@ -7,7 +7,7 @@ import { suggestedCommand } from "../../base/suggested_command.ts";
 import { COMMIT_WITH_INDEX } from "../../api/hrana/stream/control.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { firstKeyword, firstTokens } from "../../base/sql_text/statements.ts";
-import { textLiteral } from "../../state_machine/backup/sql_literal.ts";
+import { textLiteral } from "../../state_machine/shared/schema/sql_literal.ts";
 import { ClientError, PermissionError } from "../client/client_error.ts";
 import type { NodeConnection } from "../client/responses.ts";
 import { KeyLosses } from "./keys/key_losses.ts";

@@ -5,14 +5,14 @@ import { Connection } from "../../sqlite/connection.ts";
 import { ChangeFile, RECORD_KIND } from "../../sqlite/hooks/change_file.ts";
 import { type ChangeRecord, readRecords } from "../../sqlite/hooks/change_records.ts";
 import type { Library } from "../../sqlite/library.ts";
-import { hasTable } from "../../state_machine/backup/table_schema.ts";
+import { hasTable } from "../../state_machine/shared/schema/table_schema.ts";
 import {
   objectsOf,
   recordedColumns,
   schemaNote,
   type SchemaObject,
-} from "../../state_machine/recording/schema_objects.ts";
-import type { Shape } from "../../state_machine/recording/table_shape.ts";
+} from "../../state_machine/shared/schema/schema_objects.ts";
+import type { Shape } from "../../state_machine/shared/schema/table_shape.ts";
 import { allOf, collate, isSame } from "./plan/table_change.ts";
 
 export interface RecordedLoad {

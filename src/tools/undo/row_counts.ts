@@ -11,7 +11,10 @@ import { type WriteListing, writesOf } from "../../data_directory/recovery/write
 import { RECORD_KIND } from "../../sqlite/hooks/change_file.ts";
 import { type ChangeRecord, readRecords } from "../../sqlite/hooks/change_records.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
-import { namesWithRows, type SchemaNote } from "../../state_machine/recording/schema_objects.ts";
+import {
+  namesWithRows,
+  type SchemaNote,
+} from "../../state_machine/shared/schema/schema_objects.ts";
 
 type Kind = "inserted" | "changed" | "deleted";
 

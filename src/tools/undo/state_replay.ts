@@ -16,7 +16,7 @@ import {
 import type { TimedEntry } from "../../services/history/segment.ts";
 import type { UndoneRange } from "../../services/history/undo_mark.ts";
 import type { HistoryReplay } from "../../data_directory/recovery/history_replay.ts";
-import type { Recording } from "../../state_machine/catalog/catalog.ts";
+import type { Recording } from "../../state_machine/shared/catalog/catalog.ts";
 import type { UndoJob } from "./plan/undo_plan.ts";
 import type { RecordedLoad } from "./recorded_changes.ts";
 import { rangeOf, refusal } from "./undone_writes.ts";

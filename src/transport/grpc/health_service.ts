@@ -2,7 +2,7 @@
  * The gRPC health service (grpc.health.v1) on the peer port. A client can check or watch whether
  * this node is serving. It is open to any client that can connect and reveals nothing else.
  *
- * node/status/node_report.ts decides the status; proto/health.proto defines the messages.
+ * node/upkeep/status/node_report.ts decides the status; proto/health.proto defines the messages.
  */
 import type * as Grpc from "@grpc/grpc-js";
 import { Buffer } from "node:buffer";

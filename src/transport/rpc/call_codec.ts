@@ -10,8 +10,8 @@ import type { DatabaseSettings } from "../../base/named_database.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
-import type { ForwardedWork } from "../../node/forwarding/forwarding.ts";
-import type { LoadCall } from "../../node/load/load_calls.ts";
+import type { ForwardedWork } from "../../node/requests/forwarding/forwarding.ts";
+import type { LoadCall } from "../../node/ports/load_calls.ts";
 import { WireError } from "../raft_stream/wire_error.ts";
 import {
   bytes,

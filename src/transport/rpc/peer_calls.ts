@@ -1,15 +1,15 @@
 /**
  * The types of the RPC requests between nodes and of their responses, discriminated by `kind`.
  * Requests are sent to an address rather than to a member, because a joining node is not a member
- * yet. call_codec.ts encodes them, and server/network/peer_handlers.ts handles them.
+ * yet. call_codec.ts encodes them, and server/node/peer_handlers.ts handles them.
  */
 import type { NodeId } from "../../base/ids.ts";
 import type { Cancellation, DatabaseResponse } from "../../command/request.ts";
-import type { ForwardedWork } from "../../node/forwarding/forwarding.ts";
+import type { ForwardedWork } from "../../node/requests/forwarding/forwarding.ts";
 import type { EntryStatus } from "../../node/ports/crash_records.ts";
 import type { Build } from "../fingerprint.ts";
 import type { RemoteIdentity } from "../peer_identity.ts";
-import type { MemberHealth } from "../../node/status/member_health.ts";
+import type { MemberHealth } from "../../node/upkeep/status/member_health.ts";
 
 /** Asks a node for its identity and for the current leader. Any node responds at any time. */
 export interface IdentifyRequest {
@@ -169,7 +169,7 @@ export interface ReportDigestRequest {
   readonly index: number;
   readonly resultChain: string;
   readonly content: string;
-  /** Whether the sender knows of an unfinished upgrade (node/integrity/mixed_builds.ts). */
+  /** Whether the sender knows of an unfinished upgrade (node/upkeep/integrity/mixed_builds.ts). */
   readonly isUpgrading?: boolean | undefined;
   /** @see StateDigest.isCopy */
   readonly isCopy?: boolean | undefined;

@@ -9,8 +9,8 @@ import { nextEntryChain, startEntryChain } from "../../../src/base/entry_chain.t
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
-import { ResultDigest } from "../../../src/state_machine/integrity/result_digest.ts";
-import { SqlSession } from "../../../src/state_machine/sql/sql_session.ts";
+import { ResultDigest } from "../../../src/state_machine/writer/entries/result_digest.ts";
+import { SqlSession } from "../../../src/state_machine/shared/sql/sql_session.ts";
 import {
   CLUSTER_ID,
   entry,

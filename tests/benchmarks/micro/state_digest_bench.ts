@@ -9,9 +9,9 @@ import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import { DenoClock } from "../../../src/base/os/deno_clock.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
-import { digestState } from "../../../src/state_machine/integrity/state_digest.ts";
-import type { StateMachine } from "../../../src/state_machine/state_machine.ts";
-import { startStateMachine } from "../../../src/state_machine/system_host.ts";
+import { digestState } from "../../../src/state_machine/jobs/integrity/state_digest.ts";
+import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
+import { startStateMachine } from "../../../src/state_machine/main/system_host.ts";
 import { createTestState, entry, testState } from "../../../src/state_machine/testing/fixtures.ts";
 
 const BATCH_COUNT = 64;

@@ -8,8 +8,8 @@ import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import { DenoClock } from "../../../src/base/os/deno_clock.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import type { QueryRequest } from "../../../src/command/request.ts";
-import type { StateMachine } from "../../../src/state_machine/state_machine.ts";
-import { startStateMachine } from "../../../src/state_machine/system_host.ts";
+import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
+import { startStateMachine } from "../../../src/state_machine/main/system_host.ts";
 import { createTestState, entry, testState } from "../../../src/state_machine/testing/fixtures.ts";
 
 const BATCH_COUNT = 64;

@@ -4,7 +4,7 @@
  * full sizes, run `deno run -A tests/features/limits/main.ts`.
  */
 import { ok, strictEqual } from "node:assert/strict";
-import { SHORT_READ_CHARACTERS_MAX } from "../../../src/state_machine/limits.ts";
+import { SHORT_READ_CHARACTERS_MAX } from "../../../src/state_machine/shared/limits.ts";
 import { LEFTOVER_BYTES_MAX, rowsSql, stopReading, streamRows } from "../limits/big_result.ts";
 import { execute, query } from "../limits/client.ts";
 import { isEstablished, MIB, waitUntil } from "../limits/process_figures.ts";

@@ -1,7 +1,7 @@
 /** Real nodes that keep running with a sick disk or network (E7). tests/benchmarks/impairments.ts times them. */
 import { match, notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { testUnless } from "../../../src/base/testing/skip.ts";
-import { type Impairment, IMPAIRMENTS } from "../../../src/node/impairment/impairment.ts";
+import { type Impairment, IMPAIRMENTS } from "../../../src/node/member/health/impairment.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "../../harnesses/crash/loop_disk.ts";
 import { delayDisk, reasonAgainstStrace } from "../../harnesses/crash/tracer.ts";
 import { Tenants } from "../databases/tenants.ts";

@@ -3,7 +3,7 @@
  * answer is true (E5, F2).
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { RELAY_LEASE_ENDED_MS } from "../../../src/node/transaction/relay_leases.ts";
+import { RELAY_LEASE_ENDED_MS } from "../../../src/node/member/lock/relay_leases.ts";
 import { pipeline, type PipelineReply, summaryOf } from "../libsql/libsql_clients.ts";
 import {
   eventually,

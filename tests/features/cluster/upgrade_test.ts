@@ -104,7 +104,7 @@ Deno.test("an unrelated build of SQLite is refused unless both sides allow it, a
 
 Deno.test("replicas end equal after a rolling upgrade under load to a build whose sin() differs (V1)", async () => {
   using newer = OtherBuild.copy().withSqliteId(NEW_ID, { isSuccessor: true }).edit(
-    "src/state_machine/determinism/deterministic_functions.ts",
+    "src/state_machine/shared/determinism/deterministic_functions.ts",
     "sin: Math.sin,",
     "sin: (x) => Math.sin(x) + 1e-9,",
   );

@@ -5,7 +5,7 @@ import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import {
   CACHE_TICK_MS,
   IDLE_TICKS_MAX,
-} from "../../../src/state_machine/connections/connection_cache.ts";
+} from "../../../src/state_machine/shared/connections/connection_cache.ts";
 import { delayDisk, reasonAgainstStrace } from "../../harnesses/crash/tracer.ts";
 import { eventually, type Member } from "../../support/cluster.ts";
 import { sleep, startNode } from "../../support/process.ts";

@@ -11,7 +11,7 @@ import { readdirSync } from "node:fs";
 import type { CheckRange, RowCursor } from "../../../src/command/check_plan.ts";
 import { FEATURE_LEVEL_HEALING } from "../../../src/command/feature_level.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
-import type { StateMachine } from "../../../src/state_machine/state_machine.ts";
+import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
 import {
   applyOnThread,
   changeBytes,

@@ -9,9 +9,9 @@ import { serve } from "../../../src/cli/serve.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../../src/command/hrana/own_statements.ts";
 import { decodeBody } from "../../../src/command/request.ts";
 import type { Transaction } from "../../../src/node/ports/clients.ts";
-import { Database } from "../../../src/node/database.ts";
+import { Database } from "../../../src/node/requests/database.ts";
 import { DenoEntropy } from "../../../src/base/os/deno_entropy.ts";
-import type { StateMachine } from "../../../src/state_machine/state_machine.ts";
+import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
 
 export interface Call {
   readonly kind: keyof typeof CALLS;

@@ -5,17 +5,20 @@ import { encodeCommand } from "../../../src/command/command_encoder.ts";
 import { withDatabase } from "../../../src/command/database_id.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import { TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
-import { databaseFile, databasesFolder } from "../../../src/state_machine/catalog/catalog_paths.ts";
+import {
+  databaseFile,
+  databasesFolder,
+} from "../../../src/state_machine/shared/files/catalog_paths.ts";
 import {
   findCatalog,
   removeOutdated,
   writeCatalog,
-} from "../../../src/state_machine/catalog/saved_catalogs.ts";
+} from "../../../src/state_machine/shared/catalog/saved_catalogs.ts";
 import {
   type ConnectionBudget,
   SMALLEST_BUDGET,
-} from "../../../src/state_machine/connections/connection_budget.ts";
-import { ReadGate } from "../../../src/state_machine/reader/read_gate.ts";
+} from "../../../src/state_machine/shared/connections/connection_budget.ts";
+import { ReadGate } from "../../../src/state_machine/shared/connections/read_gate.ts";
 import {
   createTestState,
   entry,
@@ -24,7 +27,7 @@ import {
   type TestWriterOptions,
 } from "../../../src/state_machine/testing/fixtures.ts";
 import { openFiles } from "../../../src/state_machine/writer/databases/open_files.ts";
-import { ApplyBatch, packBatch } from "../../../src/state_machine/writer/thread/apply_batch.ts";
+import { ApplyBatch, packBatch } from "../../../src/state_machine/shared/apply_batch.ts";
 
 /** An entry without its index. */
 export type Draft = (index: number) => ApplyEntry;

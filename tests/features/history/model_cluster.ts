@@ -26,7 +26,7 @@ import { A, B } from "../../../src/services/history/testing/named_files.ts";
 import type { AppliedState } from "../../../src/node/ports/apply.ts";
 import type { LogEntry } from "../../../src/node/ports/log.ts";
 import type { NamedDatabase } from "../../../src/node/ports/named_databases.ts";
-import { DecisionScan } from "../../../src/node/runaway/decision_scan.ts";
+import { DecisionScan } from "../../../src/node/loop/apply/decision_scan.ts";
 import type { Clock } from "../../../src/base/os/clock.ts";
 import { FakeClock } from "../../../src/base/os/testing/fake_clock.ts";
 import { Logger } from "../../../src/base/telemetry/logger.ts";

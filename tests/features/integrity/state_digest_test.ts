@@ -8,7 +8,7 @@ import fc from "fast-check";
 import { assertProperty } from "../../../src/base/testing/property.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { pinnedOnly, TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
-import { digestState } from "../../../src/state_machine/integrity/state_digest.ts";
+import { digestState } from "../../../src/state_machine/jobs/integrity/state_digest.ts";
 import { contentHashes } from "../../harnesses/diverge/content_hash.ts";
 
 const RUNS = 40;

@@ -17,13 +17,13 @@ import { logIndex } from "../../../src/base/ids.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { spaceOf } from "../../../src/base/os/files/deno_disk_space.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
-import type { StateMachine } from "../../../src/state_machine/state_machine.ts";
+import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
 import { entry, openNode } from "../../../src/state_machine/testing/fixtures.ts";
 import {
   adoptFile,
   makeIncomingFolder,
   outgoingPath,
-} from "../../../src/state_machine/storage/state_folders.ts";
+} from "../../../src/state_machine/shared/files/state_folders.ts";
 import {
   ask,
   CrashNode,

@@ -17,7 +17,7 @@ import {
 import { handOverTo, replicaFacts } from "../../support/diverging.ts";
 import { SEGMENT_SIZE_BYTES } from "../../../src/log/limits.ts";
 import { fileBytes, spaceOf } from "../../../src/base/os/files/deno_disk_space.ts";
-import { availableBackupBytes } from "../../../src/state_machine/backup/backup_space.ts";
+import { availableBackupBytes } from "../../../src/state_machine/shared/files/backup_space.ts";
 import {
   assertEqualReplicas,
   halting,

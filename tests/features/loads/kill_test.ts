@@ -1,5 +1,5 @@
 /** A node is killed at each stage of a load (S6), and restarted. */
-import type { LoadStage } from "../../../src/node/load/load_progress.ts";
+import type { LoadStage } from "../../../src/node/requests/load/load_progress.ts";
 import { STEADY_LEADER, TestCluster } from "../../support/cluster.ts";
 import {
   assertEqualReplicas,

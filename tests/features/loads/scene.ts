@@ -6,7 +6,7 @@ import { deepStrictEqual, doesNotMatch, ok, strictEqual } from "node:assert/stri
 import { existsSync, readdirSync } from "node:fs";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
-import type { LoadStage } from "../../../src/node/load/load_progress.ts";
+import type { LoadStage } from "../../../src/node/requests/load/load_progress.ts";
 import {
   eventually,
   get,

@@ -1,6 +1,6 @@
 /** SIGTERM at each stage of a load (S6) stops the node cleanly, within its time limit (D7). */
 import { doesNotMatch, ok, strictEqual } from "node:assert/strict";
-import type { LoadStage } from "../../../src/node/load/load_progress.ts";
+import type { LoadStage } from "../../../src/node/requests/load/load_progress.ts";
 import { type Member, STEADY_LEADER, TestCluster } from "../../support/cluster.ts";
 import {
   assertOldOrNew,

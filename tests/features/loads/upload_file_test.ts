@@ -1,7 +1,7 @@
 /** A disk fills between two of an upload's checks for space. Requires permission to mount. */
 import { rejects } from "node:assert/strict";
 import { testUnless } from "../../../src/base/testing/skip.ts";
-import { writeUpload } from "../../../src/state_machine/load/upload_file.ts";
+import { writeUpload } from "../../../src/state_machine/main/load/upload_file.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "../../harnesses/crash/loop_disk.ts";
 
 Deno.test({

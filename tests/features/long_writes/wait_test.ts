@@ -1,6 +1,6 @@
 /** Clients outwait a long write (A4) that lasts longer than the default `timeout`. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { CANCEL_WAIT_MS_MAX } from "../../../src/node/runaway/decisions.ts";
+import { CANCEL_WAIT_MS_MAX } from "../../../src/node/upkeep/runaway/decisions.ts";
 import { eventually, execute, type Member, values } from "../../support/cluster.ts";
 import { sleep } from "../../support/process.ts";
 import { cancel, Scene, untilRunning } from "./scene.ts";

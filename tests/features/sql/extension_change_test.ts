@@ -7,9 +7,9 @@ import { encodeCommand } from "../../../src/command/command_encoder.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
-import { entryNames, loadExtensions } from "../../../src/state_machine/extensions/extensions.ts";
-import { inspectState } from "../../../src/state_machine/integrity/state_inspection.ts";
-import type { StateMachine } from "../../../src/state_machine/state_machine.ts";
+import { entryNames, loadExtensions } from "../../../src/state_machine/main/writes/extensions.ts";
+import { inspectState } from "../../../src/state_machine/startup/state_inspection.ts";
+import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
 import { entry, openNode } from "../../../src/state_machine/testing/fixtures.ts";
 import {
   compileExtension,

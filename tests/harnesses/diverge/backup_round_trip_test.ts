@@ -15,13 +15,16 @@ import {
   testLibrary,
   testLibraryLocation,
 } from "../../../src/sqlite/testing/fixtures.ts";
-import type { BackupJob, makeBackup } from "../../../src/state_machine/backup/backup_worker.ts";
+import type {
+  BackupJob,
+  makeBackup,
+} from "../../../src/state_machine/jobs/backup/backup_worker.ts";
 import {
   installDeterministicMath,
   installWriterFunctions,
-} from "../../../src/state_machine/determinism/deterministic_functions.ts";
-import { RandomSource } from "../../../src/state_machine/determinism/random_source.ts";
-import { copyState } from "../../../src/state_machine/storage/state_file.ts";
+} from "../../../src/state_machine/shared/determinism/deterministic_functions.ts";
+import { RandomSource } from "../../../src/state_machine/shared/determinism/random_source.ts";
+import { copyState } from "../../../src/state_machine/jobs/files/state_file.ts";
 import { restore, runOnState } from "../../../src/state_machine/testing/loads.ts";
 import { contentHashes } from "./content_hash.ts";
 import { encodeEntry, type GeneratedEntry, generateLog } from "./generated_log.ts";
@@ -50,7 +53,7 @@ async function backUp(from: string, to: string, format: "binary" | "sql"): Promi
   copyState(testLibrary(), { from, to, isDurable: false });
   const request = { format, vacuum: false, compress: false, tables: [] };
   const job: BackupJob = { library: testLibraryLocation(), path: to, request };
-  const url = new URL("../../../src/state_machine/backup/backup_worker.ts", import.meta.url);
+  const url = new URL("../../../src/state_machine/jobs/backup/backup_worker.ts", import.meta.url);
   return await runOnThread<typeof makeBackup>(url, job);
 }
 

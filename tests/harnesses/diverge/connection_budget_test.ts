@@ -3,7 +3,7 @@ import { deepStrictEqual, ok } from "node:assert/strict";
 import { testSeed } from "../../../src/base/testing/seed.ts";
 import { withDatabase } from "../../../src/command/database_id.ts";
 import { FEATURE_LEVEL } from "../../../src/command/feature_level.ts";
-import { connectionBudget } from "../../../src/state_machine/connections/connection_budget.ts";
+import { connectionBudget } from "../../../src/state_machine/shared/connections/connection_budget.ts";
 import { entry } from "../../../src/state_machine/testing/fixtures.ts";
 import { command, creation, type Draft, WriterNode } from "../../features/databases/writer_node.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";

@@ -9,8 +9,8 @@ import { OperatingError } from "../../../src/base/errors.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { setSwitches } from "../../../src/sqlite/settings.ts";
 import type { Statement } from "../../../src/sqlite/statement.ts";
-import { checkDatabase } from "../../../src/state_machine/integrity/database_check.ts";
-import { installDeterministicMath } from "../../../src/state_machine/determinism/deterministic_functions.ts";
+import { checkDatabase } from "../../../src/state_machine/jobs/files/database_check.ts";
+import { installDeterministicMath } from "../../../src/state_machine/shared/determinism/deterministic_functions.ts";
 import { testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
 import { ValueType } from "../../../src/sqlite/values.ts";
 

@@ -5,12 +5,12 @@
  */
 import { logIndex } from "../../../src/base/ids.ts";
 import type { Blocked, Decision } from "../../../src/node/ports/apply.ts";
-import { decide, runOf } from "../../../src/node/runaway/decision_rule.ts";
+import { decide, runOf } from "../../../src/node/loop/apply/decision_rule.ts";
 import type {
   LongWriteReport,
   Signal,
   Supervisor,
-} from "../../../src/state_machine/runaway/supervisor.ts";
+} from "../../../src/state_machine/shared/channels/supervisor.ts";
 import type { LongWrites } from "./job.ts";
 
 /** When a follower learns a decision, relative to its own run of the write. */

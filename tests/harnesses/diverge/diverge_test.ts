@@ -16,7 +16,10 @@ import { PLANTED_BUGS } from "./planted_bugs.ts";
 import { Replicas } from "./replicas.ts";
 import { shrink } from "./shrink.ts";
 import { applyEdit } from "../sim/planted/planted_bug.ts";
-import { ALLOWED_MODULES, FUNCTION_RULES } from "../../../src/state_machine/sql/sql_policy.ts";
+import {
+  ALLOWED_MODULES,
+  FUNCTION_RULES,
+} from "../../../src/state_machine/shared/determinism/sql_policy.ts";
 
 const SEEDS = [1, 2, 3, 4, 5];
 const STATEMENTS = 800;

@@ -1,6 +1,6 @@
 /**
  * Signatures of every function that the SQL policy allows or replaces with a deterministic version
- * (state_machine/sql/sql_policy.ts). A shape is a list of signatures, and each letter of a
+ * (state_machine/shared/determinism/sql_policy.ts). A shape is a list of signatures, and each letter of a
  * signature is an argument:
  *
  *   n number   i small integer   x anything   t text   b blob   j JSON   p JSON path

@@ -5,8 +5,8 @@
 import { isCode } from "../../../src/base/errors.ts";
 import { encodeCommand, stampCommand } from "../../../src/command/command_encoder.ts";
 import { FEATURE_LEVEL_CONCURRENT } from "../../../src/command/feature_level.ts";
-import { HeldRowids } from "../../../src/node/transaction/held_rowids.ts";
-import { WriteTransaction } from "../../../src/node/transaction/write_transaction.ts";
+import { HeldRowids } from "../../../src/node/member/lock/held_rowids.ts";
+import { WriteTransaction } from "../../../src/node/requests/transaction/write_transaction.ts";
 import { runStatement, stepsOn } from "../../../src/state_machine/testing/transactions.ts";
 import type { Writer } from "../../../src/state_machine/writer/writer.ts";
 import type { GeneratedEntry } from "./generated_log.ts";

@@ -9,10 +9,10 @@ const BATCHES = "src/state_machine/writer/entries/batch_runner.ts";
 const WRITES = "src/state_machine/writer/entries/client_write.ts";
 const ENTRIES = "src/state_machine/writer/entries/entry_runner.ts";
 const STATEMENTS = "src/state_machine/writer/entries/statement_runner.ts";
-const SETTINGS = "src/state_machine/sql/connection_settings.ts";
-const TRANSACTION = "src/state_machine/writer/transactions/open_transaction.ts";
-const VIEWS = "src/state_machine/sql/view_cache.ts";
-const POLICY = "src/state_machine/sql/sql_policy.ts";
+const SETTINGS = "src/state_machine/shared/sql/connection_settings.ts";
+const TRANSACTION = "src/state_machine/writer/open_transaction.ts";
+const VIEWS = "src/state_machine/shared/sql/view_cache.ts";
+const POLICY = "src/state_machine/shared/determinism/sql_policy.ts";
 
 const CHANCE_AND_TIME: readonly PlantedBug[] = [
   bug("chance_not_seeded", "chance comes from the entry (rule Q4)", {
@@ -21,7 +21,7 @@ const CHANCE_AND_TIME: readonly PlantedBug[] = [
     replace: "        if (seed[0] < 0) this.#random.seed(seed[0], seed[1]);\n",
   }),
   bug("chance_not_frozen", "random() is ours (rule Q4)", {
-    in: "src/state_machine/determinism/deterministic_functions.ts",
+    in: "src/state_machine/shared/determinism/deterministic_functions.ts",
     find: '  define("random", 0, () => random.int64());\n',
     replace: "",
   }),
@@ -156,12 +156,12 @@ const BATCH_BOUNDARIES: readonly PlantedBug[] = [
 
 const LONG_WRITES: readonly PlantedBug[] = [
   bug("long_only_if_first", "what one replica may abort, none commits undecided (rule A4)", {
-    in: "src/state_machine/runaway/write_monitor.ts",
+    in: "src/state_machine/writer/entries/write_monitor.ts",
     find: "const isLong = steps > decision.steps ||",
     replace: 'const isLong = steps > decision.steps * (write.mode === "short" ? 8 : 1) ||',
   }),
   bug("stopped_write_commits", "a long write commits only on a decision to run it (rule A4)", {
-    in: "src/state_machine/runaway/write_monitor.ts",
+    in: "src/state_machine/writer/entries/write_monitor.ts",
     find: '      if (signal === "stop") throw new Interruption({ kind: "stopped" });\n',
     replace: '      if (signal === "stop") return;\n',
   }),
@@ -187,17 +187,17 @@ const POLICIES: readonly PlantedBug[] = [
     ],
   },
   bug("snapshot_renumbers_rowids", "a copy is the same state (fault S19)", {
-    in: "src/state_machine/storage/state_file.ts",
+    in: "src/state_machine/jobs/files/state_file.ts",
     find: "  backup.finish();\n",
     replace: '  backup.finish();\n  target.exec("VACUUM");\n',
   }),
   bug("kept_statements_of_the_schema", "results do not depend on what is kept (rule Q5)", {
-    in: "src/state_machine/sql/sql_session.ts",
+    in: "src/state_machine/shared/sql/sql_session.ts",
     find: "    if (!prepared.isCached) return prepared;\n",
     replace: "    if (prepared !== undefined) return prepared;\n",
   }),
   bug("explain_is_not_compiled_anew", "results do not depend on what is kept (rule Q5)", {
-    in: "src/state_machine/sql/sql_session.ts",
+    in: "src/state_machine/shared/sql/sql_session.ts",
     find: "    else if (statement.explain === 0 && !isReadersPragma) return prepared;\n",
     replace: "    else return prepared;\n",
   }),

@@ -1,11 +1,10 @@
 /** Each takes out a sync that D3, S2 or S6 depends on. `options` say where main.ts looks for it. */
 import { bug, type PlantedBug } from "../sim/planted/planted_bug.ts";
 
-const STORAGE = "src/state_machine/storage";
-const LOAD_FILES = "src/state_machine/load/load_files.ts";
-const CATALOGS = "src/state_machine/catalog/saved_catalogs.ts";
+const LOAD_FILES = "src/state_machine/main/load/load_files.ts";
+const CATALOGS = "src/state_machine/shared/catalog/saved_catalogs.ts";
 const NAMED = "--only=databases";
-const INSTALL = "src/state_machine/load/install_worker.ts";
+const INSTALL = "src/state_machine/jobs/load/install_worker.ts";
 
 const TRANSFERS = "--only=transfers";
 const SNAPSHOTS = "--nodes=1 --mode=ram --only=snapshot";
@@ -27,7 +26,7 @@ const ROWS = [
     "checkpoint",
     "D3",
     "--nodes=1 --mode=disk --only=checkpoint,snapshot",
-    "src/state_machine/system_host.ts",
+    "src/state_machine/main/system_host.ts",
     '? "normal" : "off"',
     '? "off" : "off"',
   ],
@@ -35,16 +34,23 @@ const ROWS = [
     "copy",
     "D3",
     SNAPSHOTS,
-    `${STORAGE}/state_file.ts`,
+    "src/state_machine/jobs/files/state_file.ts",
     '? "PRAGMA synchronous=FULL"',
     '? "PRAGMA synchronous=OFF"',
   ],
-  ["checksum", "D3", SNAPSHOTS, `${STORAGE}/copy_checksum.ts`, "fsyncSync(file);", ""],
+  [
+    "checksum",
+    "D3",
+    SNAPSHOTS,
+    "src/state_machine/jobs/files/copy_checksum.ts",
+    "fsyncSync(file);",
+    "",
+  ],
   [
     "generation_folder",
     "S2",
     SNAPSHOTS,
-    `${STORAGE}/state_folders.ts`,
+    "src/state_machine/shared/files/state_folders.ts",
     "syncFolder(generationFolder(place));",
     "",
   ],
@@ -52,7 +58,7 @@ const ROWS = [
     "state_folder",
     "S2",
     SNAPSHOTS,
-    `${STORAGE}/state_folders.ts`,
+    "src/state_machine/shared/files/state_folders.ts",
     "syncFolder(stateFolder(place.dataDirectory));",
     "",
   ],
@@ -80,7 +86,7 @@ const ROWS = [
     "received_generation",
     "S2",
     INSTALLS,
-    `${STORAGE}/copy_worker.ts`,
+    "src/state_machine/jobs/copy/copy_worker.ts",
     "isCopy) writeCopyChecksum(request);\n      syncGeneration(request);",
     "isCopy) writeCopyChecksum(request);",
   ],
@@ -99,7 +105,7 @@ const ROWS = [
     "system_tables",
     "S6",
     RESTORES,
-    "src/state_machine/load/staged_file.ts",
+    "src/state_machine/writer/databases/staged_file.ts",
     "main.synchronous=FULL",
     "main.synchronous=OFF",
   ],
@@ -127,7 +133,7 @@ const ROWS = [
     "kept_wal",
     "D10",
     TRANSFERS,
-    "src/state_machine/catalog/named_databases.ts",
+    "src/state_machine/main/catalog/named_databases.ts",
     "await syncDatabases(this.#folder, kept, this.#savedIndex);",
     "",
   ],
@@ -135,7 +141,7 @@ const ROWS = [
     "unpacked_files",
     "D10",
     TRANSFERS,
-    "src/state_machine/cut/exported_cut.ts",
+    "src/state_machine/jobs/copy/exported_cut.ts",
     "[path, ...paths]",
     "[path]",
   ],
@@ -143,7 +149,7 @@ const ROWS = [
     "stale_wal",
     "D10",
     TRANSFERS,
-    "src/state_machine/catalog/staged_catalog.ts",
+    "src/state_machine/shared/catalog/staged_catalog.ts",
     "files.has(name.slice(0, -4))",
     "false",
   ],

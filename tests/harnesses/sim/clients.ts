@@ -10,7 +10,7 @@ import { encodeCommand } from "../../../src/command/command_encoder.ts";
 import { applyVersionAt } from "../../../src/command/feature_level.ts";
 import type { QueryRequest } from "../../../src/command/request.ts";
 import type { ExposedNode } from "../../../src/node/testing/exposed_node.ts";
-import type { LockTicket } from "../../../src/node/transaction/write_lock.ts";
+import type { LockTicket } from "../../../src/node/member/lock/write_lock.ts";
 import type { Chance } from "./chance.ts";
 import {
   applyVersionOf,
@@ -35,7 +35,7 @@ export const READ: Omit<QueryRequest, "id"> = {
 const FRESHNESS_MS = 1000;
 const LONG_WRITE_READ_MS = 100;
 
-/** The same timeouts as in src/node/node.ts. */
+/** The same timeouts as in src/node/member/node.ts. */
 const WRITE_MS_MAX = 60_000;
 const BARRIER_MS_MAX = 30_000;
 const LOCK_MS_MAX = 25_000;

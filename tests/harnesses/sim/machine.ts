@@ -8,7 +8,7 @@ import { logIndex, term } from "../../../src/base/ids.ts";
 import { parseEntryChain, startEntryChain } from "../../../src/base/entry_chain.ts";
 import { FEATURE_LEVEL_FIRST } from "../../../src/command/feature_level.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";
-import type { Impairment } from "../../../src/node/impairment/impairment.ts";
+import type { Impairment } from "../../../src/node/member/health/impairment.ts";
 import { encodeConfiguration } from "../../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../../src/raft/types.ts";
 import { DurableFacts } from "./durable_facts.ts";

@@ -14,8 +14,8 @@ import type {
 } from "../../../src/node/ports/apply.ts";
 import type { StateDigest } from "../../../src/node/ports/integrity.ts";
 import type { File } from "../../../src/base/os/files/file_system.ts";
-import type { PendingWrite } from "../../../src/state_machine/runaway/pending_write.ts";
-import type { WriterRequest } from "../../../src/state_machine/writer/thread/writer_messages.ts";
+import type { PendingWrite } from "../../../src/state_machine/main/writes/pending_write.ts";
+import type { WriterRequest } from "../../../src/state_machine/shared/channels/writer_messages.ts";
 import { planRun, type Run, runLongWrite, timeoutMsOf } from "./model_long_write.ts";
 import {
   applyEntry,

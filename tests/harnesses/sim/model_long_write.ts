@@ -5,7 +5,7 @@
  */
 import type { LogIndex } from "../../../src/base/ids.ts";
 import type { Shortage } from "../../../src/node/ports/apply.ts";
-import type { PendingWrite } from "../../../src/state_machine/runaway/pending_write.ts";
+import type { PendingWrite } from "../../../src/state_machine/main/writes/pending_write.ts";
 import type { Weight } from "./model_state.ts";
 import type { StateHost } from "./state_host.ts";
 

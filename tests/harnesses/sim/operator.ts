@@ -5,7 +5,7 @@
  */
 import { OperatingError } from "../../../src/base/errors.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
-import { CANCEL_WAIT_MS_MAX } from "../../../src/node/runaway/decisions.ts";
+import { CANCEL_WAIT_MS_MAX } from "../../../src/node/upkeep/runaway/decisions.ts";
 import type { ConfChange, ConfChangeSingle } from "../../../src/raft/membership/conf_change.ts";
 import { allMembers, isJoint } from "../../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../../src/raft/types.ts";
@@ -18,7 +18,7 @@ const MACHINES_MAX = 24;
 const VOTERS_MAX = 7;
 const LEARNERS_MAX = 2;
 
-/** The same timeout as in src/node/node.ts. */
+/** The same timeout as in src/node/member/node.ts. */
 const CHANGE_MS_MAX = 10_000;
 
 /** How often lost machines are replaced in runs without other membership changes. */

@@ -8,7 +8,7 @@
 import { runInBackground } from "../../../src/base/background.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import type { ExposedNode } from "../../../src/node/testing/exposed_node.ts";
-import { SLOW_MS_MIN } from "../../../src/node/impairment/progress_watch.ts";
+import { SLOW_MS_MIN } from "../../../src/node/member/health/progress_watch.ts";
 import { allMembers } from "../../../src/raft/membership/configuration.ts";
 import type { Clients } from "./clients.ts";
 import { type Advance, commits } from "./healing.ts";

@@ -4,7 +4,7 @@
  * leader.
  */
 import { runInBackground } from "../../../src/base/background.ts";
-import { IMPAIRMENTS } from "../../../src/node/impairment/impairment.ts";
+import { IMPAIRMENTS } from "../../../src/node/member/health/impairment.ts";
 import type { Clients } from "./clients.ts";
 import { type Advance, commits } from "./healing.ts";
 import { type Machine, type Sickness, SICKNESSES } from "./machine.ts";

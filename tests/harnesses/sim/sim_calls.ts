@@ -5,18 +5,18 @@
 import { notLeader, OperatingError } from "../../../src/base/errors.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import type { DatabaseResponse } from "../../../src/command/request.ts";
-import { Database } from "../../../src/node/database.ts";
+import { Database } from "../../../src/node/requests/database.ts";
 import {
   type ForwardedWork,
   Forwarding,
   type LeaderCalls,
-} from "../../../src/node/forwarding/forwarding.ts";
-import { LoadProgress } from "../../../src/node/load/load_progress.ts";
-import type { Loads } from "../../../src/node/load/loads.ts";
+} from "../../../src/node/requests/forwarding/forwarding.ts";
+import { LoadProgress } from "../../../src/node/requests/load/load_progress.ts";
+import type { Loads } from "../../../src/node/requests/load/loads.ts";
 import type { LogPort } from "../../../src/node/ports/log.ts";
 import type { ExposedNode } from "../../../src/node/testing/exposed_node.ts";
-import { makeLoads } from "../../../src/server/services/loads.ts";
-import type { StateMachine } from "../../../src/state_machine/state_machine.ts";
+import { makeLoads } from "../../../src/server/node/loads.ts";
+import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
 import { testLogger } from "../../../src/state_machine/testing/fixtures.ts";
 import type { Chance } from "./chance.ts";
 import type { SimProcess } from "./sim_process.ts";

@@ -6,14 +6,14 @@ import { assertDefined } from "../../../src/base/assert.ts";
 import { FatalError } from "../../../src/base/errors.ts";
 import { NO_CRASHES } from "../../../src/node/testing/fakes.ts";
 import { testLibrary, testLibraryLocation } from "../../../src/sqlite/testing/fixtures.ts";
-import type { Host, Threads } from "../../../src/state_machine/host.ts";
-import type { LiveState } from "../../../src/state_machine/live/live_state.ts";
-import type { LoadFilesOptions } from "../../../src/state_machine/load/load_files.ts";
-import type { PendingWrite } from "../../../src/state_machine/runaway/pending_write.ts";
-import { StateMachine } from "../../../src/state_machine/state_machine.ts";
-import type { CopiedState } from "../../../src/state_machine/storage/copied_state.ts";
-import type { CopyRequest } from "../../../src/state_machine/storage/copy_worker.ts";
-import type { GenerationPlace } from "../../../src/state_machine/storage/state_folders.ts";
+import type { Host, Threads } from "../../../src/state_machine/main/live/host.ts";
+import type { LiveState } from "../../../src/state_machine/main/storage/live_state.ts";
+import type { LoadFilesOptions } from "../../../src/state_machine/main/load/load_files.ts";
+import type { PendingWrite } from "../../../src/state_machine/main/writes/pending_write.ts";
+import { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
+import type { CopiedState } from "../../../src/state_machine/jobs/copy/copied_state.ts";
+import type { CopyRequest } from "../../../src/state_machine/jobs/copy/copy_worker.ts";
+import type { GenerationPlace } from "../../../src/state_machine/shared/files/state_folders.ts";
 import { ModelDatabase } from "./model_database.ts";
 import { appliedOf, decodeState, type ModelState } from "./model_state.ts";
 import { SimLoadFiles } from "./sim_load_files.ts";
@@ -52,7 +52,7 @@ export class SimHost implements Host {
     this.#host = host;
   }
 
-  /** Mirrors storage/open_state.ts. `kept` is a state in memory that belongs to the log's history. */
+  /** Mirrors startup/open_state.ts. `kept` is a state in memory that belongs to the log's history. */
   async open(generation: number, kept: ModelState | undefined): Promise<StateMachine> {
     const { fileSystem, mode, clock, onFatal } = this.#host;
     await this.#removeGenerations((other) => other !== generation);

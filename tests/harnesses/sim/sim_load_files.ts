@@ -1,10 +1,10 @@
 /** The files of loads (S6) for the model. Such a file holds the id of its load, in decimal digits. */
 import { OperatingError } from "../../../src/base/errors.ts";
 import { parseStagedName } from "../../../src/command/load_name.ts";
-import type { LoadPort, ScriptOutcome, Upload } from "../../../src/node/load/load_port.ts";
+import type { LoadPort, ScriptOutcome, Upload } from "../../../src/node/ports/load_port.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import { type FileSystem, joinPath } from "../../../src/base/os/files/file_system.ts";
-import type { LoadFilesOptions } from "../../../src/state_machine/load/load_files.ts";
+import type { LoadFilesOptions } from "../../../src/state_machine/main/load/load_files.ts";
 import {
   appliedOf,
   applyLoad,

@@ -1,19 +1,19 @@
 /**
  * The consistency check (V1) and quarantine (V2) in the simulation. The production components are
- * composed as in server/services/replica_integrity.ts, with peer calls that take time, get lost and
+ * composed as in server/node/replica_integrity.ts, with peer calls that take time, get lost and
  * end with the process. A state diverges when its taint changes: no entry's result depends on the
  * taint, so only a digest of the whole state reveals it.
  */
 import { OperatingError } from "../../../src/base/errors.ts";
 import type { LogIndex, NodeId } from "../../../src/base/ids.ts";
-import type { HealthFile } from "../../../src/node/integrity/health_file.ts";
-import type { Peers } from "../../../src/node/peers.ts";
+import type { HealthFile } from "../../../src/node/upkeep/integrity/health_file.ts";
+import type { Peers } from "../../../src/node/member/peers.ts";
 import type { LogPort } from "../../../src/node/ports/log.ts";
 import type { StateMachinePort } from "../../../src/node/ports/state_machine.ts";
-import { Quarantine } from "../../../src/node/integrity/quarantine.ts";
-import type { ReplicaHealth } from "../../../src/node/integrity/replica_health.ts";
-import { sendDatabaseCopy } from "../../../src/node/integrity/reseed_source.ts";
-import { ReplicaWatch } from "../../../src/node/integrity/replica_watch.ts";
+import { Quarantine } from "../../../src/node/upkeep/integrity/quarantine.ts";
+import type { ReplicaHealth } from "../../../src/node/member/health/replica_health.ts";
+import { sendDatabaseCopy } from "../../../src/node/upkeep/integrity/reseed_source.ts";
+import { ReplicaWatch } from "../../../src/node/upkeep/integrity/replica_watch.ts";
 import type { ExposedNode } from "../../../src/node/testing/exposed_node.ts";
 import { allMembers } from "../../../src/raft/membership/configuration.ts";
 import { callProcess } from "./process_call.ts";

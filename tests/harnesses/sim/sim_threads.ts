@@ -9,16 +9,16 @@ import type { StateDigest } from "../../../src/node/ports/integrity.ts";
 import type { QueryOutcome } from "../../../src/node/ports/queries.ts";
 import { NO_EXTENSIONS } from "../../../src/node/testing/fakes.ts";
 import { logIndex, term } from "../../../src/base/ids.ts";
-import type { Threads } from "../../../src/state_machine/host.ts";
-import { ReadGate } from "../../../src/state_machine/reader/read_gate.ts";
-import type { PendingWrite } from "../../../src/state_machine/runaway/pending_write.ts";
-import { ApplyBatch } from "../../../src/state_machine/writer/thread/apply_batch.ts";
+import type { Threads } from "../../../src/state_machine/main/live/host.ts";
+import { ReadGate } from "../../../src/state_machine/shared/connections/read_gate.ts";
+import type { PendingWrite } from "../../../src/state_machine/main/writes/pending_write.ts";
+import { ApplyBatch } from "../../../src/state_machine/shared/apply_batch.ts";
 import {
   packResults,
   type WriterState,
   type WriterStats,
-} from "../../../src/state_machine/writer/thread/writer_messages.ts";
-import type { WriterPort } from "../../../src/state_machine/writer/thread/writer_thread.ts";
+} from "../../../src/state_machine/shared/channels/writer_messages.ts";
+import type { WriterPort } from "../../../src/state_machine/main/writes/writer_thread.ts";
 import { appliedOf } from "./model_state.ts";
 import { notSimulated, type SimDatabase, type StateHost } from "./state_host.ts";
 

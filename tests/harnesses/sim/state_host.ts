@@ -2,24 +2,24 @@
  * What the two simulated databases share, the model (model_database.ts) and real SQLite
  * (sqlite_database.ts): their interfaces to the process and the threads, and their files.
  */
-import type { Repair } from "../../../src/node/healing/copies_port.ts";
-import type { CatalogRecord } from "../../../src/state_machine/catalog/catalog.ts";
+import type { Repair } from "../../../src/node/ports/copies_port.ts";
+import type { CatalogRecord } from "../../../src/state_machine/shared/catalog/catalog.ts";
 import { OperatingError } from "../../../src/base/errors.ts";
 import type { LogIndex } from "../../../src/base/ids.ts";
 import type { ApplyEntry, ApplyPort, Decision } from "../../../src/node/ports/apply.ts";
 import type { StateDigest } from "../../../src/node/ports/integrity.ts";
 import type { ReadSnapshot } from "../../../src/node/ports/queries.ts";
-import type { TransactionStep } from "../../../src/node/transaction/step.ts";
+import type { TransactionStep } from "../../../src/node/ports/step.ts";
 import type { Clock } from "../../../src/base/os/clock.ts";
 import { type FileSystem, joinPath, parentPath } from "../../../src/base/os/files/file_system.ts";
-import type { PendingWrite } from "../../../src/state_machine/runaway/pending_write.ts";
+import type { PendingWrite } from "../../../src/state_machine/main/writes/pending_write.ts";
 import type { BatchOutcome } from "../../../src/state_machine/writer/entries/batch_runner.ts";
 import type {
   AppliedReply,
   Repaired,
   WriterRequest,
   WriterStepOutcome,
-} from "../../../src/state_machine/writer/thread/writer_messages.ts";
+} from "../../../src/state_machine/shared/channels/writer_messages.ts";
 import type { Chance } from "./chance.ts";
 import type { Counters } from "./counters.ts";
 import type { ModelState } from "./model_state.ts";

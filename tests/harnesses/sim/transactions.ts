@@ -12,7 +12,7 @@ import {
   RECORDS_FORMAT,
   type Results,
 } from "../../../src/command/hrana/result_records.ts";
-import type { Database } from "../../../src/node/database.ts";
+import type { Database } from "../../../src/node/requests/database.ts";
 import {
   type RandomTransaction,
   randomTransaction,

@@ -1,7 +1,7 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../../base/errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../../base/limits.ts";
-import type { Readiness } from "../../../node/status/node_report.ts";
+import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
 import type { NodesEntry } from "../database_port.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { DenoEntropy } from "../../../base/os/deno_entropy.ts";

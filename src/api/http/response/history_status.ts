@@ -1,5 +1,5 @@
 /** The state of the history, as /status and /nodes show it. */
-import type { HistoryHealth } from "../../../node/status/member_health.ts";
+import type { HistoryHealth } from "../../../node/upkeep/status/member_health.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 
 /** @param others the periods that can be restored beyond a gap. Only the leader knows them. */

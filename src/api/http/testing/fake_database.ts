@@ -14,7 +14,7 @@ import type {
   RunningWrite,
 } from "../../../command/request.ts";
 import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts";
-import type { Readiness } from "../../../node/status/node_report.ts";
+import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import type { AdminPort, DatabasePort, NodesEntry, SubscriptionsPort } from "../database_port.ts";
 

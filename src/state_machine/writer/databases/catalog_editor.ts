@@ -22,18 +22,18 @@ import {
   type CatalogDatabase,
   loadedAt,
   type ReplayScope,
-} from "../../catalog/catalog.ts";
-import { databaseFile } from "../../catalog/catalog_paths.ts";
-import { createDatabaseFile, isPublished } from "../../catalog/new_files.ts";
-import { requireDamage } from "../../failures/file_damage.ts";
-import { applyLoadEntry, publishStaged } from "../../load/staged_file.ts";
-import { firstRecord, type Position } from "../../system_tables/state_record.ts";
-import type { ApplyBatch } from "../thread/apply_batch.ts";
+} from "../../shared/catalog/catalog.ts";
+import { databaseFile } from "../../shared/files/catalog_paths.ts";
+import { createDatabaseFile, isPublished } from "./new_files.ts";
+import { requireDamage } from "../../shared/files/file_damage.ts";
+import { applyLoadEntry, publishStaged } from "./staged_file.ts";
+import { firstRecord, type Position } from "../../shared/system_tables/state_record.ts";
+import type { ApplyBatch } from "../../shared/apply_batch.ts";
 import type { BatchOutcome } from "../entries/batch_runner.ts";
 import type { FileCache } from "./file_cache.ts";
 import type { Writer } from "../writer.ts";
 import { Outages } from "./outages.ts";
-import type { StagedFile } from "../thread/writer_messages.ts";
+import type { StagedFile } from "../../shared/channels/writer_messages.ts";
 
 export interface CatalogEditorOptions {
   readonly catalog: Catalog;

@@ -7,32 +7,32 @@ import { entryChainText, isSameEntryChain } from "../../../base/entry_chain.ts";
 import type { FatalError } from "../../../base/errors.ts";
 import { changesCatalog } from "../../../command/command_format.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../../command/database_id.ts";
-import type { Repair } from "../../../node/healing/copies_port.ts";
+import type { Repair } from "../../../node/ports/copies_port.ts";
 import type { Decision, EntryResult } from "../../../node/ports/apply.ts";
 import type { DatabaseWrite } from "../../../node/ports/named_databases.ts";
-import type { TransactionStep } from "../../../node/transaction/step.ts";
+import type { TransactionStep } from "../../../node/ports/step.ts";
 import { hasChecksums } from "../../../sqlite/page_checksums.ts";
 import {
   Catalog,
   type CatalogDatabase,
   type CatalogRecord,
   type ReplayScope,
-} from "../../catalog/catalog.ts";
-import { databaseFile } from "../../catalog/catalog_paths.ts";
-import { saveFirstCatalog } from "../../catalog/new_files.ts";
-import { isDiskFull } from "../../failures/disk_full.ts";
+} from "../../shared/catalog/catalog.ts";
+import { databaseFile } from "../../shared/files/catalog_paths.ts";
+import { saveFirstCatalog } from "./new_files.ts";
+import { isDiskFull } from "../../shared/files/disk_full.ts";
 import {
   badPageIn,
   DamagedFile,
   requireDamage,
   staleFileText,
   TRUNCATED_FILE,
-} from "../../failures/file_damage.ts";
-import { isSound } from "../../runaway/writer_failure.ts";
-import { positionOf } from "../../system_tables/state_record.ts";
+} from "../../shared/files/file_damage.ts";
+import { isSound } from "../writer_failure.ts";
+import { positionOf } from "../../shared/system_tables/state_record.ts";
 import type { BatchOutcome, UntilDurable } from "../entries/batch_runner.ts";
-import type { ApplyBatch } from "../thread/apply_batch.ts";
-import type { Repaired, WriterStepOutcome } from "../thread/writer_messages.ts";
+import type { ApplyBatch } from "../../shared/apply_batch.ts";
+import type { Repaired, WriterStepOutcome } from "../../shared/channels/writer_messages.ts";
 import type { Writer } from "../writer.ts";
 import { type AwaitedFile, CatalogEditor, NO_DATABASE, passedOver } from "./catalog_editor.ts";
 import type { FileCache } from "./file_cache.ts";

@@ -1,9 +1,9 @@
 /** The named databases that the writer thread has open. */
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
-import type { DatabaseFile } from "../../catalog/catalog_paths.ts";
-import type { ConnectionBudget } from "../../connections/connection_budget.ts";
-import { connectionBytes, ConnectionCache } from "../../connections/connection_cache.ts";
-import { DamagedFile, openChecked, requireDamage } from "../../failures/file_damage.ts";
+import type { DatabaseFile } from "../../shared/files/catalog_paths.ts";
+import type { ConnectionBudget } from "../../shared/connections/connection_budget.ts";
+import { connectionBytes, ConnectionCache } from "../../shared/connections/connection_cache.ts";
+import { DamagedFile, openChecked, requireDamage } from "../../shared/files/file_damage.ts";
 import type { OpenFile } from "./open_file.ts";
 
 /** The next connection reads the whole WAL, and does not know when a checkpoint is due. */

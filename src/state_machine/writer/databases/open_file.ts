@@ -2,11 +2,11 @@
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { inodeOf } from "../../../base/os/files/deno_plain_file.ts";
 import { checkpoint } from "../../../sqlite/wal.ts";
-import { DamagedFile, TRUNCATED_FILE } from "../../failures/file_damage.ts";
-import type { ReadGate } from "../../reader/read_gate.ts";
-import { BackgroundCheckpoint } from "../space/background_checkpoint.ts";
-import type { FreeSpaceGuard } from "../space/free_space_guard.ts";
-import { WalCheckpointer } from "../space/wal_checkpointer.ts";
+import { DamagedFile, TRUNCATED_FILE } from "../../shared/files/file_damage.ts";
+import type { ReadGate } from "../../shared/connections/read_gate.ts";
+import { BackgroundCheckpoint } from "../wal/background_checkpoint.ts";
+import type { FreeSpaceGuard } from "../../shared/files/free_space_guard.ts";
+import { WalCheckpointer } from "../wal/wal_checkpointer.ts";
 import { Writer, type WriterOptions } from "../writer.ts";
 
 /** How often a file in use is checked for still having its name. */

@@ -3,18 +3,23 @@
  * waits at such an entry, so that a member's copy cannot become outdated on its way. It passes over the
  * entry if a later one is known to replace or drop the file, or if the node has given up on a copy.
  */
-import type { Repair } from "../../../node/healing/copies_port.ts";
+import type { Repair } from "../../../node/ports/copies_port.ts";
 import { moveDurably } from "../../../base/os/files/deno_published_file.ts";
-import { laterEnds, removeLeftWal, removeSetAside, setAside } from "../../catalog/absent_files.ts";
+import {
+  laterEnds,
+  removeLeftWal,
+  removeSetAside,
+  setAside,
+} from "../../shared/catalog/absent_files.ts";
 import {
   type Catalog,
   type CatalogChange,
   type CatalogDatabase,
   loadedAt,
-} from "../../catalog/catalog.ts";
-import { databaseFile } from "../../catalog/catalog_paths.ts";
-import { isPublished } from "../../catalog/new_files.ts";
-import { MISSING_FILE } from "../../failures/file_damage.ts";
+} from "../../shared/catalog/catalog.ts";
+import { databaseFile } from "../../shared/files/catalog_paths.ts";
+import { isPublished } from "./new_files.ts";
+import { MISSING_FILE } from "../../shared/files/file_damage.ts";
 import type { FileCache } from "./file_cache.ts";
 
 export interface OutagesOptions {

@@ -13,12 +13,12 @@ import {
   bodyAt,
   type ColumnDefinition,
   findColumn,
-} from "../../sql/alter_column_syntax.ts";
-import type { SqlSession } from "../../sql/sql_session.ts";
-import { StatementError } from "../../sql/statement_error.ts";
+} from "../../shared/sql/alter_column_syntax.ts";
+import type { SqlSession } from "../../shared/sql/sql_session.ts";
+import { StatementError } from "../../shared/sql/statement_error.ts";
 import { Interruption, WHOLE_ENTRY } from "./interruption.ts";
 import { foreignKeyViolation } from "./savepoints.ts";
-import type { WriterContext } from "../writer_context.ts";
+import type { WriterContext } from "./writer_context.ts";
 
 /** These determine which b-trees the table has and what they store, which must not change. */
 const STRUCTURAL_WORDS = ["PRIMARY", "UNIQUE", "AUTOINCREMENT", "DESC"];

@@ -24,21 +24,30 @@ import { RESULTS_DROPPED_MESSAGE, ResultsBudget } from "../../../command/results
 import { logIndex } from "../../../base/ids.ts";
 import type { Blocked, Decision, EntryResult, Shortage } from "../../../node/ports/apply.ts";
 import { widenJournal } from "../../../sqlite/page_cache.ts";
-import { ENTRY_WRITE_BYTES, UNIX_MS_MAX } from "../../determinism/replicated_limits.ts";
-import { badPageIn, DamagedFile, openChecked, staleFileText } from "../../failures/file_damage.ts";
-import type { SharedRetention } from "../../system_tables/cdc_retention.ts";
-import type { ApplyBatch } from "../thread/apply_batch.ts";
-import type { CdcStore } from "../../system_tables/cdc_store.ts";
+import { ENTRY_WRITE_BYTES, UNIX_MS_MAX } from "../../shared/determinism/replicated_limits.ts";
+import {
+  badPageIn,
+  DamagedFile,
+  openChecked,
+  staleFileText,
+} from "../../shared/files/file_damage.ts";
+import type { SharedRetention } from "../../shared/system_tables/cdc_retention.ts";
+import type { ApplyBatch } from "../../shared/apply_batch.ts";
+import type { CdcStore } from "../../shared/system_tables/cdc_store.ts";
 import { ClientWrite, type WriteHost } from "./client_write.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import type { InterruptionCause } from "./interruption.ts";
-import type { InternalStatement } from "../../sql/sql_session.ts";
-import type { DedupStore, OpenSession } from "../../system_tables/dedup_store.ts";
-import type { Position, StateRecord, StateWriter } from "../../system_tables/state_record.ts";
+import type { InternalStatement } from "../../shared/sql/sql_session.ts";
+import type { DedupStore, OpenSession } from "../../shared/system_tables/dedup_store.ts";
+import type {
+  Position,
+  StateRecord,
+  StateWriter,
+} from "../../shared/system_tables/state_record.ts";
 import { causeOf } from "./statement_runner.ts";
-import type { TemporaryStorage } from "../space/temporary_storage.ts";
+import type { TemporaryStorage } from "./temporary_storage.ts";
 import type { Vacuum } from "./vacuum.ts";
-import type { WriterContext } from "../writer_context.ts";
+import type { WriterContext } from "./writer_context.ts";
 
 /** If fewer entries were applied than the batch has, the others must be sent again. */
 export interface BatchOutcome {

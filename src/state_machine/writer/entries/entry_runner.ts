@@ -19,29 +19,29 @@ import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
 import { SqlText } from "../../../sqlite/sql_text.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
-import { emptyDatabase } from "../../backup/empty_database.ts";
-import { hranaChanges, NO_CHANGES } from "../../results/hrana_result.ts";
-import { ScriptKeys } from "../../sql/script_keys.ts";
+import { emptyDatabase } from "./empty_database.ts";
+import { hranaChanges, NO_CHANGES } from "../../shared/results/hrana_result.ts";
+import { ScriptKeys } from "./script_keys.ts";
 import { runAlterColumn } from "./alter_column.ts";
 import { Interruption, type KnownFailure, WHOLE_ENTRY } from "./interruption.ts";
 import { type BlockHost, RequestBlocks } from "./request_blocks.ts";
-import { temporaryNameError } from "../../sql/temporary_names.ts";
-import { defaultKeysRefusal, isTrue, substituteOf } from "../../sql/connection_settings.ts";
-import { bindFromCommand, bindValues, readValues } from "../../sql/parameters.ts";
+import { temporaryNameError } from "./temporary_names.ts";
+import { defaultKeysRefusal, isTrue, substituteOf } from "../../shared/sql/connection_settings.ts";
+import { bindFromCommand, bindValues, readValues } from "../../shared/sql/parameters.ts";
 import {
   connectionResult,
   emptyResult,
   errorResult,
   executeResult,
   joinResults,
-} from "../../results/result_encoder.ts";
-import { JSON_BYTES_MAX } from "../../determinism/replicated_limits.ts";
+} from "../../shared/results/result_encoder.ts";
+import { JSON_BYTES_MAX } from "../../shared/determinism/replicated_limits.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
-import { lineOfStatement } from "../../sql/script_line.ts";
-import type { Pragma } from "../../sql/sql_authorizer.ts";
-import { isVacuumInto } from "../../sql/sql_keyword.ts";
-import { DEFAULT_KEYS_PRAGMA, EMPTYING_PRAGMA } from "../../sql/sql_policy.ts";
-import type { StatementInfo } from "../../sql/sql_session.ts";
+import { lineOfStatement } from "./script_line.ts";
+import type { Pragma } from "../../shared/sql/sql_authorizer.ts";
+import { isVacuumInto } from "../../shared/sql/sql_keyword.ts";
+import { DEFAULT_KEYS_PRAGMA, EMPTYING_PRAGMA } from "../../shared/determinism/sql_policy.ts";
+import type { StatementInfo } from "../../shared/sql/sql_session.ts";
 import type { EntryResult } from "../../../node/ports/apply.ts";
 import {
   isInsert,
@@ -49,8 +49,8 @@ import {
   type StatementOutcome,
   type StatementRunner,
 } from "./statement_runner.ts";
-import { codeOf, StatementError } from "../../sql/statement_error.ts";
-import type { WriterContext } from "../writer_context.ts";
+import { codeOf, StatementError } from "../../shared/sql/statement_error.ts";
+import type { WriterContext } from "./writer_context.ts";
 import { addToCounter } from "../../../base/telemetry/statement_counters.ts";
 
 export interface EntryOptions {

@@ -11,7 +11,7 @@ import {
   ERROR_LENGTH_MAX,
   JSON_BYTES_MAX,
   SAVEPOINTS_OPEN_MAX,
-} from "../../determinism/replicated_limits.ts";
+} from "../../shared/determinism/replicated_limits.ts";
 import {
   entry,
   type EntrySettings,

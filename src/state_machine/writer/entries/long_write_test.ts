@@ -1,12 +1,12 @@
 /**
  * How a batch treats a long write (A4): it runs once, alone, and commits only on a decision.
- * runaway/write_monitor_test.ts tests when a write is long.
+ * writer/entries/write_monitor_test.ts tests when a write is long.
  */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { ApplyEntry } from "../../../node/ports/apply.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { testLibrary } from "../../../sqlite/testing/fixtures.ts";
-import type { Supervisor } from "../../runaway/supervisor.ts";
+import type { Supervisor } from "../../shared/channels/supervisor.ts";
 import { applyOnce, entry } from "../../testing/fixtures.ts";
 import { counting, ENDLESS_WRITE, SupervisedWriter } from "../../testing/long_writes.ts";
 import { firstStep } from "../../testing/transactions.ts";

@@ -8,15 +8,15 @@ import { FORMAT, type ResultFormat } from "../../../command/request.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
-import { sqliteFailed } from "../../failures/thread_errors.ts";
+import { sqliteFailed } from "../../shared/files/thread_errors.ts";
 import { Interruption, type InterruptionCause, type KnownFailure } from "./interruption.ts";
-import { ENTRY_RESULT_BYTES_MAX } from "../../determinism/replicated_limits.ts";
-import { errorResult, type RowSink, writeRows } from "../../results/result_encoder.ts";
+import { ENTRY_RESULT_BYTES_MAX } from "../../shared/determinism/replicated_limits.ts";
+import { errorResult, type RowSink, writeRows } from "../../shared/results/result_encoder.ts";
 import { foreignKeyViolation } from "./savepoints.ts";
-import type { Pragma } from "../../sql/sql_authorizer.ts";
-import type { StatementInfo } from "../../sql/sql_session.ts";
-import { codeOf, StatementError, UnencodableValueError } from "../../sql/statement_error.ts";
-import type { WriterContext } from "../writer_context.ts";
+import type { Pragma } from "../../shared/sql/sql_authorizer.ts";
+import type { StatementInfo } from "../../shared/sql/sql_session.ts";
+import { codeOf, StatementError, UnencodableValueError } from "../../shared/sql/statement_error.ts";
+import type { WriterContext } from "./writer_context.ts";
 
 export interface StatementOptions {
   /** Undefined when no client of this node waits for the result. */

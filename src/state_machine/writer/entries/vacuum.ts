@@ -12,9 +12,9 @@ import { FEATURE_LEVEL_CHECKSUMS } from "../../../command/feature_level.ts";
 import type { Shortage } from "../../../node/ports/apply.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import { letVacuumAddChecksums } from "../../../sqlite/page_checksums.ts";
-import { VACUUM_BYTES, VACUUM_FACTOR } from "../../determinism/replicated_limits.ts";
-import type { InternalStatement, SqlSession } from "../../sql/sql_session.ts";
-import type { TemporaryStorage } from "../space/temporary_storage.ts";
+import { VACUUM_BYTES, VACUUM_FACTOR } from "../../shared/determinism/replicated_limits.ts";
+import type { InternalStatement, SqlSession } from "../../shared/sql/sql_session.ts";
+import type { TemporaryStorage } from "./temporary_storage.ts";
 
 /**
  * VACUUM may use this multiple of a long write's memory, because its size is known in advance. An

@@ -1,10 +1,10 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { Connection } from "../../../sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../../sqlite/testing/fixtures.ts";
-import { scanTable } from "../../integrity/database_check.ts";
-import { VACUUM_BYTES } from "../../determinism/replicated_limits.ts";
-import { digestState } from "../../integrity/state_digest.ts";
-import { copyState } from "../../storage/state_file.ts";
+import { scanTable } from "../../jobs/files/database_check.ts";
+import { VACUUM_BYTES } from "../../shared/determinism/replicated_limits.ts";
+import { digestState } from "../../jobs/integrity/state_digest.ts";
+import { copyState } from "../../jobs/files/state_file.ts";
 import { createTestState, entry, TestWriter } from "../../testing/fixtures.ts";
 import { megabytes, SupervisedWriter } from "../../testing/long_writes.ts";
 

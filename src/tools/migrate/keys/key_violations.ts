@@ -1,5 +1,5 @@
 /** Tells the foreign key violations that a migration adds from those that the database had. */
-import { textLiteral } from "../../../state_machine/backup/sql_literal.ts";
+import { textLiteral } from "../../../state_machine/shared/schema/sql_literal.ts";
 import { MigrationError, type MigrationStream } from "../migration_stream.ts";
 import type { TableFilter } from "./key_scope.ts";
 

@@ -1,7 +1,7 @@
 /** Finds out, in constant memory, whether a table may have given the key of one row to another. */
 import { RECORD_KIND } from "../../../sqlite/hooks/change_file.ts";
 import { rowidsOf } from "../../../sqlite/hooks/change_records.ts";
-import type { Shape } from "../../../state_machine/recording/table_shape.ts";
+import type { Shape } from "../../../state_machine/shared/schema/table_shape.ts";
 
 export class KeyReuse {
   isPossible = false;

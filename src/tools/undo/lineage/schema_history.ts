@@ -6,8 +6,8 @@ import type {
   DescribedObject,
   SchemaNote,
   SchemaObject,
-} from "../../../state_machine/recording/schema_objects.ts";
-import type { AssignedColumn } from "../../../state_machine/sql/sql_authorizer.ts";
+} from "../../../state_machine/shared/schema/schema_objects.ts";
+import type { AssignedColumn } from "../../../state_machine/shared/sql/sql_authorizer.ts";
 import { isDeliberate, rangeOf, type UndoneWrites } from "../undone_writes.ts";
 import { convertedColumns } from "./conversion_statement.ts";
 import { parseCopy } from "./copy_statement.ts";

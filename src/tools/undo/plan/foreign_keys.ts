@@ -11,8 +11,8 @@ import {
   columnsOf,
   hasTable,
   type Table,
-} from "../../../state_machine/backup/table_schema.ts";
-import { shapeOf, uniqueKeys } from "../../../state_machine/recording/table_shape.ts";
+} from "../../../state_machine/shared/schema/table_schema.ts";
+import { shapeOf, uniqueKeys } from "../../../state_machine/shared/schema/table_shape.ts";
 import type { Lineage } from "../lineage/lineage.ts";
 import type { PlanContext } from "./plan_context.ts";
 import { BEFORE } from "./states.ts";

@@ -5,7 +5,7 @@
 import { quoteName } from "../../../base/quote_name.ts";
 import { tokensOf } from "../../../base/sql_text/tokenizer.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
-import { uniqueKeys } from "../../../state_machine/recording/table_shape.ts";
+import { uniqueKeys } from "../../../state_machine/shared/schema/table_shape.ts";
 import type { References } from "./references.ts";
 import { check } from "./reversal.ts";
 import type { StagedRows } from "./staged_tables.ts";

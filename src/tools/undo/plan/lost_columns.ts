@@ -2,8 +2,8 @@
 import { assertDefined } from "../../../base/assert.ts";
 import { quoteName } from "../../../base/quote_name.ts";
 import { Connection } from "../../../sqlite/connection.ts";
-import { columnsOf, moduleOf } from "../../../state_machine/backup/table_schema.ts";
-import { findColumn } from "../../../state_machine/sql/alter_column_syntax.ts";
+import { columnsOf, moduleOf } from "../../../state_machine/shared/schema/table_schema.ts";
+import { findColumn } from "../../../state_machine/shared/sql/alter_column_syntax.ts";
 import { setOption } from "../column_values.ts";
 import type { LogicalColumn, LogicalTable } from "../lineage/logical_table.ts";
 import { refusal, wrongOption } from "../undone_writes.ts";

@@ -12,7 +12,7 @@ import { isSameName } from "../../../base/same_name.ts";
 import { bindStored, STORED_NULL } from "../../../sqlite/hooks/change_records.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import type { BindValue } from "../../../sqlite/values.ts";
-import { columnsOf, hasTable } from "../../../state_machine/backup/table_schema.ts";
+import { columnsOf, hasTable } from "../../../state_machine/shared/schema/table_schema.ts";
 import { type LogicalColumn, type LogicalTable, ROWID_NUMBER } from "../lineage/logical_table.ts";
 import type { CellValue } from "../rows/cell_history.ts";
 import type { TrackedRow, ValueWatch } from "../rows/row_history.ts";

@@ -2,14 +2,14 @@
 import { quoteName } from "../../../base/quote_name.ts";
 import { isSameName } from "../../../base/same_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
-import { dumpSettings, terminated } from "../../../state_machine/backup/sql_dump.ts";
-import { textLiteral } from "../../../state_machine/backup/sql_literal.ts";
-import { columnsOf, hasTable, HIDDEN } from "../../../state_machine/backup/table_schema.ts";
+import { dumpSettings, terminated } from "../../../state_machine/jobs/backup/sql_dump.ts";
+import { textLiteral } from "../../../state_machine/shared/schema/sql_literal.ts";
+import { columnsOf, hasTable, HIDDEN } from "../../../state_machine/shared/schema/table_schema.ts";
 import {
   objectsOf,
   type SchemaObject,
   USER_OBJECTS,
-} from "../../../state_machine/recording/schema_objects.ts";
+} from "../../../state_machine/shared/schema/schema_objects.ts";
 import type { ChangedObject } from "../lineage/schema_history.ts";
 import { refusal } from "../undone_writes.ts";
 import type { PlanContext } from "./plan_context.ts";

@@ -1,7 +1,7 @@
 /** The file with the rows that an undo leaves out: for each a comment, and the statement that undoes it anyway. */
 import { quoteName } from "../../../base/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
-import { textLiteral } from "../../../state_machine/backup/sql_literal.ts";
+import { textLiteral } from "../../../state_machine/shared/schema/sql_literal.ts";
 import { escapeControls, sanitizeText } from "../../../base/telemetry/log_text.ts";
 import { DELETED_LATER } from "../rows/row_reversal.ts";
 import { conditionOf, type StagedRow, stagedRows, statementOf } from "./row_texts.ts";

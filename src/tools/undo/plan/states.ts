@@ -2,7 +2,7 @@
 import { Connection } from "../../../sqlite/connection.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import type { Library } from "../../../sqlite/library.ts";
-import { installDeterministicMath } from "../../../state_machine/determinism/deterministic_functions.ts";
+import { installDeterministicMath } from "../../../state_machine/shared/determinism/deterministic_functions.ts";
 
 /** The name of the earlier state within the connection `now`. */
 export const BEFORE = "state_before";

@@ -11,8 +11,8 @@
 import { quoteName } from "../../../base/quote_name.ts";
 import { isSameName } from "../../../base/same_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
-import { textLiteral } from "../../../state_machine/backup/sql_literal.ts";
-import type { Shape } from "../../../state_machine/recording/table_shape.ts";
+import { textLiteral } from "../../../state_machine/shared/schema/sql_literal.ts";
+import type { Shape } from "../../../state_machine/shared/schema/table_shape.ts";
 import { countOf, hasRows } from "./states.ts";
 
 export const ACTIONS = ["insert", "update", "delete"] as const;

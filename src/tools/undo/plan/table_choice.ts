@@ -3,7 +3,7 @@ import { quoteName } from "../../../base/quote_name.ts";
 import { TOOL_TABLE } from "../../migrate/database_state.ts";
 import { LAYOUTS } from "../../migrate/layouts/layouts.ts";
 import { RECORDS } from "../../migrate/migration_records.ts";
-import { hasTable } from "../../../state_machine/backup/table_schema.ts";
+import { hasTable } from "../../../state_machine/shared/schema/table_schema.ts";
 import type { LogicalTable } from "../lineage/logical_table.ts";
 import { refusal } from "../undone_writes.ts";
 import type { PlanContext } from "./plan_context.ts";

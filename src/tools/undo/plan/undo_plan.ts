@@ -11,8 +11,11 @@ import { quoteName } from "../../../base/quote_name.ts";
 import { undoComment } from "../../../services/history/undo_mark.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import type { Library } from "../../../sqlite/library.ts";
-import { DUMP_END, DUMP_HEAD } from "../../../state_machine/backup/sql_dump.ts";
-import { type SchemaObject, storesRows } from "../../../state_machine/recording/schema_objects.ts";
+import { DUMP_END, DUMP_HEAD } from "../../../state_machine/jobs/backup/sql_dump.ts";
+import {
+  type SchemaObject,
+  storesRows,
+} from "../../../state_machine/shared/schema/schema_objects.ts";
 import { type ColumnValue, ColumnValues } from "../column_values.ts";
 import { Lineage } from "../lineage/lineage.ts";
 import { type RecordedChanges, recordsOf } from "../recorded_changes.ts";

@@ -6,7 +6,7 @@ import { quoteName } from "../../../base/quote_name.ts";
 import { isSameName } from "../../../base/same_name.ts";
 import { tokensOf, unquote } from "../../../base/sql_text/tokenizer.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
-import { fillStatement, isInSync } from "../../../state_machine/backup/sql_dump.ts";
+import { fillStatement, isInSync } from "../../../state_machine/jobs/backup/sql_dump.ts";
 import {
   allTables,
   contentOption,
@@ -16,13 +16,13 @@ import {
   moduleOf,
   optionOf,
   type Table,
-} from "../../../state_machine/backup/table_schema.ts";
+} from "../../../state_machine/shared/schema/table_schema.ts";
 import {
   objectsOf,
   type SchemaObject,
   storesRows,
-} from "../../../state_machine/recording/schema_objects.ts";
-import { DML_KEYWORDS } from "../../../state_machine/sql/sql_keyword.ts";
+} from "../../../state_machine/shared/schema/schema_objects.ts";
+import { DML_KEYWORDS } from "../../../state_machine/shared/sql/sql_keyword.ts";
 import { isKeptMigration, refusal } from "../undone_writes.ts";
 import type { PlanContext } from "./plan_context.ts";
 import type { Around } from "./reversal.ts";

@@ -18,8 +18,8 @@ import {
   type StoredValue,
   untypedText,
 } from "../../../sqlite/hooks/change_records.ts";
-import { namesWithRows } from "../../../state_machine/recording/schema_objects.ts";
-import type { AssignedColumn } from "../../../state_machine/sql/sql_authorizer.ts";
+import { namesWithRows } from "../../../state_machine/shared/schema/schema_objects.ts";
+import type { AssignedColumn } from "../../../state_machine/shared/sql/sql_authorizer.ts";
 import type { Lineage } from "../lineage/lineage.ts";
 import {
   definitionIn,

@@ -1,8 +1,8 @@
 /** Prints a checksum of each SQL math function's results, for more inputs than the build fingerprint has. */
 import { crc32 } from "node:zlib";
-import { arctangent2 } from "../../../../src/state_machine/determinism/arctangent.ts";
-import { power } from "../../../../src/state_machine/determinism/arithmetic.ts";
-import { MATHEMATICS } from "../../../../src/state_machine/determinism/deterministic_functions.ts";
+import { arctangent2 } from "../../../../src/state_machine/shared/determinism/arctangent.ts";
+import { power } from "../../../../src/state_machine/shared/determinism/arithmetic.ts";
+import { MATHEMATICS } from "../../../../src/state_machine/shared/determinism/deterministic_functions.ts";
 
 const COUNT = Number(Deno.env.get("TEST_RUNS") ?? 1) * 500_000;
 const SCALES = [1e-7, 0.03, 1, 1, 4, 700, 1e6, 1e22];

@@ -6,22 +6,25 @@ import { copyFileSync, existsSync, renameSync, rmSync } from "node:fs";
 import { assert } from "../../../../src/base/assert.ts";
 import type { ApplyEntry } from "../../../../src/node/ports/apply.ts";
 import { Connection } from "../../../../src/sqlite/connection.ts";
-import type { Host } from "../../../../src/state_machine/host.ts";
-import type { LiveState } from "../../../../src/state_machine/live/live_state.ts";
-import { LoadFiles, type LoadFilesOptions } from "../../../../src/state_machine/load/load_files.ts";
-import { StateMachine } from "../../../../src/state_machine/state_machine.ts";
-import * as folders from "../../../../src/state_machine/storage/state_folders.ts";
+import type { Host } from "../../../../src/state_machine/main/live/host.ts";
+import type { LiveState } from "../../../../src/state_machine/main/storage/live_state.ts";
+import {
+  LoadFiles,
+  type LoadFilesOptions,
+} from "../../../../src/state_machine/main/load/load_files.ts";
+import { StateMachine } from "../../../../src/state_machine/main/state_machine.ts";
+import * as folders from "../../../../src/state_machine/shared/files/state_folders.ts";
 import type { ModelState } from "../model_state.ts";
 import { CRASHES } from "../sim_host.ts";
 import { simThreads, STATS } from "../sim_threads.ts";
 import type { FolderOwner } from "./folder_calls.ts";
 import { OpenDatabases, rowsIn, type Surroundings } from "./open_databases.ts";
 import { testLibrary, testLibraryLocation } from "../../../../src/sqlite/testing/fixtures.ts";
-import { copyOnThread } from "../../../../src/state_machine/storage/copy_thread.ts";
-import { moveStaged } from "../../../../src/state_machine/catalog/staged_catalog.ts";
-import { findCatalog } from "../../../../src/state_machine/catalog/saved_catalogs.ts";
-import { databasesFolder } from "../../../../src/state_machine/catalog/catalog_paths.ts";
-import { readState } from "../../../../src/state_machine/system_tables/state_record.ts";
+import { copyOnThread } from "../../../../src/state_machine/main/storage/copy_thread.ts";
+import { moveStaged } from "../../../../src/state_machine/shared/catalog/staged_catalog.ts";
+import { findCatalog } from "../../../../src/state_machine/shared/catalog/saved_catalogs.ts";
+import { databasesFolder } from "../../../../src/state_machine/shared/files/catalog_paths.ts";
+import { readState } from "../../../../src/state_machine/shared/system_tables/state_record.ts";
 import { parseEntryChain } from "../../../../src/base/entry_chain.ts";
 
 /** One per process. */
@@ -48,7 +51,7 @@ export class FolderHost implements FolderOwner {
     return path.endsWith("-wal") ? this.#around.wals.beginSync(path.slice(0, -4)) : () => {};
   }
 
-  /** Mirrors storage/open_state.ts. */
+  /** Mirrors startup/open_state.ts. */
   async open(generation: number, kept: ModelState | undefined): Promise<StateMachine> {
     const { mode, clock, onFatal } = this.#around.host;
     const [dataDirectory, isRam] = [this.#dataDirectory, mode === "ram"];

@@ -3,30 +3,30 @@ import { assert } from "../../../../src/base/assert.ts";
 import { crc32c } from "../../../../src/base/crc32c.ts";
 import { nextEntryChain } from "../../../../src/base/entry_chain.ts";
 import { logIndex, term } from "../../../../src/base/ids.ts";
-import type { Repair } from "../../../../src/node/healing/copies_port.ts";
+import type { Repair } from "../../../../src/node/ports/copies_port.ts";
 import type { ApplyEntry } from "../../../../src/node/ports/apply.ts";
 import type { StateDigest } from "../../../../src/node/ports/integrity.ts";
-import type { TransactionStep } from "../../../../src/node/transaction/step.ts";
+import type { TransactionStep } from "../../../../src/node/ports/step.ts";
 import { fileBytes } from "../../../../src/base/os/files/deno_disk_space.ts";
 import { Connection } from "../../../../src/sqlite/connection.ts";
 import { SqliteError } from "../../../../src/sqlite/errors.ts";
 import { setSwitches } from "../../../../src/sqlite/settings.ts";
 import { testLibrary } from "../../../../src/sqlite/testing/fixtures.ts";
-import type { CatalogRecord } from "../../../../src/state_machine/catalog/catalog.ts";
+import type { CatalogRecord } from "../../../../src/state_machine/shared/catalog/catalog.ts";
 import {
   databaseFile,
   databasesFolder,
-} from "../../../../src/state_machine/catalog/catalog_paths.ts";
-import { SMALLEST_BUDGET } from "../../../../src/state_machine/connections/connection_budget.ts";
-import type { LiveState } from "../../../../src/state_machine/live/live_state.ts";
-import { ReadGate } from "../../../../src/state_machine/reader/read_gate.ts";
+} from "../../../../src/state_machine/shared/files/catalog_paths.ts";
+import { SMALLEST_BUDGET } from "../../../../src/state_machine/shared/connections/connection_budget.ts";
+import type { LiveState } from "../../../../src/state_machine/main/storage/live_state.ts";
+import { ReadGate } from "../../../../src/state_machine/shared/connections/read_gate.ts";
 import { openFiles } from "../../../../src/state_machine/writer/databases/open_files.ts";
-import { ApplyBatch, packBatch } from "../../../../src/state_machine/writer/thread/apply_batch.ts";
+import { ApplyBatch, packBatch } from "../../../../src/state_machine/shared/apply_batch.ts";
 import type {
   Repaired,
   WriterRequest,
   WriterStepOutcome,
-} from "../../../../src/state_machine/writer/thread/writer_messages.ts";
+} from "../../../../src/state_machine/shared/channels/writer_messages.ts";
 import type { ModelState } from "../model_state.ts";
 import {
   notSimulated,

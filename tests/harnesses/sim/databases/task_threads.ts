@@ -1,10 +1,10 @@
 /** Runs the production code of the threads that copy, prepare and install files, a message per event. */
 import { type MessageEnd, ThreadChannel } from "../../../../src/base/os/thread_channel.ts";
-import { cutService } from "../../../../src/state_machine/cut/cut_reader.ts";
-import { EXPORT } from "../../../../src/state_machine/cut/exported_cut.ts";
-import { install } from "../../../../src/state_machine/load/install_worker.ts";
-import { PREPARE_SERVICE } from "../../../../src/state_machine/load/prepare_worker.ts";
-import { copy } from "../../../../src/state_machine/storage/copy_worker.ts";
+import { cutService } from "../../../../src/state_machine/jobs/cut/cut_reader.ts";
+import { EXPORT } from "../../../../src/state_machine/jobs/copy/exported_cut.ts";
+import { install } from "../../../../src/state_machine/jobs/load/install_worker.ts";
+import { PREPARE_SERVICE } from "../../../../src/state_machine/jobs/load/prepare_worker.ts";
+import { copy } from "../../../../src/state_machine/jobs/copy/copy_worker.ts";
 import { type Replacement, withReplaced } from "../traps.ts";
 import type { FolderOwner } from "./folder_calls.ts";
 

@@ -2,7 +2,7 @@
  * Clients that create, fork, load, configure, write and drop databases through any node. They do not wait for each
  * other. An acknowledged request must have taken effect on its own database, and a refused one on none.
  */
-import type { Database } from "../../../../src/node/database.ts";
+import type { Database } from "../../../../src/node/requests/database.ts";
 import { Connection } from "../../../../src/sqlite/connection.ts";
 import { testLibrary } from "../../../../src/sqlite/testing/fixtures.ts";
 import type { Chance } from "../chance.ts";

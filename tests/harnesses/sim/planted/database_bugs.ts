@@ -3,17 +3,17 @@ import { bug, type PlantedBug } from "./planted_bug.ts";
 
 export const DATABASE_BUGS: readonly PlantedBug[] = [
   bug("catalog_ahead_of_its_files", "the catalog (D9)", {
-    in: "src/state_machine/catalog/named_databases.ts",
+    in: "src/state_machine/main/catalog/named_databases.ts",
     find: "await syncDatabases(this.#folder, catalog.databases, this.#savedIndex);",
     replace: "",
   }),
   bug("old_wal_beside_a_received_file", "transfers (D10)", {
-    in: "src/state_machine/catalog/staged_catalog.ts",
+    in: "src/state_machine/shared/catalog/staged_catalog.ts",
     find: "files.has(name.slice(0, -4))",
     replace: "false",
   }),
   bug("fork_of_a_stale_copy", "loads (S6)", {
-    in: "src/node/databases/database_admin.ts",
+    in: "src/node/requests/databases/database_admin.ts",
     find: "await this.latest(name) !== undefined",
     replace: "this.#list.find(name) !== undefined",
   }),
@@ -23,7 +23,7 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     replace: "",
   }),
   bug("retried_write_refused_after_a_drop", "forwarded-write deduplication (X1)", {
-    in: "src/node/forwarding/leader_call.ts",
+    in: "src/node/requests/forwarding/leader_call.ts",
     find: 'hasReason(error, "no_database")',
     replace: "false",
   }),
@@ -33,12 +33,12 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     replace: "undefined",
   }),
   bug("upload_discarded_while_staged", "loads (S6)", {
-    in: "src/state_machine/load/load_files.ts",
+    in: "src/state_machine/main/load/load_files.ts",
     find: "while (this.#busy.has(id))",
     replace: "while (false)",
   }),
   bug("only_a_leader_reseeds", "quarantine (V2)", {
-    in: "src/node/integrity/reseed_source.ts",
+    in: "src/node/upkeep/integrity/reseed_source.ts",
     find: "status.featureLevel < FEATURE_LEVEL_DATABASES",
     replace: "true",
   }),
@@ -48,12 +48,12 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     replace: "",
   }),
   bug("staged_file_not_offered", "healing (V3)", {
-    in: "src/node/healing/copy_source.ts",
+    in: "src/node/upkeep/healing/copy_source.ts",
     find: "sizeBytes > 0 ?",
     replace: "false ?",
   }),
   bug("load_staged_twice", "loads (S6)", {
-    in: "src/node/load/load_leader.ts",
+    in: "src/node/requests/load/load_leader.ts",
     find: 'isCode(error, "not_leader") ? deposed() : error',
     replace: "error",
   }),

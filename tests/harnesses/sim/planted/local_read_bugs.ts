@@ -1,10 +1,10 @@
-/** Planted bugs in local reads (E8). src/node/read/local_reads_test.ts has the cases that seeds rarely reach. */
+/** Planted bugs in local reads (E8). src/node/member/read/local_reads_test.ts has the cases that seeds rarely reach. */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
-const LOCAL_READS = "src/node/read/local_reads.ts";
+const LOCAL_READS = "src/node/member/read/local_reads.ts";
 
 export const PLAIN_LEVEL_NONE: PlantedBug = bug("plain_level_none", "a client reads its writes", {
-  in: "src/node/read/database_reads.ts",
+  in: "src/node/requests/database_reads.ts",
   find: `return isCurrent ? "none" : "default";`,
   replace: `return "none";`,
 });

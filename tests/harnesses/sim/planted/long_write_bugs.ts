@@ -1,39 +1,39 @@
 /**
  * Planted bugs in long writes (A4) and apply versions (F3).
- * Not covered: one barrier instead of two (see node/runaway/waiting_follower_test.ts). The barrier's
+ * Not covered: one barrier instead of two (see node/upkeep/runaway/waiting_follower_test.ts). The barrier's
  * response would have to overtake an old leader's abort, which is too rare in a simulation.
  */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
 export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
   bug("own_decision_is_obeyed", "the first decision in the log holds", {
-    in: "src/node/runaway/decisions.ts",
+    in: "src/node/upkeep/runaway/decisions.ts",
     find: "    if (decision !== undefined) this.#propose(index, decision);\n",
     replace: "    if (decision !== undefined) this.#propose(index, decision);\n" +
       '    if (decision?.decision === "run") return "run";\n',
   }),
   bug("decision_search_skips_one", "every replica finds the log's decision", {
-    in: "src/node/runaway/decision_search.ts",
+    in: "src/node/loop/apply/decision_search.ts",
     find: "    this.#searched = options.index;",
     replace: "    this.#searched = options.index + 2;",
   }),
   bug("lone_follower_gets_no_decision", "a write that is long only on a follower commits there", {
-    in: "src/node/runaway/decisions.ts",
+    in: "src/node/upkeep/runaway/decisions.ts",
     find: "failureOf(writes.writeDecision(decision))",
     replace: "Promise.resolve(undefined)",
   }),
   bug("aborted_although_not_abortable", "no replica has committed a write that is aborted", {
-    in: "src/node/runaway/decision_rule.ts",
+    in: "src/node/loop/apply/decision_rule.ts",
     find: "  if (!entry.isAbortable) return undefined;\n",
     replace: "",
   }),
   bug("read_beside_any_long_write", "a read skips only a write that no replica has committed", {
-    in: "src/node/apply/pending_decision.ts",
+    in: "src/node/loop/apply/pending_decision.ts",
     find: 'entry.state !== "blocked" && entry.isAbortable',
     replace: 'entry.state !== "blocked"',
   }),
   bug("readable_past_a_decision", "a read waits for a write whose decision is committed", {
-    in: "src/node/apply/pending_decision.ts",
+    in: "src/node/loop/apply/pending_decision.ts",
     find: "    this.#decisions.onFound(decision);\n",
     replace: "    this.#decisions.onFound(decision);\n" +
       "    this.#unappliedIndex = this.#committed;\n",
@@ -44,7 +44,7 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
     replace: "return Math.max(level, 2);",
   }),
   bug("no_barriers_under_an_old_leader", "a follower needs no status call to make progress", {
-    in: "src/node/runaway/waiting_follower.ts",
+    in: "src/node/upkeep/runaway/waiting_follower.ts",
     find: "searchedIndex >= this.#wait.decidedBy",
     replace: "searchedIndex < 0",
   }),

@@ -235,7 +235,7 @@ export const READ_AND_MEMBER_BUGS: readonly PlantedBug[] = [
       },
       {
         // The node also delays membership changes, for a separate reason.
-        path: "src/node/membership/membership_gate.ts",
+        path: "src/node/loop/membership/membership_gate.ts",
         find: 'if (role === "leader" && log.applied < log.lastIndex) return;',
         replace: 'if (role === "leader" && log.applied < -1) return;',
       },

@@ -27,7 +27,7 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     replace: "this.#clock.setTimeMs(this.#timeMs ||= nowMs);",
   }),
   bug("sql_last_rowid_leaks", "nothing leaks between entries (rule Q6)", {
-    in: "src/state_machine/sql/connection_settings.ts",
+    in: "src/state_machine/shared/sql/connection_settings.ts",
     find: "    connection.setLastInsertRowid(state?.lastInsertRowid ?? sharedRowid);\n",
     replace: "",
   }),
@@ -37,12 +37,12 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     replace: "      if (at > committed) {\n        committed = at;\n        continue;\n      }\n",
   }),
   bug("passed_on_without_a_name", "a write that is sent again happens once (rule X1)", {
-    in: "src/node/forwarding/forwarding.ts",
+    in: "src/node/requests/forwarding/forwarding.ts",
     find: "payload: () => attachDedupId(payload, deduplicated.name(format)),",
     replace: "payload: () => payload.slice(deduplicated.name(format) === undefined ? 1 : 0),",
   }),
   bug("answers_forgotten_too_early", "the state keeps what somebody may ask again (rule X1)", {
-    in: "src/node/forwarding/forwarding_session.ts",
+    in: "src/node/requests/forwarding/forwarding_session.ts",
     find: "return Math.min(sequence, own);",
     replace: "return Math.max(sequence, own);",
   }),
@@ -50,18 +50,18 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     "concurrent_read_unchecked",
     "a concurrent transaction's queries hold at its commit (rule F6)",
     {
-      in: "src/node/transaction/write_transaction.ts",
+      in: "src/node/requests/transaction/write_transaction.ts",
       find: "keepsReads: !this.#hasLock,",
       replace: "keepsReads: false,",
     },
   ),
   bug("overtaken_without_a_place", "rowids are in a serial order (rule F6)", {
-    in: "src/state_machine/writer/transactions/serial_order.ts",
+    in: "src/state_machine/writer/entries/serial_order.ts",
     find: "if (overlap.hasLowerRowid) range.last",
     replace: "if (at < 0) range.last",
   }),
   bug("snapshot_read_unchecked", "queries before the first write still hold then (rule F2)", {
-    in: "src/node/transaction/interactive_transaction.ts",
+    in: "src/node/requests/transaction/interactive_transaction.ts",
     find: "if (resultHash(result) === hash) continue;",
     replace: "if (hash !== undefined) continue;",
   }),

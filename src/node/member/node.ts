@@ -1,0 +1,316 @@
+/**
+ * One member of the cluster. Builds the event loop and the parts around it, and passes the loop's
+ * events to them and to the observers. A collaborator takes only the parts that it needs.
+ */
+import { runInBackground } from "../../base/background.ts";
+import { OperatingError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { allMembers } from "../../raft/membership/configuration.ts";
+import type { ApplyControl } from "../loop/apply/apply_queue.ts";
+import type { DecisionSource } from "../loop/apply/pending_decision.ts";
+import {
+  EventLoop,
+  type EventLoopListener,
+  type EventLoopOptions,
+  type LeadershipControl,
+  type LoopGauges,
+  type PeerInbox,
+} from "../loop/event_loop.ts";
+import { Handover } from "./health/handover.ts";
+import { type Impairment, isDiskStall, stallError } from "./health/impairment.ts";
+import { LeaderPriority } from "./health/leader_priority.ts";
+import { ProgressWatch } from "./health/progress_watch.ts";
+import type { ReplicaListener } from "../loop/apply/replica_entries.ts";
+import type { ReplicaHealth } from "./health/replica_health.ts";
+import { TICK_MS } from "../limits.ts";
+import type { Members } from "../loop/membership/applied_members.ts";
+import { IdleReplicas } from "./health/idle_replicas.ts";
+import type { ProgressReport } from "../ports/peers.ts";
+import type { LocalReadSettings } from "./read/local_reads.ts";
+import { ReadGate, type Reads } from "./read/reads.ts";
+import { type NodeStatus, StatusTracker } from "./status/node_status.ts";
+import { WritePacer } from "./write/write_pacer.ts";
+import { WriteGate, type WriteGateOptions, type Writes } from "./write/writes.ts";
+
+export interface NodeOptions
+  extends
+    Omit<EventLoopOptions, "listener">,
+    Pick<WriteGateOptions, "applyTimeoutMs" | "maxWriteMs"> {
+  readonly clusterId: Uint8Array;
+  readonly health: ReplicaHealth;
+  /** `--local-reads`. */
+  readonly localReads?: LocalReadSettings | undefined;
+  /** `--leader-priority`. */
+  readonly leaderPriority?: number;
+  /** Called when the node cannot continue. It should log the error, clean up and exit. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Receives the node's events. Called within a turn of the event loop, so it must not block. */
+export interface NodeObserver extends ReplicaListener {
+  onStart?(): void;
+  /** The node accepts no more work, and stops applying once this resolves. */
+  onStop?(): Promise<void>;
+  onTick?(nowMs: number): void;
+  /** The known leader or this node's role has changed. */
+  onRoleChanged?(): void;
+  onMembersChanged?(): void;
+  /** Which reads need no confirmation may have changed. Other nodes cannot know that yet. */
+  onReadRulesChanged?(): void;
+  /** This node has become impaired (E7), or with undefined, well again. */
+  onImpairment?(impairment: Impairment | undefined): void;
+  /** This leader has begun to hand over, because of its impairment or the successor's priority (E9). */
+  onHandover?(successor: NodeId, cause: Impairment | "priority"): void;
+  /** Whether a load or a fork needs this node to stay the leader. */
+  readonly isLoading?: boolean;
+  /** Applied entries that a peer needs are unreadable; `damage` says why. Called repeatedly. */
+  onLogDamaged?(damage: string): void;
+}
+
+export class Node {
+  readonly status: NodeStatus;
+  readonly writes: Writes;
+  readonly reads: Reads;
+  readonly members: Members;
+  readonly leadership: LeadershipControl;
+  readonly inbox: PeerInbox;
+  readonly apply: ApplyControl;
+  readonly gauges: LoopGauges;
+  /** What the members report about themselves and their links (E7). */
+  readonly links: Pick<ProgressWatch, "reportOf" | "linkTo" | "earlierAppliedIndex" | "isLeaving">;
+  readonly #options: NodeOptions;
+  readonly #loop: EventLoop;
+  readonly #progress: ProgressWatch;
+  readonly #handover: Handover;
+  readonly #priority: LeaderPriority;
+  readonly #idle: IdleReplicas;
+  readonly #status: StatusTracker;
+  readonly #reads: ReadGate;
+  readonly #writes: WriteGate;
+  readonly #pacer = new WritePacer((index) =>
+    !this.#status.isLeader || this.#isStopping || this.#progress.hasMajorityApplied(index)
+  );
+  #isStopping = false;
+  #observers: readonly NodeObserver[] = [];
+  #wasLeader = false;
+
+  constructor(options: NodeOptions) {
+    const { config, log, stateMachine, peers, health, clock, entropy } = this.#options = options;
+    const { clusterId, applyTimeoutMs, maxWriteMs, onFatal } = options;
+    const listener = this.#listener();
+    const loop = new EventLoop({ config, log, stateMachine, clock, entropy, peers, listener });
+    this.#loop =
+      this.leadership =
+      this.inbox =
+      this.gauges =
+        loop;
+    this.members = loop.members;
+    this.apply = loop.applyQueue;
+    const idle = this.#idle = new IdleReplicas({
+      loop,
+      clock,
+      reportOf: (member) => this.#progress.reportOf(member),
+    });
+    this.links = this.#progress = new ProgressWatch({
+      stateMachine,
+      peers,
+      clock,
+      health,
+      loop,
+      idle,
+      priorityFor: (member) => this.#priority.reportFor(member),
+      electionTimeoutMs: config.electionTicks * TICK_MS,
+      onChanged: () => this.#onImpairmentChanged(),
+    });
+    const { named } = stateMachine;
+    this.#priority = new LeaderPriority({
+      loop,
+      watch: this.#progress,
+      priority: options.leaderPriority ?? 0,
+      mayClaim: () =>
+        named.defaultDamage.cause === undefined && named.faults().length === 0 &&
+        !loop.applyQueue.isStalled && !this.#handover.isPausing(clock.monotonicMs()),
+    });
+    this.#handover = new Handover({
+      loop,
+      watch: this.#progress,
+      priority: this.#priority,
+      isLoading: () => this.#observers.some(({ isLoading }) => isLoading),
+      hasTransactions: () => this.#writes.transactionCounts.open.size > 0,
+      onHandover: (successor, cause) => {
+        for (const observer of this.#observers) observer.onHandover?.(successor, cause);
+      },
+    });
+    const status = new StatusTracker({
+      clusterId,
+      log,
+      stateMachine,
+      health,
+      clock,
+      onFatal,
+      loop,
+      progress: this.#progress,
+      catchUp: () => this.#reads.confirm(Infinity),
+      onReadyChecked: () => this.#onReadRulesChanged(),
+    });
+    this.status = this.#status = status;
+    this.reads = this.#reads = new ReadGate({
+      health,
+      clock,
+      loop,
+      status,
+      onFatal,
+      idle,
+      distanceMs: () => this.#progress.distanceMs,
+      localReads: options.localReads,
+      onRulesChanged: () => this.#onReadRulesChanged(),
+    });
+    this.writes = this.#writes = new WriteGate({
+      health,
+      log,
+      clock,
+      applyTimeoutMs,
+      maxWriteMs,
+      loop,
+      status,
+      reads: this.reads,
+      links: this.links,
+      named: options.stateMachine.named,
+    });
+    stateMachine.pending.onCostlyWork((work) => this.#writes.throttle.onCostlyWork(work));
+  }
+
+  /** Starts ticks, elections and apply. There is no event before. Observers are called in order. */
+  start(decisions: DecisionSource, observers: readonly NodeObserver[]): void {
+    this.#observers = observers;
+    this.#progress.start();
+    this.#loop.start(decisions);
+    for (const observer of observers) observer.onStart?.();
+  }
+
+  /** Runs `work` between two appends (D6), even on a full disk, where it may free space. */
+  readonly runExclusive = (work: () => Promise<void>): Promise<void> =>
+    this.#loop.appendQueue.runExclusive(work, { mayFreeSpace: true });
+
+  /** Call when this replica has entered or left quarantine (V2). */
+  readonly onHealthChanged = (): void => {
+    this.#progress.avoidLeadershipIfUnfit();
+    this.#status.onHealthChanged();
+  };
+
+  /** @param bulkBytes counts what has arrived on the member's bulk streams. */
+  readonly onReport = (from: NodeId, report: ProgressReport, bulkBytes: number): void => {
+    this.#progress.onReport(from, report, bulkBytes);
+    this.#priority.onReport(report);
+  };
+
+  /** Call before an operator's transfer, which priorities (E9) then respect; with undefined, if it has failed. */
+  readonly setChosenLeader = (member: NodeId | undefined): void => {
+    this.#priority.setChoice(member);
+    // On the stream of the message that starts the election, and before it.
+    if (member !== undefined) this.#progress.sendReport(member);
+  };
+
+  /** Stops accepting work, finishes log writes, and then fails pending requests. */
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    this.#pacer.poll(Infinity);
+    this.#writes.onStopping();
+    this.#status.onStopping();
+    this.#loop.appendQueue.stop();
+    for (const observer of this.#observers) if (observer.onStop) await observer.onStop();
+    await this.#loop.stop();
+    const stopped = new OperatingError("not_ready", "raft is already shutdown");
+    this.#writes.onStopped(stopped);
+    this.#reads.onStopped(stopped);
+    await this.#reads.local?.close();
+  }
+
+  #listener(): EventLoopListener {
+    return {
+      hasReadsWaiting: () => this.#reads.isWaiting,
+      onReadable: (index) => this.#reads.onReadable(index),
+      onApplied: (index) => {
+        this.#reads.onApplied(index);
+        this.#writes.poll();
+        this.#status.onApplied();
+      },
+      onReadIndex: (context, index) => this.#reads.confirmations.settle(context, index),
+      onReadOverload: (context) => this.#reads.confirmations.refuse(context, tooManyReads()),
+      onRoleChanged: () => this.#onRoleChanged(),
+      onMembersChanged: () => {
+        this.#writes.relayLeases.onMembersChanged(allMembers(this.members.configuration));
+        for (const observer of this.#observers) observer.onMembersChanged?.();
+      },
+      onReplicaCommand: (index, command) => {
+        for (const observer of this.#observers) observer.onReplicaCommand?.(index, command);
+      },
+      onStateReplaced: (index) => {
+        this.#writes.onStateReplaced();
+        for (const observer of this.#observers) observer.onStateReplaced?.(index);
+      },
+      onLogDamaged: (damage) => {
+        for (const observer of this.#observers) observer.onLogDamaged?.(damage);
+      },
+      onFollowerHeard: (member) => this.#writes.relayLeases.onHeard(member),
+      omitsHeartbeat: (member) => this.#idle.omitsHeartbeat(member),
+      distanceMs: () => this.#progress.distanceMs,
+      onStepped: () => {
+        this.#reads.confirmations.onTurn();
+        this.#onReadRulesChanged();
+      },
+      onAnswering: () => this.#onReadRulesChanged(),
+      paceResults: (outcome) => this.#pacer.onApplied(outcome, this.#options.clock),
+      onTick: (nowMs) => this.#onTick(nowMs),
+      onFatal: this.#options.onFatal,
+    };
+  }
+
+  #onRoleChanged(): void {
+    const { isLeader, term } = this.#status;
+    const wasLeader = this.#wasLeader;
+    this.#wasLeader = isLeader;
+    if (wasLeader !== isLeader) {
+      const peers = allMembers(this.members.configuration).filter((id) => id !== this.#status.id);
+      this.#writes.relayLeases.reset({ isLeader, peers });
+    }
+    this.#writes.poll();
+    const { stateMachine, onFatal } = this.#options;
+    if (isLeader) runInBackground(stateMachine.crashes.onLeading(term), onFatal);
+    this.#status.onRoleChanged({ wasLeader });
+    for (const observer of this.#observers) observer.onRoleChanged?.();
+  }
+
+  #onImpairmentChanged(): void {
+    const { stall, impairment } = this.#status;
+    this.#onReadRulesChanged();
+    if (isDiskStall(stall)) this.#options.stateMachine.readers.failQueries(stallError(stall));
+    for (const observer of this.#observers) observer.onImpairment?.(impairment);
+  }
+
+  #onReadRulesChanged(): void {
+    for (const observer of this.#observers) observer.onReadRulesChanged?.();
+  }
+
+  #onTick(nowMs: number): void {
+    this.#progress.onTick(nowMs);
+    this.#priority.onTick(nowMs);
+    this.#handover.onTick(nowMs);
+    this.#pacer.poll(nowMs);
+    const { stall } = this.#status;
+    if (stall !== undefined) {
+      // A stall would make their waits endless.
+      this.#reads.onStall(stallError(stall));
+      this.#writes.onStall(stallError(stall));
+    }
+    this.#options.stateMachine.readers.setQueryTimeMs(this.#loop.stamps.correctedMs);
+    this.#reads.onTick(nowMs);
+    this.#writes.onTick(nowMs);
+    this.#status.onTick(nowMs);
+    for (const observer of this.#observers) observer.onTick?.(nowMs);
+  }
+}
+
+function tooManyReads(): OperatingError {
+  return new OperatingError("overloaded", "Cannot confirm read: too many reads are pending");
+}

@@ -1,0 +1,39 @@
+/** Converts Hrana results that arrive in the released form, so that the rest of the process sees only records. */
+import { recordsOf } from "../../../command/hrana/released_forms.ts";
+import { type DatabaseResponse, FORMAT, type ResultFormat } from "../../../command/request.ts";
+import { parseInSlices, PIECE_CHARACTERS } from "../../../base/os/deno_large_json.ts";
+import { mapInSlices } from "../../../base/os/deno_time_slices.ts";
+
+/** Has `send` ask for the released form, and returns its response in `format`. */
+export function viaReleasedForm(
+  format: ResultFormat,
+  send: (format: ResultFormat) => Promise<DatabaseResponse>,
+): Promise<DatabaseResponse> {
+  if ((format & FORMAT.records) === 0) return send(format);
+  return send(format & ~(FORMAT.records | FORMAT.protobuf)).then(withRecords);
+}
+
+/**
+ * Repairs the response to a mixed request that has written. If a node of 0.4.0 lost its leadership
+ * meanwhile, it has forwarded the write, and passes on the released form although records were asked for.
+ */
+export async function repairMixed(
+  format: ResultFormat,
+  response: DatabaseResponse,
+): Promise<DatabaseResponse> {
+  if ((format & FORMAT.records) === 0 || response.raftIndex === 0) return response;
+  const whole = { ...response, results: await textOf(response) };
+  return whole.results.startsWith("[") ? await withRecords(whole) : whole;
+}
+
+async function withRecords(response: DatabaseResponse): Promise<DatabaseResponse> {
+  const text = await textOf(response);
+  const records = text.length <= PIECE_CHARACTERS
+    ? JSON.parse(text).map(recordsOf)
+    : await mapInSlices(await parseInSlices(text), recordsOf);
+  return { ...response, results: records.join("") };
+}
+
+function textOf({ results }: DatabaseResponse): string | Promise<string> {
+  return typeof results === "string" ? results : new Response(results).text();
+}

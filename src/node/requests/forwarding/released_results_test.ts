@@ -1,0 +1,30 @@
+import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { decodeRecords, RECORDS_FORMAT } from "../../../command/hrana/result_records.ts";
+import { FORMAT } from "../../../command/request.ts";
+import { repairMixed, viaReleasedForm } from "./released_results.ts";
+
+const ELEMENT = { cols: [], rows: [], affected_row_count: 2, last_insert_rowid: "7" };
+
+function rowidsOf({ results }: { results: unknown }) {
+  return decodeRecords(results as string).statements.map((each) => each.lastInsertRowid);
+}
+
+Deno.test("results in the released form become records, whether they are small, large or streamed", async () => {
+  for (const count of [0, 1, 5_000]) {
+    const text = JSON.stringify(Array(count).fill(ELEMENT));
+    for (const results of [text, new Blob([text]).stream()]) {
+      const response = await viaReleasedForm(RECORDS_FORMAT, (format) => {
+        strictEqual(format, FORMAT.hrana | FORMAT.errorCodes);
+        return Promise.resolve({ results, raftIndex: 3 });
+      });
+      deepStrictEqual(rowidsOf(response), Array(count).fill("7"));
+    }
+  }
+});
+
+Deno.test("a mixed request that has written may come back in either form", async () => {
+  for (const results of [JSON.stringify([ELEMENT]), "c[]\nd2 7\n"]) {
+    deepStrictEqual(rowidsOf(await repairMixed(RECORDS_FORMAT, { results, raftIndex: 3 })), ["7"]);
+    strictEqual((await repairMixed(0, { results, raftIndex: 3 })).results, results);
+  }
+});

@@ -1,0 +1,466 @@
+/**
+ * An interactive transaction (F2). With SQLite's locking, its first query takes a snapshot, which
+ * holds up no writer, and its first write takes the write lock. If it has read before, those queries
+ * must still give the same results; SQLite would fail after any write by another connection.
+ *
+ * A concurrent one (F6) takes the lock only when it passes its budget, or while transactions like it
+ * keep conflicting.
+ */
+import { assert, assertDefined } from "../../../base/assert.ts";
+import { hasReason, ReasonError } from "../../../base/error_reasons.ts";
+import { isCode, OperatingError } from "../../../base/errors.ts";
+import type { Statement } from "../../../command/command.ts";
+import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
+import {
+  FEATURE_LEVEL_CONCURRENT,
+  FEATURE_LEVEL_CONNECTIONS,
+} from "../../../command/feature_level.ts";
+import {
+  decodeRecords,
+  newResult,
+  RECORDS_FORMAT,
+  type Results,
+} from "../../../command/hrana/result_records.ts";
+import { TRANSACTION_BUDGET } from "../../../command/limits.ts";
+import type {
+  DatabaseResponse,
+  ExecuteRequest,
+  ParsedRequest,
+  ResultFormat,
+  TransactionRequest,
+} from "../../../command/request.ts";
+import type { Clock } from "../../../base/os/clock.ts";
+import { shapeOf } from "../../../base/sql_text/shape.ts";
+import { firstKeyword } from "../../../base/sql_text/statements.ts";
+import { hashShape } from "../../../base/telemetry/statement_costs.ts";
+import { statementCosts } from "../../../base/telemetry/statement_counters.ts";
+import type { Transaction, TransactionOptions } from "../../ports/clients.ts";
+import type { Node } from "../../member/node.ts";
+import type { QueryPort } from "../../ports/queries.ts";
+import { ConcurrentCommit } from "./concurrent_commit.ts";
+import type { Attempt, Contention } from "./contention.ts";
+import type { DatabaseLock } from "../../member/lock/database_locks.ts";
+import { formatOf, resultHash, resultsOf, SnapshotReads } from "./snapshot_reads.ts";
+import { TransactionLock } from "./transaction_lock.ts";
+import { leaderChanged } from "../../member/lock/write_lock.ts";
+import { sizeOf, type StepResult, WriteTransaction } from "./write_transaction.ts";
+
+/** At feature level 1, many transactions can be open at once, and none has a budget. */
+const UNLOCKED_BYTES_MAX = 1024 * 1024;
+
+/** With `TRANSACTION_BUDGET.bytes`, this limits their statements to 128 MiB. */
+const CONCURRENT_MAX = 2_048;
+
+const COMMITTED: Results = { statements: [newResult()], connection: undefined };
+
+export interface TransactionHost extends Pick<Node, "status" | "writes"> {
+  readonly stateMachine:
+    & Pick<QueryPort, "applied" | "readers" | "runStep" | "rollback">
+    & Partial<Pick<QueryPort, "named">>;
+  readonly clock: Clock;
+  readonly contention: Contention;
+  /** Waits until a weak read (E4) may run on this leader; undefined if it may now. */
+  readonly untilWeakRead: () => Promise<unknown> | undefined;
+  /** Waits until all acknowledged writes are applied here, under any leader. */
+  readonly catchUp: () => Promise<void>;
+  /** Waits until a local read (E8) may run. */
+  readonly untilLocalRead: (database: number | undefined) => Promise<void>;
+  /** Proposes an entry at feature level 1, through the leader if necessary. */
+  readonly propose: (
+    payload: Uint8Array,
+    request: Pick<ExecuteRequest, "format" | "credentials">,
+  ) => Promise<DatabaseResponse>;
+}
+
+/** Whether this node is replacing its file of the database. A copy of the default database replaces all files. */
+export function heals(named: QueryPort["named"], database: number | undefined): boolean {
+  return named.defaultDamage.isHealing || named.isHealing(database);
+}
+
+export class InteractiveTransaction implements Transaction {
+  readonly #id: number;
+  readonly #newId: () => number;
+  readonly #host: TransactionHost;
+  readonly #options: TransactionOptions;
+  /** It can write only in the term in which it began. Other nodes rely on that (stream_host.ts). */
+  readonly #term: number;
+  readonly #level: number;
+  readonly #shared: DatabaseLock;
+  readonly #lock: TransactionLock;
+  #reads: SnapshotReads | undefined;
+  #writes: WriteTransaction | undefined;
+  #isConcurrent: boolean;
+  /** @see Contention.onBegin */
+  #patienceMs = 0;
+  #attempt: Attempt | undefined;
+  /** When its last request ended; `Infinity` during a request. */
+  #idleMs = 0;
+  commitIndex = 0;
+  #lastSql = "BEGIN";
+  #isWriting = false;
+  #isOpen = true;
+  #isEnded = false;
+  /** Why it was aborted, unless by its own statements. */
+  #failure: OperatingError | undefined;
+
+  constructor(newId: () => number, host: TransactionHost, options: TransactionOptions) {
+    this.#newId = newId;
+    this.#id = newId();
+    host.writes.transactionCounts.open.add(this.#id);
+    this.#host = host;
+    this.#options = options;
+    this.#term = host.status.term;
+    this.#level = host.status.featureLevel;
+    this.#isConcurrent = options.isConcurrent && this.#level >= FEATURE_LEVEL_CONCURRENT;
+    this.#shared = host.writes.locks.of(options.database ?? DEFAULT_DATABASE);
+    this.#lock = new TransactionLock(host, this.#shared.lock, (cause) => this.rollback(cause));
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  get isWriting(): boolean {
+    return this.#isWriting;
+  }
+
+  get keepsLock(): boolean {
+    return !this.#isConcurrent && this.#lock.heldMs !== undefined;
+  }
+
+  async beginWriting(): Promise<void> {
+    try {
+      await this.#beginWriting();
+    } catch (error) {
+      throw this.#fail(error);
+    }
+  }
+
+  async run(request: TransactionRequest): Promise<Results> {
+    const statement = assertDefined(
+      request.body.statements[0],
+      "InteractiveTransaction: no statement",
+    );
+    try {
+      this.#assertAlive();
+      this.#lock.onRequest();
+      this.#lastSql = statement.sql;
+      if (this.#attempt !== undefined) this.#onNext(this.#attempt, statement);
+      else if (this.#isConcurrent) await this.#onFirst(statement);
+      this.#idleMs = Infinity;
+      const mayRead = !this.#isWriting && request.access !== "write";
+      return (mayRead ? await this.#read(request) : undefined) ??
+        await this.#write(request, statement);
+    } catch (error) {
+      throw this.#fail(error);
+    } finally {
+      this.#idleMs = this.#host.clock.monotonicMs();
+    }
+  }
+
+  rollback(cause?: OperatingError): void {
+    const { heldMs } = this.#lock;
+    if (cause?.code === "timeout" && heldMs !== undefined) {
+      const { waitingCount } = this.#shared.lock;
+      this.#options.onLockExpired({ cause, heldMs, waitingCount, lastSql: this.#lastSql });
+    }
+    // Once it commits, the log decides, so neither a rollback nor a new leader is a reason to fail.
+    if (!this.#isOpen || this.#isEnded) return;
+    this.#failure = cause;
+    this.#end({ isApplied: false });
+  }
+
+  /** @returns the error to throw. */
+  #fail(error: unknown): unknown {
+    this.#end({ isApplied: false });
+    const { named } = this.#host.stateMachine;
+    if (isCode(error, "quarantined") && named && heals(named, this.#options.database)) {
+      // As after a change of leader, another attempt succeeds.
+      return new OperatingError("conflict", error.message, { cause: error });
+    }
+    if (this.#failure !== undefined || !hasReason(error, "transaction_conflict")) {
+      return this.#failure ?? error;
+    }
+    const { writes, contention } = this.#host;
+    const [{ database }, culprit] = [this.#options, this.#writes?.culprit];
+    writes.transactionCounts.conflicts += 1;
+    if (culprit !== undefined) {
+      statementCosts(database).addConflict(hashShape(shapeOf(culprit.sql)), database);
+    }
+    if (this.#attempt !== undefined) contention.onConflict(this.#attempt);
+    return error;
+  }
+
+  #end(end: { readonly isApplied: boolean }): void {
+    this.#isEnded = true;
+    this.#reads?.close();
+    this.#writes?.close(end);
+    this.#leaveCommitOrder();
+    this.#lock.take()?.release();
+    this.#host.writes.transactionCounts.concurrent.delete(this.#id);
+    this.#host.writes.transactionCounts.open.delete(this.#id);
+  }
+
+  #leaveCommitOrder(): void {
+    if (this.#writes !== undefined) this.#shared.commitOrder.remove(this.#writes.id);
+  }
+
+  #assertAlive(): void {
+    if (this.#isEnded) throw new OperatingError("canceled", "the transaction has ended");
+  }
+
+  #assertLeading(): void {
+    const { status, writes } = this.#host;
+    this.#assertAlive();
+    writes.assertWritable();
+    if (status.term !== this.#term || !writes.lock.isLeading) throw leaderChanged();
+  }
+
+  async #acquire(): Promise<void> {
+    this.#assertLeading();
+    await this.#lock.acquire(this.#options.lockWaitMs);
+    this.#assertAlive();
+  }
+
+  async #onFirst(statement: Statement): Promise<void> {
+    // It takes the lock anyway if it goes on to write.
+    if (sizeOf(statement) > TRANSACTION_BUDGET.bytes) return;
+    this.#attempt = {
+      statements: [statement],
+      beganMs: this.#host.clock.monotonicMs(),
+      pausedMs: 0,
+    };
+    this.#patienceMs = this.#host.contention.onBegin(this.#attempt);
+    if (this.#patienceMs === 0) return;
+    if (!this.#isWriting) await this.#beginWriting();
+    await this.#acquire();
+  }
+
+  #onNext(attempt: Attempt, statement: Statement): void {
+    const { statements, bytes } = TRANSACTION_BUDGET;
+    attempt.pausedMs += this.#host.clock.monotonicMs() - this.#idleMs;
+    const fits = attempt.statements.length < statements && sizeOf(statement) <= bytes / statements;
+    if (fits) attempt.statements.push(statement);
+  }
+
+  async #read(request: TransactionRequest): Promise<Results | undefined> {
+    if (this.#reads === undefined) {
+      const { isLocalRead, database } = this.#options;
+      await (isLocalRead ? this.#host.untilLocalRead(database) : this.#host.catchUp());
+      this.#reads = new SnapshotReads(
+        await this.#host.stateMachine.readers.openSnapshot(database),
+      );
+      this.#assertAlive();
+    }
+    return await this.#reads.run(request);
+  }
+
+  async #beginWriting(): Promise<void> {
+    const { writes: { transactionCounts: { concurrent } }, untilWeakRead, catchUp } = this.#host;
+    this.#reads?.close();
+    if (this.#level < FEATURE_LEVEL_CONNECTIONS) await catchUp();
+    else if (!this.#isConcurrent) {
+      // A replaced leader could not commit, but would show the transaction old rows until then.
+      const confirmed = untilWeakRead();
+      if (confirmed !== undefined) await confirmed;
+      await this.#acquire();
+    } else {
+      if (concurrent.size >= CONCURRENT_MAX) {
+        throw new OperatingError(
+          "overloaded",
+          `Too many concurrent transactions: ${CONCURRENT_MAX} are open`,
+        );
+      }
+      concurrent.add(this.#id);
+      await untilWeakRead();
+    }
+    this.#assertAlive();
+    this.#isWriting = true;
+  }
+
+  async #write(request: TransactionRequest, first: Statement): Promise<Results> {
+    if (!this.#isWriting) await this.#beginWriting();
+    const writes = this.#writes ?? await this.#takeOverReads(request.body);
+    const entry = request.describes ? undefined : writes.entryWith(first);
+    if (entry !== undefined) return await this.#commit(entry, request) ?? COMMITTED;
+    const { results, pages, connection, end } = await this.#step(
+      writes,
+      request.body.statements,
+      formatOf(request),
+    );
+    if (this.#isConcurrent) this.#lock.releaseIfIdle(this.#patienceMs);
+    else if (!writes.isCheap) this.#lock.makeExclusive();
+    const failure = end && await this.#commit(end.entry, request);
+    return failure ?? { ...resultsOf(pages ?? `${results.join("\n")}\n`, request), connection };
+  }
+
+  async #step(
+    writes: WriteTransaction,
+    statements: readonly Statement[],
+    format: ResultFormat,
+  ): Promise<StepResult> {
+    const { lock } = this.#shared;
+    let mayTakeRowids = this.#isConcurrent &&
+      statements.some(({ sql }) => firstKeyword(sql) === "INSERT");
+    const run = (): ReturnType<WriteTransaction["run"]> =>
+      this.#inTurn(() => writes.run(statements, { format, mayTakeRowids }));
+    for (;;) {
+      if (this.#isConcurrent && lock.isExclusive) {
+        const waitMs = this.#options.lockWaitMs;
+        await new Promise<void>((resolve, reject) => lock.defer(resolve, reject, { waitMs }));
+      }
+      if (this.#isConcurrent) this.#assertLeading();
+      const outcome = await (mayTakeRowids ? lock.share(run) : run());
+      if (typeof outcome !== "string") return outcome;
+      mayTakeRowids = outcome === "needs_rowids";
+      if (outcome === "needs_lock") await this.#becomeOrdinary();
+    }
+  }
+
+  /** Runs a step once the throttle (A7) admits it. */
+  #inTurn<Result>(step: () => Promise<Result>): Promise<Result> {
+    const [{ throttle }, { database = DEFAULT_DATABASE }] = [this.#host.writes, this.#options];
+    if (!throttle.onWork(database)) return step();
+    this.#lock.pauseLimit();
+    return throttle.admit(database, undefined, () => {
+      this.#assertAlive();
+      this.#lock.resumeLimit();
+      return step();
+    });
+  }
+
+  async #becomeOrdinary(): Promise<void> {
+    this.#leaveCommitOrder();
+    await this.#acquire();
+    this.#isConcurrent = false;
+    this.#writes?.onLocked();
+  }
+
+  /** Begins on the writer, where the queries on the snapshot must give the same results. */
+  async #takeOverReads(request: ParsedRequest): Promise<WriteTransaction> {
+    const { stateMachine, writes: { timeMs: nowMs } } = this.#host;
+    const { heldRowids, commitOrder } = this.#shared;
+    const { entropy, beginsItself, sizeBytesMax } = this.#options;
+    const mayLock = this.#level >= FEATURE_LEVEL_CONNECTIONS;
+    const hasLock = mayLock && !this.#isConcurrent;
+    const writes = this.#writes = new WriteTransaction({
+      // The writer interrupts whatever has the id of a transaction that was rolled back.
+      id: this.#newId(),
+      stateMachine,
+      database: this.#options.database,
+      hasLock,
+      rowids: this.#level >= FEATURE_LEVEL_CONCURRENT ? heldRowids : undefined,
+      needsBegin: !beginsItself,
+      start: { nowMs, seed: [entropy.below(2 ** 32), entropy.below(2 ** 32)] },
+      timeMs: () => this.#host.writes.timeMs,
+      hasOtherReads: this.#reads?.index !== undefined,
+      connection: request.connection,
+      sizeBytesMax: mayLock ? sizeBytesMax : UNLOCKED_BYTES_MAX,
+    });
+    if (this.#isConcurrent) {
+      commitOrder.add(writes.id, {
+        idleSinceMs: () => this.#idleMs,
+        isLikelyToConflict: () =>
+          this.#attempt !== undefined && this.#host.contention.knows(this.#attempt),
+      });
+    }
+    const isCurrent = (): boolean =>
+      this.#reads?.index === stateMachine.applied.index ||
+      (this.#reads?.index ?? 0) >=
+        (stateMachine.named?.lastIndexOf(this.#options.database) ?? Infinity);
+    if (this.#reads === undefined || hasLock && isCurrent() || await this.#readsHold(writes)) {
+      return writes;
+    }
+    if (!mayLock || !isCurrent()) throw new ReasonError("transaction_conflict");
+    // Nothing has changed, so a query has used the time or random(). With the lock, none runs again.
+    writes.close();
+    await this.#becomeOrdinary();
+    return await this.#takeOverReads(request);
+  }
+
+  async #readsHold(writes: WriteTransaction): Promise<boolean> {
+    const queries = this.#reads?.queries;
+    if (queries === undefined) return false;
+    for (let at = 0; at < queries.length;) {
+      const next = queries.slice(at, at + TRANSACTION_BUDGET.statements).map(({ statement }) =>
+        statement
+      );
+      for (const result of (await this.#step(writes, next, RECORDS_FORMAT)).results) {
+        const { statement, hash } = queries[at++] ?? {};
+        if (resultHash(result) === hash) continue;
+        writes.culprit = statement;
+        return false;
+      }
+    }
+    return true;
+  }
+
+  /**
+   * @param entry undefined if the transaction has changed nothing.
+   * @returns the entry's results if it failed outside any statement, as on a full-text flush.
+   */
+  async #commit(
+    entry: Uint8Array | undefined,
+    request: TransactionRequest,
+  ): Promise<Results | undefined> {
+    const { writes: { transactionCounts: counts }, contention } = this.#host;
+    this.#assertAlive();
+    this.#isOpen = false;
+    const hasLock = this.#lock.heldMs !== undefined;
+    const results = entry === undefined
+      ? void await this.#confirmReads()
+      : await this.#propose(entry, request);
+    this.#end({ isApplied: true });
+    if (results !== undefined && results.statements.length > 0) return results;
+    counts.commits[hasLock ? "locked" : "concurrent"] += 1;
+    if (this.#attempt !== undefined) contention.onCommit(this.#attempt, { hasLock });
+    return undefined;
+  }
+
+  /** What it has read is current only if this node is still the leader, and has applied all commits. */
+  async #confirmReads(): Promise<void> {
+    const { status, catchUp } = this.#host;
+    const ticket = this.#lock.take();
+    ticket?.release();
+    await catchUp();
+    if (this.#level >= FEATURE_LEVEL_CONNECTIONS && status.term !== this.#term) {
+      throw leaderChanged();
+    }
+    if (this.#isConcurrent && ticket === undefined) await this.#check();
+  }
+
+  async #propose(entry: Uint8Array, { credentials }: TransactionRequest): Promise<Results> {
+    const { writes, propose, contention } = this.#host;
+    const format = RECORDS_FORMAT;
+    const transaction = this.#writes;
+    const assertLeading = (): void => this.#assertLeading();
+    if (transaction?.isConcurrent && contention.hasConflicts && this.#lock.heldMs === undefined) {
+      await this.#shared.commitOrder.untilNext(transaction.id);
+    }
+    this.#leaveCommitOrder();
+    try {
+      const { results, raftIndex } = await (this.#level < FEATURE_LEVEL_CONNECTIONS
+        ? propose(entry, { format, credentials })
+        : transaction?.isConcurrent
+        ? new ConcurrentCommit({ writes, shared: this.#shared, transaction, entry, assertLeading })
+          .run(this.#lock.take())
+        : writes.commit(entry, { format, ticket: this.#lock.take() }));
+      assert(typeof results === "string", "InteractiveTransaction: a commit returned rows");
+      this.commitIndex = raftIndex;
+      return decodeRecords(results);
+    } catch (error) {
+      const isConflict = hasReason(error, "precondition_failed") ||
+        hasReason(error, "transaction_conflict");
+      throw isConflict ? new ReasonError("transaction_conflict") : error;
+    }
+  }
+
+  /** Runs a concurrent transaction again. @throws {OperatingError} unless its results still hold. */
+  async #check(): Promise<void> {
+    const outcome = await this.#writes?.run([], { format: RECORDS_FORMAT });
+    // Or else it now writes, where a trigger had done nothing.
+    if (typeof outcome === "string" || outcome?.end?.entry !== undefined) {
+      throw new ReasonError("transaction_conflict");
+    }
+  }
+}

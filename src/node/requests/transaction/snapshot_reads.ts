@@ -1,0 +1,75 @@
+/**
+ * The queries of an interactive transaction (F2) before its first write. They run on a snapshot, and
+ * are remembered with a hash of their results, so that the writer can check them.
+ */
+import { assert } from "../../../base/assert.ts";
+import { entryChainText, nextEntryChain } from "../../../base/entry_chain.ts";
+import type { Statement } from "../../../command/command.ts";
+import {
+  decodeRecords,
+  PAGE_BYTES,
+  RecordPages,
+  RECORDS_FORMAT,
+  type Results,
+} from "../../../command/hrana/result_records.ts";
+import { FORMAT, type ResultFormat, type TransactionRequest } from "../../../command/request.ts";
+import type { ReadSnapshot } from "../../ports/queries.ts";
+import { sizeOf } from "./write_transaction.ts";
+
+const REMEMBERED_BYTES_MAX = 1024 * 1024;
+const UTF8 = new TextEncoder();
+
+export class SnapshotReads {
+  /** The entry as of which the snapshot was taken; undefined before the first query. */
+  index: number | undefined;
+  /** Undefined if there were too many to remember, or a result was too large to compare. */
+  queries: { readonly statement: Statement; readonly hash: string }[] | undefined = [];
+  readonly #snapshot: ReadSnapshot;
+  #sizeBytes = 0;
+
+  constructor(snapshot: ReadSnapshot) {
+    this.#snapshot = snapshot;
+  }
+
+  /** @returns undefined if the request turns out to write. */
+  async run(request: TransactionRequest): Promise<Results | undefined> {
+    const { body, access, describes } = request;
+    const answer = await this.#snapshot.query({
+      body,
+      format: formatOf(request),
+      isUnified: access === "either",
+    });
+    if (answer.kind === "write") return undefined;
+    assert(typeof answer.results === "string", "SnapshotReads: a streamed result");
+    const results = resultsOf(answer.pages ?? answer.results, request);
+    const [statement] = body.statements;
+    if (statement === undefined || describes) return results;
+    this.index ??= answer.index;
+    // A pragma that has changed the connection has read nothing.
+    if (results.connection !== undefined) return results;
+    this.#sizeBytes += sizeOf(statement);
+    const isTooLarge = answer.pages !== undefined;
+    if (isTooLarge || this.#sizeBytes > REMEMBERED_BYTES_MAX) this.queries = undefined;
+    this.queries?.push({ statement, hash: resultHash(answer.results) });
+    return results;
+  }
+
+  close(): void {
+    this.#snapshot.close();
+  }
+}
+
+export function resultHash(records: string): string {
+  const payload = UTF8.encode(records.trimEnd());
+  return entryChainText(nextEntryChain({ high: 0, low: 0 }, { index: 0, term: 0, payload }));
+}
+
+export function formatOf({ describes, isPaged }: TransactionRequest): ResultFormat {
+  return RECORDS_FORMAT | (describes ? FORMAT.description : 0) | (isPaged ? FORMAT.paged : 0);
+}
+
+export function resultsOf(records: string | Uint8Array, { isPaged }: TransactionRequest): Results {
+  if (typeof records !== "string") return new RecordPages(records).next();
+  const mayExceedPage = isPaged && records.length > PAGE_BYTES;
+  return mayExceedPage ? new RecordPages(UTF8.encode(records)).next() : decodeRecords(records);
+}

@@ -1,0 +1,438 @@
+/**
+ * Exactly-once writes: forwarded-write deduplication (X1) and idempotency keys (X2). The store is
+ * consulted before an entry runs and updated in the same transaction, so an entry's effects and its
+ * record commit atomically. Its content is determined by the log alone.
+ *
+ *   sqlite_dust_key       (user, key) -> request hash, index, result
+ *   sqlite_dust_key_age   the same keys in log order, without gaps: the difference between numbers
+ *                         gives the count, and between running totals the size in bytes
+ *   sqlite_dust_session   a forwarding process, its lowest outstanding sequence number, and the
+ *                         entry that last raised that number
+ *   sqlite_dust_answer    (node, sequence) -> index, result; from the lowest outstanding one on
+ *
+ * Keys expire by replicated time (T1), oldest first and never early: a full table rejects new keys.
+ * The error messages in this file are replicated results and must not change.
+ */
+import { assert } from "../../../base/assert.ts";
+import { entryChainText, nextEntryChain } from "../../../base/entry_chain.ts";
+import { FLAG } from "../../../command/command_format.ts";
+import type { CommandReader } from "../../../command/command_reader.ts";
+import type { EntryResult } from "../../../node/ports/apply.ts";
+import type { Connection } from "../../../sqlite/connection.ts";
+import type { ReadValue } from "../../../sqlite/values.ts";
+import {
+  KEPT_ANSWER_BYTES_MAX,
+  KEY_AGE_MS_MAX,
+  KEY_OVERHEAD_BYTES,
+  KEYS_BYTES_MAX,
+  KEYS_COUNT_MAX,
+  KEYS_EXPIRED_AT_ONCE,
+  SESSION_OUTSTANDING_MAX,
+  SESSIONS_MAX,
+} from "../determinism/replicated_limits.ts";
+import type { InternalStatement } from "../sql/sql_session.ts";
+import type { StoreContext } from "./store_context.ts";
+
+/** Kinds of stored result. These values are stored on disk and must not change. */
+const OUTCOME = { results: 1, error: 2, tooLarge: 3 } as const;
+
+const NAMED = FLAG.key | FLAG.session;
+/** The flags that are part of a request's identity. */
+const REQUEST_FLAGS = FLAG.transaction | FLAG.rows | FLAG.lastWriteIndexMax;
+
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
+const ENCODER = new TextEncoder();
+
+/** A summary of the stored keys, computed from the oldest and the newest. */
+interface KeyRange {
+  readonly count: number;
+  readonly sizeBytes: number;
+  readonly oldestMs: number;
+  readonly lastNumber: number;
+  readonly totalBytes: number;
+}
+
+/** The session of a forwarding process, which is the same for all databases. */
+export interface OpenSession {
+  readonly nodeId: number;
+  readonly bootNonce: string;
+  readonly openedIndex: number;
+}
+
+/** What this database has stored of it. */
+interface Session extends Omit<OpenSession, "nodeId"> {
+  lowest: number;
+  /** The highest sequence number with a stored result; -1 for none. */
+  highest: number;
+}
+
+const NO_KEYS: KeyRange = {
+  count: 0,
+  sizeBytes: 0,
+  oldestMs: Infinity,
+  lastNumber: 0,
+  totalBytes: 0,
+};
+
+const ADD_SESSION = "INSERT INTO sqlite_dust_session VALUES(?, ?, ?, 0, ?)";
+
+/** Makes a new file refuse the writes of these sessions, which a lost file may have applied already. */
+export function closeSessions(connection: Connection, sessions: readonly OpenSession[]): void {
+  for (const { nodeId, openedIndex } of sessions) {
+    // No process has this nonce, and `adopt` keeps the row until the node opens another session.
+    connection.query(ADD_SESSION, nodeId, "", openedIndex, openedIndex);
+  }
+}
+
+/** One per writer. */
+export class DedupStore {
+  readonly #context: StoreContext;
+  readonly #statements: Statements;
+  /** Cached from the tables, including the open transaction. Undefined if not loaded. */
+  #range: KeyRange | undefined;
+  /** Cached sessions that have written since the last rollback, by node id. */
+  readonly #sessions = new Map<number, Session>();
+  #adopted: readonly OpenSession[] | undefined;
+
+  constructor(context: StoreContext) {
+    this.#context = context;
+    this.#statements = new Statements(context);
+  }
+
+  /** Clears the caches. Must be called after a rollback. */
+  forget(): void {
+    this.#range = this.#adopted = undefined;
+    this.#sessions.clear();
+  }
+
+  /** Whether the reader's current command has an idempotency key or a session. */
+  isDeduplicated(reader: CommandReader): boolean {
+    return (reader.flags & NAMED) !== 0;
+  }
+
+  /**
+   * Looks up the earlier result of a deduplicated command. Changes nothing.
+   * @returns that result or a rejection; undefined if the command should run.
+   */
+  find(reader: CommandReader): EntryResult | undefined {
+    return (reader.flags & FLAG.key) !== 0 ? this.#findKey(reader) : this.#findSession(reader);
+  }
+
+  /** Stores the result of a command that `find` admitted and that ran as entry `index`. */
+  remember(
+    reader: CommandReader,
+    entry: { readonly index: number; readonly answer: EntryResult },
+  ): void {
+    const kept = keep(entry.answer);
+    if ((reader.flags & FLAG.key) !== 0) this.#rememberKey(reader, { ...entry, ...kept });
+    else this.#rememberSession(reader, { ...entry, ...kept });
+  }
+
+  /**
+   * Opens a session, replacing the node's previous one. Idempotent.
+   * @returns the entry's result.
+   */
+  openSession(reader: CommandReader, index: number): EntryResult {
+    const { sessionNodeId: nodeId } = reader;
+    const nonce = nonceText(reader);
+    const present = this.#session(nodeId);
+    if (present?.bootNonce === nonce) return "[]";
+    // A stale request, sent before the current session began by a process that has since exited.
+    if (present !== undefined && reader.seenIndex < present.openedIndex) {
+      return refusal("Cannot open session: its node has a later one");
+    }
+    this.dropSession(nodeId);
+    this.#evictSessionIfFull();
+    this.#statements.addSession.run(nodeId, nonce, index, index);
+    return "[]";
+  }
+
+  /** Deletes a node's session, so its in-flight writes are rejected. Node ids are never reused. */
+  dropSession(nodeId: number): void {
+    this.#sessions.delete(nodeId);
+    this.#statements.dropAnswers.run(nodeId, Number.MAX_SAFE_INTEGER);
+    this.#statements.dropSession.run(nodeId);
+  }
+
+  sessions(): readonly OpenSession[] {
+    return this.#statements.sessions.rows().map(([nodeId, bootNonce, openedIndex]) => (
+      { nodeId: Number(nodeId), bootNonce: String(bootNonce), openedIndex: Number(openedIndex) }
+    ));
+  }
+
+  /** Makes the sessions of a named database those of the catalog. */
+  adopt(sessions: readonly OpenSession[]): void {
+    if (sessions === this.#adopted) return;
+    for (const { nodeId, openedIndex } of this.sessions()) {
+      if (sessions.every((each) => each.openedIndex !== openedIndex)) this.dropSession(nodeId);
+    }
+    for (const { nodeId, bootNonce, openedIndex } of sessions) {
+      if (this.#session(nodeId) !== undefined) continue;
+      this.#statements.addSession.run(nodeId, bootNonce, openedIndex, openedIndex);
+    }
+    this.#adopted = sessions;
+  }
+
+  #findKey(reader: CommandReader): EntryResult | undefined {
+    const [user, key] = names(reader);
+    const [seen] = this.#statements.key.rows(user, key);
+    if (seen !== undefined) {
+      const [request, index, outcome, answer] = seen;
+      if (request === requestHash(reader)) return repeat({ index, outcome, answer });
+      const error = "Idempotency-Key was used before, with another request";
+      return { error, code: "key_reused" };
+    }
+    this.#range ??= this.#readRange();
+    const { count, sizeBytes, oldestMs } = this.#range;
+    const isFull = count >= KEYS_COUNT_MAX || sizeBytes >= KEYS_BYTES_MAX;
+    if (!isFull || this.#isExpired(oldestMs)) return undefined;
+    const error = `Cannot take another Idempotency-Key: ${count} are remembered, all in use`;
+    return { error, code: "keys_full" };
+  }
+
+  #rememberKey(reader: CommandReader, entry: StoredEntry): void {
+    const { addKey, addKeyAge } = this.#statements;
+    const [user, key] = names(reader);
+    const range = this.#range ?? this.#readRange();
+    const { logClockMs } = this.#context.record;
+    const sizeBytes = KEY_OVERHEAD_BYTES + user.length + key.length + entry.sizeBytes;
+    const request = requestHash(reader);
+    addKey.run(user, key, request, entry.index, entry.outcome, entry.text);
+    const lastNumber = range.lastNumber + 1;
+    const totalBytes = range.totalBytes + sizeBytes;
+    addKeyAge.run(lastNumber, logClockMs, sizeBytes, totalBytes, user, key);
+    this.#range = {
+      count: range.count + 1,
+      sizeBytes: range.sizeBytes + sizeBytes,
+      oldestMs: Math.min(range.oldestMs, logClockMs),
+      lastNumber,
+      totalBytes,
+    };
+    if (this.#isExpired(range.oldestMs)) this.#expireKeys();
+  }
+
+  #readRange(): KeyRange {
+    const [ends] = this.#statements.keyEnds.rows();
+    if (ends === undefined) return NO_KEYS;
+    const [first, oldestMs, before, last, total] = ends.map(Number);
+    assert(first !== undefined && oldestMs !== undefined, "DedupStore: no first key");
+    assert(before !== undefined && last !== undefined, "DedupStore: no last key");
+    assert(
+      total !== undefined && total >= before && last >= first,
+      "DedupStore: key range is inconsistent",
+    );
+    return {
+      count: last - first + 1,
+      sizeBytes: total - before,
+      oldestMs,
+      lastNumber: last,
+      totalBytes: total,
+    };
+  }
+
+  #isExpired(createdMs: number): boolean {
+    return createdMs <= this.#context.record.logClockMs - KEY_AGE_MS_MAX;
+  }
+
+  /** Deletes a few keys per new key, so that expiry keeps up and no entry bears the whole cost. */
+  #expireKeys(): void {
+    const { oldestKeys, dropKey, dropKeyAge } = this.#statements;
+    this.forget();
+    for (const [number, createdMs, user, key] of oldestKeys.rows(KEYS_EXPIRED_AT_ONCE)) {
+      if (!this.#isExpired(Number(createdMs))) return;
+      dropKey.run(String(user), String(key));
+      dropKeyAge.run(Number(number));
+    }
+  }
+
+  #findSession(reader: CommandReader): EntryResult | undefined {
+    const { sessionNodeId: nodeId, sequence } = reader;
+    const session = this.#session(nodeId);
+    if (session === undefined || session.bootNonce !== nonceText(reader)) {
+      return refusal("Cannot apply forwarded write: its session is not known");
+    }
+    if (sequence < session.lowest) {
+      return refusal("Cannot apply forwarded write: its sender has given it up");
+    }
+    if (sequence <= session.highest) {
+      const [seen] = this.#statements.answer.rows(nodeId, sequence);
+      if (seen !== undefined) {
+        const [index, outcome, answer] = seen;
+        return repeat({ index, outcome, answer });
+      }
+    }
+    if (sequence - Math.max(session.lowest, reader.lowestOutstanding) >= SESSION_OUTSTANDING_MAX) {
+      const error = "Cannot apply forwarded write: its session has too many that are not answered";
+      return { error, code: "overloaded" };
+    }
+    return undefined;
+  }
+
+  #rememberSession(reader: CommandReader, entry: StoredEntry): void {
+    const { sessionNodeId: nodeId, sequence, lowestOutstanding } = reader;
+    const { raiseLowest, dropAnswers, addAnswer } = this.#statements;
+    const session = this.#session(nodeId);
+    assert(session !== undefined, "DedupStore: a write of an unknown session was run");
+    // Writes arrive in groups that carry the same value, so most can skip this update.
+    if (lowestOutstanding > session.lowest) {
+      raiseLowest.run(lowestOutstanding, entry.index, nodeId);
+      dropAnswers.run(nodeId, lowestOutstanding);
+      session.lowest = lowestOutstanding;
+    }
+    addAnswer.run(nodeId, sequence, entry.index, entry.outcome, entry.text);
+    session.highest = Math.max(session.highest, sequence);
+  }
+
+  #session(nodeId: number): Session | undefined {
+    const known = this.#sessions.get(nodeId);
+    if (known !== undefined) return known;
+    const [row] = this.#statements.session.rows(nodeId);
+    if (row === undefined) return undefined;
+    const [bootNonce, openedIndex, lowest, highest] = row;
+    const session = {
+      bootNonce: String(bootNonce),
+      openedIndex: Number(openedIndex),
+      lowest: Number(lowest),
+      highest: Number(highest),
+    };
+    this.#sessions.set(nodeId, session);
+    return session;
+  }
+
+  /**
+   * Eviction is safe, though disruptive: the node's writes are rejected and it opens a new session.
+   */
+  #evictSessionIfFull(): void {
+    const [[count] = []] = this.#statements.sessionCount.rows();
+    if (Number(count) < SESSIONS_MAX) return;
+    const [[nodeId] = []] = this.#statements.idlestSession.rows();
+    this.dropSession(Number(nodeId));
+  }
+}
+
+/** An entry's index with its stored result. */
+interface StoredEntry extends StoredResult {
+  readonly index: number;
+}
+
+/** A result in its stored form. */
+interface StoredResult {
+  readonly outcome: number;
+  readonly text: string;
+  readonly sizeBytes: number;
+}
+
+/** All statements, prepared once. */
+class Statements {
+  readonly key: InternalStatement;
+  readonly keyEnds: InternalStatement;
+  readonly oldestKeys: InternalStatement;
+  readonly addKey: InternalStatement;
+  readonly addKeyAge: InternalStatement;
+  readonly dropKey: InternalStatement;
+  readonly dropKeyAge: InternalStatement;
+  readonly session: InternalStatement;
+  readonly sessions: InternalStatement;
+  readonly sessionCount: InternalStatement;
+  readonly idlestSession: InternalStatement;
+  readonly addSession: InternalStatement;
+  readonly raiseLowest: InternalStatement;
+  readonly dropSession: InternalStatement;
+  readonly answer: InternalStatement;
+  readonly addAnswer: InternalStatement;
+  readonly dropAnswers: InternalStatement;
+
+  constructor({ session }: StoreContext) {
+    const own = (sql: string): InternalStatement => session.ownLazily(sql);
+    this.key = own(`SELECT request, raft_index, outcome, answer FROM sqlite_dust_key
+      WHERE user=? AND key=?`);
+    this.keyEnds = own(`SELECT a.number, a.clock_ms, a.total_bytes - a.size_bytes, b.number,
+        b.total_bytes FROM sqlite_dust_key_age a, sqlite_dust_key_age b
+      WHERE a.number=(SELECT min(number) FROM sqlite_dust_key_age)
+        AND b.number=(SELECT max(number) FROM sqlite_dust_key_age)`);
+    this.oldestKeys = own(`SELECT number, clock_ms, user, key FROM sqlite_dust_key_age
+      ORDER BY number LIMIT ?`);
+    this.addKey = own("INSERT INTO sqlite_dust_key VALUES(?, ?, ?, ?, ?, ?)");
+    this.addKeyAge = own("INSERT INTO sqlite_dust_key_age VALUES(?, ?, ?, ?, ?, ?)");
+    this.dropKey = own("DELETE FROM sqlite_dust_key WHERE user=? AND key=?");
+    this.dropKeyAge = own("DELETE FROM sqlite_dust_key_age WHERE number=?");
+    this.session = own(`SELECT boot_nonce, opened_index, lowest,
+        ifnull((SELECT max(sequence) FROM sqlite_dust_answer a WHERE a.node_id=s.node_id), -1)
+      FROM sqlite_dust_session s WHERE node_id=?`);
+    this.sessions = own("SELECT node_id, boot_nonce, opened_index FROM sqlite_dust_session");
+    this.sessionCount = own("SELECT count(*) FROM sqlite_dust_session");
+    this.idlestSession = own(`SELECT node_id FROM sqlite_dust_session
+      ORDER BY used_index, node_id LIMIT 1`);
+    this.addSession = own(ADD_SESSION);
+    this.raiseLowest = own(`UPDATE sqlite_dust_session SET lowest=?, used_index=?
+      WHERE node_id=?`);
+    this.dropSession = own("DELETE FROM sqlite_dust_session WHERE node_id=?");
+    this.answer = own(`SELECT raft_index, outcome, answer FROM sqlite_dust_answer
+      WHERE node_id=? AND sequence=?`);
+    this.addAnswer = own("INSERT INTO sqlite_dust_answer VALUES(?, ?, ?, ?, ?)");
+    this.dropAnswers = own("DELETE FROM sqlite_dust_answer WHERE node_id=? AND sequence<?");
+  }
+}
+
+function names(reader: CommandReader): [user: string, key: string] {
+  const { bytes, userFrom, userTo, keyFrom, keyTo } = reader;
+  const user = userFrom === userTo ? "" : UTF8.decode(bytes.subarray(userFrom, userTo));
+  return [user, UTF8.decode(bytes.subarray(keyFrom, keyTo))];
+}
+
+export function nonceText(reader: CommandReader): string {
+  return reader.bootNonce().toString(16).padStart(16, "0");
+}
+
+/**
+ * Hashes everything that defines a client's request. Detects accidental key reuse, but is not
+ * cryptographic.
+ */
+function requestHash(reader: CommandReader): string {
+  const start = { high: reader.flags & REQUEST_FLAGS, low: reader.dedupFormat };
+  return entryChainText(nextEntryChain(start, {
+    index: reader.lastWriteIndexMax ?? 0,
+    term: reader.statementCount,
+    payload: reader.bytes.subarray(reader.bodyFrom, reader.bodyTo),
+  }));
+}
+
+function keep(answer: EntryResult): StoredResult {
+  assert(
+    typeof answer === "string" || "error" in answer,
+    "DedupStore: cannot store a replayed result",
+  );
+  const text = typeof answer === "string" ? answer : answer.error;
+  const sizeBytes = text.length > KEPT_ANSWER_BYTES_MAX ? text.length : ENCODER.encode(text).length;
+  if (sizeBytes > KEPT_ANSWER_BYTES_MAX) {
+    return { outcome: OUTCOME.tooLarge, text: "", sizeBytes: 0 };
+  }
+  const outcome = typeof answer === "string" ? OUTCOME.results : OUTCOME.error;
+  return { outcome, text, sizeBytes };
+}
+
+function repeat(
+  kept: {
+    readonly index: ReadValue | undefined;
+    readonly outcome: ReadValue | undefined;
+    readonly answer: ReadValue | undefined;
+  },
+): EntryResult {
+  const index = Number(kept.index);
+  const text = String(kept.answer);
+  switch (kept.outcome) {
+    case OUTCOME.results:
+      return { results: text, index };
+    case OUTCOME.error:
+      return { error: text };
+    default: {
+      assert(kept.outcome === OUTCOME.tooLarge, "DedupStore: unknown outcome");
+      const what = `its answer, over ${KEPT_ANSWER_BYTES_MAX} bytes, was not kept`;
+      return { error: `Cannot repeat the answer of entry ${index}: ${what}`, code: "conflict" };
+    }
+  }
+}
+
+function refusal(error: string): EntryResult {
+  return { error, code: "session_refused" };
+}

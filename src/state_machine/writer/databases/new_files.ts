@@ -1,0 +1,57 @@
+/** The files that the writer makes for a new database. A power cut leaves each whole or absent. */
+import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
+import { removeFile } from "../../../base/os/files/deno_plain_file.ts";
+import {
+  makeFolderDurably,
+  publishFile,
+  syncPath,
+  writeBytes,
+} from "../../../base/os/files/deno_published_file.ts";
+import { parentPath } from "../../../base/os/files/file_system.ts";
+import { Connection } from "../../../sqlite/connection.ts";
+import type { Library } from "../../../sqlite/library.ts";
+import { publishStaged } from "./staged_file.ts";
+import { closeSessions, type OpenSession } from "../../shared/system_tables/dedup_store.ts";
+import { createState } from "../../shared/system_tables/state_record.ts";
+import { removeLeftWal } from "../../shared/catalog/absent_files.ts";
+import type { CatalogRecord } from "../../shared/catalog/catalog.ts";
+import { encodeCatalog } from "../../shared/catalog/catalog_format.ts";
+import { catalogPath } from "../../shared/files/catalog_paths.ts";
+
+/** From here on, the default database alone no longer tells where the node must start. */
+export function saveFirstCatalog(folder: string, catalog: CatalogRecord): void {
+  makeFolderDurably(folder);
+  const path = catalogPath(folder, catalog.position.appliedIndex);
+  publishFile(path, (unfinished) => writeBytes(unfinished, encodeCatalog(catalog)));
+}
+
+/** Whether an earlier process has made the file. */
+export function isPublished(path: string): boolean {
+  if (fileBytes(path) === 0) return false;
+  // That process may have ended just after the rename.
+  syncPath(parentPath(path));
+  return true;
+}
+
+/** The database is empty, or has the content of a staged file (S6). */
+export function createDatabaseFile(
+  library: Library,
+  { path, staged }: { readonly path: string; readonly staged: string | undefined },
+  state: Parameters<typeof createState>[1] & { readonly closedSessions: readonly OpenSession[] },
+): void {
+  const write = (unfinished: string): void => {
+    using connection = Connection.open(library, { path: unfinished, mode: "create" });
+    connection.exec("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF");
+    createState(connection, state);
+    closeSessions(connection, state.closedSessions);
+    // A later change of the mode would have to wait for readers.
+    if (staged === undefined) connection.exec("PRAGMA journal_mode=WAL");
+  };
+  removeLeftWal(path);
+  if (staged === undefined) return publishFile(path, write);
+  const statePath = `${path}.state`;
+  removeFile(statePath);
+  write(statePath);
+  publishStaged(library, { staged, statePath, path });
+  removeFile(statePath);
+}
