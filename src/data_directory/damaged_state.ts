@@ -19,7 +19,7 @@ import { hasLostFrames, LOST_FRAMES } from "../state_machine/jobs/copy/lost_fram
 import { MAIN_THREAD_BYTES_MAX, type OpenOptions } from "../state_machine/startup/open_state.ts";
 import { onStartupThread } from "../state_machine/startup/startup_thread.ts";
 import { generationPath } from "../state_machine/shared/files/state_folders.ts";
-import { Writer } from "../state_machine/writer/writer.ts";
+import { FileWriter } from "../state_machine/writer/file_writer.ts";
 import type { Logger } from "../base/telemetry/logger.ts";
 import { membersByLog } from "./members_in_log.ts";
 import { rewriteWal } from "./wal_rewrite.ts";
@@ -95,7 +95,7 @@ export function damageHandlers(
       // The damage that has ended the last process may be in what every writer reads first.
       const idle = { nowMs: (): number => 0, sleepMs: (): void => {} };
       openChecked(path, () => {
-        using writer = new Writer({ library, path, synchronous: "normal", ...idle });
+        using writer = new FileWriter({ library, path, synchronous: "normal", ...idle });
         writer.sync();
       });
     },

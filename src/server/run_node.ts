@@ -20,7 +20,7 @@ import { untestedDenoNotice } from "../config/version.ts";
 import { otherOwnerOf } from "../data_directory/deno_owner.ts";
 import { DenoNameService } from "../services/discovery/deno_name_service.ts";
 import { openDiscovery } from "../services/discovery/discovery.ts";
-import { Database } from "../node/requests/database.ts";
+import { RequestRouter } from "../node/requests/request_router.ts";
 import type { NodeIdentity } from "../node/upkeep/status/store_status.ts";
 import { DenoClock } from "../base/os/deno_clock.ts";
 import { embeddedPath } from "../base/os/deno_embedded_files.ts";
@@ -134,7 +134,7 @@ async function runUntilStopped(
     access,
     discovery,
     registration,
-    database: new Database(() => cluster?.opened),
+    database: new RequestRouter(() => cluster?.opened),
     fileSystem,
     entropy: new DenoEntropy(),
     clock,

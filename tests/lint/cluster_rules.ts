@@ -276,7 +276,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     what: "Feature levels: no newer format is written until every member can read it",
     tests: [
       "An entry from a newer build stops the node instead of producing a result",
-      "Database.executeForwarded() rejects a command that this build cannot decode, which would stop every node (F1)",
+      "RequestRouter.executeForwarded() rejects a command that this build cannot decode, which would stop every node (F1)",
       "checkCommand() refuses versions, kinds and flags of newer builds",
       "a log in a newer format is refused with an error that says so",
     ],

@@ -128,7 +128,7 @@ const CORE_IMPORTERS: readonly (readonly [RegExp, RegExp])[] = [
   ],
   [
     /^src\/node\/loop\/event_loop\.ts$/,
-    /^src\/node\/member\/(node|status\/node_status|read\/reads|write\/writes|health\/(handover|progress_watch))\.ts$/,
+    /^src\/node\/member\/(node|status\/node_status|read\/member_reads|write\/member_writes|health\/(handover|progress_watch))\.ts$/,
   ],
 ];
 

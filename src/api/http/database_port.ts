@@ -25,7 +25,7 @@ import type { MemberHealth } from "../../node/upkeep/status/member_health.ts";
 import type { Readiness } from "../../node/upkeep/status/node_report.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
 
-/** Reads and writes. Implemented by the node's `Database`. */
+/** Reads and writes. Implemented by the node's `RequestRouter`. */
 export interface DatabasePort extends DataPort {
   readonly streams: StreamsPort;
   readonly named: DatabasesPort;

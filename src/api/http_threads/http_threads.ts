@@ -16,7 +16,7 @@ import type {
   HttpServerOptions,
   ServerCertificate,
 } from "../http/server/http_server.ts";
-import type { Database } from "../../node/requests/database.ts";
+import type { RequestRouter } from "../../node/requests/request_router.ts";
 import type { NodeObserver } from "../../node/member/node.ts";
 import type { ConfirmedLevel } from "../../node/member/read/read_confirmations.ts";
 import { WorkerThread } from "../../base/os/deno_worker_thread.ts";
@@ -32,7 +32,7 @@ export interface HttpThreadsOptions extends HttpServerOptions {
   readonly count: number;
   /** Whether the node keeps its default database in memory. */
   readonly isRam: boolean;
-  readonly database: Database;
+  readonly database: RequestRouter;
   readonly api: HttpApi;
   /** What `api` was built from. */
   readonly apiOptions: HttpApiOptions;

@@ -1,6 +1,6 @@
 /**
  * Tells the HTTP threads, through shared memory, which reads need no confirmation on this node. It
- * mirrors the checks that node/requests/database_reads.ts makes without waiting; all other reads go there.
+ * mirrors the checks that node/requests/read_requests.ts makes without waiting; all other reads go there.
  *
  * The main thread updates it before Raft's messages leave, so a leader that steps down has
  * withdrawn it before its vote can elect another node. If the main thread stalls, the permission for

@@ -89,7 +89,7 @@ export interface MainService {
   pipeline(
     call: CallerOptions & { readonly id: number; readonly body: string },
   ): Promise<PipelineResponse | HranaError>;
-  /** @see DatabaseReads.confirmReads */
+  /** @see ReadRequests.confirmReads */
   confirmReads(
     reads: { readonly timeoutMs: number; readonly level: ConfirmedLevel },
   ): Promise<number | undefined>;

@@ -175,7 +175,7 @@ export class ThreadDatabase implements DataPort {
     return { results, raftIndex: 0, stateIndex: index };
   }
 
-  /** @see DatabaseReads.confirmReads */
+  /** @see ReadRequests.confirmReads */
   #confirm(request: QueryRequest): Promise<number | undefined> {
     const { main, clock } = this.#options;
     const timeoutMs = confirmationTimeoutMs(request);

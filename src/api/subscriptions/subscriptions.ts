@@ -13,7 +13,7 @@ import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import { FORMAT } from "../../command/request.ts";
 import type { ChangesSubscription, LiveSubscription, Message } from "../../command/subscription.ts";
 import type { Subscription } from "../../node/ports/subscription.ts";
-import type { Reads } from "../../node/member/read/reads.ts";
+import type { MemberReads } from "../../node/member/read/member_reads.ts";
 import type { NodeStatus } from "../../node/member/status/node_status.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import { isBlank, isScript, mainKeyword } from "../../base/sql_text/statements.ts";
@@ -57,7 +57,7 @@ export interface SubscriptionsOptions {
 
 export interface SubscribedNode {
   readonly status: Pick<NodeStatus, "clusterId" | "leaderContactAgeMs">;
-  readonly reads: Pick<Reads, "isWatched">;
+  readonly reads: Pick<MemberReads, "isWatched">;
   /** False in quarantine (V2). */
   readonly isTrusted: () => boolean;
   /** Whether the node has found that its data directory is an older copy. */

@@ -27,15 +27,19 @@ import type { Members } from "../loop/membership/applied_members.ts";
 import { IdleReplicas } from "./health/idle_replicas.ts";
 import type { ProgressReport } from "../ports/peers.ts";
 import type { LocalReadSettings } from "./read/local_reads.ts";
-import { ReadGate, type Reads } from "./read/reads.ts";
+import { MemberReadGate, type MemberReads } from "./read/member_reads.ts";
 import { type NodeStatus, StatusTracker } from "./status/node_status.ts";
 import { WritePacer } from "./write/write_pacer.ts";
-import { WriteGate, type WriteGateOptions, type Writes } from "./write/writes.ts";
+import {
+  MemberWriteGate,
+  type MemberWriteGateOptions,
+  type MemberWrites,
+} from "./write/member_writes.ts";
 
 export interface NodeOptions
   extends
     Omit<EventLoopOptions, "listener">,
-    Pick<WriteGateOptions, "applyTimeoutMs" | "maxWriteMs"> {
+    Pick<MemberWriteGateOptions, "applyTimeoutMs" | "maxWriteMs"> {
   readonly clusterId: Uint8Array;
   readonly health: ReplicaHealth;
   /** `--local-reads`. */
@@ -69,8 +73,8 @@ export interface NodeObserver extends ReplicaListener {
 
 export class Node {
   readonly status: NodeStatus;
-  readonly writes: Writes;
-  readonly reads: Reads;
+  readonly writes: MemberWrites;
+  readonly reads: MemberReads;
   readonly members: Members;
   readonly leadership: LeadershipControl;
   readonly inbox: PeerInbox;
@@ -85,8 +89,8 @@ export class Node {
   readonly #priority: LeaderPriority;
   readonly #idle: IdleReplicas;
   readonly #status: StatusTracker;
-  readonly #reads: ReadGate;
-  readonly #writes: WriteGate;
+  readonly #reads: MemberReadGate;
+  readonly #writes: MemberWriteGate;
   readonly #pacer = new WritePacer((index) =>
     !this.#status.isLeader || this.#isStopping || this.#progress.hasMajorityApplied(index)
   );
@@ -154,7 +158,7 @@ export class Node {
       onReadyChecked: () => this.#onReadRulesChanged(),
     });
     this.status = this.#status = status;
-    this.reads = this.#reads = new ReadGate({
+    this.reads = this.#reads = new MemberReadGate({
       health,
       clock,
       loop,
@@ -165,7 +169,7 @@ export class Node {
       localReads: options.localReads,
       onRulesChanged: () => this.#onReadRulesChanged(),
     });
-    this.writes = this.#writes = new WriteGate({
+    this.writes = this.#writes = new MemberWriteGate({
       health,
       log,
       clock,

@@ -18,7 +18,7 @@ import type {
 import type { Entropy } from "../../base/os/entropy.ts";
 import type { NamedDatabase } from "./named_databases.ts";
 
-/** Implemented by the node's `Database`, and on each HTTP thread. */
+/** Implemented by the node's `RequestRouter`, and on each HTTP thread. */
 export interface DataPort {
   /** Runs a write. Resolves once it is durable and applied. */
   execute(request: ExecuteRequest): Promise<DatabaseResponse>;

@@ -10,7 +10,7 @@ import type { Users } from "../../api/auth/users.ts";
 import type { MemberRow } from "../../command/member_table.ts";
 import type { Config } from "../../config/config.ts";
 import type { DatabasesPort } from "../../node/ports/clients.ts";
-import type { WriteAuthorizer } from "../../node/requests/database_writes.ts";
+import type { WriteAuthorizer } from "../../node/requests/write_requests.ts";
 import type { ForwardRequest, JoinRequest, PeerRequest } from "../../transport/rpc/peer_calls.ts";
 
 /** The permissions that each administrative request needs, and the error without them. */

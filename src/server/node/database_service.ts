@@ -1,7 +1,7 @@
 /**
  * Implements the HTTP API's port for status and administration. It serves from startup on: until the
  * node is open, it reports the store as closed and not ready. Reads and writes do not pass through
- * this class: the HTTP API calls `Database` directly.
+ * this class: the HTTP API calls `RequestRouter` directly.
  */
 import { formatDuration } from "../../base/duration.ts";
 import { extensionNames } from "../../command/extension_list.ts";

@@ -13,7 +13,7 @@ import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import type { NodeObserver } from "../../node/member/node.ts";
 import type { StateMachineStats } from "../../node/ports/queries.ts";
 import type { NodeStatus } from "../../node/member/status/node_status.ts";
-import type { Writes } from "../../node/member/write/writes.ts";
+import type { MemberWrites } from "../../node/member/write/member_writes.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 
 /** The pause before a leader repeats a write that failed, for example on a full disk. */
@@ -21,7 +21,7 @@ export const RETRY_MS = 5_000;
 
 export interface ForeignKeyActivationOptions {
   readonly status: Pick<NodeStatus, "isLeader" | "appliedIndex" | "clock">;
-  readonly writes: Pick<Writes, "write">;
+  readonly writes: Pick<MemberWrites, "write">;
   readonly log: { readonly lastIndex: number };
   readonly stateMachine: { stats(): Promise<Pick<StateMachineStats, "foreignKeys">> };
   readonly logger: Pick<Logger, "warn">;

@@ -9,7 +9,7 @@ import { type CallMember, SILENCE_MS_MAX } from "../../node/ports/load_calls.ts"
 import { LoadSwitch, type LoadSwitchOptions } from "../../node/requests/load/load_switch.ts";
 import { Loads, type LoadsOptions } from "../../node/requests/load/loads.ts";
 import type { HistoryPort } from "../../node/ports/history.ts";
-import type { Reads } from "../../node/member/read/reads.ts";
+import type { MemberReads } from "../../node/member/read/member_reads.ts";
 import type { StateMachine } from "../../state_machine/main/state_machine.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 
@@ -22,7 +22,7 @@ interface LoadParts
     Pick<LoadsOptions, "members" | "gauges" | "entropy"> {
   readonly stateMachine: StateMachine;
   readonly history: HistoryPort | undefined;
-  readonly reads: Reads;
+  readonly reads: MemberReads;
   readonly health: ReplicaHealth;
   readonly logger: Logger;
 }

@@ -1,7 +1,7 @@
 /** The components that exist before the node does, and outlive a node that rejoins (M4). */
 import type { Config } from "../../config/config.ts";
 import type { Discovery } from "../../services/discovery/discovery.ts";
-import type { Database } from "../../node/requests/database.ts";
+import type { RequestRouter } from "../../node/requests/request_router.ts";
 import type { NodeIdentity } from "../../node/upkeep/status/store_status.ts";
 import type { DenoClock } from "../../base/os/deno_clock.ts";
 import type { Entropy } from "../../base/os/entropy.ts";
@@ -19,7 +19,7 @@ export interface ProcessParts {
   readonly discovery: Discovery;
   /** The same object as `discovery` if nodes register in etcd or Consul; otherwise undefined. */
   readonly registration: Registration | undefined;
-  readonly database: Database;
+  readonly database: RequestRouter;
   readonly fileSystem: FileSystem;
   readonly entropy: Entropy;
   readonly clock: DenoClock;

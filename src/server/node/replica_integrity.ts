@@ -5,7 +5,7 @@
 import { FatalError, notLeader, OperatingError } from "../../base/errors.ts";
 import { logIndex, type NodeId } from "../../base/ids.ts";
 import { ageSeconds } from "../../node/upkeep/integrity/state_scrubber.ts";
-import type { Writes } from "../../node/member/write/writes.ts";
+import type { MemberWrites } from "../../node/member/write/member_writes.ts";
 import { counter, gauge } from "../../base/telemetry/prometheus.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
 import { MixedBuilds } from "../../node/upkeep/integrity/mixed_builds.ts";
@@ -79,7 +79,7 @@ const UPGRADE_CAUSE = "probably different builds, which computed different resul
 
 export interface ReplicaIntegrityOptions
   extends Omit<QuarantineOptions, "requestDatabaseCopy" | "isMemberQuarantined" | "onChanged"> {
-  readonly writes: Writes;
+  readonly writes: MemberWrites;
   readonly peers: Peers;
   readonly port: PeerPort;
   readonly stateMachine: StateMachinePort;

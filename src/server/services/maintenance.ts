@@ -4,15 +4,15 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../command/hrana/own_statements.ts";
-import type { Database } from "../../node/requests/database.ts";
+import type { RequestRouter } from "../../node/requests/request_router.ts";
 import type { MaintenanceSource } from "../../services/maintenance/scheduler.ts";
 
 export class MaintainedDatabase implements MaintenanceSource {
-  readonly #database: Database;
+  readonly #database: RequestRouter;
   readonly #id: number | undefined;
 
   /** @param id that of a named database. */
-  constructor(database: Database, id?: number) {
+  constructor(database: RequestRouter, id?: number) {
     this.#database = database;
     this.#id = id;
   }

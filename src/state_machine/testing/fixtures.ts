@@ -28,7 +28,7 @@ import type { BatchOutcome } from "../writer/entries/batch_runner.ts";
 import { createStateFile } from "../jobs/files/state_file.ts";
 import type { LiveState } from "../main/storage/live_state.ts";
 import type { StateMachine } from "../main/state_machine.ts";
-import { Writer, type WriterOptions } from "../writer/writer.ts";
+import { FileWriter, type FileWriterOptions } from "../writer/file_writer.ts";
 
 /** Shorthand for a statement: SQL alone, or with positional or named values. */
 export type ShortStatement =
@@ -142,14 +142,14 @@ export function retainChangesEntry(index: number, sinceMs: number): ApplyEntry {
 }
 
 /** What a test may choose of a writer. */
-export type TestWriterOptions = Partial<Omit<WriterOptions, "library" | "path">>;
+export type TestWriterOptions = Partial<Omit<FileWriterOptions, "library" | "path">>;
 
 /**
  * Opens the writer of a state file. By default its clock stands still, so that no write is long
  * (A4) because the machine is busy.
  */
-export function openTestWriter(path: string, options: TestWriterOptions = {}): Writer {
-  return new Writer({
+export function openTestWriter(path: string, options: TestWriterOptions = {}): FileWriter {
+  return new FileWriter({
     library: testLibrary(),
     path,
     synchronous: "off",
@@ -160,7 +160,7 @@ export function openTestWriter(path: string, options: TestWriterOptions = {}): W
 }
 
 /** Applies entries as one batch, which returns early before or after a long write. */
-export function applyOnce(writer: Writer, entries: readonly ApplyEntry[]): BatchOutcome {
+export function applyOnce(writer: FileWriter, entries: readonly ApplyEntry[]): BatchOutcome {
   return writer.apply(new ApplyBatch(packBatch(entries)));
 }
 
@@ -168,7 +168,7 @@ export function applyOnce(writer: Writer, entries: readonly ApplyEntry[]): Batch
  * Applies entries as one batch and, like the node, sends again what it leaves. Ends early at an
  * entry that is blocked or stopped, or if the disk is full.
  */
-export function applyAll(writer: Writer, entries: readonly ApplyEntry[]): BatchOutcome {
+export function applyAll(writer: FileWriter, entries: readonly ApplyEntry[]): BatchOutcome {
   const answers: BatchOutcome["answers"][number][] = [];
   for (;;) {
     const outcome = applyOnce(writer, entries.slice(answers.length));
@@ -181,7 +181,7 @@ export function applyAll(writer: Writer, entries: readonly ApplyEntry[]): BatchO
 
 /** A writer that assigns entry indexes automatically. Close it with `using`. */
 export class TestWriter implements Disposable {
-  readonly writer: Writer;
+  readonly writer: FileWriter;
 
   constructor(
     path: string,

@@ -6,9 +6,9 @@ import type {
   WriteTransaction,
   WriteTransactionOptions,
 } from "../../node/requests/transaction/write_transaction.ts";
-import type { Writer } from "../writer/writer.ts";
+import type { FileWriter } from "../writer/file_writer.ts";
 
-export function stepsOn(writer: Writer): WriteTransactionOptions["stateMachine"] {
+export function stepsOn(writer: FileWriter): WriteTransactionOptions["stateMachine"] {
   return {
     runStep: (step) => Promise.resolve(writer.runStep(step)),
     rollback: (id) => writer.rollback(id),

@@ -8,7 +8,7 @@ import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { PROGRESS_STEPS } from "../shared/limits.ts";
 import { asFatal } from "../shared/files/thread_errors.ts";
-import type { Writer } from "./writer.ts";
+import type { FileWriter } from "./file_writer.ts";
 import type { WriterFailure } from "../shared/channels/writer_messages.ts";
 
 /** How long the integrity check may delay the exit. A timeout counts as corruption. */
@@ -25,7 +25,7 @@ const MACHINE_CODES: ReadonlySet<number> = new Set([
 
 /** What the integrity check needs. */
 export interface FailedWriter {
-  readonly writer: Pick<Writer, "connection" | "trusted">;
+  readonly writer: Pick<FileWriter, "connection" | "trusted">;
   readonly nowMs: () => number;
 }
 

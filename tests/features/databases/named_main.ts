@@ -9,7 +9,7 @@ import { serve } from "../../../src/cli/serve.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../../src/command/hrana/own_statements.ts";
 import { decodeBody } from "../../../src/command/request.ts";
 import type { Transaction } from "../../../src/node/ports/clients.ts";
-import { Database } from "../../../src/node/requests/database.ts";
+import { RequestRouter } from "../../../src/node/requests/request_router.ts";
 import { DenoEntropy } from "../../../src/base/os/deno_entropy.ts";
 import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
 
@@ -30,19 +30,19 @@ const LOAD = { format: 0, timeoutMs: 0, expectedBytes: 0, signal: new AbortContr
 const transactions = new Map<string, Transaction>();
 
 const CALLS = {
-  create: (node: Database, { name = "" }) =>
+  create: (node: RequestRouter, { name = "" }) =>
     node.require().writes.writeCommand({
       kind: "create_database",
       name,
       nonce: crypto.randomUUID(),
       foreignKeys: false,
     }),
-  drop: (node: Database, { database: id = 0 }) =>
+  drop: (node: RequestRouter, { database: id = 0 }) =>
     node.require().writes.writeCommand({ kind: "drop_database", id }),
-  fork: (node: Database, { database = 0, name = "" }) =>
+  fork: (node: RequestRouter, { database = 0, name = "" }) =>
     node.named.fork({ ...LOAD, database, name, settings: { ...INITIAL_SETTINGS, epoch: name } }),
   /** Loads a backup of `source`. */
-  restore: async (node: Database, { database = 0, source = 0 }) => {
+  restore: async (node: RequestRouter, { database = 0, source = 0 }) => {
     const request = {
       database: source,
       format: "binary",
@@ -53,20 +53,20 @@ const CALLS = {
     const { content } = await node.backup(request, { isStale: false, timeoutMs: 30_000 });
     return await node.load({ ...LOAD, database, kind: "file", content });
   },
-  script: (node: Database, { database = 0, sql = "" }) =>
+  script: (node: RequestRouter, { database = 0, sql = "" }) =>
     node.load({ ...LOAD, database, kind: "sql", content: new Blob([sql]).stream() }),
-  list: async (node: Database) => {
+  list: async (node: RequestRouter) => {
     await node.catchUp(30_000);
     const all = (node.require().stateMachine as StateMachine).named.list();
     return Object.fromEntries(all.map(({ name, id }) => [name, id]));
   },
-  sql: async (node: Database, { database = 0, sql = "", timeoutMs = 0 }) => {
+  sql: async (node: RequestRouter, { database = 0, sql = "", timeoutMs = 0 }) => {
     const response = await node.request({ ...OWN_READ, ...ownRequest([sql]), database, timeoutMs });
     const [result] = ownResults(await new Response(response.results).text());
     return result?.error ?? result?.values;
   },
   /** Runs a statement in the transaction `name`. */
-  step: async (node: Database, { database = 0, sql = "", name = "" }) => {
+  step: async (node: RequestRouter, { database = 0, sql = "", name = "" }) => {
     const transaction = transactions.get(name) ?? node.streams.begin({
       ...{ database, isConcurrent: name.startsWith("concurrent"), beginsItself: false },
       ...{ sizeBytesMax: 1e6, entropy: new DenoEntropy(), onLockExpired: () => {} },
@@ -78,7 +78,7 @@ const CALLS = {
     return result?.error?.message ?? result?.rows.map((row) => JSON.parse(row)[0].value);
   },
   /** These two return their rate, over the databases from 1 to `database`. */
-  writes: (node: Database, { database: count = 1 }) =>
+  writes: (node: RequestRouter, { database: count = 1 }) =>
     rateOf(64, async () => {
       const database = 1 + Math.floor(Math.random() * count);
       const { results } = await execute.call(node, {
@@ -88,7 +88,7 @@ const CALLS = {
       });
       strictEqual(ownResults(`${results}`)[0]?.error, undefined);
     }),
-  transactions: (node: Database, { database: count = 1 }): Promise<number> =>
+  transactions: (node: RequestRouter, { database: count = 1 }): Promise<number> =>
     rateOf(16, async (client) => {
       for (const sql of [INSERT, INSERT, "COMMIT"]) {
         deepStrictEqual(
@@ -109,8 +109,8 @@ async function rateOf(clients: number, work: (client: number) => Promise<void>):
   return Math.round(count * 1000 / (performance.now() - startedMs));
 }
 
-const { execute } = Database.prototype;
-Database.prototype.execute = async function (request) {
+const { execute } = RequestRouter.prototype;
+RequestRouter.prototype.execute = async function (request) {
   const text = request.body.kind === "parsed" ? "" : decodeBody(request.body.text);
   if (!text.startsWith("{")) return await execute.call(this, request);
   const call: Call = JSON.parse(text);

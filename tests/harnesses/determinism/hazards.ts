@@ -74,7 +74,7 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
     what: "Statements that roll back the whole transaction: the rest of the batch is rerun",
     tests: [
       "A statement that rolls back ends the client's transaction, as in SQLite (A4c)",
-      "Writer.apply() gives the same state regardless of batching and restarts",
+      "FileWriter.apply() gives the same state regardless of batching and restarts",
     ],
   },
   S10: {
@@ -211,7 +211,7 @@ export const HAZARDS: Readonly<Record<string, Hazard>> = {
     what: "FTS5, R-Tree and their shadow tables: flushed by the entry that wrote them",
     tests: [
       "Rows that FTS buffers are flushed by their own entry, not by a later one (A1)",
-      "Writer.apply() gives the same state regardless of batching and restarts",
+      "FileWriter.apply() gives the same state regardless of batching and restarts",
       TWINS,
     ],
   },

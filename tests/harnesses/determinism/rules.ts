@@ -5,7 +5,7 @@
  */
 import type { Hazard } from "./hazards.ts";
 
-const BOUNDARIES = "Writer.apply() gives the same state regardless of batching and restarts";
+const BOUNDARIES = "FileWriter.apply() gives the same state regardless of batching and restarts";
 
 /** The rules, keyed by id. */
 export const RULES: Readonly<Record<string, Hazard>> = {

@@ -8,7 +8,7 @@ import { FEATURE_LEVEL_CONCURRENT } from "../../../src/command/feature_level.ts"
 import { HeldRowids } from "../../../src/node/member/lock/held_rowids.ts";
 import { WriteTransaction } from "../../../src/node/requests/transaction/write_transaction.ts";
 import { runStatement, stepsOn } from "../../../src/state_machine/testing/transactions.ts";
-import type { Writer } from "../../../src/state_machine/writer/writer.ts";
+import type { FileWriter } from "../../../src/state_machine/writer/file_writer.ts";
 import type { GeneratedEntry } from "./generated_log.ts";
 
 /** In every so many transactions the writer is taken away once, so that they run again. */
@@ -23,7 +23,7 @@ export interface InteractiveOutcome {
 
 /** @throws {OperatingError} `conflict` if a statement gives another result when it runs again. */
 export async function runInteractive(
-  writer: Writer,
+  writer: FileWriter,
   entry: GeneratedEntry,
 ): Promise<InteractiveOutcome> {
   const { number: id, nowMs, seed, connection, statements } = entry;

@@ -4,7 +4,7 @@
  */
 import { bug, type PlantedBug } from "../sim/planted/planted_bug.ts";
 
-const WRITER = "src/state_machine/writer/writer.ts";
+const WRITER = "src/state_machine/writer/file_writer.ts";
 const BATCHES = "src/state_machine/writer/entries/batch_runner.ts";
 const WRITES = "src/state_machine/writer/entries/client_write.ts";
 const ENTRIES = "src/state_machine/writer/entries/entry_runner.ts";

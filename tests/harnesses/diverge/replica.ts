@@ -17,7 +17,7 @@ import {
   CONFIGURATION,
 } from "../../../src/state_machine/testing/fixtures.ts";
 import { firstStep } from "../../../src/state_machine/testing/transactions.ts";
-import { Writer } from "../../../src/state_machine/writer/writer.ts";
+import { FileWriter } from "../../../src/state_machine/writer/file_writer.ts";
 import type { BatchOutcome } from "../../../src/state_machine/writer/entries/batch_runner.ts";
 import { FEATURE_LEVEL } from "../../../src/command/feature_level.ts";
 import { KIND, OFFSET } from "../../../src/command/command_format.ts";
@@ -48,7 +48,7 @@ export class Replica implements Disposable {
   readonly #folder: string;
   readonly #seed: number;
   #fileNumber = 0;
-  #writer: Writer;
+  #writer: FileWriter;
   #reader: SqlSession | undefined;
   /** Readings of the clock until the process is killed within a batch; Infinity for never. */
   #killAfter = Infinity;
@@ -93,7 +93,7 @@ export class Replica implements Disposable {
   }
 
   /** The writer's record of the applied state. */
-  get record(): Writer["record"] {
+  get record(): FileWriter["record"] {
     return this.#writer.record;
   }
 
@@ -189,10 +189,10 @@ export class Replica implements Disposable {
     return answers;
   }
 
-  #open(): Writer {
+  #open(): FileWriter {
     const { startMs, statementsCachedMax } = this.#manner;
     const { synchronous } = placeOf(this.#manner, this.#seed);
-    return new Writer({
+    return new FileWriter({
       library: testLibrary(),
       path: this.path,
       synchronous,

@@ -18,7 +18,7 @@ const ROWS = [
     "database",
     "D3",
     "--nodes=1 --mode=disk --only=compaction",
-    "src/state_machine/writer/writer.ts",
+    "src/state_machine/writer/file_writer.ts",
     'this.#setSynchronous("full");',
     "",
   ],

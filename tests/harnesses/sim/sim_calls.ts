@@ -5,7 +5,7 @@
 import { notLeader, OperatingError } from "../../../src/base/errors.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import type { DatabaseResponse } from "../../../src/command/request.ts";
-import { Database } from "../../../src/node/requests/database.ts";
+import { RequestRouter } from "../../../src/node/requests/request_router.ts";
 import {
   type ForwardedWork,
   Forwarding,
@@ -26,7 +26,7 @@ import type { World } from "./world.ts";
 /** One per process, for both outgoing and incoming calls. */
 export class SimCalls {
   readonly forwarding: Forwarding;
-  readonly database: Database;
+  readonly database: RequestRouter;
   readonly loads: Loads;
   readonly #world: World;
   readonly #process: SimProcess;
@@ -84,7 +84,7 @@ export class SimCalls {
       },
     });
     const opened = { ...node, stateMachine, forwarding: this.forwarding, loads };
-    this.database = new Database(() => opened);
+    this.database = new RequestRouter(() => opened);
   }
 
   #call(

@@ -21,7 +21,7 @@ import { SOFT_LIMIT_STEPS_DEFAULT } from "../../../src/state_machine/shared/dete
 import { copyState } from "../../../src/state_machine/jobs/files/state_file.ts";
 import { createState } from "../../../src/state_machine/shared/system_tables/state_record.ts";
 import { contentOf } from "../../../src/state_machine/testing/fixtures.ts";
-import { Writer } from "../../../src/state_machine/writer/writer.ts";
+import { FileWriter } from "../../../src/state_machine/writer/file_writer.ts";
 import type { WriterRequest } from "../../../src/state_machine/shared/channels/writer_messages.ts";
 import { decodeState, encodeState, type ModelState } from "./model_state.ts";
 import { openSimSnapshot } from "./sim_snapshot.ts";
@@ -40,7 +40,7 @@ const NO_VALUES: ModelState["values"] = new Map();
 export class SqliteDatabase implements SimDatabase {
   readonly #host: StateHost;
   readonly #path: string;
-  readonly #writer: Writer;
+  readonly #writer: FileWriter;
   readonly #snapshots = new Set<ReadSnapshot>();
   #isOpen = true;
 
@@ -160,8 +160,8 @@ export function firstCopy(state: ModelState, folder: string): Uint8Array {
   return encodeCopy(state, Deno.readFileSync(path));
 }
 
-function openWriter(path: string): Writer {
-  return new Writer({
+function openWriter(path: string): FileWriter {
+  return new FileWriter({
     library: testLibrary(),
     path,
     synchronous: "off",

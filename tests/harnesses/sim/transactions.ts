@@ -12,7 +12,7 @@ import {
   RECORDS_FORMAT,
   type Results,
 } from "../../../src/command/hrana/result_records.ts";
-import type { Database } from "../../../src/node/requests/database.ts";
+import type { RequestRouter } from "../../../src/node/requests/request_router.ts";
 import {
   type RandomTransaction,
   randomTransaction,
@@ -67,7 +67,7 @@ export class Transactions {
 
   async #run(process: SimProcess): Promise<void> {
     const world = this.#world;
-    const database = process.calls?.database as Database;
+    const database = process.calls?.database as RequestRouter;
     const planned = randomTransaction(world.transactions.length + 1, this.#chance);
     world.transactions.push(planned);
     try {
@@ -88,7 +88,7 @@ export class Transactions {
 
   async #interact(
     process: SimProcess,
-    database: Database,
+    database: RequestRouter,
     planned: RandomTransaction,
   ): Promise<void> {
     const transaction = database.streams.begin({
@@ -118,7 +118,10 @@ export function bodyOf(texts: readonly string[]) {
   return { kind: "parsed", statements, connection: NEW_CONNECTION } as const;
 }
 
-async function execute(database: Database, texts: readonly string[]): Promise<readonly string[]> {
+async function execute(
+  database: RequestRouter,
+  texts: readonly string[],
+): Promise<readonly string[]> {
   const options = { transaction: true, format: RECORDS_FORMAT, timeoutMs: 0, rows: true };
   const { results } = await database.execute({ body: bodyOf(texts), ...options });
   return valuesOf(decodeRecords(results as string));

@@ -4,11 +4,11 @@ import { logIndex, nodeId } from "../../../base/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { OWN_READ } from "../../../command/hrana/own_statements.ts";
 import { NO_NODE } from "../../../raft/types.ts";
-import { Database } from "../../requests/database.ts";
+import { RequestRouter } from "../../requests/request_router.ts";
 import type { OpenedNode } from "../../requests/opened_node.ts";
 import { settle } from "../../testing/fakes.ts";
 import type { AgeRecord } from "./age_file.ts";
-import { DatabaseReads } from "../../requests/database_reads.ts";
+import { ReadRequests } from "../../requests/read_requests.ts";
 import { LEADER_SEARCH_MS, LocalReads } from "./local_reads.ts";
 import { StalledReads } from "./stalled_reads.ts";
 
@@ -117,7 +117,7 @@ Deno.test("A read without a level is forwarded as linearizable by a node with lo
         },
       },
     };
-    const database = new Database(() => node as unknown as OpenedNode);
+    const database = new RequestRouter(() => node as unknown as OpenedNode);
     const body = { kind: "sql", text: "SELECT 1" } as const;
     await database.query({ ...OWN_READ, level: "default", format: 0, body });
     deepStrictEqual(levels, [expected]);
@@ -137,7 +137,7 @@ Deno.test("A read-only transaction that waits for its node's write outlasts a ch
       confirm: () => ++confirmations === 1 ? Promise.reject(notLeader()) : Promise.resolve(12),
     },
   };
-  await new DatabaseReads(() => node as unknown as OpenedNode, Object({})).untilLocalRead(
+  await new ReadRequests(() => node as unknown as OpenedNode, Object({})).untilLocalRead(
     undefined,
   );
   strictEqual(confirmations, 2);

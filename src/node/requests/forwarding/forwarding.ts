@@ -4,7 +4,7 @@
  * idempotency key or one from this node's session, so a retry is never applied twice
  * (forwarded-write deduplication, X1). Reads and rejected requests are always safe to retry.
  *
- * database.ts decides which requests need the leader; src/transport carries them.
+ * request_router.ts decides which requests need the leader; src/transport carries them.
  */
 import { isCode } from "../../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../../base/ids.ts";
@@ -21,10 +21,10 @@ import {
 } from "../../../command/request.ts";
 import { attachDedupId } from "../../../command/deduplication.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import type { Reads } from "../../member/read/reads.ts";
+import type { MemberReads } from "../../member/read/member_reads.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
 import { LOCK_WAIT_MS_MAX } from "../../member/lock/write_lock.ts";
-import type { Writes } from "../../member/write/writes.ts";
+import type { MemberWrites } from "../../member/write/member_writes.ts";
 import { resultOfWrite, type WriteInCall } from "./forwarded_writes.ts";
 import { ForwardingSession } from "./forwarding_session.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../../limits.ts";
@@ -104,8 +104,8 @@ export interface LeaderCalls {
 /** One per node. */
 export class Forwarding {
   readonly #status: NodeStatus;
-  readonly #writes: Pick<Writes, "write">;
-  readonly #reads: Pick<Reads, "local" | "onForwarding">;
+  readonly #writes: Pick<MemberWrites, "write">;
+  readonly #reads: Pick<MemberReads, "local" | "onForwarding">;
   readonly #clock: Clock;
   readonly #calls: LeaderCalls;
   readonly #session: ForwardingSession;
@@ -118,8 +118,8 @@ export class Forwarding {
 
   constructor(options: {
     readonly status: NodeStatus;
-    readonly writes: Pick<Writes, "write">;
-    readonly reads: Pick<Reads, "local" | "onForwarding">;
+    readonly writes: Pick<MemberWrites, "write">;
+    readonly reads: Pick<MemberReads, "local" | "onForwarding">;
     readonly clock: Clock;
     readonly calls: LeaderCalls;
     /** 8 random bytes that identify this process. */

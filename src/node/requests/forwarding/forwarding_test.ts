@@ -8,7 +8,7 @@ import type { Clock, Timer } from "../../../base/os/clock.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import { asNodeParts } from "../../testing/exposed_node.ts";
-import type { Writes } from "../../member/write/writes.ts";
+import type { MemberWrites } from "../../member/write/member_writes.ts";
 import { Forwarding, type LeaderCalls } from "./forwarding.ts";
 import { LeaderWaiters } from "../../member/status/leader_waiters.ts";
 import { settle, writePayload } from "../../testing/fakes.ts";
@@ -237,7 +237,7 @@ Deno.test("Forwarding.write() renews the default deadline during a long write, b
 Deno.test("Forwarding.write() keeps the client's timeout when this node has become the leader (A4)", async () => {
   const clock = new FakeClock();
   const timeouts: (number | undefined)[] = [];
-  const write: Writes["write"] = (_payload, _format, timeoutMs) => {
+  const write: MemberWrites["write"] = (_payload, _format, timeoutMs) => {
     timeouts.push(timeoutMs);
     return Promise.resolve({ results: "[]", raftIndex: logIndex(10) });
   };

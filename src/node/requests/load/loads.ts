@@ -15,7 +15,7 @@ import { parseStagedName } from "../../../command/load_name.ts";
 import type { DatabaseResponse, ForkRequest, LoadRequest } from "../../../command/request.ts";
 import { callLeader } from "../forwarding/leader_call.ts";
 import type { NodeObserver } from "../../member/node.ts";
-import type { Reads } from "../../member/read/reads.ts";
+import type { MemberReads } from "../../member/read/member_reads.ts";
 import {
   type HealingCall,
   type LoadCall,
@@ -32,7 +32,7 @@ export const LOADS_MAX = 4;
 const DONE: DatabaseResponse = { results: "[]", raftIndex: 0 };
 
 export type LoadsOptions = Omit<LoadLeaderOptions, "fetch" | "stage"> & {
-  readonly reads: Pick<Reads, "local">;
+  readonly reads: Pick<MemberReads, "local">;
   readonly serveHealing: (call: HealingCall) => Promise<DatabaseResponse>;
 };
 

@@ -6,7 +6,7 @@
 import { hasReason, ReasonError } from "../../../base/error_reasons.ts";
 import { RECORDS_FORMAT } from "../../../command/hrana/result_records.ts";
 import type { WriteOutcome } from "../../loop/write/proposals.ts";
-import type { Writes } from "../../member/write/writes.ts";
+import type { MemberWrites } from "../../member/write/member_writes.ts";
 import type { TurnMember } from "../../member/lock/commit_turns.ts";
 import type { DatabaseLock } from "../../member/lock/database_locks.ts";
 import type { LockTicket } from "../../member/lock/write_lock.ts";
@@ -19,7 +19,7 @@ const ENTRIES_MAX = 3;
 const IN_TURN = { release: (): void => {} };
 
 export interface ConcurrentCommitOptions {
-  readonly writes: Pick<Writes, "commit">;
+  readonly writes: Pick<MemberWrites, "commit">;
   readonly shared: DatabaseLock;
   readonly transaction: WriteTransaction;
   readonly entry: Uint8Array;
@@ -37,7 +37,7 @@ export class ConcurrentCommit {
     this.#entry = options.entry;
   }
 
-  /** @param ticket set if it has the lock, which is released. @throws as `Writes.commit`. */
+  /** @param ticket set if it has the lock, which is released. @throws as `MemberWrites.commit`. */
   async run(ticket?: LockTicket): Promise<WriteOutcome> {
     const { shared: { lock, heldRowids, commitTurns }, transaction } = this.#options;
     const rank = heldRowids.rankOf(transaction.id);

@@ -2,11 +2,11 @@
 import { formatDuration } from "../../../base/duration.ts";
 import { OperatingError } from "../../../base/errors.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
-import type { Writes } from "../../member/write/writes.ts";
+import type { MemberWrites } from "../../member/write/member_writes.ts";
 import { leaderChanged, type LockTicket, type WriteLock } from "../../member/lock/write_lock.ts";
 
 export class TransactionLock {
-  readonly #writes: Pick<Writes, "maxWriteMs" | "transactionCounts">;
+  readonly #writes: Pick<MemberWrites, "maxWriteMs" | "transactionCounts">;
   readonly #lock: WriteLock;
   readonly #clock: Clock;
   readonly #abort: (cause: OperatingError) => void;
@@ -20,7 +20,7 @@ export class TransactionLock {
 
   /** `abort` must end the transaction. */
   constructor(
-    { writes, clock }: { readonly writes: Writes; readonly clock: Clock },
+    { writes, clock }: { readonly writes: MemberWrites; readonly clock: Clock },
     lock: WriteLock,
     abort: (cause: OperatingError) => void,
   ) {

@@ -6,11 +6,11 @@ import { runInBackground } from "../../../base/background.ts";
 import { OperatingError } from "../../../base/errors.ts";
 import type { NodeObserver } from "../../member/node.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
-import type { Writes } from "../../member/write/writes.ts";
+import type { MemberWrites } from "../../member/write/member_writes.ts";
 
 export interface CdcActivationOptions {
   readonly status: Pick<NodeStatus, "isLeader">;
-  readonly writes: Pick<Writes, "writeCommand">;
+  readonly writes: Pick<MemberWrites, "writeCommand">;
   readonly onFatal: (error: unknown) => void;
 }
 

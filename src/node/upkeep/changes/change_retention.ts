@@ -7,7 +7,7 @@ import { OperatingError } from "../../../base/errors.ts";
 import { FEATURE_LEVEL_RETENTION } from "../../../command/feature_level.ts";
 import type { NodeObserver } from "../../member/node.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
-import type { Writes } from "../../member/write/writes.ts";
+import type { MemberWrites } from "../../member/write/member_writes.ts";
 
 /** Events outlive the retention by this share of it, within these bounds. */
 const PERIOD = { share: 0.1, msMin: 1_000, msMax: 5 * 60_000 } as const;
@@ -19,7 +19,7 @@ const RETRY_MS = 1_000;
 
 export interface ChangeRetentionOptions {
   readonly status: Pick<NodeStatus, "isLeader" | "featureLevel" | "appliedIndex" | "clock">;
-  readonly writes: Pick<Writes, "timeMs" | "writeCommand">;
+  readonly writes: Pick<MemberWrites, "timeMs" | "writeCommand">;
   readonly retentionMs: number;
   /** The replicated time (T1) of the last applied write. */
   readonly lastWriteMs: () => number;

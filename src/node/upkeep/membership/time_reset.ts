@@ -10,7 +10,7 @@ import { OperatingError } from "../../../base/errors.ts";
 import type { Node, NodeObserver } from "../../member/node.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
 import { CLOCK_ERROR_MS_MAX, TIME_AHEAD_MS_MAX } from "../../loop/write/proposed_time.ts";
-import type { Writes } from "../../member/write/writes.ts";
+import type { MemberWrites } from "../../member/write/member_writes.ts";
 
 const CHECK_MS = 500;
 
@@ -26,7 +26,7 @@ const REPEAT_MS = 60_000;
 export interface TimeResetOptions {
   readonly status: Pick<NodeStatus, "isLeader" | "isReady">;
   readonly gauges: Pick<Node["gauges"], "stamps">;
-  readonly writes: Pick<Writes, "writeCommand">;
+  readonly writes: Pick<MemberWrites, "writeCommand">;
   readonly onReset: (aheadMs: number) => void;
   /** The time stays ahead. `cause` is undefined if the clocks do not agree, or were never set. */
   readonly warn: (aheadMs: number, cause: OperatingError | undefined) => void;

@@ -11,7 +11,7 @@ import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { productionConfig } from "../../../raft/config.ts";
 import { encodeConfiguration, votersOnly } from "../../../raft/membership/configuration.ts";
 import type { Message } from "../../../raft/message.ts";
-import { Database } from "../../requests/database.ts";
+import { RequestRouter } from "../../requests/request_router.ts";
 import { Forwarding } from "../../requests/forwarding/forwarding.ts";
 import { TICK_MS } from "../../limits.ts";
 import type { Loads } from "../../requests/load/loads.ts";
@@ -36,7 +36,7 @@ interface Member {
   readonly node: ExposedNode;
   readonly log: MemoryLog;
   readonly machine: MemoryStateMachine;
-  readonly database: Database;
+  readonly database: RequestRouter;
 }
 
 class Cluster {
@@ -133,7 +133,7 @@ class Cluster {
       },
       bootNonce: new Uint8Array(8),
     });
-    const database = new Database(() => ({
+    const database = new RequestRouter(() => ({
       ...node,
       stateMachine,
       forwarding,

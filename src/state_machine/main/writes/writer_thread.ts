@@ -55,7 +55,7 @@ export interface WriterPort {
   apply(batch: ArrayBuffer): Promise<AppliedReply>;
   step(step: TransactionStep): Promise<WriterStepOutcome>;
   repair(database: number, repair: Repair): Promise<Repaired>;
-  /** @see Writer.sync */
+  /** @see FileWriter.sync */
   sync(): Promise<Synced>;
   stats(): Promise<WriterStats>;
   /** Sends a message that has no reply. */

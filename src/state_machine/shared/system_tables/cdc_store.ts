@@ -321,7 +321,7 @@ export function recordNewCluster(connection: Connection): void {
     VALUES(${SUCCESSOR_ROW}, ${CHANGE_KIND.newCluster}, 0, 0, 0, x'')`);
 }
 
-/** Reads what `Writer.quotaBytes` gives, on any connection. */
+/** Reads what `FileWriter.quotaBytes` gives, on any connection. */
 export function readQuotaBytes(session: SqlSession): number {
   const row = (sql: string): number[] =>
     session.trusted(() => session.connection.query(sql)).flat().map(Number);

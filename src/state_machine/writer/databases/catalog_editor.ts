@@ -31,7 +31,7 @@ import { firstRecord, type Position } from "../../shared/system_tables/state_rec
 import type { ApplyBatch } from "../../shared/apply_batch.ts";
 import type { BatchOutcome } from "../entries/batch_runner.ts";
 import type { FileCache } from "./file_cache.ts";
-import type { Writer } from "../writer.ts";
+import type { FileWriter } from "../file_writer.ts";
 import { Outages } from "./outages.ts";
 import type { StagedFile } from "../../shared/channels/writer_messages.ts";
 
@@ -40,7 +40,7 @@ export interface CatalogEditorOptions {
   /** The folder of the named databases. */
   readonly folder: string;
   readonly files: Pick<FileCache, "close">;
-  readonly defaultWriter: Writer;
+  readonly defaultWriter: FileWriter;
   readonly replay: ReplayScope | undefined;
 }
 

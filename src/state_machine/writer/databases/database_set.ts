@@ -33,7 +33,7 @@ import { positionOf } from "../../shared/system_tables/state_record.ts";
 import type { BatchOutcome, UntilDurable } from "../entries/batch_runner.ts";
 import type { ApplyBatch } from "../../shared/apply_batch.ts";
 import type { Repaired, WriterStepOutcome } from "../../shared/channels/writer_messages.ts";
-import type { Writer } from "../writer.ts";
+import type { FileWriter } from "../file_writer.ts";
 import { type AwaitedFile, CatalogEditor, NO_DATABASE, passedOver } from "./catalog_editor.ts";
 import type { FileCache } from "./file_cache.ts";
 import type { OpenFile } from "./open_file.ts";
@@ -56,13 +56,13 @@ type Answers = BatchOutcome["answers"];
 
 export class DatabaseSet implements Disposable {
   /** The writer that was used last, and so the one that a failure concerns. */
-  current: Writer;
+  current: FileWriter;
   readonly catalog: Catalog;
   readonly editor: CatalogEditor;
   /** Measures only in a cluster with named databases. */
   readonly time: WriterTime;
   readonly #options: DatabaseSetOptions;
-  readonly #default: Writer;
+  readonly #default: FileWriter;
   /** False while the default database has had every entry, and its state row stores the catalog. */
   #hasCatalogFile = false;
   #writes: DatabaseWrite[] | undefined;
@@ -177,7 +177,7 @@ export class DatabaseSet implements Disposable {
     return { isDone, changes: this.editor.takeChanges() };
   }
 
-  /** @see Writer.rollback */
+  /** @see FileWriter.rollback */
   rollback(transactionId: number): void {
     this.#default.rollback(transactionId);
     this.#options.files.rollback(transactionId);
@@ -373,7 +373,7 @@ export class DatabaseSet implements Disposable {
     this.#assertSameHistory(this.#default);
   }
 
-  #assertSameHistory(writer: Writer): void {
+  #assertSameHistory(writer: FileWriter): void {
     const { position } = this.catalog;
     const { appliedIndex, entryChain } = writer.record;
     if (
@@ -430,6 +430,6 @@ function outcomeOf(answers: Answers): BatchOutcome {
   return { answers, blocked: undefined, isDiskFull: false };
 }
 
-function damaged({ connection }: Writer, cause: string): FatalError {
+function damaged({ connection }: FileWriter, cause: string): FatalError {
   return new DamagedFile(connection.path, cause);
 }

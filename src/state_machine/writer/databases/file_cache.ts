@@ -41,7 +41,7 @@ export class FileCache implements Disposable {
     return found;
   }
 
-  /** @see Writer.rollback */
+  /** @see FileWriter.rollback */
   rollback(transactionId: number): void {
     for (const [id, file] of this.#files.entries()) {
       if (!file.writer.isInTransaction) continue;

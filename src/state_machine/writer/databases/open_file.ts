@@ -7,7 +7,7 @@ import type { ReadGate } from "../../shared/connections/read_gate.ts";
 import { BackgroundCheckpoint } from "../wal/background_checkpoint.ts";
 import type { FreeSpaceGuard } from "../../shared/files/free_space_guard.ts";
 import { WalCheckpointer } from "../wal/wal_checkpointer.ts";
-import { Writer, type WriterOptions } from "../writer.ts";
+import { FileWriter, type FileWriterOptions } from "../file_writer.ts";
 
 /** How often a file in use is checked for still having its name. */
 export const NAMES_CHECK_MS = 100;
@@ -21,7 +21,7 @@ export interface Upkeep {
 }
 
 export class OpenFile implements Disposable {
-  readonly writer: Writer;
+  readonly writer: FileWriter;
   readonly checkpointer: WalCheckpointer;
   readonly spaceGuard: FreeSpaceGuard;
   readonly #nowMs: () => number;
@@ -29,13 +29,16 @@ export class OpenFile implements Disposable {
   readonly #inodes: string | undefined;
   #checkedMs: number;
 
-  /** @throws as the constructor of `Writer`. */
+  /** @throws as the constructor of `FileWriter`. */
   constructor(
-    options: WriterOptions,
+    options: FileWriterOptions,
     { spaceGuard, gate, cacheBytesFor, checkpointPagesMin, onBlockedByReaders }: Upkeep,
   ) {
     const { library, path, synchronous, nowMs, sleepMs } = options;
-    const writer = this.writer = new Writer({ ...options, freeBytes: () => spaceGuard.freeBytes });
+    const writer = this.writer = new FileWriter({
+      ...options,
+      freeBytes: () => spaceGuard.freeBytes,
+    });
     this.spaceGuard = spaceGuard;
     this.#nowMs = nowMs;
     this.#inodes = synchronous === "off" ? undefined : inodesOf(path);
@@ -67,7 +70,7 @@ export class OpenFile implements Disposable {
     this.#checkedMs = nowMs;
   }
 
-  /** Like `Writer.sync`, but a deleted file does not count as durable. @throws {DamagedFile} */
+  /** Like `FileWriter.sync`, but a deleted file does not count as durable. @throws {DamagedFile} */
   sync(): number | undefined {
     const index = this.writer.sync();
     this.#assertNames();

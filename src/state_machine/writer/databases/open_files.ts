@@ -10,7 +10,7 @@ import { ReadGate } from "../../shared/connections/read_gate.ts";
 import { cacheBudgetBytes, cacheBytesFor } from "../../shared/connections/cache_size.ts";
 import { FreeSpaceGuard, ramStateBytesMax } from "../../shared/files/free_space_guard.ts";
 import type { WriterRequest } from "../../shared/channels/writer_messages.ts";
-import type { WriterOptions } from "../writer.ts";
+import type { FileWriterOptions } from "../file_writer.ts";
 import { DatabaseSet } from "./database_set.ts";
 import { FileCache } from "./file_cache.ts";
 import { OpenFile } from "./open_file.ts";
@@ -21,7 +21,7 @@ type Place = Pick<
 >;
 
 /** What the thread gives to all its writers. */
-interface ThreadParts extends Omit<WriterOptions, "path" | "synchronous"> {
+interface ThreadParts extends Omit<FileWriterOptions, "path" | "synchronous"> {
   readonly onBlockedByReaders: (database: number) => void;
   readonly budget: ConnectionBudget;
 }

@@ -18,7 +18,7 @@ import { BUSY_TIMEOUT_MS } from "../../shared/limits.ts";
 import { SYSTEM_TABLE_PREFIX } from "../../shared/sql/sql_authorizer.ts";
 import type { ApplyBatch } from "../../shared/apply_batch.ts";
 import type { BatchOutcome, SharedState } from "../entries/batch_runner.ts";
-import { Writer } from "../writer.ts";
+import { FileWriter } from "../file_writer.ts";
 
 const SLEEPER = new Int32Array(new SharedArrayBuffer(4));
 
@@ -57,7 +57,7 @@ export function applyLoadEntry(
     readonly shared?: SharedState;
   },
 ): EntryResult | undefined {
-  using writer = new Writer({
+  using writer = new FileWriter({
     ...{ library, path, synchronous: "full", loadedFile: name },
     // No statement runs, so nothing is timed.
     nowMs: () => 0,

@@ -178,7 +178,7 @@ function apply(
   return { content: contentOf(path), resultChain, answers };
 }
 
-Deno.test("Writer.apply() gives the same state regardless of batching and restarts", () => {
+Deno.test("FileWriter.apply() gives the same state regardless of batching and restarts", () => {
   assertProperty(
     fc.property(fc.array(drawnEntry, { minLength: 5, maxLength: 60 }), (drawn) => {
       const entries = [

@@ -13,7 +13,7 @@
  * An entry that uses temporary objects is the last of its transaction. They are dropped after it
  * (entry isolation, Q6), which is possible only outside one.
  *
- * client_write.ts runs a client's write; writer.ts owns the connection and its files.
+ * client_write.ts runs a client's write; file_writer.ts owns the connection and its files.
  */
 import { assert, unreachable } from "../../../base/assert.ts";
 import { ELAPSED_MS_MAX, KIND } from "../../../command/command_format.ts";

@@ -4,7 +4,7 @@ import { UNSUPERVISED } from "../../shared/channels/supervisor.ts";
 import { createTestState, entry } from "../../testing/fixtures.ts";
 import { ApplyBatch, packBatch } from "../../shared/apply_batch.ts";
 import type { BatchOutcome } from "./batch_runner.ts";
-import { Writer, type WriterOptions } from "../writer.ts";
+import { FileWriter, type FileWriterOptions } from "../file_writer.ts";
 
 const MIB = 1024 * 1024;
 /** About 40 MB, with only ten different keys. */
@@ -14,12 +14,12 @@ const SORT = "CREATE TABLE sorted AS SELECT i, pad FROM t ORDER BY k";
 
 function open(
   folder: TemporaryFolder,
-  options: Partial<WriterOptions> = {},
-): Disposable & { readonly writer: Writer; apply(sql: string): BatchOutcome } {
+  options: Partial<FileWriterOptions> = {},
+): Disposable & { readonly writer: FileWriter; apply(sql: string): BatchOutcome } {
   const path = folder.file("db.sqlite");
   createTestState(path);
   const clock = { nowMs: () => performance.now(), sleepMs: () => {} };
-  const writer = new Writer({
+  const writer = new FileWriter({
     library: testLibrary(),
     path,
     synchronous: "off",
@@ -34,7 +34,7 @@ function open(
 }
 
 /** Lets a write commit once it has finished, as a leader does, so that its limits apply. */
-function leader(): NonNullable<WriterOptions["supervisor"]> {
+function leader(): NonNullable<FileWriterOptions["supervisor"]> {
   return { ...UNSUPERVISED, signal: (_, { waitMs }) => waitMs > 0 ? "run" : "none" };
 }
 

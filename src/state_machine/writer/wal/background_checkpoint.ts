@@ -5,7 +5,7 @@ import { Connection } from "../../../sqlite/connection.ts";
 import { ResultCode } from "../../../sqlite/errors.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";
 import { BUSY_TIMEOUT_MS } from "../../shared/limits.ts";
-import type { WriterOptions } from "../writer.ts";
+import type { FileWriterOptions } from "../file_writer.ts";
 
 const RUNNING = -1;
 
@@ -16,7 +16,7 @@ export class BackgroundCheckpoint implements Disposable {
   readonly #code = new Int32Array(new ArrayBuffer(4)).fill(RUNNING);
 
   /** Starts it. */
-  constructor(options: Pick<WriterOptions, "library" | "path" | "synchronous">) {
+  constructor(options: Pick<FileWriterOptions, "library" | "path" | "synchronous">) {
     const { library, path, synchronous } = options;
     const connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
     this.#connection = connection;

@@ -2,7 +2,7 @@
  * Clients that create, fork, load, configure, write and drop databases through any node. They do not wait for each
  * other. An acknowledged request must have taken effect on its own database, and a refused one on none.
  */
-import type { Database } from "../../../../src/node/requests/database.ts";
+import type { RequestRouter } from "../../../../src/node/requests/request_router.ts";
 import { Connection } from "../../../../src/sqlite/connection.ts";
 import { testLibrary } from "../../../../src/sqlite/testing/fixtures.ts";
 import type { Chance } from "../chance.ts";
@@ -186,7 +186,7 @@ export class Tenants {
     kind: Kind,
     request: TenantRequest,
   ): Promise<{ raftIndex: number } | void> {
-    const node = process.calls?.database as Database;
+    const node = process.calls?.database as RequestRouter;
     const { id, database } = request;
     const { signal } = new AbortController();
     const texts = [TABLE, writeOf(id)];

@@ -4,7 +4,7 @@ import { bug, type PlantedBug } from "./planted_bug.ts";
 const LOCAL_READS = "src/node/member/read/local_reads.ts";
 
 export const PLAIN_LEVEL_NONE: PlantedBug = bug("plain_level_none", "a client reads its writes", {
-  in: "src/node/requests/database_reads.ts",
+  in: "src/node/requests/read_requests.ts",
   find: `return isCurrent ? "none" : "default";`,
   replace: `return "none";`,
 });

@@ -34,7 +34,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       "      else this.#asked.push({ ...read, round: this.#lastRound });\n",
   }),
   bug("read_answered_before_confirmation", "a read that runs early waits for its round", {
-    in: "src/node/requests/database_reads.ts",
+    in: "src/node/requests/read_requests.ts",
     find: "      known = basis instanceof Promise ? await basis : basis;\n",
     replace: "      if (early !== undefined && basis instanceof Promise) basis.catch(() => {});\n" +
       "      known = early !== undefined ? CONFIRMED : await basis;\n",
@@ -105,7 +105,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
       "    if (proposal === undefined) return;",
   }),
   bug("read_does_not_wait_for_apply", "a read runs once its index is applied (thesis 6.4)", {
-    in: "src/node/member/read/reads.ts",
+    in: "src/node/member/read/member_reads.ts",
     find: "index <= this.#loop.applyQueue.readableIndex\n",
     replace: "index >= 0\n",
   }),
@@ -188,7 +188,7 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     replace: "    } finally {\n      this.#isAsking = !this.isCaughtUp;\n",
   }),
   bug("late_reads_wait_on", "whoever asks has an answer in time", {
-    in: "src/node/member/read/reads.ts",
+    in: "src/node/member/read/member_reads.ts",
     find: "    this.#confirmedWaits.expire(nowMs);\n",
     replace: "",
   }),
@@ -206,17 +206,17 @@ export const NODE_BUGS: readonly PlantedBug[] = [
     }],
   },
   bug("barriers_pass_the_lock_queue", "a transaction gets the lock beside strong reads (A5)", {
-    in: "src/node/member/write/writes.ts",
+    in: "src/node/member/write/member_writes.ts",
     find: "    if (this.lock.isClosed) {\n",
     replace: "    if (this.lock.isGranted) {\n",
   }),
   bug("writes_pass_the_lock", "nothing is written while a transaction has the lock (F2)", {
-    in: "src/node/member/write/writes.ts",
+    in: "src/node/member/write/member_writes.ts",
     find: "if (!lock.holdsWrites) return this.#proposePlain(proposal, waitMs);",
     replace: "if (waitMs > 0) return this.#propose(proposal, waitMs);",
   }),
   bug("weak_reads_ask_nobody", "a leader must be followed to answer weak reads alone (rule E4)", {
-    in: "src/node/member/read/reads.ts",
+    in: "src/node/member/read/member_reads.ts",
     find: "? this.#loop.leaseEndMs : -Infinity;",
     replace: "&& this.#loop.leaseEndMs > 0 ? Infinity : -Infinity;",
   }),

@@ -17,12 +17,12 @@ function inSqlite(planted: PlantedBug): PlantedBug {
 
 export const SQL_BUGS: readonly PlantedBug[] = [
   bug("sql_chance_not_seeded", "chance comes from the entry (rule Q4)", {
-    in: "src/state_machine/writer/writer.ts",
+    in: "src/state_machine/writer/file_writer.ts",
     find: "        this.#random.seed(seed[0], seed[1]);\n",
     replace: "        if (seed[0] < 0) this.#random.seed(seed[0], seed[1]);\n",
   }),
   bug("sql_clock_goes_back", "time never goes back (rule T1)", {
-    in: "src/state_machine/writer/writer.ts",
+    in: "src/state_machine/writer/file_writer.ts",
     find: "this.#clock.setTimeMs(nowMs);\n        this.#timeMs = nowMs;",
     replace: "this.#clock.setTimeMs(this.#timeMs ||= nowMs);",
   }),

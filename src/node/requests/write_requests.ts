@@ -61,7 +61,7 @@ type ProposedRequest = Pick<
 >;
 
 /** One per process. */
-export class DatabaseWrites {
+export class WriteRequests {
   readonly #opened: () => OpenedNode;
   readonly #named: DatabasesPort;
 

@@ -1,6 +1,6 @@
 /**
  * Serves a client's read at its consistency level, here or through the leader. A mixed request that
- * turns out to write goes on to requests/database_writes.ts.
+ * turns out to write goes on to requests/write_requests.ts.
  */
 import { assert } from "../../base/assert.ts";
 import { failureOf, isCode, notLeader, OperatingError } from "../../base/errors.ts";
@@ -27,7 +27,7 @@ import { isDiskStall } from "../member/health/impairment.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../limits.ts";
 import type { OpenedNode } from "./opened_node.ts";
 import type { DatabasesPort } from "../ports/clients.ts";
-import type { DatabaseWrites } from "./database_writes.ts";
+import type { WriteRequests } from "./write_requests.ts";
 import { type ConfirmedLevel, isAnswerAt } from "../member/read/read_confirmations.ts";
 import { STALLED } from "../member/read/stalled_reads.ts";
 
@@ -44,14 +44,14 @@ interface ReadBasis {
 const CONFIRMED: ReadBasis = { raftIndex: 0 };
 
 /** One per process. */
-export class DatabaseReads {
+export class ReadRequests {
   /** Whether any client has queried this node. */
   hasQueried = false;
   /** The reads that have run here, outside transactions. */
   count = 0;
   readonly #opened: () => OpenedNode;
   readonly #named: DatabasesPort;
-  readonly #writes: Pick<DatabaseWrites, "propose">;
+  readonly #writes: Pick<WriteRequests, "propose">;
   /** Reads that wait for another node or for an index, by query id, so they can be canceled. */
   readonly #waiting = new InFlightMap<AbortController>();
 
@@ -60,7 +60,7 @@ export class DatabaseReads {
     opened: () => OpenedNode,
     { named, writes }: {
       readonly named: DatabasesPort;
-      readonly writes: Pick<DatabaseWrites, "propose">;
+      readonly writes: Pick<WriteRequests, "propose">;
     },
   ) {
     this.#opened = opened;
@@ -192,7 +192,7 @@ export class DatabaseReads {
       ? seen
       : await stateMachine.readers.query(request, { unified });
     if (outcome.kind === "write") {
-      assert(unified, "Database: a query turned into a write");
+      assert(unified, "ReadRequests: a query turned into a write");
       return await this.#proposeMixed(outcome.payload, request);
     }
     this.count += 1;

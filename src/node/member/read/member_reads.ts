@@ -1,5 +1,5 @@
 /**
- * When a read may run on this node's database, and the waits until it may. database.ts chooses
+ * When a read may run on this node's database, and the waits until it may. request_router.ts chooses
  * among them by the read's consistency level, and runs the query.
  */
 import { notLeader, OperatingError } from "../../../base/errors.ts";
@@ -25,7 +25,7 @@ const SUPERSEDED =
   "Cannot serve reads: this node has no leader, and its peers now belong to another cluster, " +
   "as after a quorum recovery; empty its data directory, and let it join again";
 
-export interface Reads {
+export interface MemberReads {
   /** Set while subscribers wait for writes. A follower then gets and applies them without delay. */
   isWatched: boolean;
   readonly stalled: StalledReads;
@@ -89,7 +89,7 @@ export interface Reads {
   untilHeartbeat(request: Freshness): Promise<void> | undefined;
 }
 
-export interface ReadGateOptions {
+export interface MemberReadGateOptions {
   readonly loop: EventLoop;
   readonly status: StatusTracker;
   readonly health: Pick<ReplicaHealth, "mayRead" | "quarantineCause">;
@@ -104,12 +104,12 @@ export interface ReadGateOptions {
 }
 
 /** One per node, which calls the `on` methods. */
-export class ReadGate implements Reads {
+export class MemberReadGate implements MemberReads {
   isWatched = false;
   readonly stalled = new StalledReads();
   readonly confirmations: ReadConfirmations;
   readonly local: LocalReads | undefined;
-  readonly #options: ReadGateOptions;
+  readonly #options: MemberReadGateOptions;
   readonly #loop: EventLoop;
   readonly #status: StatusTracker;
   readonly #waits = new AppliedWaiters(() => this.#loop.applyQueue.endDelay());
@@ -119,7 +119,7 @@ export class ReadGate implements Reads {
   #isSuperseded = false;
   #stopped: OperatingError | undefined;
 
-  constructor(options: ReadGateOptions) {
+  constructor(options: MemberReadGateOptions) {
     this.#options = options;
     this.#loop = options.loop;
     this.#status = options.status;

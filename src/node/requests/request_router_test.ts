@@ -9,7 +9,7 @@ import type { QueryRequest, TextBody } from "../../command/request.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../raft/types.ts";
-import { Database } from "./database.ts";
+import { RequestRouter } from "./request_router.ts";
 import type { OpenedNode } from "./opened_node.ts";
 import { Forwarding } from "./forwarding/forwarding.ts";
 import { FORWARD_RETRY_MS } from "./forwarding/leader_call.ts";
@@ -35,18 +35,18 @@ import { AppliedWaiters } from "../member/read/applied_waiters.ts";
 function databaseOn(
   node: object,
   others: { readonly stateMachine?: object; readonly [name: string]: unknown },
-): Database {
+): RequestRouter {
   const parts = node instanceof Node
     ? node
     : asNodeParts(Object.assign(node, { assertReadable: () => {} }));
   const stateMachine = Object.assign(others.stateMachine ?? {}, { named: NO_NAMED });
-  return new Database(() => ({ ...parts, ...others, stateMachine }) as unknown as OpenedNode);
+  return new RequestRouter(() => ({ ...parts, ...others, stateMachine }) as unknown as OpenedNode);
 }
 
 /** Records the calls to a leader and its state machine. */
 class Leader {
   readonly asked: string[] = [];
-  readonly database: Database;
+  readonly database: RequestRouter;
   #reads = 0;
 
   constructor({ hasLease }: { readonly hasLease: boolean }) {
@@ -95,7 +95,7 @@ const WEAK: QueryRequest = {
 };
 
 for (const way of ["query", "request"] as const) {
-  Deno.test(`Database.${way}() confirms a weak read unless the leader has a lease (E4)`, async () => {
+  Deno.test(`RequestRouter.${way}() confirms a weak read unless the leader has a lease (E4)`, async () => {
     for (const level of ["default", "weak", "auto"] as const) {
       for (const hasLease of [true, false]) {
         const leader = new Leader({ hasLease });
@@ -107,7 +107,7 @@ for (const way of ["query", "request"] as const) {
   });
 }
 
-Deno.test("Database.query() runs a linearizable read at once on a single node, but not when a learner may be ahead", async () => {
+Deno.test("RequestRouter.query() runs a linearizable read at once on a single node, but not when a learner may be ahead", async () => {
   for (const learners of [[], [nodeId(2)]]) {
     const log = new MemoryLog();
     const machine = new MemoryStateMachine(log);
@@ -137,7 +137,7 @@ Deno.test("Database.query() runs a linearizable read at once on a single node, b
   }
 });
 
-Deno.test("Database.cancel() ends a read that waits for an index that may never be reached", async () => {
+Deno.test("RequestRouter.cancel() ends a read that waits for an index that may never be reached", async () => {
   const waits = new AppliedWaiters(() => {});
   const node = { isLeader: true, untilApplied: waits.until.bind(waits) };
   const stateMachine = { readers: { cancelQuery: () => {} } } as unknown as QueryPort;
@@ -147,7 +147,7 @@ Deno.test("Database.cancel() ends a read that waits for an index that may never 
   await rejects(read, { code: "canceled" });
 });
 
-Deno.test("Database.query() on a follower waits for a leader only once, at every level", async () => {
+Deno.test("RequestRouter.query() on a follower waits for a leader only once, at every level", async () => {
   const refusal = new OperatingError("not_leader", "leader not found");
   const waitsMs: number[] = [];
   const node = {
@@ -169,7 +169,7 @@ Deno.test("Database.query() on a follower waits for a leader only once, at every
   deepStrictEqual(waitsMs, [LEADER_WAIT_MS_MAX]);
 });
 
-Deno.test("Database.query() retries a large request after a leader change, unless its body was transferred", async () => {
+Deno.test("RequestRouter.query() retries a large request after a leader change, unless its body was transferred", async () => {
   const refusal = new OperatingError("not_leader", "leader not found");
   const refusals: string[] = [];
   const node = {
@@ -198,7 +198,7 @@ Deno.test("Database.query() retries a large request after a leader change, unles
   await rejects(read(), { code: "not_leader" });
 });
 
-Deno.test("Database.execute() retries a queued write with its deduplication id during a long time without a leader (X1)", async () => {
+Deno.test("RequestRouter.execute() retries a queued write with its deduplication id during a long time without a leader (X1)", async () => {
   const clock = new FakeClock();
   const attempts: unknown[] = [];
   const waitsMs: number[] = [];
@@ -247,7 +247,7 @@ Deno.test("Database.execute() retries a queued write with its deduplication id d
   deepStrictEqual(waitsMs, [FORWARD_TIMEOUT_MS_DEFAULT - FORWARD_RETRY_MS]);
 });
 
-Deno.test("Database.executeForwarded() rejects a command that this build cannot decode, which would stop every node (F1)", async () => {
+Deno.test("RequestRouter.executeForwarded() rejects a command that this build cannot decode, which would stop every node (F1)", async () => {
   const proposed: Uint8Array[] = [];
   const node = {
     assertWritable: () => undefined,
@@ -278,7 +278,7 @@ Deno.test("Database.executeForwarded() rejects a command that this build cannot 
   deepStrictEqual(proposed, [known]);
 });
 
-Deno.test("Database.executeForwarded() rejects commands that only the leader itself may propose", async () => {
+Deno.test("RequestRouter.executeForwarded() rejects commands that only the leader itself may propose", async () => {
   const node = {
     assertWritable: () => undefined,
     write: () => Promise.reject(new Error("proposed")),
@@ -296,7 +296,7 @@ Deno.test("Database.executeForwarded() rejects commands that only the leader its
   }
 });
 
-Deno.test("Database.executeForwarded() accepts a forwarded strong-read barrier while the disk is full (A3, A5)", async () => {
+Deno.test("RequestRouter.executeForwarded() accepts a forwarded strong-read barrier while the disk is full (A3, A5)", async () => {
   const full = new OperatingError("disk_full", "Cannot accept write: the disk is full");
   const node = {
     isLeader: true,
@@ -319,7 +319,7 @@ Deno.test("Database.executeForwarded() accepts a forwarded strong-read barrier w
   );
 });
 
-Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a local one", async () => {
+Deno.test("RequestRouter.executeForwarded() runs a forwarded read concurrently with a local one", async () => {
   const queries = new InFlightMap<string>();
   const node = { isLeader: true, assertFresh: () => undefined };
   const stateMachine = {
@@ -348,7 +348,7 @@ Deno.test("Database.executeForwarded() runs a forwarded read concurrently with a
 });
 
 /** A quarantined node, whose database must not serve reads. */
-function quarantined(options: { readonly isLeader: boolean }): Database {
+function quarantined(options: { readonly isLeader: boolean }): RequestRouter {
   const log = new MemoryLog();
   const health = new ReplicaHealth({ cleanIndex: 0, quarantine: { index: 1, verdictIndex: 1 } });
   const { port } = new MemoryStateMachine(log);
@@ -439,7 +439,7 @@ Deno.test("A sole voter executes a write during its fsync, answers after it, and
   await node.stop();
 });
 
-Deno.test("Database.query() runs a read while it is confirmed, and again if it has seen too little", async () => {
+Deno.test("RequestRouter.query() runs a read while it is confirmed, and again if it has seen too little", async () => {
   for (const [confirmedIndex, expected] of [[7, "early"], [8, "again"]] as const) {
     const confirmed = Promise.withResolvers<number>();
     const node = { isLeader: true, isQuiet: true, confirm: () => confirmed.promise };

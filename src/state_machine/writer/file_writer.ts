@@ -68,7 +68,7 @@ import { WriterContext } from "./entries/writer_context.ts";
 import type { WriterNotice } from "../shared/channels/writer_notice.ts";
 import type { Synchronous } from "../shared/channels/writer_messages.ts";
 
-export interface WriterOptions {
+export interface FileWriterOptions {
   readonly library: Library;
   /** The live file, which must exist and contain the system tables. */
   readonly path: string;
@@ -108,7 +108,7 @@ export interface WriterOptions {
 
 const CLOCK = new SharedClock();
 
-export class Writer implements Disposable {
+export class FileWriter implements Disposable {
   readonly connection: Connection;
   readonly clusterId: Uint8Array;
   readonly database: number;
@@ -129,7 +129,7 @@ export class Writer implements Disposable {
    * @throws {FatalError} if it has no valid state row.
    * @throws {SqliteError} if it cannot be opened.
    */
-  constructor(options: WriterOptions) {
+  constructor(options: FileWriterOptions) {
     this.#sleepMs = options.sleepMs;
     this.#synchronous = options.synchronous;
     const { library, path } = options;
@@ -330,7 +330,7 @@ export class Writer implements Disposable {
     this.#session.trusted(() => this.connection.exec(`PRAGMA synchronous=${mode}`));
   }
 
-  #host({ loadedFile, reportsDamage = false }: WriterOptions): BatchHost {
+  #host({ loadedFile, reportsDamage = false }: FileWriterOptions): BatchHost {
     return {
       loadedFile,
       reportsDamage,
@@ -347,7 +347,7 @@ export class Writer implements Disposable {
 
 function configureWriter(
   connection: Connection,
-  { synchronous, hasLookaside = true }: Pick<WriterOptions, "synchronous" | "hasLookaside">,
+  { synchronous, hasLookaside = true }: Pick<FileWriterOptions, "synchronous" | "hasLookaside">,
 ): void {
   setLookaside(connection, {
     slotBytes: WRITER_SLOT_BYTES,
@@ -355,7 +355,7 @@ function configureWriter(
   });
   connection.setBusyTimeoutMs(BUSY_TIMEOUT_MS);
   const [[mode] = []] = connection.query("PRAGMA journal_mode=WAL");
-  assert(mode === "wal", "Writer: the file is not in WAL mode");
+  assert(mode === "wal", "FileWriter: the file is not in WAL mode");
   connection.exec(`PRAGMA synchronous=${synchronous}; PRAGMA cache_size=-${WRITER_CACHE_KIB}`);
   setAutomaticCheckpoint(connection, 0);
   if (!supportsChecksums(connection.library)) {

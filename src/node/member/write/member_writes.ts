@@ -23,7 +23,7 @@ import { holdersRefusal, type LoadHoldersOptions } from "./load_holders.ts";
 import type { Decision } from "../../ports/apply.ts";
 import type { LogPort } from "../../ports/log.ts";
 import type { NamedList } from "../../ports/named_databases.ts";
-import type { Reads } from "../read/reads.ts";
+import type { MemberReads } from "../read/member_reads.ts";
 import { SharedBarrier } from "../read/shared_barrier.ts";
 import type { NodeStatus } from "../status/node_status.ts";
 import { DatabaseLocks } from "../lock/database_locks.ts";
@@ -60,7 +60,7 @@ interface CommitOptions extends Pick<Proposal, "format" | "refusal"> {
   readonly ticket: Pick<LockTicket, "release"> | undefined;
 }
 
-export interface Writes {
+export interface MemberWrites {
   /** How long a write without a `db_timeout` may run while this node is the leader. */
   readonly maxWriteMs: number;
   /** That of the default database. The cluster's own entries wait for it too. */
@@ -111,11 +111,11 @@ export interface Writes {
   suspendDeadlines(nowMs: number): void;
 }
 
-export interface WriteGateOptions {
+export interface MemberWriteGateOptions {
   readonly links: LoadHoldersOptions["links"] & Pick<ProgressWatch, "isLeaving">;
   readonly loop: EventLoop;
   readonly status: NodeStatus;
-  readonly reads: Pick<Reads, "confirm">;
+  readonly reads: Pick<MemberReads, "confirm">;
   readonly health: Pick<ReplicaHealth, "mayLead">;
   readonly named: NamedList;
   readonly log: Pick<LogPort, "freeBytes">;
@@ -126,21 +126,21 @@ export interface WriteGateOptions {
 }
 
 /** One per node, which calls the `on` methods. */
-export class WriteGate implements Writes {
+export class MemberWriteGate implements MemberWrites {
   readonly maxWriteMs: number;
   readonly lock: WriteLock;
   readonly locks: DatabaseLocks;
   readonly throttle: WriteThrottle;
   readonly transactionCounts = new TransactionCounts();
   readonly relayLeases: RelayLeases;
-  readonly #options: WriteGateOptions;
+  readonly #options: MemberWriteGateOptions;
   readonly #loop: EventLoop;
   readonly #status: NodeStatus;
   readonly #barrier: SharedBarrier;
   #strongReadTerm = 0;
   #isStopping = false;
 
-  constructor(options: WriteGateOptions) {
+  constructor(options: MemberWriteGateOptions) {
     const { loop, status, health, named } = options;
     this.#options = options;
     this.#loop = loop;

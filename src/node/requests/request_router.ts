@@ -1,6 +1,6 @@
 /**
- * The database as clients see it. Sends each request to requests/database_reads.ts, requests/database_writes.ts
- * or a part of its own. It exists before the node is open, so that the HTTP port can respond from the
+ * Where both protocols hand their requests to the node. Sends each to read_requests.ts, write_requests.ts,
+ * a transaction or a load. It exists before the node is open, so that the HTTP port can respond from the
  * start. The content of /status, /nodes and /readyz is in upkeep/status/node_report.ts.
  */
 import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
@@ -25,15 +25,15 @@ import type { ForwardedWork } from "./forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import type { OpenedNode } from "./opened_node.ts";
 import type { DatabasesPort } from "../ports/clients.ts";
-import { DatabaseReads } from "./database_reads.ts";
+import { ReadRequests } from "./read_requests.ts";
 import type { ConfirmedLevel } from "../member/read/read_confirmations.ts";
 import { StreamHost } from "./transaction/stream_host.ts";
 import {
-  DatabaseWrites,
   type ForwardGuard,
   UNGUARDED,
   type WriteAuthorizer,
-} from "./database_writes.ts";
+  WriteRequests,
+} from "./write_requests.ts";
 import type { WriteOutcome } from "../loop/write/proposals.ts";
 
 /** The first id for reads forwarded by other nodes. Local ids count from 1 and never reach it. */
@@ -53,7 +53,7 @@ interface HealingWait extends Pick<QueryRequest, "database"> {
 const UTF8 = new TextDecoder();
 
 /** One per process. */
-export class Database {
+export class RequestRouter {
   readonly streams: StreamHost = new StreamHost({
     opened: () => this.require(),
     catchUp: () => this.catchUp(FORWARD_TIMEOUT_MS_DEFAULT),
@@ -70,8 +70,8 @@ export class Database {
       this.#whenHealed({ database, timeoutMs: FORWARD_TIMEOUT_MS_DEFAULT }, work),
   });
   readonly #opened: () => OpenedNode | undefined;
-  readonly #writes = new DatabaseWrites(() => this.require(), this.named);
-  readonly #reads = new DatabaseReads(() => this.require(), {
+  readonly #writes = new WriteRequests(() => this.require(), this.named);
+  readonly #reads = new ReadRequests(() => this.require(), {
     named: this.named,
     writes: this.#writes,
   });
@@ -95,13 +95,13 @@ export class Database {
   }
 
   writeRefusal(
-    ...write: Parameters<DatabaseWrites["refusal"]>
+    ...write: Parameters<WriteRequests["refusal"]>
   ): Eventual<OperatingError | undefined> {
     return this.#opened() && this.#writes.refusal(...write);
   }
 
   acceptForwardedWrite(
-    ...write: Parameters<DatabaseWrites["acceptForwarded"]>
+    ...write: Parameters<WriteRequests["acceptForwarded"]>
   ): Promise<WriteOutcome> {
     return this.#writes.acceptForwarded(...write);
   }
