@@ -293,7 +293,7 @@ function isDefaultDeclaration(statement: ts.Statement): boolean {
 }
 
 /** Static imports, re-exports and `import()` of a literal. */
-function importsOf(source: Source): Import[] {
+export function importsOf(source: Source): Import[] {
   const imports: Import[] = [];
   const visit = (node: ts.Node): void => {
     if (
@@ -349,7 +349,7 @@ function pathOf(folder: string): string {
 }
 
 /** Resolves a relative specifier to a project path. Returns undefined for packages. */
-function resolve(from: string, specifier: string): string | undefined {
+export function resolve(from: string, specifier: string): string | undefined {
   if (!specifier.startsWith(".")) return undefined;
   const parts = from.split("/").slice(0, -1);
   for (const part of specifier.split("/")) {

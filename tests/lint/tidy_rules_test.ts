@@ -26,6 +26,7 @@ import {
   checkRaftCore,
   checkThreads,
 } from "./tidy_imports.ts";
+import { checkLayers } from "./tidy_layers.ts";
 import { checkPromises } from "./tidy_promises.ts";
 import { checkFileNames, checkHeaders } from "./tidy_shape.ts";
 import { parseSource, type Rule } from "./tidy_source.ts";
@@ -92,6 +93,27 @@ Deno.test("checkCircles() finds a cycle of any length also through a type import
   deepStrictEqual(findings(checkCircles, typed), findings(checkCircles, files));
   deepStrictEqual(findings(checkCircles, { "src/a/x.ts": 'import { x } from "./x.ts";' }), [
     "src/a/x.ts:1 Import circle: src/a/x.ts -> src/a/x.ts",
+  ]);
+});
+
+Deno.test("checkLayers() finds imports that go up, to another thread's code, or in a cycle", () => {
+  const to = (path: string): string => `import { a } from "../${path}/a.ts";`;
+  deepStrictEqual(judge(checkLayers, "src/node/member/a.ts", to("loop")), []);
+  deepStrictEqual(judge(checkLayers, "src/node/loop/a.ts", to("member")), [
+    "1 src/node/loop may not import src/node/member",
+  ]);
+  deepStrictEqual(judge(checkLayers, "src/server/new/a.ts", "1;"), [
+    "1 new is no layer of src/server",
+  ]);
+  const main = "src/state_machine/main/a.ts";
+  deepStrictEqual(judge(checkLayers, main, to("jobs").replace("import", "import type")), []);
+  deepStrictEqual(judge(checkLayers, main, to("jobs")), [
+    '1 src/state_machine/main may import src/state_machine/jobs only with "import type"',
+  ]);
+  const files = { "src/node/loop/x/b.ts": to("y"), "src/node/loop/y/b.ts": to("z") };
+  deepStrictEqual(findings(checkLayers, files), []);
+  deepStrictEqual(findings(checkLayers, { ...files, "src/node/loop/z/b.ts": to("x") }), [
+    "src/node/loop/z/b.ts:1 src/node/loop/z and src/node/loop/x import each other",
   ]);
 });
 

@@ -28,12 +28,14 @@ import {
   checkRaftCore,
   checkThreads,
 } from "./tidy_imports.ts";
+import { checkLayers } from "./tidy_layers.ts";
 import { checkPromises } from "./tidy_promises.ts";
 import { checkFileNames, checkHeaders } from "./tidy_shape.ts";
 import { describeFinding, type Finding, loadSources, type Rule } from "./tidy_source.ts";
 
 const RULES: readonly (readonly [string, Rule])[] = [
   ["folders import one way", checkFolders],
+  ["layers import downward", checkLayers],
   ["no file imports itself in a circle", checkCircles],
   ["only the event loop touches the Raft core", checkRaftCore],
   ["lasting threads load little", checkThreads],
