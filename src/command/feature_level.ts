@@ -23,49 +23,25 @@ import { FatalError } from "../base/errors.ts";
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
 export const FEATURE_LEVEL = 8;
 
-/** The level of a new cluster whose genesis names none. */
+/**
+ * The last release's level. Older peers are refused, so a leader raises a lower level without waiting
+ * for any member, and accepts no request before. Lower levels remain only in stored data.
+ */
+export const FEATURE_LEVEL_MIN = 7;
+
+/** The level of a cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
 
-/** The first level at which entries may carry a connection, and leaders have a write lock. */
+/** In a cluster that was founded below this level, streams have another default for foreign keys. */
 export const FEATURE_LEVEL_CONNECTIONS = 2;
-
-/** The first level at which an entry may load a file, or have a script that is all or nothing. */
-export const FEATURE_LEVEL_LOADS = 2;
-
-/** The first level that has the `retain_changes` command. */
-export const FEATURE_LEVEL_RETENTION = 3;
-
-/** The first level at which entries may carry rowids. */
-export const FEATURE_LEVEL_CONCURRENT = 4;
-
-/** The first level at which a check may cover a range, and the writers' caches may differ. */
-export const FEATURE_LEVEL_LARGE = 4;
-
-/** The first level at which a connection may have the switch `strict_quotes`. */
-export const FEATURE_LEVEL_QUOTES = 4;
-
-/** The first level at which every leader answers a forwarded read with records. */
-export const FEATURE_LEVEL_RECORDS = 4;
-
-/** The first level at which a baton may have `STRICT_QUOTES_DECLINED`. */
-export const FEATURE_LEVEL_DECLINED_QUOTES = 5;
-
-export const FEATURE_LEVEL_DATABASES = 5;
-
-/** The first level at which members heal single databases. */
-export const FEATURE_LEVEL_HEALING = 6;
-
-/** The first level at which a change of the catalog may have a `CatalogRequestId`. */
-export const FEATURE_LEVEL_REQUEST_IDS = 6;
-
-/** The first level at which the vector indexes of a loaded file get codes. */
-export const FEATURE_LEVEL_VECTOR_CODES = 6;
 
 /** The first level at which a change event with a future time does not keep the later ones. */
 export const FEATURE_LEVEL_FUTURE_EVENTS = 7;
 
-/** The first level at which a file may have page checksums, which an earlier release would not maintain. */
+/** The first level at which applying an entry may give a file page checksums. */
 export const FEATURE_LEVEL_CHECKSUMS = 7;
+
+// Only for Dust 0.7: the levels from here on, and the code that asks for them.
 
 /** The first level at which strict quotes spare stored views and triggers, and streams may have `QUOTED_VALUES`. */
 export const FEATURE_LEVEL_QUOTE_RULES = 8;

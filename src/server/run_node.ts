@@ -141,7 +141,7 @@ async function runUntilStopped(
     logger,
     stop,
     sqliteLibrary: sqlite.location.path,
-    ownBuild: describeBuild(sqlite.library),
+    build: describeBuild(sqlite.library),
     extensions: await readingSettings(() => openExtensions(config, sqlite.library)),
     openHistory: await readingSettings(() =>
       prepareHistory({ config, clock, logger, library: sqlite.library })
@@ -168,7 +168,7 @@ async function runUntilStopped(
     httpTls: tls,
     failingReloads,
     httpThreads: () => port?.threads,
-    fingerprint: parts.ownBuild.build.fingerprint,
+    fingerprint: parts.build.fingerprint,
   });
   port = await listenForClients({
     config,

@@ -1,12 +1,13 @@
 /**
- * Decides from their build fingerprints (Q16) whether two nodes may share a cluster. They may if
- * they run the same SQLite, or if one declares that its SQLite succeeds the other's. An older build
+ * Decides from their feature levels (F1) and build fingerprints (Q16) whether two nodes may share a
+ * cluster. They may if neither is older than the last release, and they run the same SQLite, or if one declares that its SQLite succeeds the other's. An older build
  * cannot know its successors, so it relies on what the newer one announces.
  *
  * Other differences, such as in the Dust version or in V8's mathematics, only make the builds mixed
  * (node/upkeep/integrity/mixed_builds.ts).
  */
 import { REFUSALS } from "../base/error_reasons.ts";
+import { FEATURE_LEVEL_MIN } from "../command/feature_level.ts";
 
 /** What a build announces about itself. */
 export interface Build {
@@ -19,42 +20,39 @@ export interface Build {
 /** The part of a hello, a join request or an identity that describes the sender's build. */
 export interface BuildClaim {
   readonly name: string;
-  /**
-   * The text that Dust 0.1.0 compares with its own. That release announces nothing else, so for
-   * such a node this is the build fingerprint.
-   */
-  readonly sqliteFingerprint: string;
-  readonly build?: Build | undefined;
+  readonly build: Build;
+  readonly featureLevel: number;
 }
+
+/** Stands in where a node announces none. Such a node is refused for its feature level. */
+export const UNKNOWN_BUILD: Build = { fingerprint: "", predecessors: [] };
 
 const SQLITE = /^SQLite \d+ \([^)]*\)/;
 const PINNED_ID = /^SQLite \d+ \(pinned ([0-9a-f]+),/;
 
-/** Returns a node's build fingerprint. */
-export function fingerprintOf(claim: Omit<BuildClaim, "name">): string {
-  return claim.build?.fingerprint ?? claim.sqliteFingerprint;
-}
-
 /** Returns why this node (`ours`) must not share a cluster with another, or undefined if it may. */
-export function fingerprintRefusal(
+export function buildRefusal(
   theirs: BuildClaim,
   ours: BuildClaim & { readonly allowsOtherSqlite: boolean },
 ): string | undefined {
+  if (theirs.featureLevel < FEATURE_LEVEL_MIN) {
+    return `${theirs.name} runs a release of Dust before 0.7, which cannot share a cluster with that of ` +
+      `${ours.name}: upgrade all nodes to 0.7 first, or stop all nodes and upgrade them together`;
+  }
   const isRelated = sqliteOf(theirs) === sqliteOf(ours) || succeeds(theirs, ours) ||
     succeeds(ours, theirs);
   if (isRelated || ours.allowsOtherSqlite) return undefined;
-  return `${theirs.name}${REFUSALS.build}${fingerprintOf(theirs)}, but ${ours.name} has ` +
-    `${fingerprintOf(ours)}, and neither SQLite is a declared successor of the other: ` +
+  return `${theirs.name}${REFUSALS.build}${theirs.build.fingerprint}, but ${ours.name} has ` +
+    `${ours.build.fingerprint}, and neither SQLite is a declared successor of the other: ` +
     "run the same build or a later release, or start all nodes with --allow-unpinned-sqlite";
 }
 
-function sqliteOf(claim: BuildClaim): string {
-  const fingerprint = fingerprintOf(claim);
+function sqliteOf({ build: { fingerprint } }: BuildClaim): string {
   return SQLITE.exec(fingerprint)?.[0] ?? fingerprint;
 }
 
 function succeeds(newer: BuildClaim, older: BuildClaim): boolean {
   // A fingerprint holds only the beginning of the id.
-  const id = PINNED_ID.exec(fingerprintOf(older))?.[1];
-  return id !== undefined && (newer.build?.predecessors ?? []).some((each) => each.startsWith(id));
+  const id = PINNED_ID.exec(older.build.fingerprint)?.[1];
+  return id !== undefined && newer.build.predecessors.some((each) => each.startsWith(id));
 }

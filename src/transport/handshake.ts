@@ -7,7 +7,7 @@
 import { REFUSALS } from "../base/error_reasons.ts";
 import { nodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
-import { fingerprintRefusal } from "./fingerprint.ts";
+import { buildRefusal, UNKNOWN_BUILD } from "./fingerprint.ts";
 import { type Hello, Lane } from "./generated/dust.ts";
 import type { LocalIdentity, Peer, RemoteIdentity } from "./peer_identity.ts";
 
@@ -43,11 +43,9 @@ export function makeHello(
     name: identity.name,
     raftAddress: identity.raftAddress,
     apiUrl: identity.apiUrl,
-    sqliteFingerprint: identity.sqliteFingerprint,
-    // Leaves the decision to the other side's flag. This node checks the other's hello itself.
-    allowsOtherSqlite: true,
-    build: identity.build && { ...identity.build, predecessors: [...identity.build.predecessors] },
+    build: { ...identity.build, predecessors: [...identity.build.predecessors] },
     featureLevel: identity.featureLevel,
+    clusterLevel: identity.clusterLevel?.() ?? 0,
     version: identity.version,
     memoryBytes: identity.memoryBytes ?? 0,
     extensions: identity.extensions ?? "",
@@ -74,9 +72,9 @@ export function identityOf(hello: Hello): RemoteIdentity {
     name: hello.name,
     raftAddress: hello.raftAddress,
     apiUrl: hello.apiUrl,
-    sqliteFingerprint: hello.sqliteFingerprint,
-    build: hello.build,
+    build: hello.build ?? UNKNOWN_BUILD,
     featureLevel: hello.featureLevel,
+    announcedLevel: hello.clusterLevel,
     version: hello.version,
     memoryBytes: hello.memoryBytes === 0 ? undefined : hello.memoryBytes,
     extensions: hello.extensions,
@@ -117,7 +115,7 @@ export function refusalOf(
     return `Node ${hello.nodeId} (${hello.name}) is known to ${who} under a different incarnation or id: ` +
       `its data directory was replaced; remove the member and let it join again`;
   }
-  return fingerprintRefusal(hello, local);
+  return buildRefusal(identityOf(hello), local);
 }
 
 /** Returns why an RPC call is refused (a different protocol or cluster), or undefined. */

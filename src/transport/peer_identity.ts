@@ -22,14 +22,13 @@ export interface LocalIdentity {
   readonly raftAddress: string;
   /** `http://host:port` for clients. */
   readonly apiUrl: string;
-  /** See `BuildClaim`. */
-  readonly sqliteFingerprint: string;
-  /** Undefined for a node of Dust 0.1.0. */
-  readonly build?: Build | undefined;
+  readonly build: Build;
   /** Accepts peers with an unrelated SQLite build (`--allow-unpinned-sqlite`). */
   readonly allowsOtherSqlite: boolean;
   /** The newest format of entries and messages that this build supports (feature levels, F1). */
   readonly featureLevel: number;
+  /** The feature level that the cluster has reached, as far as this node knows. */
+  readonly clusterLevel?: () => number;
   /** The Dust version, for display. */
   readonly version: string;
   /**
@@ -51,4 +50,7 @@ export interface Peer {
 }
 
 /** The identity that another node reported. */
-export type RemoteIdentity = Omit<LocalIdentity, "allowsOtherSqlite">;
+export interface RemoteIdentity extends Omit<LocalIdentity, "allowsOtherSqlite" | "clusterLevel"> {
+  /** Its `clusterLevel` at the handshake. */
+  readonly announcedLevel?: number;
+}

@@ -13,7 +13,6 @@ import type { Clock } from "../base/os/clock.ts";
 import type { Entropy } from "../base/os/entropy.ts";
 import type { Message } from "../raft/message.ts";
 import type { DialedStream, StreamEnd, StreamEvents } from "./grpc/byte_stream.ts";
-import { fingerprintOf } from "./fingerprint.ts";
 import type { Hello, SmallCall } from "./generated/dust.ts";
 import { identityOf, makeHello, refusalOf, type StreamName } from "./handshake.ts";
 import type { InboundStream } from "./raft_stream/inbound_stream.ts";
@@ -42,6 +41,7 @@ export interface PeerLinkOptions {
   readonly entropy: Entropy;
   readonly services: PeerServices;
   readonly identity: () => LocalIdentity;
+  readonly onClusterLevel?: (level: number) => void;
   readonly dial: (address: string, events: StreamEvents) => DialedStream;
   readonly probe: Probe;
   readonly timeouts: LinkTimeouts;
@@ -206,14 +206,7 @@ export class PeerLink implements StreamReceiver {
   }
 
   get #callStream(): PacketStream | undefined {
-    const { packets } = this.#outbound.bulk;
-    // A released node needs it for responses, and loses its calls with any stream.
-    return this.#isRenewing && packets?.isDuplex === true ? undefined : packets;
-  }
-
-  /** Whether the response to a call could return now. A released node needs its own streams for that. */
-  get takesCalls(): boolean {
-    return this.#callStream?.isDuplex === true || this.#inbound.size >= 2;
+    return this.#isRenewing ? undefined : this.#outbound.bulk.packets;
   }
 
   #count(
@@ -306,7 +299,7 @@ export class PeerLink implements StreamReceiver {
   }
 
   #chooseReturning(): void {
-    const streams = [...this.#inbound].filter(({ packets }) => packets?.isDuplex === true);
+    const streams = [...this.#inbound].filter(({ packets }) => packets !== undefined);
     this.#returning.bulk = streams.findLast(({ isBulk }) => isBulk)?.packets;
     this.#returning.control = streams.findLast(({ isBulk }) => !isBulk)?.packets;
   }
@@ -343,7 +336,6 @@ export class PeerLink implements StreamReceiver {
       receiver: this,
       onUp: () => {
         this.#lastError = undefined;
-        if (lane === "bulk") this.calls.resume();
       },
       onDown: (end, was) => {
         if (lane === "control") this.#renewedMs = -Infinity;
@@ -399,8 +391,9 @@ export class PeerLink implements StreamReceiver {
     this.#evidence.cancel();
     this.#name = from.name;
     this.#version = from.version;
-    this.#fingerprint = fingerprintOf(from);
+    this.#fingerprint = from.build.fingerprint;
     this.#featureLevel = from.featureLevel;
+    this.#options.onClusterLevel?.(from.announcedLevel ?? 0);
     this.#memoryBytes = from.memoryBytes;
     this.#extensions = from.extensions;
     const before = this.#bootNonce;

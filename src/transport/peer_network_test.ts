@@ -147,10 +147,14 @@ const MISMATCHES: readonly (readonly [
 ])[] = [
   ["of another cluster", { clusterId: idOf(9) }, /belongs to cluster 0101|belongs to cluster 0909/],
   ["with another incarnation", { incarnation: idOf(9) }, /data directory was replaced/],
-  ["with another SQLite", { sqliteFingerprint: "other" }, /run the same build/],
+  [
+    "with another SQLite",
+    { build: { fingerprint: "other", predecessors: [] } },
+    /run the same build/,
+  ],
   [
     "with another SQLite that only it allows",
-    { sqliteFingerprint: "other", allowsOtherSqlite: true },
+    { build: { fingerprint: "other", predecessors: [] }, allowsOtherSqlite: true },
     /run the same build/,
   ],
 ];

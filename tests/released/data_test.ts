@@ -4,7 +4,7 @@
  * recorded release.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
-import { checkFixture, type Fixture } from "./fixture.ts";
+import { checkFixture, type Fixture, type OpenOptions } from "./fixture.ts";
 import { releaseFolder, releases } from "./releases.ts";
 
 for (const release of releases()) {
@@ -15,11 +15,15 @@ for (const release of releases()) {
   ok(names.length > 0, `Release ${release} has no fixtures`);
   for (const name of names) {
     const fixture: Fixture = JSON.parse(Deno.readTextFileSync(`${folder}/${name}.json`));
-    for (const ramLost of ramLosses(fixture)) {
+    const cases: OpenOptions[] = ramLosses(fixture).map((ramLost) => ({ ramLost }));
+    // The feature level must rise without it.
+    if (fixture.nodes.length > 1) cases.push({ ramLost: [], absent: fixture.nodes[0]?.id });
+    for (const options of cases) {
+      const { ramLost, absent } = options;
       const loss = ramLost.length === 0 ? "" : `, RAM folder of ${ramLost.join()} lost`;
-      Deno.test(`release ${release}: opens ${name}${loss}`, async () => {
+      Deno.test(`release ${release}: opens ${name}${loss}${absent ? `, without ${absent}` : ""}`, async () => {
         const archive = Deno.readFileSync(`${folder}/${name}.tar.gz`);
-        deepStrictEqual(await checkFixture(archive, fixture, { ramLost }), fixture.pendingChanges);
+        deepStrictEqual(await checkFixture(archive, fixture, options), fixture.pendingChanges);
       });
     }
   }

@@ -52,6 +52,8 @@ export interface Fixture {
 export interface OpenOptions {
   /** Nodes that start without their RAM folder, as after a reboot. */
   readonly ramLost: readonly string[];
+  /** A member that is not started. */
+  readonly absent?: string | undefined;
   /** The main.ts to run; this build's by default. */
   readonly program?: string;
 }
@@ -177,7 +179,10 @@ async function startNodes(
   const { root, members, receiver, program } = options;
   const isCluster = members.length > 1;
   if (isCluster) { for (const { raftAddress } of members) await occupy(stack, raftAddress); }
-  const placed = members.map((member) => ({ member, raftAddress: `127.0.0.1:${freePort()}` }));
+  const placed = members.filter(({ id }) => id !== options.absent).map((member) => ({
+    member,
+    raftAddress: `127.0.0.1:${freePort()}`,
+  }));
   const nodes: TestNode[] = [];
   for (const { member, raftAddress } of placed) {
     const peer = placed.find((other) => other.member !== member);

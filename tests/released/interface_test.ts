@@ -1,9 +1,10 @@
 /**
- * Nothing that a release offered is gone from this build: flags, environment variables, tasks, dot
+ * Nothing that the last release offered is gone from this build: flags, environment variables, tasks, dot
  * commands, routes, metrics and keys. Additions are allowed.
  */
 import { deepStrictEqual, notStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { dirname } from "node:path";
+import { LAST_RELEASE } from "../support/builds.ts";
 import { untilFacts } from "../support/cluster.ts";
 import { mainPath, type TestNode } from "../support/process.ts";
 import type { ReleasedInterface } from "./interface.ts";
@@ -16,49 +17,48 @@ import {
 } from "./interface_commands.ts";
 import { listNames, type Names, visitRoles } from "./interface_names.ts";
 import { probeRoute } from "./interface_routes.ts";
-import { releaseFolder, releases } from "./releases.ts";
+import { releaseFolder } from "./releases.ts";
 
 const PROJECT = dirname(mainPath());
 
 /** Some keys appear only after background work, such as the first automatic backup. */
 const NAMES_MS_MAX = 60_000;
 
-for (const release of releases()) {
-  const path = `${releaseFolder(release)}/interface.json`;
-  const released: ReleasedInterface = JSON.parse(Deno.readTextFileSync(path));
+const release = LAST_RELEASE.commit;
+const path = `${releaseFolder(release)}/interface.json`;
+const released: ReleasedInterface = JSON.parse(Deno.readTextFileSync(path));
 
-  for (const [command, { flags, variables }] of Object.entries(released.commands)) {
-    Deno.test(`release ${release}: dust ${command} keeps its flags and variables`, async () => {
-      const rounds = flagRounds(command, flags);
-      for (const round of rounds) {
-        const singleDash = round.map((flag) => flag.replace(/^--/, "-"));
-        const { code, stderr } = await parseFlags(PROJECT, command, [...round, ...singleDash]);
-        strictEqual(code, 0, stderr);
-      }
-      const control = await parseFlags(PROJECT, command, [...rounds[0] ?? [], "--no-such-flag"]);
-      notStrictEqual(control.code, 0, "--help hides unknown flags, so this test proves nothing");
-      if (variables.length === 0) return;
-      deepStrictEqual(missing(variables, await listVariables(PROJECT, command)), []);
-    });
-  }
-
-  Deno.test(`release ${release}: keeps its tasks`, () => {
-    deepStrictEqual(missing(released.tasks, listTasks(PROJECT)), []);
-  });
-
-  Deno.test(`release ${release}: keeps its dot commands, routes, metrics and keys`, async (t) => {
-    await visitRoles(PROJECT, async (role, node) => {
-      if (role === "single") {
-        await t.step("dot commands", async () => {
-          const found = await listDotCommands(PROJECT, node.httpAddress);
-          deepStrictEqual(missing(released.dotCommands, found), []);
-        });
-        await t.step("routes", () => checkRoutes(node, released.routes));
-      }
-      await t.step(`metrics and keys: ${role}`, () => checkNames(node, released.names[role]));
-    });
+for (const [command, { flags, variables }] of Object.entries(released.commands)) {
+  Deno.test(`release ${release}: dust ${command} keeps its flags and variables`, async () => {
+    const rounds = flagRounds(command, flags);
+    for (const round of rounds) {
+      const singleDash = round.map((flag) => flag.replace(/^--/, "-"));
+      const { code, stderr } = await parseFlags(PROJECT, command, [...round, ...singleDash]);
+      strictEqual(code, 0, stderr);
+    }
+    const control = await parseFlags(PROJECT, command, [...rounds[0] ?? [], "--no-such-flag"]);
+    notStrictEqual(control.code, 0, "--help hides unknown flags, so this test proves nothing");
+    if (variables.length === 0) return;
+    deepStrictEqual(missing(variables, await listVariables(PROJECT, command)), []);
   });
 }
+
+Deno.test(`release ${release}: keeps its tasks`, () => {
+  deepStrictEqual(missing(released.tasks, listTasks(PROJECT)), []);
+});
+
+Deno.test(`release ${release}: keeps its dot commands, routes, metrics and keys`, async (t) => {
+  await visitRoles(PROJECT, async (role, node) => {
+    if (role === "single") {
+      await t.step("dot commands", async () => {
+        const found = await listDotCommands(PROJECT, node.httpAddress);
+        deepStrictEqual(missing(released.dotCommands, found), []);
+      });
+      await t.step("routes", () => checkRoutes(node, released.routes));
+    }
+    await t.step(`metrics and keys: ${role}`, () => checkNames(node, released.names[role]));
+  });
+});
 
 function missing(released: readonly string[], found: readonly string[]): string[] {
   ok(released.length > 0, "The recorded list is empty");

@@ -1,6 +1,5 @@
 /** Runs stateless Hrana pipelines on an HTTP thread, and passes the others to the main thread. */
 import { AssertionError } from "../../base/assert.ts";
-import { FEATURE_LEVEL_CONNECTIONS } from "../../command/feature_level.ts";
 import { throwIfError } from "../hrana/protocol/errors.ts";
 import { type Pipeline, pipelineText } from "../hrana/protocol/request.ts";
 import type { PipelineResponse } from "../hrana/protocol/response.ts";
@@ -16,7 +15,7 @@ export class ThreadPipelines {
   clusterId: Uint8Array | undefined;
   readonly #main: ChannelToMain;
   readonly #options: Options;
-  /** Undefined until the node is open, and batons can carry a connection (F4). */
+  /** Undefined until the node is open. */
   #stateless: Parameters<typeof runStateless>[2] | undefined;
 
   constructor(main: ChannelToMain, options: Options) {
@@ -26,7 +25,6 @@ export class ThreadPipelines {
 
   onCluster(cluster: ThreadCluster): void {
     this.clusterId = cluster.clusterId;
-    if (cluster.featureLevel < FEATURE_LEVEL_CONNECTIONS) return;
     const begin = (): never => {
       throw new AssertionError("ThreadPipelines: a stateless pipeline has begun a transaction");
     };

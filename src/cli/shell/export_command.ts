@@ -80,7 +80,6 @@ async function* fileChunks(
       writer = tableWriter(format, entry.cols.map(({ name }) => name));
       text = writer.start;
     } else if (entry.type === "row" && writer !== undefined) {
-      requireInfinities(entry.row);
       text += writer.row(entry.row, count.rows++);
     } else if (entry.type === "step_end") isComplete = true;
     if (text.length < CHUNK_CHARACTERS) continue;
@@ -98,12 +97,5 @@ function parseEntry(line: string): Entry {
     return JSON.parse(line);
   } catch (cause) {
     throw new ClientError(`response is not JSON: ${line.slice(0, 200)}`, { cause });
-  }
-}
-
-/** Version 0.2.0 sends an infinity in a cursor as null, without its sign. */
-function requireInfinities(row: readonly SqlValue[]): void {
-  if (row.some((each) => each.type === "float" && typeof each.value !== "number")) {
-    throw new ClientError("this node cannot export an infinite number; upgrade it");
   }
 }

@@ -42,6 +42,8 @@ export interface NodeOptions
     Pick<MemberWriteGateOptions, "applyTimeoutMs" | "maxWriteMs"> {
   readonly clusterId: Uint8Array;
   readonly health: ReplicaHealth;
+  /** @see StatusTrackerOptions */
+  readonly announcedLevel?: () => number;
   /** `--local-reads`. */
   readonly localReads?: LocalReadSettings | undefined;
   /** `--leader-priority`. */
@@ -154,6 +156,7 @@ export class Node {
       onFatal,
       loop,
       progress: this.#progress,
+      announcedLevel: options.announcedLevel,
       catchUp: () => this.#reads.confirm(Infinity),
       onReadyChecked: () => this.#onReadRulesChanged(),
     });

@@ -682,3 +682,31 @@ Deno.test("Node forgets the lock of a database that a snapshot has dropped", asy
   strictEqual(node.status.appliedIndex, 10);
   deepStrictEqual(ids.map((id) => before.includes(node.writes.locks.of(id))), [true, false, true]);
 });
+
+Deno.test("A leader takes no client's write until it has applied the lowest level, and the one that its peers announce (F1)", async () => {
+  for (const [applied, announced, needed] of [[6, 0, 7], [7, 8, 8]] as const) {
+    const [log, clock] = [new MemoryLog(), new FakeClock()];
+    const machine = new MemoryStateMachine(log);
+    machine.applied = { ...machine.applied, featureLevel: applied };
+    const announcedLevel = (): number => announced;
+    const node = makeTestNode({
+      log,
+      stateMachine: machine.port,
+      clock,
+      peers: QUIET_PEERS,
+      announcedLevel,
+    });
+    node.start();
+    clock.advance(ELECTION_MS);
+    await settle();
+    const { status, writes } = node;
+    deepStrictEqual([status.isLeader, status.isReady], [true, false]);
+    strictEqual(status.featureLevel, Math.max(applied, announced));
+    await rejects(writes.write(writePayload(), 0), { code: "not_leader" });
+    machine.applied = { ...machine.applied, featureLevel: needed };
+    clock.advance(TICK_MS);
+    await settle();
+    ok(status.isReady);
+    await node.stop();
+  }
+});

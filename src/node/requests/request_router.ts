@@ -57,7 +57,6 @@ export class RequestRouter {
   readonly streams: StreamHost = new StreamHost({
     opened: () => this.require(),
     catchUp: () => this.catchUp(FORWARD_TIMEOUT_MS_DEFAULT),
-    propose: (payload, request) => this.#writes.propose(payload, request),
     readsLocally: (database) =>
       this.#reads.searchLeader().then(() => this.#reads.readsLocally(database)),
     untilLocalRead: (database) => this.#reads.untilLocalRead(database),

@@ -8,7 +8,7 @@ import { changesCatalog, FLAG, KIND, kindByteOf, OFFSET } from "../../command/co
 import { checkCommand, markAsScript, statementCountOf } from "../../command/command_reader.ts";
 import { databaseOf, DEFAULT_DATABASE, withDatabase } from "../../command/database_id.ts";
 import { attachDedupId } from "../../command/deduplication.ts";
-import { FEATURE_LEVEL_HEX_TEXT, FEATURE_LEVEL_LOADS } from "../../command/feature_level.ts";
+import { FEATURE_LEVEL_HEX_TEXT } from "../../command/feature_level.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import { withoutHexText } from "../../command/parsing/hex_literal.ts";
 import type { DatabaseResponse, ExecuteRequest } from "../../command/request.ts";
@@ -110,9 +110,7 @@ export class WriteRequests {
     if (isDirect && body.kind !== "parsed") {
       addToCounter(rows ? "request_stmts_rx" : "execute_stmts_rx", statementCountOf(payload));
     }
-    if (request.isScript === true && status.featureLevel >= FEATURE_LEVEL_LOADS) {
-      markAsScript(payload);
-    }
+    if (request.isScript === true) markAsScript(payload);
     if (key !== undefined) {
       payload = attachDedupId(payload, { kind: "key", user, key, format });
     }

@@ -12,9 +12,7 @@ import { Node, type NodeObserver, type NodeOptions } from "../member/node.ts";
 import { Decisions, type DecisionsOptions } from "../upkeep/runaway/decisions.ts";
 
 export interface ExposedNodeOptions
-  extends
-    NodeOptions,
-    Partial<Pick<DecisionsOptions, "askEntryStatus" | "leaderBarrier" | "othersMemoryBytes">> {
+  extends NodeOptions, Partial<Pick<DecisionsOptions, "askEntryStatus" | "othersMemoryBytes">> {
   readonly stateMachine: NodeOptions["stateMachine"] & CompactionSource;
   readonly policy: CompactionPolicy;
 }
@@ -36,7 +34,6 @@ export class ExposedNode extends Node {
     this.compaction = new Compaction({ ...options, ...this, history: undefined, isTrusted });
     this.decisions = new Decisions({
       askEntryStatus: failCall,
-      leaderBarrier: failCall,
       othersMemoryBytes: () => Infinity,
       onDecision: () => {},
       ...options,

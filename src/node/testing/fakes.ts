@@ -32,6 +32,7 @@ import type { PeersPort } from "../ports/peers.ts";
 import type { SnapshotOutcome } from "../ports/snapshots.ts";
 import type { StateMachinePort } from "../ports/state_machine.ts";
 import { ExposedNode, type ExposedNodeOptions } from "./exposed_node.ts";
+import { FEATURE_LEVEL_MIN } from "../../command/feature_level.ts";
 
 /** The configuration of a cluster with only node 1. */
 export const ALONE: Uint8Array = encodeConfiguration({
@@ -291,6 +292,7 @@ export class MemoryStateMachine {
       term: term(1),
       entryChain: chainAt(applied),
       configuration: ALONE,
+      featureLevel: FEATURE_LEVEL_MIN,
     };
   }
 

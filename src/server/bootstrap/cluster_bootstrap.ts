@@ -15,7 +15,6 @@
  */
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { type NodeId, nodeId } from "../../base/ids.ts";
-import { FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
 import { INCARNATION_BYTES, isSameIdentity } from "../../command/member_table.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../base/os/clock.ts";
@@ -25,7 +24,7 @@ import { readSmallFile, replaceSmallFile } from "../../base/os/files/small_file.
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/shared/determinism/replicated_limits.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
-import { fingerprintRefusal } from "../../transport/fingerprint.ts";
+import { buildRefusal } from "../../transport/fingerprint.ts";
 import type {
   BootstrapPromiseRequest,
   BootstrapPromiseResponse,
@@ -232,7 +231,7 @@ export class ClusterBootstrap {
         const { incarnation } = answer.identity;
         if (isSameIdentity(incarnation, port.identity.incarnation)) return;
         // A node that has data gives its own reason when this node asks to join.
-        const refusal = fingerprintRefusal(answer.identity, port.identity);
+        const refusal = buildRefusal(answer.identity, port.identity);
         if (refusal === undefined || answer.hasData) found.set(incarnation.toHex(), answer);
         else unanswered.push(refusal);
       } catch (error) {
@@ -525,7 +524,7 @@ function proposerInitialization(
       members: { nextNodeId: rows.length + 1, members: rows },
       foreignKeys: config.storage.foreignKeys,
       softLimitSteps: SOFT_LIMIT_STEPS_DEFAULT,
-      ...(featureLevel > FEATURE_LEVEL_FIRST ? { featureLevel } : {}),
+      featureLevel,
     },
   };
 }

@@ -45,9 +45,9 @@ function identity(name: string, clusterId?: Uint8Array): LocalIdentity {
     name,
     raftAddress: `${name}:1`,
     apiUrl: `http://${name}:2`,
-    sqliteFingerprint: "",
+    build: { fingerprint: "", predecessors: [] },
     allowsOtherSqlite: false,
-    featureLevel: 1,
+    featureLevel: 7,
     version: "",
   };
 }
@@ -94,7 +94,7 @@ function node(
   return new ClusterBootstrap({
     config: outcome.config,
     port: {
-      identity: { ...identity("b"), featureLevel: options.featureLevel ?? 1 },
+      identity: { ...identity("b"), featureLevel: options.featureLevel ?? 7 },
       credentials: undefined,
       call: call as ClusterBootstrapOptions["port"]["call"],
       open: options.open ?? (() => Promise.resolve({} as PeerNetwork)),
@@ -242,20 +242,20 @@ Deno.test("ClusterBootstrap.form() founds the cluster at the lowest feature leve
   const found = async (levelOfD: number, flags: readonly string[]): Promise<number | undefined> => {
     const bootstrap = node(await emptyDisk(), {
       flags,
-      featureLevel: 3,
+      featureLevel: 8,
       answer: (address, { kind }) => {
         const name = address.replace(":1", "");
         if (name === "a") return undefined;
         if (kind !== "identify") return { kind, outcome: { kind: "pledged" } };
-        const featureLevel = name === "d" ? levelOfD : 3;
+        const featureLevel = name === "d" ? levelOfD : 8;
         return { kind, identity: { ...identity(name), featureLevel }, hasData: false };
       },
     });
     return (await bootstrap.form()).genesis.featureLevel;
   };
   for (const flags of [[], ["--auto-restore", "restore.json"]]) {
-    const levels = [await found(4, flags), await found(2, flags), await found(1, flags)];
-    deepStrictEqual(levels, [3, 2, undefined]);
+    const levels = [await found(9, flags), await found(7, flags)];
+    deepStrictEqual(levels, [8, 7]);
   }
 });
 
@@ -475,7 +475,7 @@ Deno.test("ClusterBootstrap.form() proposes no cluster with nodes of an unrelate
       // Names after b, so that b is the one to propose.
       const other = {
         ...identity(address.startsWith("a") ? "d" : "c"),
-        sqliteFingerprint: "other",
+        build: { fingerprint: "other", predecessors: [] },
       };
       return kind === "identify"
         ? { kind, identity: other, leader: undefined, hasData: false }

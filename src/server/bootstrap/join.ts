@@ -39,7 +39,7 @@ export function joinRequest(
   port: Pick<PeerPort, "identity" | "credentials">,
   config: Config,
 ): JoinRequest {
-  const { name, incarnation, raftAddress, apiUrl, sqliteFingerprint, build } = port.identity;
+  const { name, incarnation, raftAddress, apiUrl, build } = port.identity;
   const { featureLevel, extensions = NO_EXTENSIONS } = port.identity;
   return {
     kind: "join",
@@ -48,7 +48,7 @@ export function joinRequest(
     raftAddress,
     apiUrl,
     isReadOnly: config.cluster.isReadOnly,
-    sqliteFingerprint,
+    sqliteFingerprint: "",
     build,
     featureLevel,
     extensions,

@@ -385,14 +385,14 @@ export class NodeStart {
     member: Pick<LocalIdentity, "clusterId" | "incarnation"> & { readonly nodeId: number },
     recovery?: RecoveryRound,
   ): PeerPort {
-    const { config, access, ownBuild, extensions, fileSystem, clock, entropy, logger } =
-      this.#parts;
+    const { config, access, build, extensions, fileSystem, clock, entropy, logger } = this.#parts;
     const identity: LocalIdentity = {
       bootNonce: entropy.bytes(BOOT_NONCE_BYTES),
       ...this.#parts.identity,
-      ...ownBuild,
+      build,
       allowsOtherSqlite: config.cluster.allowsUnpinnedSqlite,
       featureLevel: FEATURE_LEVEL,
+      clusterLevel: () => this.#cluster?.node.status.featureLevel ?? 0,
       version: DUST_VERSION,
       memoryBytes: memoryBytesMax(),
       extensions,

@@ -61,6 +61,11 @@ export class PeerPort implements PeerTransport {
     this.#services = options.makeServices(this);
   }
 
+  /** The highest feature level of the cluster that a member has announced; 0 for none. */
+  get clusterLevel(): number {
+    return this.#network?.clusterLevel ?? 0;
+  }
+
   /** The identity that this node presents to peers. */
   get identity(): LocalIdentity {
     return this.#identity;

@@ -5,7 +5,6 @@
 import { notLeader, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, type NodeId, nodeId } from "../../base/ids.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
-import { FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
 import { isSameIdentity } from "../../command/member_table.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import type { Config } from "../../config/config.ts";
@@ -28,7 +27,7 @@ import { LogScrubber } from "../../node/upkeep/integrity/log_scrubber.ts";
 import type { Quarantine } from "../../node/upkeep/integrity/quarantine.ts";
 import { ReplicaHealth } from "../../node/member/health/replica_health.ts";
 import { StateScrubber } from "../../node/upkeep/integrity/state_scrubber.ts";
-import { FORWARD_TIMEOUT_MS_DEFAULT, TICK_MS } from "../../node/limits.ts";
+import { TICK_MS } from "../../node/limits.ts";
 import { LoadProgress } from "../../node/requests/load/load_progress.ts";
 import { Compaction, type CompactionPolicy } from "../../node/upkeep/log/compaction.ts";
 import { ClusterView, type ClusterViewOptions } from "../../node/upkeep/status/cluster_view.ts";
@@ -131,6 +130,7 @@ export async function openClusterNode(options: ClusterNodeOptions): Promise<Clus
     applyTimeoutMs: raft.applyTimeoutMs,
     maxWriteMs: raft.maxWriteMs,
     leaderPriority: options.config.cluster.leaderPriority,
+    announcedLevel: () => port.clusterLevel,
     localReads: await openLocalReads(options),
   });
   const { status, writes, reads, gauges } = node;
@@ -202,7 +202,7 @@ export class ClusterNode {
     const { bootNonce } = port.identity;
     const forwarding = new Forwarding({ status, writes, reads, clock, calls, bootNonce });
     this.longWrites = makeLongWrites(parts);
-    this.decisions = makeDecisions(parts, forwarding, this.longWrites);
+    this.decisions = makeDecisions(parts, this.longWrites);
     this.membership = makeMembership(parts);
     this.leaderWatch = new LeaderWatch({ status, members, leadership, clock, entropy });
     this.view = makeView(parts, this.membership, this.decisions);
@@ -369,7 +369,7 @@ function makeReport(parts: Parts, policy: CompactionPolicy, view: ClusterView): 
   });
 }
 
-function makeDecisions(parts: Parts, forwarding: Forwarding, longWrites: LongWrites): Decisions {
+function makeDecisions(parts: Parts, longWrites: LongWrites): Decisions {
   const { status, members, writes, leadership, apply, log, stateMachine, port } = parts;
   return new Decisions({
     status,
@@ -382,7 +382,6 @@ function makeDecisions(parts: Parts, forwarding: Forwarding, longWrites: LongWri
     clock: parts.clock,
     onFatal: parts.onFatal,
     earlierAppliedMax: parts.data.replay.earlierAppliedMax,
-    leaderBarrier: () => forwarding.barrier(FORWARD_TIMEOUT_MS_DEFAULT),
     onDecision: (decision) => longWrites.onDecision(decision),
     othersMemoryBytes: () =>
       Math.min(...port.peers().map(({ memoryBytes }) => memoryBytes ?? Infinity)),
@@ -459,13 +458,6 @@ function makeEarlyCompactions(parts: Parts, dropLog: () => Promise<void>): reado
 
 function cancelCall(port: PeerPort): ClusterViewOptions["cancelWrite"] {
   return async (leader, index, { credentials, ...options }) => {
-    const level = port.peer(leader.nodeId)?.featureLevel;
-    if (level === FEATURE_LEVEL_FIRST) {
-      const text =
-        `Cannot cancel a write: the leader, ${leader.name}, runs Dust 0.1, which cannot ` +
-        "cancel writes; it aborts an endless write by itself";
-      throw new OperatingError("conflict", text);
-    }
     const request = { kind: "cancel_write", index, credentials } as const;
     const response = await port.call<"cancel_write">(port.addressOf(leader), request, options);
     return { index: response.index, outcome: response.outcome };

@@ -16,7 +16,7 @@ import type { WriteOutcome } from "../../node/loop/write/proposals.ts";
 import { makeIncomingFolder } from "../../state_machine/shared/files/state_folders.ts";
 import type { Message } from "../../raft/message.ts";
 import { NO_NODE } from "../../raft/types.ts";
-import { fingerprintRefusal } from "../../transport/fingerprint.ts";
+import { buildRefusal } from "../../transport/fingerprint.ts";
 import type {
   BootstrapPromiseRequest,
   BootstrapPromiseResponse,
@@ -263,7 +263,7 @@ export class PeerHandlers implements PeerServices {
     EXPVAR.cluster.num_get_node_api_resp += 1;
     return {
       kind: "identify",
-      identity: port.identity,
+      identity: { ...port.identity, sqliteFingerprint: "" },
       leader,
       // A node of any release proposes no cluster while it finds one with data.
       hasData: port.identity.clusterId !== undefined ||
@@ -304,7 +304,7 @@ export class PeerHandlers implements PeerServices {
       const timeoutMs = FORWARD_JOIN_TIMEOUT_MS;
       return await port.call<"join">(port.addressOf(leader), request, { timeoutMs });
     }
-    const refusal = fingerprintRefusal(request, port.identity);
+    const refusal = buildRefusal(request, port.identity);
     if (refusal !== undefined) throw new OperatingError("conflict", `Cannot join: ${refusal}`);
     await this.#options.access.authorizeJoin(request, known);
     const { name, incarnation, raftAddress, apiUrl, isReadOnly } = request;

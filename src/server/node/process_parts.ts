@@ -10,7 +10,7 @@ import type { Logger } from "../../base/telemetry/logger.ts";
 import type { Access } from "../access/access.ts";
 import type { Registration } from "../bootstrap/registration.ts";
 import type { OpenHistory } from "../services/history.ts";
-import type { OwnBuild } from "../network/sqlite_fingerprint.ts";
+import type { Build } from "../../transport/fingerprint.ts";
 
 export interface ProcessParts {
   readonly config: Config;
@@ -28,7 +28,7 @@ export interface ProcessParts {
   readonly stop: AbortSignal;
   /** Path of the SQLite library that this process uses. */
   readonly sqliteLibrary: string;
-  readonly ownBuild: OwnBuild;
+  readonly build: Build;
   /** The configured SQLite extensions, in the format of command/extension_list.ts. */
   readonly extensions: string;
   /** Undefined without `-history`. */

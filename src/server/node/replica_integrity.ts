@@ -25,7 +25,6 @@ import { NO_HEALTHY_REPLICA_ADVICE } from "../../node/upkeep/integrity/quarantin
 import { type ReplicaAlarm, ReplicaWatch } from "../../node/upkeep/integrity/replica_watch.ts";
 import { sendDatabaseCopy } from "../../node/upkeep/integrity/reseed_source.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
-import { fingerprintOf } from "../../transport/fingerprint.ts";
 import type { ReportDigestRequest } from "../../transport/rpc/peer_calls.ts";
 import type { PeerPort } from "../network/peer_port.ts";
 
@@ -162,7 +161,7 @@ export class ReplicaIntegrity {
       configuration: () => members.configuration,
       health,
       buildOf: (member) =>
-        member === status.id ? fingerprintOf(port.identity) : port.peer(member)?.fingerprint,
+        member === status.id ? port.identity.build.fingerprint : port.peer(member)?.fingerprint,
       isAlive: (member) => port.isConnected(member),
       mayBreakTies: onDivergence === "serve",
       setUpgrading: (state) => {

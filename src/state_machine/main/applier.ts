@@ -3,7 +3,6 @@ import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex, term } from "../../base/ids.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
-import { FEATURE_LEVEL_HEALING } from "../../command/feature_level.ts";
 import type { Repair } from "../../node/ports/copies_port.ts";
 import type { AppliedState, ApplyEntry, ApplyOutcome, Decision } from "../../node/ports/apply.ts";
 import type { NamedDatabase, WrittenListener } from "../../node/ports/named_databases.ts";
@@ -172,14 +171,11 @@ export class Applier {
 
   #followCatalog(reply: Pick<AppliedReply, "changes" | "writes">): void {
     const { named, onFatal, current: { database, threads, live } } = this.#options;
-    const { index, featureLevel = 0 } = this.applied;
+    const { index } = this.applied;
     named.onApplied(index, reply);
     for (const change of reply.changes ?? []) {
       if (change.kind !== "created" && change.kind !== "configured") threads.forget(change);
-      // A node that goes back to Dust 0.5.0 needs the file until the next snapshot.
-      if (change.kind !== "dropped" || featureLevel < FEATURE_LEVEL_HEALING || live.replay) {
-        continue;
-      }
+      if (change.kind !== "dropped" || live.replay) continue;
       runInBackground(database.keepFileFor(named.removeDropped(change.database, index)), onFatal);
     }
   }

@@ -4,9 +4,7 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex } from "../../base/ids.ts";
-import { healingText } from "../../base/named_database.ts";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
-import { FEATURE_LEVEL_HEALING } from "../../command/feature_level.ts";
 import type { Installed } from "../../node/ports/load_port.ts";
 import type { StateScan } from "../../node/ports/integrity.ts";
 import type { SnapshotOutcome, StageOptions, StateExport } from "../../node/ports/snapshots.ts";
@@ -109,15 +107,7 @@ export class Snapshots {
     const path = this.#outgoingPath();
     const folder = `${path}.parts`;
     try {
-      const { catalog, skipPoints, unavailable: [lacking] } = await this.cut({
-        purpose: "transfer",
-        path,
-        folder,
-      });
-      // Dust 0.5.0 cannot start without a file.
-      if (lacking !== undefined && catalog.position.featureLevel < FEATURE_LEVEL_HEALING) {
-        throw new OperatingError("quarantined", healingText(lacking.name));
-      }
+      const { catalog, skipPoints } = await this.cut({ purpose: "transfer", path, folder });
       return { ...appliedStateOf(catalog), path, skipPoints, sizeBytes: host.requireFile(path) };
     } catch (error) {
       await host.removeUnused(path);

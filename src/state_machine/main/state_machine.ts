@@ -92,7 +92,6 @@ export class StateMachine implements StateMachinePort {
     const loads = this.loads = host.openLoads({
       clock,
       live: () => current.live,
-      featureLevel: () => this.applied.featureLevel ?? 0,
       whileCopying: (id, work) => current.use((database) => database.whileCopying(id, work)),
       explain: (id, error) => current.use((database) => database.explain(id, error)),
       withGeneration: (entry, work) => this.#snapshots.stageLoad(entry, work),

@@ -72,8 +72,7 @@ export async function fillState(
     return { ...snapshotPoint, index, term, entryChain };
   }
   const control = new JobControl().memory;
-  const featureLevel = featureLevelOf(opened, statePath);
-  await prepareOnThread({ library, path: from, script: undefined, control, featureLevel });
+  await prepareOnThread({ library, path: from, script: undefined, control });
   const { state } = await installOnThread({
     ...{ ...place, library, statePath, path: from, name: NAME },
     entry: loadEntry(snapshotPoint),
@@ -81,11 +80,6 @@ export async function fillState(
     isCopy: true,
   });
   return { ...snapshotPoint, index: state.index, term: state.term, entryChain: state.entryChain };
-}
-
-function featureLevelOf(library: Library, path: string): number {
-  using state = Connection.open(library, { path, mode: "readonly" });
-  return readState(state).record.featureLevel;
 }
 
 function identityOf(

@@ -23,8 +23,7 @@ import { CLUSTER_ID, CONFIGURATION, createTestState, TestWriter } from "./fixtur
 
 export function prepare(
   path: string,
-  { control = new JobControl(), script, featureLevel = FEATURE_LEVEL }: {
-    readonly featureLevel?: number;
+  { control = new JobControl(), script }: {
     readonly control?: JobControl | undefined;
     readonly script?: PrepareJob["script"];
   } = {},
@@ -33,7 +32,6 @@ export function prepare(
     library: testLibraryLocation(),
     path,
     script,
-    featureLevel,
     control: control.memory,
   });
 }
@@ -59,17 +57,21 @@ export async function runOnState(
   return { path, reply: await prepare(path, { control, script }) };
 }
 
-/** Founds a cluster in `folder`/data from the file, by default at feature level 1. @returns its state file. */
+/** Founds a cluster in `folder`/data from the file. @returns its state file. */
 export async function restore(
   folder: TemporaryFolder,
   from: string,
-  level: { readonly featureLevel?: number } = {},
 ): Promise<string> {
   const place = { dataDirectory: folder.file("data"), sqliteLibrary: undefined };
   const members = { configuration: CONFIGURATION, members: NO_MEMBERS };
   const snapshotPoint = await createInitialState({
     ...{ ...place, identity: { clusterId: CLUSTER_ID }, index: logIndex(1), term: term(1) },
-    genesis: { ...members, ...level, foreignKeys: true, softLimitSteps: 100_000_000 },
+    genesis: {
+      ...members,
+      featureLevel: FEATURE_LEVEL,
+      foreignKeys: true,
+      softLimitSteps: 100_000_000,
+    },
   });
   const { generation } = await fillState({ ...place, snapshotPoint, from, extensions: "" });
   return generationPath({ ...place, generation });

@@ -8,7 +8,6 @@
  */
 import { assert } from "../../base/assert.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
-import { FEATURE_LEVEL_LARGE } from "../../command/feature_level.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
 import type { Decision } from "../../node/ports/apply.ts";
 import type { WrittenTables } from "../../node/ports/named_databases.ts";
@@ -298,13 +297,9 @@ export class FileWriter implements Disposable {
     };
   }
 
-  /**
-   * Has no effect while a member may run 0.3.0, whose rule for long writes (A4) assumes equal caches.
-   * @returns the size in use.
-   */
+  /** @returns the size in use. */
   resizeCache(sizeBytes: number): number {
-    const isAllowed = this.record.featureLevel >= FEATURE_LEVEL_LARGE;
-    if (!isAllowed || !hasPageCounts(this.connection.library)) return BASE_CACHE_BYTES;
+    if (!hasPageCounts(this.connection.library)) return BASE_CACHE_BYTES;
     resizeCache(this.connection, sizeBytes);
     return sizeBytes;
   }

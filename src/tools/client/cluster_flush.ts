@@ -1,14 +1,9 @@
 /** Has a running cluster store all its writes in its history, and learns whether it did. */
 import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { DenoClock } from "../../base/os/deno_clock.ts";
 import { ClientError } from "./client_error.ts";
 import { type Json, memberOf, plainText } from "./exact_json.ts";
 import type { NodeClient } from "./node_client.ts";
 import { type NodeConnection, parseResponse, statusError } from "./responses.ts";
-
-/** Longer than the default interval of a bucket. */
-const OLD_NODE_WAIT_MS_MAX = 15_000;
-const POLL_MS = 200;
 
 type Flushed = NodeConnection & Partial<Pick<NodeClient, "database">>;
 
@@ -18,7 +13,7 @@ export interface ClusterFlush {
   readonly hasHistory: boolean;
   /** Why that history may lack writes; undefined if it has all, or if there is none. */
   readonly failure: string | undefined;
-  /** The last entry that changed the database. A node before 0.4.0 does not tell its cluster. */
+  /** The last entry that changed the database. Absent if the node has not answered. */
   readonly last?: { readonly clusterId: string; readonly index: number };
   /** The replicated time (T1), if the node has told it. */
   readonly nowMs?: number | undefined;
@@ -29,10 +24,9 @@ class UnknownDatabaseError extends ClientError {}
 /** @throws {ClientError} if the node cannot be reached, or rejects the user. */
 export async function flushCluster(client: Flushed): Promise<ClusterFlush> {
   const response = await client.send({ method: "POST", path: "history/flush" });
-  if (response.status === 404 && !response.text.includes("NAMESPACE")) {
-    return await awaitOldNode(client);
+  if (response.status === 404 && response.text.includes("NAMESPACE")) {
+    throw new UnknownDatabaseError(statusError(response).message);
   }
-  if (response.status === 404) throw new UnknownDatabaseError(statusError(response).message);
   if (response.status === 401) throw statusError(response);
   if (!response.text.startsWith('{"cluster":')) return failed(statusError(response).message);
   const body = parseResponse(response.text);
@@ -64,33 +58,6 @@ export function tryFlushCluster(client: Flushed): Promise<ClusterFlush> {
     if (!(error instanceof ClientError)) throw error;
     return failed(error.message);
   });
-}
-
-/** A node before 0.4.0 stores its writes only after its interval. */
-async function awaitOldNode(client: NodeConnection): Promise<ClusterFlush> {
-  const clock = new DenoClock();
-  const untilMs = clock.monotonicMs() + OLD_NODE_WAIT_MS_MAX;
-  for (let writeIndex = Infinity;;) {
-    // A follower applies writes with a delay.
-    await clock.sleep(POLL_MS);
-    const response = await client.send({ method: "GET", path: "status" });
-    if (response.status !== 200) {
-      return failed(`cannot read /status: ${statusError(response).message}`);
-    }
-    const status = parseResponse(response.text);
-    const history = memberOf(status, "history");
-    if (history === undefined) return { hasHistory: false, failure: undefined };
-    writeIndex = Math.min(
-      writeIndex,
-      Number(textIn(memberOf(status, "store"), "db_applied_index")),
-    );
-    if (Number(textIn(history, "stored_index")) >= writeIndex) {
-      return { hasHistory: true, failure: undefined };
-    }
-    const error = textIn(history, "last_error");
-    if (error !== "") return failed(error);
-    if (clock.monotonicMs() > untilMs) return failed("a node before 0.4.0 waits for its interval");
-  }
 }
 
 function failed(failure: string): ClusterFlush {

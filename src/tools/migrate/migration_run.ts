@@ -141,11 +141,6 @@ async function setQuotes(stream: MigrationStream, { hasStrictQuotes }: RunOption
   // Only a change from on to off overrides `--strict-quotes`, which the leader alone may have.
   await stream.run("PRAGMA strict_quotes=ON");
   if (!hasStrictQuotes) await stream.run("PRAGMA strict_quotes=OFF");
-  else if (typeof await stream.tryRun('SELECT "no such column"') !== "string") {
-    throw new MigrationError(
-      "strict quotes need Dust 0.4.0 on every node; or pass --strict-quotes=false",
-    );
-  }
 }
 
 /** @returns false if a batch has failed, and was split: its error does not name the statement. */
@@ -166,11 +161,11 @@ async function runBatches(
       return false;
     }
     const line = `${batch[0]?.line}${isScript ? `-${batch.at(-1)?.line}` : ""}`;
-    const hint = hasStrictQuotes
+    const hint = hasStrictQuotes && result.includes(QUOTES_ERROR)
       ? " If so, --strict-quotes=false accepts it"
-      : " To override the nodes' flag, --strict-quotes=false needs Dust 0.5.0 on every node";
+      : "";
     throw new MigrationError(
-      `${migration.path}:${line}: ${result}${result.includes(QUOTES_ERROR) ? hint : ""}`,
+      `${migration.path}:${line}: ${result}${hint}`,
     );
   }
   return true;

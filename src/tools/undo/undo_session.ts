@@ -130,8 +130,7 @@ function doubtOf(
   { failure, last }: ClusterFlush,
 ): string | undefined {
   if (failure !== undefined) return `the history may lack the cluster's last writes (${failure})`;
-  if (last === undefined) return "a node before 0.4.0 cannot confirm that this is its history";
-  if (last.clusterId !== clusterId) return "the write is from another cluster than the node";
+  if (last?.clusterId !== clusterId) return "the write is from another cluster than the node";
   if (last.index <= lastIndex) return undefined;
   return `the history ends at index ${lastIndex}, but the cluster has writes up to ${last.index}`;
 }

@@ -39,12 +39,7 @@ export interface Hello {
   name: string;
   raftAddress: string;
   apiUrl: string;
-  /**
-   * Read by Dust 0.1.0, which accepts a sqlite_fingerprint other than its own only if the sender
-   * allows that too. Later versions read sqlite_fingerprint only if there is no build.
-   */
-  sqliteFingerprint: string;
-  allowsOtherSqlite: boolean;
+  /** The highest that the sender's build supports. */
   featureLevel: number;
   version: string;
   /** The intended recipient, since another node may now have the address. 0 and empty for any node. */
@@ -58,11 +53,10 @@ export interface Hello {
   build?:
     | Build
     | undefined;
-  /**
-   * The sender takes messages and calls in both directions of a Talk stream, and serves forwarded
-   * writes without a Head. Dust 0.2.0 and earlier do neither.
-   */
+  /** Only for Dust 0.7, which otherwise sends no response on a stream that it has not dialed. Always set. */
   isDuplex: boolean;
+  /** The feature level that the cluster has reached, as far as the sender knows; 0 if it does not say. */
+  clusterLevel: number;
 }
 
 export interface Build {
@@ -82,7 +76,6 @@ export interface Packet {
   ping: number;
   pong: number;
   calls: SmallCall[];
-  /** Dust 0.3.0 and earlier send neither of these two, and ignore them. */
   report?:
     | Report
     | undefined;
@@ -103,10 +96,7 @@ export interface Report {
   transitMsMin?: number | undefined;
   wallMs: number;
   /** The sender is stopping, and has only seconds left for its queued writes. */
-  isLeaving?:
-    | boolean
-    | undefined;
-  /** Dust 0.6.0 and earlier send none of these three. */
+  isLeaving?: boolean | undefined;
   priority?: number | undefined;
   chosenTerm?: number | undefined;
   isIdle?: boolean | undefined;
@@ -114,7 +104,7 @@ export interface Report {
 
 /**
  * A request that is multiplexed on a Raft stream, or a piece of its response. That returns on the
- * same stream, or without `is_duplex` on the responder's own. The call is abandoned if a stream ends.
+ * same stream. The call is abandoned if that ends.
  */
 export interface SmallCall {
   /** The request number, assigned by the caller. */
@@ -348,8 +338,6 @@ function createBaseHello(): Hello {
     name: "",
     raftAddress: "",
     apiUrl: "",
-    sqliteFingerprint: "",
-    allowsOtherSqlite: false,
     featureLevel: 0,
     version: "",
     toNodeId: 0,
@@ -359,6 +347,7 @@ function createBaseHello(): Hello {
     extensions: "",
     build: undefined,
     isDuplex: false,
+    clusterLevel: 0,
   };
 }
 
@@ -388,12 +377,6 @@ export const Hello: MessageFns<Hello> = {
     if (message.apiUrl !== "") {
       writer.uint32(66).string(message.apiUrl);
     }
-    if (message.sqliteFingerprint !== "") {
-      writer.uint32(74).string(message.sqliteFingerprint);
-    }
-    if (message.allowsOtherSqlite !== false) {
-      writer.uint32(80).bool(message.allowsOtherSqlite);
-    }
     if (message.featureLevel !== 0) {
       writer.uint32(88).uint32(message.featureLevel);
     }
@@ -420,6 +403,9 @@ export const Hello: MessageFns<Hello> = {
     }
     if (message.isDuplex !== false) {
       writer.uint32(152).bool(message.isDuplex);
+    }
+    if (message.clusterLevel !== 0) {
+      writer.uint32(160).uint32(message.clusterLevel);
     }
     return writer;
   },
@@ -501,22 +487,6 @@ export const Hello: MessageFns<Hello> = {
             message.apiUrl = reader.string();
             continue;
           }
-          case 9: {
-            if (tag !== 74) {
-              break;
-            }
-
-            message.sqliteFingerprint = reader.string();
-            continue;
-          }
-          case 10: {
-            if (tag !== 80) {
-              break;
-            }
-
-            message.allowsOtherSqlite = reader.bool();
-            continue;
-          }
           case 11: {
             if (tag !== 88) {
               break;
@@ -587,6 +557,14 @@ export const Hello: MessageFns<Hello> = {
             }
 
             message.isDuplex = reader.bool();
+            continue;
+          }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.clusterLevel = reader.uint32();
             continue;
           }
         }

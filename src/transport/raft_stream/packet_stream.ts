@@ -58,8 +58,6 @@ const RESOLVED = Promise.resolve();
 
 export class PacketStream implements PacketContent {
   readonly remote: RemoteIdentity;
-  /** Whether the peer takes responses on a stream that it has dialed, and writes without a head. */
-  readonly isDuplex: boolean;
   readonly queue: OutboundQueue;
   sentPackets = 0;
   sentBytes = 0;
@@ -78,7 +76,6 @@ export class PacketStream implements PacketContent {
   constructor(options: PacketStreamOptions) {
     this.#options = options;
     this.remote = identityOf(options.hello);
-    this.isDuplex = options.hello.isDuplex;
     this.queue = new OutboundQueue(options.queueBytesMax);
     this.#aliveMs = options.clock.monotonicMs();
   }

@@ -29,6 +29,7 @@ import {
   writeDocument,
 } from "./json_document.ts";
 import type { ForwardResponse, PeerRequest, PeerResponses } from "./peer_calls.ts";
+import { type Build, UNKNOWN_BUILD } from "../fingerprint.ts";
 
 const NO_BYTES = new Uint8Array(0);
 const UTF8 = new TextEncoder();
@@ -42,7 +43,8 @@ const label: Reader<string> = (value) => {
   }
   return found;
 };
-const build = optional(object({ fingerprint: text, predecessors: list(text) }));
+const knownBuild = object({ fingerprint: text, predecessors: list(text) });
+const build: Reader<Build> = (value) => value === undefined ? UNKNOWN_BUILD : knownBuild(value);
 const identity: Reader<PeerResponses["identify"]["identity"]> = object({
   clusterId: optional(identifier),
   nodeId: node,
@@ -51,7 +53,7 @@ const identity: Reader<PeerResponses["identify"]["identity"]> = object({
   name: text,
   raftAddress: text,
   apiUrl: text,
-  sqliteFingerprint: text,
+  sqliteFingerprint: () => "" as const,
   build,
   featureLevel: count,
   version: text,
@@ -174,7 +176,7 @@ const REQUESTS: {
     raftAddress: label,
     apiUrl: label,
     isReadOnly: flag,
-    sqliteFingerprint: text,
+    sqliteFingerprint: () => "" as const,
     build,
     featureLevel: count,
     extensions: text,

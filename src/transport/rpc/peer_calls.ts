@@ -19,17 +19,17 @@ export interface IdentifyRequest {
 /** @see IdentifyRequest */
 export interface IdentifyResponse {
   readonly kind: "identify";
-  readonly identity: RemoteIdentity;
+  readonly identity: RemoteIdentity & Pick<JoinRequest, "sqliteFingerprint">;
   /** The leader's address, or undefined while no leader is known. */
   readonly leader: LeaderAddress | undefined;
   /** Whether its data directory already holds a log, which excludes it from bootstrap (M2). */
   /** Also set by a removed member that waits to rejoin, although it has no cluster id. */
   readonly hasData: boolean;
-  /** Whether the node is in quarantine (V2). Older builds omit this field. */
+  /** Whether the node is in quarantine (V2). */
   readonly isQuarantined?: boolean | undefined;
   /** Whether the node has users or token keys. Dust 0.7.0 omits this field. */
   readonly hasAccessControl?: boolean | undefined;
-  /** Only for members of the cluster. Older builds omit this field. */
+  /** Only for members of the cluster. */
   readonly health?: MemberHealth | undefined;
 }
 
@@ -49,9 +49,9 @@ export interface JoinRequest {
   readonly apiUrl: string;
   /** The node stays a learner (`--raft-non-voter`). */
   readonly isReadOnly: boolean;
-  /** See `BuildClaim`. */
-  readonly sqliteFingerprint: string;
-  readonly build?: Build | undefined;
+  /** Only for Dust 0.7, which requires the field. */
+  readonly sqliteFingerprint?: "";
+  readonly build: Build;
   readonly featureLevel: number;
   /** The SQLite extensions set by the node's flags (command/extension_list.ts). */
   readonly extensions: string;

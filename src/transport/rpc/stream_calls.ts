@@ -1,7 +1,7 @@
 /**
  * Calls that are multiplexed on the bulk stream to one peer and share packets with Raft messages:
  * forwarded writes and libSQL pipelines, which are many and small. A response returns on the same
- * stream, in pieces if it is large. A released node sends and expects it on the responder's own.
+ * stream, in pieces if it is large.
  *
  * Invariant: an accepted request either gets a response, or fails with `outcome_unknown` when it
  * times out or its stream ends. It is never retried here: only the caller knows whether
@@ -45,7 +45,7 @@ const NEVER = new AbortController().signal;
 /** The kind of the message that cancels a pipeline. It has the pipeline's number and no response. */
 const CANCEL = "cancel";
 
-export type CallStream = Pick<PacketStream, "send" | "isDuplex" | "remote"> & {
+export type CallStream = Pick<PacketStream, "send" | "remote"> & {
   readonly queue: { readonly hasTooManyCalls: boolean };
 };
 
@@ -94,8 +94,6 @@ export class StreamCalls {
     number,
     { readonly abort: AbortController; readonly stream: CallStream }
   >();
-  /** Responses to a released node while this node's stream was down. At most STREAM_CALLS_MAX. */
-  readonly #unsent: Reply[] = [];
 
   constructor(options: StreamCallsOptions) {
     this.#options = options;
@@ -109,7 +107,7 @@ export class StreamCalls {
 
   /**
    * Forwards a write. While others are in flight, it waits for those of the same turn.
-   * @returns undefined if nothing was sent, as to a released node.
+   * @returns undefined if nothing was sent.
    * @throws as `ask`.
    */
   write(
@@ -117,7 +115,7 @@ export class StreamCalls {
     timeoutMs: number,
   ): Promise<WriteOutcome> | undefined {
     const stream = this.#options.stream();
-    if (stream?.isDuplex !== true || body.length > STREAM_CALL_BYTES_MAX) return undefined;
+    if (stream === undefined || body.length > STREAM_CALL_BYTES_MAX) return undefined;
     const number = this.#lastNumber + 1;
     const call = {
       number,
@@ -167,15 +165,6 @@ export class StreamCalls {
     else runInBackground(this.#answer(call, call.head, stream), this.#options.services.onBug);
   }
 
-  /**
-   * Sends the held responses, now that the outbound stream is up. A released node may send requests
-   * as soon as it has admitted this node's streams, which is before this node sees the handshake
-   * complete.
-   */
-  resume(): void {
-    for (const reply of this.#unsent.splice(0)) this.#reply(reply, undefined);
-  }
-
   /** Fails the requests whose time is up. Callers enforce their deadlines more precisely. */
   expire(): void {
     const nowMs = this.#options.clock.monotonicMs();
@@ -184,11 +173,10 @@ export class StreamCalls {
 
   /**
    * A stream with the peer has ended. Fails the pending requests with `outcome_unknown`, and cancels those that are
-   * being served, except on streams that are still open and also carry the response.
+   * being served, except on streams that are still open.
    */
   fail(text: string, open: readonly (CallStream | undefined)[] = []): void {
-    const isLost = ({ stream }: { readonly stream: CallStream }): boolean =>
-      !stream.isDuplex || !open.includes(stream);
+    const isLost = ({ stream }: { readonly stream: CallStream }): boolean => !open.includes(stream);
     for (const served of this.#cancelable.values().filter(isLost)) served.abort.abort();
     this.#failIf(isLost, text);
   }
@@ -217,8 +205,8 @@ export class StreamCalls {
     return this.#send(stream, call, false);
   }
 
-  #send(stream: CallStream | undefined, call: SmallCall, mayWait: boolean): boolean {
-    if (stream?.send({ kind: "call", call }, mayWait) !== true) return false;
+  #send(stream: CallStream, call: SmallCall, mayWait: boolean): boolean {
+    if (!stream.send({ kind: "call", call }, mayWait)) return false;
     this.#options.onSent();
     return true;
   }
@@ -325,10 +313,8 @@ export class StreamCalls {
   }
 
   /** A stream that is up accepts all pieces, so a response is never queued in part. */
-  #reply(reply: Reply, from: CallStream | undefined): void {
+  #reply(reply: Reply, stream: CallStream): void {
     const { number, text, index } = reply;
-    const isDuplex = from?.isDuplex === true;
-    const stream = isDuplex ? from : this.#options.stream();
     const all = Buffer.from(text);
     let at = 0;
     do {
@@ -346,12 +332,7 @@ export class StreamCalls {
         credentials: undefined,
         index,
       };
-      if (!this.#send(stream, call, false)) return isDuplex ? undefined : this.#keep(reply);
+      if (!this.#send(stream, call, false)) return;
     } while (at < all.length);
-  }
-
-  #keep(reply: Reply): void {
-    if (this.#unsent.length >= STREAM_CALLS_MAX) this.#unsent.shift();
-    this.#unsent.push(reply);
   }
 }

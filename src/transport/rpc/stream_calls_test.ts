@@ -36,15 +36,15 @@ function sizes(times = 1): PeerServices["answer"] {
 
 function streamTo(
   sent: SmallCall[],
-  { isDuplex = false, hasTooManyCalls = false } = {},
+  { hasTooManyCalls = false } = {},
 ): CallStream {
   const send = (message: Outgoing): boolean =>
     message.kind === "call" && sent.push(message.call) > 0;
-  return { send, isDuplex, remote: identityOf(1), queue: { hasTooManyCalls } };
+  return { send, remote: identityOf(1), queue: { hasTooManyCalls } };
 }
 
-/** A stream that a released node has opened. Responses go to this node's own. */
-const RELEASED = streamTo([]);
+/** A stream whose messages no test reads. */
+const UNREAD = streamTo([]);
 
 /** Returns one side without a peer. `random` is the random value that its process draws. */
 function alone(
@@ -117,11 +117,11 @@ Deno.test("StreamCalls reassembles a response from pieces, including split chara
   const [question] = asker.sent;
   if (question === undefined) throw new Error("Nothing was sent");
   // The pieces must end in the middle of a multi-byte character.
-  answerer.calls.take(question, RELEASED);
+  answerer.calls.take(question, streamTo(answerer.sent));
   await Promise.resolve().then(() => undefined);
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
   strictEqual(answerer.sent.length, 3);
-  for (const piece of answerer.sent) asker.calls.take(piece, RELEASED);
+  for (const piece of answerer.sent) asker.calls.take(piece, UNREAD);
   strictEqual((await asked)?.answer.results, "é".repeat(PIECE_BYTES) + "x");
 });
 
@@ -143,7 +143,7 @@ Deno.test("StreamCalls fails a request on timeout or stream end, and ignores a l
     const body = new Uint8Array(0);
     calls.take(
       smallCall({ number, isAnswer: true, head: undefined, body, isLast: true }),
-      RELEASED,
+      UNREAD,
     );
   }
 });
@@ -155,7 +155,7 @@ Deno.test("StreamCalls fails a request whose response cannot be decoded, by clos
   const [number, body] = [sent[0]?.number ?? 0, new Uint8Array(0)];
   const head = { ...emptyHead(), document: "{}" };
   throws(
-    () => calls.take(smallCall({ number, isAnswer: true, head, body, isLast: true }), RELEASED),
+    () => calls.take(smallCall({ number, isAnswer: true, head, body, isLast: true }), UNREAD),
     {
       name: "WireError",
     },
@@ -179,10 +179,10 @@ Deno.test("StreamCalls ignores the response to a request from an earlier process
   const [before, answerer, after] = [alone(sizes(), 1), alone(), alone(sizes(), 2)];
   before.calls.ask(writes(new Uint8Array(1)), TIMEOUT)?.catch(() => undefined);
   const asked = after.calls.ask(writes(new Uint8Array(2)), TIMEOUT);
-  for (const question of before.sent) answerer.calls.take(question, RELEASED);
+  for (const question of before.sent) answerer.calls.take(question, streamTo(answerer.sent));
   for (let turn = 0; turn < 10; turn++) await Promise.resolve();
   strictEqual(answerer.sent.length, 1);
-  for (const answer of answerer.sent) after.calls.take(answer, RELEASED);
+  for (const answer of answerer.sent) after.calls.take(answer, UNREAD);
   const lost = rejects(asked ?? Promise.resolve(), { code: "outcome_unknown" });
   for (const { calls } of [before, after]) calls.fail("End of the test");
   await lost;
@@ -262,22 +262,18 @@ Deno.test("PeerNetwork.write() carries writes and their results or errors, all o
   ok(bulk.sentBytes < 1000, "the results went on the leader's own stream");
 });
 
-Deno.test("StreamCalls drops large results that a follower does not read, and sends no write to a released node", async () => {
+Deno.test("StreamCalls drops large results that a follower does not read", async () => {
   const sent: SmallCall[] = [];
   const results = "x".repeat(PIECE_BYTES + 1);
   const calls = new StreamCalls({
-    ...{ clock: new FakeClock(), entropy: { below: () => 0 }, stream: () => RELEASED, onSent() {} },
+    ...{ clock: new FakeClock(), entropy: { below: () => 0 }, stream: () => UNREAD, onSent() {} },
     services: {
       answer: sizes(),
       onBug() {},
       write: () => Promise.resolve({ results, raftIndex: logIndex(1) }),
     },
   });
-  calls.take(smallCall({}), streamTo(sent, { isDuplex: true, hasTooManyCalls: true }));
+  calls.take(smallCall({}), streamTo(sent, { hasTooManyCalls: true }));
   await Promise.resolve();
   deepStrictEqual(sent.map(({ head }) => head?.errorCode), ["conflict"]);
-  strictEqual(
-    calls.write({ payload: Uint8Array.of(1), format: 0, credentials: undefined }, 1),
-    undefined,
-  );
 });

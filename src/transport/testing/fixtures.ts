@@ -11,6 +11,7 @@ import type { LocalIdentity, Peer } from "../peer_identity.ts";
 import { PeerNetwork, type PeerNetworkOptions } from "../peer_network.ts";
 import type { PeerServices } from "../peer_services.ts";
 import { withoutAbsentFields } from "./packets.ts";
+import { FEATURE_LEVEL } from "../../command/feature_level.ts";
 
 const WAIT_MS_MAX = 10_000;
 
@@ -42,9 +43,9 @@ export function identityOf(id: number, changes: Partial<LocalIdentity> = {}): Lo
     name: `n${id}`,
     raftAddress: "",
     apiUrl: `http://n${id}`,
-    sqliteFingerprint: "sqlite",
+    build: { fingerprint: "sqlite", predecessors: [] },
     allowsOtherSqlite: false,
-    featureLevel: 1,
+    featureLevel: FEATURE_LEVEL,
     version: "test",
     ...changes,
   };

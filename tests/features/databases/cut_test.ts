@@ -9,7 +9,6 @@ import {
 } from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import type { CheckRange, RowCursor } from "../../../src/command/check_plan.ts";
-import { FEATURE_LEVEL_HEALING } from "../../../src/command/feature_level.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import type { StateMachine } from "../../../src/state_machine/main/state_machine.ts";
 import {
@@ -115,7 +114,6 @@ Deno.test("an export has every database as of one entry, while they are written 
 Deno.test("a snapshot deletes old catalogs and drop markers even during a copy (D9)", async () => {
   await using replica = await Replica.start([1, 2]);
   await replica.machine.snapshot();
-  await replica.apply(command({ kind: "raise_level", level: FEATURE_LEVEL_HEALING }));
   await replica.apply(command({ kind: "drop_database", id: 2 }));
   await replica.machine.named.untilRemoved();
   await replica.apply(insert(1));
@@ -244,7 +242,7 @@ for (const range of [undefined, { kind: "next", sizeBytes: 1e6 } as const]) {
 Deno.test("of the databases that a snapshot lacks, the receiver keeps those that it has in full (V3, D10)", async () => {
   await using sender = await Replica.start([1, 2, 3], "INSERT INTO t VALUES(1)");
   await using receiver = await Replica.start([1, 2, 3], "INSERT INTO t VALUES(1)");
-  await sender.apply(command({ kind: "raise_level", level: FEATURE_LEVEL_HEALING }), insert(2));
+  await sender.apply(insert(2));
   for (const id of [1, 2]) DAMAGES.missing(sender.machine.named.fileOf(id).path);
   const { generation } = await receiver.machine.stageFile(
     (await sender.machine.exportState()).path,

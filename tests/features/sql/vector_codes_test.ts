@@ -28,7 +28,7 @@ function plainRows(path: string, sql: string): unknown {
 }
 
 Deno.test(
-  pinnedOnly("Entries and loads give an index codes only once all members know them (F1, F3)"),
+  pinnedOnly("An index gets codes from apply version 6 on, and in a load (F3)"),
   async () => {
     for (const applyVersion of [5, 6]) {
       using database = new TestDatabase();
@@ -42,9 +42,9 @@ Deno.test(
       using file = Connection.open(testLibrary(), { path, mode: "create" });
       file.exec(SCHEMA);
     }
-    for (const featureLevel of [5, 5, 6, 6]) {
-      await prepare(path, { featureLevel });
-      deepStrictEqual(rowsOf(path, STATE), stateWith(featureLevel === 6));
+    for (const load of ["without codes", "with codes"]) {
+      await prepare(path);
+      deepStrictEqual(rowsOf(path, STATE), stateWith(true), load);
     }
   },
 );

@@ -5,7 +5,6 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { logIndex, term } from "../../../src/base/ids.ts";
 import { quoteName } from "../../../src/base/quote_name.ts";
-import { FEATURE_LEVEL } from "../../../src/command/feature_level.ts";
 import { runOnThread } from "../../../src/base/os/deno_worker_thread.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { SqliteError } from "../../../src/sqlite/errors.ts";
@@ -120,7 +119,7 @@ for (let seed = 1; seed <= SEED_COUNT; seed++) {
     ok(withRows.length > 10, `Only ${withRows.length} queries return rows`);
 
     const backup = await backUp(replica.path, folder.file("file"), "binary");
-    const file = await restore(folder, backup, { featureLevel: FEATURE_LEVEL });
+    const file = await restore(folder, backup);
     const dump = Deno.readFileSync(await backUp(replica.path, folder.file("dump"), "sql"));
     const { path: script, reply } = await runOnState(folder, dump);
     strictEqual(reply.kind, "prepared", reply.results);

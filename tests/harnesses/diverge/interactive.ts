@@ -4,7 +4,6 @@
  */
 import { isCode } from "../../../src/base/errors.ts";
 import { encodeCommand, stampCommand } from "../../../src/command/command_encoder.ts";
-import { FEATURE_LEVEL_CONCURRENT } from "../../../src/command/feature_level.ts";
 import { HeldRowids } from "../../../src/node/member/lock/held_rowids.ts";
 import { WriteTransaction } from "../../../src/node/requests/transaction/write_transaction.ts";
 import { runStatement, stepsOn } from "../../../src/state_machine/testing/transactions.ts";
@@ -27,13 +26,12 @@ export async function runInteractive(
   entry: GeneratedEntry,
 ): Promise<InteractiveOutcome> {
   const { number: id, nowMs, seed, connection, statements } = entry;
-  const mayTakeRowids = writer.record.featureLevel >= FEATURE_LEVEL_CONCURRENT;
   const transaction = new WriteTransaction({
     id,
     stateMachine: stepsOn(writer),
     // Every second one is concurrent (F6), and so runs again before each statement.
-    hasLock: !mayTakeRowids || id % 2 === 0,
-    rowids: mayTakeRowids ? new HeldRowids() : undefined,
+    hasLock: id % 2 === 0,
+    rowids: new HeldRowids(),
     start: { nowMs, seed: [Number(seed & 0xffff_ffffn), Number(seed >> 32n)] },
     connection,
     sizeBytesMax: Infinity,

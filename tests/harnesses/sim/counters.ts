@@ -87,7 +87,6 @@ export interface Counters {
   writesAborted: number;
   cancellations: number;
   readsDuringLongWrites: number;
-  leaderBarriers: number;
   upgrades: number;
   downgrades: number;
   levelsRaised: number;
@@ -189,7 +188,6 @@ export function noCounters(): Counters {
     writesAborted: 0,
     cancellations: 0,
     readsDuringLongWrites: 0,
-    leaderBarriers: 0,
     upgrades: 0,
     downgrades: 0,
     levelsRaised: 0,

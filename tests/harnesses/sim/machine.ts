@@ -6,7 +6,6 @@ import type { SyncedWals } from "./databases/synced_wals.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { logIndex, term } from "../../../src/base/ids.ts";
 import { parseEntryChain, startEntryChain } from "../../../src/base/entry_chain.ts";
-import { FEATURE_LEVEL_FIRST } from "../../../src/command/feature_level.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";
 import type { Impairment } from "../../../src/node/member/health/impairment.ts";
 import { encodeConfiguration } from "../../../src/raft/membership/configuration.ts";
@@ -55,7 +54,7 @@ export interface Machine {
   readonly seen: Map<number, number>;
   /** The most by which the wall clock of any of its processes has been ahead of the simulated time. */
   wallAheadMsMax: number;
-  /** Its next process is Dust 0.1.0 (upgrades.ts). */
+  /** Its next process is the last release (upgrades.ts). */
   isOld: boolean;
   /** A bit on its disk was flipped. It may refuse to start and must be replaced. */
   isSuspect: boolean;
@@ -84,7 +83,10 @@ export interface Machine {
 }
 
 /** The initial state of a founding member or, without a configuration, of a joining node. */
-export function genesisState(configuration: ConfState | undefined): ModelState {
+export function genesisState(
+  configuration: ConfState | undefined,
+  featureLevel: number,
+): ModelState {
   const isBlank = configuration === undefined;
   return {
     index: logIndex(isBlank ? 0 : 1),
@@ -97,7 +99,7 @@ export function genesisState(configuration: ConfState | undefined): ModelState {
     digest: isBlank ? 0 : 1,
     values: new Map(),
     taint: 0,
-    featureLevel: FEATURE_LEVEL_FIRST,
+    featureLevel,
   };
 }
 

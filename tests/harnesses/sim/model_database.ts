@@ -35,6 +35,7 @@ import {
   type SimDatabase,
   type StateHost,
 } from "./state_host.ts";
+import { FEATURE_LEVEL_MIN } from "../../../src/command/feature_level.ts";
 
 export class ModelDatabase implements SimDatabase {
   readonly #host: StateHost;
@@ -142,13 +143,13 @@ export class ModelDatabase implements SimDatabase {
 
   #plan(entry: ApplyEntry): Run {
     const applyVersion = applyVersionOf(entry);
-    if (this.#host.isOld && Math.max(applyVersion, levelRaisedBy(entry)) > 1) {
+    if (this.#host.isOld && Math.max(applyVersion, levelRaisedBy(entry)) > FEATURE_LEVEL_MIN) {
       throw new FatalError(65, `Cannot apply entry ${entry.index}: it needs a newer build`);
     }
     const decision = this.#decisionOn(entry);
     const { weight = "light" } = decodeModelCommand(entry) ?? {};
     if (weight === "light" || decision === "abort") return { kind: "short" };
-    const run = planRun(this.#host, { weight, applyVersion, isDecided: decision === "run" });
+    const run = planRun(this.#host, { weight, isDecided: decision === "run" });
     if (run.kind !== "long") this.#host.onFinished(entry.index);
     return run;
   }

@@ -31,10 +31,10 @@ const SHORT: Run = { kind: "short" };
 
 /** Chooses the course of one attempt. `isDecided`: the log says that the write runs. */
 export function planRun(
-  { chance, isOld, isCalm }: StateHost,
-  write: { readonly weight: Weight; readonly applyVersion: number; readonly isDecided: boolean },
+  { chance, isCalm }: StateHost,
+  write: { readonly weight: Weight; readonly isDecided: boolean },
 ): Run {
-  const { weight, applyVersion, isDecided } = write;
+  const { weight, isDecided } = write;
   if (weight === "light") return SHORT;
   const takesMs = chance.within(2, isCalm ? 50 : RUN_MS_MAX);
   const abortableMs = takesMs / chance.within(2, 8);
@@ -42,10 +42,9 @@ export function planRun(
   const long = { kind: "long", takesMs, abortableMs: Infinity, shortage: undefined } as const;
   switch (weight) {
     case "borderline":
-      return isOld || chance.happens(0.6) ? SHORT : long;
+      return chance.happens(0.6) ? SHORT : long;
     case "heavy":
-      if (isOld) return SHORT;
-      return applyVersion === 1 ? long : { ...long, abortableMs };
+      return { ...long, abortableMs };
     case "huge":
       return { ...long, abortableMs, shortage };
     case "endless":

@@ -46,8 +46,8 @@ export interface ModelState {
  * The cost of a command: long writes (A4).
  *
  *   borderline   long on some replicas and in some runs, and never abortable
- *   heavy        long except on an old node, and therefore abortable only in apply version 2
- *   huge         long and abortable everywhere; some replicas run short of memory or disk
+ *   heavy        long and abortable everywhere
+ *   huge         the same, but some replicas run short of memory or disk
  *   endless      never finishes
  *   vacuum       does not start before its decision
  */

@@ -82,8 +82,7 @@ export class Rest {
 
   /** The other checks would move the leadership against the priorities (E9). */
   #followsPriorities(): void {
-    const { options, configuration, machines, judge } = this.#world;
-    if ([...machines.values()].some(({ process }) => process?.isOld)) return;
+    const { options, configuration, judge } = this.#world;
     const voters = configuration.voters.filter((id) => this.#isThere(id));
     const highest = Math.max(...voters.map((id) => priorityOf(options, id)));
     const leads = (): boolean =>
@@ -100,7 +99,7 @@ export class Rest {
     const { configuration, machines, options, counters } = this.#world;
     const voters = [...machines.values()]
       .filter(({ id }) => configuration.voters.includes(id) && this.#isThere(id));
-    const canCompare = voters.every(({ id, process }) => this.#canDoWithout(id) && !process?.isOld);
+    const canCompare = voters.every(({ id }) => this.#canDoWithout(id));
     // After several handovers, a node may still be backing off.
     if (options.seed % 3 !== 0 || !canCompare || counters.handovers > 2) return;
     new SicknessTrial(this.#world, this.#clients, this.#advance).run(voters);

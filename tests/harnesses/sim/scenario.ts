@@ -1,6 +1,5 @@
 /** Runs a script on three simulated nodes without faults, so that a timeout takes no real time. */
 import { ok, strictEqual } from "node:assert/strict";
-import { FEATURE_LEVEL } from "../../../src/command/feature_level.ts";
 import type { ExposedNode } from "../../../src/node/testing/exposed_node.ts";
 import type { SimCalls } from "./sim_calls.ts";
 import type { SimProcess } from "./sim_process.ts";
@@ -56,10 +55,6 @@ export function runScenario(
       world.begin();
       const scenario = new Scenario(world);
       scenario.pass(SETTLE_MS);
-      const raise = { kind: "raise_level", level: FEATURE_LEVEL } as const;
-      const raised = scenario.send(scenario.roles[0], (_, node) => node.writes.writeCommand(raise));
-      scenario.pass(SETTLE_MS);
-      strictEqual(raised(), "done");
       script(scenario);
     })
   );

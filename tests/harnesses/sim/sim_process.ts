@@ -6,9 +6,8 @@
 import { FolderHost } from "./databases/folder_host.ts";
 import { assert } from "../../../src/base/assert.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../../src/base/ids.ts";
-import { FatalError, notLeader, OperatingError } from "../../../src/base/errors.ts";
+import { FatalError, OperatingError } from "../../../src/base/errors.ts";
 import { runInBackground } from "../../../src/base/background.ts";
-import { encodeCommand } from "../../../src/command/command_encoder.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";
 import { Peers } from "../../../src/node/member/peers.ts";
 import type { EntryStatus } from "../../../src/node/ports/crash_records.ts";
@@ -60,7 +59,7 @@ const STOP_MS_MAX = 15_000;
 export class SimProcess {
   readonly machine: Machine;
   readonly boot: number;
-  /** Whether it is Dust 0.1.0 (upgrades.ts). */
+  /** Whether it is the last release (upgrades.ts). */
   readonly isOld: boolean;
   readonly clock: SimClock;
   /** Peers ignore a node whose directory was rolled back, so its behavior does not matter. */
@@ -338,7 +337,7 @@ export class SimProcess {
       log: this.#watchedLog,
       health,
       localReads,
-      leaderPriority: this.isOld ? 0 : priorityOf(options, id),
+      leaderPriority: priorityOf(options, id),
       clusterId: new Uint8Array(0),
       stateMachine,
       clock: this.clock,
@@ -352,32 +351,16 @@ export class SimProcess {
       },
       applyTimeoutMs: 10_000,
       maxWriteMs: options.maxWriteMs,
-      ...(this.isOld ? {} : {
-        askEntryStatus: (...asked) => this.#askEntryStatus(...asked),
-        leaderBarrier: () => this.#leaderBarrier(),
-      }),
+      askEntryStatus: (...asked) => this.#askEntryStatus(...asked),
       onFatal: (error) => this.#onFatal(error),
     });
   }
 
   #askEntryStatus(to: NodeId, index: LogIndex, abortReason?: string): Promise<EntryStatus> {
-    return callProcess({ world: this.#world, from: this, to }, ({ node, isOld }) => {
+    return callProcess({ world: this.#world, from: this, to }, ({ node }) => {
       if (node === undefined) throw new OperatingError("not_ready", "store not open");
-      if (isOld) throw new OperatingError("not_ready", "unknown call");
       this.#world.count("statusCalls");
       return node.decisions.onStatusAsked(index, abortReason);
-    });
-  }
-
-  /** Mirrors `Forwarding.barrier`, without its retries. */
-  #leaderBarrier(): Promise<LogIndex> {
-    const to = this.node?.status.leaderId ?? NO_NODE;
-    return callProcess({ world: this.#world, from: this, to }, async ({ node }) => {
-      // Only feature level 1 needs this call, and a real cluster has no write lock at that level.
-      if (node?.status.isLeader !== true || node.writes.lock.isClosed) throw notLeader();
-      const { raftIndex } = await node.writes.write(encodeCommand({ kind: "barrier" }), 0);
-      this.#world.count("leaderBarriers");
-      return raftIndex;
     });
   }
 
@@ -447,9 +430,7 @@ export class SimProcess {
           this.#send({ message, content: this.host.read(path), skipPoints }),
         // The content is already on its way, as if the cancellation had come too late.
         cancelSnapshot: () => undefined,
-        sendReport: (to, report) => {
-          if (!this.isOld) this.#world.sendReport({ from: this.machine.id, to }, report);
-        },
+        sendReport: (to, report) => this.#world.sendReport({ from: this.machine.id, to }, report),
         isConnected: (to) => this.#world.isConnected({ from: this.machine.id, to }),
       },
     });

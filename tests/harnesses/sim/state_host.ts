@@ -56,7 +56,7 @@ export interface StateHost {
   readonly pollWriter: ApplyPort["pollWriter"];
   readonly clock: Clock;
   readonly onFatal: (error: unknown) => void;
-  /** Whether the process is Dust 0.1.0 (upgrades.ts). */
+  /** Whether the process is the last release (upgrades.ts). */
   readonly isOld: boolean;
   /** Whether the faults have ended. */
   readonly isCalm: boolean;

@@ -123,7 +123,7 @@ export function swarmOptions(
   const stormMs = Math.floor(chance.within(20, 100) * 1000 / storms);
   const lullMs = chance.within(10, 140) * 1000;
   const isSqlite = stream(seed, "state machine").happens(SQLITE_SHARE);
-  const upgradeMs = stream(seed, "builds").pick([0, 0, 1500, 5000]) ?? 0;
+  const upgradeMs = stream(seed, "builds").pick([0, 0, 0, 0, 0, 0, 1500, 5000]) ?? 0;
   return {
     seed,
     voters,
@@ -155,7 +155,7 @@ export function swarmOptions(
     // About a third of the finite long writes exceed it.
     maxWriteMs: 1000,
     lostCallMs: 3000,
-    upgradeMs: isSqlite || heavyShare === 0 ? 0 : upgradeMs,
+    upgradeMs: isSqlite ? 0 : upgradeMs,
     oldNodesMin: stream(seed, "old nodes").happens(0.4) ? Math.ceil(voters / 2) : 0,
     bootCrash: chance.pick([0, 0, 0.01, 0.05]) ?? 0,
     restartMs: chance.pick([[50, 500], [100, 3000], [1000, 15_000]] as const) ?? [100, 3000],

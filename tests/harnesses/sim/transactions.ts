@@ -6,7 +6,6 @@ import { runInBackground } from "../../../src/base/background.ts";
 import { hasReason } from "../../../src/base/error_reasons.ts";
 import { OperatingError } from "../../../src/base/errors.ts";
 import { NEW_CONNECTION } from "../../../src/command/connection_state.ts";
-import { FEATURE_LEVEL_CONCURRENT } from "../../../src/command/feature_level.ts";
 import {
   decodeRecords,
   RECORDS_FORMAT,
@@ -56,9 +55,9 @@ export class Transactions {
   #act(): void {
     const leaders = this.#world.running().filter(({ process }) => process?.node?.status.isLeader);
     const process = this.#chance.pick(leaders)?.process;
-    process?.enter(({ status }) => {
+    process?.enter(() => {
       const count = () => this.#openCounts.get(process) ?? 0;
-      if (status.featureLevel < FEATURE_LEVEL_CONCURRENT || count() >= OPEN_MAX) return;
+      if (count() >= OPEN_MAX) return;
       this.#openCounts.set(process, count() + 1);
       const done = this.#run(process).finally(() => this.#openCounts.set(process, count() - 1));
       runInBackground(done, (error) => process.failed(error));

@@ -1,11 +1,9 @@
 /**
- * Rolling upgrades. In a mixed run the founding members start as Dust 0.1.0, and are restarted one
+ * Rolling upgrades. In a mixed run the founding members start as the last release, and are restarted one
  * at a time with the other build, usually the new one. Once all are new, the leader raises the
  * feature level (F1), and with it the apply version (F3). No node is downgraded after that.
  *
- * An old node runs this build's node code. The simulator models what differs: it neither makes nor
- * answers the entry status call, has higher thresholds (model_long_write.ts), and stops at an entry
- * of level 2 (model_database.ts).
+ * An old node runs this build's code, but stops at an entry of the current level (model_database.ts).
  */
 import { runInBackground } from "../../../src/base/background.ts";
 import { OperatingError } from "../../../src/base/errors.ts";
@@ -28,7 +26,7 @@ export class Upgrades {
   }
 
   begin(): void {
-    this.#next();
+    if (this.#world.options.upgradeMs > 0) this.#next();
   }
 
   /** The cluster may stay mixed, and must heal like that. */
@@ -38,7 +36,7 @@ export class Upgrades {
 
   #next(): void {
     const { timeline, options } = this.#world;
-    timeline.after(this.#chance.waitMs(options.upgradeMs || 500), () => {
+    timeline.after(this.#chance.waitMs(options.upgradeMs), () => {
       if (this.#isOver) return;
       this.#act();
       this.#next();
@@ -48,8 +46,8 @@ export class Upgrades {
   #act(): void {
     if (this.#isRestarting()) return;
     const machines = [...this.#world.machines.values()];
-    const { upgradeMs, oldNodesMin } = this.#world.options;
-    const toOld = upgradeMs > 0 && !this.#isLevelAsked && this.#chance.happens(0.25);
+    const { oldNodesMin } = this.#world.options;
+    const toOld = !this.#isLevelAsked && this.#chance.happens(0.25);
     const candidates = machines.filter(({ isOld }) => isOld !== toOld);
     if (!toOld && candidates.length > 0 && candidates.length <= oldNodesMin) return;
     const machine = this.#chance.pick(candidates);

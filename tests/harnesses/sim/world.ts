@@ -31,6 +31,7 @@ import type { SwarmOptions } from "./swarm_options.ts";
 import { Timeline } from "./timeline.ts";
 import { Trace } from "./trace.ts";
 import { drainMicrotasks, type Replacement } from "./traps.ts";
+import { FEATURE_LEVEL, FEATURE_LEVEL_MIN } from "../../../src/command/feature_level.ts";
 
 /** A read context that the node's own reads never use. */
 const FOLLOWER_CONTEXT = -1;
@@ -142,7 +143,8 @@ export class World implements Disposable {
     const id = nodeId(this.#nextId++);
     const disk = new SimFileSystem({ capacityBytes: DISK_BYTES });
     const facts = new DurableFacts();
-    const state = genesisState(configuration);
+    const level = this.options.upgradeMs > 0 ? FEATURE_LEVEL_MIN : FEATURE_LEVEL;
+    const state = genesisState(configuration, level);
     const birth = giveBirth(disk, {
       id,
       state,

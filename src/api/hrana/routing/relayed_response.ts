@@ -57,7 +57,6 @@ async function streamResultOf({ response, error }: Json): Promise<StreamResult> 
   }
 }
 
-/** Dust 0.2.0 sends no costs. */
 async function successOf(result: Json): Promise<Success> {
   return {
     kind: "ok",
@@ -65,8 +64,8 @@ async function successOf(result: Json): Promise<Success> {
     rows: await mapInSlices(result.rows, encodeRow),
     changeCount: result.affected_row_count,
     rowid: result.last_insert_rowid ?? undefined,
-    readCount: result.rows_read ?? 0,
-    durationMs: result.query_duration_ms ?? 0,
+    readCount: result.rows_read,
+    durationMs: result.query_duration_ms,
     hasMore: result.has_more,
   };
 }

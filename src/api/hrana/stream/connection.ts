@@ -8,13 +8,10 @@ import {
   SWITCH,
 } from "../../../command/connection_state.ts";
 import {
-  FEATURE_LEVEL_CONNECTIONS,
-  FEATURE_LEVEL_DECLINED_QUOTES,
   FEATURE_LEVEL_LIKE,
   FEATURE_LEVEL_LOCK_WAIT,
   FEATURE_LEVEL_PAGES,
   FEATURE_LEVEL_QUOTE_RULES,
-  FEATURE_LEVEL_QUOTES,
 } from "../../../command/feature_level.ts";
 import {
   decodeRecords,
@@ -103,13 +100,11 @@ export class HranaConnection {
   }
 
   /** Only what every member can read (F1). */
-  #stateToSend(): ConnectionState | undefined {
+  #stateToSend(): ConnectionState {
     const { featureLevel } = this.#options.host;
-    if (featureLevel < FEATURE_LEVEL_CONNECTIONS) return undefined;
     let { switches } = this.state;
     if ((switches & STRICT_QUOTES_DECLINED) !== 0) switches &= ~STRICT_QUOTES_DECLINED;
     else if (this.#beginsStrict) switches |= SWITCH.strict_quotes;
-    if (featureLevel < FEATURE_LEVEL_QUOTES) switches &= ~SWITCH.strict_quotes;
     const { lockWaitMs } = this;
     if (lockWaitMs !== undefined && featureLevel >= FEATURE_LEVEL_LOCK_WAIT) {
       return { ...this.state, switches, lockWaitMs };
@@ -148,11 +143,9 @@ export class HranaConnection {
 
   /** Whether the client has turned them off, with the statements that led to `next` or earlier. */
   #declinesStrictQuotes(next: ConnectionState): boolean {
-    const { host } = this.#options;
     if ((next.switches & SWITCH.strict_quotes) !== 0) return false;
-    const hadThem = this.#beginsStrict ||
+    return this.#beginsStrict ||
       (this.state.switches & (SWITCH.strict_quotes | STRICT_QUOTES_DECLINED)) !== 0;
-    return hadThem && host.featureLevel >= FEATURE_LEVEL_DECLINED_QUOTES;
   }
 
   /** Why the caller's database refuses all statements, or else the writes in `sql`. */

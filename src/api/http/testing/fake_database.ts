@@ -17,6 +17,7 @@ import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts"
 import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import type { AdminPort, DatabasePort, NodesEntry, SubscriptionsPort } from "../database_port.ts";
+import { FEATURE_LEVEL_MIN } from "../../../command/feature_level.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
 export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort {
@@ -34,7 +35,7 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
   readonly streams: StreamsPort = {
     nodeId: 1,
     clusterId: new Uint8Array(16),
-    featureLevel: 1,
+    featureLevel: FEATURE_LEVEL_MIN,
     hostsTransactions: true,
     hasLocalReads: false,
     readsLocally: () => Promise.resolve(false),

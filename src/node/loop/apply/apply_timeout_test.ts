@@ -12,6 +12,7 @@ import type { LogEntry, LogPort } from "../../ports/log.ts";
 import type { StateMachinePort } from "../../ports/state_machine.ts";
 import type { ExposedNode } from "../../testing/exposed_node.ts";
 import { makeTestNode, NO_CRASHES, NO_NAMED } from "../../testing/fakes.ts";
+import { FEATURE_LEVEL } from "../../../command/feature_level.ts";
 
 const APPLY_TIMEOUT_MS = 5_000;
 const CONFIGURATION = encodeConfiguration({
@@ -66,6 +67,7 @@ function stateMachine(): StateMachinePort {
     term: term(1),
     entryChain: "",
     configuration: CONFIGURATION,
+    featureLevel: FEATURE_LEVEL,
   };
   const port = {
     applied,

@@ -7,14 +7,10 @@ import { assertDefined } from "../../../base/assert.ts";
 import { type LogIndex, logIndex } from "../../../base/ids.ts";
 import type { ApplyPort, Blocked, Decision, LongWrite, PendingEntry } from "../../ports/apply.ts";
 import type { LogPort } from "../../ports/log.ts";
-import { runOf } from "./decision_rule.ts";
 import { DecisionSearch } from "./decision_search.ts";
 
-/**
- * What to do without a decision in the log. `run`: the entry is known to have run on a leader.
- * `retry`: let a poison entry run once more.
- */
-export type LocalAction = "wait" | "run" | "retry";
+/** What to do without a decision in the log. `retry`: let a poison entry run once more. */
+export type LocalAction = "wait" | "retry";
 
 /** Implemented by upkeep/runaway/decisions.ts. */
 export interface DecisionSource {
@@ -131,7 +127,6 @@ export class PendingDecision {
       onReadable(searchedIndex);
     }
     const action = this.#decisions.onMissing(entry, searchedIndex);
-    if (action === "run") return this.#obey(runOf(entry.index));
     if (action !== "retry") return;
     stateMachine.retry(entry.index);
     this.#settle();

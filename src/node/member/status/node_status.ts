@@ -4,7 +4,7 @@
  */
 import { notLeader } from "../../../base/errors.ts";
 import type { LogIndex, NodeId, Term } from "../../../base/ids.ts";
-import { FEATURE_LEVEL_FIRST } from "../../../command/feature_level.ts";
+import { FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MIN } from "../../../command/feature_level.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { EventLoop } from "../../loop/event_loop.ts";
@@ -40,7 +40,7 @@ export interface NodeStatus {
   readonly leaderContactAgeMs: number | undefined;
   /**
    * Whether a leader is known and this node has applied both an entry of that leader's term (weak
-   * reads, E4) and every write acknowledged before this process found the leader.
+   * reads, E4) and every write acknowledged before this process found the leader; and `hasAppliedLevel`.
    */
   readonly isReady: boolean;
   /** Resolves once the node is ready. */
@@ -51,8 +51,15 @@ export interface NodeStatus {
   readonly isQuiet: boolean;
   /** Whether the entry at `index` is from the current term. */
   isOfOwnTerm(index: LogIndex): boolean;
-  /** The cluster's feature level (F1), as of the applied index. */
+  /**
+   * The cluster's feature level (F1). A node that is behind, or has lost its database, learns it from
+   * its peers, so that it forwards requests by the current rules.
+   */
   readonly featureLevel: number;
+  /** The feature level as of the applied index. */
+  readonly appliedLevel: number;
+  /** Whether this node has applied the cluster's level, and that is `FEATURE_LEVEL_MIN` or more. */
+  readonly hasAppliedLevel: boolean;
   /** The SQLite extensions in use, as of the applied index. */
   readonly extensions: UsedExtensions;
   /** Whether the log has entries that ran with other extensions, which a new member may lack. */
@@ -79,6 +86,8 @@ export interface StatusTrackerOptions {
   readonly health: Pick<ReplicaHealth, "mayRead">;
   readonly progress: Pick<ProgressWatch, "impairment">;
   readonly clock: Clock;
+  /** The highest feature level of the cluster that a peer has announced. */
+  readonly announcedLevel?: (() => number) | undefined;
   /** Resolves once all that is committed now has been applied here. */
   readonly catchUp: () => Promise<unknown>;
   /** `isReady` may have changed. */
@@ -112,7 +121,9 @@ export class StatusTracker implements NodeStatus {
     this.clock = clock;
     this.leaderWaiters = new LeaderWaiters(clock, () => ({
       leaderId: this.leaderId,
-      isKnown: this.isLeader ? this.#ready && !loop.isTransferring : this.leaderId !== NO_NODE,
+      isKnown: this.isLeader
+        ? this.#ready && !loop.isTransferring
+        : this.leaderId !== NO_NODE && this.featureLevel >= FEATURE_LEVEL_MIN,
       isStopping: this.#isStopping,
     }));
     const onChanged = (): void => this.#checkReady();
@@ -170,7 +181,15 @@ export class StatusTracker implements NodeStatus {
   }
 
   get featureLevel(): number {
+    return Math.max(this.appliedLevel, this.#options.announcedLevel?.() ?? 0);
+  }
+
+  get appliedLevel(): number {
     return this.#options.stateMachine.applied.featureLevel ?? FEATURE_LEVEL_FIRST;
+  }
+
+  get hasAppliedLevel(): boolean {
+    return this.appliedLevel >= Math.max(this.featureLevel, FEATURE_LEVEL_MIN);
   }
 
   get extensions(): UsedExtensions {
@@ -242,9 +261,9 @@ export class StatusTracker implements NodeStatus {
     const hasOwnTerm = this.leaderId !== NO_NODE && this.isOfOwnTerm(this.appliedIndex) &&
       this.#options.health.mayRead;
     if (hasOwnTerm && this.isLeader) this.#missed.onLeading(this.#loop.term);
-    this.#ready = hasOwnTerm && this.#missed.isCaughtUp;
+    this.#ready = hasOwnTerm && this.#missed.isCaughtUp && this.hasAppliedLevel;
     this.#options.onReadyChecked();
-    if (hasOwnTerm && !this.#ready) this.#missed.ask();
+    if (hasOwnTerm && !this.#missed.isCaughtUp) this.#missed.ask();
     if (!this.#ready) return;
     for (const resolve of this.#onReady.splice(0)) resolve();
     this.leaderWaiters.poll();

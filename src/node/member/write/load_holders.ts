@@ -3,7 +3,6 @@
  * fork (S6). The log does not show who has it, so this goes by what the members report to have applied.
  */
 import { OperatingError } from "../../../base/errors.ts";
-import { FEATURE_LEVEL_LARGE } from "../../../command/feature_level.ts";
 import type { ConfChange } from "../../../raft/membership/conf_change.ts";
 import { changeConfiguration } from "../../../raft/membership/configuration_changer.ts";
 import { majoritySize } from "../../../raft/membership/quorum.ts";
@@ -18,7 +17,7 @@ export interface LoadHoldersOptions {
     readonly members: Members;
     readonly applyQueue: Pick<ApplyQueue, "lastLoadIndex">;
   };
-  readonly status: Pick<NodeStatus, "id" | "featureLevel">;
+  readonly status: Pick<NodeStatus, "id">;
   readonly named: Pick<NamedList, "lastLoadIndex">;
   readonly links: Pick<ProgressWatch, "reportOf">;
 }
@@ -29,8 +28,7 @@ export function holdersRefusal(
   change: ConfChange,
 ): OperatingError | undefined {
   const index = Math.max(loop.applyQueue.lastLoadIndex, named.lastLoadIndex);
-  // Releases before 0.4.0 send no reports.
-  if (index === 0 || status.featureLevel < FEATURE_LEVEL_LARGE) return undefined;
+  if (index === 0) return undefined;
   const before = loop.members.configuration;
   const outcome = changeConfiguration(before, change);
   if (outcome.kind !== "changed" || `${outcome.configuration.voters}` === `${before.voters}`) {

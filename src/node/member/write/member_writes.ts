@@ -148,7 +148,7 @@ export class MemberWriteGate implements MemberWrites {
     this.maxWriteMs = options.maxWriteMs;
     const isLeading = (): boolean =>
       status.isLeader && !loop.isTransferring && health.mayLead &&
-      !this.#isStopping && status.stall === undefined;
+      !this.#isStopping && status.stall === undefined && status.hasAppliedLevel;
     const isStalled = (): boolean => loop.applyQueue.isStalled;
     const isDrained = (database: number): boolean => this.#isDrained(database);
     this.throttle = new WriteThrottle({ isLeading, isStalled, isDrained });
@@ -192,6 +192,7 @@ export class MemberWriteGate implements MemberWrites {
     // A quarantined leader is about to transfer leadership. Only a healthy successor can give the
     // right result.
     if (!this.#options.health.mayLead) return Promise.reject(notLeader());
+    if (this.#needsLevel(payload)) return Promise.reject(notLeader());
     if (this.lock.isClosed && kindByteOf(payload) === KIND.barrier) {
       return this.barrier().then((raftIndex) => ({ results: "[]", raftIndex }));
     }
@@ -208,7 +209,7 @@ export class MemberWriteGate implements MemberWrites {
     const propose = (): Promise<WriteOutcome> =>
       this.#propose({ payload, format, isPatient: true, refusal });
     if (ticket === undefined) {
-      if (!this.#options.health.mayLead) throw notLeader();
+      if (!this.#options.health.mayLead || this.#needsLevel(payload)) throw notLeader();
       const { lock } = this.locks.of(databaseOf(payload));
       const mustWait = lock.isClosed && kindByteOf(payload) !== KIND.createDatabase;
       return await (mustWait ? defer(lock, payload, propose) : propose());
@@ -308,6 +309,13 @@ export class MemberWriteGate implements MemberWrites {
 
   onStopped(error: OperatingError): void {
     this.#loop.proposals.abandon({ refused: error, unknown: error.message, committed: 0 });
+  }
+
+  /** A client's write would get the apply version of an outdated level. It is retried once this leader is ready. */
+  #needsLevel(payload: Uint8Array): boolean {
+    if (this.#status.hasAppliedLevel) return false;
+    const kind = kindByteOf(payload);
+    return kind === KIND.execute || changesCatalog(kind);
   }
 
   #forget(database: number): void {

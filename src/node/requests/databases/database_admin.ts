@@ -2,12 +2,7 @@
 import { hasReason } from "../../../base/error_reasons.ts";
 import { failureOf, OperatingError } from "../../../base/errors.ts";
 import { logIndex } from "../../../base/ids.ts";
-import {
-  blockedText,
-  type DatabaseSettings,
-  nameProblem,
-  nameTakenText,
-} from "../../../base/named_database.ts";
+import { blockedText, nameProblem, nameTakenText } from "../../../base/named_database.ts";
 import type { Eventual } from "../../../base/when_known.ts";
 import type {
   CatalogCommand,
@@ -16,10 +11,6 @@ import type {
 } from "../../../command/command.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { DEFAULT_DATABASE, unknownDatabase } from "../../../command/database_id.ts";
-import {
-  FEATURE_LEVEL_DATABASES,
-  FEATURE_LEVEL_REQUEST_IDS,
-} from "../../../command/feature_level.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../../command/hrana/own_statements.ts";
 import type {
   CatalogClient,
@@ -154,8 +145,7 @@ export class DatabaseAdmin implements DatabasesPort {
   }
 
   async create({ name, settings, ...client }: CreateRequest): Promise<CatalogResult> {
-    this.#assertMayCreate(name);
-    this.#assertMayProtect(settings);
+    assertName(name);
     const { foreignKeys } = await this.#options.opened().stateMachine.stats();
     return await this.#write({
       kind: "create_database",
@@ -174,9 +164,8 @@ export class DatabaseAdmin implements DatabasesPort {
   }
 
   async #fork(request: ForkRequest): Promise<CatalogResult> {
-    this.#assertMayProtect(request.settings);
     const { name } = request;
-    this.#assertMayCreate(name);
+    assertName(name);
     // The copy must have all acknowledged writes, so this node catches up in any case.
     const isTaken = await this.latest(name) !== undefined;
     // In this order, a name that an earlier attempt has taken is never reported as an error.
@@ -186,15 +175,13 @@ export class DatabaseAdmin implements DatabasesPort {
       throw new OperatingError("bad_request", nameTakenText(name));
     }
     // A node never repeats a fork, which therefore needs no id of its own.
-    const key = this.#hasRequestIds ? request.key : undefined;
-    return await resultOf(await this.#options.opened().loads.fork({ ...request, key }));
+    return await resultOf(await this.#options.opened().loads.fork(request));
   }
 
   async change(
     command: ConfigureDatabaseCommand | DropDatabaseCommand,
     client: CatalogClient = {},
   ): Promise<CatalogResult> {
-    if ("settings" in command) this.#assertMayProtect(command.settings);
     const response = await this.#write(command, client);
     const { status, reads } = this.#options.opened();
     reads.local?.onResponse(response, command.id);
@@ -214,9 +201,7 @@ export class DatabaseAdmin implements DatabasesPort {
     if (refusal !== undefined && await this.recall(client) === undefined) throw refusal;
     if (refusal !== undefined) return true;
     // A node with a full disk may be unable to catch up, so it first tries the id that it knows.
-    // Only a command with a request id reports that this id is outdated.
-    const known = this.#hasRequestIds ? this.#list.find(name) : undefined;
-    return await this.#tryDrop(known, client) ||
+    return await this.#tryDrop(this.#list.find(name), client) ||
       await this.#tryDrop(await this.latest(name), client) ||
       await this.recall(client) !== undefined;
   }
@@ -231,48 +216,21 @@ export class DatabaseAdmin implements DatabasesPort {
   }
 
   async recall({ key, credentials }: CatalogClient): Promise<CatalogResult> {
-    if (key === undefined || !this.isInUse || !this.#hasRequestIds) return undefined;
+    if (key === undefined || !this.isInUse) return undefined;
     // Only the writer has the stored results. A drop gets there even on a full disk.
     const request = { ...key, isLookup: true };
     return await this.#send({ kind: "drop_database", id: DEFAULT_DATABASE, request }, credentials)
       .then(resultOf);
   }
 
-  get #hasRequestIds(): boolean {
-    return this.#options.opened().status.featureLevel >= FEATURE_LEVEL_REQUEST_IDS;
-  }
-
   get #list(): NamedList {
     return this.#options.opened().stateMachine.named;
   }
 
-  #assertMayCreate(name: string): void {
-    const problem = nameProblem(name);
-    if (problem !== undefined) throw new OperatingError("bad_request", problem);
-    if (this.#options.opened().status.featureLevel >= FEATURE_LEVEL_DATABASES) return;
-    throw new OperatingError(
-      "conflict",
-      "Cannot create a database while the cluster has nodes before Dust 0.5: finish the upgrade first",
-    );
-  }
-
-  /** An older leader would ignore the setting. */
-  #assertMayProtect({ isProtected }: Partial<DatabaseSettings>): void {
-    if (isProtected !== true || this.#hasRequestIds) return;
-    throw new OperatingError(
-      "conflict",
-      "Cannot set delete_protection while the cluster has nodes before Dust 0.6: finish the upgrade first",
-    );
-  }
-
-  /** Below feature level 6 a command has no id, and a retry may apply it again after a later change. */
   async #write(
     command: CatalogCommand,
     { key, credentials }: CatalogClient,
   ): Promise<DatabaseResponse> {
-    // This node may not have applied the rise of the level yet.
-    if (!this.#hasRequestIds) await this.#options.catchUp();
-    if (!this.#hasRequestIds) return await this.#send(command, credentials);
     const { status, forwarding } = this.#options.opened();
     const request = key ?? { id: forwarding.newRequestId(), afterIndex: status.commitIndex };
     return await this.#send({ ...command, request }, credentials);
@@ -288,6 +246,11 @@ export class DatabaseAdmin implements DatabasesPort {
       credentials,
     });
   }
+}
+
+function assertName(name: string): void {
+  const problem = nameProblem(name);
+  if (problem !== undefined) throw new OperatingError("bad_request", problem);
 }
 
 async function resultOf({ results }: DatabaseResponse): Promise<CatalogResult> {

@@ -11,7 +11,6 @@ import { type LogIndex, logIndex, type NodeId } from "../../../base/ids.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { lockWaitMsOf } from "../../../command/command_reader.ts";
 import { databaseOf } from "../../../command/database_id.ts";
-import { FEATURE_LEVEL_RECORDS } from "../../../command/feature_level.ts";
 import {
   type DatabaseResponse,
   type ForwardedQuery,
@@ -30,7 +29,7 @@ import { ForwardingSession } from "./forwarding_session.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../../limits.ts";
 import type { LoadCall } from "../../ports/load_calls.ts";
 import { callLeader, callWatched, deadlineError, LOST_GRACE_MS } from "./leader_call.ts";
-import { repairMixed, viaReleasedForm } from "./released_results.ts";
+import { viaReleasedForm } from "./released_results.ts";
 
 /**
  * How long a node that is not the leader may leave pings unanswered before a call to it is given up.
@@ -246,25 +245,16 @@ export class Forwarding {
     },
   ): Promise<DatabaseResponse | undefined> {
     const { credentials } = options;
-    const wanted = work.request.format;
     return callLeader(this.#status, {
       deadlineMs: this.#deadline(options.timeoutMs),
       isRepeatable: work.kind === "query",
       signal: options.signal,
       local: () => Promise.resolve(undefined),
-      remote: async (leader, attempt) => {
-        const send = (format: ResultFormat): Promise<DatabaseResponse> => {
-          const asked = { ...work, request: { ...work.request, format } };
-          const request = { work: asked, body, credentials };
-          return this.#noteIndex(
-            work.request.database,
-            this.#calls.forward(leader, request, attempt),
-          );
-        };
-        return this.#status.featureLevel < FEATURE_LEVEL_RECORDS
-          ? await viaReleasedForm(wanted, send)
-          : await repairMixed(wanted, await send(wanted));
-      },
+      remote: (leader, attempt) =>
+        this.#noteIndex(
+          work.request.database,
+          this.#calls.forward(leader, { work, body, credentials }, attempt),
+        ),
     });
   }
 

@@ -13,19 +13,6 @@ export function viaReleasedForm(
   return send(format & ~(FORMAT.records | FORMAT.protobuf)).then(withRecords);
 }
 
-/**
- * Repairs the response to a mixed request that has written. If a node of 0.4.0 lost its leadership
- * meanwhile, it has forwarded the write, and passes on the released form although records were asked for.
- */
-export async function repairMixed(
-  format: ResultFormat,
-  response: DatabaseResponse,
-): Promise<DatabaseResponse> {
-  if ((format & FORMAT.records) === 0 || response.raftIndex === 0) return response;
-  const whole = { ...response, results: await textOf(response) };
-  return whole.results.startsWith("[") ? await withRecords(whole) : whole;
-}
-
 async function withRecords(response: DatabaseResponse): Promise<DatabaseResponse> {
   const text = await textOf(response);
   const records = text.length <= PIECE_CHARACTERS

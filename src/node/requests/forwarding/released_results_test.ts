@@ -1,7 +1,7 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { decodeRecords, RECORDS_FORMAT } from "../../../command/hrana/result_records.ts";
 import { FORMAT } from "../../../command/request.ts";
-import { repairMixed, viaReleasedForm } from "./released_results.ts";
+import { viaReleasedForm } from "./released_results.ts";
 
 const ELEMENT = { cols: [], rows: [], affected_row_count: 2, last_insert_rowid: "7" };
 
@@ -19,12 +19,5 @@ Deno.test("results in the released form become records, whether they are small, 
       });
       deepStrictEqual(rowidsOf(response), Array(count).fill("7"));
     }
-  }
-});
-
-Deno.test("a mixed request that has written may come back in either form", async () => {
-  for (const results of [JSON.stringify([ELEMENT]), "c[]\nd2 7\n"]) {
-    deepStrictEqual(rowidsOf(await repairMixed(RECORDS_FORMAT, { results, raftIndex: 3 })), ["7"]);
-    strictEqual((await repairMixed(0, { results, raftIndex: 3 })).results, results);
   }
 });

@@ -9,7 +9,6 @@ import type { NodeId } from "../../../base/ids.ts";
 import { blockedText } from "../../../base/named_database.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { DEFAULT_DATABASE, withDatabase } from "../../../command/database_id.ts";
-import { FEATURE_LEVEL_HEALING } from "../../../command/feature_level.ts";
 import { parseStagedName, stagedName } from "../../../command/load_name.ts";
 import type { DatabaseResponse } from "../../../command/request.ts";
 import type { Timer } from "../../../base/os/clock.ts";
@@ -131,9 +130,9 @@ export class LoadLeader implements NodeObserver {
     { database: id, uploadId: nonce }: RunLoad,
     loadedFile: string,
   ): Promise<Uint8Array | undefined> {
-    const { status, named, defaultForeignKeys } = this.#options;
+    const { named, defaultForeignKeys } = this.#options;
     const database = named?.hasFault(id) === true ? named.find(id) : undefined;
-    if (database === undefined || status.featureLevel < FEATURE_LEVEL_HEALING) return undefined;
+    if (database === undefined) return undefined;
     const { id: replaces, name } = database;
     const foreignKeys = await defaultForeignKeys();
     return encodeCommand({

@@ -10,7 +10,6 @@ import { crc32c } from "../../../base/crc32c.ts";
 import { hasReason } from "../../../base/error_reasons.ts";
 import { isCode, OperatingError } from "../../../base/errors.ts";
 import { nodeId } from "../../../base/ids.ts";
-import { FEATURE_LEVEL_LOADS } from "../../../command/feature_level.ts";
 import { parseStagedName } from "../../../command/load_name.ts";
 import type { DatabaseResponse, ForkRequest, LoadRequest } from "../../../command/request.ts";
 import { callLeader } from "../forwarding/leader_call.ts";
@@ -134,12 +133,6 @@ export class Loads implements NodeObserver {
   }
 
   #assertPossible(): void {
-    if (this.#options.status.featureLevel < FEATURE_LEVEL_LOADS) {
-      throw new OperatingError(
-        "conflict",
-        "Cannot load a database file or large SQL while the cluster has nodes of Dust 0.1: finish the upgrade first",
-      );
-    }
     if (this.#count < LOADS_MAX) return;
     throw new OperatingError("overloaded", `Cannot load: ${this.#count} others are in progress`);
   }

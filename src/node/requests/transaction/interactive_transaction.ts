@@ -12,23 +12,13 @@ import { isCode, OperatingError } from "../../../base/errors.ts";
 import type { Statement } from "../../../command/command.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import {
-  FEATURE_LEVEL_CONCURRENT,
-  FEATURE_LEVEL_CONNECTIONS,
-} from "../../../command/feature_level.ts";
-import {
   decodeRecords,
   newResult,
   RECORDS_FORMAT,
   type Results,
 } from "../../../command/hrana/result_records.ts";
 import { TRANSACTION_BUDGET } from "../../../command/limits.ts";
-import type {
-  DatabaseResponse,
-  ExecuteRequest,
-  ParsedRequest,
-  ResultFormat,
-  TransactionRequest,
-} from "../../../command/request.ts";
+import type { ParsedRequest, ResultFormat, TransactionRequest } from "../../../command/request.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { shapeOf } from "../../../base/sql_text/shape.ts";
 import { firstKeyword } from "../../../base/sql_text/statements.ts";
@@ -44,9 +34,6 @@ import { formatOf, resultHash, resultsOf, SnapshotReads } from "./snapshot_reads
 import { TransactionLock } from "./transaction_lock.ts";
 import { leaderChanged } from "../../member/lock/write_lock.ts";
 import { sizeOf, type StepResult, WriteTransaction } from "./write_transaction.ts";
-
-/** At feature level 1, many transactions can be open at once, and none has a budget. */
-const UNLOCKED_BYTES_MAX = 1024 * 1024;
 
 /** With `TRANSACTION_BUDGET.bytes`, this limits their statements to 128 MiB. */
 const CONCURRENT_MAX = 2_048;
@@ -65,11 +52,6 @@ export interface TransactionHost extends Pick<Node, "status" | "writes"> {
   readonly catchUp: () => Promise<void>;
   /** Waits until a local read (E8) may run. */
   readonly untilLocalRead: (database: number | undefined) => Promise<void>;
-  /** Proposes an entry at feature level 1, through the leader if necessary. */
-  readonly propose: (
-    payload: Uint8Array,
-    request: Pick<ExecuteRequest, "format" | "credentials">,
-  ) => Promise<DatabaseResponse>;
 }
 
 /** Whether this node is replacing its file of the database. A copy of the default database replaces all files. */
@@ -84,7 +66,6 @@ export class InteractiveTransaction implements Transaction {
   readonly #options: TransactionOptions;
   /** It can write only in the term in which it began. Other nodes rely on that (stream_host.ts). */
   readonly #term: number;
-  readonly #level: number;
   readonly #shared: DatabaseLock;
   readonly #lock: TransactionLock;
   #reads: SnapshotReads | undefined;
@@ -110,8 +91,7 @@ export class InteractiveTransaction implements Transaction {
     this.#host = host;
     this.#options = options;
     this.#term = host.status.term;
-    this.#level = host.status.featureLevel;
-    this.#isConcurrent = options.isConcurrent && this.#level >= FEATURE_LEVEL_CONCURRENT;
+    this.#isConcurrent = options.isConcurrent;
     this.#shared = host.writes.locks.of(options.database ?? DEFAULT_DATABASE);
     this.#lock = new TransactionLock(host, this.#shared.lock, (cause) => this.rollback(cause));
   }
@@ -256,10 +236,9 @@ export class InteractiveTransaction implements Transaction {
   }
 
   async #beginWriting(): Promise<void> {
-    const { writes: { transactionCounts: { concurrent } }, untilWeakRead, catchUp } = this.#host;
+    const { writes: { transactionCounts: { concurrent } }, untilWeakRead } = this.#host;
     this.#reads?.close();
-    if (this.#level < FEATURE_LEVEL_CONNECTIONS) await catchUp();
-    else if (!this.#isConcurrent) {
+    if (!this.#isConcurrent) {
       // A replaced leader could not commit, but would show the transaction old rows until then.
       const confirmed = untilWeakRead();
       if (confirmed !== undefined) await confirmed;
@@ -282,7 +261,7 @@ export class InteractiveTransaction implements Transaction {
     if (!this.#isWriting) await this.#beginWriting();
     const writes = this.#writes ?? await this.#takeOverReads(request.body);
     const entry = request.describes ? undefined : writes.entryWith(first);
-    if (entry !== undefined) return await this.#commit(entry, request) ?? COMMITTED;
+    if (entry !== undefined) return await this.#commit(entry) ?? COMMITTED;
     const { results, pages, connection, end } = await this.#step(
       writes,
       request.body.statements,
@@ -290,7 +269,7 @@ export class InteractiveTransaction implements Transaction {
     );
     if (this.#isConcurrent) this.#lock.releaseIfIdle(this.#patienceMs);
     else if (!writes.isCheap) this.#lock.makeExclusive();
-    const failure = end && await this.#commit(end.entry, request);
+    const failure = end && await this.#commit(end.entry);
     return failure ?? { ...resultsOf(pages ?? `${results.join("\n")}\n`, request), connection };
   }
 
@@ -341,21 +320,20 @@ export class InteractiveTransaction implements Transaction {
     const { stateMachine, writes: { timeMs: nowMs } } = this.#host;
     const { heldRowids, commitOrder } = this.#shared;
     const { entropy, beginsItself, sizeBytesMax } = this.#options;
-    const mayLock = this.#level >= FEATURE_LEVEL_CONNECTIONS;
-    const hasLock = mayLock && !this.#isConcurrent;
+    const hasLock = !this.#isConcurrent;
     const writes = this.#writes = new WriteTransaction({
       // The writer interrupts whatever has the id of a transaction that was rolled back.
       id: this.#newId(),
       stateMachine,
       database: this.#options.database,
       hasLock,
-      rowids: this.#level >= FEATURE_LEVEL_CONCURRENT ? heldRowids : undefined,
+      rowids: heldRowids,
       needsBegin: !beginsItself,
       start: { nowMs, seed: [entropy.below(2 ** 32), entropy.below(2 ** 32)] },
       timeMs: () => this.#host.writes.timeMs,
       hasOtherReads: this.#reads?.index !== undefined,
       connection: request.connection,
-      sizeBytesMax: mayLock ? sizeBytesMax : UNLOCKED_BYTES_MAX,
+      sizeBytesMax,
     });
     if (this.#isConcurrent) {
       commitOrder.add(writes.id, {
@@ -371,7 +349,7 @@ export class InteractiveTransaction implements Transaction {
     if (this.#reads === undefined || hasLock && isCurrent() || await this.#readsHold(writes)) {
       return writes;
     }
-    if (!mayLock || !isCurrent()) throw new ReasonError("transaction_conflict");
+    if (!isCurrent()) throw new ReasonError("transaction_conflict");
     // Nothing has changed, so a query has used the time or random(). With the lock, none runs again.
     writes.close();
     await this.#becomeOrdinary();
@@ -401,7 +379,6 @@ export class InteractiveTransaction implements Transaction {
    */
   async #commit(
     entry: Uint8Array | undefined,
-    request: TransactionRequest,
   ): Promise<Results | undefined> {
     const { writes: { transactionCounts: counts }, contention } = this.#host;
     this.#assertAlive();
@@ -409,7 +386,7 @@ export class InteractiveTransaction implements Transaction {
     const hasLock = this.#lock.heldMs !== undefined;
     const results = entry === undefined
       ? void await this.#confirmReads()
-      : await this.#propose(entry, request);
+      : await this.#propose(entry);
     this.#end({ isApplied: true });
     if (results !== undefined && results.statements.length > 0) return results;
     counts.commits[hasLock ? "locked" : "concurrent"] += 1;
@@ -423,14 +400,12 @@ export class InteractiveTransaction implements Transaction {
     const ticket = this.#lock.take();
     ticket?.release();
     await catchUp();
-    if (this.#level >= FEATURE_LEVEL_CONNECTIONS && status.term !== this.#term) {
-      throw leaderChanged();
-    }
+    if (status.term !== this.#term) throw leaderChanged();
     if (this.#isConcurrent && ticket === undefined) await this.#check();
   }
 
-  async #propose(entry: Uint8Array, { credentials }: TransactionRequest): Promise<Results> {
-    const { writes, propose, contention } = this.#host;
+  async #propose(entry: Uint8Array): Promise<Results> {
+    const { writes, contention } = this.#host;
     const format = RECORDS_FORMAT;
     const transaction = this.#writes;
     const assertLeading = (): void => this.#assertLeading();
@@ -439,9 +414,7 @@ export class InteractiveTransaction implements Transaction {
     }
     this.#leaveCommitOrder();
     try {
-      const { results, raftIndex } = await (this.#level < FEATURE_LEVEL_CONNECTIONS
-        ? propose(entry, { format, credentials })
-        : transaction?.isConcurrent
+      const { results, raftIndex } = await (transaction?.isConcurrent
         ? new ConcurrentCommit({ writes, shared: this.#shared, transaction, entry, assertLeading })
           .run(this.#lock.take())
         : writes.commit(entry, { format, ticket: this.#lock.take() }));

@@ -5,7 +5,6 @@
 import { assertDefined } from "../../../base/assert.ts";
 import { failureOf, OperatingError } from "../../../base/errors.ts";
 import { nodeId } from "../../../base/ids.ts";
-import { FEATURE_LEVEL_CONNECTIONS } from "../../../command/feature_level.ts";
 import type { DatabaseResponse, StreamCall } from "../../../command/request.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { Transaction, TransactionOptions } from "../../ports/clients.ts";
@@ -31,8 +30,7 @@ const REVOKE_RETRY_MS = 200;
 
 type Serve = (call: StreamCall, from: number) => Promise<string>;
 
-export interface StreamHostOptions
-  extends Pick<TransactionHost, "catchUp" | "untilLocalRead" | "propose"> {
+export interface StreamHostOptions extends Pick<TransactionHost, "catchUp" | "untilLocalRead"> {
   /** @see StreamsPort.readsLocally */
   readonly readsLocally: (database: number | undefined) => Promise<boolean>;
   /** @throws {OperatingError} `not_ready` during startup. */
@@ -66,7 +64,8 @@ export class StreamHost {
   }
 
   get hostsTransactions(): boolean {
-    return this.#options.opened().status.isLeader || this.featureLevel < FEATURE_LEVEL_CONNECTIONS;
+    const { isLeader, hasAppliedLevel } = this.#options.opened().status;
+    return isLeader && hasAppliedLevel;
   }
 
   get hasLocalReads(): boolean {
@@ -93,13 +92,13 @@ export class StreamHost {
   }
 
   begin(options: TransactionOptions): Transaction {
-    const { opened, catchUp, untilLocalRead, propose } = this.#options;
+    const { opened, catchUp, untilLocalRead } = this.#options;
     const { status, writes, reads, stateMachine } = opened();
     const { clock } = status;
     // A process that rejoins (M4) opens a second node.
     if (this.#host?.status !== status) this.#host = undefined;
     this.#host ??= {
-      ...{ status, writes, stateMachine, clock, catchUp, untilLocalRead, propose },
+      ...{ status, writes, stateMachine, clock, catchUp, untilLocalRead },
       contention: new Contention(clock),
       untilWeakRead: () =>
         reads.mayReadWeakly() ? undefined : reads.confirmWeakly(FORWARD_TIMEOUT_MS_DEFAULT),

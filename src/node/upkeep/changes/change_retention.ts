@@ -4,7 +4,6 @@
  */
 import { runInBackground } from "../../../base/background.ts";
 import { OperatingError } from "../../../base/errors.ts";
-import { FEATURE_LEVEL_RETENTION } from "../../../command/feature_level.ts";
 import type { NodeObserver } from "../../member/node.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
 import type { MemberWrites } from "../../member/write/member_writes.ts";
@@ -18,7 +17,7 @@ const ENTRIES_MAX = 20_000;
 const RETRY_MS = 1_000;
 
 export interface ChangeRetentionOptions {
-  readonly status: Pick<NodeStatus, "isLeader" | "featureLevel" | "appliedIndex" | "clock">;
+  readonly status: Pick<NodeStatus, "isLeader" | "appliedIndex" | "clock">;
   readonly writes: Pick<MemberWrites, "timeMs" | "writeCommand">;
   readonly retentionMs: number;
   /** The replicated time (T1) of the last applied write. */
@@ -44,8 +43,7 @@ export class ChangeRetention implements NodeObserver {
 
   onTick(nowMs: number): void {
     const { status, writes, retentionMs, onFatal } = this.#options;
-    const mayWrite = status.isLeader && status.featureLevel >= FEATURE_LEVEL_RETENTION;
-    if (!mayWrite || nowMs < this.#retryMs || !this.#isDue(nowMs)) return;
+    if (!status.isLeader || nowMs < this.#retryMs || !this.#isDue(nowMs)) return;
     const sinceMs = Math.max(0, Math.floor(writes.timeMs - retentionMs));
     this.#retryMs = Infinity;
     const written = writes.writeCommand({ kind: "retain_changes", sinceMs }).then(() => {

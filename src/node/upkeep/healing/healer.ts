@@ -10,7 +10,6 @@ import { failureOf, OperatingError } from "../../../base/errors.ts";
 import { logIndex, type NodeId } from "../../../base/ids.ts";
 import { DEFAULT_NAME } from "../../../base/named_database.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
-import { FEATURE_LEVEL_HEALING } from "../../../command/feature_level.ts";
 import { isQuorum } from "../../../raft/membership/quorum.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { AwaitedLoad } from "../../loop/apply/apply_queue.ts";
@@ -150,7 +149,7 @@ export class Healer implements NodeObserver {
 
   /** @returns the pause before the next attempt. */
   async #attempt(id: number, job: Job, signal: AbortSignal): Promise<number> {
-    const { status, stateMachine: { named } } = this.#options;
+    const { named } = this.#options.stateMachine;
     const need = this.#needOf(id);
     if (need === undefined) return 0;
     const { source, answers } = await findSource(this.#options, need, {
@@ -164,9 +163,7 @@ export class Healer implements NodeObserver {
     const hasNoCopy = source === undefined && !kinds.includes("later");
     job.isHopeless = hasNoCopy && !kinds.includes(undefined);
     job.noCopyMs = hasNoCopy ? Math.min(job.noCopyMs, this.#nowMs) : Infinity;
-    // Dust 0.5.0 does not answer, and runs only with all its files.
-    const isMixed = status.featureLevel < FEATURE_LEVEL_HEALING;
-    job.betterLeaders = [...answers.keys()].filter((member) => isMixed && !answers.get(member));
+    job.betterLeaders = [];
     if (source !== undefined) return await this.#fetch(job, source, { need, signal });
     if (need.name !== undefined) {
       return hasNoCopy ? await this.#onFileNotFound(need, answers) : RETRY_MS;
@@ -174,7 +171,7 @@ export class Healer implements NodeObserver {
     if (!job.isHopeless && this.#nowMs - job.sinceMs < PATIENCE_MS) return RETRY_MS;
     // The operator must not be told to restore only because a member is busy or starting.
     const isFinal = job.isHopeless ||
-      !isMixed && this.#nowMs - job.noCopyMs > SOURCE_SILENCE_MS_MAX;
+      this.#nowMs - job.noCopyMs > SOURCE_SILENCE_MS_MAX;
     named.setNoCopy(id, { hasNoCopy: isFinal });
     if (isFinal) this.#report(job, id, { kind: "no_copy", detail: "" });
     await this.#release(need);
@@ -222,7 +219,6 @@ export class Healer implements NodeObserver {
         members.configuration,
         (voter) => voter === status.id || answers.get(voter) !== undefined,
       );
-    if (!isLost && status.featureLevel < FEATURE_LEVEL_HEALING) return this.#reseed(need);
     if (isLost) await this.#release(need);
     return RETRY_MS;
   }

@@ -162,7 +162,13 @@ class Follower {
 
   #activate({ index, term, entryChain }: SnapshotPoint): Promise<void> {
     const { configuration } = this.stateMachine.applied;
-    this.stateMachine.applied = { index, term, entryChain, configuration };
+    this.stateMachine.applied = {
+      ...this.stateMachine.applied,
+      index,
+      term,
+      entryChain,
+      configuration,
+    };
     this.said.push(`switched ${index}`);
     return Promise.resolve();
   }

@@ -12,7 +12,6 @@ import { type LogIndex, logIndex, type NodeId } from "../../../base/ids.ts";
 import type { CheckPlan } from "../../../command/check_plan.ts";
 import type { CheckResultCommand, MemberDigest } from "../../../command/command.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
-import { FEATURE_LEVEL_HEALING, FEATURE_LEVEL_LARGE } from "../../../command/feature_level.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { allMembers } from "../../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../../raft/types.ts";
@@ -208,10 +207,8 @@ export class ReplicaWatch implements NodeObserver {
     if (this.#comparison.isDue(nowMs) && this.#canCompare()) {
       const factor = builds?.isUpgrading === true ? UPGRADE_FREQUENCY_FACTOR : 1;
       this.#comparison.proposed(nowMs, times.intervalMs / factor);
-      const plan = status.featureLevel >= FEATURE_LEVEL_LARGE
-        ? this.#planner.next(nowMs, { isWhole: this.#needsWhole })
-        : undefined;
-      this.#propose(encodeCommand({ kind: "compare", plan: plan && this.#withOmitted(plan) }));
+      const plan = this.#planner.next(nowMs, { isWhole: this.#needsWhole });
+      this.#propose(encodeCommand({ kind: "compare", plan: this.#withOmitted(plan) }));
     }
   }
 
@@ -227,10 +224,7 @@ export class ReplicaWatch implements NodeObserver {
 
   /** A database that no member can read would stop the checks of all after it. */
   #withOmitted(plan: CheckPlan): CheckPlan {
-    const { status, stateMachine: { named } } = this.#options;
-    const omitted = status.featureLevel < FEATURE_LEVEL_HEALING
-      ? []
-      : named.faults().map(({ id }) => id);
+    const omitted = this.#options.stateMachine.named.faults().map(({ id }) => id);
     return omitted.length === 0 ? plan : { ...plan, omitted };
   }
 

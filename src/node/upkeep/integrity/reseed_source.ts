@@ -1,24 +1,22 @@
 /** Answers a quarantined member's request for a copy of this node's database (V2). */
-import { notLeader, OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors.ts";
 import type { LogIndex, NodeId } from "../../../base/ids.ts";
-import { FEATURE_LEVEL_DATABASES } from "../../../command/feature_level.ts";
 import { NO_TERM } from "../../../raft/types.ts";
 import type { Peers } from "../../member/peers.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
 
 /**
  * Starts the transfer. A follower's copy has no term, or the receiver would take its sender for the
- * leader. Releases below feature level 5 do not expect that.
- * @throws {OperatingError} `not_leader`, `not_ready`, `conflict`.
+ * leader.
+ * @throws {OperatingError} `not_ready`, `conflict`.
  */
 export function sendDatabaseCopy(
   { status, peers }: {
-    readonly status: Pick<NodeStatus, "id" | "term" | "isLeader" | "featureLevel">;
+    readonly status: Pick<NodeStatus, "id" | "term" | "isLeader">;
     readonly peers: Pick<Peers, "maybeSendState">;
   },
   { to, indexMin }: { readonly to: NodeId; readonly indexMin: LogIndex },
 ): void {
-  if (!status.isLeader && status.featureLevel < FEATURE_LEVEL_DATABASES) throw notLeader();
   const term = status.isLeader ? status.term : NO_TERM;
   if (peers.maybeSendState({ from: status.id, to, term, indexMin })) return;
   throw new OperatingError("not_ready", "The snapshot is still being created");

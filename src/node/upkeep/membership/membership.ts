@@ -6,7 +6,7 @@
  * A member is identified by its node id and incarnation (unique node ids, M1). A node that joins
  * under a known name with another incarnation is a different member. It is rejected while the old
  * one is alive, and otherwise replaces it in one joint change (lost log, D5). The cluster's feature
- * level (F1) rises to the lowest level that the members announce.
+ * level (F1) rises to the lowest level that the members announce, and to `FEATURE_LEVEL_MIN` in any case.
  *
  * The joining node's side is in server/bootstrap/join.ts.
  */
@@ -15,7 +15,11 @@ import { ReasonError } from "../../../base/error_reasons.ts";
 import { type ErrorCode, notLeader, OperatingError, unlessFailed } from "../../../base/errors.ts";
 import { type NodeId, nodeId } from "../../../base/ids.ts";
 import { retainKeys } from "../../../base/retain_keys.ts";
-import { FEATURE_LEVEL, unsupportedLevelMessage } from "../../../command/feature_level.ts";
+import {
+  FEATURE_LEVEL,
+  FEATURE_LEVEL_MIN,
+  unsupportedLevelMessage,
+} from "../../../command/feature_level.ts";
 import {
   encodeMemberTable,
   isSameIdentity,
@@ -282,7 +286,9 @@ export class Membership implements NodeObserver {
     }
     if (status.isReady && status.isLeader) await unlessFailed(this.#promote());
     if (status.isReady && status.isLeader) await unlessFailed(this.#reap(nowMs));
-    if (status.isReady && status.isLeader && status.featureLevel < FEATURE_LEVEL) {
+    // Below the lowest level, the node becomes ready only through this.
+    const isCurrent = status.isLeader && status.isOfOwnTerm(status.appliedIndex);
+    if (isCurrent && status.appliedLevel < FEATURE_LEVEL) {
       await unlessFailed(this.#serialize(() => this.#raiseLevel()));
     }
     if (status.isReady && status.isLeader && this.areExtensionsWanted) {
@@ -388,8 +394,8 @@ export class Membership implements NodeObserver {
     const levels = this.table.members.map((row) =>
       row.nodeId === status.id ? FEATURE_LEVEL : levelOf(nodeId(row.nodeId)) ?? 0
     );
-    const common = Math.min(...levels);
-    if (levels.length === 0 || common <= status.featureLevel) return;
+    const common = Math.max(Math.min(...levels), FEATURE_LEVEL_MIN);
+    if (levels.length === 0 || common <= status.appliedLevel) return;
     this.#levelAsked = common;
     await writes.writeCommand({ kind: "raise_level", level: common });
   }

@@ -60,6 +60,8 @@ class Leader {
       },
       isReady: true,
       featureLevel: FEATURE_LEVEL,
+      appliedLevel: FEATURE_LEVEL,
+      isOfOwnTerm: () => true,
       get extensions(): object {
         return { list: leader().extensions };
       },

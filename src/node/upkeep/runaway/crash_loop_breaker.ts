@@ -63,11 +63,6 @@ interface Inquiry {
 export class CrashLoopBreaker {
   readonly #options: CrashLoopBreakerOptions;
   #inquiry: Inquiry | undefined;
-  /**
-   * Voters of a release without the status call. Each gets the leadership once per entry, and
-   * decides by its own rules.
-   */
-  #silent = { index: 0, offered: new Set<NodeId>() };
 
   constructor(options: CrashLoopBreakerOptions) {
     this.#options = options;
@@ -91,7 +86,6 @@ export class CrashLoopBreaker {
   #inquiryFor(index: LogIndex): Inquiry {
     const { term } = this.#options.status;
     if (this.#inquiry?.index === index && this.#inquiry.term === term) return this.#inquiry;
-    if (this.#silent.index !== index) this.#silent = { index, offered: new Set() };
     const sinceMs = this.#options.clock.monotonicMs();
     const fresh = { statuses: undefined, offered: new Set<NodeId>(), isReported: false };
     return this.#inquiry = { index, term, sinceMs, nextPollMs: sinceMs, ...fresh };
@@ -131,7 +125,6 @@ export class CrashLoopBreaker {
     const isWaitOver = clock.monotonicMs() - inquiry.sinceMs >= ABSENT_WAIT_MS;
     const hasAllAnswers = having("unapplied").length + having("uncertain").length === voters.length;
     if (!hasAllAnswers && !isWaitOver) return "wait";
-    if (this.#offer(this.#silentVoters(statuses), this.#silent.offered)) return "wait";
     if (this.#isUnacknowledged(index, statuses)) return "abort";
     const isUncertain = crashes.poisonState(index) === "uncertain";
     if (!inquiry.isReported) {
@@ -154,14 +147,6 @@ export class CrashLoopBreaker {
     offered.add(successor);
     this.#options.leadership.transferLeadership(successor);
     return true;
-  }
-
-  /** Voters that take part in Raft, but do not respond to the status call. */
-  #silentVoters(statuses: ReadonlyMap<NodeId, EntryStatus>): NodeId[] {
-    const members = this.#options.leadership.progress();
-    return members.filter(({ id, isActive, isLearner }) =>
-      isActive && !isLearner && !statuses.has(id)
-    ).map(({ id }) => id);
   }
 
   /**

@@ -12,7 +12,7 @@ const POISON = logIndex(7);
 const TICK_MS = 50;
 
 /** `down`: unreachable. `silent`: takes part in Raft, but lacks the status call. */
-type Voter = EntryStatus["state"] | "down" | "silent";
+type Voter = EntryStatus["state"] | "down";
 
 function onFatal(error: unknown): never {
   throw error;
@@ -54,7 +54,7 @@ async function run(
     clock,
     askEntryStatus: (member) => {
       const state = states[member - 1] ?? "down";
-      if (state === "down" || state === "silent") {
+      if (state === "down") {
         return Promise.reject(new OperatingError("not_ready", "no answer"));
       }
       const ledTerms = [...(member === proposer ? [2] : []), ...(member === 1 ? [3] : [])];
@@ -90,10 +90,6 @@ const CASES: readonly (readonly [string, Parameters<typeof run>, readonly string
   }], ["report after the wait"]],
   ["lets a blocked voter try it first", [["unapplied", "unapplied", "blocked"]], [
     "transfer to 3 at once",
-    "abort after the wait",
-  ]],
-  ["lets a voter of an older release lead first", [["unapplied", "unapplied", "silent"]], [
-    "transfer to 3 after the wait",
     "abort after the wait",
   ]],
   ["yields to a proposer that may have applied it", [["unapplied", "uncertain", "unapplied"]], [

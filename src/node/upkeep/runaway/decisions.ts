@@ -17,7 +17,6 @@ import {
 import type { LogIndex } from "../../../base/ids.ts";
 import { NEW_DIRECTORY_ADVICE } from "../../../base/named_database.ts";
 import { CRASH_REASON } from "../../../command/command.ts";
-import { FEATURE_LEVEL_HEALING } from "../../../command/feature_level.ts";
 import type { Cancellation } from "../../../command/request.ts";
 import type { DecisionSource, LocalAction } from "../../loop/apply/pending_decision.ts";
 import type { Node, NodeObserver } from "../../member/node.ts";
@@ -31,7 +30,8 @@ import { WaitingFollower, type WaitingFollowerOptions } from "./waiting_follower
 /** How long a cancellation waits for the decision. */
 export const CANCEL_WAIT_MS_MAX = 10_000;
 
-export interface DecisionsOptions extends WaitingFollowerOptions, Pick<Node, "writes" | "members"> {
+export interface DecisionsOptions
+  extends WaitingFollowerOptions, Pick<Node, "apply" | "writes" | "members"> {
   readonly log: LogPort;
   readonly stateMachine: Pick<ApplyPort, "crashes" | "pending">;
   /** The smallest known memory limit among the other members; Infinity if there are none. */
@@ -87,18 +87,20 @@ export class Decisions implements DecisionSource, NodeObserver {
       : undefined;
     if (!status.isLeader) {
       if (entry.state === "running") {
-        const overdue = status.featureLevel >= FEATURE_LEVEL_HEALING &&
-          decide(entry, { nowMs: clock.monotonicMs(), maxWriteMs, isCanceled: false });
+        const overdue = decide(entry, {
+          nowMs: clock.monotonicMs(),
+          maxWriteMs,
+          isCanceled: false,
+        });
         if (overdue) {
           this.#follower.onWaiting(index, { isPoison: false, abortReason: overdue.reason });
         }
         return "wait";
       }
-      const isPoison = !this.mayRun(index);
-      this.#follower.onWaiting(index, { isPoison });
+      this.#follower.onWaiting(index, { isPoison: !this.mayRun(index) });
       // No leader can be elected while a membership change waits behind this entry.
       if (poison === "uncertain" && this.#follower.isLeaderless) this.#retried = index;
-      return !isPoison && this.#follower.hasLeaderRun(index, searchedIndex) ? "run" : "wait";
+      return "wait";
     }
     // Only a leader that has committed in its term knows that the log holds no decision yet.
     if (!status.isOfOwnTerm(searchedIndex) || this.#deciding === index) return "wait";

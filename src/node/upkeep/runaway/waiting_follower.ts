@@ -5,14 +5,10 @@
  * A write may be long on a follower and short on the leader. The follower therefore asks the leader,
  * which proposes to run an entry that it has applied. A follower for which the entry is poison
  * cannot run it, and requests a snapshot instead.
- *
- * A leader of Dust 0.1.0 does not know that call. Two barriers replace it: once the first is applied
- * there, any decision that the leader needed is committed, and so lies before the second.
  */
 import { runInBackground } from "../../../base/background.ts";
 import { unlessFailed } from "../../../base/errors.ts";
 import type { LogIndex } from "../../../base/ids.ts";
-import { FEATURE_LEVEL_FIRST } from "../../../command/feature_level.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { Node } from "../../member/node.ts";
@@ -22,20 +18,12 @@ import type { AskEntryStatus } from "../../ports/crash_records.ts";
 const ASK_DELAY_MS_MIN = 25;
 export const ASK_INTERVAL_MS = 500;
 
-/**
- * After this long without a response, the leader is assumed to be down, or to run a release without
- * the status call.
- */
+/** After this long without a response, the leader is assumed to be down. */
 export const SILENT_LEADER_MS = 10_000;
 
-export interface WaitingFollowerOptions extends Pick<Node, "status" | "leadership" | "apply"> {
+export interface WaitingFollowerOptions extends Pick<Node, "status" | "leadership"> {
   readonly clock: Clock;
   readonly askEntryStatus: AskEntryStatus;
-  /**
-   * Resolves to the index of a new barrier entry once the leader has applied it.
-   * @throws {OperatingError}
-   */
-  readonly leaderBarrier: () => Promise<LogIndex>;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -51,8 +39,6 @@ interface Wait {
   nextAskMs: number;
   delayMs: number;
   isAppliedByLeader: boolean;
-  /** If the log has no decision up to this index, the leader has run the entry without one. */
-  decidedBy: number;
 }
 
 /** One per node. */
@@ -73,11 +59,6 @@ export class WaitingFollower {
     return this.#options.clock.monotonicMs() - this.#wait.answeredMs >= SILENT_LEADER_MS;
   }
 
-  /** Whether the entry has run on a leader, given that there is no decision up to `searchedIndex`. */
-  hasLeaderRun(index: LogIndex, searchedIndex: LogIndex): boolean {
-    return this.#wait.index === index && searchedIndex >= this.#wait.decidedBy;
-  }
-
   /** Called on each tick while this node is not the leader and waits for the entry's decision. */
   onWaiting(index: LogIndex, { isPoison, abortReason }: Waiting): void {
     const { status, leadership, clock, onFatal } = this.#options;
@@ -85,7 +66,7 @@ export class WaitingFollower {
     if (this.#wait.index !== index) this.#wait = newWait(index, nowMs);
     if (status.leaderId === NO_NODE || nowMs < this.#wait.nextAskMs) return;
     if (!isPoison || !(this.#wait.isAppliedByLeader || this.#isLeaderSilent)) {
-      return runInBackground(this.#ask(index, { isPoison, abortReason }), onFatal);
+      return runInBackground(this.#ask(index, abortReason), onFatal);
     }
     leadership.requestSnapshot();
     // The next leader may not have applied it.
@@ -93,8 +74,8 @@ export class WaitingFollower {
     this.#wait.answeredMs = nowMs;
   }
 
-  async #ask(index: LogIndex, { isPoison, abortReason }: Waiting): Promise<void> {
-    const { status, apply, clock, askEntryStatus, leaderBarrier } = this.#options;
+  async #ask(index: LogIndex, abortReason: string | undefined): Promise<void> {
+    const { status, clock, askEntryStatus } = this.#options;
     const wait = this.#wait;
     wait.nextAskMs = Infinity;
     // If the leader does not respond, the follower asks again.
@@ -102,10 +83,6 @@ export class WaitingFollower {
     if (answer !== undefined) {
       wait.answeredMs = clock.monotonicMs();
       wait.isAppliedByLeader = answer.state === "applied";
-    } else if (!isPoison && status.featureLevel === FEATURE_LEVEL_FIRST) {
-      const second = await unlessFailed(leaderBarrier().then(leaderBarrier));
-      wait.decidedBy = Math.min(wait.decidedBy, second ?? Infinity);
-      apply.pollDecision();
     }
     wait.delayMs = Math.min(2 * wait.delayMs, ASK_INTERVAL_MS);
     wait.nextAskMs = clock.monotonicMs() + wait.delayMs;
@@ -114,6 +91,11 @@ export class WaitingFollower {
 
 function newWait(index: number, nowMs: number): Wait {
   const delayMs = ASK_DELAY_MS_MIN;
-  const unknown = { isAppliedByLeader: false, decidedBy: Infinity };
-  return { index, answeredMs: nowMs, nextAskMs: nowMs + delayMs, delayMs, ...unknown };
+  return {
+    index,
+    answeredMs: nowMs,
+    nextAskMs: nowMs + delayMs,
+    delayMs,
+    isAppliedByLeader: false,
+  };
 }

@@ -9,6 +9,11 @@ import type { QueryPort, StateMachineStats } from "../../ports/queries.ts";
 import { NO_HEALTHY_REPLICA_ADVICE } from "../integrity/quarantine_census.ts";
 import { QUARANTINE_REASONS, type ReplicaHealth } from "../../member/health/replica_health.ts";
 import { type StoreSources, type StoreStatus, storeStatus } from "./store_status.ts";
+import { FEATURE_LEVEL_MIN } from "../../../command/feature_level.ts";
+
+/** A leader of 0.7 raises the level only once every member has connected. */
+const OLD_LEVEL_ADVICE = `the cluster's feature level is below ${FEATURE_LEVEL_MIN}: ` +
+  "upgrade the leader, or remove the members that are down";
 
 /** How long a status request waits for fresh stats from a busy writer. */
 const STATS_WAIT_MS_MAX = 200;
@@ -126,6 +131,9 @@ export class NodeReport {
     if (status.leaderId === NO_NODE) return { state: "no_leader" };
     const cause = health.quarantineCause;
     if (cause !== undefined) return { state: "store_not_ready", error: QUARANTINE_REASONS[cause] };
+    if (status.featureLevel < FEATURE_LEVEL_MIN && !status.isLeader && status.isQuiet) {
+      return { state: "store_not_ready", error: OLD_LEVEL_ADVICE };
+    }
     if (!status.isReady || stop.aborted) return { state: "store_not_ready" };
     if ((status.leaderContactAgeMs ?? Infinity) > LEADER_SILENCE_MS_MAX) {
       return { state: "leader_not_contactable", error: "timeout waiting for node to respond" };

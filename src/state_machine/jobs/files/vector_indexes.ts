@@ -38,19 +38,17 @@ export function fillVectorIndexes(library: Library, path: string): void {
 }
 
 /**
- * Gives the vector indexes of a checked file their codes, or empties them. Also drops the tables in
+ * Gives the vector indexes of a checked file their codes. Also drops the tables in
  * which libSQL keeps its own, which Dust would leave out of date.
  */
 export function adoptVectorIndexes(
   connection: Connection,
-  { hasCodes }: { readonly hasCodes: boolean },
 ): void {
   const tables = connection.query(`SELECT name FROM sqlite_schema WHERE type='table' AND name IN (
     SELECT name || '_shadow' FROM (${INDEXES}) UNION SELECT 'libsql_vector_meta_shadow')`);
   for (const [name] of tables) connection.exec(`DROP TABLE main.${quoteName(String(name))}`);
-  if (!hasCodes) removeMarks(connection);
   rebuildUnmarked(connection);
-  for (const { name, sql } of hasCodes ? indexesOf(connection, { isMarked: false }) : []) {
+  for (const { name, sql } of indexesOf(connection, { isMarked: false })) {
     const statistics = statisticsOf(connection, name);
     connection.exec(`SAVEPOINT codes; DROP INDEX main.${quoteName(name)}`);
     tryBuilding(connection, sql);

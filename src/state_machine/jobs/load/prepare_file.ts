@@ -8,10 +8,6 @@
  */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { quoteName } from "../../../base/quote_name.ts";
-import {
-  FEATURE_LEVEL_CHECKSUMS,
-  FEATURE_LEVEL_VECTOR_CODES,
-} from "../../../command/feature_level.ts";
 import { isDatabaseFile } from "../../../command/parsing/file_head.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
@@ -32,7 +28,6 @@ import {
 import { adoptChecksums, dropChecksums, fileHasChecksums } from "../files/file_checksums.ts";
 import { rewriteFile } from "./file_rewrite.ts";
 import { areIndexesProven } from "./index_comparison.ts";
-import type { PrepareJob } from "../../shared/channels/prepare_messages.ts";
 import { convertToUtf8 } from "./utf8_conversion.ts";
 import type { WorkFile } from "./work_file.ts";
 
@@ -46,12 +41,10 @@ const CHANGED_FILE_ADVICE =
 /** @throws {OperatingError} `bad_request` with the cause, `disk_full` or `canceled`. */
 export function prepareFile(
   file: WorkFile,
-  { featureLevel, origin }: Pick<PrepareJob, "featureLevel"> & {
-    readonly origin: "upload" | "script" | "fork";
-  },
+  { origin }: { readonly origin: "upload" | "script" | "fork" },
 ): void {
   const { library, path } = file;
-  const needsChecksums = featureLevel >= FEATURE_LEVEL_CHECKSUMS && supportsChecksums(library);
+  const needsChecksums = supportsChecksums(library);
   checkHeader(path);
   try {
     if (origin === "upload") adoptChecksums(library, path);
@@ -67,7 +60,7 @@ export function prepareFile(
       using connection = file.open();
       checkForeignSchema(connection);
       connection.exec("PRAGMA temp_store=FILE");
-      adoptVectorIndexes(connection, { hasCodes: featureLevel >= FEATURE_LEVEL_VECTOR_CODES });
+      adoptVectorIndexes(connection);
     });
     if (origin === "fork" || needsChecksums && !fileHasChecksums(library, path)) {
       rewriteFile(file, { hasChecksums: needsChecksums, isFork: origin === "fork" });

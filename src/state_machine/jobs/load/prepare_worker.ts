@@ -22,7 +22,7 @@ import { runScript } from "./script_runner.ts";
 import { WorkFile } from "./work_file.ts";
 
 export function prepare(
-  { library, path, script, control, featureLevel, isFork }: PrepareJob,
+  { library, path, script, control, isFork }: PrepareJob,
 ): PrepareReply {
   const file = new WorkFile({
     library: openLibrary(library),
@@ -34,7 +34,7 @@ export function prepare(
     ? { isFailed: false, results: "[]", lastWriteIndex: 0 }
     : runScript(file, { ...script, random: newRandomSource() });
   if (isFailed) return { kind: "script_failed", ...outcome, freeBytes: 0 };
-  prepareFile(file, { featureLevel, origin: isFork ? "fork" : script ? "script" : "upload" });
+  prepareFile(file, { origin: isFork ? "fork" : script ? "script" : "upload" });
   using connection = file.open();
   const numberOf = (pragma: string): number => Number(connection.query(`PRAGMA ${pragma}`)[0]?.[0]);
   return {

@@ -59,7 +59,6 @@ export interface LoadFilesOptions {
     database: number | undefined,
     work: (path: string) => Promise<Result>,
   ) => Promise<Result>;
-  readonly featureLevel: () => number;
   /** @see OpenDatabase.explain */
   readonly explain: (database: number | undefined, error: unknown) => Promise<unknown>;
   /** Runs `work` with the number of a new generation for `entry`, while the live file stays in place. */
@@ -180,7 +179,7 @@ export class LoadFiles implements LoadPort {
     job: Pick<PrepareJob, "path" | "script" | "isFork">,
     { signal, onProgress }: LoadControl,
   ): Promise<PrepareReply> {
-    const { clock, live, featureLevel } = this.#options;
+    const { clock, live } = this.#options;
     signal.throwIfAborted();
     const control = new JobControl();
     const rewrite = new EarlySync(rewrittenPath(job.path));
@@ -196,7 +195,6 @@ export class LoadFiles implements LoadPort {
         ...job,
         library: live().location,
         control: control.memory,
-        featureLevel: featureLevel(),
       };
       const reply = await this.#threads.use((thread) => thread.call("run", whole));
       await rewrite.end();

@@ -9,8 +9,6 @@ export interface PrepareJob {
   /** If set, the file is a copy of the replicated database, on which this SQL runs first. */
   readonly script: { readonly path: string; readonly format: ResultFormat } | undefined;
   readonly isFork?: boolean;
-  /** The cluster's. Every member must be able to use the result. */
-  readonly featureLevel: number;
   /** The memory of a `JobControl`. */
   readonly control: SharedArrayBuffer;
 }

@@ -1,11 +1,9 @@
 /** The size of the writer's cache, on which neither results nor long writes (A4) depend. */
 import { deepStrictEqual, strictEqual } from "node:assert";
-import { encodeCommand } from "../../../command/command_encoder.ts";
-import { FEATURE_LEVEL_LARGE } from "../../../command/feature_level.ts";
 import { pinnedOnly } from "../../../sqlite/testing/fixtures.ts";
 import { entry } from "../../testing/fixtures.ts";
 import { megabytes, SupervisedWriter } from "../../testing/long_writes.ts";
-import { BASE_CACHE_BYTES, cacheBytesFor } from "./cache_size.ts";
+import { cacheBytesFor } from "./cache_size.ts";
 
 const MIB = 1024 * 1024;
 
@@ -25,9 +23,6 @@ Deno.test({
   fn() {
     const [small, large] = [4, 256].map((mib) => {
       using test = new SupervisedWriter({ entryMemoryBytes: 48 * MIB });
-      strictEqual(test.writer.resizeCache(mib * MIB), BASE_CACHE_BYTES, "beside older releases");
-      const payload = encodeCommand({ kind: "raise_level", level: FEATURE_LEVEL_LARGE });
-      test.apply([{ ...entry(test.nextIndex, []), payload }]);
       strictEqual(test.writer.resizeCache(mib * MIB), mib * MIB);
       const run = (...statements: string[]) => {
         const { answers } = test.apply([entry(test.nextIndex, statements)]);

@@ -39,8 +39,8 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
   }),
   bug("only_a_leader_reseeds", "quarantine (V2)", {
     in: "src/node/upkeep/integrity/reseed_source.ts",
-    find: "status.featureLevel < FEATURE_LEVEL_DATABASES",
-    replace: "true",
+    find: "if (peers.maybeSendState(",
+    replace: "if (status.isLeader && peers.maybeSendState(",
   }),
   bug("old_wal_beside_a_healed_file", "healing (V3)", {
     in: "src/state_machine/writer/databases/outages.ts",

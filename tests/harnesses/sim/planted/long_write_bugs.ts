@@ -1,8 +1,4 @@
-/**
- * Planted bugs in long writes (A4) and apply versions (F3).
- * Not covered: one barrier instead of two (see node/upkeep/runaway/waiting_follower_test.ts). The barrier's
- * response would have to overtake an old leader's abort, which is too rare in a simulation.
- */
+/** Planted bugs in long writes (A4) and apply versions (F3). */
 import { bug, type PlantedBug } from "./planted_bug.ts";
 
 export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
@@ -11,6 +7,12 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
     find: "    if (decision !== undefined) this.#propose(index, decision);\n",
     replace: "    if (decision !== undefined) this.#propose(index, decision);\n" +
       '    if (decision?.decision === "run") return "run";\n',
+  }, {
+    in: "src/node/loop/apply/pending_decision.ts",
+    find: '    if (action !== "retry") return;',
+    replace:
+      '    if (action === "run") return this.#obey({ ...entry, decision: "run", reason: "" });\n' +
+      '    if (action !== "retry") return;',
   }),
   bug("decision_search_skips_one", "every replica finds the log's decision", {
     in: "src/node/loop/apply/decision_search.ts",
@@ -38,14 +40,9 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
     replace: "    this.#decisions.onFound(decision);\n" +
       "    this.#unappliedIndex = this.#committed;\n",
   }),
-  bug("version_2_before_its_level", "an old node can apply every entry until the level rises", {
+  bug("version_before_its_level", "an old node can apply every entry until the level rises", {
     in: "src/command/feature_level.ts",
     find: "return Math.min(level, 8);",
-    replace: "return Math.max(level, 2);",
-  }),
-  bug("no_barriers_under_an_old_leader", "a follower needs no status call to make progress", {
-    in: "src/node/upkeep/runaway/waiting_follower.ts",
-    find: "searchedIndex >= this.#wait.decidedBy",
-    replace: "searchedIndex < 0",
+    replace: "return 8;",
   }),
 ];

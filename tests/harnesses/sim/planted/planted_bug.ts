@@ -27,9 +27,9 @@ export interface PlantedBug {
 export function bug(
   name: string,
   breaks: string,
-  edit: { readonly in: string; readonly find: string; readonly replace: string },
+  ...edits: readonly { readonly in: string; readonly find: string; readonly replace: string }[]
 ): PlantedBug {
-  return { name, breaks, edits: [{ path: edit.in, find: edit.find, replace: edit.replace }] };
+  return { name, breaks, edits: edits.map(({ in: path, ...edit }) => ({ path, ...edit })) };
 }
 
 /** Applies the edit to `text`. @throws {AssertionError} unless it matches exactly once. */
