@@ -18,18 +18,13 @@ import type {
 import type { AdminPort, HistoryFlush, NodesEntry } from "../../api/http/database_port.ts";
 import { historyStatus } from "../../api/http/response/history_status.ts";
 import type { HttpThreads } from "../../api/http_threads/http_threads.ts";
-import {
-  allFaults,
-  faultsStatus,
-  healingMetricsText,
-} from "../../node/upkeep/healing/healing_status.ts";
+import { allFaults, faultsStatus } from "../../node/upkeep/healing/healing_status.ts";
 import type { Subscriptions } from "../../api/subscriptions/subscriptions.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
 import { notLeader, OperatingError } from "../../base/errors.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import { LEADER_WAIT_MS_MAX } from "../../node/limits.ts";
 import type { Readiness } from "../../node/upkeep/status/node_report.ts";
-import { nodeMetricsText, NOT_OPEN_METRICS } from "../../node/upkeep/status/node_metrics.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { PeerStatus } from "../../transport/peer_status.ts";
 import type { ClusterNode } from "./cluster_node.ts";
@@ -39,6 +34,8 @@ import { crash } from "../process/crash.ts";
 import type { ProcessParts } from "./process_parts.ts";
 import { type BackgroundServices, CATCH_UP_MS_MAX } from "./background_services.ts";
 import { settingsStatus } from "./settings_status.ts";
+import { clusterMetricsText } from "./metrics/cluster_metrics.ts";
+import { NOT_OPEN_METRICS } from "./metrics/node_metrics.ts";
 import {
   certificateMetricsText,
   descriptorMetricsText,
@@ -47,7 +44,7 @@ import {
   reachabilityMetricsText,
   reloadMetricsText,
   resourceIdMetricsText,
-} from "./resource_metrics.ts";
+} from "./metrics/resource_metrics.ts";
 import type { TlsFiles } from "../../transport/tls/tls_files.ts";
 import { EXPVAR } from "../../base/telemetry/expvar.ts";
 import { statementCounts } from "../../base/telemetry/statement_counters.ts";
@@ -301,14 +298,12 @@ export class DatabaseService implements AdminPort {
   async metricsText(): Promise<string> {
     const { config, httpTls, subscriptions, log, background } = this.#options;
     const cluster = this.#options.cluster();
-    const nodeText = cluster && await nodeMetricsText(cluster.node, cluster.parts.log, cluster);
-    const stats = cluster?.report.lastStats;
-    const { streams, longWrites, replicas, scrubber, stateScrubber, parts } = cluster ?? {};
+    const parts = cluster?.parts;
     const { backups, changes, maintenance } = background.services;
     const ports = { http: httpTls, peer: await parts?.port.tlsFiles() };
     const services = [backups, parts?.history, changes, maintenance];
     return [
-      nodeText ?? NOT_OPEN_METRICS,
+      cluster ? await clusterMetricsText(cluster) : NOT_OPEN_METRICS,
       diskMetricsText(config.dataDirectory),
       // From the state of the connections, so a scrape never waits for a member.
       reachabilityMetricsText(
@@ -316,12 +311,7 @@ export class DatabaseService implements AdminPort {
       ),
       certificateMetricsText(ports),
       reloadMetricsText(this.#options.failingReloads, ports),
-      cluster &&
-      healingMetricsText(cluster.parts.stateMachine.named.faults(), cluster.healer.healedCount),
-      stats && await cluster?.namedTotals.metricsText(stats),
-      stats && streams?.metricsText(stats),
-      ...[subscriptions, longWrites, replicas, ...services, scrubber, stateScrubber, log]
-        .map((part) => part?.metricsText()),
+      ...[subscriptions, ...services, log].map((part) => part?.metricsText()),
       processMetricsText(this.#startedMs),
       await descriptorMetricsText(),
       resourceIdMetricsText(await this.#options.httpThreads?.()?.countResourceIds() ?? []),

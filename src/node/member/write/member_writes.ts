@@ -66,7 +66,7 @@ export interface MemberWrites {
   /** That of the default database. The cluster's own entries wait for it too. */
   readonly lock: WriteLock;
   readonly locks: Pick<DatabaseLocks, "of">;
-  readonly throttle: Pick<WriteThrottle, "onWork" | "admit" | "metricsText">;
+  readonly throttle: Pick<WriteThrottle, "onWork" | "admit" | "waitingCount" | "refusedCount">;
   readonly transactionCounts: TransactionCounts;
   readonly relayLeases: RelayLeases;
   /** The replicated time (T1). */

@@ -9,7 +9,6 @@
  * always find a slow write running.
  */
 import { notLeader, OperatingError } from "../../../base/errors.ts";
-import { counter, gauge } from "../../../base/telemetry/prometheus.ts";
 import type { CostlyWork } from "../../ports/apply.ts";
 import { LOCK_WAIT_MS_MAX } from "../lock/write_lock.ts";
 
@@ -264,14 +263,13 @@ export class WriteThrottle {
     this.poll();
   }
 
-  metricsText(): string {
-    const waitingCount = this.#waiting.values().reduce((sum, each) => sum + each.waiters.length, 0);
-    return gauge("dust_throttled_writes", waitingCount, "Waiting writes of slow databases") +
-      counter(
-        "dust_throttled_writes_refused_total",
-        this.#refusedCount,
-        "Writes of slow databases that were refused",
-      );
+  /** The writes that are waiting for a turn, in all databases. */
+  get waitingCount(): number {
+    return this.#waiting.values().reduce((sum, each) => sum + each.waiters.length, 0);
+  }
+
+  get refusedCount(): number {
+    return this.#refusedCount;
   }
 
   #advance(elapsedMs: number): void {

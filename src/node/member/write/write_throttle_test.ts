@@ -233,7 +233,7 @@ Deno.test("WriteThrottle refuses a write that gets no turn before a follower wou
     match(error.message, /throttled because its writes are slow, and this one got no turn/);
     ok(waitedMs >= 24_900 && waitedMs < 26_000, `${waitedMs}`);
   }
-  match(model.throttle.metricsText(), new RegExp(`refused_total ${model.refusals.length}\n`));
+  strictEqual(model.throttle.refusedCount, model.refusals.length);
 });
 
 async function inDebt() {
@@ -248,7 +248,7 @@ Deno.test("WriteThrottle refuses at once when too many writes of one database wa
   for (const [count, sizeBytes] of [[1_024, 1], [2, 32 * 1024 * 1024]] as const) {
     const model = await inDebt();
     for (let at = 0; at < count; at++) model.send(1, 0, { sizeBytes });
-    match(model.throttle.metricsText(), new RegExp(`dust_throttled_writes ${count}\n`));
+    strictEqual(model.throttle.waitingCount, count);
     await rejects(model.write(1, 0), { code: "overloaded", message: /of them are waiting/ });
   }
 });

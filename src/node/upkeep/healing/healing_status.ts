@@ -1,7 +1,6 @@
 /** What operators see of the databases that are damaged or missing on this node (healing, V3). */
 import { DEFAULT_NAME, noCopyText } from "../../../base/named_database.ts";
 import type { Logger } from "../../../base/telemetry/logger.ts";
-import { counter, gauge } from "../../../base/telemetry/prometheus.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { DatabaseFault, NamedList } from "../../ports/named_databases.ts";
@@ -37,25 +36,6 @@ export function faultsText([first, ...others]: readonly DatabaseFault[]): string
     `database ${first.name}: ${first.cause}${
       others.length > 0 ? ` (and ${others.length} more)` : ""
     }`;
-}
-
-export function healingMetricsText(faults: readonly DatabaseFault[], healedCount: number): string {
-  const lostCount = faults.filter(({ hasNoCopy }) => hasNoCopy).length;
-  return gauge(
-    "dust_databases_damaged",
-    faults.length,
-    "Named databases whose file is damaged or missing on this node",
-  ) +
-    gauge(
-      "dust_databases_without_copy",
-      lostCount,
-      "Damaged databases of which no running member has a good copy",
-    ) +
-    counter(
-      "dust_databases_healed_total",
-      healedCount,
-      "Damaged or missed files that were fetched from another member",
-    );
 }
 
 export function logHealing(

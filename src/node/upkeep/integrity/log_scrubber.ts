@@ -13,7 +13,6 @@
 import { runInBackground } from "../../../base/background.ts";
 import { type LogIndex, logIndex } from "../../../base/ids.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
-import { counter, gauge } from "../../../base/telemetry/prometheus.ts";
 import type { NodeObserver } from "../../member/node.ts";
 
 /** Bytes read per step, which blocks the main thread for about a millisecond. */
@@ -86,16 +85,9 @@ export class LogScrubber implements NodeObserver {
     this.#options = options;
   }
 
-  /** For /status. `passes` counts those that found the log intact. */
+  /** For /status and /metrics. `passes` counts those that found the log intact. */
   status(): { readonly damage: string; readonly passes: number } {
     return { damage: this.#damage ?? "", passes: this.#passCount };
-  }
-
-  /** For /metrics. */
-  metricsText(): string {
-    const help = "Whether the Raft log is corrupt";
-    return gauge("dust_log_damaged", this.#damage === undefined ? 0 : 1, help) +
-      counter("dust_log_scrubs_total", this.#passCount, "Completed scrubs of the Raft log");
   }
 
   /** Schedules the first pass after one interval. */

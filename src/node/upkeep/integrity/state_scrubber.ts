@@ -8,7 +8,6 @@
 import { runInBackground } from "../../../base/background.ts";
 import { unlessFailed } from "../../../base/errors.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
-import { counter, gauge } from "../../../base/telemetry/prometheus.ts";
 import type { StateScan } from "../../ports/integrity.ts";
 
 /** Pause after a scan, in scrub intervals: a scan costs far more than a pass over the log. */
@@ -52,7 +51,7 @@ export class StateScrubber {
     this.#pauseMs = SCAN_PAUSE_INTERVALS * options.intervalMs;
   }
 
-  /** For /status. */
+  /** For /status and /metrics. */
   status(): {
     readonly damage: string;
     readonly passes: number;
@@ -64,18 +63,6 @@ export class StateScrubber {
       passes: this.#passCount,
       verified_age_seconds: age,
     };
-  }
-
-  /** For /metrics. */
-  metricsText(): string {
-    const help = "Whether the database file is corrupt";
-    return gauge("dust_state_damaged", this.status().damage === "" ? 0 : 1, help) +
-      gauge(
-        "dust_state_verified_age_seconds",
-        this.status().verified_age_seconds,
-        "Time since the whole database file was last found intact; -1 if unknown",
-      ) +
-      counter("dust_state_scans_total", this.#passCount, "Completed scrubs of the database file");
   }
 
   /** Schedules the first scan after one interval. */

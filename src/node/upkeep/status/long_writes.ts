@@ -10,7 +10,6 @@ import { CommandReader } from "../../../command/command_reader.ts";
 import { databaseOf } from "../../../command/database_id.ts";
 import type { RunningWrite } from "../../../command/request.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import { counter, gauge } from "../../../base/telemetry/prometheus.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import type { ApplyQueue } from "../../loop/apply/apply_queue.ts";
 import type { DatabasesPort } from "../../ports/clients.ts";
@@ -88,10 +87,13 @@ export class LongWrites implements NodeObserver {
     };
   }
 
-  metricsText(): string {
-    const seconds = (this.#current()?.elapsedMs ?? 0) / 1000;
-    return gauge("dust_running_write_seconds", seconds, "How long the current long write has run") +
-      counter("dust_writes_aborted_total", this.#abortedCount, "Writes aborted by a decision");
+  /** How long the current long write has run; 0 if there is none. */
+  get runningMs(): number {
+    return this.#current()?.elapsedMs ?? 0;
+  }
+
+  get abortedCount(): number {
+    return this.#abortedCount;
   }
 
   #current(): Omit<RunningWrite, "sql"> | undefined {

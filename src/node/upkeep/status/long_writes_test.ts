@@ -1,4 +1,4 @@
-import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { assertDefined } from "../../../base/assert.ts";
 import { logIndex } from "../../../base/ids.ts";
 import { encodeExecuteBody } from "../../../command/parsing/execute_body.ts";
@@ -51,7 +51,7 @@ Deno.test("LongWrites shows the state and the limit of the write", async () => {
   const shown = { index: 7, sql: "SELECT 1", state: "running", elapsedMs: 1500, limitMs: 300_000 };
   deepStrictEqual(await writes.running(), shown);
   deepStrictEqual(writes.status(), { aborted: 0, running_index: 7, running_time: "1.5s" });
-  match(writes.metricsText(), /^dust_running_write_seconds 1.5$/m);
+  strictEqual(writes.runningMs, 1500);
   applyQueue.pending = applyQueue.longWrite = { ...write, state: "finished", timeoutMs: 9 };
   deepStrictEqual(await writes.running(), { ...shown, state: "finished", limitMs: 9 });
   applyQueue.pending = undefined;
@@ -90,5 +90,5 @@ Deno.test("LongWrites logs a slow write once, and logs and counts each abort onc
   }
   await writes.running();
   deepStrictEqual(logged, ["slow 7", "late 7"]);
-  match(writes.metricsText(), /^dust_writes_aborted_total 1$/m);
+  strictEqual(writes.abortedCount, 1);
 });

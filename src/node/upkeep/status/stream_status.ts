@@ -1,7 +1,6 @@
 /** Reports the write lock (F2) and the foreign key default of streams (F4). */
 import { FEATURE_LEVEL_CONNECTIONS, FEATURE_LEVEL_FIRST } from "../../../command/feature_level.ts";
 import { decodeGenesis } from "../../../command/genesis.ts";
-import { gauge } from "../../../base/telemetry/prometheus.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import type { StateMachineStats } from "../../ports/queries.ts";
 import type { WriteLock } from "../../member/lock/write_lock.ts";
@@ -22,25 +21,13 @@ export class StreamStatus {
   /** Keys of the `store` section of /status. */
   status(shared: SharedSettings): { readonly [key: string]: StatusTree } {
     return {
-      stream_foreign_keys: this.#hasForeignKeys(shared),
+      stream_foreign_keys: this.hasForeignKeys(shared),
       write_lock: { held: this.#lock.isGranted, waiting: this.#lock.waitingCount },
     };
   }
 
-  metricsText(shared: SharedSettings): string {
-    const { isGranted, waitingCount } = this.#lock;
-    return [
-      gauge("dust_write_lock_held", isGranted ? 1 : 0, "Whether a transaction has the write lock"),
-      gauge("dust_write_lock_waiting", waitingCount, "Requests waiting for the write lock"),
-      gauge(
-        "dust_stream_foreign_keys",
-        this.#hasForeignKeys(shared) ? 1 : 0,
-        "Whether libSQL streams begin with foreign keys on",
-      ),
-    ].join("");
-  }
-
-  #hasForeignKeys({ foreignKeys }: SharedSettings): boolean {
+  /** Whether libSQL streams begin with foreign keys on. */
+  hasForeignKeys({ foreignKeys }: SharedSettings): boolean {
     return foreignKeys || this.#wasFoundedWithConnections;
   }
 }

@@ -1,20 +1,20 @@
 /**
- * The node's Prometheus metrics. Values are read on each scrape, so nothing is counted twice and
- * the hot paths maintain only the numbers that they need anyway.
+ * Metrics of a node's readiness, Raft state, log, reads and default database. Values are read on each
+ * scrape, so nothing is counted twice and the hot paths maintain only the numbers that they need anyway.
  */
 import { counter, gauge, metricText } from "../../../base/telemetry/prometheus.ts";
-import { IMPAIRMENTS } from "../../member/health/impairment.ts";
-import type { Compaction } from "../log/compaction.ts";
-import type { Node } from "../../member/node.ts";
-import type { LogPort } from "../../ports/log.ts";
-import type { LocalReads } from "../../member/read/local_reads.ts";
-import type { NodeReport } from "./node_report.ts";
+import { IMPAIRMENTS } from "../../../node/member/health/impairment.ts";
+import type { Node } from "../../../node/member/node.ts";
+import type { LocalReads } from "../../../node/member/read/local_reads.ts";
+import type { LogPort } from "../../../node/ports/log.ts";
+import type { Compaction } from "../../../node/upkeep/log/compaction.ts";
+import type { NodeReport } from "../../../node/upkeep/status/node_report.ts";
 
 /** The only metric of a node that is still opening. */
 export const NOT_OPEN_METRICS = gauge("dust_store_open", 0, "Whether the node is open");
 
 export async function nodeMetricsText(
-  node: Pick<Node, "status" | "members" | "leadership" | "gauges" | "writes" | "reads">,
+  node: Pick<Node, "status" | "members" | "leadership" | "gauges" | "reads">,
   log: LogPort,
   { report, compaction }: { readonly report: NodeReport; readonly compaction: Compaction },
 ): Promise<string> {
@@ -43,8 +43,6 @@ export async function nodeMetricsText(
       "How far the replicated time is ahead of the voters' clocks",
     ),
     localReadsText(node.reads.local),
-    node.writes.transactionCounts.metricsText(),
-    node.writes.throttle.metricsText(),
     gauge("dust_log_bytes", log.sizeBytes, "Total size of the Raft log segments"),
     metricText({
       name: "dust_log_sync_seconds",

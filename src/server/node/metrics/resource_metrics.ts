@@ -1,14 +1,14 @@
 /** Metrics of what a node depends on: its memory, descriptors and disk, the other members and its certificates. */
-import type { MemberReachability } from "../../node/upkeep/status/member_alarm.ts";
-import { countOpenDescriptors } from "../../base/os/deno_open_descriptors.ts";
-import { openFilesLimit } from "../../base/os/deno_sockets.ts";
+import type { MemberReachability } from "../../../node/upkeep/status/member_alarm.ts";
+import { countOpenDescriptors } from "../../../base/os/deno_open_descriptors.ts";
+import { openFilesLimit } from "../../../base/os/deno_sockets.ts";
 import {
   countResourceIds,
   RESOURCE_IDS_MAX,
-} from "../../base/os/deno_workarounds/deno_resource_ids.ts";
-import { spaceOf } from "../../base/os/files/deno_disk_space.ts";
-import { gauge, metricText } from "../../base/telemetry/prometheus.ts";
-import type { TlsFiles } from "../../transport/tls/tls_files.ts";
+} from "../../../base/os/deno_workarounds/deno_resource_ids.ts";
+import { spaceOf } from "../../../base/os/files/deno_disk_space.ts";
+import { gauge, metricText } from "../../../base/telemetry/prometheus.ts";
+import type { TlsFiles } from "../../../transport/tls/tls_files.ts";
 
 export function processMetricsText(startedMs: number): string {
   const { rss, heapUsed } = Deno.memoryUsage();
