@@ -10,8 +10,6 @@ const HEADINGS = ["Three nodes", "Clients", "Writes a second", "Ratio", "Of all 
 export interface Variant {
   readonly title: string;
   readonly flags?: readonly string[];
-  /** The main.ts of another build. */
-  readonly program?: string;
   /** Starts what runs beside the writes. */
   readonly start?: (cluster: Cluster) => Promise<AsyncDisposable>;
 }
@@ -54,10 +52,10 @@ export async function printWriteCosts(
 }
 
 async function warmCluster(
-  { flags = [], program, start }: Variant,
+  { flags = [], start }: Variant,
   stack: AsyncDisposableStack,
 ): Promise<Cluster> {
-  const cluster = stack.use(await dust(3, flags, program));
+  const cluster = stack.use(await dust(3, flags));
   await setUp(cluster.leader);
   stack.use(await start?.(cluster));
   await measure([cluster.leader], { workload: WRITE, clients: 16 }, WARM_UP_SECONDS);

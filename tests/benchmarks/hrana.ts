@@ -1,7 +1,7 @@
 /**
  * Prints the rates of point reads and inserts over Hrana on one node, and its resident memory, for this
- * build beside 0.3.0 and a minimal server. `--counts` prints the work of one request instead, which
- * varies less than its time. Linux only.
+ * build beside the last release and a minimal server. `--counts` prints the work of one request
+ * instead, which varies less than its time. Linux only.
  *
  *   deno run -A tests/benchmarks/hrana.ts [--counts] [--rounds 5] [--seconds 2] [--clients 16]
  *     [--rows 1000000] [--checkout BUILT_CHECKOUT] [memory] [disk] [threads]
@@ -12,7 +12,7 @@ import { parseArgs } from "node:util";
 import { runLoad } from "../../src/cli/bench/bench_load.ts";
 import { BENCH_TABLE, RequestGenerator } from "../../src/cli/bench/bench_workload.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
-import { OtherBuild } from "../support/builds.ts";
+import { LAST_RELEASE, OtherBuild } from "../support/builds.ts";
 import { eventually } from "../support/cluster.ts";
 import { freePort, isReady, mainPath } from "../support/process.ts";
 import { COUNT_NAMES, countedNode } from "./counted_node.ts";
@@ -21,7 +21,6 @@ import { dust, type Server } from "./servers.ts";
 import { median, medianRatio, printRow, rotated } from "./table.ts";
 import { fillTable, runSql, WRITE } from "./workloads.ts";
 
-const RELEASE = "b0b84576";
 const MODES = ["read", "write"] as const;
 const WARM_UP_ROUNDS = 2;
 
@@ -137,7 +136,7 @@ async function printCounts({ title, flags }: Setup, oldProgram: string): Promise
 const setups = SETUPS.filter(({ name }) => names.length === 0 || names.includes(name));
 ok(setups.length >= names.length, `The setups are ${SETUPS.map(({ name }) => name).join(", ")}`);
 const { program } = options.checkout === undefined
-  ? await OtherBuild.ofRelease(RELEASE, { isOptimized: true })
+  ? await OtherBuild.ofRelease(LAST_RELEASE.commit, { isOptimized: true })
   : new OtherBuild(resolve(options.checkout));
 const headings = options.counts
   ? ["Build", ...COUNT_NAMES]

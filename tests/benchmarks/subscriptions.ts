@@ -2,7 +2,7 @@
  * Prints what subscriptions cost writes, how soon an event reaches a subscriber on a follower, and
  * the memory of idle subscribers. Linux only.
  *
- *   deno run -A tests/benchmarks/subscriptions.ts [CHECKOUT_OF_0.2.0]
+ *   deno run -A tests/benchmarks/subscriptions.ts
  */
 import { mustExecute } from "../support/cluster.ts";
 import { sleep } from "../support/process.ts";
@@ -67,10 +67,8 @@ async function printMemory({ leader }: Cluster): Promise<void> {
   }
 }
 
-const [release] = Deno.args;
 await printWriteCosts([
   { title: "Default" },
-  ...release === undefined ? [] : [{ title: "0.2.0", program: `${release}/main.ts` }],
   { title: "`--changes-retention`", flags: CAPTURE },
   { title: "1,000 idle live queries", start: idleQueries },
 ], TURNS);
