@@ -57,27 +57,31 @@ export interface Decision {
 /** A long write (A4) on the writer. It is the first entry of a batch in flight. */
 export interface LongWrite {
   readonly index: LogIndex;
-  /** `finished`: its transaction stays open until there is a decision. */
+  /** In the state `finished`, the write's transaction stays open until there is a decision. */
   readonly state: "running" | "finished";
-  /** When it started on this node, on the monotonic clock. */
+  /** When the write started on this node, on the monotonic clock. */
   readonly startedMs: number;
   /** The client's `db_timeout`; 0 for none. */
   readonly timeoutMs: number;
-  /** Whether it is so long that no replica can commit it without a decision. */
+  /** Whether the write has done so much work that no replica can commit it without a decision. */
   readonly isAbortable: boolean;
 }
 
-/** Consecutive writes of one database, or a step of a transaction, that have taken the writer long. */
+/**
+ * Slow work on the writer, for throttling (A7): consecutive writes of one database, or a step of a
+ * transaction.
+ */
 export interface CostlyWork {
   readonly database: number;
-  /** How many have completed; 0 if the work was aborted. */
+  /** The number of writes or steps that completed; 0 if the work was aborted. */
   readonly count: number;
   readonly timeMs: number;
 }
 
 /**
- * What a node lacks to run an entry. It is then past a limit at which the entry is abortable, or it is
- * alone and needs a damaged page.
+ * The resource that a node lacks to run an entry. A shortage is reported only if the entry is past
+ * a limit that makes it abortable, or if the node is the only member and the entry needs a damaged
+ * page.
  */
 export type Shortage = "memory" | "disk" | "page";
 
@@ -112,9 +116,15 @@ export interface ApplyOutcome {
   readonly results: readonly (EntryResult | undefined)[];
   /** Set if the entry after `appliedIndex` must not be sent again before `decision` or `retry`. */
   readonly blocked: Blocked | undefined;
-  /** Set if the entry after `appliedIndex` loads this file (S6), which only `LoadPort.install` can. */
+  /**
+   * Set if the entry after `appliedIndex` loads this file (S6). Only `LoadPort.install` can apply a
+   * load of the default database.
+   */
   readonly awaitedFile?: string | undefined;
-  /** Set if that entry is for a named database. `awaitedFile` is empty if it needs the database's own file (V3). */
+  /**
+   * The id of the named database for which that entry awaits a file. `awaitedFile` is empty if the
+   * entry needs the database's own file, which is damaged or missing (healing, V3).
+   */
   readonly awaitedDatabase?: number | undefined;
   /**
    * True if the disk is full. The entry after `appliedIndex` must be retried (error classes, A3).
@@ -122,8 +132,8 @@ export interface ApplyOutcome {
   readonly diskFull: boolean;
   /**
    * True when the live file is about to move or to be replaced, which requires that no batch is in
-   * flight. The caller lets those return and then continues after `appliedIndex`, as after `diskFull`,
-   * but keeps accepting writes.
+   * flight. The caller waits for the batches in flight and then continues after `appliedIndex`, as
+   * after `diskFull`, but keeps accepting writes.
    */
   readonly mustDrain?: boolean;
   /** The writer's time for the batch, in whole milliseconds. */
@@ -143,7 +153,7 @@ export interface UsedExtensions {
   readonly replacedAt: number;
 }
 
-/** `waiting`: the writer has had work, but has neither advanced nor used the processor. */
+/** `waiting` means that the writer has work, but has neither made progress nor used CPU time. */
 export type WriterActivity = "idle" | "working" | "waiting";
 
 /** Applies committed entries to the database. */
@@ -165,8 +175,9 @@ export interface ApplyPort {
   apply(entries: readonly ApplyEntry[]): Promise<ApplyOutcome>;
   readonly pending: PendingWritePort;
   /**
-   * Delivers the decision on the long write or the blocked entry. On `run` a long write goes on and
-   * commits. On `abort` its batch returns unapplied. An entry that is sent again obeys.
+   * Delivers the decision on the long write or the blocked entry. On `run`, a long write continues
+   * and commits. On `abort`, its batch returns unapplied. The decision also holds when the entry is
+   * sent again.
    */
   decision(decision: Decision): void;
   /** Lets a blocked poison entry run, as a long write, when it is sent again. */
@@ -177,7 +188,11 @@ export interface ApplyPort {
 export interface PendingWritePort {
   /** Lets the next batch run, but neither commit nor return, until `releaseCommit` (D1). */
   holdCommit(): void;
-  /** @returns the result of the batch's one entry, if only the commit is left to do. */
+  /**
+   * Lets the held batch commit.
+   * @returns the result of the batch's only entry, if that entry has already run and only its
+   * commit remains.
+   */
   releaseCommit(): string | undefined;
   readonly longWrite: LongWrite | undefined;
   /** Sets the one listener that is called whenever `longWrite` gets a new value. */

@@ -35,21 +35,30 @@ export interface DataPort {
 
 /** The named databases. Its members throw `not_ready` during startup. */
 export interface DatabasesPort {
-  /** Whether one has ever been created. */
+  /** Whether a named database has ever been created. */
   readonly isInUse: boolean;
-  /** How many this node has now. */
+  /** The number of named databases that this node has now. */
   readonly count: number;
-  /** By name or by id. Asks the leader only if this node does not know it. */
+  /**
+   * Finds a database by name or by id. Asks the leader only if this node does not know the
+   * database.
+   */
   find(key: string | number): Eventual<NamedDatabase | undefined>;
-  /** Like `find`, with all acknowledged changes. */
+  /** Like `find`, but the result reflects every acknowledged change. */
   latest(key: string | number): Promise<NamedDatabase | undefined>;
-  /** Undefined for the default database. @throws {OperatingError} for an unknown one. */
+  /** Returns undefined for the default database. @throws {OperatingError} if the id is unknown. */
   require(id: number | undefined): Promise<NamedDatabase | undefined>;
-  /** @throws {OperatingError} if a client that was admitted to `database` may no longer use it. */
+  /**
+   * @throws {OperatingError} if `database` was dropped, or its tokens were revoked, since a client
+   * was admitted to it.
+   */
   assertAdmitted(database: NamedDatabase): void;
   /** Like `assertAdmitted`, and also throws if reads are blocked. */
   assertOpen(database: NamedDatabase): void;
-  /** Why the database refuses everything, or else the SQL in `writes`, as far as this node knows. */
+  /**
+   * The error if the database's settings block reads, or else refuse the SQL in `writes`. Uses the
+   * settings that this node has applied.
+   */
   refusal(id: number, writes: Iterable<string>): OperatingError | undefined;
   /**
    * Waits until this node knows the settings as of the entry at `index`. A read can see that entry
@@ -57,7 +66,10 @@ export interface DatabasesPort {
    */
   untilKnown(index: number): Promise<void>;
   list(): Promise<readonly NamedDatabase[]>;
-  /** The sizes that quotas count, by id. A database that this node cannot read has the error. */
+  /**
+   * The sizes that count toward quotas, by database id. A database that this node cannot read maps
+   * to the error.
+   */
   sizes(databases: readonly NamedDatabase[]): Promise<ReadonlyMap<number, number | OperatingError>>;
   /** The name for a log line, as far as this node knows it; undefined for the default database. */
   nameOf(id: number | undefined): string | undefined;
@@ -72,7 +84,10 @@ export interface DatabasesPort {
   ): Promise<CatalogResult>;
   /** @returns false if there is no such database, and no earlier attempt with the key has dropped it. */
   drop(name: string, client: CatalogClient): Promise<boolean>;
-  /** The result that is stored for the client's key. @throws {OperatingError} that result, or `key_reused`. */
+  /**
+   * Looks up the result that is stored for the client's idempotency key.
+   * @throws {OperatingError} if the stored result is an error, or `key_reused`.
+   */
   recall(client: CatalogClient): Promise<CatalogResult>;
 }
 
@@ -94,18 +109,27 @@ export interface StreamsPort {
   readonly hasLocalReads: boolean;
   /** Whether a read-only transaction may begin on this node now, as a local read (E8). */
   readsLocally(database: number | undefined): Promise<boolean>;
-  /** Defined while this leader heals the database. Resolves when that or its leadership has ended, or after a limit. */
+  /**
+   * Undefined unless this node is the leader and is healing the database. The promise resolves when
+   * the healing or the leadership ends, or after a timeout.
+   */
   healing(database: number | undefined): Promise<void> | undefined;
   begin(options: TransactionOptions): Transaction;
   /**
-   * Has another node serve a pipeline.
+   * Forwards a pipeline to another node.
    * @throws {OperatingError} `not_leader` if the call cannot have reached that node;
    * `outcome_unknown` if it may have, and no response came; or that node's error.
    */
   callNode(nodeId: number, call: StreamCall): Promise<string>;
-  /** Like `callNode`, and waits for a leader. @returns undefined if that is this node. */
+  /**
+   * Like `callNode`, but waits for a leader and calls it.
+   * @returns undefined if this node is the leader.
+   */
   callLeader(call: StreamCall, onAttempt: (leader: number) => void): Promise<string | undefined>;
-  /** Like `callNode`, and retries for a while. @returns whether the call has arrived. */
+  /**
+   * Like `callNode`, but retries a failed call until a timeout.
+   * @returns whether an attempt succeeded.
+   */
   revoke(nodeId: number, call: StreamCall): Promise<boolean>;
   /**
    * Waits a few seconds for proof that a transaction on a lost node can no longer commit.
@@ -123,19 +147,19 @@ export interface StreamsPort {
 export interface TransactionOptions extends Pick<ExecuteRequest, "database"> {
   /** Whether it should do without the write lock (F6). It takes it while the cluster cannot. */
   readonly isConcurrent: boolean;
-  /** Whether it only reads, and names no level, so that it may be a local read (E8). */
+  /** Whether the transaction only reads and names no level, so that it may be a local read (E8). */
   readonly isLocalRead?: boolean;
   /** Whether the first statement opens the transaction, so that no BEGIN must be added. */
   readonly beginsItself: boolean;
   /** @see ConnectionState.lockWaitMs */
   readonly lockWaitMs?: number | undefined;
-  /** The limit on its statements that write. */
+  /** The limit on the total size of the transaction's writing statements. */
   readonly sizeBytesMax: number;
   readonly entropy: Entropy;
   readonly onLockExpired: (expiry: LockExpiry) => void;
 }
 
-/** A transaction has lost the write lock to a time limit. */
+/** Describes a transaction that has lost the write lock because of a timeout. */
 export interface LockExpiry {
   readonly cause: OperatingError;
   readonly heldMs: number;
@@ -145,15 +169,20 @@ export interface LockExpiry {
 
 /** An interactive transaction (F2). It runs one request at a time. */
 export interface Transaction {
-  /** False once a statement has committed it or rolled it back. */
+  /** False once a statement has committed or rolled back the transaction. */
   readonly isOpen: boolean;
-  /** Whether it has run anything with write access. If not, it needs no COMMIT. */
+  /**
+   * Whether the transaction has run any statement with write access. If not, it needs no COMMIT.
+   */
   readonly isWriting: boolean;
-  /** Whether it has the write lock, and will keep it while its client pauses. */
+  /** Whether the transaction holds the write lock, and will keep it while its client is idle. */
   readonly keepsLock: boolean;
-  /** The index of its log entry, once it has one. */
+  /** The index of the transaction's log entry, once it has one. */
   readonly commitIndex?: number;
-  /** Waits for the write lock, unless it is concurrent. @throws as `run`. */
+  /**
+   * Waits for the write lock, unless the transaction is concurrent.
+   * @throws the same errors as `run`.
+   */
   beginWriting(): Promise<void>;
   /**
    * Runs the first SQL string, and maybe more. If that commits the transaction, resolves once the commit is durable.
@@ -161,24 +190,28 @@ export interface Transaction {
    * the transaction may succeed. With `outcome_unknown`, it may have committed.
    */
   run(request: TransactionRequest): Promise<Results>;
-  /** Rolls it back, and fails its running request with `cause`. Idempotent. */
+  /** Rolls back the transaction, and fails its running request with `cause`. Idempotent. */
   rollback(cause?: OperatingError): void;
 }
 
-/** Relay leases (F5), as the leader's streams use them. */
+/**
+ * Relay leases (F5), as the leader's streams use them. A relay is a member that forwards a client's
+ * transaction to the leader.
+ */
 export interface RelayLeasesPort {
-  /** Whether a lease of this member would end now. */
+  /** Whether the relay has not responded to heartbeats for longer than a lease lasts. */
   isSilent(relay: number): boolean;
   /**
-   * Calls `onEnd` once, when `relay` has been silent for too long.
-   * @returns a function that gives the lease back.
+   * Grants a lease, and calls `onEnd` once if `relay` is silent for too long.
+   * @returns a function that releases the lease.
    */
   grant(relay: number, onEnd: () => void): () => void;
   /**
-   * A lock's holder now waits for its client. Calls `onEnd` once, if it must give way.
-   * @returns a function to call when the client is back.
+   * Call when the holder of the write lock begins to wait for its client. Calls `onEnd` once if the
+   * holder must release the lock, because a member was lost and other writes are waiting.
+   * @returns a function to call when the client's next request arrives.
    */
   watchPause(onEnd: () => void): () => void;
-  /** Call on each tick, and before a transaction continues. */
+  /** Ends expired leases and pauses. Call on each tick, and before a transaction continues. */
   poll(): void;
 }

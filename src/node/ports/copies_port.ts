@@ -11,20 +11,26 @@ export interface ReceivedCopy {
 
 /** What the writer is to do about a database whose file is damaged or missing. */
 export type Repair =
-  /** Stop apply at its next entry, so that a copy that is made now stays current. */
+  /** Stop apply at the database's next entry, so that a copy that is made now stays current. */
   | { readonly kind: "hold" }
-  /** Go on without a copy, and without the file of the load or fork at `missedIndex`. */
+  /** Continue apply without a copy, and without the file of the load or fork at `missedIndex`. */
   | { readonly kind: "release"; readonly missedIndex?: number | undefined }
-  /** Pass over its entries, because one up to `index` drops it. */
+  /** Skip the database's entries, because an entry up to `index` drops the database. */
   | { readonly kind: "dropped"; readonly index: number }
-  /** Use a copy that was requested after `hold`. `fileIndex` is that of its source. */
+  /**
+   * Install a copy that was requested after `hold`. `fileIndex` is the entry that created the
+   * source's file.
+   */
   | { readonly kind: "install"; readonly fileIndex: number } & ReceivedCopy;
 
 /** Errors are `OperatingError`s. */
 export interface DatabaseCopiesPort {
   /** Copies the database's file, and checks the copy. */
   send(database: NamedDatabase): Promise<ReadableStream<Uint8Array>>;
-  /** The caller must discard the result in any case. */
+  /**
+   * Stores a copy from another member. The caller must always `discard` the result, even after
+   * installing it.
+   */
   receive(content: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<ReceivedCopy>;
   discard(copy: ReceivedCopy): Promise<void>;
   /** @returns false if the copy is outdated, or the disk is full. */

@@ -11,8 +11,9 @@ export type PoisonState = "unapplied" | "uncertain";
 /** A member's progress on one log entry. */
 export interface EntryStatus {
   /**
-   * `blocked`: it needs a decision on the entry, whether or not it runs the entry meanwhile.
-   * `running`: it is otherwise applying the entry or earlier ones. `behind`: none of the others.
+   * `blocked`: the member needs a decision on the entry, whether or not it runs the entry
+   * meanwhile. `running`: the member is applying the entry or earlier ones, and is not blocked.
+   * `behind`: no other state applies.
    */
   readonly state: PoisonState | "applied" | "running" | "blocked" | "behind";
   /** Recent terms in which the member was the leader. */
@@ -20,7 +21,8 @@ export interface EntryStatus {
 }
 
 /**
- * @param abortReason is set if the caller would abort the entry, were it the leader.
+ * Asks a member for its progress on an entry.
+ * @param abortReason is set if the caller would abort the entry if it were the leader.
  * @throws {OperatingError} when the member does not respond.
  */
 export type AskEntryStatus = (
@@ -31,7 +33,7 @@ export type AskEntryStatus = (
 
 /** This node's records for the crash-loop breaker (A4b). They outlive the process. */
 export interface CrashRecordsPort {
-  /** Apply stops before each of these until there is a decision on it. */
+  /** The poison entries. Apply stops before each one until there is a decision on it. */
   readonly poisonIndexes: readonly LogIndex[];
   /** Recent terms in which this node was the leader; some may be missing. */
   readonly ledTerms: readonly number[];

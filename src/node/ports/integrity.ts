@@ -16,7 +16,10 @@ export interface IntegrityPort {
   readonly isPlaceholder?: boolean;
   /** The tables that may have been written since the last call. */
   takeWritten?(): WrittenTables;
-  /** The named databases that were written last, since the last call. One check can cover them. */
+  /**
+   * The ids of the named databases that were most recently written since the last call, but no more
+   * than one consistency check can cover.
+   */
   takeWrittenDatabases?(): readonly number[];
   /**
    * Slowly rereads the database file on disk (in RAM mode, the durable copy) to find corruption.
@@ -35,7 +38,10 @@ export interface StateScan {
   readonly damage: string | undefined;
   /** False if the scan stopped early, as it may when it blocks writes. */
   readonly isComplete: boolean;
-  /** Pauses that it has skipped so as not to hold the WAL. They must precede the next scan. */
+  /**
+   * The total of the throttling pauses that the scan skipped so as not to block WAL checkpoints.
+   * The pause before the next scan must be at least this long.
+   */
   readonly owedMs?: number;
 }
 
@@ -48,7 +54,10 @@ export interface StateDigest {
   readonly resultChain: string;
   /** Covers the content of the database, or the range that the entry names. */
   readonly content: string;
-  /** Of this node's own digest of a range: where the next begins, if any, and what it cost. */
+  /**
+   * Set only in this node's own digest of a range: where the next range begins, if any, and the CPU
+   * time of the digest.
+   */
   readonly next?: RowCursor | undefined;
   readonly cpuMs?: number;
 }

@@ -11,7 +11,7 @@ export interface RunLoad {
   readonly sizeBytes: number;
   /** @see Upload.freeBytes */
   readonly freeBytes?: number | undefined;
-  /** A file has been prepared. */
+  /** `file` means that the upload is a database file that has already been prepared. */
   readonly content: "file" | "sql";
   readonly database?: number | undefined;
   /** For a fork: the new database that gets the file. */
@@ -23,42 +23,51 @@ export interface RunLoad {
   readonly format: ResultFormat;
   /** How long SQL may run; 0 for the default. */
   readonly timeoutMs: number;
-  /** `checksum` identifies the content, so that a key is not reused for another. */
+  /** `checksum` identifies the content, so that a key cannot be reused for different content. */
   readonly idempotency:
     | { readonly user: string; readonly key: string; readonly checksum: string }
     | undefined;
 }
 
-/** A database that the caller lacks, with all its entries up to `index`. */
+/**
+ * A database that the caller lacks. A copy must include all of the database's entries up to
+ * `index`.
+ */
 export interface Need {
   readonly database: number;
   readonly index: number;
-  /** Set if the entry at `index` is a load or a fork, whose staged file would do too. */
+  /**
+   * The name of the staged file, if the entry at `index` is a load or a fork. That file can serve
+   * in place of a copy.
+   */
   readonly name?: string | undefined;
 }
 
 /** The calls of healing (V3). Releases before feature level 6 lack them. */
 export type HealingCall =
-  /** The results are an `Offer`, as JSON. */
+  /** Asks whether the member has a copy. The response's results are an `Offer`, as JSON. */
   | Need & { readonly step: "find" }
-  /** The results are the content of the copy that was offered. */
+  /** Fetches the copy that was offered. The response's results are its content. */
   | Omit<Need, "name"> & { readonly step: "copy"; readonly fileIndex: number };
 
 export type LoadCall =
   | RunLoad
   | HealingCall
-  /** From the leader: copy the file from `source`, unless it is here, and make it durable. */
+  /**
+   * Sent by the leader: copy the file from `source`, unless the receiver has it, and make it
+   * durable.
+   */
   | {
     readonly step: "stage";
     readonly name: string;
     readonly source: number;
     readonly sizeBytes: number;
   }
-  /** The results are the file's content. */
+  /** Fetches a file. The response's results are its content. */
   | { readonly step: "read"; readonly name: string }
   /**
-   * To the leader of the file's term. `raftIndex` is 0 while the load is in progress, and afterward
-   * an index that no entry with this file can come after.
+   * Sent to the leader of the file's term. The response's `raftIndex` is 0 while the load is in
+   * progress. Afterward it is an upper bound on the index of any entry that names this file.
    */
   | { readonly step: "status"; readonly name: string };
 
@@ -76,7 +85,10 @@ export type CallMember = (
   },
 ) => Promise<DatabaseResponse>;
 
-/** The timeout of a call that takes as long as its file is large. Its signal ends it sooner. */
+/**
+ * The timeout of a call whose duration grows with the size of a file. The call's signal can abort
+ * it sooner.
+ */
 export const LONG_CALL_MS = 24 * 60 * 60 * 1000;
 
 /** How long a member may be silent in any other call. */

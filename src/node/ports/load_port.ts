@@ -8,15 +8,15 @@ export interface Upload {
   /** 32 hex digits. */
   readonly id: string;
   readonly sizeBytes: number;
-  /** Of a prepared file: the size of its free pages, which do not count toward a quota. */
+  /** For a prepared file: the size of its free pages, which do not count toward a quota. */
   readonly freeBytes?: number;
 }
 
 /** Controls a slow step of a load. */
 export interface LoadControl {
-  /** The step then fails with the signal's reason. */
+  /** Aborts the step, which then fails with the signal's reason. */
   readonly signal: AbortSignal;
-  /** Called now and then with the bytes of its input that are done. */
+  /** Called periodically with the number of input bytes that the step has processed. */
   readonly onProgress: (doneBytes: number) => void;
 }
 
@@ -31,17 +31,20 @@ export interface LoadPort {
     content: AsyncIterable<Uint8Array>,
     options: LoadControl & { readonly expectedBytes: number },
   ): Promise<Upload>;
-  /** Checks an uploaded database file, and makes it fit to be the replicated database. */
+  /** Checks an uploaded database file, and converts it for use as a replicated database. */
   prepare(upload: Upload, control: LoadControl): Promise<Upload>;
   /**
-   * Runs uploaded SQL on a copy of the database, and prepares the result as the upload `resultId`,
-   * which the caller must discard in any case.
+   * Runs uploaded SQL on a copy of the database, and prepares the result as the upload `resultId`.
+   * The caller must discard that upload, even after a failure.
    */
   runScript(
     upload: Upload,
     options: ScriptOptions,
   ): Promise<ScriptOutcome>;
-  /** Makes a prepared upload of a database's user data, which the caller must discard in any case. */
+  /**
+   * Copies a database's user data into the prepared upload `id`. The caller must discard that
+   * upload, even after a failure.
+   */
   copyDatabase(
     id: string,
     options: LoadControl & { readonly database: number | undefined },
@@ -53,7 +56,10 @@ export interface LoadPort {
   /** Turns the upload that `name` was derived from into a staged file. */
   stage(name: string): Promise<void>;
   readonly stagedNames: readonly string[];
-  /** The size of a staged file; 0 once this node has begun to apply it, and it cannot be read. */
+  /**
+   * The size of a staged file; 0 once this node has begun to apply the load, which modifies the
+   * file so that it can no longer be sent.
+   */
   readableBytes(name: string): number;
   /** Deletes a staged file, if it exists. */
   remove(name: string): Promise<void>;

@@ -44,7 +44,10 @@ export interface SnapshotPoint {
  * concurrently with other methods.
  */
 export interface LogPort {
-  /** A file that only holds disk space. Both calls work in the background, and may be repeated. */
+  /**
+   * A spare file that reserves disk space: `start` creates it, and `discard` deletes it. Both work
+   * in the background, and may be repeated.
+   */
   readonly spare?: { start(): void; discard(): void };
   /** The log holds `[firstIndex, lastIndex]`. When it is empty, `firstIndex` is `lastIndex + 1`. */
   readonly firstIndex: LogIndex;

@@ -8,35 +8,41 @@ import type { DatabaseSettings } from "../../base/named_database.ts";
  */
 export type WrittenTables = readonly string[] | "schema";
 
-/** Hears of the default database. A switch concerns the named ones too. */
+/**
+ * Receives the tables written in the default database. With `isSwitch`, the live file was replaced,
+ * which concerns the named databases too.
+ */
 export type WrittenListener = (tables: WrittenTables, cause?: { readonly isSwitch: true }) => void;
 
 /** A database besides the default one. */
 export interface NamedDatabase {
   readonly id: number;
   readonly name: string;
-  /** The entry that has made its file. */
+  /** The index of the entry that created the database's current file. */
   readonly fileIndex: number;
-  /** Whether that was a load or a fork. */
+  /** Whether the entry at `fileIndex` was a load or a fork. */
   readonly isLoaded: boolean;
   readonly settings: DatabaseSettings;
-  /** The last entry that its file must have. */
+  /** The index of the last entry that the database's file must contain. */
   lastIndex: number;
-  /** Of the pages in use after that entry; 0 unless it had a quota then. It differs between nodes. */
+  /**
+   * The size of the pages in use after the entry at `lastIndex`; 0 unless the database had a quota
+   * then. It differs between nodes.
+   */
   sizeBytes: number;
   /** Whether its file has page checksums (S7). */
   hasChecksums?: boolean;
 }
 
-/** What a run of entries has done to one database, in a cluster with named ones. */
+/** The effect of consecutive entries on one database, in a cluster with named databases. */
 export interface DatabaseWrite {
   readonly id: number;
   readonly index: number;
-  /** Undefined if the file had the entries already. */
+  /** Undefined if the entries did not run, as when the file already contained them. */
   readonly resultChain?: string | undefined;
   readonly tables: WrittenTables;
   readonly sizeBytes: number;
-  /** Set only if it has changed. */
+  /** Set only if the entries changed whether the file has page checksums. */
   readonly hasChecksums?: boolean;
 }
 
@@ -49,41 +55,58 @@ export interface DatabaseFault extends Pick<NamedDatabase, "id" | "name"> {
 
 /** Damage to the default database, until its file is replaced. */
 export interface DefaultDamagePort {
-  /** Undefined if none is known. */
+  /** Describes the damage; undefined if none is known. */
   readonly cause: string | undefined;
   readonly hasFailedRequest: boolean;
-  /** Whether it is damaged, and another member may re-seed it. */
+  /** Whether the default database is damaged, and another member may re-seed it. */
   readonly isHealing: boolean;
   onSourceFound(): void;
-  /** Only a node without other members may abort an entry for it. Any other may have applied the entry. */
+  /**
+   * Call when no member can re-seed the database. Only a node without other members may then abort
+   * an entry that needs a damaged page, because another member may have applied the entry.
+   */
   onNoSource(members: { readonly isAlone: boolean }): void;
 }
 
 /** The named databases as of the applied index. */
 export interface NamedList {
   readonly defaultDamage: DefaultDamagePort;
-  /** Whether the node has ever applied the creation of one. */
+  /** Whether the node has ever applied the creation of a named database. */
   readonly hasCatalog: boolean;
-  /** No later entry has written one, or changed the list. */
+  /** No entry after this index has written a named database or changed the list. */
   readonly lastIndex: number;
-  /** Increases whenever one is created, loaded, configured, found damaged or dropped. */
+  /**
+   * Increases whenever a named database is created, loaded, configured, found damaged or dropped.
+   */
   readonly version: number;
-  /** The last entry that has loaded or forked one; 0 for none. */
+  /** The index of the last entry that loaded or forked a named database; 0 for none. */
   readonly lastLoadIndex: number;
-  /** By name or by id. */
+  /** Finds a database by name or by id. */
   find(key: string | number | undefined): NamedDatabase | undefined;
   /** In the order of their creation. */
   list(): readonly NamedDatabase[];
-  /** The last entry of any database, also the default one; undefined for an unknown id. */
+  /**
+   * The index of the last entry for the given database, which may be the default one; undefined for
+   * an unknown id.
+   */
   lastIndexOf(id: number | undefined): number | undefined;
-  /** Leaves out the databases that a later entry is known to replace or to drop. */
+  /**
+   * The damaged or missing databases, except those that a later entry is known to replace or to
+   * drop.
+   */
   faults(): readonly DatabaseFault[];
-  /** These three count those too. */
+  /**
+   * Unlike `faults`, this method, `isHealing` and `refusal` also cover databases that a later entry
+   * replaces or drops.
+   */
   hasFault(id: number | undefined): boolean;
   isHealing(id: number | undefined): boolean;
   /** The error for a request, if the database is out of service on this node. */
   refusal(id: number | undefined): OperatingError | undefined;
   setNoCopy(id: number, finding: Pick<DatabaseFault, "hasNoCopy">): void;
-  /** A change of the list counts as a write of the schema, without a result. */
+  /**
+   * Adds a listener for writes. A change of the list is reported as a write of the schema, without
+   * a result chain.
+   */
   watch(listener: (write: DatabaseWrite) => void): void;
 }

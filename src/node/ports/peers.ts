@@ -9,7 +9,10 @@ import type { SnapshotPoint } from "./log.ts";
 export interface CoreView {
   /** Empty unless this node leads. */
   progress(): readonly MemberStatus[];
-  /** Whether it has asked for a snapshot or accepted one. That may be at the applied index. */
+  /**
+   * Whether the core has requested or accepted a snapshot. That snapshot may be at the applied
+   * index.
+   */
   readonly awaitsSnapshot: boolean;
 }
 
@@ -55,29 +58,41 @@ export interface PeersPort {
   isConnected(member: NodeId): boolean;
 }
 
-/** How a node advances. Members exchange this several times a second (impaired nodes, E7). */
+/**
+ * A node's progress and health. Members exchange this report several times a second (impaired
+ * nodes, E7).
+ */
 export interface ProgressReport {
   /** The sender's monotonic clock; 0 while it sends a snapshot, which delays its other packets. */
   readonly sentMs: number;
-  /** Its wall clock, for the replicated time (T1). */
+  /** The sender's wall clock, for the replicated time (T1). */
   readonly wallMs: number;
-  /** Its longer recent waits for the log's disk and for the database's. */
+  /** A high percentile of the sender's recent waits for the log's disk, and for the database's. */
   readonly logWaitMs: number;
   readonly databaseWaitMs: number;
-  /** Its applied index, or one less while a long write runs: it has not met that commit yet. */
+  /**
+   * The sender's applied index, or one less while it runs a long write, whose commit it has not
+   * reached yet.
+   */
   readonly passedIndex: number;
-  /** Whether it would be a good leader. */
+  /** Whether the sender is unimpaired and may lead. */
   readonly isFit: boolean;
-  /** What it sees of the link from the receiver; see member/health/link_meter.ts. */
+  /** The sender's measurements of the link from the receiver; see member/health/link_meter.ts. */
   readonly isLinkStalled: boolean;
   readonly isLinkLossy: boolean;
   readonly transitMsMin?: number | undefined;
-  /** Whether its process is stopping. */
+  /** Whether the sender's process is stopping. */
   readonly isLeaving?: boolean | undefined;
-  /** Its leader priority (E9); absent while that is 0, or it should not be handed the leadership. */
+  /**
+   * The sender's leader priority (E9); absent if it is 0, or if leadership should not be
+   * transferred to the sender.
+   */
   readonly priority?: number | undefined;
-  /** An operator has had the sender transfer its leadership to the receiver, for this term. */
+  /**
+   * Set if the sender has transferred leadership to the receiver at an operator's request: the term
+   * for which the receiver was chosen.
+   */
   readonly chosenTerm?: number | undefined;
-  /** Whether it is an idle read replica (N5). */
+  /** Whether the sender is an idle read replica (N5). */
   readonly isIdle?: boolean | undefined;
 }

@@ -20,7 +20,7 @@ export type QueryOutcome =
   | {
     readonly kind: "answer";
     readonly results: DatabaseResponse["results"];
-    /** Replaces `results` if they are large, and have `FORMAT.paged`. */
+    /** Replaces `results` if they are large and the request's format has `FORMAT.paged`. */
     readonly pages?: Uint8Array;
     readonly index: LogIndex;
     /** The error of the first statement that failed. For streamed results, it is set at their end. */
@@ -36,7 +36,10 @@ export interface SnapshotQuery {
   readonly isUnified: boolean;
 }
 
-/** The database as it was at the first query. Runs one query at a time. */
+/**
+ * A read transaction, which sees the database as it was at its first query. Runs one query at a
+ * time.
+ */
 export interface ReadSnapshot {
   /** @throws {OperatingError} `conflict` if the snapshot had to be ended; `too_large`. */
   query(query: SnapshotQuery): Promise<QueryOutcome>;
@@ -53,7 +56,10 @@ export interface ReadersPort {
   readonly isReading: boolean;
   /** Runs a read. On `/db/request` it may turn out to be a write. */
   query(request: QueryRequest, options: { readonly unified: boolean }): Promise<QueryOutcome>;
-  /** Tries a read on this thread, at the end of its turn. Never rejects. Undefined: it is not short. */
+  /**
+   * Tries to run a read on this thread, at the end of the event loop's turn. Never rejects. Returns
+   * or resolves to undefined if the read needs a reader thread.
+   */
   queryShort(
     request: QueryRequest,
     options: { readonly unified: boolean },

@@ -5,9 +5,12 @@ import type { NamedList } from "./named_databases.ts";
 
 /** Estimates of the two ways to bring a database up to date. */
 export interface CatchUpCosts {
-  /** Applying the entries after `index` again. Those before this process started count as free. */
+  /**
+   * The time to apply the entries after `index` again. Entries that were applied before this
+   * process started count as 0.
+   */
   replayMs(index: number): number;
-  /** Copying and checking the database. */
+  /** The time to copy and check the database. */
   readonly copyMs: number;
 }
 
@@ -65,7 +68,10 @@ export interface StateExport extends AppliedState {
   readonly skipPoints?: readonly SkipPoint[];
 }
 
-/** A receiver that has applied `index` needs only what follows `offset`. `checksum` is the CRC-32C before that. */
+/**
+ * A point at which the transfer of an export can begin. A receiver that has applied `index` needs
+ * only the bytes from `offset` on. `checksum` is the CRC-32C of the bytes before `offset`.
+ */
 export interface SkipPoint {
   readonly index: number;
   readonly offset: number;

@@ -3,37 +3,62 @@ import type { EntryChain } from "../../base/entry_chain.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { RowidRun } from "../../command/rowid_runs.ts";
 
-/** Statements to run on the writer without a commit. It stops after an error. */
+/**
+ * Statements of a transaction to run on the writer without a commit. The writer stops after the
+ * first error.
+ */
 export interface TransactionStep {
   /** Identifies the transaction; above 0. */
   readonly id: number;
   /** An execute command with the options and rowids of the transaction's future entry. */
   readonly payload: Uint8Array;
-  /** Whether the command has all statements, so that the transaction can begin, or begin again. */
+  /**
+   * Whether the command has all statements so far, so that the writer can begin or restart the
+   * transaction.
+   */
   readonly isWhole: boolean;
-  /** How many of its statements have run before, and the mark after the last of those. */
+  /**
+   * How many of the command's statements ran in earlier steps, and the last one's hash in
+   * `RanStep.marks`.
+   */
   readonly earlierCount: number;
   readonly earlierMark: number;
   /** `FORMAT.description` applies to the last statement only. */
   readonly format: ResultFormat;
-  /** Whether queries become part of the entry too, as they must without the lock. */
+  /** Whether queries become part of the entry too, which is required without the write lock. */
   readonly keepsReads: boolean;
-  /** Whether it must stay within `TRANSACTION_BUDGET`. The writer then rolls it back after the step. */
+  /**
+   * Whether the transaction is concurrent (F6). It must then stay within `TRANSACTION_BUDGET`, and
+   * the writer rolls it back after the step.
+   */
   readonly isConcurrent: boolean;
-  /** Changes when the sequences of rowids may be forgotten; 0 if entries cannot carry rowids. */
+  /**
+   * Changes when the writer may forget which rowids transactions have reserved; 0 if entries cannot
+   * carry rowids.
+   */
   readonly rowidEpoch: number;
-  /** Whether no plain write is on its way, which would take the same rowids. */
+  /**
+   * Whether the step may take new rowids: no plain write is in flight, which would take the same
+   * ones.
+   */
   readonly mayTakeRowids: boolean;
-  /** Whether it has run queries that stay out of the entry. */
+  /** Whether the transaction has run queries that are not part of its entry. */
   readonly hasOtherReads: boolean;
   /**
-   * The current time, if it is first tried as the latest write: with that time, and with rowids above
-   * all others. With 0, or if that changes a result, it keeps the time and rowids of its command.
+   * If above 0, the current time: the writer first tries the transaction as the latest write, with
+   * this time and with rowids above all others. If it is 0, or if that attempt changes a result,
+   * the transaction keeps the time and rowids of its command.
    */
   readonly nowMs: number;
-  /** The last entry after which it has run as the latest write; 0 if nothing can have overtaken it. */
+  /**
+   * The applied index at which the transaction last ran as the latest write; 0 if no write can have
+   * overtaken it.
+   */
   readonly sinceIndex: number;
-  /** If it was overtaken, it gets its place in this turn (commit_turns.ts); 0 before its commit. */
+  /**
+   * The turn with the write lock (commit_turns.ts) in which an overtaken transaction gets its place
+   * in the serial order; 0 before its commit.
+   */
   readonly turn: number;
 }
 
@@ -41,38 +66,53 @@ export interface RanStep {
   readonly kind: "ran";
   /** One encoded result for each new statement that has run. */
   readonly results: readonly string[];
-  /** Replaces the last result if that is large, and has `FORMAT.paged`. */
+  /** Replaces the last result if that is large and the step's format has `FORMAT.paged`. */
   readonly pages?: Uint8Array<ArrayBuffer> | undefined;
-  /** For each, a hash of the results up to it; 0 if the statement stays out of the entry. */
+  /**
+   * For each result, a hash of the results up to it; 0 if the statement is not part of the entry.
+   */
   readonly marks: readonly number[];
   /** The connection's new state (F4) as text, if it has changed. */
   readonly connection: string | undefined;
   readonly rowids: readonly RowidRun[];
-  /** One run for each table, which plain writes must stay above. */
+  /**
+   * The rowids that the transaction has reserved, as one run for each table. Plain writes must use
+   * higher rowids.
+   */
   readonly held: readonly RowidRun[];
-  /** The time that its statements have seen. */
+  /** The time that the transaction's statements have seen. */
   readonly nowMs: number;
-  /** Whether it has kept an earlier time or rowid, because its client has seen that. */
+  /**
+   * Whether the transaction has kept an earlier time or rowid, because its client has seen that
+   * value.
+   */
   readonly isOvertaken: boolean;
-  /** For its next step. */
+  /** The `sinceIndex` for the transaction's next step. */
   readonly sinceIndex: number;
   /** The last entry that changed the database before the transaction. */
   readonly lastWriteIndex: number;
-  /** Whether its work so far is within `TRANSACTION_BUDGET`. */
+  /** Whether the transaction's work so far is within `TRANSACTION_BUDGET`. */
   readonly isCheap: boolean;
   /** Whether a statement has ended the transaction. The writer has then rolled it back. */
   readonly isOver: boolean;
   /**
-   * The digest of its entry; undefined if it has changed nothing. Before its end, that of the entry
-   * with a COMMIT, and undefined also if the writer must run that.
+   * The digest of the transaction's entry; undefined if the transaction has changed nothing. While
+   * the transaction is open, this is the digest that the entry would have with a COMMIT added, or
+   * undefined if the writer must run the COMMIT.
    */
   readonly digest: EntryChain | undefined;
 }
 
-/** After all but `ran`, the transaction is rolled back. All of it but `pages` survives JSON. */
+/**
+ * After any outcome but `ran`, the transaction is rolled back. All fields but `pages` can be
+ * encoded as JSON.
+ */
 export type StepOutcome =
   | RanStep
-  /** It must come again: whole, with the lock, when it may take rowids, or in the next turn. */
+  /**
+   * The step must be sent again. In the order of the kinds: with all statements, with the write
+   * lock, when it may take rowids, or in the next turn.
+   */
   | { readonly kind: "suspended" | "needs_lock" | "needs_rowids" | "needs_turn" }
   /** The precondition or an earlier result does not hold. `marks` are those of the earlier statements. */
   | { readonly kind: "changed"; readonly marks: readonly number[] }

@@ -1,7 +1,10 @@
 /** What src/api/subscriptions gives to a client's endpoint. */
 import type { Message as StreamMessage } from "../../command/subscription.ts";
 
-/** One client's stream of changes or results. It holds no messages: a client that reads slowly gets them later. */
+/**
+ * One client's stream of changes or results. It buffers no messages: a client that reads slowly
+ * gets them later.
+ */
 export interface Subscription {
   /** The cluster's id, if a client must pass it with an index to resume the stream. */
   readonly requiredCluster?: string | undefined;
