@@ -115,11 +115,17 @@ export interface EventLoopListener extends ReplicaListener {
   distanceMs?(): number;
   /** Whether the next heartbeat to a member need not be sent (N5). */
   omitsHeartbeat?(member: NodeId): boolean;
-  /** The core has taken the input of a turn. Its messages have not been sent yet. */
+  /** Called when the Raft core has processed a turn's input, before its messages are sent. */
   onStepped?(): void;
-  /** A write is about to be answered before it is applied. */
+  /**
+   * Called just before the result of an early entry is returned, while that entry is not yet
+   * applied.
+   */
   onAnswering?(): void;
-  /** @returns what the results of an applied batch must wait for, if anything. */
+  /**
+   * Backpressure: returns a promise that delays the results of an applied batch, or undefined for
+   * no delay.
+   */
   paceResults?(outcome: ApplyOutcome): Promise<void> | undefined;
   /** Called about every TICK_MS with the monotonic time, to expire deadlines. */
   onTick(nowMs: number): void;
@@ -169,11 +175,11 @@ export class EventLoop {
   #softState: SoftState = { leader: 0 as SoftState["leader"], role: "follower" };
   #leaderContactMs: number | undefined;
   #inbox: Message[] = [];
-  /** `start` runs the first turn, so that no event comes before it. */
+  /** Initially true, so that no turn runs before `start`. */
   #turnScheduled = true;
   #tickDue = false;
   #timer: Timer | undefined;
-  /** Whether the cache of entries holds some that have been applied. */
+  /** Whether the entry cache still holds applied entries. */
   #holdsApplied = false;
   #stopped = false;
 
@@ -260,8 +266,8 @@ export class EventLoop {
   /** Whether there was enough free space for writes at the last check. */
   get hasFreeSpace(): boolean {
     const { appendQueue, applyQueue } = this;
-    // Turns false while some space is still left: a logged entry that runs out of space blocks all
-    // later entries, even a DELETE.
+    // Each check fails while some space is still left: a logged entry that runs out of space blocks
+    // all later entries, even a DELETE.
     return !appendQueue.isDiskFull && !applyQueue.isDiskFull &&
       this.#stateMachine.hasFreeSpace;
   }
@@ -297,9 +303,9 @@ export class EventLoop {
    */
   receive(message: Message): void {
     if (this.#stopped || this.#inbox.length >= INBOX_MESSAGES_MAX) return;
-    // A follower's copy is only for re-seeding (V2).
+    // A snapshot without a term is a follower's copy for re-seeding (V2), not a Raft message.
     if (message.kind === "snapshot" && message.term === NO_TERM) return;
-    // A node without a leader follows the sender, unless that leads an earlier term.
+    // A node without a leader follows the sender, unless the message is from an earlier term.
     const isFirstContact = this.#softState.leader === NO_NODE && message.term >= this.#raft.term;
     if (isLeaderMessageFrom(isFirstContact ? message.from : this.#softState.leader, message)) {
       const ms = this.#clock.monotonicMs();
@@ -340,13 +346,14 @@ export class EventLoop {
     try {
       return this.#raft.transferLeadership(to);
     } catch (error) {
-      // A request has asked for it, but the Raft core must not be used again.
+      // The caller is a request handler, but the node must stop: the Raft core must not be used
+      // again.
       this.#fail(error);
       throw error;
     }
   }
 
-  /** Ends this node's leadership without a transfer, and has `successor` campaign. */
+  /** Ends this node's leadership without a transfer, and tells `successor` to campaign. */
   stepDown(successor: NodeId): void {
     this.#raft.stepDown(successor);
     this.scheduleTurn();
@@ -398,9 +405,10 @@ export class EventLoop {
   }
 
   /**
-   * A sender whose snapshot is not needed has a wrong idea of this node's log, and would offer it
-   * forever. The offer also proves what an empty append after its last entry would, so the Raft core
-   * gets that append, and answers with this node's position.
+   * Decides on an offered snapshot. The sender of an unneeded snapshot has an outdated view of this
+   * node's log, and would offer the snapshot forever. The offer proves the same as an empty append
+   * after the snapshot's last entry, so the Raft core gets that append, and responds with this
+   * node's log position.
    * @returns whether this node wants the snapshot.
    */
   offerSnapshot({ from, to, term, snapshot }: SnapshotMessage): boolean {
@@ -411,7 +419,7 @@ export class EventLoop {
     return false;
   }
 
-  /** Asks the leader for a snapshot, unless this node has already. */
+  /** Asks the leader for a snapshot, unless a request is already pending. */
   requestSnapshot(): void {
     if (!this.#raft.state.wantsSnapshot) this.#raft.requestSnapshot();
   }
@@ -464,11 +472,12 @@ export class EventLoop {
     });
   }
 
-  /** Has a turn follow the current task. */
+  /** Schedules a turn as a microtask, unless one is already scheduled. */
   scheduleTurn(): void {
     if (this.#turnScheduled || this.#stopped) return;
     this.#turnScheduled = true;
-    // Deno's `queueMicrotask` wraps each callback and calls into the runtime.
+    // A promise is cheaper than Deno's `queueMicrotask`, which wraps each callback and calls into
+    // the runtime.
     RESOLVED.then(this.#runTurn, this.#runTurn);
   }
 
@@ -573,7 +582,10 @@ export class EventLoop {
       !this.#stateMachine.readers.isReading;
   }
 
-  /** A leader that is alone commits whatever becomes durable, so it can execute that meanwhile. */
+  /**
+   * A leader without other members commits every entry that becomes durable, so it can run the
+   * entry during the fsync.
+   */
   #applyEarly({ index, term, kind, payload }: LogEntry): void {
     if (this.#softState.role !== "leader" || !this.#stateMachine.hasFreeSpace) return;
     this.applyQueue.addEarly({ index, term, kind, payload, size: payload.length });
@@ -773,7 +785,10 @@ export class EventLoop {
     this.scheduleTurn();
   }
 
-  /** Not before delayed appends have been sent, or their entries would be read back from disk. */
+  /**
+   * Drops applied entries from the cache. Call only after delayed appends have been sent, or their
+   * entries would be read back from disk.
+   */
   #dropApplied(): void {
     if (this.#holdsApplied) this.#view.dropBefore(logIndex(this.applyQueue.appliedIndex + 1));
     this.#holdsApplied = false;
@@ -787,7 +802,10 @@ export class EventLoop {
     if (fetched !== undefined) runInBackground(fetched, (error) => this.#fail(error));
   }
 
-  /** Waits until all entries known to be committed are applied (durable commit index, D2). */
+  /**
+   * A node without other members campaigns as soon as it has applied all entries known to be
+   * committed (durable commit index, D2).
+   */
   #campaignIfAlone(): void {
     if (!this.members.isAlone || this.#softState.role === "leader") return;
     if (this.applyQueue.appliedIndex < this.#hardState.commit) return;

@@ -14,7 +14,7 @@ export const APPLY_DELAY_BYTES_MAX = 64 * 1024;
 export class ApplyDelay {
   readonly #clock: Clock;
   readonly #onOver: () => void;
-  /** Runs while the last batch is recent. */
+  /** Runs for APPLY_DELAY_MS after a batch. New entries are delayed while it runs. */
   #timer: Timer | undefined;
   #bytes = 0;
   /** Whether committed entries are being delayed. */

@@ -39,7 +39,10 @@ import { type DecisionSource, PendingDecision } from "./pending_decision.ts";
 /** The minimum size of a batch sent while another is in flight, since each message has a cost. */
 const APPLY_AHEAD_ENTRIES_MIN = 16;
 
-/** A larger entry takes too long to pack, and its commit may need much space. */
+/**
+ * The size limit of an early entry. A larger entry takes too long to pack, and its commit may need
+ * much disk space.
+ */
 const EARLY_ENTRY_BYTES_MAX = 4096;
 
 /** The delay before retrying entries after a full disk. */
@@ -56,7 +59,7 @@ export interface ApplyListener {
   prepareEntry(entry: Entry): ApplyEntry;
   /** Entries up to `outcome.appliedIndex` are applied and committed. `entries` is this batch. */
   onApplied(entries: readonly ApplyEntry[], outcome: ApplyOutcome): void;
-  /** An early entry is durable and has this result, but the database has yet to commit it. */
+  /** An early entry is durable and has this result, but is not yet committed in SQLite. */
   onResult(index: LogIndex, result: string): void;
   /** All entries of `item` are applied. It is one of the core's items, or the next part of one. */
   onItemApplied(item: StorageApply): void;
@@ -103,13 +106,16 @@ export class ApplyQueue {
   #namedLoadIndex = 0;
   /** When the oldest batch in flight reached the head of the writer's queue. */
   #busySinceMs = 0;
-  /** The early entry, until it is durable. */
+  /** The early entry, which the writer runs during the log's fsync, until it is durable. */
   #early: Entry | undefined;
-  /** The last entry whose client has had its result before it was applied. Reads must wait for it. */
+  /**
+   * The index of the last entry whose result was returned before the entry was applied. Reads must
+   * wait for it.
+   */
   answeredIndex: LogIndex = NO_INDEX;
   /** The last entry that has loaded the default database in this process; 0 for none. */
   lastLoadIndex = 0;
-  /** The last early entry. The Raft core hands it out later like any other. */
+  /** The index of the last early entry. The Raft core hands that entry out later like any other. */
   #earlyIndex = 0;
 
   /** Starts after the state machine's applied index. */
@@ -158,7 +164,7 @@ export class ApplyQueue {
     return this.#stateMachine.pending.longWrite;
   }
 
-  /** Set once no batch is in flight. */
+  /** The next entry, if it waits for a file. Undefined while a batch is in flight. */
   get awaitedLoad(): AwaitedLoad | undefined {
     return this.#inFlight === 0 && this.#state === "loading" ? this.#load : undefined;
   }
@@ -213,8 +219,9 @@ export class ApplyQueue {
   }
 
   /**
-   * Sends the next entry before it is durable, if it is a small write and nothing is before it. The
-   * caller guarantees that it is committed once it is durable, and then calls `onDurable`.
+   * Sends the next entry to the writer before it is durable, if it is a small write and all earlier
+   * entries are applied. The caller guarantees that the entry is committed once it is durable, and
+   * then calls `onDurable`.
    */
   addEarly(entry: Entry): void {
     const isSmallWrite = entry.kind === "normal" && entry.size <= EARLY_ENTRY_BYTES_MAX &&
@@ -227,7 +234,9 @@ export class ApplyQueue {
     this.#send();
   }
 
-  /** All entries that were written to the log are durable. */
+  /**
+   * Call when all entries that were written to the log are durable. Lets the early entry commit.
+   */
   onDurable(): void {
     const early = this.#early;
     if (early === undefined) return;
@@ -249,14 +258,17 @@ export class ApplyQueue {
     this.#pending.advance(index);
   }
 
-  /** Resumes the search for a decision, which reports again if there is none. */
+  /**
+   * Resumes the search for a decision. If the log has none, `DecisionSource.onMissing` is called
+   * again.
+   */
   pollDecision(): void {
     this.#pending.poll();
   }
 
   /**
-   * Resolves when no batch is in flight, for which it rolls back a long write. No more are sent
-   * until `resumeAt` or `skipTo`.
+   * Resolves when no batch is in flight, and rolls back a long write to get there. No more batches
+   * are sent until `resumeAt` or `skipTo`.
    */
   drain(): Promise<void> {
     this.#on("drain");
@@ -307,7 +319,10 @@ export class ApplyQueue {
     this.#pump();
   }
 
-  /** Skips in parts that end after a configuration change, as batches do (D2). */
+  /**
+   * Skips the entries up to `#skipTo`, in parts that end after a configuration change, as batches
+   * do (D2).
+   */
   #skip(): void {
     for (let first = this.#backlog[0]; first !== undefined; first = this.#backlog[0]) {
       if (first.index > this.#skipTo) return;
@@ -414,7 +429,10 @@ export class ApplyQueue {
     this.#pump();
   }
 
-  /** Starts the wait for what the next entry needs, if anything. */
+  /**
+   * Enters the state that waits for what the next entry needs, if anything: a file, a decision or
+   * disk space.
+   */
   #waitForNeeds(outcome: ApplyOutcome, entry: ApplyEntry | undefined): void {
     const { blocked, awaitedFile: name } = outcome;
     if (this.#state === "stopped") return;
@@ -454,7 +472,10 @@ export class ApplyQueue {
     }
   }
 
-  /** The writer's report can overtake the result of the batch before it, so both lead here. */
+  /**
+   * Updates the state from the writer's long write. Runs after each report of a long write and each
+   * batch result, because the report can overtake the result of the preceding batch.
+   */
   #followLongWrite(): void {
     const { longWrite } = this;
     this.#on(longWrite === undefined ? "long_write_ended" : "long_write_began");

@@ -9,11 +9,17 @@ export type ApplyState =
   | "long_write"
   /** The next entry is a poison write (A4b) or has run out of space, and needs a decision. */
   | "blocked"
-  /** The next entry loads a file (S6), which requests/load/load_switch.ts does, or waits for healing (V3). */
+  /**
+   * The next entry loads a file (S6), which requests/load/load_switch.ts installs, or waits for
+   * healing (V3).
+   */
   | "loading"
-  /** A pause before the next attempt: the disk is full (A3), or the database must move to it. */
+  /**
+   * A pause before the next attempt: the disk is full (A3), or an in-memory database must move to
+   * disk.
+   */
   | "no_space"
-  /** The batches in flight come back unapplied. Then their entries are sent again. */
+  /** Waiting for the batches in flight to return unapplied. Their entries are then sent again. */
   | "rewinding"
   /** The database is about to be replaced (S2, V2). */
   | "draining"
@@ -46,7 +52,10 @@ const TRANSITIONS = {
 
 export type ApplyEvent = keyof typeof TRANSITIONS;
 
-/** In other states an event changes nothing: batches, timers and decisions can all come late. */
+/**
+ * An event changes nothing outside its `from` states, because batches, timers and decisions can all
+ * arrive late.
+ */
 export function stateAfter(state: ApplyState, event: ApplyEvent): ApplyState {
   const { from, to }: Transition = TRANSITIONS[event];
   return from.includes(state) ? to : state;

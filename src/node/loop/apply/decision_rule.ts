@@ -22,7 +22,10 @@ export interface DecisionInputs {
   readonly isCanceled: boolean;
 }
 
-/** Undefined while the write may go on. Not for a poison entry. */
+/**
+ * Returns the decision, or undefined while the write may keep running. Do not call it for a poison
+ * entry.
+ */
 export function decide(entry: PendingEntry, inputs: DecisionInputs): Decision | undefined {
   const { index } = entry;
   if (entry.state === "blocked") {

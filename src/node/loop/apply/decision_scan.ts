@@ -39,7 +39,9 @@ export class DecisionScan {
     return { kind: "decision", index, decision: "run", reason: "" };
   }
 
-  /** The aborts of the entries `first` to `last`. Decisions up to `last` are then forgotten. */
+  /**
+   * Returns the aborts of the entries `first` to `last`, and forgets all decisions up to `last`.
+   */
   take({ first, last }: { readonly first: number; readonly last: number }): readonly Abort[] {
     const aborts: Abort[] = [];
     for (const { index, decision, reason } of this.#decisions.values()) {

@@ -30,7 +30,7 @@ export interface PendingDecisionOptions {
   readonly log: LogPort;
   /** The blocked entry may be sent again. */
   readonly onUnblocked: () => void;
-  /** `unappliedIndex` has been set. */
+  /** Called when `unappliedIndex` has been set, so that reads up to `index` may run. */
   readonly onReadable: (index: LogIndex) => void;
   readonly onFatal: (error: unknown) => void;
 }
@@ -67,9 +67,10 @@ export class PendingDecision {
   }
 
   /**
-   * While the commit index was at most this, no replica had applied more than this node has now: an
-   * abortable write commits nowhere before its decision does. So a read with such a ReadIndex is
-   * linearizable here.
+   * The highest ReadIndex that this node can serve while an abortable write awaits its decision.
+   * Such a write commits on no replica before its decision is committed. While the commit index was
+   * at most this value, no replica had therefore applied more than this node has now, so the read
+   * is linearizable.
    */
   get unappliedIndex(): number {
     return this.#unappliedIndex;
@@ -81,12 +82,12 @@ export class PendingDecision {
     this.poll();
   }
 
-  /** Resumes the search, which reports again if it finds nothing. */
+  /** Resumes the search. If it finds no decision, `DecisionSource.onMissing` is called again. */
   poll(): void {
     this.#search?.advance(logIndex(this.#committed));
   }
 
-  /** Follows the current state of the long write, or its end. */
+  /** Records the current state of the long write; undefined means that it has ended. */
   follow(long: LongWrite | undefined): void {
     if (this.#isBlocked || long === this.#entry) return;
     if (long === undefined) return this.end();
@@ -143,7 +144,10 @@ export class PendingDecision {
     this.#settle();
   }
 
-  /** A long write stays on record, so that its later reports start no new search. */
+  /**
+   * Ends the search. A long write stays in `#entry`, so that later reports of it start no new
+   * search.
+   */
   #settle(): void {
     const entry = this.#entry;
     this.end();

@@ -19,10 +19,13 @@ const DISK_FULL_RETRY_MS = 250;
  */
 const IDLE_SYNCS_MIN = 8;
 
-/** Far more work than gathers during a slow fsync. */
+/**
+ * With this many queued items, the disk counts as stalled. Far fewer accumulate during a slow
+ * fsync.
+ */
 const WAITING_RESPONSES_MAX = 4096;
 
-/** The rate at which a healthy disk is assumed to take a large batch. */
+/** The minimum write rate that is assumed of a healthy disk, for large batches. */
 const DISK_BYTES_PER_MS_MIN = 5_000;
 
 /** One batch from the Raft core, and what to do once it is durable. */
@@ -54,7 +57,7 @@ export class AppendQueue {
   readonly #isIdle: () => boolean;
   readonly #onIdleSync: (entry: LogEntry) => void;
   readonly #onFatal: (error: unknown) => void;
-  /** In order. A task waits for all earlier work and blocks all later work. */
+  /** The queue, oldest first. A task waits for all earlier work and blocks all later work. */
   #waiting: (AppendWork | Task)[] = [];
   #busy = false;
   #diskFull = false;
@@ -65,7 +68,10 @@ export class AppendQueue {
   /** The latency of each write with its fsync. */
   readonly syncTimes = new Histogram();
   #idleSyncs = 0;
-  /** When the running write or task began, plus the time that its size explains. */
+  /**
+   * The start time of the running write or task, plus the time that a healthy disk needs for the
+   * write's size. Only the time after that counts as a wait for the disk.
+   */
   #dueMs = 0;
   #hasRunSincePoll = false;
 
@@ -73,7 +79,10 @@ export class AppendQueue {
     readonly log: LogPort;
     readonly tail: EntryTail;
     readonly clock: Clock;
-    /** With other members, no write may block this thread: it must outlast a stalled disk (E7). */
+    /**
+     * Whether the node has no other members. Otherwise no write may block this thread, which must
+     * keep running during a disk stall (E7).
+     */
     readonly isAlone: () => boolean;
     /** Called before each fsync: whether nothing else needs this thread while it runs. */
     readonly isIdle: () => boolean;

@@ -17,7 +17,7 @@ export async function switchDatabase(
   staged: SnapshotPoint,
   { hardState, onRecorded }: {
     readonly hardState?: HardState;
-    /** Runs when a crash would leave the new database, and before that is opened. */
+    /** Runs once the snapshot record is durable, and before the new database is opened. */
     readonly onRecorded?: () => Promise<void>;
   } = {},
 ): Promise<void> {
@@ -28,9 +28,9 @@ export async function switchDatabase(
 }
 
 /**
- * Durably names a generation as the database.
- * @param hardState defaults to the log's own, because the node's may commit entries that are not
- * written yet. The entries in a snapshot are committed in any case.
+ * Durably writes the snapshot record that selects a generation as the database.
+ * @param hardState defaults to the log's own, because the node's commit index may cover entries
+ * that are not written yet. The entries in a snapshot are always committed.
  */
 export function recordSnapshot(
   log: Pick<LogPort, "hardState" | "saveSnapshotRecord">,

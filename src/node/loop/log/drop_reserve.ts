@@ -1,7 +1,8 @@
 /**
- * Disk space that only a drop can use. On a full disk (A3), an entry that cannot be stored or applied
- * blocks all later ones, also the drop that would free the disk. The writer's ballast does not help,
- * because a checkpoint or another program may have used it up before the operator acts.
+ * Reserves disk space for the entry that drops a named database. On a full disk (A3), an entry that
+ * cannot be stored or applied blocks all later ones, including the drop that would free the disk.
+ * The writer's ballast does not help, because a checkpoint or another program may have used up its
+ * space before the operator acts.
  */
 import { KIND, kindByteOf } from "../../../command/command_format.ts";
 import type { Entry } from "../../../raft/types.ts";
@@ -25,12 +26,18 @@ export class DropReserve {
     if (drop !== undefined) this.#lastDropIndex = drop.index;
   }
 
-  /** Call regularly while the node has named databases, and space for writes. */
+  /**
+   * Creates the reserve. Call regularly while the node has named databases and enough space for
+   * writes.
+   */
   fill(): void {
     this.#log.spare?.start();
   }
 
-  /** Call regularly while an entry waits for space. */
+  /**
+   * Frees the reserve if a drop is queued or not yet applied. Call regularly while an entry waits
+   * for space.
+   */
   releaseForDrop(
     { appliedIndex, isQueued }: { readonly appliedIndex: number; readonly isQueued: boolean },
   ): void {

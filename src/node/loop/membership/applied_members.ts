@@ -103,9 +103,10 @@ export class AppliedMembers implements Members {
   }
 
   /**
-   * A node that has started with a placeholder takes the table of the copy that replaces it. The changes
-   * up to that copy then lead to the same table again.
-   * @returns whether it has.
+   * A node that started with a placeholder database has an empty member table, and adopts the table
+   * of the copy that replaces the placeholder. Applying the changes up to that copy then leads to
+   * the same table again.
+   * @returns whether a table was adopted.
    */
   fillTable(state: Pick<AppliedState, "members">): boolean {
     if (this.#table?.members.length !== 0) return false;

@@ -16,7 +16,10 @@ const NO_ANNOUNCEMENT: Announcement = { commit: 0, receivedMs: -Infinity };
 /** One per node. Times are milliseconds on the monotonic clock. */
 export class DataAge {
   #newest = NO_ANNOUNCEMENT;
-  /** The oldest announcement that apply has not reached. Under load it never reaches the newest. */
+  /**
+   * The oldest announcement that apply has not reached. Under load, apply never reaches the newest
+   * one.
+   */
   #awaited: Announcement | undefined;
   #completeMs = -Infinity;
 

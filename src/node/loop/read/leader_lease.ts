@@ -1,10 +1,10 @@
 /**
- * The leader's side of the lease (E3). Each heartbeat asks its receiver to hold back elections for a
- * while (lease_promise.ts), and names the moment on the leader's own monotonic clock until which the
- * leader will rely on that. The response repeats the moment. A lease therefore counts from when the
- * heartbeat was sent, however late, often or out of order the responses arrive.
+ * The leader's side of the lease (E3). Each heartbeat asks its receiver to delay elections for a
+ * while (lease_promise.ts), and carries the time, on the leader's own monotonic clock, until which
+ * the leader will rely on that promise. The response echoes that time. A lease therefore counts
+ * from when the heartbeat was sent, even if responses are late, duplicated or reordered.
  *
- * Invariant: no later term has a leader before the moment that a quorum has repeated.
+ * Invariant: no later term has a leader before the time that a quorum has echoed.
  */
 import type { NodeId } from "../../../base/ids.ts";
 import { retainKeys } from "../../../base/retain_keys.ts";
@@ -17,8 +17,9 @@ import { jointIndex, type JointVoters } from "../../../raft/membership/quorum.ts
 export const LEASE_MS = 150;
 
 /**
- * Between regions the round trip is added, up to this total. A restarted node assumes that it has
- * promised so much, so no release may ask for more. It is less than an election timeout.
+ * The upper limit of a promise, to which the round trip is added between regions. A restarted node
+ * assumes that it has promised this much, so no release may ask for more. It is less than an
+ * election timeout.
  */
 export const LEASE_MS_MAX = 600;
 
@@ -33,13 +34,13 @@ export interface LeaseRequest {
 
 /** One per event loop. All times are on this node's monotonic clock. */
 export class LeaderLease {
-  /** The latest `leaseEndMs` that each member has repeated in this term. */
+  /** The latest `leaseEndMs` that each member has echoed in this term. */
   readonly #endsMs = new Map<NodeId, number>();
   #askedUntilMs = 0;
 
   /**
-   * The fields for a heartbeat that is sent now. It covers all earlier requests, so one heartbeat
-   * tells a restarted follower what it may have promised.
+   * Returns the lease fields for a heartbeat that is sent now. The request covers all earlier ones,
+   * so one heartbeat tells a restarted follower what it may have promised.
    */
   request(
     { nowMs, distanceMs }: { readonly nowMs: number; readonly distanceMs: number },

@@ -21,9 +21,9 @@ export class LeasePromise {
   /** The leader of `#term`; NO_NODE until the first heartbeat after a start. */
   #holder: NodeId = NO_NODE;
   #term: Term = NO_TERM;
-  /** On this node's monotonic clock. */
+  /** When the promise ends, on this node's monotonic clock. */
   #untilMs: number;
-  /** The same on the holder's clock; 0 if it has asked for nothing. */
+  /** When the lease ends, on the leader's clock; 0 if the leader has asked for no promise. */
   #leaseEndMs = 0;
   #held: Message[] = [];
   #timer: Timer | undefined;
@@ -45,16 +45,22 @@ export class LeasePromise {
     this.#leaseEndMs = isSameTerm ? Math.max(this.#leaseEndMs, leaseEndMs) : leaseEndMs;
     this.#holder = from;
     this.#term = term;
-    // Their election is over.
+    // The election of any held votes is over, because there is a leader.
     this.dropHeld();
   }
 
-  /** What a heartbeat response of `term` repeats; undefined if nothing is promised in that term. */
+  /**
+   * The `leaseEndMs` that a heartbeat response of `term` echoes; undefined if nothing is promised
+   * in that term.
+   */
   leaseEndMsIn(term: Term): number | undefined {
     return term === this.#term && this.#leaseEndMs > 0 ? this.#leaseEndMs : undefined;
   }
 
-  /** Takes a message from or to a peer, if it is a vote that must wait. @returns whether it did. */
+  /**
+   * Holds an incoming or outgoing message if it is a granted vote that must wait.
+   * @returns whether the message is held.
+   */
   maybeHold(message: Message): boolean {
     if (message.kind !== "vote_response" || message.ballot !== "vote" || !message.isGranted) {
       return false;

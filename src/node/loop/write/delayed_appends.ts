@@ -5,7 +5,10 @@
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import type { Raft } from "../../../raft/raft.ts";
 
-/** Also the most that a write waits for a follower that has suddenly become slow. */
+/**
+ * The longest delay of an append. It also bounds the extra latency of a write when a follower
+ * suddenly becomes slow.
+ */
 export const APPEND_DELAY_MS = 20;
 
 /** One per node. */
@@ -14,7 +17,7 @@ export class DelayedAppends {
   readonly #clock: Clock;
   readonly #onDue: () => void;
   #timer: Timer | undefined;
-  /** Since when something has been delayed; undefined if nothing is. */
+  /** When the Raft core began to delay appends; undefined if none is delayed. */
   #sinceMs: number | undefined;
 
   /** `onDue` is called when the Raft core has messages to send. */

@@ -16,7 +16,10 @@ import type { Entropy } from "../../../base/os/entropy.ts";
 import { type Moment, ProposedTime } from "./proposed_time.ts";
 import type { Proposal } from "./proposals.ts";
 
-/** Odd, so that 2^64 entries of a batch would have different seeds. */
+/**
+ * The difference between consecutive seeds of a batch. It is odd, so seeds repeat only after 2^64
+ * entries.
+ */
 const SEED_STEP = 0x9e3779b97f4a7c15n;
 
 /** The inputs for the proposed time. */
@@ -103,7 +106,8 @@ export class EntryStamps {
       this.#setBackIndex = inputs.lastIndex + 1 + setBack;
       this.#time.forget();
     }
-    // Other entries do not move the database's time, so a clock that is wrong only for them must not.
+    // Only some kinds of entry advance the database's time. Other batches do not record their time,
+    // so that a clock that is wrong only for them does not affect later entries.
     const isUsed = setBack >= 0 ||
       batch.some(({ payload }) => advancesTime(kindByteOf(payload)));
     const known = this.#known(inputs);

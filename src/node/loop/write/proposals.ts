@@ -32,7 +32,10 @@ export interface Proposal {
   readonly queueDeadlineMs: number;
   /** The monotonic deadline for the result; not before `queueDeadlineMs`. */
   readonly deadlineMs: number;
-  /** Whether that deadline is suspended during and just after a long write (A4) or a load (S6). */
+  /**
+   * Whether the deadline for the result is suspended during and just after a long write (A4) or a
+   * load (S6).
+   */
   readonly isPatient?: boolean | undefined;
   readonly resolve: (outcome: WriteOutcome) => void;
   readonly reject: (error: OperatingError) => void;
@@ -43,25 +46,31 @@ export interface Proposal {
    * first, alone, and regardless of all limits.
    */
   readonly isUrgent?: boolean | undefined;
-  /** Why the write is invalid with the current members, if it is. */
+  /** Returns an error if the write is invalid with the current members. */
   readonly refusal?: (() => OperatingError | undefined) | undefined;
 }
 
-/** After a long write, the time in which those that waited behind it get their results. */
+/**
+ * How long deadlines stay suspended after a long write, so that the writes behind it can get their
+ * results.
+ */
 const CATCH_UP_MS = 30_000;
 
 /** The count and size limits apply to queued and proposed writes together. */
 export class Proposals {
   #queue: Proposal[] = [];
   readonly #waiting = new InFlightMap<Proposal>();
-  /** By database, its last entry, until that is applied. A write that has timed out is still in the log. */
+  /**
+   * By database, the index of its last proposed entry, until that is applied. `#waiting` cannot
+   * tell this, because a write that has timed out is still in the log.
+   */
   readonly #lastIndexes = new Map<number, number>();
   #sizeBytes = 0;
   /** The size of the writes that are in the log. */
   #placedBytes = 0;
   /** A lower bound on the deadlines of the writes in the log. */
   #dueMs = Infinity;
-  /** No patient write expires before this time. */
+  /** No write with `isPatient` expires before this time. */
   #patientUntilMs = 0;
 
   /** The number of accepted writes without an outcome. */
@@ -179,7 +188,10 @@ export class Proposals {
     }
   }
 
-  /** A membership change enters the log ahead of the queued writes. */
+  /**
+   * Rejects the queued writes that the new membership makes invalid. A membership change enters the
+   * log ahead of them.
+   */
   onMembersChanged(): void {
     this.#queue = this.#queue.filter((proposal) => {
       const refusal = proposal.refusal?.();
@@ -235,7 +247,10 @@ export class Proposals {
     }
   }
 
-  /** Keeps patient writes waiting. Called at every tick while apply is busy with one entry. */
+  /**
+   * Suspends the deadlines of writes with `isPatient`. Called at every tick while apply is busy
+   * with one entry.
+   */
   suspendDeadlines(nowMs: number): void {
     this.#patientUntilMs = nowMs + CATCH_UP_MS;
   }
@@ -258,7 +273,10 @@ export class Proposals {
     }
   }
 
-  /** A leader that was elected during a long write proposes nothing until that is applied. */
+  /**
+   * While deadlines are suspended, a queued write waits until the deadline for its result: a leader
+   * that was elected during a long write proposes nothing until that write is applied.
+   */
   #expireQueued(nowMs: number): void {
     if ((this.#queue[0]?.queueDeadlineMs ?? Infinity) > nowMs) return;
     const { late = [], waiting = [] } = Object.groupBy(this.#queue, (proposal) => {
@@ -290,7 +308,10 @@ export class Proposals {
   }
 }
 
-/** Consecutive entries of one database share a commit. Those of each keep their order. */
+/**
+ * Groups a batch by database, because consecutive entries of one database share a commit. The
+ * entries of each database keep their order.
+ */
 function byDatabase(batch: readonly Proposal[]): readonly Proposal[] {
   if (batch.every(({ payload }) => databaseOf(payload) === DEFAULT_DATABASE)) return batch;
   return [...Map.groupBy(batch, ({ payload }) => databaseOf(payload)).values()].flat();

@@ -15,10 +15,16 @@ import { retainKeys } from "../../../base/retain_keys.ts";
 /** The replicated time is set back if it is further ahead of the voters' clocks than this. */
 export const TIME_AHEAD_MS_MAX = 60_000;
 
-/** A clock that is closer to the median may only seem wrong, because reports take time. */
+/**
+ * A clock within this distance of the median counts as correct, because the latency of reports may
+ * explain the difference.
+ */
 export const CLOCK_ERROR_MS_MAX = 5_000;
 
-/** A voter that has been silent for longer may have another time by now. */
+/**
+ * An older report does not count toward agreement, because the voter's clock may have changed
+ * since.
+ */
 const REPORT_AGE_MS_MAX = 3_000;
 
 /** This node's two clocks at one moment, in milliseconds. */
