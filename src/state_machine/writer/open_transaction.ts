@@ -50,9 +50,9 @@ export class OpenTransaction {
   readonly #batches: BatchRunner;
   readonly #command = new CommandReader();
   #id: number | undefined;
-  /** How long its steps have taken since it last began. */
+  /** The total time of the transaction's steps since it last began or restarted. */
   #spentMs = 0;
-  /** What the last run of a concurrent transaction has used. */
+  /** The data and the time that the last run of a concurrent transaction has used. */
   #use: Use | undefined;
 
   constructor(context: WriterContext, entries: EntryRunner, batches: BatchRunner) {
@@ -87,13 +87,14 @@ export class OpenTransaction {
     }
     this.#command.open(step.payload);
     const nowMs = this.#command.replay?.nowMs ?? 0;
-    // With the lock, its queries stay out of its footprint. It must therefore be the latest write.
+    // A transaction with the write lock has no queries in its footprint, so it must be the latest
+    // write.
     if (!isConcurrent && sinceIndex > 0 && !order.isLatest({ nowMs, sinceIndex })) return CHANGED;
     if (step.turn > 0) return this.#place(step, { nowMs, mayChangeTime: true });
     return this.#runAt(step, { nowMs, isOvertaken: isConcurrent && sinceIndex > 0 });
   }
 
-  /** Runs an overtaken transaction for its commit. */
+  /** Runs an overtaken transaction for its commit, and finds its place in the serial order. */
   #place(
     step: TransactionStep,
     { nowMs, mayChangeTime }: { readonly nowMs: number; readonly mayChangeTime: boolean },
@@ -110,11 +111,15 @@ export class OpenTransaction {
   }
 
   #runAt(step: TransactionStep, position: Position): StepOutcome {
-    // A cold cache or a busy machine may have used up the time, which is no reason to take the lock.
+    // Try twice: a cold cache or a busy machine may have used up the time budget, which is no
+    // reason to take the lock.
     return this.#attempt(step, position) ?? this.#attempt(step, position) ?? NEEDS_LOCK;
   }
 
-  /** @returns undefined if a concurrent transaction has passed its steps or its time. */
+  /**
+   * @returns undefined if a concurrent transaction has exceeded its budget of SQLite steps or of
+   * time.
+   */
   #attempt(step: TransactionStep, position: Position): StepOutcome | undefined {
     const { monitor, rowids } = this.#context;
     this.#context.isTentative = true;
@@ -193,7 +198,10 @@ export class OpenTransaction {
     return marks;
   }
 
-  /** @returns an outcome if one of them cannot run. */
+  /**
+   * Runs the step's new statements.
+   * @returns their results, or an outcome if one of them cannot run.
+   */
   #newStatements(step: TransactionStep): NewResults | StepOutcome {
     const { monitor, digest } = this.#context;
     const format = step.format & ~FORMAT.description;
@@ -262,14 +270,18 @@ export class OpenTransaction {
     };
   }
 
-  /** Whether the current statement has failed only because no entry may contain it. */
+  /**
+   * Whether the current statement has failed only because a log entry may not contain it: it is an
+   * EXPLAIN, or reads values of this node.
+   */
   #isLocalRead(): boolean {
     const { authorizer } = this.#context.session;
     try {
       return this.#withStatement(({ explain }) => explain !== 0 || authorizer.hasUsedLocal) ===
         true;
     } catch (error) {
-      // It does not compile either way, unless this throws.
+      // The statement does not compile even as a local read. This call throws if the error is not a
+      // result.
       resultMessage(error);
       return false;
     }
@@ -349,7 +361,8 @@ export class OpenTransaction {
     } finally {
       session.schemaTouched = schemaTouched;
       session.createRepeated = createRepeated;
-      // An entry would find it in the cache, and not be denied as on the other replicas.
+      // A log entry would find the statement in the cache, and so avoid the authorizer's denial on
+      // this replica only.
       if (authorizer.hasUsedLocal) session.cache.forget(sql);
       authorizer.allowsLocal = authorizer.hasUsedLocal = false;
     }

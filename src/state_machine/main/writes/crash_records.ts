@@ -111,7 +111,9 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     return index === this.#options.abortIndex && this.#poison.has(index);
   }
 
-  /** Whether this node's history allows aborting the entry. The other voters are consulted too. */
+  /**
+   * Whether this node's crash records allow aborting the entry. The other voters are consulted too.
+   */
   mayAbort(index: LogIndex): boolean {
     return this.poisonState(index) === "unapplied" || this.isAbortForced(index);
   }
@@ -140,7 +142,10 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     this.#options.logger.error(text, this.#blocked);
   }
 
-  /** A replay may be killed at the same slow entry again, although a process has got past it in between. */
+  /**
+   * Resets the crash count once the suspects are applied. A replay may be killed at the same slow
+   * entry again, and that must not count as a second crash in a row.
+   */
   onApplied(index: number): void {
     const { crashCount, suspects } = this.#notes;
     if (crashCount > 0 && index >= suspects.last) this.#note({ crashCount: 0 });

@@ -36,7 +36,10 @@ import {
 /** A writer that uses less CPU time between two polls has been blocked nearly all the time. */
 const WORKING_CPU_MS_MIN = 1;
 
-/** More steps would keep the first of them, and the log's entries, waiting for too long. */
+/**
+ * The most steps in one message. More would delay the first step's result, and the log's entries,
+ * for too long.
+ */
 const STEPS_TOGETHER_MAX = 16;
 
 /** Replies that belong to a request. */
@@ -75,11 +78,11 @@ export class WriterThread implements WriterPort {
   /** Pending while a batch sent through the mailbox awaits its reply. */
   #given: Promise<void> | undefined;
   /**
-   * Batches that wait for the writer's reply, so that they can use the mailbox and steps can gather.
-   * Each function sends one.
+   * Batches that wait for the writer's reply, so that they can use the mailbox and more steps can
+   * be batched. Each function sends one batch.
    */
   readonly #queue: (() => void)[] = [];
-  /** The steps in the queue that more may join. */
+  /** The queued batch of steps to which more steps may be added. */
   #gathering:
     | { readonly steps: TransactionStep[]; readonly reply: Promise<BatchReply> }
     | undefined;
@@ -180,7 +183,7 @@ export class WriterThread implements WriterPort {
         return this.#send("step", packSteps(steps));
       });
       this.#gathering = { steps, reply };
-      // Other requests may have arrived with this one.
+      // Wait until the end of the turn, because other requests may have arrived with this one.
       if (step.isConcurrent) this.#clock.atEndOfTurn(this.#sendNext);
     }
     const { steps, reply } = this.#gathering;
@@ -197,7 +200,7 @@ export class WriterThread implements WriterPort {
     if (this.#waiting.size === 0) this.#queue.shift()?.();
   };
 
-  /** Call before any other message, which must not overtake them. */
+  /** Sends all queued batches. Call before any other message, which must not overtake them. */
   #sendQueued(): void {
     for (const send of this.#queue.splice(0)) send();
   }

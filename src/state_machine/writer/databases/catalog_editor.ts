@@ -49,7 +49,7 @@ export const NO_DATABASE: EntryResult = {
   code: unknownDatabase().code,
 };
 
-/** What apply waits for. @see ApplyOutcome */
+/** The file that apply waits for. @see ApplyOutcome */
 export interface AwaitedFile {
   readonly awaitedFile: string;
   readonly awaitedDatabase: number;
@@ -57,7 +57,10 @@ export interface AwaitedFile {
 
 type Outcome = EntryResult | AwaitedFile;
 
-/** The result of an entry that this node has passed over. Members with the file apply it. */
+/**
+ * The result of an entry that this node has skipped because it lacks the database's file. Members
+ * with the file apply the entry.
+ */
 export function passedOver({ name }: CatalogDatabase): EntryResult {
   return {
     error: `The write may or may not take effect. ${healingText(name)}`,
@@ -65,9 +68,9 @@ export function passedOver({ name }: CatalogDatabase): EntryResult {
   };
 }
 
-/** Its methods throw on a full disk, and may then be repeated. */
+/** The methods throw on a full disk, and may then be called again. */
 export class CatalogEditor {
-  /** Lets the entry that has awaited this file be applied. */
+  /** The staged file that an entry has waited for. Once it is set, the entry can be applied. */
   staged: StagedFile | undefined;
   readonly outages: Outages;
   readonly #catalog: Catalog;
@@ -112,7 +115,8 @@ export class CatalogEditor {
     const database = "id" in command
       ? this.#catalog.get(command.id)
       : this.#catalog.named(command.name);
-    // A fork whose file only this node lacks has succeeded, and every catalog must store the same.
+    // A fork whose file only this node lacks has succeeded, and every replica's catalog must store
+    // the same result.
     const isDone = !(typeof outcome === "object" && "error" in outcome) ||
       outcome.code === "outcome_unknown";
     const result = isDone ? JSON.stringify([database?.settings ?? null]) : outcome;
@@ -131,7 +135,10 @@ export class CatalogEditor {
     });
   }
 
-  /** Gives a new file to the database of the first entry without an answer. */
+  /**
+   * Applies a load, which is the first entry without a result in `answers`: the staged file `name`
+   * becomes the database's file.
+   */
   load(
     batch: ApplyBatch,
     { answers, name }: Pick<BatchOutcome, "answers"> & { readonly name: string },
@@ -155,7 +162,10 @@ export class CatalogEditor {
     return this.#publish(loadedAt(old, batch.index(answers.length)), { name, make });
   }
 
-  /** Whether a replay passes over this entry's database. A lost one returns with the file of a later load. */
+  /**
+   * Whether a replay skips this entry. A database that the replay has lost is applied again from a
+   * later load whose file exists.
+   */
   leavesOut(batch: ApplyBatch, at: number): boolean {
     if (this.#options.replay === undefined) return false;
     const database = this.#catalog.get(batch.database(at));
@@ -187,7 +197,7 @@ export class CatalogEditor {
     return this.#makeFile(this.#catalog.plan(command), { command, position });
   }
 
-  /** The file gets new system tables, so no earlier file is needed. */
+  /** Creates the database's file. It gets new system tables, so no earlier file is needed. */
   #makeFile(
     database: CatalogDatabase,
     { command, position }: { readonly command: CreateDatabaseCommand; readonly position: Position },

@@ -1,7 +1,7 @@
 /**
- * All databases of a node, on the writer thread. Gives each run of consecutive entries to its
- * database, in log order, and passes over those that a file already has (D9). The cluster's own entries go
- * to the default database.
+ * All databases of a node, on the writer thread. Routes each run of consecutive entries to its
+ * database, in log order, and skips the entries that a file already contains (D9). The cluster's
+ * own entries go to the default database.
  */
 import { entryChainText, isSameEntryChain } from "../../../base/entry_chain.ts";
 import type { FatalError } from "../../../base/errors.ts";
@@ -55,18 +55,21 @@ export interface DatabaseSetOptions extends WriterClocks {
 type Answers = BatchOutcome["answers"];
 
 export class DatabaseSet implements Disposable {
-  /** The writer that was used last, and so the one that a failure concerns. */
+  /** The writer that was used last. A failure is attributed to its database. */
   current: FileWriter;
   readonly catalog: Catalog;
   readonly editor: CatalogEditor;
-  /** Measures only in a cluster with named databases. */
+  /** The writer's time per database. It is measured only in a cluster with named databases. */
   readonly time: WriterTime;
   readonly #options: DatabaseSetOptions;
   readonly #default: FileWriter;
-  /** False while the default database has had every entry, and its state row stores the catalog. */
+  /**
+   * False as long as every entry has gone to the default database, whose state row then stores the
+   * catalog.
+   */
   #hasCatalogFile = false;
   #writes: DatabaseWrite[] | undefined;
-  /** Kept here, because the entry's file may not be open. */
+  /** The latest decision (A4). It is kept here, because the entry's file may not be open. */
   #decision: Decision | undefined;
   #retriedIndex = 0;
 
@@ -183,7 +186,10 @@ export class DatabaseSet implements Disposable {
     this.#options.files.rollback(transactionId);
   }
 
-  /** Whether to accept new writes. An entry that finds the disk full would also block the drop that frees it. */
+  /**
+   * Whether there is enough disk space to accept new writes. An entry that finds the disk full
+   * would also block the drop that could free space.
+   */
   hasFreeSpace(): boolean {
     const { defaultFile, spaceGuard } = this.#options;
     return defaultFile.spaceGuard.hasFreeSpace() &&
@@ -201,7 +207,10 @@ export class DatabaseSet implements Disposable {
     this.#options.defaultFile[Symbol.dispose]();
   }
 
-  /** The position after the consecutive entries of one database. Any entry may end an outage. */
+  /**
+   * Returns the batch position after the consecutive entries of one database. During an outage a
+   * run has only one entry, because any entry may end the outage.
+   */
   #endOfRun(batch: ApplyBatch, from: number): number {
     const id = batch.database(from);
     if (changesCatalog(batch.kind(from)) || this.catalog.get(id)?.outage) return from + 1;
@@ -210,7 +219,10 @@ export class DatabaseSet implements Disposable {
     return to;
   }
 
-  /** Damage begins an outage, and the entries that are not applied must come again. */
+  /**
+   * If the database turns out to be damaged, begins an outage. The unapplied entries must then be
+   * sent again.
+   */
   #applyUnlessDamaged(batch: ApplyBatch, answers: Answers, to: number): BatchOutcome {
     try {
       return this.#applyRun(batch, answers, to);
@@ -243,7 +255,10 @@ export class DatabaseSet implements Disposable {
     return cause;
   }
 
-  /** @returns undefined if the next entry's database has a file that may take it. */
+  /**
+   * Skips the next entry, or stops before it, if its database has no usable file.
+   * @returns undefined if the entry can be applied.
+   */
   #withoutFile(batch: ApplyBatch, answers: Answers): BatchOutcome | undefined {
     const at = answers.length;
     const database = this.catalog.get(batch.database(at));
@@ -259,7 +274,10 @@ export class DatabaseSet implements Disposable {
     );
   }
 
-  /** Passes the next entry with its result, or stops before it. */
+  /**
+   * Moves the catalog past the next entry and records its result, or stops before the entry if it
+   * awaits a file.
+   */
   #settle(batch: ApplyBatch, answers: Answers, result: EntryResult | AwaitedFile): BatchOutcome {
     this.current = this.#default;
     if (typeof result === "string" || !("awaitedFile" in result)) {
@@ -269,7 +287,7 @@ export class DatabaseSet implements Disposable {
     return { ...outcomeOf(answers), ...result };
   }
 
-  /** Applies the entries after those that have their `answers`, and before `to`. */
+  /** Applies the entries from position `answers.length` up to, but not including, `to`. */
   #applyRun(batch: ApplyBatch, answers: Answers, to: number): BatchOutcome {
     const at = answers.length;
     let file: OpenFile | undefined;
@@ -330,7 +348,7 @@ export class DatabaseSet implements Disposable {
     }
   }
 
-  /** Notes that the current database has the last entry. */
+  /** Records for `takeWrites` that the current database contains the last applied entry. */
   #report(id: number, { hasRun }: { readonly hasRun: boolean }): void {
     const [writer, database] = [this.current, this.catalog.get(id)];
     let change: Pick<DatabaseWrite, "hasChecksums"> | undefined;
@@ -369,7 +387,8 @@ export class DatabaseSet implements Disposable {
   #advance(batch: ApplyBatch, at: number): void {
     this.catalog.advance(batch, at);
     this.#assertSameHistory(this.current);
-    // A snapshot moves the default database to the entry of any other.
+    // A snapshot advances the default database to the applied index, even if that entry was for
+    // another database.
     this.#assertSameHistory(this.#default);
   }
 
@@ -411,7 +430,7 @@ export class DatabaseSet implements Disposable {
     return file;
   }
 
-  /** Call before an entry that the default database does not get. */
+  /** Call before an entry that is not applied to the default database. */
   #ensureCatalogFile(): void {
     if (this.#hasCatalogFile) return;
     Object.assign(this.catalog, this.#default.sharedState());

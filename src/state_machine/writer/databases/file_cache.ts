@@ -6,17 +6,23 @@ import { connectionBytes, ConnectionCache } from "../../shared/connections/conne
 import { DamagedFile, openChecked, requireDamage } from "../../shared/files/file_damage.ts";
 import type { OpenFile } from "./open_file.ts";
 
-/** The next connection reads the whole WAL, and does not know when a checkpoint is due. */
+/**
+ * A larger WAL is truncated before its file is closed: the next connection would read the whole
+ * WAL, and would not know when a checkpoint is due.
+ */
 const CLOSED_WAL_BYTES_MAX = 256 * 1024;
 
 export class FileCache implements Disposable {
   readonly #open: (file: DatabaseFile) => OpenFile;
   readonly #files: ConnectionCache<OpenFile>;
-  /** Those that were used since the last `maintain`, or that it has not finished with. */
+  /** The files that were used since the last `maintain`, or whose maintenance is unfinished. */
   readonly #used = new Map<number, OpenFile>();
-  /** By id: the damage that checkpoints have found. */
+  /** The damage that checkpoints have found, by database id. */
   readonly #findings = new Map<number, string>();
-  /** Into how many parts the budget for page caches is divided. It is a power of 2, so that few opens resize all. */
+  /**
+   * The number of shares into which the budget for page caches is divided. It is a power of 2, so
+   * that opening a file rarely resizes all caches.
+   */
   shareCount = 1;
 
   constructor(open: (file: DatabaseFile) => OpenFile, budget: ConnectionBudget) {
@@ -69,7 +75,7 @@ export class FileCache implements Disposable {
     return this.#files.closeSurplus();
   }
 
-  /** Does nothing if it is not open. */
+  /** Closes a database's file, if it is open. */
   close(id: number): void {
     const file = this.#files.remove(id);
     if (file !== undefined) this.#dispose(file, id);
@@ -94,7 +100,10 @@ export class FileCache implements Disposable {
     for (const [, { checkpointer }] of this.#files.entries()) checkpointer.fitCache();
   }
 
-  /** Damage that a checkpoint finds concerns the next use of that file, and not the current entry. */
+  /**
+   * Runs a checkpoint. Damage that it finds is reported at the next use of that file, and does not
+   * fail the current entry.
+   */
   #checkpoint(id: number, work: () => unknown): void {
     try {
       work();
@@ -105,7 +114,10 @@ export class FileCache implements Disposable {
     }
   }
 
-  /** An open transaction is suspended, and its owner sends it again. */
+  /**
+   * Closes a file that the cache evicts. An open transaction is suspended, and its owner sends its
+   * statements again.
+   */
   #evict(file: OpenFile, id: number): void {
     const { writer, checkpointer } = file;
     writer.rollback();

@@ -1,4 +1,7 @@
-/** The files that the writer makes for a new database. A power cut leaves each whole or absent. */
+/**
+ * The files that the writer creates for a new database. After a power failure, each is either
+ * complete or absent.
+ */
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { removeFile } from "../../../base/os/files/deno_plain_file.ts";
 import {
@@ -18,14 +21,17 @@ import type { CatalogRecord } from "../../shared/catalog/catalog.ts";
 import { encodeCatalog } from "../../shared/catalog/catalog_format.ts";
 import { catalogPath } from "../../shared/files/catalog_paths.ts";
 
-/** From here on, the default database alone no longer tells where the node must start. */
+/**
+ * Writes the first catalog file. From then on, the default database alone no longer tells at which
+ * entry the node must start.
+ */
 export function saveFirstCatalog(folder: string, catalog: CatalogRecord): void {
   makeFolderDurably(folder);
   const path = catalogPath(folder, catalog.position.appliedIndex);
   publishFile(path, (unfinished) => writeBytes(unfinished, encodeCatalog(catalog)));
 }
 
-/** Whether an earlier process has made the file. */
+/** Whether an earlier process has created the file. If so, also makes its name durable. */
 export function isPublished(path: string): boolean {
   if (fileBytes(path) === 0) return false;
   // That process may have ended just after the rename.
@@ -33,7 +39,7 @@ export function isPublished(path: string): boolean {
   return true;
 }
 
-/** The database is empty, or has the content of a staged file (S6). */
+/** Creates a database that is empty, or that has the content of a staged file (S6). */
 export function createDatabaseFile(
   library: Library,
   { path, staged }: { readonly path: string; readonly staged: string | undefined },
@@ -44,7 +50,7 @@ export function createDatabaseFile(
     connection.exec("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF");
     createState(connection, state);
     closeSessions(connection, state.closedSessions);
-    // A later change of the mode would have to wait for readers.
+    // Changing the journal mode later would have to wait for readers.
     if (staged === undefined) connection.exec("PRAGMA journal_mode=WAL");
   };
   removeLeftWal(path);

@@ -1,4 +1,4 @@
-/** One database's file on the writer thread: its writer, and the upkeep of its WAL. */
+/** One database's file on the writer thread: its writer, and the maintenance of its WAL. */
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { inodeOf } from "../../../base/os/files/deno_plain_file.ts";
 import { checkpoint } from "../../../sqlite/wal.ts";
@@ -9,7 +9,7 @@ import type { FreeSpaceGuard } from "../../shared/files/free_space_guard.ts";
 import { WalCheckpointer } from "../wal/wal_checkpointer.ts";
 import { FileWriter, type FileWriterOptions } from "../file_writer.ts";
 
-/** How often a file in use is checked for still having its name. */
+/** The interval between checks that a file in use has not been deleted or replaced. */
 export const NAMES_CHECK_MS = 100;
 
 export interface Upkeep {
@@ -25,7 +25,10 @@ export class OpenFile implements Disposable {
   readonly checkpointer: WalCheckpointer;
   readonly spaceGuard: FreeSpaceGuard;
   readonly #nowMs: () => number;
-  /** Undefined for a file that need not survive. */
+  /**
+   * The inodes of the file and its WAL when they were opened; undefined for a file that need not be
+   * durable.
+   */
   readonly #inodes: string | undefined;
   #checkedMs: number;
 
@@ -62,7 +65,11 @@ export class OpenFile implements Disposable {
     });
   }
 
-  /** SQLite would go on writing to a file that no start can find. @throws {DamagedFile} */
+  /**
+   * Checks that the file and its WAL have not been deleted or replaced. SQLite would keep writing
+   * to a file that the next start cannot find.
+   * @throws {DamagedFile}
+   */
   checkNames(): void {
     const nowMs = this.#nowMs();
     if (nowMs - this.#checkedMs < NAMES_CHECK_MS) return;
@@ -81,7 +88,8 @@ export class OpenFile implements Disposable {
     const { connection } = this.writer;
     const { path } = connection;
     if (this.#inodes === undefined || inodesOf(path) === this.#inodes) return;
-    // Only this connection still has a deleted WAL, whose commits the log may no longer have.
+    // If only the WAL was deleted, checkpoint it: only this connection can still read it, and the
+    // log may no longer have its commits.
     if (this.#inodes.startsWith(`${inodeOf(path)} `) && fileBytes(`${path}-wal`) === 0) {
       this.writer.rollback();
       checkpoint(connection, "truncate");

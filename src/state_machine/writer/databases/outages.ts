@@ -1,7 +1,8 @@
 /**
- * What the writer does with the entries of a named database that has no usable file (healing, V3). Apply
- * waits at such an entry, so that a member's copy cannot become outdated on its way. It passes over the
- * entry if a later one is known to replace or drop the file, or if the node has given up on a copy.
+ * What the writer does with the entries of a named database that has no usable file (healing, V3).
+ * Apply waits at such an entry, so that a member's copy cannot become outdated during its transfer.
+ * Apply skips the entry if a later one is known to replace or drop the file, or if the node has
+ * stopped waiting for a copy.
  */
 import type { Repair } from "../../../node/ports/copies_port.ts";
 import { moveDurably } from "../../../base/os/files/deno_published_file.ts";
@@ -35,13 +36,13 @@ export interface OutagesOptions {
 
 export class Outages {
   readonly #options: OutagesOptions;
-  /** The databases for which a copy is on its way. */
+  /** The databases for which a copy is being fetched. Apply waits at their entries. */
   readonly #held = new Set<number>();
-  /** The databases with an outage for which none is. */
+  /** The databases with an outage for which no copy is being fetched. Apply skips their entries. */
   readonly #passed = new Set<number>();
   /** @see laterEnds */
   readonly #ends: Map<number, number>;
-  /** The load or fork whose file no member has. */
+  /** The index of the load or fork whose file no member has. */
   #abandonedIndex = 0;
 
   constructor(options: OutagesOptions) {
@@ -75,13 +76,13 @@ export class Outages {
     this.#options.record("lost", { ...database, outage });
   }
 
-  /** The database has a new file, or is dropped. */
+  /** Ends an outage, because the database has a new file or was dropped. */
   end(id: number): void {
     this.#held.delete(id);
     this.#passed.delete(id);
   }
 
-  /** The database is dropped. Its id is never used again. */
+  /** Forgets a dropped database. Its id is never used again. */
   forget(id: number): void {
     this.#ends.delete(id);
   }
@@ -116,7 +117,7 @@ export class Outages {
     this.end(id);
     if (fileIndex > this.#options.catalog.position.appliedIndex) this.#endAt(id, fileIndex);
     else if (database !== undefined) {
-      // This node may have passed over a load.
+      // This node may have skipped a load.
       const isLoaded = database.isLoaded || fileIndex !== database.fileIndex;
       this.#options.record("loaded", {
         ...database,

@@ -22,7 +22,10 @@ import { FileWriter } from "../file_writer.ts";
 
 const SLEEPER = new Int32Array(new SharedArrayBuffer(4));
 
-/** A prepared file has no system tables, so any that are here come from an earlier attempt. */
+/**
+ * Copies the system tables from `statePath` into the staged file. A prepared file has none, so any
+ * that it has come from an earlier attempt, and their rows are replaced.
+ */
 export function copySystemTables(
   library: Library,
   { path, statePath }: { readonly path: string; readonly statePath: string },
@@ -48,7 +51,10 @@ export function copySystemTables(
   connection.exec("COMMIT");
 }
 
-/** The load's entry is the first in the batch without an answer. */
+/**
+ * Applies a load's entry to its staged file. The entry is the first in the batch without a result
+ * in `answers`.
+ */
 export function applyLoadEntry(
   library: Library,
   { path, name }: { readonly path: string; readonly name: string },
@@ -96,6 +102,6 @@ export function publishStaged(
     if (fileBytes(`${staged}-wal`) > 0) checkpoint(connection, "truncate");
   }
   removeLeftWal(path);
-  // A link would leave a staged file that has later writes.
+  // Move the file. With a hard link, the staged file would remain, and would include later writes.
   moveDurably(staged, path);
 }

@@ -8,7 +8,7 @@ const CPU_TIME_FACTOR = 4;
 
 export interface WriterClocks {
   readonly nowMs: () => number;
-  /** Always 0 on a system that has no such clock. */
+  /** The thread's CPU time; always 0 on a system that has no such clock. */
   readonly cpuMs: () => number;
 }
 

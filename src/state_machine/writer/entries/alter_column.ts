@@ -20,7 +20,9 @@ import { Interruption, WHOLE_ENTRY } from "./interruption.ts";
 import { foreignKeyViolation } from "./savepoints.ts";
 import type { WriterContext } from "./writer_context.ts";
 
-/** These determine which b-trees the table has and what they store, which must not change. */
+/**
+ * These keywords determine which b-trees the table has and what they store, which must not change.
+ */
 const STRUCTURAL_WORDS = ["PRIMARY", "UNIQUE", "AUTOINCREMENT", "DESC"];
 
 /** What SQLite reports of a column. */
@@ -32,7 +34,7 @@ interface Column {
   readonly isKey: boolean;
 }
 
-/** Runs it atomically. @throws {SqliteError|StatementError} like any statement. */
+/** Runs an ALTER COLUMN atomically. @throws {SqliteError|StatementError} like any statement. */
 export function runAlterColumn(
   context: Pick<WriterContext, "session" | "savepoints" | "settings">,
   alter: AlterColumn,
@@ -101,7 +103,7 @@ function change(session: SqlSession, alter: AlterColumn): void {
   assertRowsFit(session, table, definition);
 }
 
-/** @returns its name as stored. */
+/** @returns the table's name as the schema stores it. */
 function findTable({ connection }: SqlSession, { schema = "main", table }: AlterColumn): string {
   const found = connection.query("SELECT schema, name, type FROM pragma_table_list(?)", table);
   const [, name, type] = found.find(([each]) => each === schema.toLowerCase()) ?? [];
@@ -110,7 +112,7 @@ function findTable({ connection }: SqlSession, { schema = "main", table }: Alter
   }
   if (typeof name !== "string") throw refused(`no such table: ${table}`);
   if (type !== "table" || /^sqlite_/i.test(name)) throw refused(`table ${name} may not be altered`);
-  // SQLite runs these even while triggers are switched off.
+  // SQLite runs temporary triggers even while triggers are switched off.
   const triggers = "SELECT 1 FROM temp.sqlite_schema WHERE tbl_name=? COLLATE NOCASE";
   if (connection.query(triggers, name).length > 0) {
     throw refused("cannot alter a column of a table that has a temporary trigger");

@@ -65,7 +65,10 @@ export interface BatchOutcome {
 /** What a database adopts from the catalog (D9) when a transaction begins. */
 export interface SharedState {
   readonly position: Position;
-  /** These two are absent for the default database, which gets their entries. */
+  /**
+   * `sessions` and `retention` are absent for the default database, which applies the entries that
+   * change them.
+   */
   readonly sessions?: readonly OpenSession[];
   readonly retention?: SharedRetention | undefined;
 }
@@ -80,11 +83,14 @@ export interface BatchHost extends WriteHost {
 
 /**
  * Blocks until the entries up to `index` are durable in the log (D1).
- * @param result that of the entry at `index`, if only its commit is left to do.
+ * @param result the result of the entry at `index`, if only its commit remains.
  */
 export type UntilDurable = (index: number, result: EntryResult | undefined) => void;
 
-/** More is committed before the next entry, which it would otherwise make long (A4). */
+/**
+ * With more dirty bytes than this, the transaction commits before the next entry. Otherwise they
+ * would count toward that entry and make it a long write (A4).
+ */
 const DIRTY_BYTES_MAX = ENTRY_WRITE_BYTES / 4;
 
 const RESULTS_TOO_LARGE: EntryResult = { error: RESULTS_DROPPED_MESSAGE, code: "conflict" };
@@ -119,7 +125,7 @@ export class BatchRunner {
   #committed: StateRecord;
   #configuration: Uint8Array;
   #members: Uint8Array;
-  /** Written in the open transaction. */
+  /** The configuration and member table that the open transaction has written, if any. */
   #nextConfiguration: Uint8Array | undefined;
   #nextMembers: Uint8Array | undefined;
   #mustReload = false;
@@ -226,7 +232,7 @@ export class BatchRunner {
         this.#host.pause();
         continue;
       }
-      // Only the first entry of a batch may be long, so this one must come again.
+      // Only the first entry of a batch may be long, so this entry must be sent again.
       if (at > 0 && (cause.kind === "long" || cause.kind === "oversized")) end = at;
       // Commit the preceding entries first, so that this entry runs alone.
       if (at > committed) {
@@ -349,7 +355,8 @@ export class BatchRunner {
     } catch (error) {
       const cause = this.#causeOf(error);
       this.#undo();
-      // What follows may change the file, as VACUUM does.
+      // Wait for the log even after a rollback: the caller may next change the file, as VACUUM
+      // does.
       this.#untilDurable?.(batch.index(to - 1), undefined);
       return { at: Math.min(at, to - 1), cause };
     }
@@ -389,7 +396,11 @@ export class BatchRunner {
     if (retention !== undefined) this.#changes.adopt(retention, this.#committed.appliedIndex);
   }
 
-  /** The next commit would hide that another program has restored a named database. @throws {DamagedFile} */
+  /**
+   * Detects that another program has restored a named database's file, before the next commit hides
+   * that.
+   * @throws {DamagedFile}
+   */
   #checkStoredIndex(): void {
     const { path } = this.#context.session.connection;
     const index = openChecked(path, () => this.#storedIndex.number());
@@ -407,7 +418,10 @@ export class BatchRunner {
     this.#nextMembers = undefined;
   }
 
-  /** Ends the transaction of `beginUnlogged`. Most leave the schema alone, which takes long to load. */
+  /**
+   * Rolls back the transaction of `beginUnlogged`. Reloading the schema is slow, so it is skipped
+   * unless the transaction touched the schema.
+   */
   rollbackUnlogged(): void {
     const mustReload = this.#mustReload || this.#context.session.schemaTouched;
     this.#undo();
@@ -431,7 +445,8 @@ export class BatchRunner {
     this.#dedup.forget();
     this.#context.record = { ...this.#committed };
     settings.end();
-    // A rollback ends the deferral too, but keeps the statements that were compiled under it.
+    // A rollback ends the deferral of foreign keys too, but keeps the statements that were compiled
+    // while they were deferred.
     this.#context.undeferKeys();
     this.#changes.follow();
     session.schemaTouched = session.createRepeated = false;
@@ -563,7 +578,7 @@ export class BatchRunner {
     record.appliedIndex = index;
     record.appliedTerm = batch.term(at);
     record.lastWriteIndex = index;
-    // It may renumber rows, and it moves the tables to other pages.
+    // VACUUM may renumber rows, and it moves the tables to other pages.
     this.#context.written.addSchema();
     if (failure === undefined && this.#context.rules.marksVacuum) this.#changes.recordVacuum(index);
     record.entryChain = batch.chain(at, record.entryChain);

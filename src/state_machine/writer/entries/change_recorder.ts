@@ -22,7 +22,9 @@ import {
 } from "../../shared/schema/schema_objects.ts";
 import type { Recording } from "../../shared/catalog/catalog.ts";
 
-/** Longer SQL is data, and neither copies a table nor converts a column. */
+/**
+ * Longer SQL is assumed to be data, and not a migration that copies a table or converts a column.
+ */
 const MIGRATION_LENGTH_MAX = 256 * 1024;
 
 const MAY_COPY = /\bSELECT\b/i;
@@ -46,7 +48,10 @@ export class ChangeRecorder {
     this.#recording = recording;
   }
 
-  /** No earlier write may share a transaction with the first one that is recorded. */
+  /**
+   * Marks the start of a write in the change file. No earlier write may share a transaction with
+   * the first one that is recorded.
+   */
   beginWrite(index: number): void {
     if (index < this.#recording.fromIndex) return;
     if (this.#file === undefined) {
@@ -59,7 +64,7 @@ export class ChangeRecorder {
     this.#file.note(RECORD_KIND.write, String(index));
   }
 
-  /** Calls `run`, which runs the statement. */
+  /** Records the changes of one statement, which `run` executes. */
   statement<Result>({ sql }: Pick<Statement, "sql">, info: Running, run: () => Result): Result {
     const file = this.#file;
     if (file === undefined || !info.isDml && !changesSchema(info)) return run();
@@ -82,7 +87,8 @@ export class ChangeRecorder {
       const result = run();
       const note = this.#read((connection) => schemaNote(connection, before));
       const [isAlter, isEmpty] = [info.keyword === "ALTER", !note.added[0] && !note.removed[0]];
-      // ALTER COLUMN rewrites rows without changing what they mean, and a DROP may have met a temporary table.
+      // Discard the recorded rows if ALTER COLUMN only rewrote them, or if a DROP affected only a
+      // temporary table.
       if (loss === undefined ? isAlter : isEmpty) file.truncate(start);
       if (!isEmpty) file.note(RECORD_KIND.schema, JSON.stringify({ ...note, isAlter }));
       if (info.keyword === "CREATE") {
@@ -95,7 +101,10 @@ export class ChangeRecorder {
     }
   }
 
-  /** VACUUM numbers the rows of a table from 1, in their order, unless it has a key or an index. */
+  /**
+   * Records the rowids that a VACUUM will change. VACUUM renumbers the rows of a table from 1, in
+   * their order, unless the table has a key or an index.
+   */
   beforeVacuum(index: number): void {
     this.beginWrite(index);
     if (this.#file === undefined || !this.#recording.hasValues) return;

@@ -57,7 +57,9 @@ export class ClientWrite {
   readonly #reader: CommandReader;
   readonly #resetChanges: InternalStatement;
   #decision: Decision | undefined;
-  /** The last entry that was long. It stays so, even if a later attempt has less to do. */
+  /**
+   * The index of the last long write. The entry stays long, even if a later attempt does less work.
+   */
   #longIndex = 0;
   /** Failures that earlier attempts found in the entry at `#knownIndex`. */
   #failures: KnownFailure[] = [];
@@ -174,7 +176,10 @@ export class ClientWrite {
     }
   }
 
-  /** Nothing runs: the writer's file either is the loaded one, or must be replaced by it. */
+  /**
+   * Applies a load (S6), which runs no SQL. Either the writer's file already is the loaded file, or
+   * the batch is interrupted so that the file can be replaced.
+   */
   #load(index: number, name: string): EntryResult {
     const { record, digest, settings } = this.#context;
     settings.end();
@@ -227,7 +232,10 @@ export class ClientWrite {
     }
   }
 
-  /** Runs the statements for a leader whose concurrent transactions (F6) they may overtake. */
+  /**
+   * Runs the statements, and records them in the serial order, because they may overtake a
+   * concurrent transaction (F6) on this leader.
+   */
   #recorded(entry: WriteEntry): EntryResult {
     const context = this.#context;
     let effect: "none" | "rows" | "unknown" = "unknown";

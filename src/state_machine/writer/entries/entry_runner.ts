@@ -122,7 +122,7 @@ export class EntryRunner {
 
   /**
    * Runs the transaction's next SQL string, at which the command is positioned.
-   * @param format undefined if its client has the result already.
+   * @param format undefined if the client already has the result.
    * @throws {Interruption}
    */
   step(format: ResultFormat | undefined): { readonly text: string; readonly isFailed: boolean } {
@@ -204,7 +204,7 @@ export class EntryRunner {
     },
   };
 
-  /** All of it takes effect or none, whatever transactions it has of its own. */
+  /** Runs a loaded script atomically, even if the script contains transactions of its own. */
   #runLoadedScript(): void {
     const context = this.#context;
     const { savepoints, record: { foreignKeys } } = context;
@@ -301,7 +301,8 @@ export class EntryRunner {
 
   #stringResult(sql: string): { readonly text: string; readonly error: string | undefined } {
     const { session } = this.#context;
-    // Count it before compiling: the cache determines whether errors occur at compile or run time.
+    // Count the statement before compiling it: the cache determines whether errors occur at compile
+    // or run time.
     const number = this.#statementCount++;
     let isQuery = false;
     this.#statementFrom = 0;
@@ -406,7 +407,7 @@ export class EntryRunner {
     info: StatementInfo,
     options: {
       readonly number: number;
-      /** Its key in the statement cache, if it is cached. */
+      /** The statement's key in the statement cache, if it is cached. */
       readonly kept: string | undefined;
       readonly bind: () => void;
     },
@@ -493,7 +494,8 @@ export class EntryRunner {
   ): boolean {
     const { control, pragma, isOnlyStatement, alterColumn } = info;
     if (control !== undefined) {
-      // An interactive transaction stays open, so that its client's next statement still finds the object.
+      // Fail the COMMIT itself: the interactive transaction then stays open, so that its client's
+      // next statement still finds the temporary object.
       const isEnd = this.#command.replay !== undefined && this.#user.isCommit(control);
       const refusal = isEnd ? temporaryNameError(this.#context.session) : undefined;
       if (refusal !== undefined) throw new StatementError(refusal);
@@ -582,7 +584,12 @@ export class EntryRunner {
     return this.#isRows ? emptyResult(this.#format) : "{}";
   }
 
-  /** @throws {Interruption} if the VACUUM is alone in its entry, as it must be. */
+  /**
+   * Handles a VACUUM, which cannot run in the batch's transaction.
+   * @throws {Interruption} if the VACUUM is alone in its entry, so that it runs outside the
+   * transaction.
+   * @throws {StatementError} otherwise.
+   */
   #refuseVacuum(options: { readonly isAutocommitted: boolean; readonly isOnly: boolean }): never {
     const isAlone = options.isAutocommitted && options.isOnly && this.#command.statementCount === 1;
     if (isAlone) throw new Interruption({ kind: "outside" });
@@ -609,7 +616,9 @@ function endsTransaction(error: unknown): boolean {
   return error instanceof SqliteError && error.extendedCode === ResultCode.CONSTRAINT_ROLLBACK;
 }
 
-/** For a statement that SQLite does not report as read-only. */
+/**
+ * Whether a statement writes. Call it only if SQLite does not report the statement as read-only.
+ */
 function isWrite({ explain }: Statement, { control, pragma }: StatementInfo): boolean {
   return explain === 0 && control === undefined &&
     (pragma === undefined || pragma.value !== undefined);

@@ -19,7 +19,10 @@ interface BuildValues {
 
 const valuesOf = new WeakMap<Library, BuildValues>();
 
-/** An override hides the built-in function for good, so another connection provides the values. */
+/**
+ * Reads the values from a separate connection, because an override permanently hides the built-in
+ * function.
+ */
 function readValues(library: Library): BuildValues {
   using plain = Connection.open(library, { path: ":memory:", mode: "create" });
   const texts = (sql: string): string[] => plain.query(sql).map(([value]) => String(value));

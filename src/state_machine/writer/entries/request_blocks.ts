@@ -14,7 +14,9 @@ const NOT_RUN = `${ROLLED_BACK}, so this statement did not run`;
 export interface BlockHost {
   /** Runs the current string and adds its result. @returns its error, if any. */
   run(): string | undefined;
-  /** Makes an error the result at this position, which may be the next one. */
+  /**
+   * Sets the result at position `at` to an error. `at` may be the position after the last result.
+   */
   fail(at: number, message: string): void;
 }
 
@@ -24,7 +26,10 @@ export class RequestBlocks {
   readonly #host: BlockHost;
   /** The position of the next string. */
   #at = 0;
-  /** By the text alone, so that a failed block has an end too. */
+  /**
+   * The open transaction, derived from the SQL text alone, so that the end of a failed block is
+   * recognized too.
+   */
   #scope: Scope;
   /** Where the current block begins. */
   #from = 0;
@@ -61,7 +66,10 @@ export class RequestBlocks {
     else if (this.#user.isOpen) this.#rollback(at + 1, `${error}; ${ROLLED_BACK}`);
   }
 
-  /** Replaces the block's results before `to`. Only the first has the cause, which may be long. */
+  /**
+   * Rolls back the block, and replaces its results before `to` with errors. Only the first error
+   * includes the cause, which may be long.
+   */
   #rollback(to: number, message: string): void {
     this.#user.rollback();
     for (let at = this.#from; at < to; at++) {

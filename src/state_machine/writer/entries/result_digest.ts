@@ -72,10 +72,13 @@ export class ResultDigest {
     return own;
   }
 
-  /** A hash of all that was added, which unlike `own` reads only what is new since the last call. */
+  /**
+   * Returns a hash of everything added so far. Unlike `own`, it reads only the bytes added since
+   * the last call.
+   */
   mark(): number {
     const payload = this.#bytes.subarray(this.#markedAt, this.#at);
-    // What was folded meanwhile is in the chain.
+    // Include the chain, which covers the bytes that were folded since the last call.
     const { high: index, low: term } = this.#chain;
     this.#mark = nextEntryChain(this.#mark, { index: index >>> 0, term: term >>> 0, payload });
     this.#markedAt = this.#at;

@@ -1,32 +1,45 @@
 /**
- * Chooses the rowids of new rows while concurrent transactions (F6) are in use. An entry follows the
- * runs that it carries. On the leader, a statement of an interactive transaction gets new ones:
+ * Chooses the rowids of new rows while concurrent transactions (F6) are in use. A log entry uses
+ * the runs of rowids that it carries. On the leader, a statement of an interactive transaction gets
+ * new rowids:
  *
- * - A concurrent transaction begins above the rowids that others hold.
- * - A transaction with the lock takes SQLite's own, except that it begins above concurrent ones.
+ * - A concurrent transaction begins above the rowids that other transactions have reserved.
+ * - A transaction with the write lock takes the rowids that SQLite chooses, but begins above those
+ *   of concurrent transactions.
  *
- * Both then continue from their own. No serial order has the rowids of two transactions alternate, so
- * each holds as many in advance as recent transactions have gone on to take.
+ * Each transaction then continues from its own last rowid. In no serial order do the rowids of two
+ * transactions alternate, so each reserves as many rowids in advance as recent transactions have
+ * needed.
  *
- * Holding rowids only avoids conflicts, and is not stored. A rowid that is taken twice fails a commit.
+ * A reservation only avoids conflicts, and is not stored. A rowid that is taken twice fails a
+ * commit.
  */
 import { FatalError } from "../../../base/errors.ts";
 import { NO_RUNS, type RowidRun } from "../../../command/rowid_runs.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { RowidHook } from "../../../sqlite/hooks/rowid_hook.ts";
 
-/** How many rowids are held in advance, and for how many transactions after the last one needed them. */
+/**
+ * The initial and maximum number of rowids that a transaction reserves in a table, and the number
+ * of transactions after which an unused part of the reservation is dropped.
+ */
 const SPAN = { initial: 8, max: 32, transactions: 100 } as const;
 const SPAN_TABLES_MAX = 10_000;
 
 interface Span {
   count: number;
-  /** The most that were needed since `count` was. */
+  /**
+   * The most rowids that one transaction has needed since `count` was last set. It becomes the next
+   * `count`.
+   */
   nextCount: number;
   usesLeft: number;
 }
 
-/** Of one table: the first rowid after those of concurrent transactions, and of all transactions. */
+/**
+ * For one table: the first rowid after those reserved by concurrent transactions, and by all
+ * transactions.
+ */
 interface Sequence {
   readonly afterConcurrent: number;
   readonly afterAll: number;
@@ -34,16 +47,21 @@ interface Sequence {
 
 const NO_SEQUENCE: Sequence = { afterConcurrent: 0, afterAll: 0 };
 
-/** Of one table, in the running command. */
+/** The rowids of one table in the running command. */
 interface Progress {
-  /** The runs to follow, the current one, and how much of it is used. */
+  /**
+   * The runs that the command carries, the position of the current run, and how many of its rowids
+   * are used.
+   */
   readonly given: RowidRun[];
   at: number;
   usedCount: number;
-  /** The runs with which a transaction gets the same rowids again. */
+  /**
+   * The rowids taken so far, as runs that give the transaction the same rowids when it runs again.
+   */
   readonly taken: { -readonly [Key in keyof RowidRun]: RowidRun[Key] }[];
   takenCount: number;
-  /** How many of those the running step has added. */
+  /** How many of the taken rowids are new in the running step. */
   newCount: number;
   first: number;
   last: number;
@@ -59,7 +77,10 @@ export class Rowids {
   hasTakenNew = false;
   readonly #hook: RowidHook;
   readonly #sequences = new Map<number, Sequence>();
-  /** By table, how many rowids a transaction has lately taken in several steps. */
+  /**
+   * By table, how many rowids to reserve. It is learned from recent transactions that inserted in
+   * several steps.
+   */
   readonly #spans = new Map<number, Span>();
   #epoch = 0;
   #tables = new Map<number, Progress>();
@@ -74,7 +95,7 @@ export class Rowids {
     return this.#hook.hasCollided;
   }
 
-  /** Runs an entry. */
+  /** Runs a log entry's `work` with the rowids that the entry carries. */
   follow<Result>(runs: readonly RowidRun[], work: () => Result): Result {
     if (!this.#hook.isAvailable) {
       throw new FatalError(65, "Cannot apply a concurrent transaction without the pinned SQLite");
@@ -83,7 +104,7 @@ export class Rowids {
     return this.record("entry", work);
   }
 
-  /** Begins a transaction, or begins it again. @see TransactionStep.rowidEpoch */
+  /** Begins or restarts a transaction. @see TransactionStep.rowidEpoch */
   begin(runs: readonly RowidRun[], epoch: number): void {
     if (epoch !== this.#epoch) this.#sequences.clear();
     this.#epoch = epoch;
@@ -91,7 +112,7 @@ export class Rowids {
     for (const run of runs) this.#progressOf(run.table).given.push(run);
   }
 
-  /** Runs a step of that transaction. */
+  /** Runs a step of the transaction that `begin` started, and records the rowids that it takes. */
   record<Result>(taker: RowidTaker, work: () => Result): Result {
     this.#taker = taker;
     this.hasTakenNew = false;
@@ -108,7 +129,10 @@ export class Rowids {
     return [...this.#tables.values()].flatMap(({ taken }) => taken.map((run) => ({ ...run })));
   }
 
-  /** Keeps the transaction's rowids from later ones. @returns those that plain writes must avoid. */
+  /**
+   * Reserves the transaction's rowids, so that later transactions do not take them.
+   * @returns the rowids that plain writes must avoid.
+   */
   reserve(): readonly RowidRun[] {
     const held: RowidRun[] = [];
     for (const [table, { first, highest }] of this.#tables) {
@@ -135,7 +159,10 @@ export class Rowids {
     return span;
   }
 
-  /** Call before a concurrent transaction takes a new rowid. */
+  /**
+   * Adapts the table's reservation to what transactions need. Call before a concurrent transaction
+   * takes a new rowid.
+   */
   #learnSpan(table: number, { takenCount, newCount }: Progress): void {
     const span = this.#spanOf(table);
     if (takenCount === 0) span.usesLeft -= 1;
@@ -181,7 +208,10 @@ export class Rowids {
     return rowid;
   }
 
-  /** The last rowid is offered again, because a row that was ignored has not used it. */
+  /**
+   * Chooses where the rowids beyond the command's runs begin. The last rowid is offered again,
+   * because an ignored row has not used it.
+   */
   #newRun(
     progress: Progress,
     { table, afterOwn }: { readonly table: number; readonly afterOwn: number },
@@ -198,7 +228,10 @@ export class Rowids {
     return { isExact: true, first: Math.max(progress.last, afterOwn) };
   }
 
-  /** Adds a rowid to the last run if it continues that, also once the run is only a lower limit. */
+  /**
+   * Records a taken rowid. It extends the last run only if it would still follow that run when the
+   * run is used as a lower limit.
+   */
   #keep(
     progress: Progress,
     { table, rowid, natural, floor }: Record<"table" | "rowid" | "natural" | "floor", number>,

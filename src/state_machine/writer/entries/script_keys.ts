@@ -22,7 +22,10 @@ export class ScriptKeys implements Disposable {
   readonly #session: SqlSession;
   readonly #settings: ConnectionSettings;
   readonly #transaction: { readonly isOpen: boolean };
-  /** Earlier loads may have left violations. Undefined until the script defers its keys. */
+  /**
+   * The violations from before the script, which earlier loads may have left. Undefined until the
+   * script defers its keys.
+   */
   #before: ReadonlyMap<string, Violations> | undefined;
   /** Whether the script's own transactions run without keys too. */
   #createsChild = false;

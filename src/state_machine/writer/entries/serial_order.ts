@@ -1,11 +1,12 @@
 /**
  * The recent writes in their serial order, so that a concurrent transaction (F6) that was overtaken
- * can still commit. Its client has seen a rowid or a time that later writes have passed, so in a
- * serial run it would have come before those. It is placed there, unless it depends on a write
- * after that place or such a write depends on it.
+ * can still commit. A transaction is overtaken when its client has seen a rowid or a time, and
+ * later writes have committed with higher ones. In a serial run it would have come before those
+ * writes. It is placed there in the order, unless it depends on a write after that place or such a
+ * write depends on it.
  *
- * Invariant: running the writes in this order on plain SQLite gives their results, apart from gaps in
- * rowids. Only the leader has the list, and no entry's result depends on it.
+ * Invariant: running the writes in this order on plain SQLite gives their results, apart from gaps
+ * in rowids. Only the leader has the list, and no entry's result depends on it.
  */
 import type { CommandReader } from "../../../command/command_reader.ts";
 import type { ClockVfs } from "../../../sqlite/hooks/clock_vfs.ts";
@@ -17,29 +18,31 @@ import {
   UNKNOWN_FOOTPRINT,
 } from "../../../sqlite/hooks/footprint.ts";
 
-/** The list has at most so many writes, and so many numbers in their footprints (8 MB). */
+/**
+ * Limits on the list: the number of writes, and the total of numbers in their footprints (8 MB).
+ */
 export const WRITES_MAX = 20_000;
 const NUMBERS_MAX = 1_000_000;
 
-/** The index of a transaction that has its place, but is not applied yet. */
+/** The `index` of a transaction that has a place in the order, but is not applied yet. */
 const PENDING = Infinity;
 
-/** What a write has used. */
+/** The data and the time that a write has used. */
 export interface Use {
   readonly footprint: Footprint;
-  /** Undefined unless it has asked for the time. */
+  /** The time that the write has seen; undefined if it did not read the clock. */
   readonly nowMs: number | undefined;
 }
 
 interface Write extends Use {
   index: number;
-  /** Whether it has run queries that are not in its footprint. */
+  /** Whether the write has run queries that are not in its footprint. */
   readonly hasOtherReads: boolean;
 }
 
 export type Placement =
   | { readonly kind: "placed" | "conflict" | "needs_turn" }
-  /** It has a place only with this time. */
+  /** The transaction can be placed only if it runs again with this time. */
   | { readonly kind: "needs_time"; readonly nowMs: number };
 
 type Seeded = Pick<CommandReader, "replay">;
@@ -57,7 +60,9 @@ export class SerialOrder {
   /** The transactions that were placed in `#turn`, by their seeds. */
   readonly #pending = new Map<string, Write>();
   #turn = 0;
-  /** The seed of the transaction with the lock, if its entry has all its queries. */
+  /**
+   * The seed of the transaction that holds the write lock, if its entry includes all its queries.
+   */
   #lockedSeed: string | undefined;
 
   constructor(recorder: FootprintRecorder, clock: Pick<ClockVfs, "takeUsedMs">) {
@@ -65,7 +70,10 @@ export class SerialOrder {
     this.#clock = clock;
   }
 
-  /** Call when a transaction that may be overtaken has run on the state at `index`. */
+  /**
+   * Starts or extends the recording of the writes after `index`. Call when a transaction that may
+   * be overtaken has run on the state at `index`.
+   */
   keepAfter(index: number): void {
     if (this.#completeIndex === Infinity) this.#completeIndex = index;
     this.#untilIndex = index + WRITES_MAX;
@@ -107,14 +115,17 @@ export class SerialOrder {
     const placed = this.#pending.get(seed);
     if (placed !== undefined) return void (placed.index = index);
     const hasLock = command.lastWriteIndexMax !== undefined;
-    // Another leader has given it a place.
+    // Another leader placed this overtaken transaction, so its place in the order is unknown here.
     if (!hasLock && isOvertaken(command)) return this.#forget(index);
     const hasOtherReads = hasLock && seed !== this.#lockedSeed;
     this.#insert(this.#writes.length, { index, footprint, nowMs, hasOtherReads });
     if (this.#writes.length > WRITES_MAX || this.#numberCount > NUMBERS_MAX) this.#trim(index);
   }
 
-  /** Whether a transaction can follow all writes with the time that it had at `sinceIndex`. */
+  /**
+   * Whether a transaction that ran at `sinceIndex` with the time `nowMs` can still follow all
+   * writes: no later write has seen a later time.
+   */
   isLatest(
     { nowMs, sinceIndex }: { readonly nowMs: number; readonly sinceIndex: number },
   ): boolean {
@@ -138,7 +149,8 @@ export class SerialOrder {
     if (sinceIndex < this.#completeIndex) return { kind: "conflict" };
     const range = this.#rangeOf(use.footprint, sinceIndex);
     if (range.first > range.last) return { kind: "conflict" };
-    // It has not seen the changes of that transaction, so its footprint may still change.
+    // The transaction has not seen the changes of a pending one that precedes it, so its footprint
+    // may still change.
     if (range.followsPending) return { kind: "needs_turn" };
     let at = range.last;
     if (use.nowMs !== undefined) {
@@ -155,7 +167,9 @@ export class SerialOrder {
     return { kind: "placed" };
   }
 
-  /** The places from `first` to `last` suit the footprint. */
+  /**
+   * Returns the range of places, `first` to `last`, at which the footprint conflicts with no write.
+   */
   #rangeOf(
     footprint: Footprint,
     sinceIndex: number,
@@ -173,7 +187,10 @@ export class SerialOrder {
     return range;
   }
 
-  /** Times do not decrease along the list, so the nearest on each side is the limit. */
+  /**
+   * The times that a transaction may have in this range of places. Times do not decrease along the
+   * list, so the nearest time on each side is the limit.
+   */
   #timesAround(
     { first, last }: { readonly first: number; readonly last: number },
   ): { readonly minMs: number; readonly maxMs: number } {
@@ -187,7 +204,9 @@ export class SerialOrder {
     return { minMs: nearest(first - 1, -1) ?? 0, maxMs: nearest(last, 1) ?? Infinity };
   }
 
-  /** A transaction of an earlier turn that is not applied by now has failed. */
+  /**
+   * Removes the transactions of earlier turns that are still not applied, because they have failed.
+   */
   #beginTurn(turn: number): void {
     for (const write of this.#pending.values()) {
       const at = write.index === PENDING ? this.#writes.lastIndexOf(write) : -1;
@@ -223,7 +242,7 @@ export class SerialOrder {
 
 const EARLIER: Overlap = { sharesData: true, hasLowerRowid: false, hasHigherRowid: false };
 
-/** The random seed tells an interactive transaction from all others. */
+/** The random seed identifies an interactive transaction. */
 function seedOf({ replay }: Seeded): string {
   return replay?.seed.join() ?? "";
 }

@@ -286,8 +286,9 @@ function hasSurelyRun(error: unknown): boolean {
 
 /** Converts an error that is caused by this node and not by the statement (error classes, A3). */
 export function toNodeError(error: SqliteError): Error {
-  // The database is open, so this is a temporary file, for which the process may lack a descriptor
-  // while clients hold them all. That passes like a full disk.
+  // The database is open, so SQLite failed to open a temporary file. The process may lack a
+  // descriptor while clients hold them all. That condition is temporary, so it is retried like a
+  // full disk.
   if ((error.extendedCode & 0xff) === ResultCode.CANTOPEN) {
     return new Interruption({ kind: "full" });
   }

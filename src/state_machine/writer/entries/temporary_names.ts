@@ -1,6 +1,7 @@
 /**
- * A temporary object ends with its entry (Q6). If it has the name of a permanent one, its client's next
- * statement would meet that instead, and a `DROP TABLE` would delete real data. Such an entry must not commit.
+ * A temporary object is dropped at the end of its entry (Q6). If it has the name of a permanent
+ * object, the client's next statement would use the permanent one instead, and a `DROP TABLE` would
+ * delete real data. Such an entry must not commit.
  */
 import type { SqlSession } from "../../shared/sql/sql_session.ts";
 

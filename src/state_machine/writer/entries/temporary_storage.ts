@@ -9,7 +9,7 @@ import type { SqlSession } from "../../shared/sql/sql_session.ts";
 
 export interface TemporaryFolder {
   readonly path: string;
-  /** Whether it shares its free space with the database. */
+  /** Whether the folder shares its free space with the database. */
   readonly isBesideDatabase: boolean;
   /** For tests. By default the file system is queried. */
   readonly freeBytes?: () => number;
@@ -36,13 +36,15 @@ export class TemporaryStorage {
     return folder === undefined ? Infinity : folder.freeBytes?.() ?? freeBytesOf(folder.path);
   }
 
-  /** Whether files can hold `sizeBytes` while the database's WAL grows by as much. */
+  /**
+   * Whether temporary files can hold `sizeBytes` while the database's WAL grows by the same amount.
+   */
   canHoldCopy(sizeBytes: number): boolean {
     if (this.#folder === undefined) return false;
     return sizeBytes * (this.#folder.isBesideDatabase ? 2 : 1) <= this.freeBytes();
   }
 
-  /** Runs `work` without files. Call outside a transaction. */
+  /** Runs `work` with temporary storage in memory. Call outside a transaction. */
   inMemory<Result>(work: () => Result): Result {
     this.#pragma("temp_store=MEMORY");
     try {

@@ -35,7 +35,10 @@ const RESET = { reset: true } as const;
 const PAGE_BYTES = 4096;
 const ABORT_WRITE_BYTES = ENTRY_WRITE_BYTES * ENTRY_WRITE_FACTOR;
 
-/** How long after a long write more are expected, and how soon a statement is then taken for one. */
+/**
+ * For EXPECT_LONG_MS after a long write, more are expected. A write that is not the first of its
+ * batch then counts as long after EXPECTED_LONG_MS.
+ */
 const EXPECT_LONG_MS = 2_000;
 const EXPECTED_LONG_MS = 2;
 
@@ -69,14 +72,17 @@ const TRANSACTION: WatchedWrite = {
   timeoutMs: 0,
 };
 
-/** A concurrent one (F6) is interrupted at the end of its budget. */
+/** A concurrent transaction (F6) is interrupted when it exceeds its budget. */
 const CONCURRENT: WatchedWrite = {
   ...TRANSACTION,
   mode: "short",
   thresholds: { ...TRANSACTION.thresholds, decision: TRANSACTION_BUDGET },
 };
 
-/** How long transactions reuse their limits, which take several files to learn. */
+/**
+ * How long transactions reuse their memory and disk limits, because computing them reads several
+ * files.
+ */
 const TRANSACTION_LIMITS_MS = 1_000;
 
 export interface WriteMonitorOptions {
@@ -95,7 +101,7 @@ export interface WriteMonitorOptions {
 /** What is known of a write once it is long. */
 interface Long {
   readonly cpuBeforeMs: number;
-  /** Free space is checked again once this much has been written. */
+  /** Free space is checked again once the write has written this many bytes. */
   uncheckedBytes: number;
   /** Temporary files must leave this much space, because they share it with the log. */
   readonly temporaryReserveBytes: number;
@@ -107,8 +113,8 @@ interface Long {
 /** One per writer. */
 export class WriteMonitor {
   /**
-   * The memory limit is the thread's. Once that serves other databases between a transaction's steps,
-   * the limit applies to each step.
+   * Whether the thread serves other databases between a transaction's steps. SQLite's memory limit
+   * is per thread, so it then applies to each step separately.
    */
   sharesThread = false;
   /** How long one step of an interactive transaction may hold up the thread. */
@@ -187,7 +193,7 @@ export class WriteMonitor {
     this.begin(isConcurrent ? CONCURRENT : TRANSACTION);
   }
 
-  /** Call when the interactive transaction goes on. */
+  /** Call when the interactive transaction continues with another step. */
   beginStep(): void {
     this.#options.watch?.enter(NO_ENTRY, 0);
     if (!this.sharesThread) return;
@@ -256,7 +262,7 @@ export class WriteMonitor {
     setMemoryLimit(this.#connection.library, Infinity);
   }
 
-  /** Why the running write must not go on, if it must not. */
+  /** The reason why the running write must stop; undefined if it may continue. */
   get interruption(): Interruption | undefined {
     if (this.#write === undefined) return undefined;
     // SQLite may carry on silently after a refused allocation, with another result.
@@ -272,7 +278,8 @@ export class WriteMonitor {
   #onProgress(): boolean {
     if (this.#write === undefined) return true;
     this.#running += PROGRESS_STEPS;
-    // The work until it is long would be lost, so it had better begin the next batch now.
+    // If this write turns out to be long, its work so far is lost. Interrupt it early, so that it
+    // begins the next batch.
     const isLongExpected = this.#startedMs - this.#longEndedMs < EXPECT_LONG_MS;
     if (isLongExpected && this.#write.mode === "short" && this.#write !== CONCURRENT) {
       if (this.#options.nowMs() - this.#startedMs >= EXPECTED_LONG_MS) this.#stop ??= "long";
@@ -294,7 +301,7 @@ export class WriteMonitor {
         nowMs() - this.#startedMs > decision.ms;
       if (!isLong) return;
       if (write.mode === "short") return void (this.#stop = "long");
-      // Raising the limit forgets a refused allocation.
+      // Check now, because raising the limit clears the record of a refused allocation.
       if (hasHitMemoryLimit(this.#connection.library)) return void (this.#stop = "oversized");
     }
     // The stack limit counts from the caller, which may be deep inside SQLite now.
@@ -320,8 +327,9 @@ export class WriteMonitor {
   }
 
   /**
-   * A long write must leave some space for the log, or for the process if the database is in memory.
-   * The bytes that it writes only bound what it uses: a page that is written again takes no more.
+   * A long write must leave some space for the log, or for the process if the database is in
+   * memory. The bytes written are only an upper bound of the space used, because rewriting a page
+   * needs no more space.
    */
   #checkSpace(long: Long, writtenBytes: number): void {
     const spareBytes = this.#options.freeBytes() - FREE_BYTES_MIN - this.dirtyBytes;
@@ -336,7 +344,10 @@ export class WriteMonitor {
     if (temporary.freeBytes() < long.temporaryReserveBytes) this.#stop = "full";
   }
 
-  /** The limits of a long write are never so low that a replica could reach them without a decision. */
+  /**
+   * Switches to the limits of a long write. They are high enough that a write that reaches them
+   * needs a decision on every replica.
+   */
   #becomeLong(write: WatchedWrite, { stackBytes }: { readonly stackBytes: number }): Long {
     const { supervisor, temporary } = this.#options;
     const isDecided = write.mode === "decided";
@@ -378,7 +389,10 @@ export class WriteMonitor {
     return counterIncrease({ before: this.#pagesBefore, now }) * PAGE_BYTES + this.dirtyBytes;
   }
 
-  /** Valid for a long write, which is alone in its transaction. */
+  /**
+   * A lower bound of the changed bytes. Valid only for a long write, which is alone in its
+   * transaction.
+   */
   #changedBytesMin(): number {
     const connection = this.#connection;
     if (!hasPageCounts(connection.library)) return this.#changedBytesMax();
@@ -386,7 +400,10 @@ export class WriteMonitor {
     return (pages + countPages(connection, "temporary")) * PAGE_BYTES;
   }
 
-  /** A cold cache grows and a warm one does not, so it must not count. */
+  /**
+   * Exempts the page cache from the limit, because a cold cache grows during a write and a warm one
+   * does not.
+   */
   #limitMemory(sizeBytes: number, stackBytes: number): void {
     setMemoryLimit(this.#connection.library, sizeBytes, { stackBytes });
     exemptCache(this.#connection);

@@ -21,7 +21,10 @@ import { Rowids } from "./rowids.ts";
 import type { SerialOrder } from "./serial_order.ts";
 import type { WriterNotice } from "../../shared/channels/writer_notice.ts";
 
-/** No result is written across two statements. */
+/**
+ * All writers of the thread share this buffer, because each result is complete before the next
+ * statement runs.
+ */
 const THREAD_JSON = new JsonWriter();
 
 export class WriterContext {
@@ -41,7 +44,7 @@ export class WriterContext {
   readonly nowMs: () => number;
   readonly notify: (notice: WriterNotice) => void;
   record: StateRecord;
-  /** Those of the current entry's apply version (F3). */
+  /** The rules of the current entry's apply version (F3). */
   rules: ApplyRules = applyRulesOf(APPLY_VERSION_FIRST);
   /**
    * Whether the current entry changed anything that its count of changed rows does not show. Must

@@ -12,10 +12,13 @@ const RUNNING = -1;
 /** The library must satisfy `hasPageCounts`. */
 export class BackgroundCheckpoint implements Disposable {
   readonly #connection: Connection;
-  /** Polled, because the writer may not return to its event loop for a long time. */
+  /**
+   * The checkpoint's result code, or RUNNING. It is polled, because the writer may not return to
+   * its event loop for a long time.
+   */
   readonly #code = new Int32Array(new ArrayBuffer(4)).fill(RUNNING);
 
-  /** Starts it. */
+  /** Starts the checkpoint. */
   constructor(options: Pick<FileWriterOptions, "library" | "path" | "synchronous">) {
     const { library, path, synchronous } = options;
     const connection = Connection.open(library, { path, mode: "readwrite", noFollow: true });
@@ -31,7 +34,10 @@ export class BackgroundCheckpoint implements Disposable {
     return Atomics.load(this.#code, 0) === RUNNING;
   }
 
-  /** Call once it has ended. @throws {SqliteError} if it failed for another cause than a lock. */
+  /**
+   * Call once the checkpoint has finished.
+   * @throws {SqliteError} if it failed for any reason but a lock.
+   */
   [Symbol.dispose](): void {
     assert(!this.isRunning, "BackgroundCheckpoint: still running");
     using connection = this.#connection;

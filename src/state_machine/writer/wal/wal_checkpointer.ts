@@ -38,31 +38,47 @@ import type { BackgroundCheckpoint } from "./background_checkpoint.ts";
 const POLL_MS = 2;
 const TURN_MS = 20;
 
-/** The writer copies this many pages itself. */
+/**
+ * The writer copies up to this many pages itself. A larger checkpoint may run in the background.
+ */
 const FOREGROUND_PAGES_MAX = 6144;
 
 /** How long the writer waits for a background pass: per page that a batch wrote, and at most. */
 const WAIT_MS_PER_PAGE = 0.1;
 const WAIT_MS_MAX = 300;
 
-/** A pass that takes this long is copying, so no reader is in its way. */
+/**
+ * A background pass that runs for this long is copying pages, and so is not blocked by a reader.
+ */
 const COPYING_MS = 100;
 
-/** Only heavy writes gain from a large WAL, which the next start must read. Others end it this soon. */
+/**
+ * Only heavy writes gain from a large WAL, which the next start must read. Under lighter writes, it
+ * is checkpointed after this time.
+ */
 const LARGE_WAL_MS_MAX = 5_000;
 
-/** Bounds that start, whatever the cache. */
+/**
+ * The upper limit of the checkpoint threshold, whatever the cache size. It bounds the WAL that the
+ * next start must read.
+ */
 const CHECKPOINT_BYTES_MAX = 128 * 1024 * 1024;
 const PAGE_BYTES = 4096;
 
-/** The usual size of the WAL file over that of its pages: room for frame headers and the last batch. */
+/**
+ * The usual ratio of the WAL file's size to that of its pages. The excess is frame headers and the
+ * last batch.
+ */
 const WAL_SLACK = 1 + 1 / 32;
 
 interface Pass {
   readonly work: Pick<BackgroundCheckpoint, "isRunning" | typeof Symbol.dispose>;
   readonly pages: number;
   readonly startedMs: number;
-  /** Multiplies the writer's waits. It doubles while passes do not shrink, or the WAL would never end. */
+  /**
+   * Multiplies the writer's waits. It doubles while passes do not shrink, or the WAL would never be
+   * reset.
+   */
   readonly patience: number;
 }
 
@@ -104,7 +120,10 @@ export class WalCheckpointer {
   #checkpointMs = 0;
   #pass: Pass | undefined;
   #isWalLarge = false;
-  /** Only the writer's own checkpoints deal with a full disk. */
+  /**
+   * Whether the last background pass found the disk full. The writer then checkpoints itself,
+   * because only its own checkpoints handle a full disk.
+   */
   #wasFull = false;
 
   constructor(options: WalCheckpointerOptions) {
@@ -150,7 +169,10 @@ export class WalCheckpointer {
     this.#checkpoint(last, { mustFreeSpace, isCalm });
   }
 
-  /** Lets reads go on while no checkpoint is possible. The next `maintain` continues. */
+  /**
+   * Opens the read gate while no checkpoint is possible. The next `maintain` continues the pending
+   * work.
+   */
   postpone(): void {
     if (this.isWaiting) this.#options.gate.open();
   }
@@ -178,7 +200,10 @@ export class WalCheckpointer {
     return this.#options.walBytes() > this.#checkpointPages * PAGE_BYTES * WAL_SLACK;
   }
 
-  /** @returns whether the pass has ended. */
+  /**
+   * Waits briefly for the background pass, which slows heavy writes.
+   * @returns whether the pass has finished.
+   */
   #awaitPass(
     { work, pages, startedMs, patience }: Pass,
     { written, justWritten }: { readonly written: number; readonly justWritten: number },
@@ -227,7 +252,7 @@ export class WalCheckpointer {
     if (mustFreeSpace || this.#isTooLarge()) this.#truncate();
   }
 
-  /** A reader has kept a background pass from copying. */
+  /** Handles a background pass that a reader has kept from copying. */
   #onBlocked({ mustFreeSpace }: { readonly mustFreeSpace: boolean }): void {
     const { gate } = this.#options;
     this.#isWalLarge = gate.isWalHeld = true;
@@ -269,7 +294,7 @@ export class WalCheckpointer {
     gate.open();
   }
 
-  /** @returns false if readers are in the way for `durationMs`. */
+  /** Truncates the WAL. @returns false if readers block that for `durationMs`. */
   tryTruncating(durationMs: number): boolean {
     const { connection, nowMs, sleepMs } = this.#options;
     const untilMs = nowMs() + durationMs;
