@@ -56,7 +56,7 @@ const DELIVERY_MARKS: Marks = new Map([
 const STREAM_MARKS: Marks = new Map([
   [CHANGE_KIND.tooMany, `{"op":"LOST","error":"${LOST}"}`],
   [CHANGE_KIND.load, '{"op":"LOAD"}'],
-  // Existing subscribers know that they must read again after this.
+  // Reuse LOAD, because existing subscribers already read the tables again after that event.
   [CHANGE_KIND.vacuum, '{"op":"LOAD","cause":"VACUUM"}'],
   [CHANGE_KIND.schema, '{"op":"SCHEMA"}'],
   [CHANGE_KIND.reshape, '{"op":"SCHEMA"}'],
@@ -145,7 +145,8 @@ export class CdcReader {
 
   #write(json: JsonWriter, selection: Selection): number {
     const { afterIndex, untilIndex, countMax, isWanted, marks, separator } = selection;
-    // Otherwise the query would pass over all later rows to find that they exceed the size.
+    // Bound the index, or the query would scan all later rows only to find that they exceed the
+    // size limit.
     const indexMax = Math.min(
       untilIndex,
       Number(this.#next.rows(afterIndex)[0]?.[0] ?? 0) + Math.max(countMax, STREAM_ENTRIES_MAX),
@@ -177,7 +178,10 @@ export class CdcReader {
   }
 }
 
-/** For the CDC endpoint, which hears of no other change of the schema. */
+/**
+ * The events for tables whose rows a schema change has affected. The CDC endpoint gets no event for
+ * other schema changes.
+ */
 function reshapeEvents(tables: readonly string[]): string | undefined {
   if (tables.length === 0) return undefined;
   return tables.map((table) => JSON.stringify({ table, error: RESHAPED })).join();

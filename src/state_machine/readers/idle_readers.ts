@@ -3,16 +3,16 @@ import type { SqlSession } from "../shared/sql/sql_session.ts";
 import type { QueryRunner } from "./query_runner.ts";
 
 export interface Reader {
-  /** The id of its database. */
+  /** The id of the connection's database. */
   readonly database: number;
-  /** That of a named database, which a load changes. */
+  /** The file of a named database, which a load changes; undefined for the default database. */
   readonly path: string | undefined;
   readonly session: SqlSession;
   readonly runner: QueryRunner;
 }
 
 export class IdleReaders {
-  /** In the order of their last use. */
+  /** The idle connections, least recently used first. */
   #readers: Reader[] = [];
 
   take(path: string | undefined): Reader | undefined {
@@ -20,12 +20,12 @@ export class IdleReaders {
     return at < 0 ? undefined : this.#readers.splice(at, 1)[0];
   }
 
-  /** Closes the oldest if there are more than `countMax`. */
+  /** Adds an idle connection, and closes the oldest if there are more than `countMax`. */
   put(reader: Reader, countMax: number): void {
     if (this.#readers.push(reader) > countMax) this.#readers.shift()?.session.connection.close();
   }
 
-  /** Closes those of one database, or all. */
+  /** Closes the idle connections to one database, or by default all of them. */
   close(database?: number): void {
     this.#readers = this.#readers.filter((reader) => {
       const isKept = database !== undefined && reader.database !== database;

@@ -94,7 +94,10 @@ export interface QueryHost {
    * @throws {QueryStopped} if the request should move to another thread.
    */
   onNext?(): void;
-  /** Whether another thread may repeat the request. Its costs then count only at `countRun`. */
+  /**
+   * Whether another thread may repeat the request. Its statement costs are then recorded only by
+   * `countRun`.
+   */
   readonly mayPassOn?: boolean;
   /** SQLite's memory limit for one request. */
   readonly memoryBytes: number;
@@ -160,7 +163,8 @@ export class QueryRunner {
     } catch (error) {
       const isSchema = error instanceof SqliteError && error.extendedCode === ResultCode.SCHEMA;
       if (!isSchema || this.#isSharing) throw error;
-      // SQLite gives up if the schema changes twice while it compiles. In a snapshot it cannot.
+      // SQLite gives up if the schema changes twice during compilation. Retry in a snapshot, where
+      // the schema cannot change.
       return this.shareSnapshot(() => this.#isRead(request));
     }
   }
@@ -176,7 +180,10 @@ export class QueryRunner {
     );
   }
 
-  /** Foreign keys stay off until a statement shows them, because each change recompiles all. */
+  /**
+   * Foreign keys stay off until a statement reports their setting, because each change of it
+   * recompiles all statements.
+   */
   #useSettings(connection: ParsedRequest["connection"]): void {
     uninterrupted(() => this.#settings.begin(connection));
     this.#settings.suspendForeignKeys({ isSuspended: true });
@@ -402,7 +409,10 @@ export class QueryRunner {
     }
   }
 
-  /** A cached statement notices a new schema only when it runs, which it does not for a description. */
+  /**
+   * Clears the statement cache after a schema change. A cached statement notices a new schema only
+   * when it runs, and describing a statement does not run it.
+   */
   #forgetOutdatedStatements(): void {
     const version = this.#numberOf(this.#schemaVersion);
     if (version !== this.#describedVersion) this.#session.cache.clear();
@@ -478,7 +488,10 @@ export class QueryRunner {
     return this.#current === this.#statements.findLast(({ sql }) => sql !== "");
   }
 
-  /** @throws {StatementError} if the client would believe in a transaction beyond its request. */
+  /**
+   * @throws {StatementError} if the client would wrongly assume that a transaction outlasts its
+   * request.
+   */
   #checkControl({ control }: StatementInfo): void {
     if (control === undefined || this.#settings.hasConnection) return;
     this.#controlErrors ??= controlErrors(this.#statements);

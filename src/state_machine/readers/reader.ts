@@ -37,7 +37,10 @@ interface ReaderFile {
 }
 
 interface ReaderSettings {
-  /** A thread may have many connections to named databases, so they get less memory. */
+  /**
+   * The database's id. A thread may have many connections to named databases, so those get a
+   * smaller cache.
+   */
   readonly database?: number;
   /** For short reads: a progress handler that is polled constantly, even while the schema loads. */
   readonly shouldContinue?: ProgressHandler;
@@ -87,7 +90,10 @@ export function readerBytes(connection: Connection): number {
   return connectionBytes(connection) + readCounter(connection, "cacheUsedSize");
 }
 
-/** Counts this thread's queries against the budget of all. @returns the limit for one request. */
+/**
+ * Counts this thread's queries against the memory budget that all threads share.
+ * @returns the limit for one request.
+ */
 export function limitQueryMemory(library: Library): number {
   const allBytes = memoryBytesMax();
   shareMemoryBudget(library, allBytes * QUERIES_MEMORY_SHARE);

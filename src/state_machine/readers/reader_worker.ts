@@ -62,9 +62,9 @@ const CREDIT_POLL_MS = 1000;
 
 /** The thread's state after the `open` request. */
 interface Opened {
-  /** To the default database. The main thread can interrupt it. */
+  /** The connection to the default database. The main thread can interrupt it. */
   readonly connection: Connection;
-  /** Set at its first query, which fails if the schema is damaged. */
+  /** Set up at the first query of the default database, which fails if the schema is damaged. */
   reader: Reader | undefined;
   readonly connect: (file?: DatabaseFile) => Reader;
   readonly cached: ConnectionCache<Reader>;
@@ -116,7 +116,7 @@ let ticket = 0;
 let snapshot = 0;
 let format = 0;
 let file: DatabaseFile | undefined;
-/** That of the current query. */
+/** The reader of the current query. */
 let current: Reader | undefined;
 /** Number of chunks sent for the current query. */
 let sentCount = 0;
@@ -254,7 +254,10 @@ function heldReader(): Reader {
   return reader;
 }
 
-/** The main thread can interrupt only the first connection, so the others watch the shared memory. */
+/**
+ * Opens a connection whose progress handler polls the shared memory for a stop request, because the
+ * main thread can interrupt only the thread's first connection.
+ */
 function connectStoppable(): Reader {
   const { cells, connect } = require();
   const reader = file === undefined ? connect() : openChecked(file.path, () => connect(file));

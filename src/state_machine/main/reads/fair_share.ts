@@ -1,9 +1,12 @@
-/** Chooses among the queries of several databases, so that the long ones of one do not hold up the others. */
+/**
+ * Schedules queries fairly among databases, so that the long queries of one database do not delay
+ * the others.
+ */
 import type { PendingQuery } from "./pending_query.ts";
 
 type Query = Pick<PendingQuery, "file">;
 
-/** By the id of the database; undefined for the default one. */
+/** The number of queries by database id. The default database has the key undefined. */
 export type QueryCounts = ReadonlyMap<number | undefined, number>;
 
 export function countByDatabase(queries: readonly Query[]): QueryCounts {
@@ -12,7 +15,9 @@ export function countByDatabase(queries: readonly Query[]): QueryCounts {
   return counts;
 }
 
-/** Moves the first query of a database that has the fewest threads to the front. */
+/**
+ * Moves to the front of the queue the first query of a database with the fewest running queries.
+ */
 export function preferLeastServed(queue: Query[], running: QueryCounts): void {
   let [best, bestCount] = [0, Infinity];
   for (let at = 0; at < queue.length && bestCount > 0; at++) {

@@ -41,7 +41,10 @@ export class PendingQuery {
     readonly reject: (error: Error) => void;
   };
   #isSettled = false;
-  /** Becomes the answer, which a streamed result gives out before its error is known. */
+  /**
+   * The outcome object, created in advance. A streamed result is resolved with it before its error
+   * is known, and `setError` adds the error later.
+   */
   readonly #answer: { readonly kind: "answer"; error?: string } = { kind: "answer" };
   #pieceBytes = 0;
   #stream: PieceQueue | undefined;

@@ -83,7 +83,7 @@ export class ReaderPool {
   readonly #options: ReaderPoolOptions;
   readonly #threads: ReaderThread[] = [];
   readonly #holders: ReaderThread[] = [];
-  /** At most one. */
+  /** The thread that is reserved for databases without a long query; at most one. */
   readonly #reserved: ReaderThread[] = [];
   #hasNamed = false;
   readonly #batchSizer = new QueryBatchSizer();
@@ -143,7 +143,10 @@ export class ReaderPool {
     return this.#add({ id, flags, timeoutMs, file, body });
   }
 
-  /** A thread for a new snapshot. Another one starts if long queries occupy those that exist. */
+  /**
+   * Chooses the thread that holds a new snapshot. Starts another one if long queries occupy all
+   * existing holders.
+   */
   chooseHolder(): ReaderThread {
     const holders = this.#holders;
     const isFull = holders.length >= SNAPSHOT_THREADS_MAX;
@@ -152,7 +155,7 @@ export class ReaderPool {
       this.#startThread(holders);
   }
 
-  /** The result is never streamed. */
+  /** Runs a query in a read transaction. The result is never streamed. */
   querySnapshot(
     { body, format, isUnified }: SnapshotQuery,
     { snapshot, holder, file }: {
@@ -166,7 +169,7 @@ export class ReaderPool {
     return this.#add({ id: undefined, flags, timeoutMs: 0, snapshot, file, body }, holder);
   }
 
-  /** Also stops the snapshot's running query. */
+  /** Ends a read transaction, and stops its running query. */
   releaseSnapshot(snapshot: number, holder: ReaderThread): void {
     const running = holder.batches.flat().find((query) => query.snapshot === snapshot);
     if (running !== undefined) this.#stop(running, STOP.canceled);
@@ -299,7 +302,7 @@ export class ReaderPool {
     return [...this.#threads, ...this.#reserved];
   }
 
-  /** The queries that occupy a thread. */
+  /** The long queries that currently block a thread. */
   get #blocking(): readonly PendingQuery[] {
     return this.#pooled.flatMap(({ blockedMs, currentTicket }) =>
       blockedMs > 0 && this.#byTicket.get(currentTicket) || []
@@ -357,7 +360,10 @@ export class ReaderPool {
     }
   }
 
-  /** Gives the reserved thread the oldest query that the long ones of other databases hold up. */
+  /**
+   * Gives the reserved thread the oldest query that is delayed by the long queries of other
+   * databases.
+   */
   #useReserved(): void {
     const blocking = this.#hasNamed && !this.#isClosed ? this.#blocking : [];
     if (blocking.length === 0 || this.#queuedBytes >= STREAM_QUEUED_BYTES_MAX) return;

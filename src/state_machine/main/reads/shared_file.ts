@@ -1,11 +1,16 @@
-/** The live file, for threads that read it and do not belong to the state machine. */
+/**
+ * Shares the live file with threads that read it but do not belong to the state machine, such as
+ * HTTP threads.
+ */
 import type { LibraryLocation } from "../../../sqlite/library_location.ts";
 
-/** What such a thread needs for short reads. Can be sent with `postMessage`. */
+/**
+ * What a thread outside the state machine needs for short reads. Can be sent with `postMessage`.
+ */
 export interface SharedFile {
   readonly location: LibraryLocation;
   readonly path: string;
-  /** Where the named databases are. */
+  /** The folder of the named databases. */
   readonly folder: string;
   /** The memory of the `ReadGate`. */
   readonly gate: SharedArrayBuffer;
@@ -13,9 +18,9 @@ export interface SharedFile {
   readonly counters: SharedArrayBuffer;
 }
 
-/** A set of such threads. */
+/** The threads outside the state machine that read the live file. */
 export interface OutsideReaders {
-  /** `onFatal` takes their failures, which may mean that the file is damaged. */
+  /** `onFatal` receives the threads' failures, which may mean that the file is damaged. */
   open(file: SharedFile, onFatal: (error: unknown) => void): void;
   /** Resolves once no connection to the file is left. Does nothing if none is open. */
   close(): Promise<void>;

@@ -1,4 +1,7 @@
-/** The connections for short reads. Their thread must not wait for a disk (E7), so others open and close them. */
+/**
+ * The connections for short reads. The thread that runs the reads must not wait for a disk (E7), so
+ * background threads open and close the connections.
+ */
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { Timer } from "../../../base/os/clock.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
@@ -8,7 +11,10 @@ import { CACHE_TICK_MS, ConnectionCache } from "../../shared/connections/connect
 import { connectInBackground, readerBytes } from "../../readers/reader.ts";
 import { ShortReader, type ShortReaderOptions } from "./short_reader.ts";
 
-/** The threads are those that write the log, and a stalled disk must not take them all. */
+/**
+ * The most background threads that open or close connections at once. The same thread pool writes
+ * the log, and a stalled disk must not block all of it.
+ */
 const THREADS_MAX = 2;
 const OPENING_MAX = 256;
 
@@ -21,7 +27,7 @@ export interface ShortConnectionsOptions extends ShortReaderOptions {
 }
 
 interface Opening {
-  /** A failed one stays until the next tick, so that not every read tries again. */
+  /** A failed attempt is remembered until the next tick, so that not every read retries it. */
   state: "awaited" | "late" | "failed";
 }
 
@@ -31,7 +37,7 @@ export class ShortConnections {
   #default: ShortReader | undefined;
   readonly #named: ConnectionCache<ShortReader>;
   readonly #opening = new Map<number, Opening>();
-  /** The last work of each thread. */
+  /** For each background thread, the promise of its last queued task. */
   readonly #queues: Promise<void>[] = Array(THREADS_MAX).fill(Promise.resolve());
   #timer: Timer | undefined;
   /** False if the file system of the named databases cannot tell what is cached. */
@@ -48,7 +54,11 @@ export class ShortConnections {
     });
   }
 
-  /** @param file undefined for the default database. @returns undefined if its reads must go elsewhere. */
+  /**
+   * Returns the database's reader, and starts to open it if necessary.
+   * @param file undefined for the default database.
+   * @returns undefined if the database's reads must go to a reader thread.
+   */
   use(file: DatabaseFile | undefined): ShortReader | "opening" | undefined {
     if (file !== undefined && !this.#servesNamed) return undefined;
     const reader = file === undefined ? this.#default : this.#named.use(file.id);
@@ -59,7 +69,7 @@ export class ShortConnections {
     return opening?.state === "awaited" ? "opening" : undefined;
   }
 
-  /** For a named database whose file was replaced or deleted. */
+  /** Closes the connection to a named database whose file was replaced or deleted. */
   forget(id: number): void {
     this.#opening.delete(id);
     this.#named.close(id);
@@ -89,7 +99,7 @@ export class ShortConnections {
       try {
         if (isWanted()) await this.#open(file, isWanted);
       } catch (error) {
-        // A reader thread meets the same error, and reports it.
+        // A reader thread will get the same error, and report it.
         if (!(error instanceof SqliteError)) throw error;
       } finally {
         deadline.cancel();

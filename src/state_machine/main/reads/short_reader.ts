@@ -92,14 +92,17 @@ export class ShortReader {
     if (this.#takeCacheMiss() === CACHE_MISS.unsupported) this.#disabledUntilMs = Infinity;
   }
 
-  /** Whether its file system cannot tell what is cached. */
+  /**
+   * Whether the database's file system cannot tell which pages are cached, which disables short
+   * reads.
+   */
   get isUnsupported(): boolean {
     return this.#disabledUntilMs === Infinity;
   }
 
   /**
-   * Runs reads in one read transaction. It begins after all of them arrived, so it includes every
-   * write that was acknowledged before they did.
+   * Runs reads in one read transaction. The transaction begins after all of the reads have
+   * arrived, so it includes every write that was acknowledged before they arrived.
    * @throws {FatalError}
    */
   runAll(reads: readonly ShortRead[]): readonly ShortReadOutcome[] {

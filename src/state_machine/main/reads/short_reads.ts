@@ -47,7 +47,10 @@ export class ShortReads {
     return this.#waiting.length;
   }
 
-  /** @see ReadersPort.queryShort. The index of an answer is that of its file. */
+  /**
+   * The `index` of a result is the applied index of its database's file.
+   * @see ReadersPort.queryShort
+   */
   query(
     request: QueryRequest,
     options: { readonly unified: boolean },
@@ -74,7 +77,10 @@ export class ShortReads {
     while (this.#waiting.length > 0) await this.#options.clock.sleep(0);
   }
 
-  /** For a named database whose file was replaced or deleted. Its queued reads count as long. */
+  /**
+   * Call when a named database's file was replaced or deleted. Its queued reads go to a reader
+   * thread.
+   */
   forget(id: number): void {
     for (const { file, resolve } of this.#waiting) if (file?.id === id) resolve(undefined);
     this.#waiting = this.#waiting.filter(({ file }) => file?.id !== id);
@@ -128,7 +134,7 @@ export class ShortReads {
     }
   }
 
-  /** @param reads all of one database. */
+  /** @param reads must all be for the same database. */
   #run(reads: readonly Waiting[]): void {
     const reader = reads[0] && this.#connections?.use(reads[0].file);
     if (reader === "opening") return void this.#waiting.push(...reads);
