@@ -117,6 +117,9 @@ export const OFFSET = {
 /** The exclusive upper bound of `now`. */
 export const NOW_MS_END = 2 ** 48;
 
+/** The end of SQLite's calendar, year 9999. */
+export const UNIX_MS_MAX = 253_402_300_799_999;
+
 /** The most that one entry can advance the log clock: replicated time (T1). */
 export const ELAPSED_MS_MAX = 10_000;
 

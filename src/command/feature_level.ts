@@ -16,7 +16,8 @@
  *   7   Dust 0.7.0: apply version 7; change events with a future time expire in the order of the
  *       log; page checksums (S7)
  *   8   Dust 0.8.0: apply version 8; leases (E3); strict quotes by default; text parameters that
- *       look like blobs; `case_sensitive_like`; a client's own wait for the write lock; paged results
+ *       look like blobs; `case_sensitive_like`; a client's own wait for the write lock; paged results;
+ *       stored results as records
  */
 import { FatalError } from "../base/errors.ts";
 
@@ -34,12 +35,6 @@ export const FEATURE_LEVEL_FIRST = 1;
 
 /** In a cluster that was founded below this level, streams have another default for foreign keys. */
 export const FEATURE_LEVEL_CONNECTIONS = 2;
-
-/** The first level at which a change event with a future time does not keep the later ones. */
-export const FEATURE_LEVEL_FUTURE_EVENTS = 7;
-
-/** The first level at which applying an entry may give a file page checksums. */
-export const FEATURE_LEVEL_CHECKSUMS = 7;
 
 // Only for Dust 0.7: the levels from here on, and the code that asks for them.
 
@@ -63,6 +58,9 @@ export const FEATURE_LEVEL_LOCK_WAIT = 8;
 
 /** The first level at which every node relays `has_more`, without which a page looks like a whole result. */
 export const FEATURE_LEVEL_PAGES = 8;
+
+/** The first level at which the stored result of a forwarded write (X1) may have `FORMAT.records`. */
+export const FEATURE_LEVEL_STORED_RECORDS = 8;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {

@@ -78,7 +78,7 @@ export const FORMAT = {
   hrana: 32,
   /** Describe a query's statements instead of running them. */
   description: 64,
-  /** With `hrana`: records (hrana/result_records.ts) instead of a JSON array. Never in the log. */
+  /** With `hrana`: records (hrana/result_records.ts) instead of a JSON array. */
   records: 128,
   /** With `records`: their content in Protobuf. Never sent to another node. */
   protobuf: 256,

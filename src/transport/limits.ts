@@ -112,9 +112,6 @@ export const HEALTH_WATCHERS_MAX = 64;
  */
 export const SNAPSHOT_WINDOW_BYTES = 16 * 1024 * 1024;
 
-/** The window of a receiver that names none. */
-export const RELEASED_SNAPSHOT_WINDOW_BYTES = 2 * 1024 * 1024;
-
 /** The receiver syncs a snapshot file after every this many bytes (snapshot transfer, N3). */
 export const SNAPSHOT_SYNC_BYTES = 8 * 1024 * 1024;
 

@@ -160,7 +160,7 @@ export interface NodesEntry {
       readonly durationMs: number;
       /** Of the last ping; absent for this node. */
       readonly roundTripMs?: number | undefined;
-      /** Absent for a node of 0.1.0, and for one that is not open. */
+      /** Absent for a node that is not open. */
       readonly health?: MemberHealth | undefined;
     }
     | { readonly reachable: false; readonly error: string };

@@ -40,7 +40,7 @@ export async function readArchive(
 ): Promise<readonly ArchivedDatabase[]> {
   const { head, content } = await unpack(chunks);
   if (!isArchiveHead(head)) {
-    throw new Error("it is not a tar file; Dust 0.5.0 and earlier make one only for --auto-backup");
+    throw new Error("it is not a tar file");
   }
   const paths = new Map<string, string>();
   let catalog: CatalogRecord | undefined;

@@ -143,7 +143,7 @@ function openDecrypting(
   };
 }
 
-/** A failed backup can leave an empty file, which a node of Dust 0.1 would accept. */
+/** A failed backup can leave an empty file. */
 function emptyError(name: string): ClientError {
   return new ClientError(`${name} is empty`);
 }

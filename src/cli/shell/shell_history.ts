@@ -9,7 +9,7 @@ const FILE_NAME = ".dust_history";
 
 /**
  * Stands for a line break in the file. It is Ctrl-A, an editing key, so no entry contains it and
- * nothing needs escaping: a file of single lines, as version 0.1.0 wrote it, means the same.
+ * nothing needs escaping: a file of single lines means the same.
  */
 const LINE_BREAK = "\u0001";
 

@@ -22,7 +22,7 @@ export function blobOf({ hex }: HexText): Uint8Array {
   return Uint8Array.fromHex(hex.trim().slice(2, -1));
 }
 
-/** The command with a blob for each `HexText`, which Dust 0.7.0 cannot read. */
+/** Only for Dust 0.7, which cannot read a `HexText`: the command with a blob for each. */
 export function withoutHexText(payload: Uint8Array): Uint8Array {
   const command = hasHexText(payload) ? decodeCommand(payload) : undefined;
   if (command?.kind !== "execute") return payload;

@@ -15,7 +15,7 @@ export interface Member {
   readonly error?: string;
   /** From the node that serves the console. */
   readonly round_trip_ms?: number;
-  /** Absent for an unreachable node, and for Dust 0.1.0. */
+  /** Absent for an unreachable node. */
   readonly health?: {
     readonly applied_index: number;
     readonly commit_index: number;

@@ -10,7 +10,7 @@ import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import { HealingError } from "../../base/named_database.ts";
 import { addToCounter } from "../../base/telemetry/statement_counters.ts";
 import { statementCountOf } from "../../command/command_reader.ts";
-import { encodeReleasedRequest } from "../../command/hrana/released_forms.ts";
+import { encodeForwardedRead } from "../../command/hrana/peer_json.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import {
   bodyLength,
@@ -283,7 +283,7 @@ export class ReadRequests {
   async #forward(kind: "query" | "request", request: QueryRequest): Promise<DatabaseResponse> {
     const { forwarding } = this.#opened();
     const { body, leaderTimeoutMs: timeoutMs, credentials, ...rest } = request;
-    const text = body.kind === "parsed" ? encodeReleasedRequest(body) : body.text;
+    const text = body.kind === "parsed" ? encodeForwardedRead(body) : body.text;
     const bytes = typeof text === "string" ? ENCODER.encode(text) : text;
     const bodyKind = body.kind === "parsed" ? "hrana" : body.kind;
     const format = rest.format & ~FORMAT.protobuf;

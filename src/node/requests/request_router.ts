@@ -8,7 +8,7 @@ import type { LogIndex, NodeId } from "../../base/ids.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import { EXPVAR } from "../../base/telemetry/expvar.ts";
 import type { Eventual } from "../../base/when_known.ts";
-import { decodeReleasedRequest } from "../../command/hrana/released_forms.ts";
+import { decodeForwardedRead } from "../../command/hrana/peer_json.ts";
 import {
   type Backup,
   type BackupRequest,
@@ -151,7 +151,7 @@ export class RequestRouter {
     const id = ++this.#lastForwardedId;
     const text = body.length > LARGE_BODY_CHARACTERS ? body : UTF8.decode(body);
     const kind = work.bodyKind;
-    const content = kind === "hrana" ? decodeReleasedRequest(decodeBody(text)) : { kind, text };
+    const content = kind === "hrana" ? decodeForwardedRead(decodeBody(text)) : { kind, text };
     const request = { ...work.request, id, body: content };
     const cancel = (): void => this.cancel(id);
     signal.addEventListener("abort", cancel, { once: true });

@@ -137,7 +137,7 @@ async function ask(port: Port, { address, nodeId }: PeerStatus): Promise<boolean
   const { clusterId, nodeId: found } = response.identity;
   if (found !== nodeId || clusterId?.toHex() !== port.identity.clusterId?.toHex()) return undefined;
   if (response.hasAccessControl !== undefined) return response.hasAccessControl;
-  // Dust 0.7.0 does not say, but it checks the credentials of this request, which has no effect.
+  // Only for Dust 0.7, which does not say, but checks the credentials of this request, which has no effect.
   const probe = { kind: "cancel_write", index: FIRST_INDEX, credentials: undefined } as const;
   const code = (await failureOf(port.call(address, probe, options)))?.code;
   if (code === "unauthorized") return true;

@@ -56,8 +56,7 @@ export interface OtlpOptions {
 }
 
 /**
- * Starts the periodic export. Unusable settings are logged and do not stop the node, because
- * Dust 0.1 started with any value of these flags.
+ * Starts the periodic export. Unusable settings are logged and do not stop the node.
  * @returns a function that exports once more and stops, or undefined if nothing is exported.
  */
 export function startOtlpExport(

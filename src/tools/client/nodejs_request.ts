@@ -2,7 +2,7 @@
  * Sends the requests that `fetch` cannot: without certificate verification, or of a stream with a
  * Content-Length.
  *
- * Without the length, a node of an earlier release or on an old system takes quadratic time for a large body
+ * Without the length, a node on an old system takes quadratic time for a large body
  * (os/deno_workarounds/deno_chunked_body.ts).
  */
 import { Buffer } from "node:buffer";

@@ -1,8 +1,8 @@
 // Written by scripts/proto.ts. DO NOT EDIT.
 // SHA-256 of what it was made of and of what was made with it.
 export const DIGESTS: Readonly<Record<string, string>> = {
-  "proto/dust.proto": "b335761d7259c703516584bcb838cb0d9da99aee2be498f1297538bef0e1d911",
-  "src/transport/generated/dust.ts": "0dba1976fb1d3432dc7754bdaa8cae62a5c498cf77caeea18b929dba48a48814",
+  "proto/dust.proto": "9e9b6e2c2af80ac97bb5a69926fd9a53e06cbf55bae77c0ddec80dca3080bcad",
+  "src/transport/generated/dust.ts": "ce9b5406f22cc70b7703fc34a78b81dba0cea0c6226a1aaf83baa1c63e6e9bf8",
   "proto/health.proto": "d71c36d8def3b7e85b436e626270b72f4bd9142d715a82accb048cff184063cd",
   "src/transport/generated/health.ts": "da66a6ac46d39b7b28d9aa0c5d9ce4c87c5b657b074c5325187ee6cb8919067c",
   "proto/reflection.proto": "3e574415a4fc1dfdb45630fdc95c85db0aa3b09b207991eb1346467aff0efb69",

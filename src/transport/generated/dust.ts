@@ -295,10 +295,7 @@ export interface ChunkAnswer {
   isInstalled: boolean;
   /** The receiver does not want this snapshot now. */
   isDeclined: boolean;
-  /**
-   * In the first response: how far the sender may be ahead of `received_offset`. Dust 0.6.0 and
-   * earlier send 0, which means 2 MiB.
-   */
+  /** In the first response: how far the sender may be ahead of `received_offset`. */
   windowBytes: number;
 }
 

@@ -1,6 +1,6 @@
 /**
  * Gives a connection to talk_framer.ts if the other side begins with the framer's fixed bytes, and
- * to grpc-js otherwise: other calls, other clients, released nodes and proxies.
+ * to grpc-js otherwise: other calls, other clients and proxies.
  */
 import { Buffer } from "node:buffer";
 import { connect, type Socket } from "node:net";

@@ -27,7 +27,7 @@ export interface IdentifyResponse {
   readonly hasData: boolean;
   /** Whether the node is in quarantine (V2). */
   readonly isQuarantined?: boolean | undefined;
-  /** Whether the node has users or token keys. Dust 0.7.0 omits this field. */
+  /** Whether the node has users or token keys. Optional only for Dust 0.7. */
   readonly hasAccessControl?: boolean | undefined;
   /** Only for members of the cluster. */
   readonly health?: MemberHealth | undefined;
@@ -55,7 +55,7 @@ export interface JoinRequest {
   readonly featureLevel: number;
   /** The SQLite extensions set by the node's flags (command/extension_list.ts). */
   readonly extensions: string;
-  /** Whether the node has no users, token keys or `--no-auth`. Dust 0.7.0 omits this field. */
+  /** Whether the node has no users, token keys or `--no-auth`. Optional only for Dust 0.7. */
   readonly isOpenByDefault?: boolean | undefined;
   /** The `Authorization` value of the `--join-as` user, if any. The leader checks it. */
   readonly credentials: string | undefined;

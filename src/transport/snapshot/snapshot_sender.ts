@@ -18,7 +18,6 @@ import { decodeWire, encodeChecked } from "../raft_stream/checked_codec.ts";
 import { Chunk, ChunkAnswer, type Hello } from "../generated/dust.ts";
 import {
   PIECE_BYTES,
-  RELEASED_SNAPSHOT_WINDOW_BYTES,
   SNAPSHOT_RESUME_BYTES_PER_MS,
   SNAPSHOT_SILENCE_MS_MAX,
   WINDOW_BYTES,
@@ -73,7 +72,7 @@ export class SnapshotSender {
   readonly #dialed: DialedStream;
   /** Bytes that the receiver has written; undefined before its first response. */
   #received: number | undefined;
-  #windowBytes = RELEASED_SNAPSHOT_WINDOW_BYTES;
+  #windowBytes = 0;
   /** Bytes that the connection has not accepted yet. */
   #unacceptedBytes = 0;
   #isInstalled = false;

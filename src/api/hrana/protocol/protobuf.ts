@@ -12,7 +12,7 @@ import {
   isJson,
   type JsonValue,
 } from "../../../command/hrana/result_records.ts";
-import { argumentOf } from "../../../command/hrana/released_forms.ts";
+import { argumentOf } from "../../../command/hrana/peer_json.ts";
 import { Real } from "../../../command/value.ts";
 import { mapInSlices, whileInSlices } from "../../../base/os/deno_time_slices.ts";
 import { type Pipeline, protocolError } from "./request.ts";

@@ -133,8 +133,8 @@ export async function pipelineText({ baton, requests, source }: Pipeline): Promi
 }
 
 /**
- * The pipeline for another node, with the members that only nodes send. Nodes before Dust 0.6 ignore
- * them. @throws as `pipelineText`
+ * The pipeline for another node, with the members that only nodes send.
+ * @throws as `pipelineText`
  */
 export async function relayedText(
   pipeline: Pipeline,

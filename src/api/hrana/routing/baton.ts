@@ -11,8 +11,8 @@
  * permanently if it had. They grant nothing that SQL could not set, so the check only detects a
  * baton that was altered or comes from another cluster. The others are unguessable and valid once.
  *
- * Within a transaction, RANDOM also has what a ROLLBACK needs once the stream is gone. It keeps its 32
- * digits, which older nodes require: 3 of pragmas, 4 of the holder's run, 20 random ones and 5 of a check.
+ * Within a transaction, RANDOM also has what a ROLLBACK needs once the stream is gone. It has 32
+ * digits: 3 of pragmas, 4 of the holder's run, 20 random ones and 5 of a check.
  */
 import { crc32c } from "../../../base/crc32c.ts";
 import {

@@ -122,7 +122,6 @@ export class PipelineRelay {
     if (revoke !== undefined) runInBackground(revoke(), requestFailure);
   }
 
-  /** Dust 0.2.0 ignores `revokes`, and only closes the stream. */
   #revoke(
     holder: number,
     baton: string,

@@ -2,7 +2,7 @@
  * The response to a pipeline that one node has passed on to another, in the form of every release:
  * the baton, a line break and the results in JSON; or else an error in JSON.
  */
-import { encodeRow } from "../../../command/hrana/released_forms.ts";
+import { encodeRow } from "../../../command/hrana/peer_json.ts";
 import { joinInSlices, mapInSlices } from "../../../base/os/deno_time_slices.ts";
 import type { HranaError } from "../protocol/errors.ts";
 import { parseInSlices } from "../../../base/os/deno_large_json.ts";

@@ -28,7 +28,6 @@ export class DataAge {
     { commit, leaderCommit }: HeartbeatMessage,
     now: { readonly ms: number; readonly appliedIndex: LogIndex },
   ): void {
-    // A leader of an older build reports only the commit index within the receiver's log.
     this.#newest = { commit: leaderCommit ?? commit, receivedMs: now.ms };
     // A new leader announces its last index, which its successor's log may never reach.
     if (this.#newest.commit < (this.#awaited?.commit ?? Infinity)) this.#awaited = this.#newest;

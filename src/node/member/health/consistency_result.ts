@@ -9,7 +9,7 @@
  * which do not report.
  *
  * The one exception is a tie-break during an upgrade (mixed_builds.ts). The leader adds it to the
- * digests as a note: an item with node id 0, which Dust 0.1.0 ignores as coming from no member.
+ * digests as a note: an item with node id 0, which is that of no member.
  */
 import { assert } from "../../../base/assert.ts";
 import { type NodeId, nodeId } from "../../../base/ids.ts";

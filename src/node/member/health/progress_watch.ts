@@ -110,7 +110,7 @@ export class ProgressWatch {
     return this.#impairment;
   }
 
-  /** Undefined if the member is silent, or runs a release before 0.4.0, which sends none. */
+  /** Undefined if the member is silent. */
   reportOf(member: NodeId): ProgressReport | undefined {
     const link = this.#links.get(member);
     return link && this.#tickMs - link.heardMs <= REPORT_AGE_MS_MAX ? link.report : undefined;

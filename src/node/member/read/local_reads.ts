@@ -141,7 +141,7 @@ export class LocalReads {
     database = DEFAULT_DATABASE,
   ): void {
     const index = Math.max(raftIndex, stateIndex);
-    // A release before 0.7 sends none with the response to a pipeline.
+    // The next read must be confirmed if a response has no index.
     if (index === 0) this.#unknownCount += 1;
     this.#seen.set(database, Math.max(this.#seen.get(database) ?? 0, index));
     this.#lastSeenIndex = Math.max(this.#lastSeenIndex, index);

@@ -1,6 +1,6 @@
 /**
- * Forwarded writes in a call of their own, which is how released nodes send and take them, and how
- * a large write travels. The response is JSON text with one result per write:
+ * Forwarded writes in a call of their own, which is how a large write travels.
+ * The response is JSON text with one result per write:
  *
  *   [{"results": "[...]", "index": 7}, {"code": "not_leader", "error": "..."}, ...]
  */

@@ -13,6 +13,7 @@ import { lockWaitMsOf } from "../../../command/command_reader.ts";
 import { databaseOf } from "../../../command/database_id.ts";
 import {
   type DatabaseResponse,
+  FORMAT,
   type ForwardedQuery,
   type ResultFormat,
   type StreamCall,
@@ -30,6 +31,7 @@ import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../../limits.ts"
 import type { LoadCall } from "../../ports/load_calls.ts";
 import { callLeader, callWatched, deadlineError, LOST_GRACE_MS } from "./leader_call.ts";
 import { viaReleasedForm } from "./released_results.ts";
+import { FEATURE_LEVEL_STORED_RECORDS } from "../../../command/feature_level.ts";
 
 /**
  * How long a node that is not the leader may leave pings unanswered before a call to it is given up.
@@ -147,8 +149,10 @@ export class Forwarding {
    * @throws {OperatingError} a rejection, or `outcome_unknown`.
    */
   write(write: ClientWrite): Promise<DatabaseResponse> {
-    // Every replica stores the result, so it keeps the released form.
-    return viaReleasedForm(write.format, (format) => this.#write(write, format));
+    // Every replica stores the result, so all must know its format.
+    return this.#status.featureLevel < FEATURE_LEVEL_STORED_RECORDS
+      ? viaReleasedForm(write.format, (format) => this.#write(write, format))
+      : this.#write(write, write.format & ~FORMAT.protobuf);
   }
 
   async #write(write: ClientWrite, format: ResultFormat): Promise<DatabaseResponse> {

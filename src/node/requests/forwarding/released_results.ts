@@ -1,10 +1,13 @@
-/** Converts Hrana results that arrive in the released form, so that the rest of the process sees only records. */
-import { recordsOf } from "../../../command/hrana/released_forms.ts";
+/**
+ * Only for Dust 0.7, which stores the Hrana results of a forwarded write as a JSON array. Converts
+ * them, so that the rest of the process sees only records.
+ */
+import { recordsOf } from "../../../command/hrana/peer_json.ts";
 import { type DatabaseResponse, FORMAT, type ResultFormat } from "../../../command/request.ts";
 import { parseInSlices, PIECE_CHARACTERS } from "../../../base/os/deno_large_json.ts";
 import { mapInSlices } from "../../../base/os/deno_time_slices.ts";
 
-/** Has `send` ask for the released form, and returns its response in `format`. */
+/** Has `send` ask for the array, and returns its response in `format`. */
 export function viaReleasedForm(
   format: ResultFormat,
   send: (format: ResultFormat) => Promise<DatabaseResponse>,

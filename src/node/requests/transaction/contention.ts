@@ -8,7 +8,7 @@
  *   counted for the shape, and for each statement with its values, which tells a hot row from others.
  */
 import type { Statement } from "../../../command/command.ts";
-import { argumentOf } from "../../../command/hrana/released_forms.ts";
+import { argumentOf } from "../../../command/hrana/peer_json.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { shapeOf } from "../../../base/sql_text/shape.ts";
 import { hashShape } from "../../../base/telemetry/statement_costs.ts";

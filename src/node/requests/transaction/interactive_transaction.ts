@@ -59,6 +59,18 @@ export function heals(named: QueryPort["named"], database: number | undefined): 
   return named.defaultDamage.isHealing || named.isHealing(database);
 }
 
+/** It reads from a snapshot until its first write. Once it commits, the log decides its outcome. */
+type Phase = "reading" | "writing" | "committing";
+
+type State =
+  | { readonly kind: Phase }
+  | {
+    readonly kind: "ended";
+    readonly during: Phase;
+    /** Why it was aborted, unless by its own statements. */
+    readonly failure: OperatingError | undefined;
+  };
+
 export class InteractiveTransaction implements Transaction {
   readonly #id: number;
   readonly #newId: () => number;
@@ -78,11 +90,7 @@ export class InteractiveTransaction implements Transaction {
   #idleMs = 0;
   commitIndex = 0;
   #lastSql = "BEGIN";
-  #isWriting = false;
-  #isOpen = true;
-  #isEnded = false;
-  /** Why it was aborted, unless by its own statements. */
-  #failure: OperatingError | undefined;
+  #state: State = { kind: "reading" };
 
   constructor(newId: () => number, host: TransactionHost, options: TransactionOptions) {
     this.#newId = newId;
@@ -97,11 +105,16 @@ export class InteractiveTransaction implements Transaction {
   }
 
   get isOpen(): boolean {
-    return this.#isOpen;
+    return this.#phase !== "committing";
   }
 
   get isWriting(): boolean {
-    return this.#isWriting;
+    return this.#phase !== "reading";
+  }
+
+  /** The current one, or that in which it has ended. */
+  get #phase(): Phase {
+    return this.#state.kind === "ended" ? this.#state.during : this.#state.kind;
   }
 
   get keepsLock(): boolean {
@@ -128,7 +141,7 @@ export class InteractiveTransaction implements Transaction {
       if (this.#attempt !== undefined) this.#onNext(this.#attempt, statement);
       else if (this.#isConcurrent) await this.#onFirst(statement);
       this.#idleMs = Infinity;
-      const mayRead = !this.#isWriting && request.access !== "write";
+      const mayRead = !this.isWriting && request.access !== "write";
       return (mayRead ? await this.#read(request) : undefined) ??
         await this.#write(request, statement);
     } catch (error) {
@@ -145,9 +158,8 @@ export class InteractiveTransaction implements Transaction {
       this.#options.onLockExpired({ cause, heldMs, waitingCount, lastSql: this.#lastSql });
     }
     // Once it commits, the log decides, so neither a rollback nor a new leader is a reason to fail.
-    if (!this.#isOpen || this.#isEnded) return;
-    this.#failure = cause;
-    this.#end({ isApplied: false });
+    if (this.#state.kind === "committing" || this.#state.kind === "ended") return;
+    this.#end({ isApplied: false }, cause);
   }
 
   /** @returns the error to throw. */
@@ -158,9 +170,8 @@ export class InteractiveTransaction implements Transaction {
       // As after a change of leader, another attempt succeeds.
       return new OperatingError("conflict", error.message, { cause: error });
     }
-    if (this.#failure !== undefined || !hasReason(error, "transaction_conflict")) {
-      return this.#failure ?? error;
-    }
+    const failure = this.#state.kind === "ended" ? this.#state.failure : undefined;
+    if (failure !== undefined || !hasReason(error, "transaction_conflict")) return failure ?? error;
     const { writes, contention } = this.#host;
     const [{ database }, culprit] = [this.#options, this.#writes?.culprit];
     writes.transactionCounts.conflicts += 1;
@@ -171,8 +182,9 @@ export class InteractiveTransaction implements Transaction {
     return error;
   }
 
-  #end(end: { readonly isApplied: boolean }): void {
-    this.#isEnded = true;
+  #end(end: { readonly isApplied: boolean }, failure?: OperatingError): void {
+    const { kind } = this.#state;
+    if (kind !== "ended") this.#state = { kind: "ended", during: kind, failure };
     this.#reads?.close();
     this.#writes?.close(end);
     this.#leaveCommitOrder();
@@ -186,7 +198,9 @@ export class InteractiveTransaction implements Transaction {
   }
 
   #assertAlive(): void {
-    if (this.#isEnded) throw new OperatingError("canceled", "the transaction has ended");
+    if (this.#state.kind === "ended") {
+      throw new OperatingError("canceled", "the transaction has ended");
+    }
   }
 
   #assertLeading(): void {
@@ -212,7 +226,7 @@ export class InteractiveTransaction implements Transaction {
     };
     this.#patienceMs = this.#host.contention.onBegin(this.#attempt);
     if (this.#patienceMs === 0) return;
-    if (!this.#isWriting) await this.#beginWriting();
+    if (!this.isWriting) await this.#beginWriting();
     await this.#acquire();
   }
 
@@ -254,11 +268,11 @@ export class InteractiveTransaction implements Transaction {
       await untilWeakRead();
     }
     this.#assertAlive();
-    this.#isWriting = true;
+    this.#state = { kind: "writing" };
   }
 
   async #write(request: TransactionRequest, first: Statement): Promise<Results> {
-    if (!this.#isWriting) await this.#beginWriting();
+    if (!this.isWriting) await this.#beginWriting();
     const writes = this.#writes ?? await this.#takeOverReads(request.body);
     const entry = request.describes ? undefined : writes.entryWith(first);
     if (entry !== undefined) return await this.#commit(entry) ?? COMMITTED;
@@ -382,7 +396,7 @@ export class InteractiveTransaction implements Transaction {
   ): Promise<Results | undefined> {
     const { writes: { transactionCounts: counts }, contention } = this.#host;
     this.#assertAlive();
-    this.#isOpen = false;
+    this.#state = { kind: "committing" };
     const hasLock = this.#lock.heldMs !== undefined;
     const results = entry === undefined
       ? void await this.#confirmReads()

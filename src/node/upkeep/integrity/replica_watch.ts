@@ -184,7 +184,7 @@ export class ReplicaWatch implements NodeObserver {
     const { status, members, health, times, isAlive, builds } = this.#options;
     if (nowMs >= this.#nextBuildsPollMs) this.#pollBuilds(nowMs);
     const isBlockOver = nowMs - this.#lastResultMs > SNAPSHOT_BLOCK_INTERVALS * times.intervalMs;
-    // A leader of Dust 0.1.0 commits undecided results even during an upgrade.
+    // During an upgrade, a tie is broken by copying the leader's data, which needs a snapshot.
     if (isBlockOver || builds?.breaksTies === true) health.unblockSnapshots();
     if (!status.isLeader || !status.isReady) return;
     const { configuration } = members;

@@ -11,13 +11,11 @@ export interface Traffic {
 export interface MemberHealth extends Traffic {
   readonly appliedIndex: number;
   readonly commitIndex: number;
-  /** Absent before 0.6.0, like `damagedCount`. */
   readonly isReady?: boolean | undefined;
   /** The named databases that are damaged or missing (V3). */
   readonly damagedCount?: number | undefined;
-  /** Absent before 0.7.0. */
   readonly isDefaultDamaged?: boolean | undefined;
-  /** `--leader-priority`; absent before 0.7.0. */
+  /** `--leader-priority`. */
   readonly leaderPriority?: number | undefined;
   /** @see DatabasesPort.forkAgeMs */
   readonly forkAgeMs?: number | undefined;

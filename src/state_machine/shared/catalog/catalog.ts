@@ -5,12 +5,17 @@
 import { assertDefined } from "../../../base/assert.ts";
 import { INITIAL_SETTINGS } from "../../../base/named_database.ts";
 import type { CreateDatabaseCommand } from "../../../command/command.ts";
-import { advancesTime, ELAPSED_MS_MAX, KIND } from "../../../command/command_format.ts";
+import {
+  advancesTime,
+  ELAPSED_MS_MAX,
+  KIND,
+  UNIX_MS_MAX,
+} from "../../../command/command_format.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
 import { decodeMemberTable } from "../../../command/member_table.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 import type { ChangeFileOptions } from "../../../sqlite/hooks/change_file.ts";
-import { CHANGES_KEPT_MS, UNIX_MS_MAX } from "../determinism/replicated_limits.ts";
+import { CHANGES_KEPT_MS } from "../determinism/replicated_limits.ts";
 import type { SharedRetention } from "../system_tables/cdc_retention.ts";
 import { nonceText, type OpenSession } from "../system_tables/dedup_store.ts";
 import { type Position, positionOf, type StateRecord } from "../system_tables/state_record.ts";

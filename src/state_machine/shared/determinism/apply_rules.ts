@@ -25,6 +25,17 @@ export interface ApplyRules {
   readonly version: number;
   /** Whether pragmas such as `recursive_triggers` can be turned on (shared/sql/connection_settings.ts). */
   readonly hasSwitches: boolean;
+  /** Whether a write may create temporary objects, which end with its entry. */
+  readonly hasTemporaryObjects?: true;
+  /** Whether libSQL's `ALTER TABLE ... ALTER COLUMN` exists. */
+  readonly hasAlterColumn?: true;
+  /**
+   * The value of `sqlite_version()` in writes; without one, it is denied. Replicas may run different
+   * builds, so it is that of the first build with this apply version.
+   */
+  readonly sqliteVersion?: string;
+  /** Whether `PRAGMA defer_foreign_keys` takes effect only when it runs, and not when it is compiled. */
+  readonly defersKeysWhenRun?: true;
   /** Whether the functions and tables of sqlite/build/added_sql/ exist. */
   readonly hasAddedSql?: true;
   /** Whether requests without a connection share one `last_insert_rowid()`, as in rqlite. */
@@ -88,9 +99,9 @@ const DECISION_MS = 100;
 const ABORT_CPU_MS = 3_000;
 
 /**
- * Dust 0.1.0 may be in the cluster. It counts at least as many steps as this build, and commits a
+ * Dust 0.1.0 may have applied the entry. It counted at least as many steps as this build, and committed a
  * write without a decision up to the soft limit, or up to 10,000 steps per millisecond of timeout.
- * Under a short timeout it may also abort a write that takes only milliseconds here.
+ * Under a short timeout it may also have aborted a write that takes only milliseconds here.
  */
 const VERSION_1: ApplyRules = {
   version: 1,
@@ -110,6 +121,9 @@ const VERSION_1: ApplyRules = {
 const VERSION_2: ApplyRules = {
   version: 2,
   hasSwitches: true,
+  hasTemporaryObjects: true,
+  hasAlterColumn: true,
+  sqliteVersion: "3.54.1",
   longWrite: (_, softLimitSteps) => {
     const steps = Math.min(softLimitSteps, DECISION_STEPS);
     return {
@@ -139,6 +153,7 @@ const VERSION_5: ApplyRules = {
   ...VERSION_4,
   version: 5,
   isolatesQuotes: true,
+  defersKeysWhenRun: true,
 };
 
 const VERSION_6: ApplyRules = {
@@ -186,4 +201,16 @@ const RULES: readonly ApplyRules[] = [
 /** `version` must be known to this build, which the command reader checks. */
 export function applyRulesOf(version: number): ApplyRules {
   return assertDefined(RULES[version - 1], "applyRulesOf: unknown apply version");
+}
+
+/** The rules of entries that have no apply version of their own, and go by the cluster's feature level. */
+export interface LevelRules {
+  /** Whether a new or vacuumed file gets page checksums (S7). */
+  readonly addsChecksums: boolean;
+  /** Whether a change event with a future time expires in the order of the log, and so keeps no later ones. */
+  readonly expiresFutureEvents: boolean;
+}
+
+export function levelRulesOf(level: number): LevelRules {
+  return { addsChecksums: level >= 7, expiresFutureEvents: level >= 7 };
 }

@@ -6,13 +6,11 @@ import { applyVersionAt, FEATURE_LEVEL } from "../../../command/feature_level.ts
 import {
   ACTION_RULES,
   ALLOWED_MODULES,
-  allowsTemporaryObjects,
   FUNCTION_RULES,
   HELD_VALUES,
   LOCAL_MODULES,
   PRAGMA_RULES,
   pragmaRules,
-  sqliteVersionAt,
 } from "./sql_policy.ts";
 import { ADDED_FUNCTIONS, ADDED_MODULES, LATER_FUNCTIONS } from "../../testing/added_sql.ts";
 import { applyRulesOf } from "./apply_rules.ts";
@@ -35,10 +33,10 @@ function policyOf(version: number): object {
     replaced: OVERRIDDEN_FUNCTIONS.filter((name) => version > 1 || name !== "changes").sort(),
     // What a version lacks is undefined, and so leaves its digest as it was.
     hasSwitches: applyRulesOf(version).hasSwitches || undefined,
-    hasTemporaryObjects: allowsTemporaryObjects(version) || undefined,
+    hasTemporaryObjects: applyRulesOf(version).hasTemporaryObjects,
     addedSql: applyRulesOf(version).hasAddedSql && [...ADDED_FUNCTIONS, ...ADDED_MODULES],
     laterFunctions: applyRulesOf(version).hasLaterFunctions && LATER_FUNCTIONS,
-    sqliteVersion: sqliteVersionAt(version),
+    sqliteVersion: applyRulesOf(version).sqliteVersion,
     heldValues: version > 1 ? [...HELD_VALUES].map(String) : undefined,
   };
 }

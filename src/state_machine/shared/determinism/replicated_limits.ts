@@ -120,6 +120,3 @@ export const SESSIONS_MAX = 256;
 
 /** Size of a session's window of forwarded writes, counted from the lowest outstanding one. */
 export const SESSION_OUTSTANDING_MAX = 65_536;
-
-/** The end of SQLite's calendar, year 9999. */
-export const UNIX_MS_MAX = 253_402_300_799_999;

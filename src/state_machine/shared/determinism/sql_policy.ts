@@ -188,19 +188,6 @@ export const HELD_VALUES: ReadonlyMap<string, RegExp> = new Map([
   ["short_column_names", /^(?:1|on|yes|true)$/i],
 ]);
 
-/** Whether a write may create temporary objects, which end with its entry. */
-export function allowsTemporaryObjects(applyVersion: number): boolean {
-  return applyVersion >= 2;
-}
-
-/**
- * The value of `sqlite_version()` in writes; undefined if it is denied. Replicas may run different
- * builds, so it is that of the first build with this apply version.
- */
-export function sqliteVersionAt(applyVersion: number): string | undefined {
-  return applyVersion >= 2 ? "3.54.1" : undefined;
-}
-
 /** Dust's own pragma, unknown to SQLite: drops all user objects (writer/entries/empty_database.ts). */
 export const EMPTYING_PRAGMA = "dust_empty";
 
@@ -231,7 +218,7 @@ export type ActionRule = "allow" | "check" | "refuse";
 
 /**
  * Every authorizer action. Together they cover all kinds of statements. Those for temporary objects
- * are allowed where `allowsTemporaryObjects` holds.
+ * are allowed with `ApplyRules.hasTemporaryObjects`.
  */
 export const ACTION_RULES = {
   CREATE_INDEX: "allow",
@@ -291,11 +278,13 @@ export function functionRule(name: string): FunctionRule | undefined {
 /** Unknown pragmas are ignored in reads, as in SQLite, and denied in writes. */
 export function pragmaRules(name: string, applyVersion: number): PragmaRules {
   const known = name.toLowerCase();
-  const { hasRequestKeys, refusesIgnoredPragmas } = applyRulesOf(applyVersion);
+  const { hasSwitches, defersKeysWhenRun, hasRequestKeys, refusesIgnoredPragmas } = applyRulesOf(
+    applyVersion,
+  );
   if (hasRequestKeys && known === DEFAULT_KEYS_PRAGMA) return { write: "set", read: "refuse" };
   return (refusesIgnoredPragmas && PRAGMA_RULES_8.get(known)) ??
-    (applyVersion >= 5 ? PRAGMA_RULES_5.get(known) : undefined) ??
-    (applyVersion >= 2 ? PRAGMA_RULES_2.get(known) : undefined) ??
+    (defersKeysWhenRun && PRAGMA_RULES_5.get(known)) ??
+    (hasSwitches ? PRAGMA_RULES_2.get(known) : undefined) ??
     PRAGMA_RULES.get(known) ?? { write: "refuse", read: "skip" };
 }
 

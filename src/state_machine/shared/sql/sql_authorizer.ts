@@ -19,7 +19,6 @@ import { DML_KEYWORDS } from "./sql_keyword.ts";
 import {
   actionRule,
   ALLOWED_MODULES,
-  allowsTemporaryObjects,
   EMPTYING_PRAGMA,
   type FunctionRule,
   functionRule,
@@ -28,9 +27,9 @@ import {
   PRAGMA_RULES,
   type PragmaRule,
   pragmaRules,
-  sqliteVersionAt,
   TABLE_LIST_PRAGMA,
 } from "../determinism/sql_policy.ts";
+import { applyRulesOf } from "../determinism/apply_rules.ts";
 
 /** The name prefix of Dust's system tables, in lower case. */
 export const SYSTEM_TABLE_PREFIX = "sqlite_dust";
@@ -210,7 +209,7 @@ export class SqlAuthorizer {
     if (action === Action.UPDATE && first === TEMPORARY_SCHEMA && this.keyword() === "ALTER") {
       return "allow";
     }
-    if (!this.#isWriter || !allowsTemporaryObjects(this.applyVersion)) return "deny";
+    if (!this.#isWriter || !applyRulesOf(this.applyVersion).hasTemporaryObjects) return "deny";
     // The other pragmas would show whether this node keeps the temporary database in a file.
     // Virtual tables run some of them.
     if (action === Action.PRAGMA && this.#pragmaRule(first ?? "") !== "any") return "deny";
@@ -241,7 +240,8 @@ export class SqlAuthorizer {
     const rule = functionRule(name) ?? this.#unlistedRule;
     // Forbidden functions are overridden to raise an error; load_extension() raises its own.
     if (rule === "local") {
-      const isFixed = name === "sqlite_version" && sqliteVersionAt(this.applyVersion) !== undefined;
+      const isFixed = name === "sqlite_version" &&
+        applyRulesOf(this.applyVersion).sqliteVersion !== undefined;
       return isFixed ? "allow" : this.#local();
     }
     return rule === "refuse" && name !== "load_extension" ? "deny" : "allow";

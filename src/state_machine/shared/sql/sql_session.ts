@@ -346,7 +346,8 @@ export class SqlSession {
    * @throws `error` if it is not.
    */
   #compileAlterColumn(error: unknown, sqlOf: () => string): Prepared {
-    const isCandidate = this.authorizer.applyVersion >= 2 && error instanceof SqliteError &&
+    const isCandidate = applyRulesOf(this.authorizer.applyVersion).hasAlterColumn &&
+      error instanceof SqliteError &&
       /^near "to": syntax error/i.test(error.message);
     const sql = isCandidate ? sqlOf() : "";
     const parsed = parseAlterColumn(sql);

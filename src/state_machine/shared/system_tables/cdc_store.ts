@@ -13,7 +13,6 @@
  * long, all are dropped; the gap row remains for a later consumer. All of this is determined by the
  * log alone.
  */
-import { FEATURE_LEVEL_FUTURE_EVENTS } from "../../../command/feature_level.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { ChangeCapture } from "../../../sqlite/hooks/change_capture.ts";
 import {
@@ -27,6 +26,7 @@ import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 import type { StoreContext } from "./store_context.ts";
 import { RetentionRow, type SharedRetention } from "./cdc_retention.ts";
 import { encodeReshaped } from "./reshaped_tables.ts";
+import { levelRulesOf } from "../determinism/apply_rules.ts";
 
 /** Row kinds. These values are stored on disk and must not change. */
 export const CHANGE_KIND = {
@@ -192,7 +192,7 @@ export class CdcStore {
    */
   #findAged(lastMax: number, sinceMs: number): number {
     const last = Number(this.#lastAged.rows(lastMax, sinceMs)[0]?.[0] ?? 0);
-    if (this.#context.record.featureLevel < FEATURE_LEVEL_FUTURE_EVENTS) return last;
+    if (!levelRulesOf(this.#context.record.featureLevel).expiresFutureEvents) return last;
     return Math.min(lastMax, Number(this.#lastAgedAfterReset.rows(last, sinceMs)[0]?.[0] ?? last));
   }
 

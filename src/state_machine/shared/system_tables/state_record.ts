@@ -16,10 +16,7 @@ import {
 import { FatalError } from "../../../base/errors.ts";
 import { logIndex, term } from "../../../base/ids.ts";
 import { NO_EXTENSIONS } from "../../../command/extension_list.ts";
-import {
-  FEATURE_LEVEL_CHECKSUMS,
-  FEATURE_LEVEL_CONNECTIONS,
-} from "../../../command/feature_level.ts";
+import { FEATURE_LEVEL_CONNECTIONS } from "../../../command/feature_level.ts";
 import { encodeMemberTable, type MemberTable, NO_MEMBERS } from "../../../command/member_table.ts";
 import type { AppliedState } from "../../../node/ports/apply.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
@@ -30,6 +27,7 @@ import { DamagedFile } from "../files/file_damage.ts";
 import { createMembers, MEMBER_TABLE, MemberWriter, readMembers } from "./member_record.ts";
 import type { ForeignKeyDefaults } from "../sql/connection_settings.ts";
 import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
+import { levelRulesOf } from "../determinism/apply_rules.ts";
 
 const FORMAT_VERSION = 5;
 /** The same tables, in a file that has only some of the log's entries (D9). */
@@ -155,7 +153,7 @@ export function createState(
   state: { readonly record: StateRecord; readonly identity: InitialIdentity },
 ): void {
   const { record, identity } = state;
-  if (record.featureLevel >= FEATURE_LEVEL_CHECKSUMS) beginWithChecksums(connection);
+  if (levelRulesOf(record.featureLevel).addsChecksums) beginWithChecksums(connection);
   else connection.exec("BEGIN");
   // The placeholder reserves page 2 and then frees it, so that the first user table gets it, as
   // rqlite clients that compare `rootpage` expect.

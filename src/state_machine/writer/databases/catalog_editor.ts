@@ -13,7 +13,6 @@ import type { CatalogCommand, CreateDatabaseCommand } from "../../../command/com
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
 import { unknownDatabase } from "../../../command/database_id.ts";
-import { FEATURE_LEVEL_CHECKSUMS } from "../../../command/feature_level.ts";
 import type { EntryResult } from "../../../node/ports/apply.ts";
 import { supportsChecksums } from "../../../sqlite/page_checksums.ts";
 import {
@@ -34,6 +33,7 @@ import type { FileCache } from "./file_cache.ts";
 import type { FileWriter } from "../file_writer.ts";
 import { Outages } from "./outages.ts";
 import type { StagedFile } from "../../shared/channels/writer_messages.ts";
+import { levelRulesOf } from "../../shared/determinism/apply_rules.ts";
 
 export interface CatalogEditorOptions {
   readonly catalog: Catalog;
@@ -222,7 +222,7 @@ export class CatalogEditor {
       readonly make: (path: string, staged?: string) => void;
     },
   ): Outcome {
-    const hasChecksums = this.#catalog.position.featureLevel >= FEATURE_LEVEL_CHECKSUMS &&
+    const hasChecksums = levelRulesOf(this.#catalog.position.featureLevel).addsChecksums &&
       supportsChecksums(this.#options.defaultWriter.connection.library);
     const database = { ...planned, ...hasChecksums && { hasChecksums } };
     const { id, fileIndex: index } = database;

@@ -16,7 +16,7 @@
  * client_write.ts runs a client's write; file_writer.ts owns the connection and its files.
  */
 import { assert, unreachable } from "../../../base/assert.ts";
-import { ELAPSED_MS_MAX, KIND } from "../../../command/command_format.ts";
+import { ELAPSED_MS_MAX, KIND, UNIX_MS_MAX } from "../../../command/command_format.ts";
 import { applyVersionAt, assertLevelIsKnown } from "../../../command/feature_level.ts";
 import { decodeText } from "../../../command/command_decoder.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
@@ -24,7 +24,7 @@ import { RESULTS_DROPPED_MESSAGE, ResultsBudget } from "../../../command/results
 import { logIndex } from "../../../base/ids.ts";
 import type { Blocked, Decision, EntryResult, Shortage } from "../../../node/ports/apply.ts";
 import { widenJournal } from "../../../sqlite/page_cache.ts";
-import { ENTRY_WRITE_BYTES, UNIX_MS_MAX } from "../../shared/determinism/replicated_limits.ts";
+import { ENTRY_WRITE_BYTES } from "../../shared/determinism/replicated_limits.ts";
 import {
   badPageIn,
   DamagedFile,

@@ -24,7 +24,7 @@ import { isOutOfMemory } from "./statement_runner.ts";
 import type { RunMode } from "./write_monitor.ts";
 import { applyRulesOf } from "../../shared/determinism/apply_rules.ts";
 import type { WriterContext } from "./writer_context.ts";
-import { UNIX_MS_MAX } from "../../shared/determinism/replicated_limits.ts";
+import { UNIX_MS_MAX } from "../../../command/command_format.ts";
 
 /** The services that a write needs from the writer. */
 export interface WriteHost {

@@ -8,8 +8,8 @@ import { SqlFunctionError } from "../../../sqlite/errors.ts";
 import { createFunction, type ScalarFunction } from "../../../sqlite/hooks/functions.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import { ValueType } from "../../../sqlite/values.ts";
-import { sqliteVersionAt } from "../../shared/determinism/sql_policy.ts";
 import type { SqlSession } from "../../shared/sql/sql_session.ts";
+import { applyRulesOf } from "../../shared/determinism/apply_rules.ts";
 
 interface BuildValues {
   /** The results of the functions without arguments, by name. */
@@ -40,7 +40,7 @@ export function installLocalFunctions({ connection, authorizer }: SqlSession): v
     createFunction(connection, { name, argumentCount, innocuous: true }, (args) => {
       if (authorizer.allowsLocal) return local(args);
       const fixed = name === "sqlite_version"
-        ? sqliteVersionAt(authorizer.applyVersion)
+        ? applyRulesOf(authorizer.applyVersion).sqliteVersion
         : undefined;
       if (fixed !== undefined) return fixed;
       throw new SqlFunctionError(`not authorized to use function: ${name}`);

@@ -8,13 +8,13 @@
  * VACUUM therefore waits for a decision, like a long write (A4), but before it starts.
  */
 import { assert } from "../../../base/assert.ts";
-import { FEATURE_LEVEL_CHECKSUMS } from "../../../command/feature_level.ts";
 import type { Shortage } from "../../../node/ports/apply.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import { letVacuumAddChecksums } from "../../../sqlite/page_checksums.ts";
 import { VACUUM_BYTES, VACUUM_FACTOR } from "../../shared/determinism/replicated_limits.ts";
 import type { InternalStatement, SqlSession } from "../../shared/sql/sql_session.ts";
 import type { TemporaryStorage } from "./temporary_storage.ts";
+import { levelRulesOf } from "../../shared/determinism/apply_rules.ts";
 
 /**
  * VACUUM may use this multiple of a long write's memory, because its size is known in advance. An
@@ -72,7 +72,7 @@ export class Vacuum {
    * @throws {SqliteError} for other errors, such as a full disk.
    */
   run(sql: string, featureLevel: number): string | undefined {
-    if (featureLevel >= FEATURE_LEVEL_CHECKSUMS) letVacuumAddChecksums(this.#session.connection);
+    if (levelRulesOf(featureLevel).addsChecksums) letVacuumAddChecksums(this.#session.connection);
     return this.#usesFile() ? this.#run(sql) : this.#temporary.inMemory(() => this.#run(sql));
   }
 

@@ -1,7 +1,4 @@
-/**
- * The JSON in which Dust 0.3.0 and earlier pass on Hrana statements and their results. It remains
- * in two places: between nodes, and in the stored results of forwarded writes (X1), which are hashed.
- */
+/** The JSON in which nodes pass on Hrana statements and values. */
 import { connectionText, parseConnection } from "../connection_state.ts";
 import type { ParsedRequest } from "../request.ts";
 import { realJson, type Value } from "../value.ts";
@@ -9,7 +6,7 @@ import { type JsonValue, RECORD } from "./result_records.ts";
 import { readStatements } from "./statements.ts";
 
 /** The body of a forwarded read. */
-export function encodeReleasedRequest({ statements: parsed, connection }: ParsedRequest): string {
+export function encodeForwardedRead({ statements: parsed, connection }: ParsedRequest): string {
   const statements = parsed.map(({ sql, positional, named }) => ({
     sql,
     args: positional.map(argumentOf),
@@ -20,7 +17,7 @@ export function encodeReleasedRequest({ statements: parsed, connection }: Parsed
 }
 
 /** @throws {OperatingError} `bad_request` or `too_large`. */
-export function decodeReleasedRequest(text: string): ParsedRequest {
+export function decodeForwardedRead(text: string): ParsedRequest {
   const body = JSON.parse(text);
   return {
     kind: "parsed",
@@ -41,7 +38,7 @@ export function argumentOf(value: Value): unknown {
   return { type: "float", value: Number.isFinite(real) ? real : String(real) };
 }
 
-/** Converts one element of the released results. */
+/** Only for Dust 0.7: converts one element of the results that it stores as a JSON array. */
 export function recordsOf(element: ReturnType<typeof JSON.parse>): string {
   const { connection, params, cols = [], rows = [], error_v2: error } = element;
   if (connection !== undefined) return `${RECORD.connection}${connection}\n`;

@@ -1,7 +1,7 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { parseConnection } from "../connection_state.ts";
 import { Real } from "../value.ts";
-import { decodeReleasedRequest, encodeReleasedRequest, recordsOf } from "./released_forms.ts";
+import { decodeForwardedRead, encodeForwardedRead, recordsOf } from "./peer_json.ts";
 import { decodeRecords, newResult, RecordReader } from "./result_records.ts";
 
 const TEXT = JSON.stringify([{ type: "text", value: '\ufeff"]},\n[{é😀$&\\' }, { type: "null" }]);
@@ -66,6 +66,6 @@ Deno.test("a forwarded read keeps its values, names and connection", () => {
   const statements = [{ sql: "A", positional, named: [{ name: "$a", value: 1 }] }];
   for (const connection of [undefined, parseConnection(STATE)]) {
     const request = { kind: "parsed", statements, connection } as const;
-    deepStrictEqual(decodeReleasedRequest(encodeReleasedRequest(request)), request);
+    deepStrictEqual(decodeForwardedRead(encodeForwardedRead(request)), request);
   }
 });
