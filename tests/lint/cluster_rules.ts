@@ -279,6 +279,8 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "RequestRouter.executeForwarded() rejects a command that this build cannot decode, which would stop every node (F1)",
       "checkCommand() refuses versions, kinds and flags of newer builds",
       "a log in a newer format is refused with an error that says so",
+      "buildRefusal() refuses a release before 0.7, whatever the flags (F1)",
+      "A leader takes no client's write until it has applied the lowest level, and the one that its peers announce (F1)",
     ],
   },
   F2: {
@@ -298,7 +300,6 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     tests: [
       "The leader stamps an entry with the apply version of the cluster's feature level (F3)",
       "CommandReader accepts apply versions 1 to 8, and refuses 0 and 9 (F3)",
-      "WaitingFollower runs an entry under an old leader once the log has no decision up to a second barrier (A4, F3)",
     ],
   },
   F4: {

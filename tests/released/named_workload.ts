@@ -11,11 +11,6 @@ import {
   strictEqual,
 } from "node:assert/strict";
 import { readdirSync } from "node:fs";
-import {
-  FEATURE_LEVEL_HEALING,
-  FEATURE_LEVEL_REQUEST_IDS,
-  FEATURE_LEVEL_VECTOR_CODES,
-} from "../../src/command/feature_level.ts";
 import { NAMES_CHECK_MS } from "../../src/state_machine/writer/databases/open_file.ts";
 import { DAMAGES, fileOf } from "../features/databases/damaged_files.ts";
 import { Tenants } from "../features/databases/tenants.ts";
@@ -83,12 +78,12 @@ export class NamedWorkload {
     for (const name of ["idle", "gone", "reused", "loaded"]) await this.#api.create(name);
     await this.#insert("acme");
     const { node } = this.#api;
-    if (await hasLevel(node, FEATURE_LEVEL_VECTOR_CODES)) {
+    if (await hasLevel(node, 6)) {
       await this.#api.write("acme", [...CODED_SCHEMA, INSERT_CODED].join(";"));
     }
     await this.#fork("acme", "early-fork");
     await this.#drop("gone");
-    if (!await hasLevel(node, FEATURE_LEVEL_HEALING)) return;
+    if (!await hasLevel(node, 6)) return;
     await this.#api.create("healed");
     await this.#api.rows("healed");
     const files = readdirSync(`${node.dataDirectory}/state/databases`);
@@ -106,7 +101,7 @@ export class NamedWorkload {
     await api.create("reused", { max_write_time: "2s" });
     await this.#load("loaded", await this.#backup("acme"));
     if (this.#healedId !== undefined) await this.#heal("healed", this.#healedId);
-    if (await hasLevel(api.node, FEATURE_LEVEL_REQUEST_IDS)) {
+    if (await hasLevel(api.node, 6)) {
       await api.as({ "idempotency-key": "create-key" }).create("kept", { delete_protection: true });
     }
     const settings = { block_writes: true, block_reason: "unpaid", revoke_tokens: true };

@@ -17,7 +17,7 @@ export function releases(): string[] {
   return names.sort();
 }
 
-/** Whether the node's cluster has the features of this level. */
+/** Whether the node's cluster has the features of this level, as src/command/feature_level.ts lists them. */
 export async function hasLevel(node: { readonly url: string }, level: number): Promise<boolean> {
   const response = await fetch(`${node.url}/status?key=cluster.feature_level`);
   return Number(await response.text()) >= level;

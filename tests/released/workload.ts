@@ -4,15 +4,6 @@
  * outcome.
  */
 import { doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import {
-  FEATURE_LEVEL_CONCURRENT,
-  FEATURE_LEVEL_CONNECTIONS,
-  FEATURE_LEVEL_DECLINED_QUOTES,
-  FEATURE_LEVEL_LOADS,
-  FEATURE_LEVEL_QUOTES,
-  FEATURE_LEVEL_RETENTION,
-  FEATURE_LEVEL_VECTOR_CODES,
-} from "../../src/command/feature_level.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { HranaStream } from "../support/hrana_stream.ts";
 import { dustCommand, type TestNode } from "../support/process.ts";
@@ -110,14 +101,14 @@ export class Workload {
       "INSERT INTO note VALUES('in the snapshot')",
     ]);
     await this.accepted([insert("key in snapshot", "random()") + " RETURNING *"], "snapshot-key");
-    if (!await hasLevel(this.#node, FEATURE_LEVEL_VECTOR_CODES)) return;
+    if (!await hasLevel(this.#node, 6)) return;
     await this.accepted([...CODED_SCHEMA, INSERT_CODED]);
     this.#queries.push(CODED_QUERY);
   }
 
   /** Replaces the database with its own backup, as a file beside the log (S6). */
   async loadFile(): Promise<void> {
-    if (!await hasLevel(this.#node, FEATURE_LEVEL_LOADS)) return;
+    if (!await hasLevel(this.#node, 2)) return;
     const backup = await (await fetch(`${this.#node.url}/db/backup`)).bytes();
     await this.accepted([insert("replaced by the load", "1")]);
     await this.#load(backup);
@@ -224,7 +215,7 @@ export class Workload {
         "UPDATE account SET balance = balance - 10 WHERE name = 'ann'",
         insert(name, "random() || ' ' || datetime('now')") + " RETURNING value",
       );
-    const hasWriteLock = await hasLevel(this.#node, FEATURE_LEVEL_CONNECTIONS);
+    const hasWriteLock = await hasLevel(this.#node, 2);
     const winner = batonOf(await write(await begin(), "hrana committed"));
     let loser = await begin();
     if (!hasWriteLock) loser = batonOf(await write(loser, "hrana conflict"));
@@ -236,7 +227,7 @@ export class Workload {
 
   /** Entries that carry a connection's pragmas and counters (F4). */
   async #writeOnConnection(): Promise<void> {
-    if (!await hasLevel(this.#node, FEATURE_LEVEL_CONNECTIONS)) return;
+    if (!await hasLevel(this.#node, 2)) return;
     const stream = new HranaStream(this.#node);
     await stream.run("PRAGMA recursive_triggers=ON", insert("on a connection", "random()"));
     await stream.run(insert("its counters", "last_insert_rowid() || ' ' || total_changes()"));
@@ -247,7 +238,7 @@ export class Workload {
   }
 
   async #writeVectors(): Promise<void> {
-    if (!await hasLevel(this.#node, FEATURE_LEVEL_RETENTION)) return;
+    if (!await hasLevel(this.#node, 3)) return;
     await this.accepted([
       "CREATE TABLE point(at F32_BLOB(2))",
       "CREATE INDEX near ON point(libsql_vector_idx(at))",
@@ -256,7 +247,7 @@ export class Workload {
       insert("distance", "SELECT sum(vector_distance_cos(at, '[1, 2]')) FROM point"),
       insert("uuid7", "uuid7()"),
     ]);
-    if (!await hasLevel(this.#node, FEATURE_LEVEL_VECTOR_CODES)) return;
+    if (!await hasLevel(this.#node, 6)) return;
     await this.accepted([
       INSERT_CODED,
       "DELETE FROM embedding WHERE id % 7 = 0",
@@ -267,7 +258,7 @@ export class Workload {
 
   /** Transactions that others overtake (F6). Releases differ in which of them commit, and how. */
   async #writeConcurrently(): Promise<void> {
-    if (!await hasLevel(this.#node, FEATURE_LEVEL_CONCURRENT)) return;
+    if (!await hasLevel(this.#node, 4)) return;
     await this.accepted([
       "CREATE TABLE ledger(id INTEGER PRIMARY KEY, balance, at DEFAULT (unixepoch('subsec')))",
       "INSERT INTO ledger(balance) VALUES(100)",
@@ -293,7 +284,7 @@ export class Workload {
   }
 
   async #migrate(): Promise<void> {
-    if (!await hasLevel(this.#node, FEATURE_LEVEL_QUOTES)) return;
+    if (!await hasLevel(this.#node, 4)) return;
     using folder = new TemporaryFolder();
     Deno.writeTextFileSync(folder.file("1_pet.sql"), "CREATE TABLE pet(name);\n");
     Deno.writeTextFileSync(folder.file("2_rex.sql"), "INSERT INTO pet VALUES('Rex');\n");
@@ -306,7 +297,7 @@ export class Workload {
 
   /** A view with a string in double quotes, on connections with and without strict quotes. */
   async #writeWithQuotes(): Promise<void> {
-    if (!await hasLevel(this.#node, FEATURE_LEVEL_DECLINED_QUOTES)) return;
+    if (!await hasLevel(this.#node, 5)) return;
     await this.accepted(['CREATE VIEW quoted AS SELECT "text" AS value']);
     const stream = new HranaStream(this.#node);
     const columns = "SELECT count(*) FROM pragma_table_info('quoted')";

@@ -209,7 +209,7 @@ for (const decided of ["on disk", "before the spill"] as const) {
       copyState(testLibrary(), { from, to, isDurable: false });
       return Promise.resolve({ path: to, spillToDisk: undefined });
     };
-    const url = new URL("testing/full_writer_worker.ts", import.meta.url);
+    const url = new URL("../testing/full_writer_worker.ts", import.meta.url);
     const writer = new Worker(url, { type: "module" });
     const machine = await start(folder, { live: { path: from, spillToDisk }, writer });
     try {

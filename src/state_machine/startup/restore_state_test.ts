@@ -11,12 +11,12 @@ function makeBackup(folder: TemporaryFolder): string {
   return path;
 }
 
-Deno.test("fillState() installs a database at an entry after the genesis, at feature level 1", async () => {
+Deno.test("fillState() installs a database at an entry after the genesis", async () => {
   using folder = new TemporaryFolder();
   const path = await restore(folder, makeBackup(folder));
   strictEqual(findCopyDamage({ dataDirectory: folder.file("data"), generation: 1 }), undefined);
-  const columns = "applied_index, last_write_index, foreign_keys, feature_level, t.*";
-  deepStrictEqual(rowsOf(path, `SELECT ${columns} FROM sqlite_dust_state, t`), [[2, 2, 1, 1, 7]]);
+  const columns = "applied_index, last_write_index, foreign_keys, t.*";
+  deepStrictEqual(rowsOf(path, `SELECT ${columns} FROM sqlite_dust_state, t`), [[2, 2, 3, 7]]);
   deepStrictEqual(rowsOf(path, "PRAGMA journal_mode"), [["delete"]]);
 });
 

@@ -11,6 +11,7 @@ const JOIN: JoinRequest = {
   apiUrl: "http://a:4001",
   isReadOnly: false,
   sqliteFingerprint: "",
+  build: { fingerprint: "f", predecessors: [] },
   featureLevel: 1,
   extensions: "",
   credentials: undefined,

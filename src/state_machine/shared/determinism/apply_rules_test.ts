@@ -80,7 +80,9 @@ function digestOf(rules: unknown): string {
 
 Deno.test("No replicated limit, policy rule or overridden function changes without a new apply version (F3, S30)", () => {
   const digests = VERSIONS.map((version) => {
-    const rules = applyRulesOf(version);
+    // These two are younger than the digests of their versions.
+    const { hasAlterColumn = false, defersKeysWhenRun = false, ...rules } = applyRulesOf(version);
+    deepStrictEqual([hasAlterColumn, defersKeysWhenRun], [version >= 2, version >= 5]);
     const longWrite = SETTINGS.map((settings) => rules.longWrite(...settings));
     return digestOf({ ...rules, ...policyOf(version), longWrite });
   });
