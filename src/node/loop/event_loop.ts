@@ -12,7 +12,7 @@
  * it to the followers and appends it locally in parallel; `#acknowledge` tells the core that it is
  * durable. Once it is committed, the apply queue runs it and `#onApplied` returns the result.
  */
-import { assert } from "../../base/assert.ts";
+import { assert, assertDefined } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { notLeader, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/ids.ts";
@@ -89,7 +89,6 @@ export interface EventLoopOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly peers: PeersPort;
-  readonly listener: EventLoopListener;
 }
 
 /** Callbacks from the loop to the node. */
@@ -162,7 +161,7 @@ export class EventLoop {
   readonly #clock: Clock;
   readonly #entropy: Entropy;
   readonly #peers: PeersPort;
-  readonly #listener: EventLoopListener;
+  #owner: EventLoopListener | undefined;
   readonly #lease = new LeaderLease();
   readonly #promise: LeasePromise;
   readonly appendQueue: AppendQueue;
@@ -191,7 +190,6 @@ export class EventLoop {
     this.#clock = clock;
     this.#entropy = options.entropy;
     this.stamps = new EntryStamps(options, () => this.#timeInputs());
-    this.#listener = options.listener;
     this.#peers = options.peers;
     // The database may be ahead of the logged commit index (durable commit index, D2).
     const commit = logIndex(Math.max(log.hardState.commit, stateMachine.applied.index));
@@ -231,6 +229,15 @@ export class EventLoop {
       if (vote.to === this.#raft.id) this.receive(vote);
       else this.#send([vote]);
     });
+  }
+
+  /** Call once, before any other method. The listener's parts are built on this loop, so they come later. */
+  listen(listener: EventLoopListener): void {
+    this.#owner = listener;
+  }
+
+  get #listener(): EventLoopListener {
+    return assertDefined(this.#owner, "EventLoop: no listener");
   }
 
   /** For tests and the simulator only (tests/lint/tidy_imports.ts). */

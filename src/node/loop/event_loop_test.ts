@@ -69,17 +69,17 @@ function startFollower(log = new MemoryLog(), clock = new FakeClock()): Follower
     clock,
     entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
     peers,
-    listener: {
-      hasReadsWaiting: () => true,
-      onApplied: () => {},
-      onReadable: () => {},
-      onReadIndex: () => {},
-      onReadOverload: () => {},
-      onRoleChanged: () => {},
-      onTick: () => {},
-      onFatal: (error) => {
-        throw error;
-      },
+  });
+  loop.listen({
+    hasReadsWaiting: () => true,
+    onApplied: () => {},
+    onReadable: () => {},
+    onReadIndex: () => {},
+    onReadOverload: () => {},
+    onRoleChanged: () => {},
+    onTick: () => {},
+    onFatal: (error) => {
+      throw error;
     },
   });
   loop.start({

@@ -37,9 +37,7 @@ import {
 } from "./write/member_writes.ts";
 
 export interface NodeOptions
-  extends
-    Omit<EventLoopOptions, "listener">,
-    Pick<MemberWriteGateOptions, "applyTimeoutMs" | "maxWriteMs"> {
+  extends EventLoopOptions, Pick<MemberWriteGateOptions, "applyTimeoutMs" | "maxWriteMs"> {
   readonly clusterId: Uint8Array;
   readonly health: ReplicaHealth;
   /** @see StatusTrackerOptions */
@@ -93,61 +91,32 @@ export class Node {
   readonly #status: StatusTracker;
   readonly #reads: MemberReadGate;
   readonly #writes: MemberWriteGate;
-  readonly #pacer = new WritePacer((index) =>
-    !this.#status.isLeader || this.#isStopping || this.#progress.hasMajorityApplied(index)
-  );
+  readonly #pacer: WritePacer;
   #isStopping = false;
   #observers: readonly NodeObserver[] = [];
   #wasLeader = false;
 
+  /** Each part gets only those before it. Events come back up through `#listener`. */
   constructor(options: NodeOptions) {
     const { config, log, stateMachine, peers, health, clock, entropy } = this.#options = options;
-    const { clusterId, applyTimeoutMs, maxWriteMs, onFatal } = options;
-    const listener = this.#listener();
-    const loop = new EventLoop({ config, log, stateMachine, clock, entropy, peers, listener });
-    this.#loop =
-      this.leadership =
-      this.inbox =
-      this.gauges =
-        loop;
+    const { clusterId, applyTimeoutMs, maxWriteMs, announcedLevel, localReads, onFatal } = options;
+    const loop = new EventLoop({ config, log, stateMachine, clock, entropy, peers });
+    this.#loop = this.leadership = loop;
+    this.inbox = this.gauges = loop;
     this.members = loop.members;
     this.apply = loop.applyQueue;
-    const idle = this.#idle = new IdleReplicas({
-      loop,
-      clock,
-      reportOf: (member) => this.#progress.reportOf(member),
-    });
-    this.links = this.#progress = new ProgressWatch({
+    const idle = this.#idle = new IdleReplicas({ loop, clock });
+    const progress = this.links = this.#progress = new ProgressWatch({
       stateMachine,
       peers,
       clock,
       health,
       loop,
       idle,
-      priorityFor: (member) => this.#priority.reportFor(member),
       electionTimeoutMs: config.electionTicks * TICK_MS,
-      onChanged: () => this.#onImpairmentChanged(),
     });
-    const { named } = stateMachine;
-    this.#priority = new LeaderPriority({
-      loop,
-      watch: this.#progress,
-      priority: options.leaderPriority ?? 0,
-      mayClaim: () =>
-        named.defaultDamage.cause === undefined && named.faults().length === 0 &&
-        !loop.applyQueue.isStalled && !this.#handover.isPausing(clock.monotonicMs()),
-    });
-    this.#handover = new Handover({
-      loop,
-      watch: this.#progress,
-      priority: this.#priority,
-      isLoading: () => this.#observers.some(({ isLoading }) => isLoading),
-      hasTransactions: () => this.#writes.transactionCounts.open.size > 0,
-      onHandover: (successor, cause) => {
-        for (const observer of this.#observers) observer.onHandover?.(successor, cause);
-      },
-    });
-    const status = new StatusTracker({
+    const onRulesChanged = (): void => this.#onReadRulesChanged();
+    const status = this.status = this.#status = new StatusTracker({
       clusterId,
       log,
       stateMachine,
@@ -155,24 +124,22 @@ export class Node {
       clock,
       onFatal,
       loop,
-      progress: this.#progress,
-      announcedLevel: options.announcedLevel,
-      catchUp: () => this.#reads.confirm(Infinity),
-      onReadyChecked: () => this.#onReadRulesChanged(),
+      progress,
+      announcedLevel,
+      onReadyChecked: onRulesChanged,
     });
-    this.status = this.#status = status;
-    this.reads = this.#reads = new MemberReadGate({
+    const reads = this.reads = this.#reads = new MemberReadGate({
       health,
       clock,
       loop,
       status,
       onFatal,
       idle,
-      distanceMs: () => this.#progress.distanceMs,
-      localReads: options.localReads,
-      onRulesChanged: () => this.#onReadRulesChanged(),
+      distanceMs: () => progress.distanceMs,
+      localReads,
+      onRulesChanged,
     });
-    this.writes = this.#writes = new MemberWriteGate({
+    const writes = this.writes = this.#writes = new MemberWriteGate({
       health,
       log,
       clock,
@@ -180,11 +147,31 @@ export class Node {
       maxWriteMs,
       loop,
       status,
-      reads: this.reads,
-      links: this.links,
-      named: options.stateMachine.named,
+      reads,
+      links: progress,
+      named: stateMachine.named,
     });
-    stateMachine.pending.onCostlyWork((work) => this.#writes.throttle.onCostlyWork(work));
+    this.#pacer = new WritePacer((index) =>
+      !status.isLeader || this.#isStopping || progress.hasMajorityApplied(index)
+    );
+    const priority = this.#priority = new LeaderPriority({
+      loop,
+      watch: progress,
+      priority: options.leaderPriority ?? 0,
+    });
+    this.#handover = new Handover({
+      loop,
+      watch: progress,
+      priority,
+      isLoading: () => this.#observers.some(({ isLoading }) => isLoading),
+      hasTransactions: () => writes.transactionCounts.open.size > 0,
+      onHandover: (successor, cause) => {
+        for (const observer of this.#observers) observer.onHandover?.(successor, cause);
+      },
+    });
+    status.useCatchUp(() => reads.confirm(Infinity));
+    stateMachine.pending.onCostlyWork((work) => writes.throttle.onCostlyWork(work));
+    loop.listen(this.#listener());
   }
 
   /** Starts ticks, elections and apply. There is no event before. Observers are called in order. */
@@ -215,7 +202,9 @@ export class Node {
   readonly setChosenLeader = (member: NodeId | undefined): void => {
     this.#priority.setChoice(member);
     // On the stream of the message that starts the election, and before it.
-    if (member !== undefined) this.#progress.sendReport(member);
+    if (member !== undefined) {
+      this.#progress.sendReport(member, { claims: (to) => this.#claimsTo(to) });
+    }
   };
 
   /** Stops accepting work, finishes log writes, and then fails pending requests. */
@@ -260,7 +249,8 @@ export class Node {
         for (const observer of this.#observers) observer.onLogDamaged?.(damage);
       },
       onFollowerHeard: (member) => this.#writes.relayLeases.onHeard(member),
-      omitsHeartbeat: (member) => this.#idle.omitsHeartbeat(member),
+      omitsHeartbeat: (member) =>
+        this.#idle.omitsHeartbeat(member, this.#progress.reportOf(member)),
       distanceMs: () => this.#progress.distanceMs,
       onStepped: () => {
         this.#reads.confirmations.onTurn();
@@ -288,6 +278,17 @@ export class Node {
     for (const observer of this.#observers) observer.onRoleChanged?.();
   }
 
+  /** A node claims no priority while it heals a database, or could not hand over again soon. */
+  #claimsTo(member: NodeId): ReturnType<LeaderPriority["reportFor"]> {
+    const { stateMachine: { named }, clock } = this.#options;
+    return this.#priority.reportFor(
+      member,
+      () =>
+        named.defaultDamage.cause === undefined && named.faults().length === 0 &&
+        !this.#loop.applyQueue.isStalled && !this.#handover.isPausing(clock.monotonicMs()),
+    );
+  }
+
   #onImpairmentChanged(): void {
     const { stall, impairment } = this.#status;
     this.#onReadRulesChanged();
@@ -300,7 +301,10 @@ export class Node {
   }
 
   #onTick(nowMs: number): void {
-    this.#progress.onTick(nowMs);
+    this.#progress.onTick(nowMs, {
+      claims: (member) => this.#claimsTo(member),
+      onChanged: () => this.#onImpairmentChanged(),
+    });
     this.#priority.onTick(nowMs);
     this.#handover.onTick(nowMs);
     this.#pacer.poll(nowMs);

@@ -50,17 +50,17 @@ class Leader {
       clock: this.#clock,
       entropy: { bytes: (count) => new Uint8Array(count), below: () => 0 },
       peers,
-      listener: {
-        hasReadsWaiting: () => true,
-        onApplied: () => {},
-        onReadable: () => {},
-        onReadIndex: () => {},
-        onReadOverload: () => {},
-        onRoleChanged: () => {},
-        onTick: () => {},
-        onFatal: (error) => {
-          throw error;
-        },
+    });
+    this.loop.listen({
+      hasReadsWaiting: () => true,
+      onApplied: () => {},
+      onReadable: () => {},
+      onReadIndex: () => {},
+      onReadOverload: () => {},
+      onRoleChanged: () => {},
+      onTick: () => {},
+      onFatal: (error) => {
+        throw error;
       },
     });
   }

@@ -22,7 +22,6 @@ export interface IdleReplicasOptions {
     readonly applyQueue: { readonly appliedIndex: number };
   };
   readonly clock: Clock;
-  readonly reportOf: (member: NodeId) => ProgressReport | undefined;
 }
 
 /** One per node. */
@@ -60,15 +59,14 @@ export class IdleReplicas {
     this.#busyUntilMs = Math.max(this.#busyUntilMs, this.#options.clock.monotonicMs() + forMs);
   }
 
-  /** Whether another member is an idle read replica with all of this node's entries. */
-  isIdle(member: NodeId): boolean {
-    const report = this.#options.reportOf(member);
+  /** Whether the report is from an idle read replica with all of this node's entries. */
+  isIdle(report: ProgressReport | undefined): boolean {
     return report?.isIdle === true && report.passedIndex >= this.#options.loop.lastIndex;
   }
 
   /** Asked before each heartbeat. Raft tolerates its loss. */
-  omitsHeartbeat(to: NodeId): boolean {
-    if (!this.isIdle(to)) {
+  omitsHeartbeat(to: NodeId, report: ProgressReport | undefined): boolean {
+    if (!this.isIdle(report)) {
       this.#heartbeatMs.delete(to);
       return false;
     }

@@ -22,8 +22,6 @@ export interface LeaderPriorityOptions {
     ProgressWatch,
     "reportOf" | "linkTo" | "silentMs" | "earlierAppliedIndex" | "hasGoodQuorum"
   >;
-  /** False while this node heals a database, or would have to wait before it could hand over again. */
-  readonly mayClaim: () => boolean;
 }
 
 /** One per node. */
@@ -40,9 +38,12 @@ export class LeaderPriority {
     this.#options = options;
   }
 
-  /** This file's part of the report to a member. */
-  reportFor(member: NodeId): Pick<ProgressReport, "priority" | "chosenTerm"> {
-    const { priority, loop, watch, mayClaim } = this.#options;
+  /** This file's part of the report to a member. `mayClaim` is asked only on a node with a priority. */
+  reportFor(
+    member: NodeId,
+    mayClaim: () => boolean,
+  ): Pick<ProgressReport, "priority" | "chosenTerm"> {
+    const { priority, loop, watch } = this.#options;
     const claims = priority > 0 && loop.members.isVoter && watch.hasGoodQuorum && mayClaim();
     const choice = this.#choice;
     const isChosen = choice?.member === member && loop.term <= choice.term;

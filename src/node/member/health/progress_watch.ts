@@ -59,10 +59,10 @@ export interface ProgressWatchOptions {
   readonly electionTimeoutMs: number;
   readonly health: Pick<ReplicaHealth, "mayLead">;
   readonly idle: Pick<IdleReplicas, "pollOwn" | "isIdle">;
-  /** @see LeaderPriority.reportFor */
-  readonly priorityFor: (member: NodeId) => Pick<ProgressReport, "priority" | "chosenTerm">;
-  readonly onChanged: () => void;
 }
+
+/** What the node adds to its report to a member. @see LeaderPriority.reportFor */
+type Claims = (member: NodeId) => Pick<ProgressReport, "priority" | "chosenTerm">;
 
 /** One per node. */
 export class ProgressWatch {
@@ -156,7 +156,8 @@ export class ProgressWatch {
     this.#links.get(from)?.record(report, { nowMs, bulkBytes, pauseMs });
   }
 
-  onTick(nowMs: number): void {
+  /** @param node.onChanged is called if the impairment has changed. */
+  onTick(nowMs: number, node: { readonly claims: Claims; readonly onChanged: () => void }): void {
     this.#measure(nowMs);
     if (this.#tickCount++ % (REPORT_INTERVAL_MS / TICK_MS) !== 0) return;
     const finding = this.#diagnose();
@@ -165,9 +166,9 @@ export class ProgressWatch {
     if (finding !== this.#impairment && (!isEarly || this.#impairment !== undefined)) {
       this.#impairment = finding;
       this.avoidLeadershipIfUnfit();
-      this.#options.onChanged();
+      node.onChanged();
     }
-    this.#sendReports();
+    this.#sendReports(node.claims);
     this.distanceMs = this.#measureDistance();
   }
 
@@ -251,7 +252,7 @@ export class ProgressWatch {
     return configuration.voters.length > 0 && isQuorum(configuration, counts);
   }
 
-  #sendReports(): void {
+  #sendReports(claims: Claims): void {
     const { loop: { members: { configuration, self: id } }, idle } = this.#options;
     const others = allMembers(configuration).filter((member) =>
       member !== id && (isVoter(configuration, id) || isVoter(configuration, member))
@@ -262,12 +263,17 @@ export class ProgressWatch {
     const isIdle = idle.pollOwn() && this.#finding === undefined;
     const mayOmit = this.#checkCount++ % IDLE_REPORT_RATIO !== 0;
     for (const member of others) {
-      if (!mayOmit || !isIdle && !idle.isIdle(member)) this.sendReport(member, { isIdle });
+      if (!mayOmit || !isIdle && !idle.isIdle(this.reportOf(member))) {
+        this.sendReport(member, { isIdle, claims });
+      }
     }
   }
 
-  sendReport(member: NodeId, { isIdle } = { isIdle: false }): void {
-    const { loop, stateMachine, peers, health, clock, priorityFor } = this.#options;
+  sendReport(
+    member: NodeId,
+    { isIdle, claims }: { readonly isIdle?: boolean; readonly claims: Claims },
+  ): void {
+    const { loop, stateMachine, peers, health, clock } = this.#options;
     const link = this.#links.get(member) ?? new LinkMeter();
     this.#links.set(member, link);
     const isRunning = stateMachine.pending.longWrite?.state === "running";
@@ -283,7 +289,7 @@ export class ProgressWatch {
       transitMsMin: link.transitMsMin,
       isLeaving: this.isLeaving,
       isIdle: isIdle || undefined,
-      ...priorityFor(member),
+      ...claims(member),
     });
   }
 }

@@ -13,7 +13,6 @@ import { ELECTION_TIMEOUT_MS, LEADER_SILENCE_MS_MAX } from "../../limits.ts";
 
 export interface MissedEntriesOptions {
   readonly status: { readonly leaderId: NodeId; readonly leaderContactAgeMs: number | undefined };
-  readonly catchUp: () => Promise<unknown>;
   /** `isCaughtUp` may have changed. */
   readonly onChanged: () => void;
   readonly onFatal: (error: unknown) => void;
@@ -55,11 +54,9 @@ export class MissedEntries {
     this.#filled = this.#gaps;
   }
 
-  /**
-   * Gets a read index from the leader and waits until it is applied. Call again after a failure.
-   */
-  ask(): void {
-    if (!this.#isAsking) runInBackground(this.#ask(), this.#options.onFatal);
+  /** `catchUp` gets a read index from the leader and waits until it is applied. Call again after a failure. */
+  ask(catchUp: () => Promise<unknown>): void {
+    if (!this.#isAsking) runInBackground(this.#ask(catchUp), this.#options.onFatal);
   }
 
   /**
@@ -91,8 +88,8 @@ export class MissedEntries {
     this.#options.onChanged();
   }
 
-  async #ask(): Promise<void> {
-    const { catchUp, onChanged } = this.#options;
+  async #ask(catchUp: () => Promise<unknown>): Promise<void> {
+    const { onChanged } = this.#options;
     const gaps = this.#gaps;
     this.#isAsking = true;
     try {

@@ -6,7 +6,6 @@ import { MissedEntries } from "./missed_entries.ts";
 Deno.test("MissedEntries does not trust its own leadership after a suspension", () => {
   const missed = new MissedEntries({
     status: { leaderId: nodeId(1), leaderContactAgeMs: 0 },
-    catchUp: () => Promise.resolve(),
     onChanged: () => {},
     onFatal: () => {},
   });

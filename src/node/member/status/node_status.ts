@@ -2,6 +2,7 @@
  * Where this node stands: who leads, how far the log is committed and applied, and whether the node
  * can serve. It decides when the node is ready, and wakes the requests that wait for a leader.
  */
+import { assertDefined } from "../../../base/assert.ts";
 import { notLeader } from "../../../base/errors.ts";
 import type { LogIndex, NodeId, Term } from "../../../base/ids.ts";
 import { FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MIN } from "../../../command/feature_level.ts";
@@ -88,8 +89,6 @@ export interface StatusTrackerOptions {
   readonly clock: Clock;
   /** The highest feature level of the cluster that a peer has announced. */
   readonly announcedLevel?: (() => number) | undefined;
-  /** Resolves once all that is committed now has been applied here. */
-  readonly catchUp: () => Promise<unknown>;
   /** `isReady` may have changed. */
   readonly onReadyChecked: () => void;
   readonly onFatal: (error: unknown) => void;
@@ -104,6 +103,7 @@ export class StatusTracker implements NodeStatus {
   readonly #options: StatusTrackerOptions;
   readonly #loop: EventLoop;
   readonly #missed: MissedEntries;
+  #catchUp: (() => Promise<unknown>) | undefined;
   #ready = false;
   #onReady: (() => void)[] = [];
   #updateTimeMs: number | undefined;
@@ -113,7 +113,7 @@ export class StatusTracker implements NodeStatus {
   #isStopping = false;
 
   constructor(options: StatusTrackerOptions) {
-    const { loop, clock, catchUp, onFatal } = options;
+    const { loop, clock, onFatal } = options;
     this.#options = options;
     this.#loop = loop;
     this.id = loop.members.self;
@@ -127,7 +127,12 @@ export class StatusTracker implements NodeStatus {
       isStopping: this.#isStopping,
     }));
     const onChanged = (): void => this.#checkReady();
-    this.#missed = new MissedEntries({ catchUp, onFatal, status: this, onChanged });
+    this.#missed = new MissedEntries({ onFatal, status: this, onChanged });
+  }
+
+  /** Call once, before the node starts. `catchUp` resolves once all that is committed now has been applied here. */
+  useCatchUp(catchUp: () => Promise<unknown>): void {
+    this.#catchUp = catchUp;
   }
 
   get term(): Term {
@@ -263,7 +268,9 @@ export class StatusTracker implements NodeStatus {
     if (hasOwnTerm && this.isLeader) this.#missed.onLeading(this.#loop.term);
     this.#ready = hasOwnTerm && this.#missed.isCaughtUp && this.hasAppliedLevel;
     this.#options.onReadyChecked();
-    if (hasOwnTerm && !this.#missed.isCaughtUp) this.#missed.ask();
+    if (hasOwnTerm && !this.#missed.isCaughtUp) {
+      this.#missed.ask(assertDefined(this.#catchUp, "StatusTracker: no way to catch up"));
+    }
     if (!this.#ready) return;
     for (const resolve of this.#onReady.splice(0)) resolve();
     this.leaderWaiters.poll();
