@@ -28,7 +28,7 @@ export interface Etcd extends KeyStore {
 }
 
 /** Starts etcd from a configuration file, which by default leaves its JSON gateway off. */
-export async function startEtcd({ hasGateway } = { hasGateway: false }): Promise<Etcd> {
+export async function startEtcd(): Promise<Etcd> {
   const [address, tlsAddress, peer] = [freeAddress(), freeAddress(), `http://${freeAddress()}`];
   const folder = await makeFolder();
   const clients = `http://${address},https://${tlsAddress}`;
@@ -44,7 +44,6 @@ export async function startEtcd({ hasGateway } = { hasGateway: false }): Promise
     "heartbeat-interval": 20,
     "election-timeout": 200,
     "bcrypt-cost": 4,
-    ...hasGateway ? { "enable-grpc-gateway": true } : {},
     "client-transport-security": {
       "cert-file": `${folder}/cert.pem`,
       "key-file": `${folder}/key.pem`,

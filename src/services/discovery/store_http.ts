@@ -1,4 +1,4 @@
-/** HTTP requests to Consul and to the JSON gateway of etcd. */
+/** HTTP requests to Consul. */
 import type { Fetch } from "../../base/os/fetch.ts";
 import { RESPONSE_MS_MAX } from "./shared_key.ts";
 

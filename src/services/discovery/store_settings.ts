@@ -9,8 +9,6 @@ import { readSettings } from "../../base/os/deno_settings_file.ts";
 import { socketFetch } from "../../base/os/deno_socket_fetch.ts";
 import { tlsFetch } from "../../base/os/deno_tls_fetch.ts";
 import { ConsulKey } from "./consul_key.ts";
-import { EtcdGatewayKey } from "./etcd_gateway_key.ts";
-import { FallbackKey } from "./fallback_key.ts";
 import type { SharedKey } from "./shared_key.ts";
 import {
   type DiscoverySettings,
@@ -50,17 +48,19 @@ async function openEtcdKey(key: string, settings: DiscoverySettings): Promise<Sh
   }
   const fields = membersOf(settings, "tls_config");
   const scheme = textOf(settings, "scheme") || (Object.keys(fields).length > 0 ? "https" : "http");
-  const pem = await loadStoreTls(fields);
-  const { ca, cert, key: privateKey, serverName, isUnverified } = pem;
+  const { ca, cert, key: privateKey, serverName, isUnverified } = await loadStoreTls(fields);
   const tls = {
     settings: { serverName, verifiesServers: isUnverified !== true },
     material: { ca, certificate: cert, key: privateKey },
   };
-  const all = endpoints.map((each) => urlOf(String(each), scheme));
-  const urls = all.filter(({ protocol }) => protocol !== UNIX);
-  const servers = all.map((url) => {
+  const servers = endpoints.map((each) => {
+    const url = urlOf(String(each), scheme);
     const { protocol, hostname, port } = url;
     if (protocol === UNIX) return { address: socketPathOf(url), isSocket: true, tls: undefined };
+    // Ignoring the path could reach another etcd on the same host, and start a second cluster.
+    if (/[^/]/.test(url.pathname)) {
+      throw invalidSettings("endpoints must not have a path, because etcd is called over gRPC");
+    }
     return protocol === "https:"
       ? { address: `${hostname}:${port || 443}`, tls }
       : { address: `${hostname}:${port || 80}`, tls: undefined };
@@ -68,17 +68,8 @@ async function openEtcdKey(key: string, settings: DiscoverySettings): Promise<Sh
   const name = textOf(settings, "username");
   const login = name === "" ? undefined : { name, password: textOf(settings, "password") };
   // Imported lazily, since it loads grpc-js.
-  const openGrpc = async (): Promise<SharedKey> =>
-    new (await import("./etcd_key.ts")).EtcdKey(key, { endpoints: servers, login });
-  if (urls.length === 0) return await openGrpc();
-  const fetch = urls.some(({ protocol }) => protocol === "https:")
-    ? await tlsFetch(pem)
-    : globalThis.fetch;
-  const bases = urls.map(({ href }) => href.replace(/\/+$/, ""));
-  const gateway = new EtcdGatewayKey(key, { endpoints: bases, login }, fetch);
-  // gRPC has no path prefix, and without it the same host may be another etcd.
-  if (urls.some(({ pathname }) => /[^/]/.test(pathname))) return gateway;
-  return new FallbackKey(await openGrpc(), gateway);
+  const { EtcdKey } = await import("./etcd_key.ts");
+  return new EtcdKey(key, { endpoints: servers, login });
 }
 
 async function openConsulKey(key: string, settings: DiscoverySettings): Promise<SharedKey> {

@@ -27,6 +27,7 @@ Deno.test("openSharedKey() rejects invalid settings with a one-sentence error", 
   const cases: ["etcd-kv" | "consul-kv", unknown, RegExp][] = [
     ["etcd-kv", { endpoints: "localhost:2379" }, /endpoints must look like/],
     ["etcd-kv", { endpoints: ["a b"] }, /"a b" must be host:port or a URL/],
+    ["etcd-kv", { endpoints: ["http://localhost/etcd"] }, /endpoints must not have a path/],
     ["etcd-kv", { username: 1 }, /username must be a string/],
     ["consul-kv", { basic_auth: "a:b" }, /basic_auth must be a JSON object/],
     [

@@ -155,22 +155,6 @@ Deno.test(
   },
 );
 
-Deno.test(
-  testUnless(noEtcd, "etcd: a proxy that does not pass gRPC still works, also under a path"),
-  async () => {
-    await using etcd = await startEtcd({ hasGateway: true });
-    const address = { hostname: "127.0.0.1", port: 0, onListen: () => {} };
-    await using proxy = Deno.serve(address, async (request) => {
-      const [, path] = /^(?:\/etcd)?(\/v3\/.*)/.exec(new URL(request.url).pathname) ?? [];
-      if (path === undefined) return new Response(null, { status: 404 });
-      return fetch(`http://${etcd.address}${path}`, { method: "POST", body: await request.text() });
-    });
-    const url = `http://127.0.0.1:${proxy.addr.port}`;
-    await checkKey(await open("etcd-kv", { endpoints: [url] }));
-    strictEqual(await readEtcd({ endpoints: [`${url}/etcd/`] }), "ü");
-  },
-);
-
 Deno.test(testUnless(noEtcd, "etcd: an endpoint may be a Unix socket"), async () => {
   await using etcd = await startEtcd();
   await checkKey(await open("etcd-kv", { endpoints: [etcd.socket] }));
