@@ -1,7 +1,7 @@
 /**
  * `deno task proto`: generates the `generated/` folders from proto/. Run it after changing a .proto
- * file. It writes one module per file with ts-proto, and `descriptor.ts`, which holds the
- * descriptors for the reflection service and the digests that a test uses to detect stale output.
+ * file. It writes one module per file with ts-proto, and `digests.ts`, which holds the
+ * digests that a test uses to detect stale output.
  * All tools come from npm. The compiler is buf instead of protoc, and it reads only these files.
  */
 import { createHash } from "node:crypto";
@@ -30,7 +30,7 @@ interface Group {
 }
 
 const PEERS: Group = {
-  names: ["dust", "health", "reflection"],
+  names: ["dust", "health"],
   target: "src/transport/generated",
   // Decoding throws above 2^53; the Raft core's numbers are safe integers.
   options: ["forceLong=number"],
@@ -62,8 +62,8 @@ async function run(directory: string, args: readonly string[]): Promise<void> {
   if (!success) throw new Error(`Cannot run buf ${args.join(" ")}`);
 }
 
-/** Writes the group's modules. @returns its FileDescriptorSet. */
-async function generate({ names, target, options }: Group): Promise<Uint8Array> {
+/** Writes the group's modules. */
+async function generate({ names, target, options }: Group): Promise<void> {
   const directory = await Deno.makeTempDir({ prefix: "dust-proto-" });
   try {
     for (const name of names) {
@@ -73,34 +73,30 @@ async function generate({ names, target, options }: Group): Promise<Uint8Array> 
     const plugin = { local: ["deno", "run", "-A", "--quiet", TS_PROTO], out: ".", opt };
     const template = JSON.stringify({ version: "v2", plugins: [plugin] });
     await run(directory, ["generate", "--template", template]);
-    await run(directory, ["build", "--exclude-source-info", "-o", "all.binpb"]);
     await Deno.mkdir(PROJECT + target, { recursive: true });
     for (const name of names) {
       await Deno.copyFile(`${directory}/${name}.ts`, `${PROJECT}${target}/${name}.ts`);
     }
-    return await Deno.readFile(`${directory}/all.binpb`);
   } finally {
     await Deno.remove(directory, { recursive: true });
   }
 }
 
 async function main(): Promise<void> {
-  const descriptor = (await generate(PEERS)).toBase64();
+  await generate(PEERS);
   await generate(HRANA);
   await generate(ETCD);
   const paths = [PEERS, HRANA, ETCD].flatMap(({ names, target }) =>
     names.flatMap((name) => [`proto/${name}.proto`, `${target}/${name}.ts`])
   );
   await Deno.writeTextFile(
-    `${PROJECT}${PEERS.target}/descriptor.ts`,
+    `${PROJECT}${PEERS.target}/digests.ts`,
     [
       "// Written by scripts/proto.ts. DO NOT EDIT.",
       "// SHA-256 of what it was made of and of what was made with it.",
       "export const DIGESTS: Readonly<Record<string, string>> = {",
       ...paths.map((path) => `  "${path}": "${digestOf(PROJECT + path)}",`),
       "};",
-      "// A FileDescriptorSet.",
-      `export const DESCRIPTOR_BASE64 = "${descriptor}";`,
       "",
     ].join("\n"),
   );

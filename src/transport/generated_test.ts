@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { DIGESTS } from "./generated/descriptor.ts";
+import { DIGESTS } from "./generated/digests.ts";
 
 const PROJECT = new URL("../../", import.meta.url);
 

@@ -1,20 +1,15 @@
 /**
- * Health and reflection over a real socket, as ordinary gRPC tools use them.
+ * The health service over a real socket, as ordinary gRPC tools use it.
  */
-import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
+import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 import * as grpc from "@grpc/grpc-js";
 import { HealthCheckResponse } from "../generated/health.ts";
-import {
-  type ServerReflectionRequest,
-  type ServerReflectionResponse,
-} from "../generated/reflection.ts";
 import { HEALTH_DEFINITION, HealthService } from "./health_service.ts";
 import { HEALTH_WATCHERS_MAX } from "../limits.ts";
 import { channelCredentials } from "../tls/peer_credentials.ts";
 import { OpenSockets, ShutdownWithoutGoaway } from "./close_without_goaway.ts";
-import { REFLECTION_DEFINITION, reflectionHandlers } from "./reflection_service.ts";
 
 interface Served extends Disposable {
   readonly health: HealthService;
@@ -25,7 +20,6 @@ async function serve(): Promise<Served> {
   const server = new grpc.Server();
   const health = new HealthService();
   server.addService(HEALTH_DEFINITION, health.handlers);
-  server.addService(REFLECTION_DEFINITION, reflectionHandlers());
   const port = await new Promise<number>((resolve, reject) =>
     server.bindAsync(
       "127.0.0.1:0",
@@ -128,78 +122,4 @@ Deno.test("HealthService limits the number of watchers, and admits another when 
   // The cancellation reaches the server on the same connection, before the next request.
   strictEqual(await all[0]?.next(), grpc.status.CANCELLED);
   strictEqual(await watch(served.client).next(), 2);
-});
-
-/** Sends one request and returns its response. */
-function reflect(
-  client: grpc.Client,
-  question: ServerReflectionRequest["messageRequest"],
-  version: "v1" | "v1alpha" = "v1",
-): Promise<ServerReflectionResponse> {
-  const { path, requestSerialize, responseDeserialize } = REFLECTION_DEFINITION[version];
-  const call = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize);
-  return new Promise((resolve, reject) => {
-    call.on("data", (response: ServerReflectionResponse) => {
-      resolve(response);
-      call.end();
-    });
-    call.on("error", reject);
-    call.write({ host: "here", messageRequest: question });
-  });
-}
-
-Deno.test("reflection lists the services, each with a file, under both v1 and v1alpha", async () => {
-  using served = await serve();
-  for (const version of ["v1", "v1alpha"] as const) {
-    const question = { $case: "listServices", value: "" } as const;
-    const { messageResponse, validHost } = await reflect(served.client, question, version);
-    ok(messageResponse?.$case === "listServicesResponse");
-    strictEqual(validHost, "here");
-    const names = messageResponse.value.service.map(({ name }) => name).sort();
-    deepStrictEqual(names, [
-      "dust.v1.Peer",
-      "grpc.health.v1.Health",
-      "grpc.reflection.v1.ServerReflection",
-    ]);
-    for (const value of names) {
-      const ofFile = { $case: "fileContainingSymbol", value } as const;
-      const answer = await reflect(served.client, ofFile, version);
-      strictEqual(answer.messageResponse?.$case, "fileDescriptorResponse");
-    }
-  }
-});
-
-Deno.test("reflection finds the file of a service, method, message, nested enum and file name", async () => {
-  using served = await serve();
-  const names: readonly (readonly [string, string])[] = [
-    ["dust.v1.Peer", "dust.proto"],
-    ["dust.v1.Peer.Talk", "dust.proto"],
-    ["dust.v1.Packet", "dust.proto"],
-    ["dust.v1.Lane", "dust.proto"],
-    ["grpc.health.v1.HealthCheckResponse.ServingStatus", "health.proto"],
-  ];
-  for (const [symbol, file] of names) {
-    const bySymbol = await reflect(served.client, {
-      $case: "fileContainingSymbol",
-      value: symbol,
-    });
-    const byName = await reflect(served.client, { $case: "fileByFilename", value: file });
-    ok(bySymbol.messageResponse?.$case === "fileDescriptorResponse", symbol);
-    deepStrictEqual(bySymbol.messageResponse, byName.messageResponse);
-    const [bytes] = bySymbol.messageResponse.value.fileDescriptorProto;
-    ok(Buffer.from(bytes ?? []).subarray(2).toString().startsWith(file));
-  }
-});
-
-Deno.test("reflection reports an unknown symbol and keeps the stream open", async () => {
-  using served = await serve();
-  for (const value of ["dust.v1.Nothing", "", "toString"]) {
-    const question = { $case: "fileContainingSymbol", value } as const;
-    const { messageResponse } = await reflect(served.client, question);
-    ok(messageResponse?.$case === "errorResponse");
-    strictEqual(messageResponse.value.errorCode, grpc.status.NOT_FOUND);
-  }
-  const { messageResponse } = await reflect(served.client, undefined);
-  ok(messageResponse?.$case === "errorResponse");
-  strictEqual(messageResponse.value.errorCode, grpc.status.UNIMPLEMENTED);
 });
