@@ -11,7 +11,6 @@ import { type ClientCommand, type ClientRun, runClientCommand } from "./client/c
 import { ClientError, fileError } from "../tools/client/client_error.ts";
 import { conflictWithAll } from "../tools/client/namespaces.ts";
 import { messageOf } from "../tools/client/node_client.ts";
-import { megabytes } from "./client/progress_line.ts";
 import { fetchDownload, refusePartialBackup } from "../tools/client/responses.ts";
 import { saveFile, saveToOutput } from "./client/saved_file.ts";
 import { ScratchFolder } from "./client/scratch_file.ts";
@@ -96,8 +95,8 @@ async function run({ client, values, file, progress }: ClientRun<typeof FLAGS>):
   const into = async (content: ReadableStream<Uint8Array>, headers: Headers): Promise<void> => {
     if (!values.all) await refusePartialBackup(client, { content, headers });
     const length = headers.get("content-length");
-    const total = length === null ? "" : ` of ${megabytes(Number(length))}`;
-    progress.start(() => `received ${megabytes(receivedBytes)}${total}`);
+    const total = length === null ? "" : ` of ${sizeText(Number(length))}`;
+    progress.start(() => `received ${sizeText(receivedBytes)}${total}`);
     try {
       if (isOutput) await saveToOutput(counted(content), { verify });
       else {

@@ -1,7 +1,8 @@
 /** Shows a load's progress at a terminal: the upload, and then the stage from the node's /status. */
+import { sizeText } from "../../base/size_text.ts";
 import { ClientError } from "../../tools/client/client_error.ts";
 import { type Json, memberOf, plainText } from "../../tools/client/exact_json.ts";
-import { megabytes, type ProgressLine } from "./progress_line.ts";
+import type { ProgressLine } from "./progress_line.ts";
 import { fetchJson, type NodeConnection } from "../../tools/client/responses.ts";
 
 const POLL_MS = 500;
@@ -68,5 +69,5 @@ function stageText(load: Json | undefined): string {
 
 function amount(doneBytes: number, totalBytes: number): string {
   if (doneBytes === 0) return "";
-  return ` ${megabytes(doneBytes)}${totalBytes === 0 ? "" : ` of ${megabytes(totalBytes)}`}`;
+  return ` ${sizeText(doneBytes)}${totalBytes === 0 ? "" : ` of ${sizeText(totalBytes)}`}`;
 }

@@ -41,8 +41,3 @@ export class ProgressLine {
     print(Deno.stderr, CLEAR_LINE + text.slice(0, widthMax));
   }
 }
-
-/** Formats a size for a progress line, such as `1.5 MB`. */
-export function megabytes(sizeBytes: number): string {
-  return `${(sizeBytes / 1e6).toFixed(1)} MB`;
-}

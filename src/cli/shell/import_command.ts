@@ -3,6 +3,7 @@
  * sent, and the script is one request, so an import takes effect completely or not at all.
  */
 import process from "node:process";
+import { sizeText } from "../../base/size_text.ts";
 import { PATTERNS } from "../../base/error_reasons.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import {
@@ -18,7 +19,6 @@ import { textLiteral } from "../../state_machine/shared/schema/sql_literal.ts";
 import { escapeControls } from "../../base/telemetry/log_text.ts";
 import { ClientError, fileError, PermissionError } from "../../tools/client/client_error.ts";
 import { elementsOf, memberOf, plainText } from "../../tools/client/exact_json.ts";
-import { megabytes } from "../client/progress_line.ts";
 import { parseResponse, statusError } from "../../tools/client/responses.ts";
 import { loadFile } from "../client/restored_file.ts";
 import { expandHome } from "./command_arguments.ts";
@@ -53,7 +53,7 @@ export async function importFile(session: ShellSession, argument: string): Promi
     using input = await ImportInput.open(expandHome(path), interrupt.signal);
     const showProgress = (stage: string): void =>
       session.progress?.start(() =>
-        `${stage} ${megabytes(input.readBytes)} of ${megabytes(input.sizeBytes)} (${path})`
+        `${stage} ${sizeText(input.readBytes)} of ${sizeText(input.sizeBytes)} (${path})`
       );
     showProgress("checking");
     const file = await scanTableFile(input, options);
@@ -131,7 +131,7 @@ async function runScript(session: ShellSession, script: Script): Promise<void> {
 async function executeScript(session: ShellSession, script: Script): Promise<void> {
   const { file: { name }, text, origins } = script;
   const tooLarge = new ClientError(
-    `cannot import ${name}: its ${megabytes(text.sizeBytes)} of SQL exceed one request, ` +
+    `cannot import ${name}: its ${sizeText(text.sizeBytes)} of SQL exceed one request, ` +
       'which needs the permission "load"',
   );
   if (text.sizeBytes > BODY_BYTES_DEFAULT) throw tooLarge;

@@ -1,5 +1,6 @@
 /** `dust undo`: reverses writes of a history in the running cluster, and keeps the later writes. */
 import { existsSync } from "node:fs";
+import { sizeText } from "../../base/size_text.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";
 import { ClientError, fileError, withFile } from "../../tools/client/client_error.ts";
@@ -13,7 +14,6 @@ import {
   withUndo,
 } from "../../tools/undo/undo_session.ts";
 import { type ClientRun, runClientCommand } from "../client/client_command.ts";
-import { megabytes } from "../client/progress_line.ts";
 import { IDENTITY_FLAGS } from "../client/restored_file.ts";
 import { saveFile } from "../client/saved_file.ts";
 import { ScratchFolder } from "../client/scratch_file.ts";
@@ -165,7 +165,7 @@ function warnOfSize({ script }: UndoPlan): void {
   print(
     Deno.stderr,
     `The undo has ${
-      megabytes(size)
+      sizeText(size)
     }. Above a node's --http-max-body, other writes wait while the database is copied.\n`,
   );
 }

@@ -1,11 +1,12 @@
 /** The Databases page: lists, creates and forks databases, and links to the console of each. */
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { sizeText } from "../../base/size_text.ts";
 import type { DatabaseOrder } from "../../base/named_database.ts";
 import { newIdempotencyKey, proxyPrefix, request } from "../api/http.ts";
 import { Confirm } from "../parts/confirm.tsx";
 import { useLoaded } from "../parts/hooks.ts";
-import { bytesText, countText, durationText, ErrorText, Needs } from "../parts/notices.tsx";
+import { countText, durationText, ErrorText, Needs } from "../parts/notices.tsx";
 import type { PageProps } from "./page.ts";
 
 interface Usage {
@@ -27,12 +28,12 @@ const FIGURES = [
   {
     order: "size",
     title: "Size",
-    text: ({ size_bytes: size }: Usage) => size === null ? "unknown" : bytesText(size),
+    text: ({ size_bytes: size }: Usage) => size === null ? "unknown" : sizeText(size),
   },
   {
     order: "quota",
     title: "Quota",
-    text: ({ max_db_size: size }: Usage) => size === null ? "none" : bytesText(size),
+    text: ({ max_db_size: size }: Usage) => size === null ? "none" : sizeText(size),
   },
   {
     order: "requests",

@@ -2,9 +2,10 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { sizeText } from "../../base/size_text.ts";
 import { readDatabaseSize, readTableSizes } from "../api/sizes.ts";
 import { useLoaded } from "../parts/hooks.ts";
-import { bytesText, ErrorText } from "../parts/notices.tsx";
+import { ErrorText } from "../parts/notices.tsx";
 import type { Table } from "../sql/table_sql.ts";
 
 /** Measuring the tables reads every page, so in a larger database the user must ask for it. */
@@ -34,8 +35,8 @@ export function TableList({ tables, current, onChoose }: {
         <b>Database</b>
         {database && (
           <small>
-            {bytesText(database.bytes)}
-            {database.freeBytes > 0 && `, ${bytesText(database.freeBytes)} free`}
+            {sizeText(database.bytes)}
+            {database.freeBytes > 0 && `, ${sizeText(database.freeBytes)} free`}
           </small>
         )}
       </p>
@@ -56,7 +57,7 @@ export function TableList({ tables, current, onChoose }: {
               {name}
             </button>
             <small>
-              {sizes?.has(name) ? bytesText(sizes.get(name) ?? 0) : kind !== "table" && kind}
+              {sizes?.has(name) ? sizeText(sizes.get(name) ?? 0) : kind !== "table" && kind}
             </small>
           </li>
         ))}

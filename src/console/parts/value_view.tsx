@@ -1,11 +1,12 @@
 /** One value in full: an image, indented JSON, or text. No value ever becomes markup. */
 import type { VNode } from "preact";
+import { sizeText } from "../../base/size_text.ts";
 import { query } from "../api/connection.ts";
 import { blobBytes, imageOf, mayBeJson } from "../sql/value_kinds.ts";
 import { textOf, type Value } from "../sql/values.ts";
 import { COLUMN_CHARACTERS_MAX } from "./grid.tsx";
 import { useLoaded } from "./hooks.ts";
-import { bytesText, counted } from "./notices.tsx";
+import { counted } from "./notices.tsx";
 
 const JSON_CHARACTERS_MAX = 1_000_000;
 /** Megabytes of hexadecimal digits take the browser seconds. A multiple of 4, so it decodes. */
@@ -28,7 +29,7 @@ export function ValueView({ value }: { readonly value: Value }): VNode {
   const image = imageOf(value);
   const kind = image ? `${image.format.toUpperCase()} image` : json ? "JSON" : value.type;
   const size = value.type === "blob"
-    ? `, ${bytesText(blobBytes(value))}`
+    ? `, ${sizeText(blobBytes(value))}`
     : value.type === "text"
     ? `, ${counted(value.value.length, "character")}`
     : "";

@@ -9,6 +9,7 @@
 import { entryChainText } from "../../base/entry_chain.ts";
 import { FatalError } from "../../base/errors.ts";
 import { logIndex, term } from "../../base/ids.ts";
+import { sizeText } from "../../base/size_text.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
 import { LogDamageError } from "../../log/damage.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
@@ -449,10 +450,4 @@ function reportedLog(log: SegmentedLog): ReportedLog {
     commitIndex: hardState.commit,
     generation: log.snapshotPoint.generation,
   };
-}
-
-/** A human-readable size. */
-function sizeText(bytes: number): string {
-  if (bytes < 10_000) return `${bytes} bytes`;
-  return bytes < 10_000_000 ? `${Math.round(bytes / 1000)} kB` : `${Math.round(bytes / 1e6)} MB`;
 }

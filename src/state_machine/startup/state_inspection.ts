@@ -21,6 +21,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename } from "node:path";
+import { sizeText } from "../../base/size_text.ts";
 import { AssertionError } from "../../base/assert.ts";
 import { FatalError, OperatingError } from "../../base/errors.ts";
 import { logIndex, term } from "../../base/ids.ts";
@@ -144,7 +145,7 @@ export function inspectState(
   }
   const walBytes = sizeOf(`${path}-wal`) ?? 0;
   if (sizeBytes + walBytes >= LONG_BYTES) {
-    place.onLongStep(`state: ${Math.round((sizeBytes + walBytes) / 1e6)} MB to check`);
+    place.onLongStep(`state: ${sizeText(sizeBytes + walBytes)} to check`);
   }
   const base = { path, sizeBytes, hasWal: walBytes > 0 };
   const reportProgress = (): boolean => {

@@ -205,7 +205,7 @@ Deno.test("dust shell .import and .export", async (test) => {
     const limit = setTimeout(() => child.kill("SIGKILL"), TERMINAL_MS_MAX);
     const steps: [RegExp, string][] = [
       [/> /, ".import slow.csv slow\r"],
-      [/(checking|converting) [\d.]+ MB of 40.0 MB/, "\x03"],
+      [/(checking|converting) [\d.]+ [kM]?B of 40.0 MB/, "\x03"],
       [/Canceled; nothing was imported.*> /s, ".exit\r"],
     ];
     const writer = child.stdin.getWriter();
