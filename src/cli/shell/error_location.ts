@@ -2,9 +2,9 @@
  * Shows where an SQL error is. The API returns no offset, so this searches the statement for the
  * token that SQLite's message names.
  */
+import stringWidth from "string-width";
 import { escapeControls } from "../../base/telemetry/log_text.ts";
 import { tokensOf, unquote } from "../../base/sql_text/tokenizer.ts";
-import { widthOf } from "./result_text.ts";
 
 const SYNTAX_ERROR = /^near "([^]*)": syntax error$|^unrecognized token: "([^]*)"$/;
 const UNKNOWN_NAME =
@@ -63,5 +63,5 @@ export function formatLocation(location: {
   const before = `  ${label}: ${head.length > CONTEXT_MAX ? "..." : ""}` +
     shown(head.slice(-CONTEXT_MAX).trimStart());
   const after = shown(tail.slice(0, CONTEXT_MAX)) + (tail.length > CONTEXT_MAX ? "..." : "");
-  return `${before}${after}\n${hasCaret ? `${" ".repeat(widthOf(before))}^\n` : ""}`;
+  return `${before}${after}\n${hasCaret ? `${" ".repeat(stringWidth(before))}^\n` : ""}`;
 }

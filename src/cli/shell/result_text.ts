@@ -3,6 +3,7 @@
  * cells with line breaks span several lines, and other control characters are escaped so that data
  * cannot control the terminal. `csv`, `line` and `json` are for programs; `json` is lossless.
  */
+import stringWidth from "string-width";
 import { escapeLineBreaks } from "../../base/json_lines.ts";
 import { escapeControls } from "../../base/telemetry/log_text.ts";
 import {
@@ -76,7 +77,7 @@ function gridText(
   const body = rows.map((row) => columns.map((_, at) => cellLines(row[at] ?? null)));
   const widths = columns.map((_, at) =>
     [...header, ...body].flatMap((row) => row[at] ?? []).reduce(
-      (width, line) => Math.max(width, widthOf(line)),
+      (width, line) => Math.max(width, stringWidth(line)),
       0,
     )
   );
@@ -88,7 +89,7 @@ function gridText(
       `${border.down}${
         widths.map((width, at) => {
           const part = row[at]?.[line] ?? "";
-          return ` ${part}${" ".repeat(width - widthOf(part))} `;
+          return ` ${part}${" ".repeat(width - stringWidth(part))} `;
         }).join(border.down)
       }${border.down}\n`).join("");
   };
@@ -96,20 +97,6 @@ function gridText(
     .map((section) => section.map(text).join(""));
   if (sections.length === 0) return "";
   return rule(border.top) + sections.join(rule(border.middle)) + rule(border.bottom);
-}
-
-/** Approximate display width: East Asian characters and emoji take two terminal columns. */
-export function widthOf(text: string): number {
-  let width = 0;
-  for (const character of text) {
-    const point = character.codePointAt(0) ?? 0;
-    const isWide = (point >= 0x1100 && point <= 0x115f) || (point >= 0x2e80 && point <= 0xa4cf) ||
-      (point >= 0xac00 && point <= 0xd7a3) || (point >= 0xf900 && point <= 0xfaff) ||
-      (point >= 0xfe30 && point <= 0xfe6f) || (point >= 0xff00 && point <= 0xff60) ||
-      (point >= 0x1f300 && point <= 0x1faff) || (point >= 0x20000 && point <= 0x3fffd);
-    width += isWide ? 2 : 1;
-  }
-  return width;
 }
 
 /** RFC 4180, except that lines end with LF. Text that equals a chosen `nullValue` is quoted. */
@@ -125,10 +112,10 @@ function csvText({ columns, rows }: ResultTable, { headers, nullValue }: TableSt
 }
 
 function lineText({ columns, rows }: ResultTable, { nullValue }: TableStyle): string {
-  const width = Math.max(0, ...columns.map(widthOf));
+  const width = Math.max(0, ...columns.map((name) => stringWidth(name)));
   const record = (row: readonly Json[]): string =>
     columns.map((name, at) =>
-      `${" ".repeat(width - widthOf(name))}${escapeControls(name)} = ${
+      `${" ".repeat(width - stringWidth(name))}${escapeControls(name)} = ${
         escapeControls(valueText(row[at] ?? null, nullValue))
       }\n`
     ).join("");

@@ -42,6 +42,14 @@ Deno.test("formatTable() draws a human-readable table", () => {
   );
 });
 
+Deno.test("formatTable() aligns combining accents, emoji and East Asian characters", () => {
+  const table = { columns: ["ab"], rows: [["e\u0301"], ["✅"], ["👩‍👩‍👧"], ["名"]] };
+  strictEqual(
+    formatTable(table, "column"),
+    "+----+\n| ab |\n+----+\n| e\u0301  |\n| ✅ |\n| 👩‍👩‍👧 |\n| 名 |\n+----+\n",
+  );
+});
+
 Deno.test("formatTable() shows the header even without rows", () => {
   const empty = table('{"columns":["id"],"types":["integer"]}');
   strictEqual(formatTable(empty, "column"), "+----+\n| id |\n+----+\n");

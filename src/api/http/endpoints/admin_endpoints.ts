@@ -317,7 +317,7 @@ Deno runtime: MIT License
 V8: BSD 3-Clause License
 SQLite: in the public domain
 @grpc/grpc-js, OpenTelemetry for JavaScript: Apache License 2.0
-@peculiar/x509, jose, papaparse, ws: MIT License
+@peculiar/x509, jose, papaparse, string-width, ws: MIT License
 asn1js, bcryptjs, diff: BSD 3-Clause License
 CodeMirror, Lezer, Preact, uPlot: MIT License
 reflect-metadata: Apache License 2.0
