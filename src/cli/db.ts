@@ -1,4 +1,5 @@
 /** `dust db`: creates, forks, lists, configures and drops databases. */
+import { alignColumns } from "../base/align_columns.ts";
 import { DATABASE_ORDERS, type DatabaseOrder, DATABASES_MAX } from "../base/named_database.ts";
 import { sizeText } from "../base/size_text.ts";
 import { ClientError } from "../tools/client/client_error.ts";
@@ -18,7 +19,7 @@ import { type ClientRun, runClientCommand } from "./client/client_command.ts";
 import { IDENTITY_FLAGS } from "./client/restored_file.ts";
 import { confirms } from "./history/history_access.ts";
 import { RESTORE_FROM_FLAGS } from "./history/history_flags.ts";
-import { alignColumns, print } from "./print.ts";
+import { print } from "./print.ts";
 
 const HELP = `Usage: dust db create NAME
        dust db fork SOURCE NAME

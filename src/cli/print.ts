@@ -20,13 +20,3 @@ export function print(stream: typeof Deno.stdout, text: string, status = 0): num
   }
   return status;
 }
-
-/** Returns the lines of a table without borders. */
-export function alignColumns(rows: readonly (readonly string[])[]): string[] {
-  const widths = (rows[0] ?? []).map((_, at) =>
-    Math.max(...rows.map((row) => row[at]?.length ?? 0))
-  );
-  return rows.map((row) =>
-    row.map((cell, at) => cell.padEnd(widths[at] ?? 0)).join("  ").trimEnd()
-  );
-}

@@ -1,4 +1,5 @@
 /** `dust status`: a summary of /readyz, /status and /nodes, for people or as JSON. */
+import { alignColumns } from "../base/align_columns.ts";
 import { sizeText } from "../base/size_text.ts";
 import { ClientError } from "../tools/client/client_error.ts";
 import {
@@ -12,7 +13,7 @@ import type { NodeClient } from "../tools/client/node_client.ts";
 import { fetchJson, statusError } from "../tools/client/responses.ts";
 import { durationFlag, switchFlag } from "../config/flag.ts";
 import { type ClientRun, runClientCommand } from "./client/client_command.ts";
-import { alignColumns, print } from "./print.ts";
+import { print } from "./print.ts";
 import { alarmsOf, waitForVoters } from "./status_wait.ts";
 
 const FLAGS = {

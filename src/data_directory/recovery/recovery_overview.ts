@@ -1,6 +1,7 @@
 /**
  * The text that `dust recover` prints: a table of the surviving nodes and the recovery options.
  */
+import { alignColumns } from "../../base/align_columns.ts";
 import { adviceFor } from "./inspection_advice.ts";
 import {
   canStart,
@@ -48,11 +49,7 @@ export function overview(reports: readonly InspectionReport[]): string {
       ];
     }),
   ];
-  const widths =
-    rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
-  const table = rows.map((row) =>
-    row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join("  ").trimEnd()
-  );
+  const table = alignColumns(rows);
   const plan = planRecovery(reports);
   const hasOthers = plan.kind !== "impossible";
   const damaged = reports.filter((report) => !isUsable(report)).flatMap((report) =>
