@@ -2,7 +2,7 @@
  * The reader of PEM files. It extracts the blocks of one kind, so a file may hold both a key and
  * certificates, with any text around them. Errors quote nothing but a block's label.
  */
-import { decodeText } from "./text_encoding.ts";
+import { decodeText } from "./file_text.ts";
 
 export type PemKind = "certificate" | "private key";
 

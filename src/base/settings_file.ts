@@ -11,7 +11,7 @@ import { parseDuration } from "./duration.ts";
 import { FatalError } from "./errors.ts";
 import { describeJsonError, placeOf } from "./json_syntax.ts";
 import { closestWord } from "./spelling.ts";
-import { decodeText } from "./text_encoding.ts";
+import { decodeText } from "./file_text.ts";
 
 /** A JSON object whose fields have not been validated. */
 export type JsonFields = { readonly [name: string]: unknown };
@@ -62,7 +62,7 @@ export function parseSettings<Settings>(
   };
   try {
     const { text, fault } = typeof content === "string" ? { text: content } : decodeText(content);
-    if (fault !== undefined) warn(fault);
+    if (fault !== undefined) warn(`it ${fault}`);
     const json = parseJson(environment === undefined ? text : expand(text, environment, warn));
     return read({ json, fields, warn });
   } catch (error) {

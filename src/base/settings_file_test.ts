@@ -1,10 +1,9 @@
 import { deepStrictEqual, match, strictEqual, throws } from "node:assert/strict";
-import { Buffer, isUtf8 } from "node:buffer";
+import { Buffer } from "node:buffer";
 import fc from "fast-check";
 import { describeJsonError } from "./json_syntax.ts";
 import { parseSettings } from "./settings_file.ts";
 import { assertProperty } from "./testing/property.ts";
-import { invalidUtf8Offset } from "./text_encoding.ts";
 
 function read(content: string | Uint8Array): { name: unknown; warnings: string[] } {
   const warnings: string[] = [];
@@ -56,18 +55,6 @@ Deno.test("describeJsonError() finds an error exactly where JSON.parse fails", (
       if (fault === undefined) return void JSON.parse(text);
       throws(() => JSON.parse(text));
       match(fault, /^line \d+, column \d+: [ -~]+$/);
-    }),
-    { numRuns: 2000 },
-  );
-});
-
-Deno.test("invalidUtf8Offset() returns the end of the longest valid prefix", () => {
-  const byte = fc.constantFrom(...Uint8Array.fromHex("41808f909fa0bfc1c2e0e1edf0f4f5"));
-  assertProperty(
-    fc.property(fc.array(byte, { maxLength: 5 }), (values) => {
-      let end = values.length;
-      while (!isUtf8(Uint8Array.from(values.slice(0, end)))) end--;
-      strictEqual(invalidUtf8Offset(Uint8Array.from(values)) ?? values.length, end);
     }),
     { numRuns: 2000 },
   );

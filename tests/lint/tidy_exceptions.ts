@@ -17,6 +17,12 @@ export interface Exception {
 export const EXCEPTIONS: readonly Exception[] = [
   {
     rule: "package",
+    path: "src/base/text_encoding.ts",
+    count: 1,
+    reason: "Buffer.byteLength does no I/O, and every node loads node:buffer anyway",
+  },
+  {
+    rule: "package",
     path: "tests/features/undo/plain_sqlite.ts",
     count: 1,
     reason: "An independent reference, which opens no file",

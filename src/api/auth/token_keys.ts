@@ -4,7 +4,7 @@
  */
 import { FatalError } from "../../base/errors.ts";
 import { pemBlocks } from "../../base/pem.ts";
-import { decodeText } from "../../base/text_encoding.ts";
+import { decodeText } from "../../base/file_text.ts";
 
 /** A forged token costs one signature check for each key. */
 export const TOKEN_KEYS_MAX = 32;

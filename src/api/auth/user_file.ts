@@ -18,7 +18,7 @@ import {
   parseSettings,
   type SettingsFile,
 } from "../../base/settings_file.ts";
-import { decodeText } from "../../base/text_encoding.ts";
+import { decodeText } from "../../base/file_text.ts";
 import {
   DATA_PERMISSIONS,
   impliedBy,
@@ -70,7 +70,7 @@ export function isUserName(text: string): boolean {
 /** Returns the text of the file. Invalid UTF-8 would change a password. @throws {FatalError} */
 export function decodeUsers(bytes: Uint8Array, path: string): string {
   const { text, fault } = decodeText(bytes);
-  if (fault !== undefined) throw new FatalError(1, `Cannot use ${path}: ${fault}`);
+  if (fault !== undefined) throw new FatalError(1, `Cannot use ${path}: it ${fault}`);
   return text;
 }
 

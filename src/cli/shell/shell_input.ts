@@ -2,10 +2,10 @@
  * The shell's input sources: a terminal, with line editing, history and completion, or a pipe that
  * is read to its end. Both return one line per call.
  */
-import { Buffer } from "node:buffer";
+import { Buffer, isUtf8 } from "node:buffer";
 import process from "node:process";
+import { ClientError } from "../../tools/client/client_error.ts";
 import type { NodeConnection } from "../../tools/client/responses.ts";
-import { decodeSql } from "../../tools/client/script_text.ts";
 import { LineEditor } from "./line_editor.ts";
 import { SchemaCache } from "./schema_cache.ts";
 import { complete } from "./shell_completion.ts";
@@ -38,12 +38,12 @@ export class PipeLines implements LineSource {
       if (end >= 0) {
         const line = this.#rest.slice(0, end);
         this.#rest = this.#rest.slice(end + 1);
-        return decodeSql(Buffer.from(line, "latin1"), "standard input").replace(/\r$/, "");
+        return decodeLine(line).replace(/\r$/, "");
       }
       if (this.#ended) {
         const last = this.#rest;
         this.#rest = "";
-        return last === "" ? undefined : decodeSql(Buffer.from(last, "latin1"), "standard input");
+        return last === "" ? undefined : decodeLine(last);
       }
       await this.#read();
     }
@@ -177,4 +177,11 @@ export class TerminalLines implements LineSource {
     this.#editor.clear();
     this.#deliver(null);
   }
+}
+
+/** Decodes a line that holds one byte per character. Invalid bytes would be stored as U+FFFD. */
+function decodeLine(line: string): string {
+  const bytes = Buffer.from(line, "latin1");
+  if (isUtf8(bytes)) return bytes.toString();
+  throw new ClientError("standard input is not UTF-8 text; convert it with iconv");
 }

@@ -53,16 +53,6 @@ export function declaredDatabaseBytes(head: Uint8Array): number {
   return isValid ? pageBytes * view.getUint32(28) : 0;
 }
 
-/** Without a byte order mark, UTF-16 is recognized because SQL begins with two ASCII characters. */
-export function textEncodingOf(head: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
-  const [a, b, c, d] = head;
-  if (a === 0xff && b === 0xfe && (c !== 0 || d !== 0)) return "utf-16le";
-  if (a === 0xfe && b === 0xff) return "utf-16be";
-  const isAscii = (byte = 0): boolean => byte >= 0x09 && byte < 0x7f;
-  if (isAscii(a) && b === 0 && isAscii(c) && d === 0) return "utf-16le";
-  return a === 0 && isAscii(b) && c === 0 && isAscii(d) ? "utf-16be" : "utf-8";
-}
-
 /** The name of an archive format other than gzip; undefined if `head` is none of them. */
 export function archiveFormatOf(head: Uint8Array): string | undefined {
   const text = String.fromCharCode(...head);

@@ -5,7 +5,7 @@
  * Invariant: no error quotes a secret key. Messages are clauses, to follow "Cannot restore X: ".
  */
 import { setImmediate } from "node:timers/promises";
-import { decodeText } from "../../base/text_encoding.ts";
+import { decodeText } from "../../base/file_text.ts";
 import { ageFormatOf, FILE_HEAD_BYTES } from "../../command/parsing/file_head.ts";
 import { embeddedPath } from "../../base/os/deno_embedded_files.ts";
 

@@ -2,6 +2,7 @@
  * The first pass of an import: detects the format of a CSV, TSV or JSON file, validates it, and
  * infers its columns. This folder uses only web APIs, because the console runs it in a browser.
  */
+import { type Encoding, encodingTitle } from "../../base/file_text.ts";
 import { foldName } from "../../base/same_name.ts";
 import { type ColumnType, numberText, TypeInference } from "./column_type.ts";
 import { csvReader } from "./csv_reader.ts";
@@ -17,15 +18,7 @@ import {
   type TableReader,
   uniqueNames,
 } from "./table_reader.ts";
-import {
-  afterLines,
-  detectEncoding,
-  type Encoding,
-  encodingTitle,
-  FormatError,
-  type Source,
-  textChunks,
-} from "./text_chunks.ts";
+import { afterLines, detectEncoding, FormatError, type Source, textChunks } from "./text_chunks.ts";
 import { type TextValue, TextValues } from "./text_values.ts";
 
 /** Its message is for the user. */

@@ -1,15 +1,10 @@
 /** Decodes a file as a stream. */
+import { type Encoding, encodingOf, encodingTitle } from "../../base/file_text.ts";
 
 export interface Source {
   readonly name: string;
   /** Called once for each pass over the file. */
   readonly open: () => ReadableStream<Uint8Array>;
-}
-
-export interface Encoding {
-  /** As `TextDecoder` names it. */
-  readonly name: string;
-  readonly hasByteOrderMark: boolean;
 }
 
 /** Invalid content. table_file.ts turns it into an `ImportError` that names the file. */
@@ -36,12 +31,6 @@ const SIGNATURES: readonly (readonly [string, string])[] = [
   ["\0\0\xfe\xff", `it is UTF-32 text; ${SAVE_AS}`],
 ];
 
-const BYTE_ORDER_MARKS = [
-  ["\xef\xbb\xbf", "utf-8"],
-  ["\xff\xfe", "utf-16le"],
-  ["\xfe\xff", "utf-16be"],
-] as const;
-
 /** Names from Windows and Python that the Encoding Standard lacks. */
 const ALIASES: ReadonlyMap<string, string> = new Map([
   ["cp932", "shift_jis"],
@@ -64,15 +53,8 @@ export async function detectEncoding(source: Source, label: string | undefined):
   }
   const known = SIGNATURES.find(([signature]) => head.startsWith(signature));
   if (known !== undefined) throw new FormatError(known[1]);
-  const marked = BYTE_ORDER_MARKS.find(([mark]) => head.startsWith(mark))?.[1];
-  // Without a byte order mark, the zero byte of an ASCII character shows the byte order.
-  const guessed = head[1] === "\0" ? "utf-16le" : head[0] === "\0" ? "utf-16be" : "utf-8";
-  return { name: marked ?? given ?? guessed, hasByteOrderMark: marked !== undefined };
-}
-
-/** The name for messages. */
-export function encodingTitle({ name }: Encoding): string {
-  return name.startsWith("utf-") ? name.toUpperCase().replace(/[LB]E$/, "") : name;
+  const found = encodingOf(Uint8Array.from(head, (character) => character.charCodeAt(0)));
+  return found.hasByteOrderMark ? found : { ...found, name: given ?? found.name };
 }
 
 function encodingName(label: string): string {
@@ -88,8 +70,7 @@ function encodingName(label: string): string {
 }
 
 /**
- * Yields the text without its byte order mark. A legacy code page is not guessed, because a wrong
- * guess would store wrong letters without an error.
+ * Yields the text without its byte order mark.
  * @throws {FormatError} with the line of the first invalid byte.
  */
 export async function* textChunks(source: Source, encoding: Encoding): AsyncGenerator<string> {

@@ -4,17 +4,17 @@
  */
 import { Buffer, isUtf8 } from "node:buffer";
 import { OperatingError } from "../../../base/errors.ts";
+import { encodingOf } from "../../../base/file_text.ts";
 import {
   ageFormatOf,
   archiveFormatOf,
   declaredDatabaseBytes,
   isDatabaseFile,
-  textEncodingOf,
 } from "../../../command/parsing/file_head.ts";
 import type { UnpackedStream } from "../../../base/os/unpacked_stream.ts";
 
 const NEWLINE = 0x0a;
-const UTF8_BOM = [0xef, 0xbb, 0xbf];
+const UTF8_BOM_BYTES = 3;
 
 /** Random bytes have three times this share of control characters, and text has next to none. */
 const BINARY_SHARE = 1 / 32;
@@ -68,8 +68,10 @@ export function fileContent(body: UnpackedStream, bodyBytes: number): LoadConten
  */
 export function sqlContent(body: UnpackedStream, bodyBytes: number): LoadContent {
   const { head, content, wasCompressed } = body;
-  const encoding = textEncodingOf(head);
-  const bomBytes = UTF8_BOM.every((byte, at) => byte === head[at]) ? UTF8_BOM.length : 0;
+  const { name, hasByteOrderMark } = encodingOf(head);
+  // SQL begins with two ASCII characters, whereas a binary file may have one zero byte by chance.
+  const encoding = hasByteOrderMark || encodingOf(head.subarray(2)).name === name ? name : "utf-8";
+  const bomBytes = hasByteOrderMark ? UTF8_BOM_BYTES : 0;
   // UTF-16 of two bytes is only a byte order mark.
   if (head.length === (encoding === "utf-8" ? bomBytes : 2)) {
     throw refusal("the body is empty; send an SQLite database file or SQL");

@@ -9,7 +9,6 @@
 import { isUtf8 } from "node:buffer";
 import { assert } from "../../../base/assert.ts";
 import { OperatingError } from "../../../base/errors.ts";
-import { invalidUtf8Offset } from "../../../base/text_encoding.ts";
 import type { BodyText } from "../../../command/request.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import type { Clock } from "../../../base/os/clock.ts";
@@ -273,9 +272,23 @@ function notUtf8(bytes: Uint8Array): OperatingError {
   return new OperatingError(
     "bad_request",
     `The request body is not UTF-8: invalid byte at offset ${
-      invalidUtf8Offset(bytes)
+      validBytes(bytes)
     }; convert it to UTF-8`,
   );
+}
+
+/** The size of the longest prefix that is UTF-8. Large steps come first, because a body is large. */
+function validBytes(bytes: Uint8Array): number {
+  let offset = 0;
+  const isValidTo = (end: number): boolean =>
+    end <= bytes.length && isUtf8(bytes.subarray(offset, end));
+  for (const step of [65_536, 256, 1]) {
+    // A character has up to four bytes, so one of these ends lies between two characters.
+    const next = (): number | undefined =>
+      [0, 1, 2, 3].map((extra) => offset + step + extra).find(isValidTo);
+    for (let end = next(); end !== undefined; end = next()) offset = end;
+  }
+  return offset;
 }
 
 function tooLarge(bodyBytesMax: number): OperatingError {
