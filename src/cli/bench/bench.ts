@@ -277,7 +277,7 @@ interface Figures extends Partial<Limits> {
 function figuresOf(values: Values, workload: Workload, result: LoadResult): Figures {
   const { latencies, seconds, errors, firstError } = result;
   const perSecond = latencies.count / seconds;
-  const ms = (share: number): number => round(latencies.percentileMs(share));
+  const ms = (percent: number): number => round(latencies.percentile(percent) / 1e6);
   return {
     mode: values.mode,
     clients: values.clients,
@@ -285,11 +285,11 @@ function figuresOf(values: Values, workload: Workload, result: LoadResult): Figu
     seconds: round(seconds),
     perSecond: Math.round(perSecond),
     rowsPerSecond: Math.round(perSecond * workload.batch),
-    p50Ms: ms(0.5),
-    p90Ms: ms(0.9),
-    p99Ms: ms(0.99),
-    p999Ms: ms(0.999),
-    maxMs: round(latencies.maxMs),
+    p50Ms: ms(50),
+    p90Ms: ms(90),
+    p99Ms: ms(99),
+    p999Ms: ms(99.9),
+    maxMs: round(latencies.max / 1e6),
     errors,
     firstError,
   };

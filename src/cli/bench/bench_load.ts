@@ -3,9 +3,9 @@
  * the next. A warm-up precedes the measurement, and requests that start during it are not counted.
  * The measurement ends with the last response, so a slow or failed last request counts like any other.
  */
+import { createHistogram, type Histogram } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
 import { BenchConnection, type BenchTls, isFailure } from "./bench_connection.ts";
-import { LatencyHistogram } from "./latency_histogram.ts";
 
 /** Generates the encoded requests of one client. */
 export interface RequestSource {
@@ -27,7 +27,8 @@ export interface LoadOptions {
 }
 
 export interface LoadResult {
-  readonly latencies: LatencyHistogram;
+  /** In nanoseconds, to three significant digits. */
+  readonly latencies: Histogram;
   readonly seconds: number;
   readonly errors: number;
   /** The first error response or connection failure; "" if there was none. */
@@ -48,7 +49,7 @@ export async function runLoad(options: LoadOptions): Promise<LoadResult> {
 
 class Load {
   readonly #options: LoadOptions;
-  readonly #latencies = new LatencyHistogram();
+  readonly #latencies = createHistogram();
   /** Per client: its connection, and the start time of its request in flight (0 if none). */
   readonly #connections: (BenchConnection | undefined)[] = [];
   readonly #waitingSince: number[] = [];
@@ -120,7 +121,7 @@ class Load {
     const isMeasured = start >= this.#measuredFrom;
     if (isFailure(response)) this.#countError(`${response.status} ${response.body}`);
     else if (isMeasured) {
-      this.#latencies.record(end - start);
+      this.#latencies.record(Math.max(1, Math.round((end - start) * 1e6)));
       this.#lastSuccess = end;
     }
     return isMeasured && end >= this.#sendUntil;
