@@ -1,4 +1,5 @@
 /** What an undo would change, for its user. */
+import { plural } from "../../tools/import/table_reader.ts";
 import { type ListedWrite, statementTexts } from "../../services/history/listed_write.ts";
 import { escapeControls, sanitizeText } from "../../base/telemetry/log_text.ts";
 import { ACTIONS } from "../../tools/undo/plan/table_change.ts";
@@ -60,13 +61,13 @@ function tableLines(table: TablePlan): readonly string[] {
   const { name, counts, reasons, rows, undoneCount } = table;
   const conflictCount = reasons.values().reduce((total, each) => total + each, 0);
   const parts = ACTIONS.filter((action) => counts[action] > 0).map((action) =>
-    `${action} ${counted(counts[action], "row")}`
+    `${action} ${plural(counts[action], "row")}`
   );
-  if (conflictCount > 0) parts.push(counted(conflictCount, "conflict"));
+  if (conflictCount > 0) parts.push(plural(conflictCount, "conflict"));
   return [
     `${name}: ${parts.join(", ") || "no change"}`,
     ...rows.map(({ sql }) => `  ${sql}`),
-    ...undoneCount > 0 ? [`  ${counted(undoneCount, "row")} already as before`] : [],
+    ...undoneCount > 0 ? [`  ${plural(undoneCount, "row")} already as before`] : [],
     ...conflictLines(table),
   ];
 }
@@ -74,17 +75,13 @@ function tableLines(table: TablePlan): readonly string[] {
 function conflictLines({ reasons, conflicts, contested }: TablePlan): readonly string[] {
   return [
     ...[...reasons].flatMap(([reason, count]) => [
-      `  ${counted(count, "conflict")}: ${reason}`,
+      `  ${plural(count, "conflict")}: ${reason}`,
       ...conflicts.filter((each) => each.reason === reason).map(({ sql }) => `    ${sql}`),
     ]),
     ...[...contested].map(([column, count]) =>
-      `  column ${column}: assigned later in ${counted(count, "row")}`
+      `  column ${column}: assigned later in ${plural(count, "row")}`
     ),
   ];
-}
-
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
 
 function shortened(line: string): string {

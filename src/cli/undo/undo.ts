@@ -1,5 +1,6 @@
 /** `dust undo`: reverses writes of a history in the running cluster, and keeps the later writes. */
 import { existsSync } from "node:fs";
+import { plural } from "../../tools/import/table_reader.ts";
 import { sizeText } from "../../base/size_text.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";
@@ -28,7 +29,7 @@ import {
 } from "../history/history_access.ts";
 import { UNDO_FLAGS } from "../history/history_flags.ts";
 import { print } from "../print.ts";
-import { conflictsText, counted, previewText } from "./preview.ts";
+import { conflictsText, previewText } from "./preview.ts";
 import { submitUndo } from "./submission.ts";
 
 const FLAGS = { ...UNDO_FLAGS, ...IDENTITY_FLAGS } as const;
@@ -145,7 +146,7 @@ async function preview(command: Run, session: UndoSession): Promise<number> {
   if (conflictCount > 0 && (!maySkip || changeCount === 0)) {
     if (maySkip && !isDry) await saveSkipped(session, plan);
     throw new ClientError([
-      `${counted(conflictCount, "conflict")}; nothing was changed`,
+      `${plural(conflictCount, "conflict")}; nothing was changed`,
       ...plan.tables.some(({ mergeableCount }) => mergeableCount > 0) ? [KEEP_LATER] : [],
       ...changeCount > 0 ? ["To undo the rest, add --skip-conflicts"] : [],
     ].join(". "));
@@ -191,7 +192,7 @@ async function apply(
     print(Deno.stdout, conflictsText(plan));
     print(
       Deno.stderr,
-      `Skipped ${counted(conflictCount, "row")} in all, with the writes since the preview.\n`,
+      `Skipped ${plural(conflictCount, "row")} in all, with the writes since the preview.\n`,
     );
     await (saved === undefined ? saveSkipped(session, plan) : save(plan.skippedPath, saved));
   }
