@@ -4,6 +4,7 @@
  * (sql_runner.ts). A failure stops a script, whose later lines may rely on the failed one. At a
  * terminal it affects only that line.
  */
+import { quoteText } from "../../base/sql_literals.ts";
 import type { ExistingColumn } from "../../tools/import/import_script.ts";
 import { mainKeyword } from "../../base/sql_text/statements.ts";
 import { controlOf } from "../../base/sql_text/transaction_scope.ts";
@@ -221,9 +222,9 @@ export class ShellSession {
   /** The columns of a table or view; none if there is no such table. */
   async columnsOf(table: string): Promise<ExistingColumn[]> {
     const { rows } = await this.query(
-      `SELECT name, type, hidden, "notnull", dflt_value FROM pragma_table_xinfo('${
-        table.replaceAll("'", "''")
-      }') ` +
+      `SELECT name, type, hidden, "notnull", dflt_value FROM pragma_table_xinfo(${
+        quoteText(table)
+      }) ` +
         // These are the hidden columns of a virtual table.
         "WHERE hidden <> 1",
     );

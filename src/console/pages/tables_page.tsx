@@ -1,13 +1,13 @@
 /** The Tables page: the list of tables and views, the rows and structure of one, and the import. */
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { quoteText } from "../../base/sql_literals.ts";
 import { MAY_KEEP_FEWER } from "../../tools/import/import_script.ts";
 import { isSameName } from "../../base/same_name.ts";
 import { query } from "../api/connection.ts";
 import type { SchemaEntry } from "../api/schema.ts";
 import { useLoaded } from "../parts/hooks.ts";
 import { counted, ErrorText, Needs } from "../parts/notices.tsx";
-import { quoteText } from "../sql/statements.ts";
 import { textOf } from "../sql/values.ts";
 import { FileImport, type Imported } from "./file_import.tsx";
 import type { PageProps } from "./page.ts";

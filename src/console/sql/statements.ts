@@ -1,4 +1,4 @@
-/** Splits SQL into statements, and builds SQL from names and values. */
+/** Splits SQL into statements. */
 import { firstTokens, nextStatement, skipBlank } from "../../base/sql_text/statements.ts";
 import { tokensOf } from "../../base/sql_text/tokenizer.ts";
 
@@ -23,9 +23,4 @@ export function splitStatements(text: string): Statement[] {
     statements.push({ sql: source.slice(0, end), head });
   }
   return statements;
-}
-
-export function quoteText(text: string): string {
-  // A NUL would end the statement.
-  return text.split("\0").map((part) => `'${part.replaceAll("'", "''")}'`).join(" || char(0) || ");
 }

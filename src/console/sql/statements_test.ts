@@ -1,6 +1,7 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
+import { quoteText } from "../../base/sql_literals.ts";
 import { quoteName } from "../../base/quote_name.ts";
-import { quoteText, splitStatements } from "./statements.ts";
+import { splitStatements } from "./statements.ts";
 
 function split(text: string): string[] {
   return splitStatements(text).map(({ sql }) => sql);
@@ -36,5 +37,6 @@ Deno.test("splitStatements() gives the first tokens in upper case", () => {
 
 Deno.test("quoteName() and quoteText() keep quotes and NUL inside", () => {
   strictEqual(quoteName('a"b'), '"a""b"');
-  strictEqual(quoteText("a'\0b"), "'a''' || char(0) || 'b'");
+  strictEqual(quoteText("a'b"), "'a''b'");
+  strictEqual(quoteText("a'\0b"), "CAST(x'61270062' AS TEXT)");
 });

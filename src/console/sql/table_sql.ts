@@ -1,7 +1,6 @@
 /** The SQL with which the Tables page reads and changes rows. */
+import { blobText, quoteText } from "../../base/sql_literals.ts";
 import { quoteName } from "../../base/quote_name.ts";
-import { blobText } from "../../tools/import/sql_value.ts";
-import { quoteText } from "./statements.ts";
 import { blobBytes } from "./value_kinds.ts";
 import { literalOf, NULL, type Value } from "./values.ts";
 

@@ -1,6 +1,6 @@
 /** SQL values in libSQL's JSON form, which keeps their types and all 64 bits, and their texts. */
+import { quoteText } from "../../base/sql_literals.ts";
 import { type SqlValue, valueText } from "../../tools/import/sql_value.ts";
-import { quoteText } from "./statements.ts";
 
 export type Value = SqlValue;
 

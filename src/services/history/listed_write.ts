@@ -1,4 +1,5 @@
 /** A write in a history, as text and as JSON. Neither contains a control character. */
+import { floatText } from "../../base/sql_literals.ts";
 import type { Statement } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { isHexText, Real, type Value } from "../../command/value.ts";
@@ -118,7 +119,7 @@ function literalOf(value: Value): string {
   if (typeof value === "string") return `'${value.replaceAll("'", "''")}'`;
   if (value instanceof Uint8Array) return `x'${value.toHex()}'`;
   if (!(value instanceof Real)) return String(value);
-  return String(value.value).replace(/^-?\d+$/, "$&.0").replace("Infinity", "9e999");
+  return Number.isNaN(value.value) ? "NaN" : floatText(value.value);
 }
 
 function jsonOf(value: Value): string {

@@ -1,7 +1,7 @@
 /** The second pass of an import: turns a scanned file into SQL. */
 import { foldName } from "../../base/same_name.ts";
 import { booleanText, numberText, storedNumber } from "./column_type.ts";
-import { blobText } from "./sql_value.ts";
+import { quoteText } from "../../base/sql_literals.ts";
 import { changedError, type Column, ImportError, type TableFile } from "./table_file.ts";
 import { type Blank, type Cell, cellText, plural, type Row } from "./table_reader.ts";
 import { quoteName } from "../../base/quote_name.ts";
@@ -321,10 +321,4 @@ function hasTextAffinity(column: ExistingColumn | undefined): boolean {
  */
 function keepsSpelling(text: string): boolean {
   return /^-?\d+$/.test(text) || (text.length <= 15 && /^-?(?!0\.000)\d+\.\d*[1-9]$/.test(text));
-}
-
-function quoteText(text: string): string {
-  if (!text.includes("\0")) return `'${text.replaceAll("'", "''")}'`;
-  // A NUL character would end the SQL text.
-  return `CAST(${blobText(new TextEncoder().encode(text))} AS TEXT)`;
 }

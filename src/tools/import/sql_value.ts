@@ -1,4 +1,5 @@
 /** SQL values as an export receives them, and as an import reads them back. */
+import { blobText, floatText } from "../../base/sql_literals.ts";
 
 /** libSQL's JSON form, which keeps a value's type and all 64 bits. */
 export type SqlValue =
@@ -12,8 +13,6 @@ export interface Literal {
   readonly type: "INTEGER" | "REAL" | "BLOB";
   readonly sql: string;
 }
-
-const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 
 /** Text as it is, and any other value as an SQL literal. */
 export function valueText(value: SqlValue): string {
@@ -38,15 +37,4 @@ export function parseLiteral(sql: string): Literal | undefined {
   }
   if (/^x'[0-9a-f]*'$/.test(sql)) return sql.length % 2 === 1 ? { type: "BLOB", sql } : undefined;
   return floatText(Number(sql)) === sql ? { type: "REAL", sql } : undefined;
-}
-
-export function blobText(bytes: Uint8Array): string {
-  return `x'${Array.from(bytes, (byte) => HEX[byte]).join("")}'`;
-}
-
-/** Always has a fraction or an exponent, so that it is not read as an integer. */
-function floatText(number: number): string {
-  if (!Number.isFinite(number)) return number < 0 ? "-9e999" : "9e999";
-  const text = Object.is(number, -0) ? "-0" : String(number);
-  return /[.e]/.test(text) ? text : `${text}.0`;
 }
