@@ -52,7 +52,7 @@ export async function measure(
       new RequestGenerator({ workload: { ...workload, authorization }, address, client }),
   });
   if (errors > 0) throw new Error(`${errors} requests failed, the first with: ${firstError}`);
-  return { perSecond: latencies.count / result.seconds, p99Ms: latencies.percentileMs(0.99) };
+  return { perSecond: latencies.count / result.seconds, p99Ms: latencies.percentile(99) / 1e6 };
 }
 
 /** Runs one statement over Hrana. @returns its first value, if any. */

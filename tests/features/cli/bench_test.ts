@@ -96,7 +96,7 @@ Deno.test("runLoad() counts successes, error responses and broken connections se
   ok(result.latencies.count > 20, `count ${result.latencies.count}`);
   ok(result.errors > 0);
   strictEqual(result.firstError, '200 {"results":[{"error":"no such table"}]}');
-  ok(result.latencies.maxMs > 0 && result.seconds >= 0.3);
+  ok(result.latencies.max > 0 && result.seconds >= 0.3);
   const nobody = await runLoad({ ...load, addresses: ["127.0.0.1:1"] });
   strictEqual(nobody.latencies.count, 0);
   ok(/refused/.test(nobody.firstError), nobody.firstError);
@@ -123,7 +123,7 @@ Deno.test("runLoad() measures a server whose response takes longer than the run"
   for (const warmUpSeconds of [0, 0.05]) {
     const { latencies, errors, seconds } = await runBriefly(server, { warmUpSeconds });
     deepStrictEqual([latencies.count, errors], [1, 0]);
-    ok(latencies.maxMs > 100 && seconds > 0.1, `${latencies.maxMs} ms in ${seconds} s`);
+    ok(latencies.max > 100e6 && seconds > 0.1, `${latencies.max} ns in ${seconds} s`);
   }
 });
 
