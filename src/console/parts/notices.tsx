@@ -1,6 +1,5 @@
 /** Small pieces of text that all pages use. */
 import type { VNode } from "preact";
-import { plural } from "../../tools/import/table_reader.ts";
 
 export function ErrorText({ text }: { readonly text: string | undefined }): VNode | null {
   return text === undefined ? null : <p class="notice bad" role="alert">{text}</p>;
@@ -15,8 +14,8 @@ export function Needs({ permission }: { readonly permission: string }): VNode {
 }
 
 /** Such as "1 row" or "1,200 rows". */
-export function counted(count: number, noun: string): string {
-  return plural(count, noun, countText(count));
+export function counted(count: number, noun: string, plural = `${noun}s`): string {
+  return `${countText(count)} ${count === 1 ? noun : plural}`;
 }
 
 export function countText(count: number): string {

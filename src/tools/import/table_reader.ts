@@ -92,7 +92,6 @@ export function uniqueNames(names: readonly string[]): string[] {
   });
 }
 
-/** Such as "1 row" or "1200 rows". `digits` is another spelling of the count. */
-export function plural(count: number, noun: string, digits = String(count)): string {
-  return `${digits} ${noun}${count === 1 ? "" : "s"}`;
+export function plural(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
