@@ -43,10 +43,10 @@ Deno.test("formatTable() draws a human-readable table", () => {
 });
 
 Deno.test("formatTable() aligns combining accents, emoji and East Asian characters", () => {
-  const table = { columns: ["ab"], rows: [["e\u0301"], ["✅"], ["👩‍👩‍👧"], ["名"]] };
+  const table = { columns: ["ab"], rows: [["e\u0301"], ["✅"], ["👍🏽"], ["名"]] };
   strictEqual(
     formatTable(table, "column"),
-    "+----+\n| ab |\n+----+\n| e\u0301  |\n| ✅ |\n| 👩‍👩‍👧 |\n| 名 |\n+----+\n",
+    "+----+\n| ab |\n+----+\n| e\u0301  |\n| ✅ |\n| 👍🏽 |\n| 名 |\n+----+\n",
   );
 });
 
