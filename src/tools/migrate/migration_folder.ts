@@ -47,7 +47,7 @@ export class MigrationFolder {
     const path = this.pathOf(file);
     const text = this.#texts.get(file) ??
       decodeScript(withFile(path, () => Deno.readFileSync(path)), path)
-        .replace(/^\ufeff/, "").replace(/\r\n?/g, "\n");
+        .replace(/\r\n?/g, "\n");
     this.#texts.set(file, text);
     return text;
   }
