@@ -2,7 +2,8 @@
 import { quoteName } from "../../base/quote_name.ts";
 import { linesOf } from "../../base/text_lines.ts";
 import type { SqlValue } from "../../tools/import/sql_value.ts";
-import { plural, type TableWriter } from "../../tools/import/table_reader.ts";
+import { plural } from "../../base/plural.ts";
+import type { TableWriter } from "../../tools/import/table_reader.ts";
 import { EXPORT_FORMATS, type ExportFormat, tableWriter } from "../../tools/import/table_writer.ts";
 import { CanceledError, ClientError } from "../../tools/client/client_error.ts";
 import { expandHome, firstArgument, singleArgument } from "./command_arguments.ts";

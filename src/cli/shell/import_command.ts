@@ -14,7 +14,7 @@ import {
   MAY_KEEP_FEWER,
 } from "../../tools/import/import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "../../tools/import/table_file.ts";
-import { plural } from "../../tools/import/table_reader.ts";
+import { plural } from "../../base/plural.ts";
 import { textLiteral } from "../../state_machine/shared/schema/sql_literal.ts";
 import { escapeControls } from "../../base/telemetry/log_text.ts";
 import { ClientError, fileError, PermissionError } from "../../tools/client/client_error.ts";

@@ -1,6 +1,6 @@
 /** `dust undo`: reverses writes of a history in the running cluster, and keeps the later writes. */
 import { existsSync } from "node:fs";
-import { plural } from "../../tools/import/table_reader.ts";
+import { plural } from "../../base/plural.ts";
 import { sizeText } from "../../base/size_text.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";

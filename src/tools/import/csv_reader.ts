@@ -7,7 +7,8 @@ import {
   quotedFields,
   quoteError,
 } from "./csv_records.ts";
-import { addName, type ImportOptions, plural, type Row, type TableReader } from "./table_reader.ts";
+import { plural } from "../../base/plural.ts";
+import { addName, type ImportOptions, type Row, type TableReader } from "./table_reader.ts";
 import { countOf, FormatError } from "./text_chunks.ts";
 
 /** The number of fields that each row must have. */

@@ -3,7 +3,8 @@ import { foldName } from "../../base/same_name.ts";
 import { booleanText, numberText, storedNumber } from "./column_type.ts";
 import { quoteText } from "../../base/sql_literals.ts";
 import { changedError, type Column, ImportError, type TableFile } from "./table_file.ts";
-import { type Blank, type Cell, cellText, plural, type Row } from "./table_reader.ts";
+import { plural } from "../../base/plural.ts";
+import { type Blank, type Cell, cellText, type Row } from "./table_reader.ts";
 import { quoteName } from "../../base/quote_name.ts";
 
 export interface ExistingColumn {

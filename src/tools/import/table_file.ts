@@ -9,11 +9,11 @@ import { csvReader } from "./csv_reader.ts";
 import { exportedCsvReader, NotExportedError } from "./exported_csv.ts";
 import { jsonReader } from "./json_reader.ts";
 import { chooseArray, readWrapper, textOfArray, type WrappedArray } from "./json_wrapper.ts";
+import { plural } from "../../base/plural.ts";
 import {
   type Cell,
   cellText,
   type ImportOptions,
-  plural,
   type Row,
   type TableReader,
   uniqueNames,

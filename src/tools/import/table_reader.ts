@@ -91,7 +91,3 @@ export function uniqueNames(names: readonly string[]): string[] {
     return count === 1 ? name : `${name}_${count}`;
   });
 }
-
-export function plural(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
-}
