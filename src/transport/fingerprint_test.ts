@@ -55,4 +55,5 @@ Deno.test("buildRefusal() refuses a release before 0.7, whatever the flags (F1)"
     allowsOtherSqlite: true,
   });
   match(refusal ?? "", /^old runs a release of Dust before 0\.7.*stop all nodes/);
+  deepStrictEqual(refusalReason(refusal ?? "", 1), "build");
 });

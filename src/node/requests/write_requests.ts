@@ -90,7 +90,7 @@ export class WriteRequests {
     return failureOf(node.reads.confirm(QUOTA_WAIT_MS_MAX)).then(refusal);
   }
 
-  /** Runs a write as one log entry. Resolves once the entry is durable and applied. */
+  /** Runs a write as one log entry. Resolves once the entry is committed and has a result. */
   async write(
     request: ExecuteRequest,
     { rows }: { readonly rows: boolean },

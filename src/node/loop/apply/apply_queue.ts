@@ -57,7 +57,7 @@ export interface ApplyListener {
   isAwaited(): boolean;
   /** Adds the result format and the resulting configuration to an entry. */
   prepareEntry(entry: Entry): ApplyEntry;
-  /** Entries up to `outcome.appliedIndex` are applied and committed. `entries` is this batch. */
+  /** Entries up to `outcome.appliedIndex` are applied, and committed in SQLite. `entries` is this batch. */
   onApplied(entries: readonly ApplyEntry[], outcome: ApplyOutcome): void;
   /** An early entry is durable and has this result, but is not yet committed in SQLite. */
   onResult(index: LogIndex, result: string): void;
@@ -199,7 +199,7 @@ export class ApplyQueue {
     return logIndex(Math.max(this.#applied, this.#pending.unappliedIndex));
   }
 
-  /** The last index applied and committed. */
+  /** The last index that is applied, and committed in SQLite. */
   get appliedIndex(): LogIndex {
     return logIndex(this.#applied);
   }

@@ -7,7 +7,7 @@
  * alone. It waits, for at most LINGER_MS, until the batch is as large as the previous one. A batch
  * also does not immediately follow larger ones in flight, which would split the clients into ever
  * more groups. They settle into two groups, one replicating while the other accumulates. A single
- * client never waits. Between regions, groups gain nothing and every wait adds to the latency, so a
+ * client waits only for its first write after a larger batch. Between regions, groups gain nothing and every wait adds to the latency, so a
  * batch waits only for the clients of the last one.
  *
  * A single node responds in less than LINGER_MS, so there the first write waits only for requests

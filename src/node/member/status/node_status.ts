@@ -41,7 +41,8 @@ export interface NodeStatus {
   readonly leaderContactAgeMs: number | undefined;
   /**
    * Whether a leader is known and this node has applied both an entry of that leader's term (weak
-   * reads, E4) and every write acknowledged before this process found the leader; and `hasAppliedLevel`.
+   * reads, E4) and every write acknowledged before this process found the leader.
+   * A node does not become ready before `hasAppliedLevel`.
    */
   readonly isReady: boolean;
   /** Resolves once the node is ready. */

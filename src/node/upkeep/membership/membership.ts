@@ -33,6 +33,7 @@ import { NO_NODE } from "../../../raft/types.ts";
 import { MEMBERS_MAX } from "../../limits.ts";
 import type { Node, NodeObserver } from "../../member/node.ts";
 import { EXPVAR } from "../../../base/telemetry/expvar.ts";
+import { encodeCommand } from "../../../command/command_encoder.ts";
 
 /** The maximum number of queued membership changes; further ones are rejected. */
 const MEMBER_CHANGES_WAITING_MAX = 64;
@@ -397,7 +398,9 @@ export class Membership implements NodeObserver {
     const common = Math.max(Math.min(...levels), FEATURE_LEVEL_MIN);
     if (levels.length === 0 || common <= status.appliedLevel) return;
     this.#levelAsked = common;
-    await writes.writeCommand({ kind: "raise_level", level: common });
+    // `writeCommand` would refuse on a nearly full disk, and no drop could free space below the lowest level.
+    if (!status.isLeader) throw notLeader();
+    await writes.write(encodeCommand({ kind: "raise_level", level: common }), 0);
   }
 
   /** Whether all members' flags name the same extensions, and the database uses different ones. */

@@ -20,6 +20,7 @@ import type { ConfState } from "../../../raft/types.ts";
 import { asNodeParts } from "../../testing/exposed_node.ts";
 import { Membership, POLL_MS, PREDECESSOR_WAIT_MS } from "./membership.ts";
 import { settle } from "../../testing/fakes.ts";
+import { decodeCommand } from "../../../command/command_decoder.ts";
 
 const REAP_MS = 1_000;
 
@@ -29,6 +30,7 @@ const REAP_MS = 1_000;
  */
 class Leader {
   isLeader = true;
+  level = FEATURE_LEVEL;
   /** How often the node asked to update its own row, which is always rejected. */
   askedCount = 0;
   readonly refusals: string[] = [];
@@ -60,7 +62,14 @@ class Leader {
       },
       isReady: true,
       featureLevel: FEATURE_LEVEL,
-      appliedLevel: FEATURE_LEVEL,
+      get appliedLevel(): number {
+        return leader().level;
+      },
+      write: (payload: Uint8Array) => {
+        const command = decodeCommand(payload);
+        if (command.kind === "raise_level") this.level = command.level;
+        return Promise.resolve();
+      },
       isOfOwnTerm: () => true,
       get extensions(): object {
         return { list: leader().extensions };
@@ -99,7 +108,7 @@ class Leader {
       clock: this.clock,
       isAlive: (id) => this.alive.has(id),
       labelsOf: (member) => member,
-      levelOf: () => FEATURE_LEVEL,
+      levelOf: (id) => this.alive.has(id) ? FEATURE_LEVEL : undefined,
       extensions: "",
       extensionsOf: () => "",
       onExtensionsRefused: () => undefined,
@@ -294,4 +303,16 @@ Deno.test("Membership.transfer() finds a successor right after a check-quorum ro
   lonely.areHeard = false;
   lonely.alive.clear();
   await rejects(lonely.membership.transfer(undefined), /cannot find peer/);
+});
+
+Deno.test("Membership raises an old level to 7 without an absent member, and further only with it (F1)", async () => {
+  const leader = new Leader();
+  leader.level = 3;
+  leader.alive.delete(3);
+  for (const level of [7, 7, FEATURE_LEVEL]) {
+    if (level > 7) leader.alive.add(3);
+    await leader.tick(POLL_MS);
+    await leader.pass();
+    strictEqual(leader.level, level);
+  }
 });

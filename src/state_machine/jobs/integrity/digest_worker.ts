@@ -25,7 +25,7 @@ import { visitFiles } from "../cut/file_visits.ts";
 import { BUSY_TIMEOUT_MS, DIGEST_PAUSE_FACTOR, READER_CACHE_KIB } from "../../shared/limits.ts";
 import { ReadGate } from "../../shared/connections/read_gate.ts";
 import { asFatal } from "../../shared/files/thread_errors.ts";
-import { unreadableDigest } from "../../shared/channels/combined_digest.ts";
+import { unreadableDigest } from "../../shared/combined_digest.ts";
 import { type DigestedFile, digestedFile, digestFiles, WHOLE_DIGEST } from "./file_digests.ts";
 import { WantedDigest } from "../../shared/channels/wanted_digest.ts";
 

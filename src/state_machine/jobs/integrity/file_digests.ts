@@ -9,7 +9,7 @@ import type { CutJob, CutWork, PinnedFile } from "../cut/cut_reader.ts";
 import type { FileDamage } from "../../shared/files/file_damage.ts";
 import { visitInSlices } from "../cut/file_visits.ts";
 import { DIGEST_SLICE_BYTES } from "../../shared/limits.ts";
-import { combineDigests, type Digest } from "../../shared/channels/combined_digest.ts";
+import { combineDigests, type Digest } from "../../shared/combined_digest.ts";
 import { digestRange, type RangeDigest } from "./range_digest.ts";
 import { digestState } from "./state_digest.ts";
 

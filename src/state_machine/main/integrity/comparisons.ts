@@ -19,7 +19,7 @@ import type { DatabaseFile } from "../../shared/files/catalog_paths.ts";
 import type { CutJob } from "../../jobs/cut/cut_reader.ts";
 import { Cut, type Cuts } from "./cuts.ts";
 import type { FileDamage } from "../../shared/files/file_damage.ts";
-import { combineDigests, type Digest } from "../../shared/channels/combined_digest.ts";
+import { combineDigests, type Digest } from "../../shared/combined_digest.ts";
 import type { DigestListener, DigestService } from "../../jobs/integrity/digest_worker.ts";
 import { WantedDigest } from "../../shared/channels/wanted_digest.ts";
 

@@ -1,7 +1,6 @@
 /**
- * Drops all user objects before a loaded database replaces the current one. It runs as a statement
- * inside the load's transaction, so it has the same effect on every replica and also drops objects
- * that were created after the load was sent.
+ * `PRAGMA dust_empty`, which drops all user objects inside the caller's transaction. Entries of
+ * earlier releases begin a load with it.
  */
 import { quoteName } from "../../../base/quote_name.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";

@@ -1,7 +1,7 @@
 /** Digests that stand for several databases, or for one that cannot be read. */
-import { entryChainText, nextEntryChain } from "../../../base/entry_chain.ts";
-import type { StateDigest } from "../../../node/ports/integrity.ts";
-import { DenoEntropy } from "../../../base/os/deno_entropy.ts";
+import { entryChainText, nextEntryChain } from "../../base/entry_chain.ts";
+import type { StateDigest } from "../../node/ports/integrity.ts";
+import { DenoEntropy } from "../../base/os/deno_entropy.ts";
 
 export type Digest = Pick<StateDigest, "content" | "resultChain" | "next">;
 
