@@ -225,3 +225,12 @@ Deno.test("refusalReason() takes a released node's refusal for a removal only on
   const text = "Node 3 was removed from the cluster: a has no such member";
   deepStrictEqual([3, 1].map((self) => refusalReason(text, self)), ["removed", undefined]);
 });
+
+Deno.test("PeerNetwork learns the cluster's feature level from a member's handshake (F1)", async () => {
+  await using networks = new TestNetworks();
+  const one = await networks.open(identityOf(1, { clusterLevel: () => 8 }));
+  const two = await networks.open(identityOf(2));
+  introduce(one, two);
+  await Promise.all([one, two].map(untilConnected));
+  deepStrictEqual([one.network.clusterLevel, two.network.clusterLevel], [0, 8]);
+});
