@@ -88,7 +88,7 @@ export class FolderStorage implements BackupStorage {
     { name, signal }: { readonly name: string; readonly signal: AbortSignal },
   ): Promise<ReadableStream<Uint8Array>> {
     const path = joinPath(this.#folder, name);
-    if (!(await this.#fileSystem.exists(path))) throw new NotFoundError("no such file");
+    await this.#assertExists(path);
     return ReadableStream.from(this.#chunks(path, signal));
   }
 
@@ -112,8 +112,16 @@ export class FolderStorage implements BackupStorage {
     return path;
   }
 
+  async #assertExists(path: string): Promise<void> {
+    if (!(await this.#fileSystem.exists(path))) throw new NotFoundError("no such file");
+  }
+
   async *#chunks(path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const file = await this.#fileSystem.open(path);
+    const file = await this.#fileSystem.open(path).catch(async (error) => {
+      // Another process may just have deleted it, as a leader does with the segments that it has merged.
+      await this.#assertExists(path);
+      throw error;
+    });
     try {
       for (let at = 0;;) {
         signal.throwIfAborted();

@@ -4,6 +4,7 @@
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { DenoMount } from "../../base/os/files/deno_mount.ts";
 import { FolderStorage } from "./folder_storage.ts";
+import { NotFoundError } from "./storage.ts";
 
 const NODE = { nodeId: "a:1", assertFreeSpace: () => undefined };
 const SIGNAL = new AbortController().signal;
@@ -82,6 +83,24 @@ Deno.test("FolderStorage.save() keeps apart the content of saves that overlap", 
     for (const name of names) {
       strictEqual(await Deno.readTextFile(`${folder}/${name}`), name + name);
     }
+  } finally {
+    await Deno.remove(folder, { recursive: true });
+  }
+});
+
+Deno.test("FolderStorage.read() reports a file that is deleted just before it is opened as missing", async () => {
+  using fileSystem = new DenoMount();
+  const folder = await Deno.makeTempDir();
+  try {
+    const storage = new FolderStorage({ type: "file", folder, name: "db" }, {
+      ...NODE,
+      fileSystem,
+    });
+    const options = { name: "db", signal: SIGNAL };
+    await storage.save(pieces("first"), options);
+    const content = await storage.read(options);
+    Deno.removeSync(`${folder}/db`);
+    await rejects(new Response(content).text(), NotFoundError);
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
