@@ -9,6 +9,6 @@ export interface StoreContext {
   readonly reshaped: ReshapedTables;
   /** What the state row will contain when the open transaction commits. */
   readonly record: StateRecord;
-  /** Those of the current entry's apply version (F3). */
+  /** The rules of the current entry's apply version (F3). */
   readonly rules: ApplyRules;
 }
