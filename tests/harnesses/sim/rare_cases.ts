@@ -4,10 +4,13 @@
  */
 import { deepStrictEqual, match, ok, throws } from "node:assert/strict";
 import { rmSync } from "node:fs";
+import { Caller } from "../../../src/api/hrana/stream/caller.ts";
+import { attemptAt } from "../../../src/command/request.ts";
 import type { OpenDatabases } from "./databases/open_databases.ts";
 import { Tenants } from "./databases/tenants.ts";
 import type { ModelDatabase } from "./model_database.ts";
 import { encodeModelCommand } from "./model_state.ts";
+import { pipelineOf, replyOf } from "./repeats.ts";
 import { runScenario, type Scenario } from "./scenario.ts";
 import type { SimProcess } from "./sim_process.ts";
 import { bodyOf } from "./transactions.ts";
@@ -103,6 +106,36 @@ export const RARE_CASES: Readonly<Record<string, () => Promise<void>>> = {
       scenario.complete(follower, execute("INSERT INTO t VALUES(2)"));
       scenario.pass(5_000);
       match(unanswered(), /^done$/);
+    }),
+
+  /** A deposed leader, whose stream has expired, logs a ROLLBACK after its successor has continued. */
+  commit_after_its_rollback: () =>
+    runScenario({ ...SQLITE, lostCallMs: 100 }, (scenario) => {
+      const [deposed] = scenario.roles;
+      let baton: string | undefined;
+      const send = (...statements: string[]): Request => async ({ pipelines }, { writes }) => {
+        const attempt = attemptAt(writes.timeMs, statements.join(), true);
+        const caller = new Caller({ credentials: undefined, mayWrite: true, attempt });
+        const reply = replyOf(await pipelines.run(pipelineOf(baton, statements), caller));
+        if (reply.code !== undefined) throw reply;
+        baton = reply.baton;
+      };
+      scenario.complete(deposed, execute("CREATE TABLE t(x)"));
+      scenario.complete(deposed, send("BEGIN CONCURRENT", "INSERT INTO t VALUES(1)"));
+      const expired = baton;
+      scenario.isolate(deposed);
+      scenario.pass(3_000);
+      const [successor] = scenario.roles;
+      scenario.complete(successor, send("SELECT 1"));
+      const continued = baton;
+      scenario.world.network.healAll();
+      scenario.pass(200);
+      baton = expired;
+      scenario.complete(deposed, send("ROLLBACK"));
+      baton = continued;
+      const committed = scenario.send(successor, send("COMMIT"));
+      scenario.pass(1_000);
+      match(committed(), /The stream has expired/);
     }),
 
   load_outwaits_its_majority: () =>

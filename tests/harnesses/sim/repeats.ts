@@ -131,11 +131,6 @@ export class Repeats {
     const [world, chance] = [this.#world, this.#chance];
     const { promise, resolve } = Promise.withResolvers<Reply>();
     const process = chance.happens(0.4) ? world.leader() : chance.pick(world.running())?.process;
-    const steps = statements.map((sql, at) => ({
-      stmt: { sql },
-      condition: at === 0 ? null : { type: "ok", step: at - 1 },
-    }));
-    const pipeline = { baton, requests: [{ type: "batch", batch: { steps } }] };
     const attempt = attemptAt(key.timeMs, key.id, isFirst);
     const caller = new Caller({ credentials: undefined, mayWrite: true, attempt });
     const note = (text: () => string): void =>
@@ -153,7 +148,9 @@ export class Repeats {
       if (this.#isOver) return;
       note(() => `${isFirst ? "first " : ""}sends ${statements.join("; ")}`);
       let isDone = false;
-      const run = Promise.try(() => process.calls?.pipelines.run(pipeline, caller))
+      const run = Promise.try(() =>
+        process.calls?.pipelines.run(pipelineOf(baton, statements), caller)
+      )
         .finally(() => isDone = true);
       run.then(
         (response) => response && !caller.isDisconnected && respond(replyOf(response)),
@@ -179,7 +176,16 @@ export class Repeats {
   }
 }
 
-function replyOf({ baton, results: [result] }: PipelineResponse): Reply {
+/** One batch, which stops at the first error. */
+export function pipelineOf(baton: string | undefined, statements: readonly string[]) {
+  const steps = statements.map((sql, at) => ({
+    stmt: { sql },
+    condition: at === 0 ? null : { type: "ok", step: at - 1 },
+  }));
+  return { baton, requests: [{ type: "batch", batch: { steps } }] };
+}
+
+export function replyOf({ baton, results: [result] }: PipelineResponse): Reply {
   const outcomes = (result?.kind === "batch" ? result.outcomes : [result]) as Outcome[];
   const error = outcomes.find((each) => each?.kind === "error")?.error;
   const values = outcomes.map((each) =>
