@@ -44,11 +44,7 @@ const USAGE = "Usage: dust check [flags] DATA_DIR";
 
 /** Runs the command. @returns the exit status. */
 export async function check(argv: readonly string[]): Promise<number> {
-  const parsed = parseFlags(INSPECTION_FLAGS, {
-    argv,
-    environment: {},
-    environmentPrefix: undefined,
-  });
+  const parsed = parseFlags(INSPECTION_FLAGS, { argv });
   if (parsed.kind === "help") return print(Deno.stdout, help(), 0);
   if (parsed.kind === "wrong") return usageError(parsed.message, USAGE);
   const [directory, excess] = parsed.operands;

@@ -82,7 +82,7 @@ interface InspectedOperand {
 
 /** Runs the command. @returns the exit status. */
 export async function recover(argv: readonly string[]): Promise<number> {
-  const parsed = parseFlags(RECOVER_FLAGS, { argv, environment: {}, environmentPrefix: undefined });
+  const parsed = parseFlags(RECOVER_FLAGS, { argv });
   if (parsed.kind === "help") return print(Deno.stdout, help(), 0);
   if (parsed.kind === "wrong") return usageError(parsed.message, USAGE);
   const { values, operands } = parsed;

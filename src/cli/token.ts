@@ -51,7 +51,7 @@ const USAGE = "Usage: dust token [flags] DIR";
 /** Runs the command. @returns the exit status. */
 export async function token(argv: readonly string[]): Promise<number> {
   const wrong = (text: string): number => print(Deno.stderr, `${text}\n${USAGE}\n`, 64);
-  const parsed = parseFlags(FLAGS, { argv, environment: {}, environmentPrefix: undefined });
+  const parsed = parseFlags(FLAGS, { argv });
   if (parsed.kind === "help") return print(Deno.stdout, help());
   if (parsed.kind === "wrong") return wrong(parsed.message);
   const {

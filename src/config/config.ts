@@ -215,9 +215,6 @@ export type ConfigOutcome =
   /** Status 2: the command line cannot be parsed. Status 1: the configuration is invalid. */
   | { readonly kind: "refused"; readonly status: 2; readonly text: string };
 
-/** Prefix of all environment variables of Dust. */
-const ENVIRONMENT_PREFIX = "DUST";
-
 /** Supplies the data directory, which is not a flag, when the command line has none. */
 const DATA_DIRECTORY_VARIABLE = "DUST_DATA_DIR";
 
@@ -225,7 +222,7 @@ const DATA_DIRECTORY_VARIABLE = "DUST_DATA_DIR";
 const CLIENT_VARIABLES = [
   ...["HOST", "PORT", "SCHEME", "PREFIX", "DB", "ALTERNATIVES", "USER", "TOKEN", "HTTP_TIMEOUT"],
   ...["CA_CERT", "CLIENT_CERT", "CLIENT_KEY", "INSECURE", "HISTFILESIZE"],
-].map((name) => `${ENVIRONMENT_PREFIX}_${name}`);
+].map(environmentName);
 
 type Values = FlagValues<typeof SERVE_FLAGS>;
 
@@ -237,7 +234,7 @@ export interface ConfigSource {
 
 /** Parses and validates a node's configuration. */
 export function parseConfig(source: ConfigSource): ConfigOutcome {
-  const parsed = parseFlags(SERVE_FLAGS, { ...source, environmentPrefix: ENVIRONMENT_PREFIX });
+  const parsed = parseFlags(SERVE_FLAGS, source);
   switch (parsed.kind) {
     case "help":
       return { kind: "help", text: serveHelp() };
@@ -501,10 +498,10 @@ function unknownVariables(environment: Readonly<Record<string, string>>): string
   const known = new Set([
     DATA_DIRECTORY_VARIABLE,
     ...CLIENT_VARIABLES,
-    ...Object.keys(SERVE_FLAGS).map((name) => environmentName(ENVIRONMENT_PREFIX, name)),
+    ...Object.keys(SERVE_FLAGS).map(environmentName),
   ]);
   return Object.keys(environment)
-    .filter((name) => name.startsWith(`${ENVIRONMENT_PREFIX}_`) && !known.has(name))
+    .filter((name) => name.startsWith("DUST_") && !known.has(name))
     .sort()
     .map((name) => `Environment variable ${name} is unknown and has no effect`);
 }

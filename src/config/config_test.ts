@@ -318,5 +318,5 @@ Deno.test("parseConfig() reads every flag from its variable too", () => {
     DUST_DATA_DIR: "data",
   };
   deepStrictEqual(configOf("", environment), configOf(`${line} data`));
-  strictEqual(environmentName("DUST", "fk"), "DUST_FK");
+  strictEqual(environmentName("fk"), "DUST_FK");
 });

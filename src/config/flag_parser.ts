@@ -2,7 +2,7 @@
  * Parses a command line and the environment against a flag table, with the syntax of Go's `flag`
  * package, which rqlited uses: one dash or two, `-name value` or `-name=value`, and a switch takes
  * a value only after `=`. Unlike in Go, flags may also follow the other arguments, up to a `--`. Each
- * flag can also be set as `PREFIX_NAME` in the environment (`DUST_HTTP_ADDR`); the command line wins.
+ * flag can also be set in the environment, as in `DUST_HTTP_ADDR`; the command line wins.
  *
  * `npm:commander` does not fit: it has no single-dash long flags, rejects `--fk=true` for a switch,
  * lets an optional value consume the data directory, and reads `DUST_FK=false` as true. An adapter
@@ -22,9 +22,7 @@ export type FlagValues<Table extends FlagTable> = {
 /** The parser's whole input; it reads nothing from the process. */
 export interface FlagSource {
   readonly argv: readonly string[];
-  readonly environment: Readonly<Record<string, string>>;
-  /** Such as `DUST`. If undefined, the environment is ignored. */
-  readonly environmentPrefix: string | undefined;
+  readonly environment?: Readonly<Record<string, string>>;
 }
 
 /** `wrong` carries a one-sentence error; `help` means that -h, -help or --help was passed. */
@@ -57,9 +55,9 @@ export function parseFlags<Table extends FlagTable>(
   };
 }
 
-/** A flag's environment variable: `http-addr` with prefix `DUST` is `DUST_HTTP_ADDR`. */
-export function environmentName(prefix: string, flagName: string): string {
-  return `${prefix}_${flagName.toUpperCase().replaceAll("-", "_")}`;
+/** A flag's environment variable: `http-addr` is `DUST_HTTP_ADDR`. */
+export function environmentName(flagName: string): string {
+  return `DUST_${flagName.toUpperCase().replaceAll("-", "_")}`;
 }
 
 /** After an operand, other words with a dash are operands too, such as SQL that begins with a comment. */
@@ -90,12 +88,10 @@ class FlagReader {
   }
 
   /** An empty variable counts as unset: a systemd EnvironmentFile has no other way to unset it. */
-  readEnvironment(source: FlagSource): ParseError | undefined {
-    const { environment, environmentPrefix } = source;
-    if (environmentPrefix === undefined) return undefined;
+  readEnvironment({ environment = {} }: FlagSource): ParseError | undefined {
     for (const [name, flag] of Object.entries(this.#table)) {
       if (flag.commandLineOnly) continue;
-      const variable = environmentName(environmentPrefix, name);
+      const variable = environmentName(name);
       const text = environment[variable] ?? "";
       if (text === "") continue;
       const error = this.#set(name, { text, shownName: variable });

@@ -36,7 +36,7 @@ function parse(
   argv: readonly string[],
   environment: Record<string, string> = {},
 ): FlagOutcome<typeof TABLE> {
-  return parseFlags(TABLE, { argv, environment, environmentPrefix: "DUST" });
+  return parseFlags(TABLE, { argv, environment });
 }
 
 /** The flags that were set and the operands, or the error message. */
@@ -117,7 +117,7 @@ Deno.test("parseFlags() parses each type and rejects near misses", () => {
 });
 
 Deno.test("parseFlags() reads the environment, and the command line wins", () => {
-  strictEqual(environmentName("DUST", "raft-snap-int"), "DUST_RAFT_SNAP_INT");
+  strictEqual(environmentName("raft-snap-int"), "DUST_RAFT_SNAP_INT");
   const environment = { DUST_NODE_ID: "env", DUST_FK: "false", DUST_STEP_DOWN: "0", DUST_SNAP: "" };
   deepStrictEqual(summary(["-node-id", "argv"], environment), [
     { "node-id": "argv", "fk": false, "step-down": false },
@@ -132,11 +132,7 @@ Deno.test("parseFlags() reads the environment, and the command line wins", () =>
 Deno.test("parseFlags() treats -h, -help and --help as a help request, unless they are flags", () => {
   for (const word of ["-h", "-help", "--help", "--h"]) strictEqual(summary([word, "x"]), "help");
   const table = { hot: switchFlag({ group: "A", description: "Hot", aliases: ["h"] }) } as const;
-  const outcome = parseFlags(table, {
-    argv: ["-h"],
-    environment: {},
-    environmentPrefix: undefined,
-  });
+  const outcome = parseFlags(table, { argv: ["-h"] });
   strictEqual(outcome.kind, "values");
 });
 
@@ -177,7 +173,7 @@ Deno.test("formatFlags() groups flags and folds at 100 columns", () => {
 
 Deno.test("parseFlags() takes no value of a flag for an operand, and no SQL comment for a flag", () => {
   const argv = ["a", "--node-id", "--b", "-", "-fk", "c", "--", "--wait", "d"];
-  const source = { argv, environment: {}, environmentPrefix: undefined };
+  const source = { argv };
   const outcome = parseFlags(TABLE, source);
   ok(outcome.kind !== "help" && outcome.kind !== "wrong");
   deepStrictEqual(outcome.operands, ["a", "-", "c", "--wait", "d"]);

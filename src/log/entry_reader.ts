@@ -7,6 +7,7 @@
 import { assertDefined } from "../base/assert.ts";
 import type { EntryChain } from "../base/entry_chain.ts";
 import type { LogIndex } from "../base/ids.ts";
+import { TaskQueue } from "../base/task_queue.ts";
 import type { LogEntry } from "../node/ports/log.ts";
 import { LogDamageError } from "./damage.ts";
 import type { EntryPosition } from "./entry_positions.ts";
@@ -25,8 +26,7 @@ export interface EntryRange {
 export class EntryReader {
   readonly #contents: LogContents;
   readonly #files: SegmentFiles;
-  /** Settles when the last queued task has settled. */
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #tasks = new TaskQueue();
 
   constructor(options: { readonly contents: LogContents; readonly files: SegmentFiles }) {
     this.#contents = options.contents;
@@ -34,10 +34,8 @@ export class EntryReader {
   }
 
   /** Runs `task` while no read is running. */
-  async exclusively<T>(task: () => Promise<T>): Promise<T> {
-    const result = this.#tail.then(task);
-    this.#tail = Promise.allSettled([result]);
-    return await result;
+  exclusively<T>(task: () => Promise<T>): Promise<T> {
+    return this.#tasks.run(task);
   }
 
   /**

@@ -19,7 +19,6 @@ const LIMITS = {
   likePatternLength: 8,
   parameterCount: 9,
   triggerDepth: 10,
-  workerThreadCount: 11,
 } as const;
 
 export type Limit = keyof typeof LIMITS;
@@ -32,10 +31,8 @@ const SWITCHES = {
   loadExtension: 1005,
   noCheckpointOnClose: 1006,
   queryPlannerStability: 1007,
-  resetDatabase: 1009,
   defensive: 1010,
   writableSchema: 1011,
-  legacyAlterTable: 1012,
   doubleQuotedStringsInDml: 1013,
   doubleQuotedStringsInDdl: 1014,
   views: 1015,
@@ -50,10 +47,8 @@ const COUNTERS = {
   schemaUsedSize: 2,
   statementUsedSize: 3,
   cacheHitCount: 7,
-  cacheMissCount: 8,
   cacheWriteCount: 9,
   deferredForeignKeys: 10,
-  cacheSpillCount: 12,
 } as const;
 
 export type Counter = keyof typeof COUNTERS;

@@ -21,7 +21,7 @@ import type { ChangesSubscription, LiveSubscription } from "../../command/subscr
 import type { DatabasesPort, DataPort, StreamsPort } from "../../node/ports/clients.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { Subscription } from "../../node/ports/subscription.ts";
-import type { MemberHealth } from "../../node/upkeep/status/member_health.ts";
+import type { MemberReport } from "../../node/upkeep/status/cluster_view.ts";
 import type { Readiness } from "../../node/upkeep/status/node_report.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
 import type { ClusterActivity } from "../../command/activity.ts";
@@ -82,9 +82,9 @@ export interface AdminPort {
     /** How long to wait for another node. Milliseconds, at least 0. */
     readonly timeoutMs: number;
     readonly nonVoters: boolean;
-  }): Promise<readonly NodesEntry[]>;
+  }): Promise<readonly MemberReport[]>;
   /** Returns the leader, or undefined if none is known or it does not respond. */
-  leader(options: { readonly timeoutMs: number }): Promise<NodesEntry | undefined>;
+  leader(options: { readonly timeoutMs: number }): Promise<MemberReport | undefined>;
   /** A node is `closed` until it has opened its log and database, and once it is removed. */
   readonly role: "closed" | "follower" | "leader";
   /** Whether this node can serve requests. */
@@ -152,27 +152,4 @@ export interface HistoryFlush {
   readonly isEnabled: boolean;
   /** Why the history lacks writes; undefined if it has all. */
   readonly error: string | undefined;
-}
-
-/** One member of the cluster, as `/nodes` reports it. */
-export interface NodesEntry {
-  readonly id: string;
-  /** Its Raft address, host:port. */
-  readonly address: string;
-  readonly voter: boolean;
-  readonly contact:
-    | {
-      readonly reachable: true;
-      /** Its API as a URL without path: `http://host:port`. */
-      readonly apiUrl: string;
-      readonly version: string;
-      readonly leader: boolean;
-      /** Round-trip time of the probe, above 0 even for this node. Milliseconds. */
-      readonly durationMs: number;
-      /** Of the last ping; absent for this node. */
-      readonly roundTripMs?: number | undefined;
-      /** Absent for a node that is not open. */
-      readonly health?: MemberHealth | undefined;
-    }
-    | { readonly reachable: false; readonly error: string };
 }

@@ -5,6 +5,7 @@
 import { assertDefined } from "../../base/assert.ts";
 import { countGarbage } from "../../base/os/deno_workarounds/deno_buffer_garbage.ts";
 import { forSending } from "../../base/os/thread_channel.ts";
+import { pulledStream } from "../../base/pulled_stream.ts";
 import type { ChannelToMain, Content } from "./services.ts";
 
 /** The main thread's streams that one HTTP thread reads. */
@@ -63,18 +64,9 @@ export function remoteStream(source: {
   readonly read: () => Promise<Uint8Array | undefined>;
   readonly cancel: () => Promise<void>;
 }): ReadableStream<Uint8Array> {
-  let isCanceled = false;
-  return new ReadableStream({
-    pull: async (controller) => {
-      const chunk = await source.read();
-      if (isCanceled) return;
-      if (chunk === undefined) return controller.close();
-      countGarbage(chunk.length);
-      controller.enqueue(chunk);
-    },
-    cancel: () => {
-      isCanceled = true;
-      return source.cancel();
-    },
-  }, { highWaterMark: 0 });
+  return pulledStream(async () => {
+    const chunk = await source.read();
+    countGarbage(chunk?.length ?? 0);
+    return chunk;
+  }, source.cancel);
 }

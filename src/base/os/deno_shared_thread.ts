@@ -2,10 +2,11 @@
 import type { Clock } from "./clock.ts";
 import { ReusedThread } from "./deno_reused_thread.ts";
 import type { ArgumentOf, ResultOf } from "./thread_channel.ts";
+import { TaskQueue } from "../task_queue.ts";
 
 export class SharedThread<Run extends (job: never) => unknown> {
   readonly #thread: ReusedThread<{ readonly run: Run }>;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #jobs = new TaskQueue();
 
   /** @param source an entry point with the method `run`. */
   constructor(source: URL, clock: Clock) {
@@ -13,9 +14,7 @@ export class SharedThread<Run extends (job: never) => unknown> {
   }
 
   run(job: ArgumentOf<Run>): Promise<ResultOf<Run>> {
-    const done = this.#last.then(() => this.#thread.use((thread) => thread.call("run", job)));
-    this.#last = Promise.allSettled([done]);
-    return done;
+    return this.#jobs.run(() => this.#thread.use((thread) => thread.call("run", job)));
   }
 
   endIdle(): void {

@@ -138,11 +138,7 @@ export async function bench(
   argv: readonly string[],
   environment: Readonly<Record<string, string>>,
 ): Promise<number> {
-  const parsed = parseFlags(BENCH_FLAGS, {
-    argv,
-    environment: {},
-    environmentPrefix: undefined,
-  });
+  const parsed = parseFlags(BENCH_FLAGS, { argv });
   if (parsed.kind === "help") return print(Deno.stdout, help(), 0);
   const excess = parsed.kind === "values" ? parsed.operands[0] : undefined;
   if (parsed.kind === "wrong" || excess !== undefined) {

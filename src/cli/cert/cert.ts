@@ -62,7 +62,7 @@ interface PlannedNode extends CertifiedNode {
 
 /** Runs the command. @returns the exit status. */
 export async function cert(argv: readonly string[]): Promise<number> {
-  const parsed = parseFlags(FLAGS, { argv, environment: {}, environmentPrefix: undefined });
+  const parsed = parseFlags(FLAGS, { argv });
   if (parsed.kind === "help") return print(Deno.stdout, help());
   if (parsed.kind === "wrong") return print(Deno.stderr, `${parsed.message}\n${USAGE}\n`, 64);
   const [path = "", ...operands] = parsed.operands;

@@ -73,7 +73,7 @@ export async function runClientCommand<Flags extends FlagTable>(
   const refuse = (message: string): number =>
     print(Deno.stderr, `${message}\n${usage}; see dust ${name} --help\n`, 2);
   const flags = { ...command.flags, ...CONNECTION_FLAGS };
-  const parsed = parseFlags(flags, { argv, environment, environmentPrefix: undefined });
+  const parsed = parseFlags(flags, { argv });
   if (parsed.kind === "help") {
     const host =
       "Each connection option has a variable, such as DUST_HOST=https://db1:4001 or DUST_CA_CERT.";

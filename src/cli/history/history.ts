@@ -70,8 +70,7 @@ interface RowCounting {
 export async function history(argv: readonly string[]): Promise<number> {
   const refuse = (message: string): number =>
     print(Deno.stderr, `${message}\n${USAGE}; see dust history --help\n`, 2);
-  const input = { argv, environment: {}, environmentPrefix: undefined };
-  const parsed = parseFlags(FLAGS, input);
+  const parsed = parseFlags(FLAGS, { argv });
   if (parsed.kind === "help") {
     return print(Deno.stdout, `${USAGE}\n\n${HELP}\n\n${formatFlags(FLAGS)}`);
   }

@@ -85,11 +85,7 @@ export function parseImportArguments(argument: string): ImportArguments | string
   const words = splitArguments(argument);
   // A file or table name may begin with a dash.
   const hasOptions = words.length !== 2 || words.some((word) => word.startsWith("--"));
-  const parsed = parseFlags(IMPORT_FLAGS, {
-    argv: hasOptions ? words : ["--", ...words],
-    environment: {},
-    environmentPrefix: undefined,
-  });
+  const parsed = parseFlags(IMPORT_FLAGS, { argv: hasOptions ? words : ["--", ...words] });
   if (parsed.kind === "help") return `${USAGE}\n\n${formatFlags(IMPORT_FLAGS)}`;
   if (parsed.kind === "wrong") throw new ClientError(`${parsed.message} (see .import --help)`);
   const { values, given, operands: [path, table, ...rest] } = parsed;

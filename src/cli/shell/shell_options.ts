@@ -59,7 +59,7 @@ export function parseShellOptions(source: {
   readonly argv: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
 }): ShellOptionsOutcome {
-  const parsed = parseFlags(SHELL_FLAGS, { ...source, environmentPrefix: undefined });
+  const parsed = parseFlags(SHELL_FLAGS, { argv: source.argv });
   if (parsed.kind === "help") return { kind: "help", text: shellHelp() };
   if (parsed.kind === "wrong") return refused(parsed.message);
   const { values, given, operands } = parsed;

@@ -70,7 +70,7 @@ interface Request extends Omit<UserChange, "hash"> {
 /** Runs the command. @returns the exit status. */
 export async function user(argv: readonly string[]): Promise<number> {
   const wrong = (text: string): number => print(Deno.stderr, `${text}\n${USAGE}\n`, 64);
-  const parsed = parseFlags(FLAGS, { argv, environment: {}, environmentPrefix: undefined });
+  const parsed = parseFlags(FLAGS, { argv });
   if (parsed.kind === "help") return print(Deno.stdout, help());
   if (parsed.kind === "wrong") return wrong(parsed.message);
   const { operands: [path = "", name, excess], values, given } = parsed;

@@ -24,6 +24,7 @@ import { readSmallFile, replaceSmallFile } from "../../base/os/files/small_file.
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/shared/determinism/replicated_limits.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
 import { buildRefusal } from "../../transport/fingerprint.ts";
 import type {
   BootstrapPromiseRequest,
@@ -89,7 +90,7 @@ export class ClusterBootstrap {
   readonly #options: ClusterBootstrapOptions;
   readonly #path: string;
   #promise: BootstrapPromise | undefined;
-  #lastSerialized: Promise<unknown> = Promise.resolve();
+  readonly #steps = new TaskQueue();
   /** Addresses of all nodes that may have promised to this node's proposal. */
   readonly #asked = new Set<string>();
   /** Why there is no cluster yet, for the log and the final error. */
@@ -119,7 +120,7 @@ export class ClusterBootstrap {
   async form(): Promise<Initialization> {
     const { config, port, clock, stop, logger } = this.#options;
     const { bootstrapExpect, bootstrapTimeoutMs } = config.cluster;
-    await this.#serialized(async () => {
+    await this.#steps.run(async () => {
       this.#promise = await readPromise(this.#options.fileSystem, this.#path);
     });
     await port.open();
@@ -211,7 +212,7 @@ export class ClusterBootstrap {
 
   /** Releases the promise for `clusterId`, whose proposer has given up. */
   async abort(clusterId: Uint8Array): Promise<void> {
-    await this.#serialized(async () => {
+    await this.#steps.run(async () => {
       if (this.#promise === undefined || !isSameIdentity(this.#promise.clusterId, clusterId)) {
         return;
       }
@@ -412,7 +413,7 @@ export class ClusterBootstrap {
    * @returns the existing promise to another cluster, if there is one.
    */
   #promiseTo(promise: BootstrapPromise): Promise<BootstrapPromise | undefined> {
-    return this.#serialized(async () => {
+    return this.#steps.run(async () => {
       const held = this.#promise;
       if (held !== undefined && isSameIdentity(held.clusterId, promise.clusterId)) return undefined;
       if (held !== undefined && !this.#isFree(held, promise)) return held;
@@ -431,18 +432,6 @@ export class ClusterBootstrap {
     const isProposedAgain = this.#options.config.autoRestorePath !== undefined && !held.isOwn &&
       held.proposer === next.proposer;
     return isProposedAgain || (held.isJoin && next.isJoin);
-  }
-
-  async #serialized<Result>(work: () => Promise<Result>): Promise<Result> {
-    const before = this.#lastSerialized;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#lastSerialized = promise;
-    await before;
-    try {
-      return await work();
-    } finally {
-      resolve();
-    }
   }
 
   /** The promise must be durable before any peer learns of it. */

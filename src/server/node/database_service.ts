@@ -16,7 +16,7 @@ import type {
   ReadLevel,
   RunningWrite,
 } from "../../command/request.ts";
-import type { AdminPort, HistoryFlush, NodesEntry } from "../../api/http/database_port.ts";
+import type { AdminPort, HistoryFlush } from "../../api/http/database_port.ts";
 import { historyStatus } from "../../api/http/response/history_status.ts";
 import type { HttpThreads } from "../../api/http_threads/http_threads.ts";
 import { allFaults, faultsStatus } from "../../node/upkeep/healing/healing_status.ts";
@@ -26,6 +26,7 @@ import { notLeader, OperatingError } from "../../base/errors.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import { LEADER_WAIT_MS_MAX } from "../../node/limits.ts";
 import type { Readiness } from "../../node/upkeep/status/node_report.ts";
+import type { MemberReport } from "../../node/upkeep/status/cluster_view.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { PeerStatus } from "../../transport/peer_status.ts";
 import type { ClusterNode } from "./cluster_node.ts";
@@ -160,7 +161,7 @@ export class DatabaseService implements AdminPort {
 
   async nodes(
     options: { readonly timeoutMs: number; readonly nonVoters: boolean },
-  ): Promise<readonly NodesEntry[]> {
+  ): Promise<readonly MemberReport[]> {
     // Taken first, like those of the others, so that the indexes are comparable.
     const health = this.#require().memberHealth();
     const reports = await this.#require().view.reports(options);
@@ -170,7 +171,7 @@ export class DatabaseService implements AdminPort {
   }
 
   /** Undefined if no leader is known, the leader does not respond, or this node is still opening. */
-  async leader(options: { readonly timeoutMs: number }): Promise<NodesEntry | undefined> {
+  async leader(options: { readonly timeoutMs: number }): Promise<MemberReport | undefined> {
     const leader = await this.#options.cluster()?.view.leaderReport(options);
     return leader?.contact.reachable && leader.contact.leader ? leader : undefined;
   }

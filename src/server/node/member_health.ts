@@ -69,7 +69,7 @@ export function memberHealth(sources: HealthSources): MemberHealth {
     damagedCount,
     ...damagedNames.includes(DEFAULT_NAME) && { isDefaultDamaged: true },
     forkAgeMs,
-    ...leaderPriority !== undefined && { leaderPriority },
+    leaderPriority,
   };
 }
 

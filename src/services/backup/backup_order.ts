@@ -4,7 +4,7 @@
  *
  *   NAME.before-TIMESTAMP   the backup NAME was taken before the one with TIMESTAMP
  *
- * Only the name of a note matters. Dust 0.6.0 and earlier ignore it.
+ * Only the name of a note matters.
  */
 import { AssertionError } from "../../base/assert.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";

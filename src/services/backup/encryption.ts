@@ -8,6 +8,7 @@ import { setImmediate } from "node:timers/promises";
 import { decodeText } from "../../base/file_text.ts";
 import { ageFormatOf, FILE_HEAD_BYTES } from "../../command/parsing/file_head.ts";
 import { embeddedPath } from "../../base/os/deno_embedded_files.ts";
+import { pulledStream } from "../../base/pulled_stream.ts";
 
 /** The content is encrypted, and the secret key is missing, invalid or wrong. No retry can help. */
 export class IdentityError extends Error {}
@@ -170,23 +171,20 @@ class Source {
 
   slices(): ReadableStream<Uint8Array> {
     let [totalBytes, turnBytes] = [0, 0];
-    return new ReadableStream<Uint8Array>({
-      pull: async (controller) => {
-        if (turnBytes >= BYTES_PER_TURN) {
-          turnBytes = 0;
-          await setImmediate();
-        }
-        if (totalBytes > this.bytesMax) throw new Error("the header is too long");
-        const chunk = this.#chunks.shift() ?? await this.#read();
-        if (chunk === undefined) return controller.close();
-        const slice = chunk.subarray(0, BYTES_PER_TURN);
-        if (slice.length < chunk.length) this.#chunks.unshift(chunk.subarray(slice.length));
-        totalBytes += slice.length;
-        turnBytes += slice.length;
-        controller.enqueue(slice);
-      },
-      cancel: (reason) => this.cancel(reason),
-    }, { highWaterMark: 0 });
+    return pulledStream(async () => {
+      if (turnBytes >= BYTES_PER_TURN) {
+        turnBytes = 0;
+        await setImmediate();
+      }
+      if (totalBytes > this.bytesMax) throw new Error("the header is too long");
+      const chunk = this.#chunks.shift() ?? await this.#read();
+      if (chunk === undefined) return undefined;
+      const slice = chunk.subarray(0, BYTES_PER_TURN);
+      if (slice.length < chunk.length) this.#chunks.unshift(chunk.subarray(slice.length));
+      totalBytes += slice.length;
+      turnBytes += slice.length;
+      return slice;
+    }, (reason) => this.cancel(reason));
   }
 
   /** Wraps the cipher's output, so that a failure or a cancellation releases the content first. */
@@ -195,17 +193,11 @@ class Source {
     explain: (error: unknown) => unknown,
   ): ReadableStream<Uint8Array> {
     const reader = processed.getReader();
-    return new ReadableStream<Uint8Array>({
-      pull: async (controller) => {
-        const { done, value } = await reader.read().catch(async (error) => {
-          await this.cancel(error);
-          throw explain(error);
-        });
-        if (done) controller.close();
-        else controller.enqueue(value);
-      },
-      cancel: (reason) => this.cancel(reason),
-    }, { highWaterMark: 0 });
+    return pulledStream(() =>
+      reader.read().then(({ value }) => value, async (error) => {
+        await this.cancel(error);
+        throw explain(error);
+      }), (reason) => this.cancel(reason));
   }
 
   hasFailedWith(error: unknown): boolean {

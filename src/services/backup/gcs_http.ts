@@ -5,6 +5,7 @@
 import { unlessInvalidJson } from "../../base/json_syntax.ts";
 import type { JsonFields } from "../../base/settings_file.ts";
 import { abortableFetch } from "../../base/os/deno_workarounds/deno_abortable_fetch.ts";
+import { pulledStream } from "../../base/pulled_stream.ts";
 import type { RequestTimeouts } from "./request_timeouts.ts";
 import { AlreadyExistsError, TransientStorageError } from "./storage.ts";
 
@@ -48,17 +49,11 @@ export async function send(
     () => abortableFetch(url, { ...request, signal, redirect: "manual" }).catch(throwTransient),
   );
   const reader = (response.body ?? new Blob([]).stream()).getReader();
-  const body = new ReadableStream<Uint8Array>({
-    pull: async (controller) => {
-      const { done, value } = await timeouts.within(
-        { timeout, waitMsMin: CHUNK_WAIT_MS },
-        () => reader.read().catch(throwTransient),
-      );
-      if (done) controller.close();
-      else controller.enqueue(value);
-    },
-    cancel: (reason) => reader.cancel(reason),
-  }, { highWaterMark: 0 });
+  const read = () => reader.read().then(({ value }) => value, throwTransient);
+  const body = pulledStream(
+    () => timeouts.within({ timeout, waitMsMin: CHUNK_WAIT_MS }, read),
+    (reason) => reader.cancel(reason),
+  );
   return { status: response.status, headers: response.headers, body };
 }
 

@@ -5,6 +5,7 @@
 import type { OpenResponse, S3Client } from "./s3_client.ts";
 import { INVALID_RESPONSE } from "./s3_responses.ts";
 import { AlreadyExistsError, NotFoundError, TransientStorageError } from "./storage.ts";
+import { pulledStream } from "../../base/pulled_stream.ts";
 
 interface Source {
   readonly client: S3Client;
@@ -36,21 +37,17 @@ export async function download(source: Source): Promise<ReadableStream<Uint8Arra
       response.close();
       return undefined;
     });
-  return new ReadableStream({
-    async pull(controller): Promise<void> {
-      const chunk = await (etag === null ? response.nextChunk() : nextChunk(etag));
-      if (chunk === "changed") {
-        throw new TransientStorageError("the download broke off and cannot be resumed");
-      }
-      if (chunk === undefined) return controller.close();
-      offset += chunk.length;
-      controller.enqueue(chunk);
-    },
-    cancel(): void {
-      isCanceled = true;
-      response.close();
-    },
-  }, { highWaterMark: 0 });
+  return pulledStream(async () => {
+    const chunk = await (etag === null ? response.nextChunk() : nextChunk(etag));
+    if (chunk === "changed") {
+      throw new TransientStorageError("the download broke off and cannot be resumed");
+    }
+    offset += chunk?.length ?? 0;
+    return chunk;
+  }, () => {
+    isCanceled = true;
+    response.close();
+  });
 }
 
 /** @returns undefined if the object was replaced or deleted, or the storage ignores the range. */

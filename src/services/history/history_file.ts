@@ -13,7 +13,7 @@
  *   dust2_CLUSTER_INDEX_catalog_BUILD.gz               the catalog of the base at INDEX
  *   dust2_CLUSTER_INDEX_database_ID_FILE_BUILD.gz      one database after its entry INDEX; entry FILE made its file
  *   dust2_CLUSTER_INDEX_dropped_ID                     a note that the base at INDEX no longer has it
- *   dust2_CLUSTER_INDEX_lacks_ID                       a note that it was unavailable for that base; 0.5.0 ignores it
+ *   dust2_CLUSTER_INDEX_lacks_ID                       a note that it was unavailable for that base
  *
  * TIME is the replicated time (T1) after the last entry, in Unix milliseconds. An encrypted file also
  * ends in `.age`.
@@ -56,7 +56,7 @@ export interface LinkFile {
 
 /**
  * Segments after the newest base may have other recipients than it. Exists only until there is a base
- * at `index` or later. Dust 0.3.0 ignores it.
+ * at `index` or later.
  */
 export interface RekeyFile {
   readonly kind: "rekey";

@@ -7,6 +7,7 @@ import { AssertionError } from "../../base/assert.ts";
 import { isCode, isOutOfSpace } from "../../base/errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { unpack } from "../../base/os/unpacked_stream.ts";
+import { pulledStream } from "../../base/pulled_stream.ts";
 import { ClusterHistory } from "./cluster_history.ts";
 import {
   type BaseFile,
@@ -174,8 +175,9 @@ export class HistoryStore {
       throw storageError = error;
     };
     try {
-      const content = await storage.read({ name, signal }).catch(onFailure);
-      return await consume(await decrypt(watched(content, onFailure), identities));
+      const reader = (await storage.read({ name, signal }).catch(onFailure)).getReader();
+      const read = () => reader.read().then(({ value }) => value, onFailure);
+      return await consume(await decrypt(pulledStream(read, () => reader.cancel()), identities));
     } catch (thrown) {
       const error = storageError ?? thrown;
       if (error instanceof NotFoundError) throw new NotFoundError(`${name} is missing`);
@@ -215,22 +217,6 @@ export class HistoryStore {
       }
     }
   }
-}
-
-/** Passes a failure of `content` through `onFailure`. */
-function watched(
-  content: ReadableStream<Uint8Array>,
-  onFailure: (error: unknown) => never,
-): ReadableStream<Uint8Array> {
-  const reader = content.getReader();
-  return new ReadableStream({
-    async pull(controller): Promise<void> {
-      const { done, value } = await reader.read().catch(onFailure);
-      if (done) controller.close();
-      else controller.enqueue(value);
-    },
-    cancel: (reason) => reader.cancel(reason),
-  }, { highWaterMark: 0 });
 }
 
 async function unpackedBytes(packed: ReadableStream<Uint8Array>): Promise<Uint8Array> {

@@ -5,6 +5,7 @@
  */
 import { OperatingError } from "../../base/errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
+import { pulledStream } from "../../base/pulled_stream.ts";
 import { BACKUP_IDLE_EVICTION_MS } from "../shared/limits.ts";
 
 export class BackupDownloads {
@@ -31,22 +32,18 @@ export class BackupDownloads {
       return reader.cancel();
     };
     this.#waitingSinceMs.set(end, this.#clock.monotonicMs());
-    return new ReadableStream({
-      pull: async (controller) => {
-        this.#waitingSinceMs.delete(end);
-        const { done, value } = await reader.read();
-        if (isCanceled) {
-          throw new OperatingError(
-            "overloaded",
-            "Backup aborted: the download stalled and another backup needed its slot",
-          );
-        }
-        if (done) return controller.close();
-        this.#waitingSinceMs.set(end, this.#clock.monotonicMs());
-        controller.enqueue(value);
-      },
-      cancel: end,
-    }, { highWaterMark: 0 });
+    return pulledStream(async () => {
+      this.#waitingSinceMs.delete(end);
+      const { done, value } = await reader.read();
+      if (isCanceled) {
+        throw new OperatingError(
+          "overloaded",
+          "Backup aborted: the download stalled and another backup needed its slot",
+        );
+      }
+      if (!done) this.#waitingSinceMs.set(end, this.#clock.monotonicMs());
+      return value;
+    }, end);
   }
 
   /** Cancels the longest-waiting download, if it has waited at least BACKUP_IDLE_EVICTION_MS. */

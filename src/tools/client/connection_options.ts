@@ -173,7 +173,7 @@ function withVariables(source: Source): Source | string {
     ...(given.has("host") || given.has("port")) && { DUST_ALTERNATIVES: "" },
   };
   const unset = Object.fromEntries(Object.entries(table).filter(([name]) => !given.has(name)));
-  const parsed = parseFlags(unset, { argv: [], environment, environmentPrefix: "DUST" });
+  const parsed = parseFlags(unset, { argv: [], environment });
   if (parsed.kind !== "values") return parsed.kind === "wrong" ? parsed.message : source;
   return { ...source, values: { ...source.values, ...parsed.values } };
 }

@@ -6,7 +6,7 @@ import { environmentName, parseFlags } from "../../config/flag_parser.ts";
 import { commandTarget, CONNECTION_FLAGS, connectionOptions } from "./connection_options.ts";
 
 function optionsOf(argv: readonly string[], environment = {}) {
-  const parsed = parseFlags(CONNECTION_FLAGS, { argv, environment, environmentPrefix: undefined });
+  const parsed = parseFlags(CONNECTION_FLAGS, { argv });
   ok(parsed.kind !== "help" && parsed.kind !== "wrong");
   const options = connectionOptions({ ...parsed, environment });
   ok(typeof options !== "string", `${options}`);
@@ -34,7 +34,7 @@ Deno.test("Each connection flag has a variable, over which it wins", () => {
     ...{ DUST_ALTERNATIVES: "b:2", DUST_USER: "u:p", DUST_HTTP_TIMEOUT: "2s", DUST_INSECURE: "1" },
     ...{ DUST_CA_CERT: "ca", DUST_CLIENT_CERT: "cert", DUST_CLIENT_KEY: "key" },
   };
-  const variables = Object.keys(CONNECTION_FLAGS).map((name) => environmentName("DUST", name));
+  const variables = Object.keys(CONNECTION_FLAGS).map((name) => environmentName(name));
   deepStrictEqual(Object.keys(environment).sort(), variables.sort());
   const expected = {
     ...{ origins: ["https://a:1", "https://b:2"], isNodeImplied: false, prefix: "/api/d/x/" },

@@ -245,10 +245,10 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerResponses[
       requests: count,
       requestMicroseconds: count,
       alarms: list(text),
-      isReady: optional(flag),
-      damagedCount: optional(count),
+      isReady: flag,
+      damagedCount: count,
       isDefaultDamaged: optional(flag),
-      leaderPriority: optional(count),
+      leaderPriority: count,
       forkAgeMs: optional(count),
       backup: optional(
         object({ destination: text, interval: text, lastTime: text, lastError: text }),

@@ -9,10 +9,11 @@ import { OperatingError } from "../../../base/errors.ts";
 import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts";
 import type { MemberHealth } from "../../../node/upkeep/status/member_health.ts";
 import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
+import type { MemberReport } from "../../../node/upkeep/status/cluster_view.ts";
 import { statementCosts } from "../../../base/telemetry/statement_counters.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import type { Counters } from "../counters.ts";
-import type { AdminPort, NodesEntry } from "../database_port.ts";
+import type { AdminPort } from "../database_port.ts";
 import type { Exchange } from "../exchange.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
@@ -73,7 +74,7 @@ export class AdminEndpoints {
   /** GET /nodes. */
   async nodes(exchange: Exchange): Promise<Response> {
     const { timeoutMs, nonVoters, pretty, version, health } = exchange.options;
-    let nodes: readonly NodesEntry[];
+    let nodes: readonly MemberReport[];
     try {
       nodes = await this.#admin.nodes({ timeoutMs, nonVoters });
     } catch (error) {
@@ -81,7 +82,7 @@ export class AdminEndpoints {
       const { status, message } = adminErrorResponse(error);
       return this.#responses.error({ status, message: `store nodes: ${message}` });
     }
-    const json = (node: NodesEntry): string => nodeJson(node, { health });
+    const json = (node: MemberReport): string => nodeJson(node, { health });
     const text = version === "2"
       ? `{"nodes":[${nodes.map(json).join()}]}`
       : `{${nodes.map((node) => `${goString(node.id)}:${json(node)}`).join()}}`;
@@ -250,7 +251,7 @@ function select(tree: StatusTree, keys: readonly string[]): StatusTree {
 }
 
 /** Encodes one node as JSON, with members in rqlite's order. */
-function nodeJson(node: NodesEntry, { health } = { health: false }): string {
+function nodeJson(node: MemberReport, { health } = { health: false }): string {
   const { contact } = node;
   const members: (readonly [name: string, json: string])[] = [];
   if (node.id !== "") members.push(["id", goString(node.id)]);

@@ -1,7 +1,7 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../../base/errors.ts";
 import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
-import type { NodesEntry } from "../database_port.ts";
+import type { MemberReport } from "../../../node/upkeep/status/cluster_view.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
 import type { HttpApi } from "../http_api.ts";
 import { testApi } from "../testing/test_api.ts";
@@ -36,7 +36,7 @@ async function call(
 const JSON_TYPE = "application/json; charset=utf-8";
 const TEXT_TYPE = "text/plain; charset=utf-8";
 
-const LEADER: NodesEntry = {
+const LEADER: MemberReport = {
   id: "10",
   address: "localhost:4002",
   voter: true,
@@ -49,7 +49,7 @@ const LEADER: NodesEntry = {
   },
 };
 
-const GONE: NodesEntry = {
+const GONE: MemberReport = {
   id: "2",
   address: "localhost:5002",
   voter: false,

@@ -15,8 +15,9 @@ import type {
 } from "../../../command/request.ts";
 import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts";
 import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
+import type { MemberReport } from "../../../node/upkeep/status/cluster_view.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
-import type { AdminPort, DatabasePort, NodesEntry, SubscriptionsPort } from "../database_port.ts";
+import type { AdminPort, DatabasePort, SubscriptionsPort } from "../database_port.ts";
 import { FEATURE_LEVEL_MIN } from "../../../command/feature_level.ts";
 import type { ClusterActivity } from "../../../command/activity.ts";
 
@@ -75,7 +76,7 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
   /** The error that `remove`, `stepDown` and `setTime` fail with. */
   change: Error | undefined;
   sections: { readonly [section: string]: StatusTree } | Error = { store: { open: false } };
-  members: readonly NodesEntry[] | Error = [];
+  members: readonly MemberReport[] | Error = [];
   role: AdminPort["role"] = "leader";
   ready: Readiness | Error = { state: "ready" };
   running: RunningWrite | undefined;
@@ -126,7 +127,7 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     return this.#reply("status", { argument: undefined, reply: this.sections });
   }
 
-  nodes(argument: unknown): Promise<readonly NodesEntry[]> {
+  nodes(argument: unknown): Promise<readonly MemberReport[]> {
     return this.#reply("nodes", { argument, reply: this.members });
   }
 
@@ -150,7 +151,7 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     return this.#reply("metricsText", { argument: undefined, reply: this.metrics });
   }
 
-  leader(): Promise<NodesEntry | undefined> {
+  leader(): Promise<MemberReport | undefined> {
     const { members } = this;
     if (members instanceof Error) return Promise.reject(members);
     return Promise.resolve(

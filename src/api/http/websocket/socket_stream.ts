@@ -4,6 +4,7 @@ import { unlessFailed } from "../../../base/errors.ts";
 import { requestFailure } from "../../../base/internal_errors.ts";
 import { failure, type StreamResult } from "../../hrana/protocol/response.ts";
 import type { Clock } from "../../../base/os/clock.ts";
+import { TaskQueue } from "../../../base/task_queue.ts";
 import type { Counters } from "../counters.ts";
 import type { DelayedCalls } from "../server/delayed_calls.ts";
 import { Caller, type CallerOptions } from "../../hrana/stream/caller.ts";
@@ -34,7 +35,7 @@ export class SocketStream {
   #cursor: Cursor | undefined;
   /** Whether the baton came before the end of the cursor's batch, and so may be one that expires. */
   #hasEarlyBaton = false;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #tasks = new TaskQueue();
   /**
    * The error that ended the stream, which all later requests get. On a new stream, the rest of a
    * lost transaction would be committed statement by statement. Only a ROLLBACK may end it.
@@ -47,10 +48,7 @@ export class SocketStream {
 
   /** Runs `task` after all earlier ones. The async methods must be called from a task. */
   enqueue<Result>(task: () => Result | Promise<Result>): Promise<Result> {
-    const result = this.#last.then(task);
-    // The caller handles a failure, after which the stream must still be closed.
-    this.#last = Promise.allSettled([result]);
-    return result;
+    return this.#tasks.run(task);
   }
 
   /** Total length of the entries that wait in its cursor. */

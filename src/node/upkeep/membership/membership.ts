@@ -33,6 +33,7 @@ import { NO_NODE } from "../../../raft/types.ts";
 import { MEMBERS_MAX } from "../../limits.ts";
 import type { Node, NodeObserver } from "../../member/node.ts";
 import { EXPVAR } from "../../../base/telemetry/expvar.ts";
+import { TaskQueue } from "../../../base/task_queue.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 
 /** The maximum number of queued membership changes; further ones are rejected. */
@@ -123,7 +124,7 @@ export class Membership implements NodeObserver {
   readonly #seenMs = new Map<number, number>();
   /** When each member was added; -Infinity for those that were members at startup. */
   readonly #addedMs = new Map<number, number>();
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #changes = new TaskQueue();
   #waiting = 0;
   #nextPollMs = 0;
   #isPolling = false;
@@ -634,16 +635,7 @@ export class Membership implements NodeObserver {
       throw new OperatingError("overloaded", "Cannot change members: too many changes are pending");
     }
     this.#waiting += 1;
-    const before = this.#last;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#last = promise;
-    await before;
-    try {
-      return await work();
-    } finally {
-      this.#waiting -= 1;
-      resolve();
-    }
+    return await this.#changes.run(work).finally(() => this.#waiting -= 1);
   }
 }
 

@@ -17,18 +17,21 @@ import type { MemberHealth } from "./member_health.ts";
 
 /** What another node reports about itself. */
 export interface MemberInfo {
+  /** Without a path: `http://host:port`. */
   readonly apiUrl: string;
   readonly version: string;
   readonly leader: boolean;
+  /** Absent for a node that is not open. */
   readonly health?: MemberHealth | undefined;
   /** Of this node's last ping. Unlike a call, that needs no new connection. */
   readonly roundTripMs?: number | undefined;
 }
 
-/** A member and the result of contacting it. */
+/** A member and the result of contacting it. `durationMs` is above 0 even for this node. */
 export interface MemberReport {
   /** The member's name. */
   readonly id: string;
+  /** Its Raft address, host:port. */
   readonly address: string;
   readonly voter: boolean;
   readonly contact:

@@ -11,12 +11,12 @@ export interface Traffic {
 export interface MemberHealth extends Traffic {
   readonly appliedIndex: number;
   readonly commitIndex: number;
-  readonly isReady?: boolean | undefined;
+  readonly isReady: boolean;
   /** The named databases that are damaged or missing (V3). */
-  readonly damagedCount?: number | undefined;
+  readonly damagedCount: number;
   readonly isDefaultDamaged?: boolean | undefined;
   /** `--leader-priority`. */
-  readonly leaderPriority?: number | undefined;
+  readonly leaderPriority: number;
   /** @see DatabasesPort.forkAgeMs */
   readonly forkAgeMs?: number | undefined;
   /** What is wrong, in words for an operator. Each follows the node's name and a colon. */

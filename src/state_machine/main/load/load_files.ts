@@ -25,6 +25,7 @@ import { ReusedThread } from "../../../base/os/deno_reused_thread.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { DenoFileSystem } from "../../../base/os/files/deno_file_system.ts";
 import { joinPath } from "../../../base/os/files/file_system.ts";
+import { pulledStream } from "../../../base/pulled_stream.ts";
 import { databaseStream } from "../../shared/files/database_stream.ts";
 import type { LiveState } from "../storage/live_state.ts";
 import {
@@ -229,16 +230,12 @@ export class LoadFiles implements LoadPort {
       return cancelQuietly(reader);
     };
     this.#readers.set(end, name);
-    return new ReadableStream({
-      pull: async (controller) => {
-        const { done, value } = await reader.read();
-        if (!this.#readers.has(end)) throw noSuchFile();
-        if (!done) return controller.enqueue(value);
-        this.#readers.delete(end);
-        controller.close();
-      },
-      cancel: end,
-    }, { highWaterMark: 0 });
+    return pulledStream(async () => {
+      const { done, value } = await reader.read();
+      if (!this.#readers.has(end)) throw noSuchFile();
+      if (done) this.#readers.delete(end);
+      return value;
+    }, end);
   }
 
   stage(name: string): Promise<void> {
