@@ -2,6 +2,7 @@
  * `dust bench`: creates a table on a running node, generates load and prints the results, as a
  * table or (with --json) as one line of JSON. The exit status is 1 if no request succeeded.
  */
+import { assert } from "../../base/assert.ts";
 import { InvalidPemError } from "../../base/pem.ts";
 import { readPemSync } from "../../base/os/deno_pem_file.ts";
 import { choiceFlag, countFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
@@ -20,7 +21,11 @@ import {
 import { print } from "../print.ts";
 import { withTlsAdvice } from "../../tools/client/node_client.ts";
 import { ClientError } from "../../tools/client/client_error.ts";
-import { CONNECTION_FLAGS, senderOf } from "../../tools/client/connection_options.ts";
+import {
+  CONNECTION_FLAGS,
+  type ConnectionOptions,
+  connectionOptions,
+} from "../../tools/client/connection_options.ts";
 import { refusalIn } from "../../tools/client/responses.ts";
 
 const LOAD = "Load";
@@ -94,7 +99,7 @@ const BENCH_FLAGS = {
     group: LOAD,
     placeholder: "HOST:PORT,...",
     description: "Node addresses; clients are distributed evenly across them",
-    defaultText: "127.0.0.1:4001",
+    defaultText: "DUST_HOST, or 127.0.0.1:4001",
     aliases: ["a"],
   }),
   "scheme": choiceFlag({
@@ -128,7 +133,6 @@ const BENCH_FLAGS = {
 
 type Values = FlagValues<typeof BENCH_FLAGS>;
 
-const ADDRESS_DEFAULT = "127.0.0.1:4001";
 const BATCH_DEFAULT = 1000;
 const LIMITS_SECONDS = 2;
 const RESPONSE_SHOWN_MAX = 200;
@@ -150,27 +154,41 @@ export async function bench(
     );
   }
   try {
-    const sender = senderOf(parsed.values.user, environment);
-    if (typeof sender === "string") throw new ClientError(sender);
-    return await measure(parsed.values, sender.authorization);
+    return await measure(parsed.values, connectionOf(parsed, environment));
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
     return print(Deno.stderr, `fatal: ${error.message}\n`, 1);
   }
 }
 
-async function measure(values: Values, authorization: string | undefined): Promise<number> {
-  const addresses = values.addr.length === 0 ? [ADDRESS_DEFAULT] : values.addr;
-  const workload = { ...workloadOf(values), authorization };
+/** Applies the variables of the connection flags, as the other commands do. */
+function connectionOf(
+  { values, given }: { readonly values: Values; readonly given: ReadonlySet<string> },
+  environment: Readonly<Record<string, string>>,
+): ConnectionOptions {
+  const argv = (["scheme", "db", "ca-cert", "user"] as const)
+    .flatMap((name) => given.has(name) ? [`--${name}=${values[name]}`] : [])
+    .concat(values.addr.slice(0, 1).map((address) => `--host=${address}`));
+  const parsed = parseFlags(CONNECTION_FLAGS, { argv });
+  assert(parsed.kind === "values", "connectionOf: a parsed value is wrong");
+  const options = connectionOptions({ ...parsed, environment });
+  if (typeof options === "string") throw new ClientError(options);
+  return options;
+}
+
+async function measure(values: Values, connection: ConnectionOptions): Promise<number> {
+  const { origins: [origin = ""], authorization, prefix, caFile } = connection;
+  const [scheme, address = ""] = origin.split("://");
+  const addresses = [address, ...values.addr.slice(1)];
+  const workload = { ...workloadOf(values), authorization, prefix: prefix.slice(0, -1) };
   const limits = values.limits === "" ? undefined : await measureLimits(values, workload);
-  const tls = values.scheme === "https" ? tlsOf(values) : undefined;
-  const [address = ADDRESS_DEFAULT] = addresses;
+  const tls = scheme === "https" ? tlsOf(caFile) : undefined;
   try {
     await setUp({ address, tls }, workload);
   } catch (error) {
     if (error instanceof ClientError || !(error instanceof Error)) throw error;
     const reason = withTlsAdvice(error.message);
-    throw new ClientError(`Cannot connect to ${address} over ${values.scheme}: ${reason}`);
+    throw new ClientError(`Cannot connect to ${address} over ${scheme}: ${reason}`);
   }
   const result = await runLoad({
     addresses,
@@ -190,14 +208,13 @@ function workloadOf(values: Values): Workload {
   const batch = values.batch || (mode === "bulk" || mode === "range" ? BATCH_DEFAULT : 1);
   return {
     ...{ mode, protocol, level, size, query, batch: mode === "read" ? 1 : batch },
-    prefix: values.db && `/d/${values.db}`,
     rows: mode === "range" ? Math.max(rows, batch) : rows,
   };
 }
 
-function tlsOf({ "ca-cert": path }: Values): BenchTls {
+function tlsOf(path: string | undefined): BenchTls {
   try {
-    return { caCerts: path === "" ? [] : [readPemSync(path, "certificate")] };
+    return { caCerts: path === undefined ? [] : [readPemSync(path, "certificate")] };
   } catch (error) {
     if (error instanceof InvalidPemError) throw new ClientError(error.message);
     if (!(error instanceof Error)) throw error;

@@ -217,13 +217,26 @@ Deno.test("dust bench explains in one sentence why it cannot measure", async () 
   ok(wrong.stderr.startsWith("Flag -mode must be one of "), wrong.stderr);
 });
 
+Deno.test("dust bench takes the node and the database from their variables", async () => {
+  const paths = new Set<string>();
+  await using server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen: () => {} }, (r) => {
+    paths.add(new URL(r.url).pathname);
+    return new Response(null, { status: 401 });
+  });
+  const address = `127.0.0.1:${server.addr.port}`;
+  await runBench([], { DUST_HOST: address, DUST_DB: "acme" });
+  await runBench(["--addr", address, "--db", "b"], { DUST_HOST: "127.0.0.1:1", DUST_DB: "c" });
+  deepStrictEqual([...paths], ["/d/acme/db/execute", "/d/b/db/execute"]);
+});
+
 async function runBench(
   args: readonly string[],
+  variables = {},
 ): Promise<{ code: number; stdout: string; stderr: string }> {
   const output = await newDustCommand({
     args: ["bench", ...args],
     stdin: "null",
-    env: { NO_COLOR: "1" },
+    env: { NO_COLOR: "1", ...variables },
   }).output();
   const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
   return { code: output.code, stdout: text(output.stdout), stderr: text(output.stderr) };
