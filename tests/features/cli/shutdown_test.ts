@@ -104,14 +104,17 @@ Deno.test("SIGTERM finishes in-flight requests and refuses new connections, even
   );
   using _idle = await holdOn(node, "GET /readyz HTTP/1.1\r\nHost: h\r\n\r\n");
   // The query hits its own timeout before the 5 s drain timeout, however slow the machine is.
-  const inFlight = post(`${node.url}/db/query?db_timeout=3s`, [ENDLESS]);
+  const inFlight = send(`${node.url}/db/query?db_timeout=3s`, [ENDLESS]);
   await until("all three queries have come", () => hasMetric(node, /^dust_http_queries_total 3$/m));
   const stopping = stop(node);
   await until("the stop begins", () => node.log().includes("Stopping"));
   await until("new connections are refused", () => isRefused(node));
   // The second text is for a query that timed out while its reader thread was still starting.
-  const { results, error } = await inFlight;
-  match(results[0]?.error ?? error ?? "", /^(query timeout|context deadline exceeded)$/);
+  const response = await inFlight;
+  match(
+    `${response.status} ${await response.text()}`,
+    /^(200 .*"error":"query timeout"|503 .*context deadline exceeded)/,
+  );
   const status = await stopping;
   deepStrictEqual([status.code, status.signal], [0, null], node.log());
   ok(node.log().includes("Stopped"), node.log());
