@@ -12,8 +12,11 @@ import { sleep } from "../../support/process.ts";
 
 const CONTENT = "SELECT group_concat(a) FROM t";
 
-/** Takes a higher rowid than the open transactions have seen, so that they cannot continue. */
-const OVERTAKING = "INSERT INTO t(rowid, a) VALUES(1000, 0)";
+const TABLES = ["CREATE TABLE t(a)", "CREATE TABLE seen(a)"];
+const BEGINNING = ["BEGIN CONCURRENT", "SELECT count(*) FROM seen", "INSERT INTO t VALUES('lost')"];
+
+/** Changes what the open transactions have read, so that they cannot continue. */
+const CONFLICTING = "INSERT INTO seen VALUES(1)";
 
 const execute = (sql: string) => ({ type: "execute", stmt: { sql } });
 const batch = (sql: string) => ({ type: "batch", batch: { steps: [{ stmt: { sql } }] } });
@@ -50,12 +53,7 @@ class Connection {
   }
 
   async begin(...first: readonly object[]): Promise<this> {
-    const begin = [
-      "PRAGMA recursive_triggers=1",
-      "BEGIN CONCURRENT",
-      "INSERT INTO t VALUES('lost')",
-    ];
-    strictEqual(await this.send(...first, ...begin), "ok");
+    strictEqual(await this.send(...first, "PRAGMA recursive_triggers=1", ...BEGINNING), "ok");
     return this;
   }
 
@@ -82,10 +80,7 @@ async function beginOnSocket({ node }: Member, stack: DisposableStack) {
   const socket = stack.adopt(openWs(`ws://${node.httpAddress}`, undefined, 3), (s) => s.close());
   await socket.getVersion();
   const streams = [socket.openStream(), socket.openStream(), socket.openStream()] as const;
-  for (const stream of streams) {
-    await stream.run("BEGIN CONCURRENT");
-    await stream.run("INSERT INTO t VALUES('lost')");
-  }
+  for (const stream of streams) for (const sql of BEGINNING) await stream.query(sql);
   return async (): Promise<void> => {
     for (const stream of streams.slice(1)) {
       for (const sql of ["INSERT INTO t VALUES('lost')", "COMMIT"]) await rejects(stream.run(sql));
@@ -102,7 +97,7 @@ Deno.test("ROLLBACK succeeds after an expiry or a restart, but not if the transa
   await using cluster = await TestCluster.start(1, { flags: ["--transaction-idle-timeout=2s"] });
   using stack = new DisposableStack();
   const [member] = cluster.members as [Member];
-  await mustExecute(member, ["CREATE TABLE t(a)"]);
+  await mustExecute(member, TABLES);
   const expired = await beginEach(member);
   const recoverSocket = await beginOnSocket(member, stack);
   const storing = await new Connection(member).begin({ type: "store_sql", sql_id: 1, sql: "END" });
@@ -124,9 +119,9 @@ Deno.test("ROLLBACK succeeds after an expiry or a restart, but not if the transa
   const guessing = new Connection(member);
   guessing.baton = `${restarted[0]?.baton}`.replace(/\w{32}\..*/, "0".repeat(32));
   strictEqual(await guessing.send("ROLLBACK"), "STREAM_EXPIRED");
-  await mustExecute(member, [OVERTAKING]);
+  await mustExecute(member, [CONFLICTING]);
   await recoverEach(restarted, /SQLITE_BUSY/);
-  strictEqual(await values(member, CONTENT), '[["1,1,1,1,2,2,2,0,1,1,1"]]');
+  strictEqual(await values(member, CONTENT), '[["1,1,1,1,2,2,2,1,1,1"]]');
 });
 
 for (const signal of ["SIGKILL", "SIGSTOP"] as const) {
@@ -135,11 +130,11 @@ for (const signal of ["SIGKILL", "SIGSTOP"] as const) {
     using stack = new DisposableStack();
     const leader = await cluster.leader();
     const [follower, other] = cluster.others(leader) as [Member, Member];
-    await mustExecute(leader, ["CREATE TABLE t(a)"]);
+    await mustExecute(leader, TABLES);
     const connections = await beginEach(follower);
     const recoverSocket = await beginOnSocket(follower, stack);
     const [moved, returning] = await beginEach(leader) as [Connection, Connection];
-    await mustExecute(leader, [OVERTAKING]);
+    await mustExecute(leader, [CONFLICTING]);
     if (signal === "SIGKILL") await leader.node.stop(signal);
     else Deno.kill(leader.node.pid, signal);
     try {
@@ -153,6 +148,6 @@ for (const signal of ["SIGKILL", "SIGSTOP"] as const) {
     }
     if (signal === "SIGKILL") await cluster.restart(leader);
     strictEqual(await returning.send(...ROLLBACKS[1]), "ok");
-    strictEqual(await values(other, CONTENT), '[["0,1,1,1,2,2,2"]]');
+    strictEqual(await values(other, CONTENT), '[["1,1,1,2,2,2"]]');
   });
 }
