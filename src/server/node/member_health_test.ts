@@ -3,6 +3,8 @@ import { logIndex } from "../../base/ids.ts";
 import { type HealthSources, memberHealth } from "./member_health.ts";
 
 const WELL: HealthSources = {
+  isReady: true,
+  leaderPriority: 1,
   status: {
     appliedIndex: logIndex(1),
     commitIndex: logIndex(1),
