@@ -12,7 +12,7 @@ import type {
 import { DECISION, FLAG, KIND, TAG } from "./command_format.ts";
 import { CommandReader, undecodable } from "./command_reader.ts";
 import type { DedupId } from "./deduplication.ts";
-import { type NamedValue, Real, type Value } from "./value.ts";
+import { type HexText, type NamedValue, Real, type Value } from "./value.ts";
 
 // Keep a leading byte order mark as part of the text; TextDecoder drops it by default.
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -168,12 +168,20 @@ function decodeValue(reader: CommandReader, decode: typeof decodeText): Value {
     case TAG.text:
       return decode(reader);
     case TAG.hexText:
-      return { hex: decode(reader) };
+      return { ...decodeHexText(reader), blob: reader.bytes.slice(reader.from, reader.to) };
     case TAG.blob:
       return reader.bytes.slice(reader.from, reader.to);
     default:
       throw undecodable("unknown value tag");
   }
+}
+
+/** The reader's current value. Its blob is a view of the command. */
+export function decodeHexText(
+  { bytes, from, to, spellingFrom, spellingTo }: CommandReader,
+): HexText {
+  const spelling = decodeText({ bytes, from: spellingFrom, to: spellingTo });
+  return { blob: bytes.subarray(from, to), spelling };
 }
 
 /** Decodes a reader's current text. @throws {OperatingError} `bad_request` for invalid UTF-8. */

@@ -284,9 +284,10 @@ export class CommandEncoder {
       this.#reserve(8);
       this.#view.setBigInt64(this.#at, value, LITTLE_ENDIAN);
       this.#at += 8;
-    } else if ("hex" in value) {
+    } else if (isHexText(value)) {
       this.#byte(TAG.hexText);
-      this.#text(value.hex);
+      this.#text(value.spelling);
+      this.#blob(value.blob);
     } else {
       this.#byte(TAG.real);
       this.#reserve(8);
@@ -431,7 +432,7 @@ function sizeOfAscii(command: Command): number {
 function sizeOfAsciiValue(value: Value): number {
   if (value === null) return 1;
   if (typeof value === "string" || value instanceof Uint8Array) return 5 + value.length;
-  if (isHexText(value)) return 5 + value.hex.length;
+  if (isHexText(value)) return 9 + value.spelling.length + value.blob.length;
   return typeof value === "number" && (value | 0) === value ? 5 : 9;
 }
 

@@ -14,7 +14,7 @@
  *   execute   per statement: u8 flags | u32 length, SQL | u32 count of positional values |
  *             u32 count of named values | the values | per named value: u32 length, name | value
  *   value     u8 tag, then: null nothing | i32 | i64 | f64 | u32 length, UTF-8 | u32 length, bytes |
- *             u32 length, the UTF-8 of a `HexText`
+ *             u32 length, a `HexText`'s spelling, u32 length, its bytes
  *   key, session, request   the optional section of a deduplicated write: see deduplication.ts
  *   barrier, compare   nothing
  *   decision   u64 index | u8 1 run, 2 abort | u32 length, reason

@@ -128,6 +128,9 @@ export class CommandReader {
   /** Named value: its name is the bytes `[nameFrom, nameTo)`. */
   nameFrom = 0;
   nameTo = 0;
+  /** Of a `HexText`, whose bytes are `[from, to)`. */
+  spellingFrom = 0;
+  spellingTo = 0;
   /**
    * Value: one of `TAG`. Text and blob are the bytes `[from, to)`, as is an `int64`'s own encoding.
    */
@@ -446,7 +449,10 @@ export class CommandReader {
     switch (this.tag) {
       case TAG.text:
       case TAG.blob:
+        return this.#takeRange();
       case TAG.hexText:
+        this.#takeRange();
+        [this.spellingFrom, this.spellingTo] = [this.from, this.to];
         return this.#takeRange();
       case TAG.int32:
         this.number = view.getInt32(this.#take(4), LITTLE_ENDIAN);

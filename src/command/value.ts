@@ -21,14 +21,23 @@ export class Real {
 
 /** A string of rqlite's API that reads like `x'00ff'`. Its column decides whether it is text or a blob. */
 export interface HexText {
-  readonly hex: string;
+  readonly blob: Uint8Array;
+  /** The string. A usual one is shortened to an example of its letter case, such as `x'A'`. */
+  readonly spelling: string;
+}
+
+/** The example has one digit, so no string is mistaken for it. */
+export function textOfHex({ blob, spelling }: HexText): string {
+  if (!/^x'a'$/i.test(spelling)) return spelling;
+  const digits = blob.toHex();
+  return `${spelling[0]}'${spelling[2] === "A" ? digits.toUpperCase() : digits}'`;
 }
 
 /** A bound parameter value. */
 export type Value = null | number | bigint | Real | string | Uint8Array | HexText;
 
 export function isHexText(value: Value): value is HexText {
-  return typeof value === "object" && value !== null && "hex" in value;
+  return typeof value === "object" && value !== null && "spelling" in value;
 }
 
 /** A named parameter. As in the HTTP API, `name` has no prefix (`:`, `@` or `$`). */

@@ -1,7 +1,7 @@
 /** The JSON in which nodes pass on Hrana statements and values. */
 import { connectionText, parseConnection } from "../connection_state.ts";
 import type { ParsedRequest } from "../request.ts";
-import { realJson, type Value } from "../value.ts";
+import { isHexText, realJson, textOfHex, type Value } from "../value.ts";
 import { type JsonValue, RECORD } from "./result_records.ts";
 import { readStatements } from "./statements.ts";
 
@@ -32,7 +32,7 @@ export function argumentOf(value: Value): unknown {
   if (typeof value === "string") return { type: "text", value };
   if (typeof value !== "object") return { type: "integer", value: String(value) };
   if (value instanceof Uint8Array) return { type: "blob", base64: value.toBase64() };
-  if ("hex" in value) return { type: "text", value: value.hex };
+  if (isHexText(value)) return { type: "text", value: textOfHex(value) };
   const real = value.value;
   if (Object.is(real, -0)) return { type: "float", value: "-0" };
   return { type: "float", value: Number.isFinite(real) ? real : String(real) };

@@ -9,24 +9,35 @@ import { CommandReader } from "../command_reader.ts";
 import { type HexText, isHexText, type Value } from "../value.ts";
 
 const APOSTROPHE = 0x27;
-const NOT_A_DIGIT = /[^0-9a-f]/i;
 
-export function isHexLiteral(text: string): boolean {
-  if (!maybeHexLiteral(text)) return false;
+/** Undefined for any other text. */
+export function parseHexLiteral(text: string): HexText | undefined {
+  if (!maybeHexLiteral(text)) return undefined;
   const literal = text.trim();
-  return literal.length >= 3 && literal.length % 2 === 1 && /^x'/i.test(literal) &&
-    literal.endsWith("'") && !NOT_A_DIGIT.test(literal.slice(2, -1));
+  if (literal.length < 3 || !/^x'/i.test(literal) || !literal.endsWith("'")) return undefined;
+  const digits = literal.slice(2, -1);
+  const blob = bytesOf(digits);
+  if (blob === undefined) return undefined;
+  const lower = blob.toHex();
+  const example = digits === lower ? "a" : digits === lower.toUpperCase() ? "A" : undefined;
+  const isUsual = example !== undefined && literal.length === text.length;
+  return { blob, spelling: isUsual ? `${literal[0]}'${example}'` : text };
 }
 
-export function blobOf({ hex }: HexText): Uint8Array {
-  return Uint8Array.fromHex(hex.trim().slice(2, -1));
+function bytesOf(digits: string): Uint8Array | undefined {
+  try {
+    return Uint8Array.fromHex(digits);
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined;
+    throw error;
+  }
 }
 
 /** Only for Dust 0.7, which cannot read a `HexText`: the command with a blob for each. */
 export function withoutHexText(payload: Uint8Array): Uint8Array {
   const command = hasHexText(payload) ? decodeCommand(payload) : undefined;
   if (command?.kind !== "execute") return payload;
-  const convert = (value: Value): Value => isHexText(value) ? blobOf(value) : value;
+  const convert = (value: Value): Value => isHexText(value) ? value.blob : value;
   const statements = command.statements.map((each) => ({
     ...each,
     positional: each.positional.map(convert),

@@ -14,7 +14,7 @@ import { ReasonError } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { unlessInvalidJson } from "../../base/json_syntax.ts";
 import type { Statement } from "../command.ts";
-import { isHexLiteral } from "./hex_literal.ts";
+import { parseHexLiteral } from "./hex_literal.ts";
 import {
   BLOB_PARAMETERS,
   PARAMETERS_MAX,
@@ -183,9 +183,10 @@ class StatementScanner {
     const first = this.#text.charCodeAt(this.#at);
     if (first === QUOTE) {
       const text = this.#string();
-      if (!isHexLiteral(text)) return text;
+      const hex = parseHexLiteral(text);
+      if (hex === undefined) return text;
       this.#count(BLOB_PARAMETERS - 1);
-      return { hex: text };
+      return hex;
     }
     if (first === OPEN_BRACKET) {
       this.#count(BLOB_PARAMETERS - 1);

@@ -1,4 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import * as fc from "fast-check";
 import { type ErrorCode, OperatingError } from "../../base/errors.ts";
 import { assertProperty } from "../../base/testing/property.ts";
@@ -9,7 +10,9 @@ import {
   STATEMENTS_MAX,
 } from "../limits.ts";
 import { parseStatements } from "./statement_parser.ts";
-import { Real, type Value } from "../value.ts";
+import { isHexText, Real, textOfHex, type Value } from "../value.ts";
+import { decodeCommand } from "../command_decoder.ts";
+import { encodeExecuteBody } from "./execute_body.ts";
 
 function parse(text: string): ReturnType<typeof parseStatements> {
   return parseStatements({ kind: "json", text });
@@ -88,11 +91,29 @@ Deno.test("parseStatements() types a number by how it was written", () => {
   for (const [json, value] of cases) deepStrictEqual(parseValue(json), value, json);
 });
 
-Deno.test("parseStatements() marks hex literals, and turns byte arrays into BLOBs", () => {
+Deno.test("a hex literal keeps its text and its bytes in a command", async () => {
+  const blank = fc.constantFrom("", "", "", " ", "\n\t", "\u00a0");
+  const digits = fc.constantFrom("0-9", "0-9a-f", "0-9A-F", "0-9a-fA-F")
+    .chain((set) => fc.stringMatching(new RegExp(`^([${set}]{2})*$`)));
+  const parts = fc.tuple(blank, fc.constantFrom("x", "X"), digits, blank);
+  await assertProperty(fc.property(parts, ([before, mark, hex, after]) => {
+    const text = `${before}${mark}'${hex}'${after}`;
+    const command = decodeCommand(encodeParameter(text));
+    const value = command.kind === "execute" && command.statements[0]?.positional[0];
+    ok(value && isHexText(value));
+    strictEqual(textOfHex(value), text);
+    deepStrictEqual([...value.blob], [...Buffer.from(hex, "hex")]);
+  }));
+  for (const pair of ["ab", "AB"]) ok(encodeParameter(`x'${pair.repeat(1000)}'`).length < 1100);
+});
+
+function encodeParameter(value: string) {
+  const body = { kind: "json", text: JSON.stringify([["SELECT ?", value]]) } as const;
+  return encodeExecuteBody({ body, transaction: false, rows: false, timeoutMs: 0 }) as Uint8Array;
+}
+
+Deno.test("parseStatements() keeps other texts, and turns byte arrays into BLOBs", () => {
   const cases: [string, Value][] = [
-    [`"x'deadbeef'"`, { hex: "x'deadbeef'" }],
-    [`" \\tX'DEADbeef'\\n"`, { hex: " \tX'DEADbeef'\n" }],
-    [`"x''"`, { hex: "x''" }],
     [`"x'abc'"`, "x'abc'"],
     [`"x'ab cd'"`, "x'ab cd'"],
     [`"x'zz'"`, "x'zz'"],

@@ -2,7 +2,7 @@
 import { floatText } from "../../base/sql_literals.ts";
 import type { Statement } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
-import { isHexText, Real, type Value } from "../../command/value.ts";
+import { isHexText, Real, textOfHex, type Value } from "../../command/value.ts";
 import { quotedEnd, tokensOf, unquote } from "../../base/sql_text/tokenizer.ts";
 import { escapeControls, sanitizeText } from "../../base/telemetry/log_text.ts";
 import { momentText } from "./moment.ts";
@@ -115,7 +115,7 @@ export function writeJson(write: ListedWrite, clusterId: string, rows?: object |
 
 function literalOf(value: Value): string {
   if (value === null) return "NULL";
-  if (isHexText(value)) return literalOf(value.hex);
+  if (isHexText(value)) return literalOf(textOfHex(value));
   if (typeof value === "string") return `'${value.replaceAll("'", "''")}'`;
   if (value instanceof Uint8Array) return `x'${value.toHex()}'`;
   if (!(value instanceof Real)) return String(value);
@@ -125,7 +125,7 @@ function literalOf(value: Value): string {
 function jsonOf(value: Value): string {
   if (value === null || (value instanceof Real && Number.isNaN(value.value))) return "null";
   if (typeof value === "string") return jsonText(value);
-  if (isHexText(value)) return jsonText(value.hex);
+  if (isHexText(value)) return jsonText(textOfHex(value));
   return value instanceof Uint8Array ? `{"base64":"${value.toBase64()}"}` : literalOf(value);
 }
 

@@ -2,7 +2,7 @@
  * Random SQL values of every type. Text is dense with the characters that JSON, SQL or UTF-8 treat
  * specially, since those decide how much work an encoder or a scanner has.
  */
-import { isHexLiteral } from "../../../src/command/parsing/hex_literal.ts";
+import { parseHexLiteral } from "../../../src/command/parsing/hex_literal.ts";
 import type { SeededRandom } from "../raft_chaos/random.ts";
 
 /** INTEGER is `bigint`, and REAL is `number`. */
@@ -65,7 +65,7 @@ export function randomText(random: SeededRandom, pieceCount: number): string {
   const pieces = random.chance(0.5) ? few : PIECES;
   const text = Array.from({ length: pieceCount }, () => random.pick(pieces)).join("");
   // rqlite's API takes such a parameter for a blob.
-  return isHexLiteral(text) ? `a${text}` : text;
+  return parseHexLiteral(text) ? `a${text}` : text;
 }
 
 export function randomBytes(random: SeededRandom, length: number): Uint8Array {

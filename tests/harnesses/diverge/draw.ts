@@ -165,6 +165,6 @@ export function boundValue(draw: Draw): Value {
     [1, () => draw.pick(DOCUMENTS)],
     [1, () => Uint8Array.from({ length: draw.below(6) }, () => draw.below(256))],
     [1, () => null],
-    [1, () => ({ hex: "x'41ff'" })],
+    [1, () => ({ blob: Uint8Array.of(0x41, 0xff), spelling: "x'a'" })],
   ]);
 }

@@ -8,7 +8,7 @@ import { CommandEncoder, stampCommand } from "../../../src/command/command_encod
 import { APPLY_VERSION } from "../../../src/command/command_format.ts";
 import { type ConnectionState, connectionText } from "../../../src/command/connection_state.ts";
 import { FORMAT } from "../../../src/command/request.ts";
-import { isHexText, type Value } from "../../../src/command/value.ts";
+import { isHexText, textOfHex, type Value } from "../../../src/command/value.ts";
 import { alterColumn, connectionState, localRead, setting, temporary } from "./connections.ts";
 import { Draw } from "./draw.ts";
 import { firstSchema, joining, planning, schemaChange } from "./schema.ts";
@@ -348,7 +348,7 @@ export function describeEntry(entry: GeneratedEntry): string {
 
 function describeValue(value: Value): string {
   if (value instanceof Uint8Array) return `x'${value.toHex()}'`;
-  if (isHexText(value)) return JSON.stringify(value.hex);
+  if (isHexText(value)) return JSON.stringify(textOfHex(value));
   if (value !== null && typeof value === "object") return `${value.value} (real)`;
   return typeof value === "string" ? JSON.stringify(value) : String(value);
 }

@@ -5,7 +5,7 @@
  * entry's time and seed, which the leader assigns, or infinite values, which JSON cannot represent.
  */
 import { startsWithDisallowedPragma } from "../../../src/command/parsing/pragma_filter.ts";
-import { isHexText, Real, type Value } from "../../../src/command/value.ts";
+import { isHexText, Real, textOfHex, type Value } from "../../../src/command/value.ts";
 import type { Member } from "../../support/cluster.ts";
 import { sleep } from "../../support/process.ts";
 import type { Chance } from "../sim/chance.ts";
@@ -252,7 +252,7 @@ function statementJson({ sql, values }: GeneratedStatement): string {
 function valueJson(value: Value): string {
   if (value === null || typeof value === "string") return JSON.stringify(value);
   if (value instanceof Uint8Array) return `[${value.join()}]`;
-  if (isHexText(value)) return JSON.stringify(value.hex);
+  if (isHexText(value)) return JSON.stringify(textOfHex(value));
   if (!(value instanceof Real)) return String(value);
   const real = value.value;
   if (!Number.isFinite(real)) return real > 0 ? LARGEST : `-${LARGEST}`;

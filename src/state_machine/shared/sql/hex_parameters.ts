@@ -7,8 +7,7 @@
  */
 import { quoteName } from "../../../base/quote_name.ts";
 import { type Token, tokensOf, unquote } from "../../../base/sql_text/tokenizer.ts";
-import { blobOf } from "../../../command/parsing/hex_literal.ts";
-import type { HexText } from "../../../command/value.ts";
+import { type HexText, textOfHex } from "../../../command/value.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import type { SqlSession } from "./sql_session.ts";
 import { StatementError } from "./statement_error.ts";
@@ -56,8 +55,8 @@ export class HexParameters {
   bind(index: number, value: HexText): void {
     const uses = this.#uses.get(index) ?? [];
     const kind = uses.length === 0 ? "blob" : onlyKind(uses.map((at) => this.#kindAt(at)));
-    if (kind === "text") return this.#statement.bindText(index, value.hex);
-    if (kind === "blob") return this.#statement.bindBlob(index, blobOf(value));
+    if (kind === "text") return this.#statement.bindText(index, textOfHex(value));
+    if (kind === "blob") return this.#statement.bindBlob(index, value.blob);
     const name = this.#statement.parameterName(index) ?? index;
     throw new StatementError(
       `parameter ${name} reads like x'00ff', and may be text or a blob: write CAST(? AS TEXT) ` +

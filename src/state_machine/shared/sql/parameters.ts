@@ -7,7 +7,7 @@
  * For a single statement, the usual case, values pass from the log entry's bytes to SQLite without
  * being converted to JavaScript values.
  */
-import { decodeValues } from "../../../command/command_decoder.ts";
+import { decodeHexText, decodeValues } from "../../../command/command_decoder.ts";
 import { TAG } from "../../../command/command_format.ts";
 import type { CommandReader } from "../../../command/command_reader.ts";
 import { isHexText, type NamedValue, type Value } from "../../../command/value.ts";
@@ -109,7 +109,7 @@ export function bindFromCommand(
   const bind = (index: number): void => {
     if (reader.tag !== TAG.hexText) return bindCurrent(statement, index, reader);
     hex ??= new HexParameters(session, statement);
-    hex.bind(index, { hex: UTF8.decode(reader.bytes.subarray(reader.from, reader.to)) });
+    hex.bind(index, decodeHexText(reader));
   };
   for (let index = 1; reader.nextPositional(); index++) if (index <= wanted) bind(index);
   if (reader.namedCount === 0) return;
