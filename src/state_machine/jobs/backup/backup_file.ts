@@ -1,12 +1,11 @@
 /** Writes the files of backups, on a worker thread. */
+import { Buffer } from "node:buffer";
 import { closeSync, openSync, rmSync, writeSync } from "node:fs";
 import { parentPath } from "../../../base/os/files/file_system.ts";
 import type { Library } from "../../../sqlite/library.ts";
-import { BACKUP_CHUNK_BYTES, BACKUP_SPACE_CHECK_BYTES } from "../../shared/limits.ts";
+import { BACKUP_SPACE_CHECK_BYTES } from "../../shared/limits.ts";
 import { assertBackupSpace } from "../../shared/files/backup_space.ts";
 import { databaseStream } from "../../shared/files/database_stream.ts";
-
-const ENCODER = new TextEncoder();
 
 /** Replaces a file by its gzip. `library` is set for a database. @returns the new path. */
 export async function compress(path: string, library?: Library): Promise<string> {
@@ -24,8 +23,6 @@ export async function compress(path: string, library?: Library): Promise<string>
 export class BackupFile implements Disposable {
   readonly #path: string;
   readonly #file: number;
-  #text: string[] = [];
-  #textLength = 0;
   #uncheckedBytes = 0;
 
   constructor(path: string) {
@@ -33,13 +30,8 @@ export class BackupFile implements Disposable {
     this.#file = openSync(path, "wx", 0o600);
   }
 
-  writeText(text: string): void {
-    this.#text.push(text);
-    this.#textLength += text.length;
-    if (this.#textLength >= BACKUP_CHUNK_BYTES) this.#flush();
-  }
-
-  write(bytes: Uint8Array): void {
+  write(piece: string | Uint8Array): void {
+    const bytes = typeof piece === "string" ? Buffer.from(piece) : piece;
     this.#uncheckedBytes += bytes.length;
     if (this.#uncheckedBytes >= BACKUP_SPACE_CHECK_BYTES) {
       assertBackupSpace(parentPath(this.#path), this.#uncheckedBytes);
@@ -48,18 +40,7 @@ export class BackupFile implements Disposable {
     for (let at = 0; at < bytes.length;) at += writeSync(this.#file, bytes, at);
   }
 
-  #flush(): void {
-    const text = this.#text.join("");
-    this.#text = [];
-    this.#textLength = 0;
-    this.write(ENCODER.encode(text));
-  }
-
   [Symbol.dispose](): void {
-    try {
-      this.#flush();
-    } finally {
-      closeSync(this.#file);
-    }
+    closeSync(this.#file);
   }
 }

@@ -83,7 +83,7 @@ function transform(library: Library, path: string, request: BackupRequest): stri
     // The dump evaluates CHECK constraints and views.
     installDeterministicMath(connection);
     using file = new BackupFile(text);
-    for (const statement of dumpDatabase(connection, { tables })) file.writeText(statement);
+    for (const piece of dumpDatabase(connection, { tables })) file.write(piece);
     rmSync(path);
     return text;
   }

@@ -7,6 +7,7 @@
  * Those are dumped verbatim, as the SQLite shell does: their shadow tables as ordinary tables, and
  * their row of the schema table. Dust's system tables are removed beforehand (user_copy.ts).
  */
+import { Buffer } from "node:buffer";
 import { OperatingError } from "../../../base/errors.ts";
 import { quoteName } from "../../../base/quote_name.ts";
 import { allTokensOf, tokensOf, unquote } from "../../../base/sql_text/tokenizer.ts";
@@ -37,6 +38,7 @@ import {
   type Table,
 } from "../../shared/schema/table_schema.ts";
 import { withoutCodesMark } from "../files/vector_indexes.ts";
+import { dumpRows, type Rows } from "./dump_rows.ts";
 
 /**
  * VM step budget for comparing full-text indexes with the views that they index, which may be
@@ -54,6 +56,9 @@ const MISSING_FUNCTION = /^(?:no such|unknown) (?:function|collation)/;
 /** The default of `application_id` and `user_version`, which need not be dumped. */
 const NOT_SET = 0;
 
+/** Pieces of SQL. Those with rows are in UTF-8. */
+type Dump = Generator<string | Uint8Array>;
+
 export interface DumpOptions {
   /** Names of tables; empty for all. */
   readonly tables: readonly string[];
@@ -64,12 +69,12 @@ export const DUMP_HEAD = "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n";
 export const DUMP_END = "COMMIT;\n";
 
 /**
- * Dumps a whole database, or selected tables with their indexes and triggers. Yields one
- * newline-terminated statement at a time. The connection must be read-write, although nothing is
+ * Dumps a whole database, or selected tables with their indexes and triggers.
+ * The connection must be read-write, although nothing is
  * changed, and is good for nothing else afterward.
  * @throws {OperatingError} `bad_request` for an unknown table, or one that could not be loaded again.
  */
-export function* dumpDatabase(connection: Connection, { tables }: DumpOptions): Generator<string> {
+export function* dumpDatabase(connection: Connection, { tables }: DumpOptions): Dump {
   const wanted = tables.length === 0
     ? undefined
     : new Set(tables.map((name) => storedName(connection, name)));
@@ -147,7 +152,7 @@ function* versions(connection: Connection): Generator<string> {
   }
 }
 
-function* dumpTable(connection: Connection, table: Table): Generator<string> {
+function* dumpTable(connection: Connection, table: Table): Dump {
   yield terminated(table.sql);
   const module = moduleOf(table);
   if (module === undefined) {
@@ -184,12 +189,6 @@ function failsCheck(connection: Connection, { name, sql }: Table): boolean {
     using findings = connection.prepare(`PRAGMA main.quick_check(${quoteName(name)})`);
     return findings.step() && findings.columnText(0) === "ok";
   });
-}
-
-/** The query that reads the rows, and the INSERT prefix to put before their values. */
-interface Rows {
-  readonly select: string;
-  readonly insert: string;
 }
 
 /** A name for the table's rowid, unless inserting the rows in order gives them the same ones. */
@@ -247,28 +246,19 @@ function namedRows(table: string, columns: readonly string[]): Rows {
   return { select: `SELECT ${list} FROM ${name}`, insert: `INSERT INTO ${name}(${list}) VALUES(` };
 }
 
-function* dumpRows(connection: Connection, { select, insert }: Rows): Generator<string> {
-  using rows = connection.prepare(select);
-  const values = new Array<string>(rows.columnCount);
-  while (rows.step()) {
-    for (let column = 0; column < values.length; column++) values[column] = literalOf(rows, column);
-    yield `${insert}${values.join(",")});\n`;
-  }
-}
-
 /** The statements that restore the options of an FTS5 index, such as its ranking function. */
-export function* dumpSettings(connection: Connection, table: Table): Generator<string> {
-  if (moduleOf(table) !== "fts5") return;
+export function dumpSettings(connection: Connection, table: Table): string {
+  if (moduleOf(table) !== "fts5") return "";
   const quoted = quoteName(table.name);
-  yield* dumpRows(connection, {
+  return Buffer.concat([...dumpRows(connection, {
     select: `SELECT k, v FROM ${quoteName(`${table.name}_config`)} WHERE k<>'version'`,
     insert: `INSERT INTO ${quoted}(${quoted},"rank") VALUES(`,
-  });
+  })]).toString();
 }
 
-function* dumpFullText(connection: Connection, table: Table): Generator<string> {
+function* dumpFullText(connection: Connection, table: Table): Dump {
   const { name } = table;
-  yield* dumpSettings(connection, table);
+  yield dumpSettings(connection, table);
   // External content: `externalContentIndexes` fills the index.
   if (contentOption(table) !== undefined) return;
   yield* dumpRows(connection, namedRows(name, ["rowid", ...declaredColumns(connection, name)]));
@@ -339,7 +329,7 @@ function* declarations(tables: readonly Table[]): Generator<string> {
 function* externalContentIndexes(
   connection: Connection,
   tables: readonly Table[],
-): Generator<string> {
+): Dump {
   const indexes = tables.filter((table) => contentOption(table) !== undefined);
   for (const table of indexes) yield* dumpTable(connection, table);
   // Fill after all are created: the content of one index can be a view over another.
@@ -390,7 +380,7 @@ function* sequences(
 }
 
 /** Dumps the ANALYZE statistics, so that query plans stay the same. */
-function* statistics(connection: Connection): Generator<string> {
+function* statistics(connection: Connection): Dump {
   if (!hasTable(connection, "sqlite_stat1")) return;
   yield 'ANALYZE "sqlite_master";\n';
   yield* dumpRows(connection, ordinaryRows(connection, "sqlite_stat1"));

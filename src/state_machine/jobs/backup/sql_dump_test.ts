@@ -1,4 +1,5 @@
 import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import * as fc from "fast-check";
 import { quoteName } from "../../../base/quote_name.ts";
 import { assertProperty } from "../../../base/testing/property.ts";
@@ -11,9 +12,11 @@ import {
 } from "../../../sqlite/testing/fixtures.ts";
 import { dumpDatabase } from "./sql_dump.ts";
 import { textLiteral } from "../../shared/schema/sql_literal.ts";
+import { BACKUP_CHUNK_BYTES } from "../../shared/limits.ts";
 
 function dump(connection: Connection, tables: readonly string[] = []): string {
-  return [...dumpDatabase(connection, { tables })].join("");
+  return Buffer.concat([...dumpDatabase(connection, { tables })].map((each) => Buffer.from(each)))
+    .toString();
 }
 
 /** The schema and all values of all tables, with their exact bytes and types. */
@@ -81,6 +84,17 @@ Deno.test("dumpDatabase() round-trips every value bit for bit", async () => {
     }
     checkSame(made);
   }));
+});
+
+Deno.test("dumpDatabase() round-trips values around the size of a chunk", () => {
+  using made = openMemory();
+  made.exec("CREATE TABLE t(a, b)");
+  for (const size of [-1, 0, 1].map((more) => BACKUP_CHUNK_BYTES + more)) {
+    for (const end of ["ab", "é", "a'"]) {
+      made.query("INSERT INTO t VALUES(?1, CAST(?1 AS BLOB))", "x".repeat(size - 2) + end);
+    }
+  }
+  checkSame(made);
 });
 
 Deno.test("dumpDatabase() keeps implicit rowids and rows that fail a CHECK", () => {
@@ -383,10 +397,10 @@ Deno.test("dumpDatabase() ignores keywords and commas in comments and quoted tex
     CREATE VIRTUAL TABLE f /* USING rtree( */ USING fts5(a -- , content=''
     , /* ) */ content=t); INSERT INTO f(f) VALUES('rebuild')`,
   );
-  const dump = [...dumpDatabase(made, { tables: [] })].join("");
-  strictEqual(/ignore_check_constraints|writable_schema/.exec(dump), null);
+  const text = dump(made);
+  strictEqual(/ignore_check_constraints|writable_schema/.exec(text), null);
   using loaded = openMemory();
-  loaded.exec(dump);
+  loaded.exec(text);
   deepStrictEqual(loaded.query("SELECT a FROM f('x')"), [["x"]]);
 });
 

@@ -1,4 +1,5 @@
 import { doesNotThrow, match, strictEqual, throws } from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { setMemoryLimit } from "../../../sqlite/memory_limit.ts";
 import { openMemory, pinnedOnly, TemporaryFolder } from "../../../sqlite/testing/fixtures.ts";
 import { checkDatabase } from "../../jobs/files/database_check.ts";
@@ -31,7 +32,10 @@ Deno.test({
     try {
       throws(() => made.query("SELECT * FROM v2000"), /out of memory/);
       doesNotThrow(() => [...digestState(made, { sliceBytes: 1 })]);
-      match([...dumpDatabase(made, { tables: [] })].join(""), /VALUES\(1\);/);
+      match(
+        [...dumpDatabase(made, { tables: [] })].map((each) => Buffer.from(each)).join(""),
+        /VALUES\(1\);/,
+      );
       doesNotThrow(() => checkDatabase(made.library, { path }));
     } finally {
       setMemoryLimit(made.library, Infinity);

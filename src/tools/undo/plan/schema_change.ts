@@ -118,10 +118,9 @@ export function checkSchema(now: Connection): string {
 }
 
 export function createObjects({ before }: States, objects: readonly SchemaObject[]): string {
-  return objects.flatMap((
-    each,
-  ) => [terminated(each.sql), ...hasTable(before, each.name) ? dumpSettings(before, each) : []])
-    .join("");
+  return objects.map((each) =>
+    terminated(each.sql) + (hasTable(before, each.name) ? dumpSettings(before, each) : "")
+  ).join("");
 }
 
 export function dropObjects(objects: readonly SchemaObject[]): string {
