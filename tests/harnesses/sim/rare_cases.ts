@@ -155,6 +155,20 @@ export const RARE_CASES: Readonly<Record<string, () => Promise<void>>> = {
       match(loaded(), /a majority must store the file/);
     }),
 
+  /** The lease rests on the candidate's promise alone, and both followers take the leader for dead. */
+  candidate_ignores_its_promise: () =>
+    runScenario({}, (scenario) => {
+      const [leader, candidate, voter] = scenario.roles;
+      scenario.isolate(voter);
+      scenario.pass(700);
+      scenario.world.network.healAll();
+      scenario.isolate(leader);
+      for (const each of [candidate, voter]) each.enter(({ loop }) => loop.raft.forgetLeader());
+      candidate.enter(({ loop }) => loop.raft.campaign());
+      scenario.pass(500);
+      ok(candidate.node?.status.isLeader, "the candidate is not elected after its promise");
+    }),
+
   /** Each follower waits for a file that the other has staged. */
   staged_file_not_offered: () =>
     runScenario({ loadMs: 1 }, (scenario) => {
