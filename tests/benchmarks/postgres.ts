@@ -14,6 +14,8 @@ const SETTINGS = [
 ];
 
 export interface Postgres extends AsyncDisposable {
+  /** Of the primary, with the user. */
+  readonly url: string;
   /** The working directory of `run`. */
   readonly folder: string;
   /** Runs a client, such as psql or pgbench, against the primary. @returns its output. */
@@ -45,7 +47,7 @@ export async function postgres(): Promise<Postgres> {
     return new TextDecoder().decode(stdout).trim();
   };
   for (const port of ports) {
-    if (port === env.PGPORT) await run("initdb", "--auth=trust", port);
+    if (port === env.PGPORT) await run("initdb", "--auth=trust", "--encoding=UTF8", port);
     else await run("pg_basebackup", "--write-recovery-conf", "--checkpoint=fast", "-D", port);
     const args = ["-D", port, "-p", port, ...SETTINGS];
     stack.use(command("postgres", { args, stderr: "null" }).spawn());
@@ -54,7 +56,9 @@ export async function postgres(): Promise<Postgres> {
   }
   const standbys = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'";
   await eventually(async () => await run("psql", "-Atc", standbys) === "2", "two standbys");
-  return Object.assign(stack.move(), { folder, run });
+  const name = await run("psql", "-Atc", "SELECT current_user");
+  const url = `postgresql://${name}@${env.PGHOST}:${env.PGPORT}/${env.PGDATABASE}`;
+  return Object.assign(stack.move(), { url, folder, run });
 }
 
 function postgresId(option: string): number {

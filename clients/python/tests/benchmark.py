@@ -1,52 +1,50 @@
-"""The workloads of tests/benchmarks/python.ts, which starts the servers."""
+"""The Python side of tests/benchmarks/features/python.ts.
 
-import statistics
+Each line of the input orders one turn of one client. The answer is how often it did the work.
+"""
+
+import functools
+import json
 import sys
 import time
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import django
+import psycopg
+from django.conf import settings
+from django.core.management import call_command
+from django.test import Client
+from django.urls import path
 
 import dustdb
 
-ROUNDS = 5
 urlpatterns = []
 
 
-def compare(title, works, *, seconds=1.5):
-    """Prints the median rates of two kinds of work, which take turns after a round of warming."""
-    rates = {name: [] for name in works}
-    for _ in range(ROUNDS + 1):
-        for name, work in works.items():
-            count, started = 0, time.perf_counter()
-            while (elapsed := time.perf_counter() - started) < seconds:
-                count += work()
-            rates[name].append(count / elapsed)
-    medians = {name: statistics.median(each[1:]) for name, each in rates.items()}
-    ours, theirs = medians.values()
-    figures = ", ".join(f"{name} {rate:.0f}" for name, rate in medians.items())
-    print(f"{title} a second: {figures}; ratio {ours / theirs:.2f}")
+def statement(connection, work, is_transaction):
+    """Returns a function that runs it. Rows are inserted as Python programs do, by executemany."""
+    is_postgres = isinstance(connection, psycopg.Connection)
+    many, cursor = work.get("many"), connection.cursor()
+    sql = (many or work)["sql"].replace("?", "%s" if is_postgres else "?")
 
+    def run():
+        if is_transaction:
+            cursor.execute("BEGIN" if is_postgres else "BEGIN IMMEDIATE")
+        if many:
+            cursor.executemany(sql, many["rows"])
+        else:
+            cursor.execute(sql, work["args"])
+        count = len(cursor.fetchall()) if cursor.description else cursor.rowcount
+        assert count == work["rowCount"], count
+        if is_transaction:
+            cursor.execute("COMMIT")
 
-def clients(url):
-    import libsql
-
-    connections = {"dustdb": dustdb.connect(url), "libsql": libsql.connect(url)}
-    connections["dustdb"].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, name, score)")
-    rows = [(f"name {at}", at / 3) for at in range(10_000)]
-
-    def insert(connection):
-        connection.executemany("INSERT INTO t(name, score) VALUES(?, ?)", rows)
-        connection.commit()
-        return len(rows)
-
-    def read(connection):
-        assert connection.execute("SELECT * FROM t WHERE id = ?", (7,)).fetchone()[1] == "name 6"
-        return 1
-
-    for title, work in (("Rows of executemany", insert), ("Reads by key", read)):
-        compare(title, {name: lambda c=c, w=work: w(c) for name, c in connections.items()})
+    return run
 
 
 class Router:
-    alias = "default"
+    alias = "dustdb"
 
     def db_for_read(self, *_, **__):
         return Router.alias
@@ -54,18 +52,15 @@ class Router:
     db_for_write = db_for_read
 
 
-def page(url, port, user):
-    import django
-    from django.conf import settings
-    from django.core.management import call_command
-    from django.test import Client
-    from django.urls import path
-
-    other = {"HOST": "127.0.0.1", "PORT": port, "USER": user, "NAME": "postgres"}
+def set_up_django(dust_url, postgres_url):
+    other = urlsplit(postgres_url)
+    login = {"HOST": other.hostname, "PORT": other.port, "USER": other.username, "NAME": "postgres"}
+    dust = {"ENGINE": "dustdb.django", "HOST": dust_url}
     settings.configure(
         DATABASES={
-            "default": {"ENGINE": "dustdb.django", "HOST": url},
-            "postgres": {"ENGINE": "django.db.backends.postgresql", **other},
+            "default": dust,
+            "dustdb": dust,
+            "psycopg": {"ENGINE": "django.db.backends.postgresql", **login},
         },
         DATABASE_ROUTERS=[Router()],
         INSTALLED_APPS=[
@@ -85,25 +80,48 @@ def page(url, port, user):
     )
     django.setup()
     from django.contrib import admin
-    from django.contrib.auth.models import User
 
     urlpatterns.append(path("admin/", admin.site.urls))
 
-    def visitor(alias):
-        Router.alias, client = alias, Client()
-        call_command("migrate", database=alias, verbosity=0)
-        User.objects.bulk_create(User(username=f"user{at}") for at in range(20))
-        client.force_login(User.objects.create_superuser("boss"))
 
-        def visit():
-            Router.alias = alias
-            assert b"user19" in client.get("/admin/auth/user/").content
-            return 1
+@functools.cache
+def admin_page(alias):
+    from django.contrib.auth.models import User
 
-        return visit
+    Router.alias, client = alias, Client()
+    call_command("migrate", database=alias, verbosity=0)
+    User.objects.bulk_create(User(username=f"user{at}") for at in range(20))
+    client.force_login(User.objects.create_superuser("boss"))
 
-    compare("Lists of users", {"Dust": visitor("default"), "PostgreSQL": visitor("postgres")})
+    def visit():
+        Router.alias = alias
+        assert b"user19" in client.get("/admin/auth/user/").content
+
+    return visit
+
+
+def main(dust_url, postgres_url, works_path):
+    set_up_django(dust_url, postgres_url)
+    works = json.loads(
+        Path(works_path).read_bytes(),
+        object_hook=lambda each: bytes.fromhex(each["hex"]) if "hex" in each else each,
+    )
+    connections = {
+        "dustdb": dustdb.connect(dust_url, isolation_level=None),
+        "psycopg": psycopg.connect(postgres_url, autocommit=True),
+    }
+    for order in map(json.loads, sys.stdin):
+        client = order["client"]
+        if "work" in order:
+            run = statement(connections[client], works[order["work"]], order["isTransaction"])
+        else:
+            run = admin_page(client)
+        count, end = 0, time.perf_counter() + order["durationMs"] / 1000
+        while count == 0 or time.perf_counter() < end:
+            run()
+            count += 1
+        print(count, flush=True)
 
 
 if __name__ == "__main__":
-    {"clients": clients, "page": page}[sys.argv[1]](*sys.argv[2:])
+    main(*sys.argv[1:])
