@@ -1,11 +1,22 @@
 /**
- * The module that the launcher passes to Deno. It hands the program's bundle straight to V8. If Deno
- * loaded the bundle, it would first parse it for its imports, which takes longer than the rest of
- * the start.
+ * The module with which the launcher starts Deno and every Worker. It hands their bundle straight to V8.
+ * If Deno loaded a bundle, it would first parse and transpile it, which takes several times as long as
+ * the rest of the start.
  */
 import { SourceTextModule, SyntheticModule } from "node:vm";
 
-const [, descriptor] = /\bmain\.ts=(\d+)/.exec(Deno.env.get("LAUNCHER_FILES"));
+const isWorker = "WorkerGlobalScope" in globalThis;
+const entry = isWorker
+  ? `${self.name.replace("dust-", "")}_worker`
+  : Deno.args[0] === "shell"
+  ? "shell_main"
+  : "main";
+
+// Deno drops a message that has no listener.
+const earlyMessages = [];
+if (isWorker) self.onmessage = (event) => earlyMessages.push(event);
+
+const [, descriptor] = new RegExp(`\\b${entry}\\.ts=(\\d+)`).exec(Deno.env.get("LAUNCHER_FILES"));
 const program = new SourceTextModule(Deno.readTextFileSync(`/proc/self/fd/${descriptor}`), {
   identifier: "dust",
   initializeImportMeta: (meta) => Object.assign(meta, { url: import.meta.url, main: true }),
@@ -20,3 +31,4 @@ await program.link(async (specifier) => {
   });
 });
 await program.evaluate();
+for (const event of earlyMessages.splice(0)) self.dispatchEvent(event);

@@ -1,6 +1,6 @@
 /**
  * Builds the executable without `deno compile`, for Linux: launcher.c, followed by the Deno binary,
- * one bundle for the program and one for each Worker, and the SQLite library.
+ * one bundle for the program, the shell and each Worker, and the SQLite library.
  */
 import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -11,6 +11,7 @@ import { runTool } from "./tools.ts";
 
 const SOURCE = fileURLToPath(new URL("launcher.c", import.meta.url));
 const BOOTSTRAP = "scripts/executable/bootstrap.js";
+const PROGRAMS = ["main.ts", "scripts/executable/shell_main.ts"];
 
 /**
  * Modules that are bundled by themselves and imported on demand. Inside the program's bundle they
@@ -55,7 +56,7 @@ export async function buildWithLauncher(
   const contents = [await Deno.readFile(target.deno)];
   const table: string[] = [];
   let offset = DENO_OFFSET + (contents[0]?.length ?? 0);
-  for (const source of [BOOTSTRAP, "main.ts", ...parts.workers, ...ON_DEMAND, parts.library]) {
+  for (const source of [BOOTSTRAP, ...PROGRAMS, ...parts.workers, ...ON_DEMAND, parts.library]) {
     const bytes = source.endsWith(".ts")
       ? await bundle(source, work)
       : await Deno.readFile(`${PROJECT}/${source}`);

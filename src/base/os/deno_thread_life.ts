@@ -19,8 +19,8 @@ export const NATIVE_RESOURCES: Set<Disposable> = new Set();
  * point takes its messages from `openParentPort`.
  */
 export function startWorker(source: URL): Worker {
-  const file = source.pathname.slice(source.pathname.lastIndexOf("/") + 1);
-  const path = embeddedPath(file);
+  // This module finds the bundle by the Worker's name.
+  const path = embeddedPath("bootstrap.js");
   const name = `dust-${threadName(source)}`;
   return new Worker(path === undefined ? source : `file://${path}`, { type: "module", name });
 }

@@ -6,8 +6,7 @@
  * (os/deno_workarounds/deno_chunked_body.ts).
  */
 import { Buffer } from "node:buffer";
-import { type IncomingMessage, request as plainRequest } from "node:http";
-import { request as secureRequest } from "node:https";
+import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import type { PemKind } from "../../base/pem.ts";
@@ -24,18 +23,20 @@ export interface NodejsRequest {
 }
 
 /** Follows no redirect. @throws the signal's reason, or a `TypeError` like that of `fetch`. */
-export function nodejsRequest(
+export async function nodejsRequest(
   url: string,
   { method, headers, body, sizeBytes, signal }: NodejsRequest,
   { caFile, certificateFile, keyFile, isUnverified }: ConnectionOptions,
 ): Promise<Response> {
   const { promise, resolve, reject } = Promise.withResolvers<Response>();
   const isSecure = url.startsWith("https:");
+  // A bundle would load static imports at every start.
+  const { request: send } = await (isSecure ? import("node:https") : import("node:http"));
   const pem = (path: string | undefined, kind: PemKind = "certificate"): string | undefined =>
     path && readPemSync(path, kind);
   const isStream = body instanceof ReadableStream;
   const length = isStream ? sizeBytes : Buffer.byteLength(body ?? "");
-  const request = (isSecure ? secureRequest : plainRequest)(url, {
+  const request = send(url, {
     ...{ method, agent: false, signal, rejectUnauthorized: !isUnverified },
     ...{ ca: pem(caFile), cert: pem(certificateFile), key: pem(keyFile, "private key") },
     headers: { ...headers, ...(length === undefined ? {} : { "content-length": length }) },
@@ -73,5 +74,5 @@ export function nodejsRequest(
     const content = isEmpty ? null : ReadableStream.from(contentOf(response));
     resolve(new Response(content, { status, headers: Object.fromEntries(fields) }));
   });
-  return promise;
+  return await promise;
 }
