@@ -1,8 +1,11 @@
 /**
  * CRC-32C (Castagnoli), as used by iSCSI, ext4 and etcd's log: reflected polynomial 0x82F63B78.
- * Uses eight tables ("slicing by 8"), so a megabyte takes about a millisecond in V8. Checksums can
- * be chained: `crc32c(b, crc32c(a))` equals `crc32c` of a followed by b.
+ * Checksums can be chained: `crc32c(b, crc32c(a))` equals `crc32c` of a followed by b.
+ *
+ * A thread that has opened the pinned SQLite uses the processor's instructions through it. Others use
+ * eight tables ("slicing by 8"), with which a megabyte takes about a millisecond.
  */
+import { assert } from "./assert.ts";
 
 const LITTLE_ENDIAN = true;
 const SLICES = 8;
@@ -15,6 +18,14 @@ const WORDWISE_BYTES_MIN = 128;
 
 /** 256 values per slice. Slice n holds the contribution of a byte that n more bytes follow. */
 const TABLE = makeTable();
+
+type NativeCrc = (bytes: BufferSource, seed: number, from: number, size: number) => number;
+
+let nativeCrc: NativeCrc | undefined;
+
+export function useNativeCrc(crc: NativeCrc): void {
+  nativeCrc = crc;
+}
 
 function makeTable(): Int32Array {
   const table = new Int32Array(SLICES * 256);
@@ -34,6 +45,8 @@ export function crc32c(bytes: Uint8Array, seed = 0, from = 0, to = bytes.length)
   let crc = ~seed;
   let at = from;
   if (to - from >= WORDWISE_BYTES_MIN) {
+    assert(from >= 0 && to <= bytes.length, "crc32c: range outside");
+    if (nativeCrc !== undefined) return nativeCrc(bytes as BufferSource, seed, from, to - from);
     at = to - (to - from) % SLICES;
     crc = addWords(crc, new DataView(bytes.buffer, bytes.byteOffset + from, at - from));
   }

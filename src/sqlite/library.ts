@@ -7,6 +7,7 @@
  */
 import { assert } from "../base/assert.ts";
 import { FatalError, messageOf } from "../base/errors.ts";
+import { useNativeCrc } from "../base/crc32c.ts";
 import { Scratch } from "./scratch.ts";
 
 const I32 = "i32";
@@ -24,6 +25,7 @@ const SYMBOLS = {
   dust_copy_header: { parameters: [PTR, PTR, BUF], result: "void", optional: true },
   dust_copy_root: { parameters: [PTR, PTR, "u32", BUF], result: "void", optional: true },
   dust_copy_tree: { parameters: [PTR, "u32", PTR, "u32", BUF], result: "void", optional: true },
+  dust_crc32c: { parameters: [BUF, "u32", "u32", I32], result: "u32", optional: true },
   dust_find_damaged_page: {
     parameters: [BUF, I32, I32, "u32", "u32"],
     result: "u32",
@@ -290,6 +292,7 @@ export class Library {
         `Cannot use ${path}: it is a second copy of libsqlite3 in this process`,
       );
     }
+    if (symbols.dust_crc32c !== null) useNativeCrc(symbols.dust_crc32c);
     return library;
   }
 }

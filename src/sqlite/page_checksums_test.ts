@@ -16,6 +16,15 @@ import { copyTrees } from "./tree_copy.ts";
 const PAGE_BYTES = 4096;
 const BAD_PAGE = { isBadPage: true, message: "a page does not match its checksum" };
 
+function crcByBits(bytes: Uint8Array, seed: number): number {
+  let crc = ~seed;
+  for (const byte of bytes) {
+    crc ^= byte;
+    for (let bit = 0; bit < 8; bit++) crc = crc >>> 1 ^ (crc & 1) * 0x82f63b78;
+  }
+  return ~crc >>> 0;
+}
+
 /** With an index, overflow pages, free pages, and a virtual table. */
 const CONTENT = `CREATE TABLE t(a, b); CREATE INDEX i ON t(a); CREATE VIRTUAL TABLE f USING fts5(x);
   INSERT INTO t SELECT value, zeroblob(value % 7 * 1500) FROM generate_series(1, 30);
@@ -40,7 +49,7 @@ function wrongPages(path: string, pageBytes = PAGE_BYTES): number[] {
   const numbers = Array.from({ length: bytes.length / pageBytes }, (_, at) => at + 1);
   return numbers.filter((number) => {
     const [from, to] = [(number - 1) * pageBytes, number * pageBytes - 4];
-    return crc32c(bytes, (number ^ view.getUint32(88)) >>> 0, from, to) !== view.getUint32(to);
+    return crcByBits(bytes.subarray(from, to), number ^ view.getUint32(88)) !== view.getUint32(to);
   });
 }
 
@@ -67,6 +76,25 @@ Deno.test(
     }
   },
 );
+
+Deno.test(pinnedOnly("crc32c() is right through the library, in any kind of buffer"), async () => {
+  ok(testLibrary().symbols.dust_crc32c !== null);
+  const size = 10_000;
+  const buffers = [
+    new ArrayBuffer(size),
+    new ArrayBuffer(size, { maxByteLength: 2 * size }),
+    new SharedArrayBuffer(size),
+  ];
+  const place = fc.nat(size - 3);
+  await assertProperty(fc.property(fc.nat(2 ** 32 - 1), place, place, (seed, one, other) => {
+    const [from, to] = [Math.min(one, other), Math.max(one, other)];
+    for (const buffer of buffers) {
+      const bytes = new Uint8Array(buffer, 3);
+      bytes.set(bytes.map((_, at) => Math.imul(at + seed, 0x9e3779b1) >>> 24));
+      strictEqual(crc32c(bytes, seed, from, to), crcByBits(bytes.subarray(from, to), seed));
+    }
+  }));
+});
 
 Deno.test(pinnedOnly("A check finds a bit in any page, zeros, and a misplaced page (S7)"), () => {
   using folder = new TemporaryFolder();

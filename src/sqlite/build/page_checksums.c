@@ -99,6 +99,11 @@ __attribute__((constructor)) static void dustMakeCrcTables(void){
   dust_choose_crc_code(0);
 }
 
+/* For the log, peer messages and files: crc32c() of base/crc32c.ts. */
+u32 dust_crc32c(const u8 *a, u32 seed, u32 iFrom, int n){
+  return ~dustCrc(~seed, a+iFrom, n);
+}
+
 /* Flipped bits in the mark must not turn verification off. No version of SQLite comes this close to it. */
 static int dustHasMark(const u8 *aFirst){
   u32 wrong = sqlite3Get4byte(aFirst+DUST_MARK_AT) ^ DUST_MARK;

@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "8d13a24fd4e52e7b",
+  id: "cfc679f90de4af67",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "8d13a24fd4e52e7bd07da56506ed31ba377220d631c0dc256e3601ce184a4571",
+  sha256: "cfc679f90de4af67c151489a3b34614104d41f2a8ec07f4c8472e1e5a0e682d6",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */
