@@ -14,7 +14,12 @@ export class SharedThread<Run extends (job: never) => unknown> {
   }
 
   run(job: ArgumentOf<Run>): Promise<ResultOf<Run>> {
-    return this.#jobs.run(() => this.#thread.use((thread) => thread.call("run", job)));
+    return this.#jobs.run(() => this.runAlone(job));
+  }
+
+  /** For a long job, which neither waits for the others nor holds them up. */
+  runAlone(job: ArgumentOf<Run>): Promise<ResultOf<Run>> {
+    return this.#thread.use((thread) => thread.call("run", job));
   }
 
   endIdle(): void {

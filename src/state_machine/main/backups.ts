@@ -13,7 +13,6 @@ import type { Backup, BackupRequest } from "../../command/request.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { SharedThread } from "../../base/os/deno_shared_thread.ts";
-import { runOnThread } from "../../base/os/deno_worker_thread.ts";
 import { fileBytes } from "../../base/os/files/deno_disk_space.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import { fileNameOf } from "../shared/files/catalog_paths.ts";
@@ -62,7 +61,7 @@ export class Backups {
   readonly #copy: (target: CopyTarget, database?: number) => Promise<CopiedState>;
   readonly #cut: (target: CutTarget) => Promise<ExportedCut>;
   readonly #downloads: BackupDownloads;
-  /** Checks and compresses the history's small copies. */
+  /** The history's small copies take turns. */
   readonly #shared: SharedThread<typeof makeBackup>;
   /** The backups whose files are still being written. */
   readonly #making = new Set<Promise<unknown>>();
@@ -175,7 +174,7 @@ export class Backups {
     const job = { library: live.location, path, request };
     return request.isReplica === true && fileBytes(path) <= SHARED_BYTES_MAX
       ? this.#shared.run(job)
-      : runOnThread<typeof makeBackup>(BACKUP_WORKER, job);
+      : this.#shared.runAlone(job);
   }
 
   #download(path: string, end: () => Promise<void>): Omit<Backup, "stateIndex"> {

@@ -71,6 +71,7 @@ Deno.test("dumpDatabase() round-trips every value bit for bit", async () => {
     fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }),
     fc.double({ noNaN: true }).map((real) => ({ value: real })),
     fc.string({ unit: "binary" }),
+    fc.string({ unit: fc.constantFrom(..."abc''\n\r\0&(é数😀\ufffd") }),
     fc.constantFrom("", "a\0b", "\r\n", "'", "\ufeff", "\ufffd", "-- x", null),
     fc.uint8Array(),
   );
@@ -89,7 +90,7 @@ Deno.test("dumpDatabase() round-trips every value bit for bit", async () => {
 Deno.test("dumpDatabase() round-trips values around the size of a chunk", () => {
   using made = openMemory();
   made.exec("CREATE TABLE t(a, b)");
-  for (const size of [-1, 0, 1].map((more) => BACKUP_CHUNK_BYTES + more)) {
+  for (const size of [48 * 1024, BACKUP_CHUNK_BYTES].flatMap((at) => [at - 1, at, at + 1])) {
     for (const end of ["ab", "é", "a'"]) {
       made.query("INSERT INTO t VALUES(?1, CAST(?1 AS BLOB))", "x".repeat(size - 2) + end);
     }

@@ -31,8 +31,9 @@ export class CopyThreads {
   run(request: CopyRequest): Promise<CopiedState> {
     const isBackup = request.to === "file" && request.begun !== undefined;
     const mayShare = isBackup || request.to === "member" || request.to === "check";
-    const isShared = mayShare && liveFileBytes(request.from) <= SHARED_BYTES_MAX;
-    return isShared ? this.#shared.run(request) : copyOnThread(request);
+    if (!mayShare) return copyOnThread(request);
+    const isSmall = liveFileBytes(request.from) <= SHARED_BYTES_MAX;
+    return isSmall ? this.#shared.run(request) : this.#shared.runAlone(request);
   }
 
   endIdle(): void {

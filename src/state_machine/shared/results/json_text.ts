@@ -88,7 +88,7 @@ function specialBytes(word: number): number {
 }
 
 /** The size of the word's first character; 0 if it is malformed, overlong, a surrogate or too high. */
-function characterBytes(word: number): number {
+export function characterBytes(word: number): number {
   if ((word & 0x80) === 0) return 1;
   if ((word & 0xc0e0) === 0x80c0) return (word & 0x1e) === 0 ? 0 : 2;
   if ((word & 0xc0c0f0) === 0x8080e0) {

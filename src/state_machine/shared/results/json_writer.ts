@@ -40,6 +40,13 @@ const pieceWords = new DataView(piece.buffer, piece.byteOffset, piece.length);
 /** The encoding of each byte in a byte list: its digits and a comma. */
 const LISTED = Array.from({ length: 256 }, (_, byte) => UTF8.encode(`${byte},`));
 
+export interface Quoting {
+  readonly quote: number;
+  readonly escape: typeof escapeUtf8;
+}
+
+const JSON_STRING: Quoting = { quote: QUOTE, escape: escapeUtf8 };
+
 /** JSON that many values repeat. It is written four bytes at a time. */
 export class JsonConstant {
   readonly size: number;
@@ -175,17 +182,21 @@ export class JsonWriter {
 
   /** Like `columnText`. @returns false, and writes nothing, unless it is UTF-8. */
   maybeColumnText(statement: Statement, column: number, onPiece?: () => void): boolean {
+    if (this.maybeQuoted(statement, column, JSON_STRING)) return true;
+    // The first piece of a long value may be sent before the last is written.
+    if (!isColumnUtf8(statement, column)) return false;
+    this.columnText(statement, column, onPiece);
+    return true;
+  }
+
+  /** Appends a TEXT in quotes. @returns false, and writes nothing, if it is long or cannot be escaped. */
+  maybeQuoted(statement: Statement, column: number, { quote, escape }: Quoting): boolean {
     const size = statement.columnSize(column);
-    if (size > PIECE_BYTES) {
-      // Its first piece may be sent before the last is written.
-      if (!isColumnUtf8(statement, column)) return false;
-      this.columnText(statement, column, onPiece);
-      return true;
-    }
+    if (size > PIECE_BYTES) return false;
     statement.copyColumn(column, piece, 0, size);
-    this.byte(QUOTE);
-    const isWritten = this.#maybePiece(size);
-    if (isWritten) this.#bytes[this.#at++] = QUOTE;
+    this.byte(quote);
+    const isWritten = this.#maybePiece(size, escape);
+    if (isWritten) this.#bytes[this.#at++] = quote;
     else this.#at--;
     return isWritten;
   }
@@ -237,15 +248,16 @@ export class JsonWriter {
   }
 
   /** Escapes `size` bytes of `piece`, with room for more. @returns false, and writes nothing, unless they are UTF-8. */
-  #maybePiece(size: number): boolean {
+  #maybePiece(size: number, escape: Quoting["escape"]): boolean {
     this.#reserve(size * ESCAPED_BYTES_MAX + SPARE_BYTES);
-    const end = escapeUtf8(pieceWords, size, this.#words, this.#at);
+    const end = escape(pieceWords, size, this.#words, this.#at);
     if (end >= 0) this.#at = end;
     return end >= 0;
   }
 
   #pieceReplacing(size: number): void {
-    if (!this.#maybePiece(size)) this.raw(jsonString(piece.toString("utf8", 0, size)).slice(1, -1));
+    if (this.#maybePiece(size, escapeUtf8)) return;
+    this.raw(jsonString(piece.toString("utf8", 0, size)).slice(1, -1));
   }
 
   /** Writes `text` and returns true if it is ASCII. The caller must have reserved the space. */
