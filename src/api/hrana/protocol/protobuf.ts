@@ -268,7 +268,8 @@ function columnsOf(columns: string): wire.Column[] {
 
 function rowOf(row: string): Uint8Array {
   if (isJson(row)) return wire.Row.encode({ values: decodeRow(row).map(valueOf) }).finish();
-  return Uint8Array.fromBase64(row.slice(row.indexOf(" ") + 1));
+  // Small buffers share memory, which makes this twice as fast as `Uint8Array.fromBase64`.
+  return Buffer.from(row.slice(row.indexOf(" ") + 1), "base64");
 }
 
 function valueOf(value: JsonValue): wire.Value {

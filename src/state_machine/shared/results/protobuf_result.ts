@@ -3,6 +3,7 @@ import { Buffer } from "node:buffer";
 import { RECORD } from "../../../command/hrana/result_records.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import { ValueType } from "../../../sqlite/values.ts";
+import { characterBytes } from "./json_text.ts";
 
 /** A larger row is streamed in pieces, as JSON: a message would have to begin with its length. */
 const ROW_BYTES_MAX = 256 * 1024;
@@ -13,32 +14,28 @@ const VALUE_CHARACTERS = '{"type":"null"},'.length;
 /** A field's number and wire type. */
 const TAG = { value: 0x0a, null: 0x0a, integer: 0x10, float: 0x19, text: 0x22, blob: 0x2a };
 const LENGTH_DELIMITED = 2;
+const LITTLE_ENDIAN = true;
 
-const row = Buffer.alloc(ROW_BYTES_MAX);
+const row = Buffer.from(new ArrayBuffer(ROW_BYTES_MAX));
+const rowWords = new DataView(row.buffer);
 
-/** The record of the current row; undefined if the row is too large, or may have text that is not UTF-8. */
+/** The record of the current row; undefined if the row is too large, or has text that is not UTF-8. */
 export function protobufRow(statement: Statement, columnCount: number): string | undefined {
   let at = 0;
   let characters = columnCount * VALUE_CHARACTERS;
   for (let column = 0; column < columnCount; column++) {
     const type = statement.columnType(column);
     const isSized = type === ValueType.TEXT || type === ValueType.BLOB;
-    // An invalid byte of a text becomes three.
-    const bytesMax = VALUE_FRAME_BYTES_MAX + (isSized ? 3 * statement.columnSize(column) : 0);
-    if (at + bytesMax > ROW_BYTES_MAX) return undefined;
+    const size = isSized ? statement.columnSize(column) : 0;
+    if (at + VALUE_FRAME_BYTES_MAX + size > ROW_BYTES_MAX) return undefined;
     row[at++] = TAG.value;
-    if (type === ValueType.TEXT) {
-      const text = statement.columnText(column);
-      if (text.includes("\ufffd")) return undefined;
-      at = putSize(at, TAG.text, Buffer.byteLength(text));
-      at += row.write(text, at);
-      characters += text.length;
-    } else if (type === ValueType.BLOB) {
-      const blob = statement.columnBytes(column);
-      at = putSize(at, TAG.blob, blob.length);
-      row.set(blob, at);
-      at += blob.length;
-      characters += blob.length;
+    if (isSized) {
+      at = putSize(at, type === ValueType.TEXT ? TAG.text : TAG.blob, size);
+      statement.copyColumn(column, new Uint8Array(row.buffer, at), 0, size);
+      const length = type === ValueType.TEXT ? textLength(at, at + size) : size;
+      if (length < 0) return undefined;
+      at += size;
+      characters += length;
     } else if (type === ValueType.NULL) at = putSize(at, TAG.null, 0);
     else {
       const isReal = type === ValueType.REAL;
@@ -51,6 +48,21 @@ export function protobufRow(statement: Statement, columnCount: number): string |
     }
   }
   return `${RECORD.protobufRow}${characters} ${row.toString("base64", 0, at)}`;
+}
+
+/** The length of a text in `row` as a string; -1 unless it is UTF-8. Overwrites the word after it. */
+function textLength(from: number, to: number): number {
+  rowWords.setInt32(to, 0);
+  let length = to - from;
+  for (let at = from; at < to;) {
+    const word = rowWords.getInt32(at, LITTLE_ENDIAN);
+    const isAscii = (word & 0x80808080) === 0;
+    const count = isAscii ? 4 : characterBytes(word);
+    if (count === 0) return -1;
+    if (!isAscii) length -= Math.min(count - 1, 2);
+    at += count;
+  }
+  return length;
 }
 
 /** Writes a `Value` up to its content. This and the next two return where they have ended. */

@@ -5,10 +5,12 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import { FORMAT } from "../../../command/request.ts";
-import { openMemory } from "../../../sqlite/testing/fixtures.ts";
-import { JsonWriter } from "./json_writer.ts";
-import { writeRows } from "./result_encoder.ts";
+import { encodeCursorEntries } from "../../src/api/hrana/protocol/protobuf.ts";
+import { decodeRecords } from "../../src/command/hrana/result_records.ts";
+import { FORMAT } from "../../src/command/request.ts";
+import { openMemory } from "../../src/sqlite/testing/fixtures.ts";
+import { JsonWriter } from "../../src/state_machine/shared/results/json_writer.ts";
+import { writeRows } from "../../src/state_machine/shared/results/result_encoder.ts";
 
 const RECORDS = FORMAT.hrana | FORMAT.records;
 const FORMATS = {
@@ -25,7 +27,7 @@ const DIGESTS = {
   lossy: "6fec32e3cd85a00c",
   lossyHrana: "357dc081192cc368",
   plain: "3a7a30e03a5345f3",
-  protobuf: "fcb2b36c6827cc33",
+  protobuf: "4372d05608b294a4",
 };
 
 const VALID = [
@@ -61,6 +63,12 @@ function* rows() {
   }
 }
 
+/** What a client gets. The records may have any row as JSON. */
+function protobufOf(records: string): Uint8Array {
+  const rows = decodeRecords(records).statements.flatMap((each) => each.rows);
+  return encodeCursorEntries(rows.map((row) => ({ kind: "row", row })));
+}
+
 Deno.test("writeRows() gives the recorded bytes for random values, in each format", () => {
   using connection = openMemory();
   connection.exec(`CREATE TABLE t(a TEXT, b TEXT, c BLOB, "<é>" INT, e REAL, f DATE, g DATETIME)`);
@@ -71,11 +79,13 @@ Deno.test("writeRows() gives the recorded bytes for random values, in each forma
     );
   }
   const digests = Object.entries(FORMATS).map(([name, format]) => {
-    const [writer, hash] = [new JsonWriter(), createHash("sha256")];
-    const onChunk = () => void hash.update(writer.take());
+    const [writer, chunks] = [new JsonWriter(), new Array<Uint8Array>()];
+    const onChunk = () => void chunks.push(writer.take());
     using statement = connection.prepare("SELECT * FROM t");
     writeRows(writer, statement, { format, sink: { onChunk } });
-    return [name, hash.update(writer.take()).digest("hex").slice(0, 16)];
+    const bytes = Buffer.concat([...chunks, writer.take()]);
+    const sent = name === "protobuf" ? protobufOf(`${bytes}\n`) : bytes;
+    return [name, createHash("sha256").update(sent).digest("hex").slice(0, 16)];
   });
   deepStrictEqual(Object.fromEntries(digests), DIGESTS);
 });
