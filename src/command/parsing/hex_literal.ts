@@ -18,8 +18,9 @@ export function parseHexLiteral(text: string): HexText | undefined {
   const digits = literal.slice(2, -1);
   const blob = bytesOf(digits);
   if (blob === undefined) return undefined;
-  const lower = blob.toHex();
-  const example = digits === lower ? "a" : digits === lower.toUpperCase() ? "A" : undefined;
+  // A search for one character is many times as fast as a regular expression.
+  const lacks = (letters: string): boolean => ![...letters].some((each) => digits.includes(each));
+  const example = lacks("ABCDEF") ? "a" : lacks("abcdef") ? "A" : undefined;
   const isUsual = example !== undefined && literal.length === text.length;
   return { blob, spelling: isUsual ? `${literal[0]}'${example}'` : text };
 }

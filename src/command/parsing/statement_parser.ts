@@ -24,7 +24,7 @@ import {
 } from "../limits.ts";
 import { startsWithDisallowedPragma } from "./pragma_filter.ts";
 import { decodeBody, type ParsedRequest, type RequestBody } from "../request.ts";
-import { type NamedValue, Real, type Value } from "../value.ts";
+import { type HexText, type NamedValue, Real, type Value } from "../value.ts";
 
 /** Strings up to this length are scanned character by character; longer ones use indexOf. */
 const SHORT_STRING_LENGTH = 256;
@@ -42,6 +42,7 @@ const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
 const QUOTE = 0x22;
+const APOSTROPHE = 0x27;
 const COMMA = 0x2c;
 const MINUS = 0x2d;
 const DOT = 0x2e;
@@ -182,11 +183,10 @@ class StatementScanner {
     this.#count(1);
     const first = this.#text.charCodeAt(this.#at);
     if (first === QUOTE) {
-      const text = this.#string();
-      const hex = parseHexLiteral(text);
-      if (hex === undefined) return text;
-      this.#count(BLOB_PARAMETERS - 1);
-      return hex;
+      const read = this.#plainHex() ?? this.#string();
+      const value = typeof read === "string" ? parseHexLiteral(read) ?? read : read;
+      if (typeof value !== "string") this.#count(BLOB_PARAMETERS - 1);
+      return value;
     }
     if (first === OPEN_BRACKET) {
       this.#count(BLOB_PARAMETERS - 1);
@@ -198,6 +198,17 @@ class StatementScanner {
     if (this.#skipWord("true")) return 1;
     if (this.#skipWord("false")) return 0;
     throw invalidJson();
+  }
+
+  /** Takes a hex literal as it stands in the body. Its digits prove that it has no escapes. */
+  #plainHex(): HexText | undefined {
+    const [text, from] = [this.#text, this.#at + 1];
+    if (text.charCodeAt(from + 1) !== APOSTROPHE) return undefined;
+    const end = text.indexOf('"', from);
+    if (text.charCodeAt(end - 1) !== APOSTROPHE) return undefined;
+    const hex = parseHexLiteral(text.substring(from, end));
+    if (hex !== undefined) this.#at = end + 1;
+    return hex;
   }
 
   #byteArray(): Uint8Array {

@@ -44,7 +44,7 @@ export interface ByteStream {
   /**
    * Sends one message. `onAccepted` is called once the connection has accepted it, which provides
    * backpressure from a receiver that does not read. It may be called at once, and is not called if the stream ends first.
-   * Does nothing after the stream has ended.
+   * Does nothing after the stream has ended. The caller must not change the bytes afterwards.
    */
   write(bytes: Uint8Array, onAccepted: () => void): void;
   /** Finishes sending. On the accepting side this ends the stream. */

@@ -29,6 +29,9 @@ const FRAME_HEAD_BYTES = 9;
 const PREFIX_BYTES = 5;
 const FRAME_BYTES_MAX = PREFIX_BYTES + GRPC_MESSAGE_BYTES_MAX;
 
+/** A larger message follows its frame's head in a second write, which costs less than a copy. */
+const COPIED_BYTES_MAX = 64 * 1024;
+
 const WINDOW_BYTES = 2 ** 30;
 const DEFAULT_WINDOW_BYTES = 65_535;
 const GRANT_BYTES = WINDOW_BYTES / 4;
@@ -107,13 +110,15 @@ export class TalkFramer implements ByteStream {
   write(bytes: Uint8Array, onAccepted: () => void): void {
     if (this.#isOver) return;
     const size = PREFIX_BYTES + bytes.length;
-    const data = Buffer.allocUnsafe(FRAME_HEAD_BYTES + size);
+    const isCopied = bytes.length <= COPIED_BYTES_MAX;
+    const data = Buffer.allocUnsafe(FRAME_HEAD_BYTES + (isCopied ? size : PREFIX_BYTES));
     data.writeUInt32BE(size << 8 | TYPE.data, 0);
     data[4] = data[9] = 0;
     data.writeUInt32BE(STREAM_ID, 5);
     data.writeUInt32BE(bytes.length, 10);
-    data.set(bytes, FRAME_HEAD_BYTES + PREFIX_BYTES);
-    if (this.#socket.write(data) && this.#unaccepted.length === 0) onAccepted();
+    if (isCopied) data.set(bytes, FRAME_HEAD_BYTES + PREFIX_BYTES);
+    else this.#socket.write(data);
+    if (this.#socket.write(isCopied ? data : bytes) && this.#unaccepted.length === 0) onAccepted();
     else this.#unaccepted.push(onAccepted);
   }
 

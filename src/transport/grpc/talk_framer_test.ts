@@ -43,7 +43,7 @@ const chunkSizes = fc.array(
   { minLength: 1 },
 );
 const messages = fc.array(
-  fc.oneof(fc.uint8Array(), fc.nat(40_000).map((size) => new Uint8Array(size).fill(size))),
+  fc.oneof(fc.uint8Array(), fc.nat(80_000).map((size) => new Uint8Array(size).fill(size))),
 );
 
 Deno.test("TalkFramer delivers messages and the reason for the end, however the bytes are split", async () => {
