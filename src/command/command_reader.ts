@@ -38,6 +38,9 @@ import { NO_RUNS, readRowidRuns, ROWID_RUN_BYTES, type RowidRun } from "./rowid_
 import { FLAG_REQUEST_ID } from "./deduplication.ts";
 
 const TWO_TO_32 = 2 ** 32;
+const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
+
+const NO_SQL = { sql: "", from: 0, size: 0 };
 
 /**
  * A cursor over one command. Call `open`. For an `execute` command, then call `nextStatement` until
@@ -54,6 +57,8 @@ export class CommandReader {
   #positionalLeft = 0;
   #namedLeft = 0;
   #digestsLeft = 0;
+  /** The last result of `sql` in this command, and where its bytes are. */
+  #decoded = NO_SQL;
 
   /** One of `KIND`. */
   kind = 0;
@@ -186,6 +191,7 @@ export class CommandReader {
     const elapsed = view.getUint16(from + OFFSET.elapsedMs, LITTLE_ENDIAN);
     this.isZoneUtc = applyVersion < APPLY_VERSION_ZONE || elapsed < NOT_IN_UTC;
     this.elapsedMs = this.isZoneUtc ? elapsed : elapsed - NOT_IN_UTC;
+    this.#decoded = NO_SQL;
     this.#at = from + HEADER_BYTES;
     this.#to = isNamed ? runsFrom - DATABASE_ID_BYTES : runsFrom;
     this.#statementsLeft =
@@ -404,6 +410,19 @@ export class CommandReader {
     this.#positionalLeft = this.positionalCount;
     this.#namedLeft = this.namedCount;
     return true;
+  }
+
+  /** The statement's SQL. A bulk write repeats it, and then gets the same string, whose hash V8 keeps. */
+  sql(): string {
+    const { bytes, sqlFrom: from, sqlTo } = this;
+    const [last, size] = [this.#decoded, sqlTo - from];
+    if (size === last.size) {
+      let same = 0;
+      while (same < size && bytes[from + same] === bytes[last.from + same]) same++;
+      if (same === size) return last.sql;
+    }
+    this.#decoded = { sql: UTF8.decode(bytes.subarray(from, sqlTo)), from, size };
+    return this.#decoded.sql;
   }
 
   /** Moves to the statement's next positional value. @throws {OperatingError} `bad_request` */

@@ -54,6 +54,8 @@ export class Statement implements Disposable {
   readonly isReadonly: boolean;
   /** 1 for EXPLAIN, 2 for EXPLAIN QUERY PLAN, otherwise 0. */
   readonly explain: 0 | 1 | 2;
+  /** What its user knows about it. A WeakMap would slow the garbage collection of a long script. */
+  userData: unknown;
   readonly #symbols: Symbols;
   readonly #scratch: Scratch;
   /** Null once finalized: SQLite's functions then receive null, and stepping or binding asserts. */

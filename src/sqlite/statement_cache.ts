@@ -32,6 +32,8 @@ export class StatementCache {
   #old = new Map<string, Cached>();
   /** Total size of the statements added to the young generation, including any removed since. */
   #youngBytes = 0;
+  /** A new key has to be copied and hashed, which takes longer than a small INSERT. */
+  #last = { settings: "", sql: "", key: ";" };
 
   /** @param statementCountMax Maximum number of cached statements; at least 2. */
   constructor(connection: Connection, statementCountMax: number) {
@@ -48,7 +50,7 @@ export class StatementCache {
   prepare(sql: string): Prepared & { readonly isCached: boolean } {
     // Looking up a long text would hash all of it.
     const isShort = sql.length <= CACHED_SQL_LENGTH_MAX;
-    const key = this.#keyOf(sql);
+    const key = isShort ? this.#keyOf(sql) : "";
     const cached = isShort ? this.#young.get(key) ?? this.#promote(key) : undefined;
     if (cached !== undefined && cached.statement?.isBusy !== true) {
       cached.statement?.clearBindings();
@@ -92,7 +94,11 @@ export class StatementCache {
   }
 
   #keyOf(sql: string): string {
-    return `${this.settings};${sql}`;
+    const { settings } = this;
+    if (sql !== this.#last.sql || settings !== this.#last.settings) {
+      this.#last = { settings, sql, key: `${settings};${sql}` };
+    }
+    return this.#last.key;
   }
 
   #promote(key: string): Cached | undefined {

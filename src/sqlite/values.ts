@@ -41,7 +41,7 @@ export function toInt64(value: number | bigint): bigint {
 
 /** Converts a 64-bit integer to a number if that is exact; otherwise returns it unchanged. */
 export function fromInt64(value: bigint): number | bigint {
-  return value >= Number.MIN_SAFE_INTEGER && value <= Number.MAX_SAFE_INTEGER
-    ? Number(value)
-    : value;
+  // No other integer rounds to a safe one. Comparing a bigint with a number would be slower.
+  const number = Number(value);
+  return Number.isSafeInteger(number) ? number : value;
 }

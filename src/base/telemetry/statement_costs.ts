@@ -46,6 +46,9 @@ export interface StatementRun {
   readonly durationMs: number;
   /** Returned or changed. */
   readonly rows: number;
+  /** Both are set for several runs, whose durations and rows are summed. */
+  readonly calls?: number;
+  readonly worstMs?: number;
 }
 
 export interface StatementCost {
@@ -83,12 +86,13 @@ export class StatementCosts {
     this.#texts = new Uint8Array(memory, after(this.#databases), slotCount * textBytes);
   }
 
-  add({ shape, durationMs, rows }: StatementRun, database = 0): void {
+  add({ shape, durationMs, rows, calls = 1, worstMs }: StatementRun, database = 0): void {
     const cells = this.#cells;
     const at = this.#slotOf(shape, database) * CELL_COUNT;
-    const duration = BigInt(Math.round(durationMs * 1e6));
-    Atomics.add(cells, at + CALLS, 1n);
-    Atomics.add(cells, at + TOTAL, duration);
+    const total = BigInt(Math.round(durationMs * 1e6));
+    const duration = calls === 1 ? total : BigInt(Math.round((worstMs ?? 0) * 1e6));
+    Atomics.add(cells, at + CALLS, calls === 1 ? 1n : BigInt(calls));
+    Atomics.add(cells, at + TOTAL, total);
     if (rows > 0) Atomics.add(cells, at + ROWS, rows === 1 ? 1n : BigInt(rows));
     for (let worst = Atomics.load(cells, at + WORST); worst < duration;) {
       worst = Atomics.compareExchange(cells, at + WORST, worst, duration);

@@ -13,6 +13,7 @@ import { parseStatements } from "./statement_parser.ts";
 import { isHexText, Real, textOfHex, type Value } from "../value.ts";
 import { decodeCommand } from "../command_decoder.ts";
 import { encodeExecuteBody } from "./execute_body.ts";
+import { CommandReader } from "../command_reader.ts";
 
 function parse(text: string): ReturnType<typeof parseStatements> {
   return parseStatements({ kind: "json", text });
@@ -105,6 +106,24 @@ Deno.test("a hex literal keeps its text and its bytes in a command", async () =>
     deepStrictEqual([...value.blob], [...Buffer.from(hex, "hex")]);
   }));
   for (const pair of ["ab", "AB"]) ok(encodeParameter(`x'${pair.repeat(1000)}'`).length < 1100);
+});
+
+Deno.test("text that only begins like a hex literal stays text", () => {
+  for (const text of ["x'", `x'ab'"`, `x'"ab'`, "x'a'", "x'ab' x'ab'", "d'ab'", "x'\\'"]) {
+    strictEqual(parseValue(JSON.stringify(text)), text);
+  }
+  deepStrictEqual(parseValue(String.raw`"x'\u0061b'"`), parseValue(`"x'ab'"`));
+});
+
+Deno.test("a command's reader tells each statement's SQL from a similar one before it", () => {
+  const reader = new CommandReader();
+  const lists = [["SELECT 1", "SELECT 1", "SELECT 2", "SELECT 'é'", "SELECT 'è'"], ["SELECT 'ê'"]];
+  for (const list of lists) {
+    const body = { kind: "json", text: JSON.stringify(list) } as const;
+    const options = { body, transaction: false, rows: false, timeoutMs: 0 };
+    reader.open((encodeExecuteBody(options) as Uint8Array).slice());
+    for (const sql of list) strictEqual(reader.nextStatement() && reader.sql(), sql);
+  }
 });
 
 function encodeParameter(value: string) {

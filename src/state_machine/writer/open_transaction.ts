@@ -31,8 +31,6 @@ import type { Use } from "./entries/serial_order.ts";
 import { causeOf, isOutOfMemory, resultMessage } from "./entries/statement_runner.ts";
 import type { WriterContext } from "./entries/writer_context.ts";
 
-const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
-
 const NEEDS_LOCK: StepOutcome = { kind: "needs_lock" };
 const CHANGED: StepOutcome = { kind: "changed", marks: [] };
 
@@ -289,7 +287,7 @@ export class OpenTransaction {
 
   #describe(format: ResultFormat): string {
     // A cached statement notices a new schema only when it runs.
-    this.#context.session.cache.forget(this.#currentSql());
+    this.#context.session.cache.forget(this.#command.sql());
     try {
       return this.#withStatement((statement) => hranaDescription(statement, format)) ??
         emptyResult(format);
@@ -325,6 +323,7 @@ export class OpenTransaction {
           writeRows(json, statement, { format, sink: { onChunk } })
         );
         this.#context.addCost(statement, { startedMs, rows });
+        this.#context.publishCosts();
         const pages = takePages(json, format);
         return { text: json.text(), isFailed: false, pages };
       });
@@ -337,17 +336,12 @@ export class OpenTransaction {
     }
   }
 
-  #currentSql(): string {
-    const { bytes, sqlFrom, sqlTo } = this.#command;
-    return UTF8.decode(bytes.subarray(sqlFrom, sqlTo));
-  }
-
   /** Compiles the first statement of the current SQL string, if it has one. */
   #withStatement<Result>(work: (statement: Statement) => Result): Result | undefined {
     const { session } = this.#context;
     // Compiling must leave no trace, because the entry may not have this statement.
     const { schemaTouched, createRepeated, authorizer } = session;
-    const sql = this.#currentSql();
+    const sql = this.#command.sql();
     authorizer.allowsLocal = true;
     try {
       const { statement, isCached } = session.compile(sql);

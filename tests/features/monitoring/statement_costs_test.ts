@@ -24,6 +24,7 @@ Deno.test("each run of a statement counts once for its shape, on whichever threa
   deepStrictEqual(await costs(), []);
 
   await mustExecute({ node }, ["INSERT INTO t VALUES(1), (2)", ["INSERT INTO t VALUES(?)", 3]]);
+  await mustExecute({ node }, [3, 2, 9].map((least) => ["UPDATE t SET a = a WHERE a >= ?", least]));
   const client = createClient({ url: node.url });
   const transaction = await client.transaction("write");
   await transaction.execute("INSERT INTO t VALUES(4)");
@@ -41,6 +42,9 @@ Deno.test("each run of a statement counts once for its shape, on whichever threa
   };
   deepStrictEqual(counts("INSERT INTO t VALUES(?)"), [3, 4]);
   deepStrictEqual(counts("SELECT a FROM t WHERE a > ?"), [4, 10]);
+  deepStrictEqual(counts("UPDATE"), [3, 3]);
+  const update = all.find(({ sql }: { sql: string }) => sql.startsWith("UPDATE"));
+  ok(update.worst_seconds > 0 && update.worst_seconds < update.total_seconds);
   deepStrictEqual(counts("WITH RECURSIVE"), [1, 100_000]);
   deepStrictEqual(counts("SELECT count(*)"), [1, 0]);
   ok(all[0].worst_seconds > 0.01 && all[0].total_seconds >= all[1].total_seconds);

@@ -102,8 +102,9 @@ const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 const SECURE_DELETE_MESSAGE = "PRAGMA secure_delete is not supported: deleted data stays in free " +
   "pages until a VACUUM, in the Raft log until POST /snapshot?purge, and in the history";
 
-/** The properties of every live statement. */
-const infoOf = new WeakMap<Statement, StatementInfo>();
+function infoOf(statement: Statement): StatementInfo | undefined {
+  return statement.userData as StatementInfo | undefined;
+}
 
 /**
  * A reusable internal statement. Every run bypasses the authorizer, because SQLite may recompile
@@ -264,7 +265,7 @@ export class SqlSession {
 
   /** Returns the properties of a statement that this session compiled. */
   info(statement: Statement): StatementInfo {
-    const info = infoOf.get(statement);
+    const info = infoOf(statement);
     if (info === undefined) throw new TypeError("SqlSession.facts: not one of its statements");
     return info;
   }
@@ -285,7 +286,7 @@ export class SqlSession {
     }
     const { statement, tail } = prepared;
     if (statement === undefined) return prepared;
-    const info = infoOf.get(statement) ??
+    const info = infoOf(statement) ??
       this.#learn(statement, isRestEmpty(sql, tail));
     const isReadersPragma = info.pragma !== undefined && !this.#isWriter;
     if (info.touchesSchema) this.#touch(info);
@@ -351,12 +352,12 @@ export class SqlSession {
     const own = sql.slice(0, parsed.length);
     if (own.toLowerCase().includes(SYSTEM_TABLE_PREFIX)) throw new StatementError("not authorized");
     const statement = this.trusted(() => this.connection.prepare(PLACEHOLDER));
-    infoOf.set(statement, {
+    statement.userData = {
       ...{ keyword: "ALTER", isDml: false, touchesSchema: true, alterColumn: parsed.alter },
       ...{ control: undefined, pragma: undefined, parameters: undefined, shape: undefined },
       ...{ createsTemporary: false, listsTables: false, writtenTables: new Set<string>() },
       isOnlyStatement: isBlank(sql.slice(parsed.length)),
-    });
+    } satisfies StatementInfo;
     return { statement, tail: Buffer.byteLength(own) };
   }
 
@@ -427,7 +428,7 @@ export class SqlSession {
     if (touchesSchema && sql.toLowerCase().includes(SYSTEM_TABLE_PREFIX)) {
       throw new StatementError("not authorized");
     }
-    infoOf.set(statement, info);
+    statement.userData = info;
     return info;
   }
 }
@@ -444,5 +445,6 @@ function isDenied(error: unknown): boolean {
 
 function isRestEmpty(sql: string, tail: number): boolean {
   // The tail counts bytes.
-  return tail === Buffer.byteLength(sql) || isBlank(Buffer.from(sql).toString("utf8", tail));
+  if (tail === Buffer.byteLength(sql)) return true;
+  return isBlank(sql.slice(new TextEncoder().encodeInto(sql, new Uint8Array(tail)).read));
 }

@@ -258,6 +258,8 @@ export class ClientWrite {
       return this.#context.rowids.follow(rowidRuns, () => this.#entries.run(this.#reader, options));
     } catch (error) {
       throw isCode(error, "bad_request") ? undecodable(index, error) : error;
+    } finally {
+      this.#context.publishCosts();
     }
   }
 

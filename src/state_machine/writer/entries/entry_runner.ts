@@ -60,8 +60,6 @@ export interface EntryOptions {
   readonly failures: readonly KnownFailure[];
 }
 
-const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
-
 const BOOLEAN = /^(?:on|off|true|false|yes|no|1|0)$/i;
 
 const READ_ONLY_MESSAGE = "attempt to write a readonly database";
@@ -272,9 +270,8 @@ export class EntryRunner {
 
   /** Decodes and counts the string at which the command is positioned. */
   #nextString(): string {
-    const { bytes, sqlFrom, sqlTo } = this.#command;
     this.#stringCount++;
-    return this.#sql = UTF8.decode(bytes.subarray(sqlFrom, sqlTo));
+    return this.#sql = this.#command.sql();
   }
 
   #runCurrent(): string | undefined {
@@ -565,11 +562,13 @@ export class EntryRunner {
     seconds: number | undefined,
   ): string {
     const { record, digest, session, settings, rules } = this.#context;
+    const isReplay = this.#command.replay !== undefined;
+    if (!isReplay) digest.counters(record.lastInsertId, record.rowsAffected);
+    if (!isReplay && this.#options.format === undefined) return "";
     const { changes: rowsAffected, lastInsertRowid: lastInsertId } = session.connection;
     const changes = info.isDml ? { rowsAffected, lastInsertId } : NO_CHANGES;
     // An interactive transaction must not depend on counters left by earlier entries.
-    const shown = this.#command.replay === undefined ? record : changes;
-    digest.counters(shown.lastInsertId, shown.rowsAffected);
+    if (isReplay) digest.counters(changes.lastInsertId, changes.rowsAffected);
     if (this.#options.format === undefined) return "";
     if ((this.#format & FORMAT.hrana) !== 0) return hranaChanges(changes, this.#format);
     if (!rules.checksCounters || !isInsert(info)) {

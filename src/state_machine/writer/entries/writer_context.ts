@@ -4,6 +4,7 @@
  */
 import { APPLY_VERSION_FIRST } from "../../../command/command_format.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
+import type { StatementRun } from "../../../base/telemetry/statement_costs.ts";
 import { statementCosts } from "../../../base/telemetry/statement_counters.ts";
 import { type ApplyRules, applyRulesOf } from "../../shared/determinism/apply_rules.ts";
 import type { RandomSource } from "../../shared/determinism/random_source.ts";
@@ -71,6 +72,7 @@ export class WriterContext {
 
   /** Whether an interactive transaction is running statements, which run again as its entry. */
   isTentative = false;
+  #runs: { -readonly [Key in keyof StatementRun]-?: StatementRun[Key] } | undefined;
 
   constructor(options: {
     readonly session: SqlSession;
@@ -97,14 +99,22 @@ export class WriterContext {
     this.recorder = options.recorder;
   }
 
+  /** Repeated runs are summed until `publishCosts`, because atomic operations cost as much as a small INSERT. */
   addCost(statement: Statement, run: { readonly startedMs: number; readonly rows: number }): void {
-    const { database } = this.session;
     const shape = shapeOfStatement(statement, this.session.info(statement));
-    statementCosts(database).add({
-      shape,
-      durationMs: this.nowMs() - run.startedMs,
-      rows: run.rows,
-    }, database);
+    if (shape !== this.#runs?.shape) this.publishCosts();
+    const runs = this.#runs ??= { shape, calls: 0, durationMs: 0, worstMs: 0, rows: 0 };
+    const durationMs = this.nowMs() - run.startedMs;
+    runs.calls += 1;
+    runs.durationMs += durationMs;
+    runs.worstMs = Math.max(runs.worstMs, durationMs);
+    runs.rows += run.rows;
+  }
+
+  publishCosts(): void {
+    const { database } = this.session;
+    if (this.#runs !== undefined) statementCosts(database).add(this.#runs, database);
+    this.#runs = undefined;
   }
 
   /** Keeps the connection's `last_insert_rowid()` for later results. */
