@@ -1,4 +1,5 @@
 /** What a stream answers, and its JSON. Columns and rows are JSON already. */
+import { assertDefined } from "../../../base/assert.ts";
 import { type Eventual, whenKnown } from "../../../base/when_known.ts";
 import { joinInSlices } from "../../../base/os/deno_time_slices.ts";
 import type { HranaError } from "./errors.ts";
@@ -8,6 +9,8 @@ export interface Success {
   readonly kind: "ok";
   readonly columns: string;
   readonly rows: readonly string[];
+  /** In place of `rows`: their JSON in pieces, with a comma after each row. @see Caller.takesRowBytes */
+  readonly rowBytes?: readonly Uint8Array[];
   readonly changeCount: number;
   /** In decimal digits. */
   readonly rowid: string | undefined;
@@ -60,38 +63,51 @@ export function failure(error: HranaError): Failure {
   return { kind: "error", error };
 }
 
-export function pipelineJson({ baton, results }: PipelineResponse): Eventual<string> {
+export type JsonPart = string | Uint8Array;
+
+/** The rows of each result that has `APART` in their place, in order. */
+type Apart = (readonly JsonPart[])[];
+
+/** Stands in a text for rows that are kept apart. JSON has no such character. */
+const APART = "\0";
+/** More rows are kept apart, in groups of this size. */
+const GROUP_ROWS = 256;
+
+/** The response's JSON. Large results are parts of their own, because one long string costs several copies. */
+export function pipelineParts({ baton, results }: PipelineResponse): Eventual<readonly JsonPart[]> {
   const head = `"baton":${baton === undefined ? "null" : `"${baton}"`},"base_url":null`;
-  return whenKnown(
-    joinInSlices(results, streamResultJson),
-    (all) => `{${head},"results":[${all}]}`,
-  );
+  const apart: Apart = [];
+  return whenKnown(joinInSlices(results, (result) => streamResultJson(result, apart)), (all) => {
+    const text = `{${head},"results":[${all}]}`;
+    if (apart.length === 0) return [text];
+    return text.split(APART).flatMap((between, at) => [between, ...apart[at] ?? []]);
+  });
 }
 
-export function streamResultJson(result: StreamResult): Eventual<string> {
+export function streamResultJson(result: StreamResult, apart?: Apart): Eventual<string> {
   const type = result.kind === "error" ? "error" : "ok";
-  return whenKnown(contentMember(result), (content) => `{"type":"${type}",${content}}`);
+  return whenKnown(contentMember(result, apart), (content) => `{"type":"${type}",${content}}`);
 }
 
 /** The member `response` or `error`. */
-export function contentMember(result: StreamResult): Eventual<string> {
+export function contentMember(result: StreamResult, apart?: Apart): Eventual<string> {
   if (result.kind === "error") return `"error":${JSON.stringify(result.error)}`;
   return whenKnown(
-    responseMembers(result),
+    responseMembers(result, apart),
     (members) => `"response":{"type":"${result.kind}"${members === "" ? "" : ","}${members}}`,
   );
 }
 
 /** The members of a response, without its type. */
-export function responseMembers(result: StreamResult): Eventual<string> {
+export function responseMembers(result: StreamResult, apart?: Apart): Eventual<string> {
   switch (result.kind) {
     case "execute":
-      return `"result":${successJson(result.result)}`;
+      return `"result":${successJson(result.result, apart)}`;
     case "batch": {
       const { outcomes } = result;
       const errors = outcomes.map((each) => each?.kind === "error" ? each.error : null);
       return whenKnown(
-        joinInSlices(outcomes, (each) => each?.kind === "ok" ? successJson(each) : "null"),
+        joinInSlices(outcomes, (each) => each?.kind === "ok" ? successJson(each, apart) : "null"),
         (all) => `"result":{"step_results":[${all}],"step_errors":${JSON.stringify(errors)}}`,
       );
     }
@@ -123,12 +139,23 @@ export function entryJson(entry: CursorEntry): string {
   }
 }
 
-function successJson(result: Success): string {
-  const { columns, rows, hasMore } = result;
+function successJson(result: Success, apart: Apart | undefined): string {
+  const { columns, rows, rowBytes, hasMore } = result;
+  const isApart = rowBytes !== undefined || apart !== undefined && rows.length > GROUP_ROWS;
+  if (isApart) assertDefined(apart, "successJson: rows as bytes").push(rowParts(result));
   const more = hasMore ? ',"has_more":true' : "";
-  return `{"cols":${columns},"rows":[${rows.join()}],${changeMembers(result)},${
+  return `{"cols":${columns},"rows":[${isApart ? APART : rows.join()}],${changeMembers(result)},${
     costMembers(result)
   }${more}}`;
+}
+
+function rowParts({ rows, rowBytes }: Success): readonly JsonPart[] {
+  const last = rowBytes?.at(-1);
+  if (rowBytes !== undefined && last !== undefined) return rowBytes.with(-1, last.subarray(0, -1));
+  return Array.from(
+    { length: Math.ceil(rows.length / GROUP_ROWS) },
+    (_, at) => (at === 0 ? "" : ",") + rows.slice(at * GROUP_ROWS, (at + 1) * GROUP_ROWS).join(),
+  );
 }
 
 function changeMembers({ changeCount, rowid }: Pick<Success, "changeCount" | "rowid">): string {

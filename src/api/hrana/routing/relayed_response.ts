@@ -21,7 +21,10 @@ type Json = ReturnType<typeof JSON.parse>;
 
 export async function encodeRelayed(response: PipelineResponse | HranaError): Promise<string> {
   if ("code" in response) return JSON.stringify(response);
-  return `${response.baton ?? ""}\n[${await joinInSlices(response.results, streamResultJson)}]`;
+  return `${response.baton ?? ""}\n[${await joinInSlices(
+    response.results,
+    (each) => streamResultJson(each),
+  )}]`;
 }
 
 export async function decodeRelayed(text: string): Promise<PipelineResponse | HranaError> {

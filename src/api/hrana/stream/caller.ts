@@ -45,6 +45,8 @@ export class Caller {
   stepAt = 0;
   /** Whether the pipeline has SQL that may commit a transaction. */
   mayCommit: () => boolean = () => true;
+  /** Whether its results may have `rowBytes`, because `pipelineParts` will write them. */
+  takesRowBytes = false;
   readonly credentials: string | undefined;
   readonly mayWrite: boolean;
   readonly address: string | undefined;

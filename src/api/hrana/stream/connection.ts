@@ -43,6 +43,7 @@ import { isStatementFailure, requestError } from "../protocol/errors.ts";
 import { assertBatchSize, type Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult } from "../protocol/response.ts";
 import type { Caller, CallerOptions } from "./caller.ts";
+import { type RowBytes, RowSplitter } from "./row_splitter.ts";
 import { isWrite, writesIn } from "./control.ts";
 import type { CursorStep } from "./cursor.ts";
 import { descriptionOf, Outcomes } from "./outcomes.ts";
@@ -266,7 +267,11 @@ export class HranaConnection {
         ? outcomes.add(result)
         : outcomes.addToCursor(result, sink);
     const reader = new RecordReader();
-    for await (const piece of piecesOf(results)) {
+    for await (const piece of piecesOf(results, caller)) {
+      if (typeof piece !== "string") {
+        outcomes.addRowBytes(piece);
+        continue;
+      }
       await inSlice(() => mapInSlices(this.adopt(reader.read(piece)), add));
       if (typeof results !== "string") caller.assertSpace(reader.pending.length, outcomes);
     }
@@ -274,12 +279,23 @@ export class HranaConnection {
 }
 
 /** Cancels a stream if the caller ends early. */
-async function* piecesOf(results: DatabaseResponse["results"]): AsyncGenerator<string> {
+async function* piecesOf(
+  results: DatabaseResponse["results"],
+  { takesRowBytes }: Caller,
+): AsyncGenerator<string | RowBytes> {
+  if (typeof results === "string") return yield* slicesOf(results);
   const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-  for await (const chunk of typeof results === "string" ? [results] : results) {
-    const text = typeof chunk === "string" ? chunk : decoder.decode(chunk, { stream: true });
-    for (let at = 0; at < text.length; at += PIECE_CHARACTERS) {
-      yield text.slice(at, at + PIECE_CHARACTERS);
+  const splitter = takesRowBytes ? new RowSplitter() : undefined;
+  for await (const chunk of results) {
+    for (const part of splitter?.split(chunk) ?? [chunk]) {
+      if ("count" in part) yield part;
+      else yield* slicesOf(decoder.decode(part, { stream: true }));
     }
+  }
+}
+
+function* slicesOf(text: string): Generator<string> {
+  for (let at = 0; at < text.length; at += PIECE_CHARACTERS) {
+    yield text.slice(at, at + PIECE_CHARACTERS);
   }
 }

@@ -12,6 +12,7 @@ import { failure, type Outcome, type StreamResult, type Success } from "../proto
 import type { Caller } from "./caller.ts";
 import type { CursorStep } from "./cursor.ts";
 import { COMMIT_WITH_INDEX } from "./control.ts";
+import type { RowBytes } from "./row_splitter.ts";
 
 /** About the length of a result without columns and rows. */
 const RESULT_CHARACTERS = 64;
@@ -47,6 +48,7 @@ export class Outcomes {
   readonly #startedMs: number;
   /** The current statement's kept rows, their length, and the number of all its rows. */
   #rows: string[] = [];
+  #rowBytes: Uint8Array[] | undefined;
   #characters = 0;
   #rowCount = 0;
 
@@ -81,7 +83,19 @@ export class Outcomes {
     const outcome = failed ?? this.#successOf(result, stmt);
     this.list.push(hasMore && outcome.kind === "ok" ? { ...outcome, hasMore } : outcome);
     this.#rows = [];
+    this.#rowBytes = undefined;
     this.#characters = this.#rowCount = 0;
+  }
+
+  /** For rows that `add` does not get. @throws {OperatingError} `too_large` */
+  addRowBytes({ bytes, count, characters }: RowBytes): void {
+    const stmt = this.#current;
+    if (stmt === undefined) return;
+    this.#rowCount += count;
+    if (stmt.want_rows === false) return;
+    (this.#rowBytes ??= []).push(bytes);
+    this.#characters += characters;
+    this.#caller.assertSpace(this.#characters, this);
   }
 
   /** Like `add`, but the rows go to a cursor, and count against no limit. */
@@ -106,6 +120,7 @@ export class Outcomes {
       kind: "ok",
       columns,
       rows: this.#rows,
+      ...this.#rowBytes && { rowBytes: this.#rowBytes },
       changeCount,
       // It is the connection's latest, even if the INSERT added no row.
       rowid: isInsert ? lastInsertRowid : undefined,

@@ -238,6 +238,7 @@ export class HranaStream {
       case "batch":
         return { kind, outcomes: await this.#batch(request.steps, caller) };
       case "cursor": {
+        caller.takesRowBytes = false;
         const entries: CursorEntry[] = [];
         await mapInSlices(await this.#batch(request.steps, caller), (outcome, at) => {
           for (const entry of entriesOf(outcome, at)) entries.push(entry);

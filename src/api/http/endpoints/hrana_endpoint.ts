@@ -7,7 +7,7 @@ import { type BodyText, decodeBody } from "../../../command/request.ts";
 import {
   type CursorEntry,
   entryJson,
-  pipelineJson,
+  pipelineParts,
   responseMembers,
   type StreamResult,
 } from "../../hrana/protocol/response.ts";
@@ -98,13 +98,17 @@ export class HranaEndpoint {
 
   /** POST /v2/pipeline and /v3/pipeline: runs requests on one stream, with one result for each. */
   pipeline(exchange: Exchange): Promise<Response> {
-    const { pipelines, responses } = this.#options;
+    const { pipelines, responses, unread } = this.#options;
     return this.#serve(exchange, "JSON", async (body, caller) => {
-      const text = await pipelineJson(
+      caller.takesRowBytes = true;
+      const parts = await pipelineParts(
         await pipelines.run(await readPipeline(decodeBody(body)), caller),
       );
-      if (text.length > RESPONSE_TEXT_CHARACTERS_MAX) return this.#text(text, JSON_TYPE);
-      return responses.results(text, exchange.request);
+      const length = parts.reduce((sum, part) => sum + part.length, 0);
+      const isText = length <= RESPONSE_TEXT_CHARACTERS_MAX &&
+        parts.every((part) => typeof part === "string");
+      if (isText) return responses.results(parts.join(""), exchange.request);
+      return responses.bytes(unread.stream(parts), JSON_TYPE);
     });
   }
 
@@ -164,14 +168,14 @@ export class HranaEndpoint {
   #text(text: string, contentType: string): Response {
     const { responses, unread } = this.#options;
     if (text.length > RESPONSE_TEXT_CHARACTERS_MAX) {
-      return responses.bytes(unread.stream(text), contentType);
+      return responses.bytes(unread.stream([text]), contentType);
     }
     return responses.text(text, { contentType });
   }
 
   #binary(bytes: Uint8Array): Response {
     const { responses, unread } = this.#options;
-    const response = responses.bytes(unread.stream(bytes), PROTOBUF_TYPE);
+    const response = responses.bytes(unread.stream([bytes]), PROTOBUF_TYPE);
     // Protobuf does not mark its end, so a truncated response could look complete.
     response.headers.append("Content-Length", String(bytes.length));
     return response;

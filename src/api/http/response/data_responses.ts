@@ -137,7 +137,7 @@ export class DataResponses {
       return this.#responses.results(pretty ? prettyJson(text) : text, exchange.request);
     }
     const stalls = this.#stalls;
-    const stream = typeof results === "string" ? this.unread.stream(results) : results;
+    const stream = typeof results === "string" ? this.unread.stream([results]) : results;
     return this.#responses.json(
       resultStream({ head: ENVELOPE_HEAD, results: stream, tail, pretty, stalls }),
     );

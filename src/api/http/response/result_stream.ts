@@ -60,29 +60,32 @@ export class UnreadResponses {
     if (length > (before?.length ?? 0)) this.#evictIdle();
   }
 
-  /** Streams `content`. Text is encoded in chunks, so that it does not block the event loop. */
-  stream(content: string | Uint8Array): ReadableStream<Uint8Array> {
+  /** Streams the parts. Text is encoded in chunks, so that it does not block the event loop. */
+  stream(parts: readonly (string | Uint8Array)[]): ReadableStream<Uint8Array> {
+    const rest = parts.filter((part) => part.length > 0).reverse();
+    let length = parts.reduce((sum, part) => sum + part.length, 0);
     let from = 0;
-    let rest = content;
     let abort = (_: OperatingError): void => {};
     return new ReadableStream({
       start: (controller) => {
         abort = (cause) => {
-          rest = "";
+          rest.length = 0;
           controller.error(cause);
         };
-        this.hold(abort, rest.length);
+        this.hold(abort, length);
       },
       pull: (controller) => {
-        let to = Math.min(from + RESPONSE_CHUNK_CHARACTERS, rest.length);
-        if (typeof rest === "string") {
+        const part = rest.at(-1) ?? "";
+        let to = Math.min(from + RESPONSE_CHUNK_CHARACTERS, part.length);
+        if (typeof part === "string") {
           // Do not split a surrogate pair.
-          if (to < rest.length && isHighSurrogate(rest.charCodeAt(to - 1))) to += 1;
-          controller.enqueue(UTF8.encode(rest.substring(from, to)));
-        } else controller.enqueue(rest.slice(from, to));
-        from = to;
-        if (from === rest.length) controller.close();
-        this.hold(abort, from === rest.length ? 0 : rest.length);
+          if (to < part.length && isHighSurrogate(part.charCodeAt(to - 1))) to += 1;
+          controller.enqueue(UTF8.encode(part.substring(from, to)));
+        } else controller.enqueue(part.slice(from, to));
+        from = to < part.length ? to : 0;
+        if (from === 0) length -= rest.pop()?.length ?? 0;
+        if (rest.length === 0) controller.close();
+        this.hold(abort, length);
       },
       cancel: () => this.hold(abort, 0),
     }, { highWaterMark: 0 });

@@ -125,9 +125,9 @@ Deno.test("UnreadResponses.stream() aborts the least recently read stream when t
     new DelayedCalls({ clock: new FakeClock(), delayMs: RESPONSE_STALL_MS_MAX }),
   );
   const text = `${"x".repeat(UNREAD_BYTES_MAX / 2 - 2)}\u{1f600}`;
-  const [first, second] = [texts.stream(text).getReader(), texts.stream(text).getReader()];
+  const [first, second] = [texts.stream([text]).getReader(), texts.stream([text]).getReader()];
   await first.read();
-  const third = texts.stream(text);
+  const third = texts.stream([text]);
   await rejects(second.read(), { code: "overloaded" });
   ok((await first.read()).value !== undefined);
   ok(await new Response(third as ReadableStream<Uint8Array<ArrayBuffer>>).text() === text);
