@@ -37,6 +37,7 @@ import {
   STREAM_BYTES_MIN,
   STREAM_CHUNKS_IN_FLIGHT_MAX,
   STREAM_STALL_MS_MAX,
+  TRANSFERRED_BYTES_MIN,
 } from "../shared/limits.ts";
 import { JsonWriter } from "../shared/results/json_writer.ts";
 import { excessMessage, takePages } from "../shared/results/transaction_result.ts";
@@ -129,7 +130,7 @@ let filters: typeof import("../../command/table_filter.ts") | undefined;
 
 const host: QueryHost = {
   onChunk(): void {
-    if (isStreamed()) return sendPiece({ isLast: false });
+    if (isStreamed(STREAM_BYTES_MIN)) return sendPiece({ isLast: false });
     const message = excessMessage(json, format);
     if (message !== undefined) throw new OperatingError("too_large", message);
   },
@@ -147,8 +148,8 @@ const host: QueryHost = {
   nowMs: () => performance.now(),
 };
 
-function isStreamed(): boolean {
-  return snapshot === 0 && (sentCount > 0 || json.size >= STREAM_BYTES_MIN);
+function isStreamed(bytesMin: number): boolean {
+  return snapshot === 0 && (sentCount > 0 || json.size >= bytesMin);
 }
 
 function stopMessage(): string | undefined {
@@ -378,7 +379,7 @@ function replyResult({ stateIndex }: QueryRunner): void {
   const pages = takePages(json, format);
   if (pages !== undefined) {
     main.notify("onPages", { ticket, pages, index: stateIndex }, [pages.buffer]);
-  } else if (isStreamed()) sendPiece({ isLast: true });
+  } else if (isStreamed(TRANSFERRED_BYTES_MIN)) sendPiece({ isLast: true });
   else results.add(ticket, json.text(), stateIndex);
 }
 

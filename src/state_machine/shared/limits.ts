@@ -13,6 +13,9 @@ export const PROGRESS_STEPS = 10_000;
 /** Results larger than this are streamed. */
 export const STREAM_BYTES_MIN = 256 * 1024;
 
+/** A complete result of this size becomes a stream of one chunk, which costs less than a string. */
+export const TRANSFERRED_BYTES_MIN = 128 * 1024;
+
 /** Approximate size of a stream chunk. */
 export const STREAM_CHUNK_BYTES = 64 * 1024;
 

@@ -30,6 +30,7 @@ import {
 } from "../../../command/request.ts";
 import type { QueryOutcome, SnapshotQuery } from "../../../node/ports/queries.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
+import { countGarbage } from "../../../base/os/deno_workarounds/deno_buffer_garbage.ts";
 import type { DatabaseFile } from "../../shared/files/catalog_paths.ts";
 import type { FileDamage } from "../../shared/files/file_damage.ts";
 import {
@@ -476,6 +477,7 @@ export class ReaderPool {
   }
 
   #onPiece(thread: ReaderThread, reply: ResultPiece): void {
+    countGarbage(reply.bytes.length);
     const { ticket, bytes, index, isLast } = reply;
     const query = this.#byTicket.get(ticket);
     // Two threads may be running the query. Only the one whose chunk arrived first continues.

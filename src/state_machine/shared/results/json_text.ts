@@ -50,7 +50,7 @@ export function escapeUtf8(source: DataView, size: number, target: DataView, fro
     const word = source.getInt32(at, LITTLE_ENDIAN);
     target.setInt32(to, word, LITTLE_ENDIAN);
     const special = specialBytes(word);
-    if (special === 0) {
+    if (special === 0 || isTwoLetters(word)) {
       at += 4;
       to += 4;
       continue;
@@ -85,6 +85,11 @@ function specialBytes(word: number): number {
   const angleBracket = ((word | 0x02020202) ^ 0x3e3e3e3e) - 0x01010101;
   const backslash = (word ^ 0x5c5c5c5c) - 0x01010101;
   return (word | control | quoteOrAmpersand | angleBracket | backslash) & 0x80808080;
+}
+
+/** Whether the word is two characters of two bytes, as in most Cyrillic, Greek or Arabic text. */
+function isTwoLetters(word: number): boolean {
+  return (word & 0xc0e0c0e0) === (0x80c080c0 | 0) && (word & 0x1e) !== 0 && (word & 0x1e0000) !== 0;
 }
 
 /** The size of the word's first character; 0 if it is malformed, overlong, a surrogate or too high. */

@@ -223,7 +223,9 @@ export class JsonWriter {
     const size = statement.columnSize(column);
     this.byte(QUOTE);
     for (let from = 0; from < size; from += PIECE_BYTES) {
-      this.raw(statement.columnBytes(column, { from, sizeBytesMax: PIECE_BYTES }).toBase64(form));
+      const count = Math.min(size - from, PIECE_BYTES);
+      statement.copyColumn(column, piece, from, count);
+      this.raw(new Uint8Array(piece.buffer, piece.byteOffset, count).toBase64(form));
       onPiece?.();
     }
     this.byte(QUOTE);
