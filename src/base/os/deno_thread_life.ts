@@ -19,7 +19,7 @@ export const NATIVE_RESOURCES: Set<Disposable> = new Set();
  * point takes its messages from `openParentPort`.
  */
 export function startWorker(source: URL): Worker {
-  // This module finds the bundle by the Worker's name.
+  // In the launcher, the bootstrap module finds the bundle by the name of the Worker.
   const path = embeddedPath("bootstrap.js");
   const name = `dust-${threadName(source)}`;
   return new Worker(path === undefined ? source : `file://${path}`, { type: "module", name });

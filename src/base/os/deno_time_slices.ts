@@ -91,10 +91,5 @@ export function joinInSlices<Item>(
     Array.from({ length: Math.ceil(items.length / JOINED_MAX) }, (_, at) => at * JOINED_MAX),
     (from) => joinInSlices(items.slice(from, from + JOINED_MAX), textOf),
   );
-  return whenKnown(texts, withCommas);
-}
-
-/** Most pipelines have one large result and a `close`, and `join` would copy that result. */
-function withCommas(texts: readonly string[]): string {
-  return texts.length === 2 ? `${texts[0]},${texts[1]}` : texts.join();
+  return whenKnown(texts, (known) => known.join());
 }
