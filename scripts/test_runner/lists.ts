@@ -27,7 +27,7 @@ export const TEST_LISTS: TestLists = {
     "src",
     "tests/harnesses/raft_chaos/raft_chaos_test.ts",
     "tests/harnesses/raft_data/raft_data_test.ts",
-    "tests/released/recorded_results_test.ts",
+    "tests/features/api/recorded_results_test.ts",
     "tests/lint/tidy_rules_test.ts",
     "tests/lint/cluster_rules_test.ts",
   ],

@@ -5,12 +5,12 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import { encodeCursorEntries } from "../../src/api/hrana/protocol/protobuf.ts";
-import { decodeRecords } from "../../src/command/hrana/result_records.ts";
-import { FORMAT } from "../../src/command/request.ts";
-import { openMemory } from "../../src/sqlite/testing/fixtures.ts";
-import { JsonWriter } from "../../src/state_machine/shared/results/json_writer.ts";
-import { writeRows } from "../../src/state_machine/shared/results/result_encoder.ts";
+import { encodeCursorEntries } from "../../../src/api/hrana/protocol/protobuf.ts";
+import { decodeRecords } from "../../../src/command/hrana/result_records.ts";
+import { FORMAT } from "../../../src/command/request.ts";
+import { openMemory } from "../../../src/sqlite/testing/fixtures.ts";
+import { JsonWriter } from "../../../src/state_machine/shared/results/json_writer.ts";
+import { writeRows } from "../../../src/state_machine/shared/results/result_encoder.ts";
 
 const RECORDS = FORMAT.hrana | FORMAT.records;
 const FORMATS = {
