@@ -2,7 +2,13 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { homeVariables } from "../../support/home.ts";
-import { dustCommand, newDustCommand, startNode, type TestNode } from "../../support/process.ts";
+import {
+  dustCommand,
+  freePort,
+  newDustCommand,
+  startNode,
+  type TestNode,
+} from "../../support/process.ts";
 
 const IDLE_MS = 2_500;
 const TERMINAL_MS_MAX = 30_000;
@@ -315,9 +321,15 @@ Deno.test("dust shell against a node", async (test) => {
       await type("INSERT INTO r VALUES(1);");
       await node.stop("SIGKILL");
       const { dataDirectory } = node;
-      await using _restarted = await startNode({ at: node, dataDirectory, flags: ["--no-auth"] });
-      // This takes the rowid that the transaction has seen.
-      await client.sql("INSERT INTO r VALUES(0)");
+      const options = { dataDirectory, flags: ["--no-auth"] };
+      {
+        // At its old address, the shell's keep-alive could continue the transaction first.
+        const at = { raftAddress: node.raftAddress, httpAddress: `127.0.0.1:${freePort()}` };
+        await using elsewhere = await startNode({ ...options, at });
+        // This takes the rowid that the transaction has seen.
+        await new Client(elsewhere, folder).sql("INSERT INTO r VALUES(0)");
+      }
+      await using _restarted = await startNode({ ...options, at: node });
       match(await type("INSERT INTO r VALUES(2);"), /ERR![^]*\(failed\)> /);
       match(await type("INSERT INTO r VALUES(3);"), /not run/);
       match(await type("COMMIT;"), /none of it was committed/);
