@@ -1,6 +1,6 @@
 /**
  * Worker thread that turns a staged file into a generation (loads, S6): it gives the file this
- * replica's system tables, and applies the load's entry to it. The thread handles one job and exits.
+ * replica's system tables, and applies the load's entry to it.
  *
  * The staged file keeps its name until the log refers to the generation, so after a crash the job runs again.
  */

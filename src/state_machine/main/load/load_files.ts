@@ -26,6 +26,7 @@ import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { DenoFileSystem } from "../../../base/os/files/deno_file_system.ts";
 import { joinPath } from "../../../base/os/files/file_system.ts";
 import { pulledStream } from "../../../base/pulled_stream.ts";
+import { SharedThread } from "../../../base/os/deno_shared_thread.ts";
 import { databaseStream } from "../../shared/files/database_stream.ts";
 import type { LiveState } from "../storage/live_state.ts";
 import {
@@ -36,8 +37,8 @@ import {
   syncPathAsync,
 } from "../../shared/files/state_folders.ts";
 import { EarlySync } from "./early_sync.ts";
-import type { InstallJob } from "../../jobs/load/install_worker.ts";
-import { installOnThread, PREPARE_WORKER } from "./load_threads.ts";
+import type { install, InstallJob } from "../../jobs/load/install_worker.ts";
+import { INSTALL_WORKER, PREPARE_WORKER } from "./load_threads.ts";
 import {
   JobControl,
   type PrepareJob,
@@ -74,6 +75,7 @@ export class LoadFiles implements LoadPort {
   readonly #options: LoadFilesOptions;
   readonly #dataDirectory: string;
   readonly #threads: ReusedThread<PrepareService>;
+  readonly #installs: SharedThread<typeof install>;
   readonly #staged: Set<string>;
   /** Staged files that `install` has begun to change. */
   readonly #changed = new Set<string>();
@@ -87,6 +89,7 @@ export class LoadFiles implements LoadPort {
   constructor(options: LoadFilesOptions) {
     this.#options = options;
     this.#threads = new ReusedThread(PREPARE_WORKER, options.clock);
+    this.#installs = new SharedThread(INSTALL_WORKER, options.clock);
     this.#dataDirectory = options.live().dataDirectory;
     const folder = loadsFolder(this.#dataDirectory);
     this.#staged = new Set(existsSync(folder) ? readdirSync(folder) : []);
@@ -296,6 +299,7 @@ export class LoadFiles implements LoadPort {
 
   close(): void {
     this.#threads.endIdle();
+    this.#installs.endIdle();
   }
 
   async install(entry: ApplyEntry, name: string): Promise<Installed> {
@@ -308,7 +312,7 @@ export class LoadFiles implements LoadPort {
         entry: { ...entry, payload: entry.payload.slice() },
         isCopy: live.reseed !== undefined,
       };
-      const { state, result } = await installOnThread(job).catch(async (error) => {
+      const { state, result } = await this.#installs.run(job).catch(async (error) => {
         if (!isCode(error, "conflict")) throw error;
         // Healing (V3) then finds another member's file.
         await this.remove(name);

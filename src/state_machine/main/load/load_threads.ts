@@ -5,6 +5,7 @@ import type { PrepareJob, PrepareReply } from "../../shared/channels/prepare_mes
 import type { prepare } from "../../jobs/load/prepare_worker.ts";
 
 export const PREPARE_WORKER: URL = new URL("../../jobs/load/prepare_worker.ts", import.meta.url);
+export const INSTALL_WORKER: URL = new URL("../../jobs/load/install_worker.ts", import.meta.url);
 
 /** @throws {OperatingError} which says what is wrong with the file. */
 export function prepareOnThread(job: PrepareJob): Promise<PrepareReply> {
@@ -13,8 +14,5 @@ export function prepareOnThread(job: PrepareJob): Promise<PrepareReply> {
 
 /** @throws {OperatingError} no generation is left then. */
 export function installOnThread(job: InstallJob): Promise<InstallReply> {
-  return runOnThread<typeof install>(
-    new URL("../../jobs/load/install_worker.ts", import.meta.url),
-    job,
-  );
+  return runOnThread<typeof install>(INSTALL_WORKER, job);
 }
