@@ -16,6 +16,7 @@
  * So clients get the rows as they are. Results that are hashed, stored or sent by another node (X1, F2)
  * are always JSON, and are converted for a Protobuf client.
  */
+import { Buffer } from "node:buffer";
 import { type ConnectionState, parseConnection } from "../connection_state.ts";
 import { FORMAT, type ResultFormat } from "../request.ts";
 
@@ -34,7 +35,10 @@ export const RECORDS_FORMAT: ResultFormat = FORMAT.hrana | FORMAT.errorCodes | F
 /** A page ends with the row that passes this size. */
 export const PAGE_BYTES = 2 * 1024 * 1024;
 const LINE_BREAK = 0x0a;
-const UTF8 = new TextDecoder();
+const ROW_START = `\n${RECORD.row}`;
+
+/** The complete result of one statement. A large one is in UTF-8. */
+export type Records = string | Uint8Array<ArrayBuffer>;
 
 /** A value in a row. It comes from this cluster, so it is not validated. */
 export type JsonValue =
@@ -65,6 +69,8 @@ export interface SqlError {
 export interface StatementResult {
   columns: string;
   readonly rows: string[];
+  /** In place of `rows`: their records, each with its line break. */
+  readonly rowRecords?: Uint8Array;
   changeCount: number;
   /** In decimal digits; "0" for none. */
   lastInsertRowid: string;
@@ -79,8 +85,6 @@ export interface Results {
   readonly statements: readonly StatementResult[];
   /** Set if the request has changed it. */
   readonly connection: ConnectionState | undefined;
-  /** Set if these are a page of one statement's result, and not its last. */
-  readonly rest?: RecordPages;
 }
 
 export function newResult(columns = "[]"): StatementResult {
@@ -126,30 +130,29 @@ export function decodeRecords(text: string): Results {
   return new RecordReader().read(text);
 }
 
-/** Decodes the complete result of one statement a page at a time. */
-export class RecordPages {
-  readonly #bytes: Uint8Array;
-  readonly #reader = new RecordReader();
-  #at = 0;
+/** Decodes the result of one statement. Rows in UTF-8 stay as they are. */
+export function decodeResult(records: Records): Results {
+  if (typeof records === "string") return decodeRecords(`${records}\n`);
+  const bytes = Buffer.from(records.buffer, records.byteOffset, records.length);
+  const from = bytes.indexOf(ROW_START) + 1;
+  const to = from && bytes.indexOf(LINE_BREAK, bytes.lastIndexOf(ROW_START) + 1) + 1;
+  const others = bytes.toString("utf8", 0, from) + bytes.toString("utf8", to);
+  const { statements, connection } = decodeResult(others);
+  const withRows = (result: StatementResult): StatementResult =>
+    from === 0 || result.error ? result : { ...result, rowRecords: records.subarray(from, to) };
+  return { statements: statements.map(withRows), connection };
+}
 
-  /** @param bytes its records in UTF-8. */
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
-  }
-
-  /** The size of all pages, which stay in memory until the last. */
-  get sizeBytes(): number {
-    return this.#bytes.length;
-  }
-
-  next(): Results {
-    const from = this.#at;
-    this.#at = this.#bytes.indexOf(LINE_BREAK, from + PAGE_BYTES) + 1 || this.sizeBytes;
-    const page = this.#reader.read(`${UTF8.decode(this.#bytes.subarray(from, this.#at))}\n`);
-    const [result] = page.statements;
-    if (this.#at === this.sizeBytes || result?.isComplete === true) return page;
-    return result === undefined ? this.next() : { ...page, rest: this };
-  }
+/** Splits a result into its first page and the rest, if it has more. */
+export function firstPageOf(result: StatementResult): [StatementResult, StatementResult?] {
+  const { columns, rowRecords } = result;
+  if (rowRecords === undefined) return [result];
+  const end = rowRecords.indexOf(LINE_BREAK, PAGE_BYTES) + 1 || rowRecords.length;
+  // Without a copy, an unread response would keep all pages in memory.
+  const page = rowRecords.slice(0, end);
+  if (end === rowRecords.length) return [{ ...result, rowRecords: page }];
+  const rest = { ...result, rowRecords: rowRecords.subarray(end) };
+  return [{ ...newResult(columns), rowRecords: page }, rest];
 }
 
 /** Decodes the records of one request. */

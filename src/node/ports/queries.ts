@@ -20,8 +20,8 @@ export type QueryOutcome =
   | {
     readonly kind: "answer";
     readonly results: DatabaseResponse["results"];
-    /** Replaces `results` if they are large and the request's format has `FORMAT.paged`. */
-    readonly pages?: Uint8Array;
+    /** Replaces `results` if they are large and of a read transaction. */
+    readonly records?: Uint8Array<ArrayBuffer>;
     readonly index: LogIndex;
     /** The error of the first statement that failed. For streamed results, it is set at their end. */
     error?: string;

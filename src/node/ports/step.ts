@@ -2,6 +2,7 @@
 import type { EntryChain } from "../../base/entry_chain.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { RowidRun } from "../../command/rowid_runs.ts";
+import type { Records } from "../../command/hrana/result_records.ts";
 
 /**
  * Statements of a transaction to run on the writer without a commit. The writer stops after the
@@ -66,10 +67,8 @@ export interface TransactionStep {
 
 export interface RanStep {
   readonly kind: "ran";
-  /** One encoded result for each new statement that has run. */
-  readonly results: readonly string[];
-  /** Replaces the last result if that is large and the step's format has `FORMAT.paged`. */
-  readonly pages?: Uint8Array<ArrayBuffer> | undefined;
+  /** One for each new statement that has run. */
+  readonly results: readonly Records[];
   /**
    * For each result, a hash of the results up to it; 0 if the statement is not part of the entry.
    */
@@ -106,7 +105,7 @@ export interface RanStep {
 }
 
 /**
- * After any outcome but `ran`, the transaction is rolled back. All fields but `pages` can be
+ * After any outcome but `ran`, the transaction is rolled back. All but large results can be
  * encoded as JSON.
  */
 export type StepOutcome =

@@ -40,7 +40,7 @@ import {
   TRANSFERRED_BYTES_MIN,
 } from "../shared/limits.ts";
 import { JsonWriter } from "../shared/results/json_writer.ts";
-import { excessMessage, takePages } from "../shared/results/transaction_result.ts";
+import { excessMessage, takeRecords } from "../shared/results/transaction_result.ts";
 import { asFatal, readFailure } from "../shared/files/thread_errors.ts";
 import { IdleReaders, type Reader } from "./idle_readers.ts";
 import { ReaderCache } from "./reader_cache.ts";
@@ -376,11 +376,10 @@ function tablePredicate(tableFilter: string): (table: string) => boolean {
 }
 
 function replyResult({ stateIndex }: QueryRunner): void {
-  const pages = takePages(json, format);
-  if (pages !== undefined) {
-    main.notify("onPages", { ticket, pages, index: stateIndex }, [pages.buffer]);
-  } else if (isStreamed(TRANSFERRED_BYTES_MIN)) sendPiece({ isLast: true });
-  else results.add(ticket, json.text(), stateIndex);
+  if (isStreamed(TRANSFERRED_BYTES_MIN)) return sendPiece({ isLast: true });
+  const records = takeRecords(json);
+  if (typeof records === "string") results.add(ticket, records, stateIndex);
+  else main.notify("onRecords", { ticket, records, index: stateIndex }, [records.buffer]);
 }
 
 /**

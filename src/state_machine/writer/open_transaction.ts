@@ -15,12 +15,13 @@ import { connectionText } from "../../command/connection_state.ts";
 import { TRANSACTION_BUDGET } from "../../command/limits.ts";
 import { FORMAT, type ResultFormat } from "../../command/request.ts";
 import { asLowerLimits } from "../../command/rowid_runs.ts";
+import type { Records } from "../../command/hrana/result_records.ts";
 import type { RanStep, StepOutcome, TransactionStep } from "../../node/ports/step.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import type { Statement } from "../../sqlite/statement.ts";
 import { hranaDescription } from "../shared/results/hrana_result.ts";
 import { emptyResult, errorResult, writeRows } from "../shared/results/result_encoder.ts";
-import { excessMessage, takePages } from "../shared/results/transaction_result.ts";
+import { excessMessage, takeRecords } from "../shared/results/transaction_result.ts";
 import { bindFromCommand } from "../shared/sql/parameters.ts";
 import { codeOf, StatementError } from "../shared/sql/statement_error.ts";
 import { temporaryNameError } from "./entries/temporary_names.ts";
@@ -37,9 +38,9 @@ const CHANGED: StepOutcome = { kind: "changed", marks: [] };
 /** Where in the serial order a step runs. */
 type Position = Pick<RanStep, "nowMs" | "isOvertaken">;
 
-type NewResults = Pick<RanStep, "results" | "marks" | "pages">;
+type NewResults = Pick<RanStep, "results" | "marks">;
 
-type ReadResult = ReturnType<EntryRunner["step"]> & Pick<RanStep, "pages">;
+type ReadResult = { readonly text: Records; readonly isFailed: boolean };
 
 /** One per writer. */
 export class OpenTransaction {
@@ -203,7 +204,7 @@ export class OpenTransaction {
   #newStatements(step: TransactionStep): NewResults | StepOutcome {
     const { monitor, digest } = this.#context;
     const format = step.format & ~FORMAT.description;
-    const [results, marks]: [string[], number[]] = [[], []];
+    const [results, marks]: [Records[], number[]] = [[], []];
     let length = 0;
     for (let left = this.#command.statementCount - step.earlierCount; left > 0; left--) {
       this.#command.nextStatement();
@@ -217,7 +218,6 @@ export class OpenTransaction {
       if (isFailed && step.isConcurrent && this.#isLocalRead()) return NEEDS_LOCK;
       results.push(text);
       marks.push(read === undefined ? digest.mark() : 0);
-      if (read?.pages !== undefined) return { results, marks, pages: read.pages };
       length += text.length;
       if (isFailed || !this.#entries.isInTransaction || length > TRANSACTION_BUDGET.resultBytes) {
         break;
@@ -228,7 +228,7 @@ export class OpenTransaction {
 
   #outcomeOf(
     step: TransactionStep,
-    { results, marks, pages }: NewResults,
+    { results, marks }: NewResults,
     { nowMs, isOvertaken }: Position,
   ): StepOutcome {
     const { monitor, settings, digest, rowids, order, session, resultBytes } = this.#context;
@@ -252,7 +252,6 @@ export class OpenTransaction {
     return {
       kind: "ran",
       results,
-      ...(pages && { pages }),
       marks,
       connection: state && connectionText(state),
       rowids: runs,
@@ -324,8 +323,7 @@ export class OpenTransaction {
         );
         this.#context.addCost(statement, { startedMs, rows });
         this.#context.publishCosts();
-        const pages = takePages(json, format);
-        return { text: json.text(), isFailed: false, pages };
+        return { text: takeRecords(json), isFailed: false };
       });
     } catch (error) {
       const text = failure(error, format);

@@ -112,6 +112,37 @@ Deno.test("Transactions continue when the leader is lost", async (test) => {
   );
 
   await step(
+    "after a large result of any route, unless its last row has changed",
+    async (follower, kill) => {
+      const { node } = follower;
+      const readLarge = async (route: string, id: number) => {
+        const stmt = {
+          sql: `SELECT '数' || value FROM generate_series(1, 9000)
+            UNION ALL SELECT balance FROM account WHERE id = ${id}`,
+        };
+        const { baton } = await pipeline(node, ["BEGIN"]);
+        const request = { requests: [{ type: "execute", stmt }], batch: { steps: [{ stmt }] } };
+        const body = JSON.stringify({ baton, ...request });
+        const text = await (await fetch(`${node.url}/v3/${route}`, { method: "POST", body }))
+          .text();
+        match(text, /"数9000".*"100"/s);
+        return JSON.parse(text.split("\n")[0] ?? "").baton;
+      };
+      const reading = (id: number) =>
+        Promise.all(["pipeline", "cursor"].map((route) => readLarge(route, id)));
+      const [outdated, current] = [await reading(1), await reading(2)];
+      await mustExecute(follower, ["UPDATE account SET balance = 0 WHERE id = 1"]);
+      await kill();
+      for (const baton of current) {
+        deepStrictEqual(summaryOf(await pipeline(node, ["SELECT 7"], { baton })), ["7"]);
+      }
+      for (const baton of outdated) {
+        match(JSON.stringify(await pipeline(node, ["SELECT 7"], { baton })), /has changed/);
+      }
+    },
+  );
+
+  await step(
     "before the writes that have overtaken them, unless one has read their table",
     async (follower, kill) => {
       const { node } = follower;

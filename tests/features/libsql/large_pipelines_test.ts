@@ -83,13 +83,12 @@ Deno.test("Large results keep their rows and their places among the others of a 
       { type: "text", value: `${mark}数😀\0\n${at + 1}` },
       { type: "null" },
     ]);
-  const stateless = [
+  const requests = [
     execute(select("a")),
     execute(select("b", `iif(value < ${count}, 0, json('x'))`)),
     { type: "execute", stmt: { sql: select("c"), want_rows: false } },
     { type: "batch", batch: { steps: [select("d"), "SELECT 1", select("e")].map(execute) } },
   ];
-  const inTransaction = [execute("BEGIN IMMEDIATE"), execute(select("f")), execute(select("g"))];
   for (const { node: { url } } of cluster.members) {
     const send = async (requests: readonly object[]) => {
       const body = JSON.stringify({ requests: [...requests, { type: "close" }] });
@@ -99,19 +98,19 @@ Deno.test("Large results keep their rows and their places among the others of a 
         each.error ?? each.response?.result
       );
     };
-    const [first, failed, unwanted, { step_results: steps }] = await send(stateless);
-    deepStrictEqual([first.rows, first.rows_read], [rowsOf("a"), count]);
-    match(failed.message, /malformed JSON/);
-    deepStrictEqual([unwanted.rows, unwanted.rows_read], [[], count]);
-    deepStrictEqual(steps.map(({ rows }: { rows: object }) => rows), [
-      rowsOf("d"),
-      [[{ type: "integer", value: "1" }]],
-      rowsOf("e"),
-    ]);
+    for (const begin of ["SELECT 1", "BEGIN", "BEGIN IMMEDIATE", "BEGIN CONCURRENT"]) {
+      const [, first, failed, unwanted, batch] = await send([execute(begin), ...requests]);
+      deepStrictEqual([first.rows, first.rows_read], [rowsOf("a"), count]);
+      match(failed.message, /malformed JSON/);
+      deepStrictEqual([unwanted.rows, unwanted.rows_read], [[], count]);
+      deepStrictEqual(batch.step_results.map(({ rows }: { rows: object }) => rows), [
+        rowsOf("d"),
+        [[{ type: "integer", value: "1" }]],
+        rowsOf("e"),
+      ]);
+    }
     // The limit of a response counts characters.
     const [long] = await send([execute("SELECT printf('%.*c', 6000000, '数')")]);
     strictEqual(long.rows[0][0].value, "数".repeat(6_000_000));
-    const [, second, third] = await send(inTransaction);
-    deepStrictEqual([second.rows, third.rows], [rowsOf("f"), rowsOf("g")]);
   }
 });

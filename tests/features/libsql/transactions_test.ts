@@ -4,6 +4,7 @@ import { openHttp } from "@libsql/hrana-client";
 import { startNode } from "../../support/process.ts";
 import { shareNode } from "../../support/shared_cluster.ts";
 import { assertWaits, connect, pipeline, summaryOf, valueOf } from "./libsql_clients.ts";
+import { begin, CONFLICT } from "./transaction_client.ts";
 
 const TABLE = "CREATE TABLE t(a)";
 const CONTENT = "SELECT group_concat(a) FROM t";
@@ -56,6 +57,22 @@ Deno.test("a read transaction keeps its snapshot, and may go on to write only if
   await apart.execute("INSERT INTO u VALUES('apart')");
   await apart.commit();
   strictEqual(await valueOf(client, "SELECT group_concat(a) FROM u"), "apart");
+});
+
+Deno.test("a large result on a snapshot is compared before a write, to its last row (F2, F6)", async () => {
+  await using concurrent = await startNode({ flags: ["--concurrent-transactions"] });
+  for (const node of [await sharedNode(), concurrent]) {
+    const client = connect(node);
+    await client.batch([TABLE, "CREATE TABLE u(a)", "INSERT INTO t VALUES(1), (1)"], "write");
+    const [stale, apart] = [await begin(node, "DEFERRED"), await begin(node, "DEFERRED")];
+    const query = "SELECT printf('%.*c', 100000, '数') UNION ALL SELECT a FROM t";
+    await stale(`${query} WHERE rowid = 1`);
+    await apart(`${query} WHERE rowid = 2`);
+    await client.execute("UPDATE t SET a = 2 WHERE rowid = 1");
+    await rejects(stale("INSERT INTO u VALUES('stale')"), CONFLICT);
+    await apart("INSERT INTO u VALUES('apart')", "COMMIT");
+    strictEqual(await valueOf(client, "SELECT group_concat(a) FROM u"), "apart");
+  }
 });
 
 Deno.test("a transaction takes thousands of statements and large values, and describes its own tables", async () => {

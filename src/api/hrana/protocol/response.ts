@@ -149,7 +149,8 @@ function successJson(result: Success, apart: Apart | undefined): string {
   }${more}}`;
 }
 
-function rowParts({ rows, rowBytes }: Success): readonly JsonPart[] {
+/** The rows, with commas between them. */
+export function rowParts({ rows, rowBytes }: Success): readonly JsonPart[] {
   const last = rowBytes?.at(-1);
   if (rowBytes !== undefined && last !== undefined) return rowBytes.with(-1, last.subarray(0, -1));
   return Array.from(

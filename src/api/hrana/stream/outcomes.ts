@@ -12,10 +12,12 @@ import { failure, type Outcome, type StreamResult, type Success } from "../proto
 import type { Caller } from "./caller.ts";
 import type { CursorStep } from "./cursor.ts";
 import { COMMIT_WITH_INDEX } from "./control.ts";
-import type { RowBytes } from "./row_splitter.ts";
+import { type RowBytes, RowSplitter } from "./row_splitter.ts";
 
 /** About the length of a result without columns and rows. */
 const RESULT_CHARACTERS = 64;
+
+const UTF8 = new TextDecoder();
 
 const EMPTY_DESCRIPTION = '{"params":[],"cols":[],"is_explain":false,"is_readonly":true}';
 
@@ -65,18 +67,21 @@ export class Outcomes {
     return this.list.at(-1)?.kind === "error" ? undefined : this.#stmts[this.list.length];
   }
 
-  /** With `rest`, the rows so far are an outcome of their own. @throws {OperatingError} `too_large` */
-  add(result: StatementResult, { rest: laterPages }: Pick<Results, "rest"> = {}): void {
+  /** @param page.hasMore if it is a page of a result, and not the last. @throws {OperatingError} `too_large` */
+  add(result: StatementResult, { hasMore } = { hasMore: false }): void {
     const stmt = this.#current;
     if (stmt === undefined) return;
-    const { rows, columns, error } = result;
+    const { rowRecords, columns, error } = result;
+    let { rows } = result;
+    if (rowRecords !== undefined && this.#caller.takesRowBytes) {
+      for (const part of new RowSplitter().split(rowRecords)) this.addRowBytes(part as RowBytes);
+    } else if (rowRecords !== undefined) rows = UTF8.decode(rowRecords.subarray(0, -1)).split("\n");
     this.#rowCount += rows.length;
     for (const row of stmt.want_rows === false ? [] : rows) {
       this.#rows.push(row);
       this.#characters += rowCharacters(row) + 1;
     }
-    const hasMore = laterPages !== undefined;
-    if (!result.isComplete && !hasMore) return this.#caller.assertSpace(this.#characters, this);
+    if (!result.isComplete) return this.#caller.assertSpace(this.#characters, this);
     const rest = RESULT_CHARACTERS + (error?.message ?? columns).length;
     this.#caller.reserveSpace(this.#characters + rest, this);
     const failed = error && failure(statementError(error, this.#caller));

@@ -7,7 +7,11 @@ import {
   type OperatingError,
   unlessFailed,
 } from "../../../base/errors.ts";
-import type { RecordPages, Results } from "../../../command/hrana/result_records.ts";
+import {
+  firstPageOf,
+  type Results,
+  type StatementResult,
+} from "../../../command/hrana/result_records.ts";
 import { type TransactionRequest } from "../../../command/request.ts";
 import type { Transaction } from "../../../node/ports/clients.ts";
 import type { Clock } from "../../../base/os/clock.ts";
@@ -65,7 +69,7 @@ export class HranaTransaction {
   #failure: Failure | undefined;
   #interruption: InterruptedError | undefined;
   /** The last statement, while its client has not fetched all its rows. */
-  #paged: { readonly stmt: Stmt; readonly pages: RecordPages } | undefined;
+  #paged: { readonly stmt: Stmt; readonly rest: StatementResult } | undefined;
 
   constructor(options: ConnectionOptions, begin: BeginOptions) {
     const { host, entropy, bodyBytesMax: sizeBytesMax, onLockExpired } = options;
@@ -179,8 +183,10 @@ export class HranaTransaction {
     const request = { stmts, access, describes: false, isPaged };
     const failed = await this.#send(request, caller, (results) => {
       outcomes.isWritten = !this.#transaction.isOpen;
-      for (const result of this.#connection.adopt(results)) outcomes.add(result, results);
-      this.#paged = first && results.rest && { stmt: first, pages: results.rest };
+      for (const result of this.#connection.adopt(results)) {
+        if (isPaged) this.#addPage(outcomes, first, result);
+        else outcomes.add(result);
+      }
       return undefined;
     });
     if (!this.#isOpen && !stmts.some(({ sql }) => mayEndTransaction(sql))) this.#onLost(caller);
@@ -191,19 +197,26 @@ export class HranaTransaction {
   nextPage(caller: Caller): Outcome | undefined {
     if (this.#interruption !== undefined) throw this.#interruption;
     if (this.#paged === undefined) return this.#failure;
-    const { stmt, pages } = this.#paged;
-    const [outcomes, page] = [new Outcomes([stmt], caller, this.#clock), pages.next()];
-    if (page.rest === undefined) this.#paged = undefined;
+    const { stmt, rest } = this.#paged;
+    const outcomes = new Outcomes([stmt], caller, this.#clock);
     try {
-      for (const result of page.statements) outcomes.add(result, page);
+      this.#addPage(outcomes, stmt, rest);
       return outcomes.list[0];
     } catch (error) {
       return this.#fail(error, caller);
     }
   }
 
+  #addPage(outcomes: Outcomes, stmt: Stmt, result: StatementResult): void {
+    const [page, rest] = firstPageOf(result);
+    this.#paged = rest && { stmt, rest };
+    outcomes.add(page, { hasMore: rest !== undefined });
+  }
+
+  /** The size of all pages, which stay in memory until the last. */
   get pagedBytes(): number {
-    return this.#paged?.pages.sizeBytes ?? 0;
+    const records = this.#paged?.rest.rowRecords;
+    return records === undefined ? 0 : records.byteOffset + records.length;
   }
 
   /** Whether it has a schema of its own, which only `describe` shows. */

@@ -2,7 +2,7 @@
  * What it takes to continue an interactive transaction on another leader, and to answer a repeated
  * request after its commit (F7).
  */
-import { hash } from "node:crypto";
+import { createHash, hash } from "node:crypto";
 import {
   type ConnectionState,
   connectionText,
@@ -14,7 +14,7 @@ import type { RequestId } from "../../../command/deduplication.ts";
 import type { Lookup } from "../../../node/ports/clients.ts";
 import { HranaProtocolError } from "../protocol/errors.ts";
 import { jsonOf, type Stmt } from "../protocol/request.ts";
-import type { Outcome } from "../protocol/response.ts";
+import { type JsonPart, type Outcome, rowParts } from "../protocol/response.ts";
 import type { Caller } from "./caller.ts";
 import { mayEndTransaction, transactionControlOf } from "./control.ts";
 import type { Journal } from "./journal.ts";
@@ -103,11 +103,14 @@ export class TransactionRecord implements TransactionId {
     if (outcome.kind === "ok" && outcome.hasMore) this.journal.giveUp();
     const item = this.journal.add({ type: "execute", stmt });
     if (item === undefined && this.#outcomes === undefined) return;
+    const isLarge = outcome.kind === "ok" && outcome.rowBytes !== undefined;
     const seen = outcome.kind === "error"
       ? outcome.error.message
       : `${outcome.columns}${outcome.changeCount},${outcome.rowid},${outcome.rows.join()}`;
-    if (item !== undefined) this.digest = digestOf(`${this.digest}${item}.${seen}`);
-    this.#characters += OUTCOME_CHARACTERS + seen.length;
+    if (item !== undefined) {
+      this.digest = digestOf(`${this.digest}${item}.${seen}`, isLarge ? rowParts(outcome) : []);
+    }
+    this.#characters += isLarge ? Infinity : OUTCOME_CHARACTERS + seen.length;
     if (this.#characters > NOTE_CHARACTERS_MAX) [this.#stmts, this.#outcomes] = [[], undefined];
     if (this.#outcomes?.push(outcome) !== undefined) this.#stmts.push(stmt);
   }
@@ -168,6 +171,8 @@ function requestDigest({ attempt }: Caller, stmts: readonly Stmt[]): string {
   return digestOf(`${attempt?.id}${parts.join()}`);
 }
 
-function digestOf(text: string): string {
-  return hash("sha256", text, "base64url").slice(0, DIGEST_LENGTH);
+function digestOf(text: string, rest: readonly JsonPart[] = []): string {
+  if (rest.length === 0) return hash("sha256", text, "base64url").slice(0, DIGEST_LENGTH);
+  return [text, ...rest].reduce((all, part) => all.update(part), createHash("sha256"))
+    .digest("base64url").slice(0, DIGEST_LENGTH);
 }

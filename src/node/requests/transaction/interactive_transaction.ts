@@ -343,7 +343,7 @@ export class InteractiveTransaction implements Transaction, Work {
     const writes = this.#writes ?? await this.#takeOverReads(request.body);
     const entry = request.describes ? undefined : writes.entryWith(first);
     if (entry !== undefined) return await this.#commit(entry) ?? COMMITTED;
-    const { results, pages, connection, end } = await this.#step(
+    const { results, connection, end } = await this.#step(
       writes,
       request.body.statements,
       formatOf(request),
@@ -351,7 +351,9 @@ export class InteractiveTransaction implements Transaction, Work {
     if (this.#isConcurrent) this.#lock.releaseIfIdle(this.#patienceMs);
     else if (!writes.isCheap) this.#lock.makeExclusive();
     const failure = end && await this.#commit(end.entry);
-    return failure ?? { ...resultsOf(pages ?? `${results.join("\n")}\n`, request), connection };
+    if (failure !== undefined) return failure;
+    const statements = results.flatMap((each) => resultsOf(each, request).statements);
+    return { statements, connection };
   }
 
   async #step(

@@ -4,11 +4,12 @@
  */
 import { assert } from "../../../base/assert.ts";
 import { entryChainText, nextEntryChain } from "../../../base/entry_chain.ts";
+import { TRANSACTION_RESULT_BYTES_MAX } from "../../../base/limits.ts";
 import type { Statement } from "../../../command/command.ts";
 import {
-  decodeRecords,
+  decodeResult,
   PAGE_BYTES,
-  RecordPages,
+  type Records,
   RECORDS_FORMAT,
   type Results,
 } from "../../../command/hrana/result_records.ts";
@@ -17,6 +18,7 @@ import type { ReadSnapshot } from "../../ports/queries.ts";
 import { sizeOf } from "./write_transaction.ts";
 
 const REMEMBERED_BYTES_MAX = 1024 * 1024;
+const LINE_BREAK = 0x0a;
 const UTF8 = new TextEncoder();
 
 export class SnapshotReads {
@@ -41,16 +43,17 @@ export class SnapshotReads {
     });
     if (answer.kind === "write") return undefined;
     assert(typeof answer.results === "string", "SnapshotReads: a streamed result");
-    const results = resultsOf(answer.pages ?? answer.results, request);
+    const records = answer.records ?? answer.results;
+    const results = resultsOf(records, request);
     const [statement] = body.statements;
     if (statement === undefined || describes) return results;
     this.index ??= answer.index;
     // A pragma that has changed the connection has read nothing.
     if (results.connection !== undefined) return results;
     this.#sizeBytes += sizeOf(statement);
-    const isTooLarge = answer.pages !== undefined;
+    const isTooLarge = records.length > TRANSACTION_RESULT_BYTES_MAX;
     if (isTooLarge || this.#sizeBytes > REMEMBERED_BYTES_MAX) this.queries = undefined;
-    this.queries?.push({ statement, hash: resultHash(answer.results) });
+    this.queries?.push({ statement, hash: resultHash(records) });
     return results;
   }
 
@@ -59,8 +62,9 @@ export class SnapshotReads {
   }
 }
 
-export function resultHash(records: string): string {
-  const payload = UTF8.encode(records.trimEnd());
+export function resultHash(records: Records): string {
+  const bytes = typeof records === "string" ? UTF8.encode(records) : records;
+  const payload = bytes.subarray(0, bytes.findLastIndex((byte) => byte !== LINE_BREAK) + 1);
   return entryChainText(nextEntryChain({ high: 0, low: 0 }, { index: 0, term: 0, payload }));
 }
 
@@ -68,8 +72,8 @@ export function formatOf({ describes, isPaged }: TransactionRequest): ResultForm
   return RECORDS_FORMAT | (describes ? FORMAT.description : 0) | (isPaged ? FORMAT.paged : 0);
 }
 
-export function resultsOf(records: string | Uint8Array, { isPaged }: TransactionRequest): Results {
-  if (typeof records !== "string") return new RecordPages(records).next();
-  const mayExceedPage = isPaged && records.length > PAGE_BYTES;
-  return mayExceedPage ? new RecordPages(UTF8.encode(records)).next() : decodeRecords(records);
+/** Only rows in UTF-8 can be split into pages. */
+export function resultsOf(records: Records, { isPaged }: TransactionRequest): Results {
+  const mayExceedPage = isPaged && typeof records === "string" && records.length > PAGE_BYTES;
+  return decodeResult(mayExceedPage ? UTF8.encode(records) : records);
 }

@@ -23,7 +23,7 @@ import type { QueryPort } from "../../ports/queries.ts";
 import type { HeldRowids } from "../../member/lock/held_rowids.ts";
 import type { RanStep } from "../../ports/step.ts";
 import { attachDedupId, type RequestId } from "../../../command/deduplication.ts";
-import { decodeRecords, RECORDS_FORMAT } from "../../../command/hrana/result_records.ts";
+import { decodeResult, RECORDS_FORMAT } from "../../../command/hrana/result_records.ts";
 import type { ReplayBasis } from "./replay_basis.ts";
 
 const ENCODER = new CommandEncoder();
@@ -57,9 +57,9 @@ export interface WriteTransactionOptions {
   readonly commitId?: (() => RequestId | undefined) | undefined;
 }
 
-export interface StepResult extends Pick<RanStep, "pages"> {
+export interface StepResult {
   /** The encoded results of one or more of the statements. Only the last can be an error. */
-  readonly results: readonly string[];
+  readonly results: RanStep["results"];
   /** The connection's new state, if it has changed. */
   readonly connection: ConnectionState | undefined;
   /** Set if the last has ended the transaction. Without `entry`, it has changed nothing. */
@@ -241,19 +241,18 @@ export class WriteTransaction {
   }
 
   #onRan(outcome: RanStep, statements: readonly Statement[]): StepResult {
-    const { results, pages, marks, held, isOver } = outcome;
+    const { results, marks, held, isOver } = outcome;
     // The results may be large.
-    this.#last = { ...outcome, results: [], pages: undefined };
+    this.#last = { ...outcome, results: [] };
     this.#hasOtherReads ||= marks.includes(0);
     this.#options.rowids?.hold(this.#options.id, held);
     this.#isOnWriter &&= !isOver;
     this.#isRolledBack = isOver &&
-      decodeRecords(`${results.at(-1)}\n`).statements.at(-1)?.error !== undefined;
+      decodeResult(results.at(-1) ?? "").statements.at(-1)?.error !== undefined;
     if (this.#hasLock) this.#lastWriteIndexMax ??= outcome.lastWriteIndex;
     marks.forEach((mark, at) => mark !== 0 && this.#keep(statements[at] as Statement, mark));
     return {
       results: statements[0] === BEGIN ? results.slice(1) : results,
-      ...(pages && { pages }),
       connection: outcome.connection === undefined
         ? undefined
         : parseConnection(outcome.connection),

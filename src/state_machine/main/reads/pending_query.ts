@@ -101,9 +101,9 @@ export class PendingQuery {
     this.#resolve(Object.assign(this.#answer, { results, index: logIndex(index) }));
   }
 
-  /** Settles the query with a complete result that its client fetches in pages. */
-  pages(pages: Uint8Array, index: number): void {
-    this.#resolve({ ...this.#answer, results: "", pages, index: logIndex(index) });
+  /** Settles the query with a large result of a read transaction. */
+  records(records: Uint8Array<ArrayBuffer>, index: number): void {
+    this.#resolve({ ...this.#answer, results: "", records, index: logIndex(index) });
   }
 
   /** Settles the query as a write, with the payload to propose. */

@@ -431,7 +431,8 @@ export class ReaderPool {
       onResults: (results) => this.#onResults(thread, results),
       onPiece: (piece) => this.#onPiece(thread, piece),
       onWrite: ({ ticket, payload }) => this.#takeFrom(thread, ticket)?.write(payload),
-      onPages: ({ ticket, pages, index }) => this.#takeFrom(thread, ticket)?.pages(pages, index),
+      onRecords: ({ ticket, records, index }) =>
+        this.#takeFrom(thread, ticket)?.records(records, index),
       onError: ({ ticket, message }) => this.#byTicket.get(ticket)?.setError(message),
       onDamage: (damage) => this.#options.onDamage?.(damage),
       onFailure: ({ ticket, error }) => {

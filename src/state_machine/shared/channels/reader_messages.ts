@@ -110,7 +110,11 @@ export interface ReaderListener {
   /** `payload` is empty when there is nothing to run. */
   onWrite(write: { readonly ticket: number; readonly payload: Uint8Array<ArrayBuffer> }): void;
   /** The whole result of a read transaction's query, if it is too large for `onResults`. */
-  onPages(
-    result: { readonly ticket: number; readonly pages: Uint8Array; readonly index: number },
+  onRecords(
+    result: {
+      readonly ticket: number;
+      readonly records: Uint8Array<ArrayBuffer>;
+      readonly index: number;
+    },
   ): void;
 }

@@ -247,8 +247,7 @@ export function writePlainReply(reply: BatchReply): string | undefined {
   if (reply.kind === "stepped") {
     const isLarge = reply.outcomes.some((outcome) =>
       outcome.kind === "ran" &&
-      (outcome.pages !== undefined ||
-        outcome.results.some(({ length }) => length > PACKED_LENGTH_MAX))
+      outcome.results.some((each) => typeof each !== "string" || each.length > PACKED_LENGTH_MAX)
     );
     return isLarge ? undefined : packOutcomes(reply.outcomes);
   }

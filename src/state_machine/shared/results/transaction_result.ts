@@ -1,7 +1,9 @@
 /** The limit and the form of a query's result in an interactive transaction (F2), on any thread. */
 import { TRANSACTION_RESULT_BYTES_MAX } from "../../../base/limits.ts";
 import { pagedResultBytesMax } from "../../../base/os/deno_memory.ts";
+import type { Records } from "../../../command/hrana/result_records.ts";
 import { FORMAT, type ResultFormat } from "../../../command/request.ts";
+import { TRANSFERRED_BYTES_MIN } from "../limits.ts";
 import type { JsonWriter } from "./json_writer.ts";
 
 /** @returns the error message if the result so far is too large. */
@@ -15,14 +17,7 @@ export function excessMessage({ size }: JsonWriter, format: ResultFormat): strin
     "split the query, or run it outside a transaction";
 }
 
-/**
- * Takes a result that only pages can carry, to be transferred. As a string it would take ten times
- * its size in memory, and stall the main thread for seconds.
- */
-export function takePages(
-  json: JsonWriter,
-  format: ResultFormat,
-): Uint8Array<ArrayBuffer> | undefined {
-  const isLarge = (format & FORMAT.paged) !== 0 && json.size > TRANSACTION_RESULT_BYTES_MAX;
-  return isLarge ? json.take() : undefined;
+/** A large result is transferred. As a string it would take ten times its size in memory. */
+export function takeRecords(json: JsonWriter): Records {
+  return json.size < TRANSFERRED_BYTES_MIN ? json.text() : json.take();
 }
