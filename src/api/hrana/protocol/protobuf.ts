@@ -31,6 +31,9 @@ const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 /** How many items of a list are encoded at once. */
 const GROUP_ITEMS = 100;
 
+/** A new writer costs more than a short row. This one keeps its largest buffer. */
+const SHORT_ROW = { writer: new BinaryWriter(), charactersMax: 16 * 1024 } as const;
+
 const NO_RESULT: wire.StmtResult = wire.StmtResult.decode(new Uint8Array());
 
 /** The body of POST /v3-protobuf/pipeline. @throws {OperatingError} `bad_request` */
@@ -267,7 +270,10 @@ function columnsOf(columns: string): wire.Column[] {
 }
 
 function rowOf(row: string): Uint8Array {
-  if (isJson(row)) return wire.Row.encode({ values: decodeRow(row).map(valueOf) }).finish();
+  if (isJson(row)) {
+    const writer = row.length <= SHORT_ROW.charactersMax ? SHORT_ROW.writer : undefined;
+    return wire.Row.encode({ values: decodeRow(row).map(valueOf) }, writer).finish();
+  }
   // Small buffers share memory, which makes this twice as fast as `Uint8Array.fromBase64`.
   return Buffer.from(row.slice(row.indexOf(" ") + 1), "base64");
 }
