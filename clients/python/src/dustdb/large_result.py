@@ -2,8 +2,8 @@
 
 import contextlib
 import http.client
+import marshal
 import os
-import pickle
 import queue
 import socket
 import tempfile
@@ -41,13 +41,11 @@ def entries_of(
 def entries_of_pages(columns: Any, pages: Iterable[list[Any]]) -> Generator[Any]:
     """Like `entries_of`. It stores all pages first, so that their transaction can go on."""
     with tempfile.TemporaryFile() as file:
-        for rows in pages:
-            pickle.dump(rows, file)
-        size = file.tell()
+        sizes = [file.write(marshal.dumps(rows)) for rows in pages]
         file.seek(0)
         yield columns
-        while file.tell() < size:
-            yield from pickle.load(file)
+        for size in sizes:
+            yield from marshal.loads(file.read(size))
 
 
 def _lines_of(spool: _Spool) -> Iterator[Any]:
