@@ -15,7 +15,7 @@ export const SHORT_RESULTS_LENGTH_MAX = 64 * 1024;
  * write that was applied earlier but whose result cannot be repeated.
  */
 export const RESULTS_DROPPED_MESSAGE =
-  "The write was applied, but its results were dropped: concurrent results are too large";
+  "The request has run, but its results were dropped: concurrent results are too large";
 
 export class ResultsBudget {
   #length = 0;

@@ -1,9 +1,10 @@
 /** A large request or response is converted in pieces, which no client may notice. */
-import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import { createClient } from "@libsql/client/ws";
+import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { PIECE_CHARACTERS } from "../../../src/base/os/deno_large_json.ts";
 import { eventually, STEADY_LEADER, TestCluster } from "../../support/cluster.ts";
 import { LARGE_REQUESTS, sendLarge, TRANSPORTS } from "../api/large_requests.ts";
-import { connect, valueOf } from "./libsql_clients.ts";
+import { connect, pipeline, summaryOf, timedKey, valueOf } from "./libsql_clients.ts";
 
 const execute = (sql: string) => ({ type: "execute", stmt: { sql } });
 
@@ -113,4 +114,61 @@ Deno.test("Large results keep their rows and their places among the others of a 
     const [long] = await send([execute("SELECT printf('%.*c', 6000000, '数')")]);
     strictEqual(long.rows[0][0].value, "数".repeat(6_000_000));
   }
+});
+
+Deno.test("A write whose results are large is reported as it has ended", async (test) => {
+  await using cluster = await TestCluster.start(2, { flags: STEADY_LEADER });
+  const [{ node }] = cluster.others(await cluster.leader());
+  const client = connect(node);
+  await client.executeMultiple("CREATE TABLE t(n UNIQUE); INSERT INTO t VALUES(0)");
+  const add = "UPDATE t SET n = n + 1";
+  const blobs = (count: number) => `SELECT zeroblob(1000000) FROM generate_series(1, ${count})`;
+  const takeCount = async () =>
+    (await client.batch(["SELECT n FROM t", "UPDATE t SET n = 0"], "write"))[0].rows[0].n;
+
+  await test.step("past the limit of a response, it has its rows or its own error", async () => {
+    const socket = createClient({ url: node.url.replace("http", "ws") });
+    for (const each of [client, socket]) {
+      strictEqual((await each.batch([add, blobs(14), add], "write"))[1].rows.length, 14);
+      await rejects(each.batch([add, blobs(14), "INSERT INTO t SELECT n FROM t"], "write"), {
+        code: "SQLITE_CONSTRAINT",
+      });
+      strictEqual(await takeCount(), 2);
+    }
+    socket.close();
+  });
+
+  await test.step("a write after it does not run", async () => {
+    const reply = await pipeline(node, [`${add} RETURNING n, zeroblob(14000000)`, add]);
+    deepStrictEqual([summaryOf(reply), await takeCount()], [["1", "TOO_LARGE"], 1]);
+  });
+
+  /** @returns the error codes of a batch whose steps are those of `client.batch`. */
+  async function codesOf(query: string, key?: string) {
+    const steps = ["BEGIN", add, query, "COMMIT", "ROLLBACK"].map((sql, at) => {
+      const after = { type: "ok", step: at - 1 };
+      const condition = at === 0 ? null : at < 4 ? after : { type: "not", cond: after };
+      return { stmt: { sql }, condition };
+    });
+    const { results } = await pipeline(node, [{ type: "batch", batch: { steps } }], { key });
+    return results[0].response.result.step_errors.map((error) => error?.code ?? "");
+  }
+
+  await test.step("if its results are lost, no rollback is reported", async () => {
+    deepStrictEqual(await codesOf(blobs(60)), ["", "", "RESULT_LOST", "", "RESULT_LOST"]);
+    strictEqual(await takeCount(), 1);
+    const key = await timedKey(node);
+    deepStrictEqual(await codesOf(blobs(1), key), ["", "", "", "", ""]);
+    deepStrictEqual(await codesOf(blobs(1), key), ["", "RESULT_LOST", "", "", "RESULT_LOST"]);
+    strictEqual(await takeCount(), 1);
+  });
+
+  await test.step("nor if they are too large to encode", async () => {
+    const escaped = "SELECT printf('%.*c', 1000000, char(1)) FROM generate_series(1, 50)";
+    deepStrictEqual(await codesOf(escaped), ["", "", "RESULT_LOST", "", "RESULT_LOST"]);
+    strictEqual(await takeCount(), 1);
+    const returning = `${add} RETURNING printf('%.*c', 50000000, char(1))`;
+    const reply = await pipeline(node, ["BEGIN IMMEDIATE", returning, "COMMIT"]);
+    deepStrictEqual([summaryOf(reply), await takeCount()], [["ok", "TOO_LARGE", "TOO_LARGE"], 0]);
+  });
 });

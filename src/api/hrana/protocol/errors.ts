@@ -14,6 +14,9 @@ export interface HranaError {
   readonly extended_code?: number;
 }
 
+/** The code for a write that has run, but whose results cannot be returned. A repeat does no better. */
+export const RESULT_LOST = "RESULT_LOST";
+
 /** An error that ends the stream, and that the client gets in place of any results. */
 export class HranaProtocolError extends OperatingError {
   readonly hranaCode: string;
@@ -196,6 +199,11 @@ export function isClientError({ code, message }: HranaError): boolean {
   return CLIENT_CODE.test(code) || PATTERNS.overTime.test(message);
 }
 
+/** Whether the request may have committed, although it has failed. */
+export function mayHaveCommitted({ code }: HranaError): boolean {
+  return code === "OUTCOME_UNKNOWN" || code === RESULT_LOST;
+}
+
 /** The message as SQLite gives it, if the error is SQLite's. */
 export function plainMessage({ message }: HranaError): string {
   return message.replace(SQLITE_PREFIX, "");
@@ -206,6 +214,9 @@ export function requestError(error: OperatingError): HranaError {
   const { code, message } = error;
   if (code === "server_error") {
     return { message: `${message}; its outcome is unknown`, code: "OUTCOME_UNKNOWN" };
+  }
+  if (PATTERNS.resultsLost.test(message)) {
+    return { message: `${message}; check whether its writes took effect`, code: RESULT_LOST };
   }
   if (hasReason(error, "locked")) return { message, code: "SQLITE_BUSY" };
   if (hasReason(error, "canceled_by_operator")) return { message, code: "SQLITE_INTERRUPT" };
@@ -228,7 +239,9 @@ function limitCodeOf(message: string): string | undefined {
  * whose outcome is unknown.
  */
 export function transactionError(error: OperatingError): HranaError {
-  if (error.code === "outcome_unknown") return requestError(error);
+  if (error.code === "outcome_unknown" || PATTERNS.resultsLost.test(error.message)) {
+    return requestError(error);
+  }
   // The stored result of a retried write keeps the reason, but not the code.
   const isBusy = hasReason(error, "transaction_conflict") || error.code === "conflict" ||
     error.code === "not_leader";

@@ -7,6 +7,9 @@ import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 /** Limit on the total results of one HTTP request, because the response is built in memory. */
 export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
 
+/** The same with the results of a write that has run, because its client would take an error for a rollback. */
+const WRITTEN_BYTES_MAX = 4 * RESULT_BYTES_MAX;
+
 type HranaLevel = Extract<ReadLevel, "default" | "weak" | "linearizable">;
 
 /** Hrana has no levels. Any `level` in the URL only turns local reads (E8) off. */
@@ -123,7 +126,7 @@ export class Caller {
   }
 
   /**
-   * Reserves space in the in-memory response. `isWritten`: for the results of an applied write.
+   * Reserves space in the in-memory response. `isWritten`: for the results of an entry in the log.
    * @throws {OperatingError} `too_large`
    */
   reserveSpace(characters: number, about: { readonly isWritten: boolean }): void {
@@ -133,12 +136,10 @@ export class Caller {
 
   /** @throws as `reserveSpace` would. */
   assertSpace(characters: number, { isWritten }: { readonly isWritten: boolean }): void {
-    if (this.#characters + characters <= RESULT_BYTES_MAX) return;
-    const effect = isWritten ? ", but the write was applied" : "";
-    throw new OperatingError(
-      "too_large",
-      `The response exceeds ${RESULT_BYTES_MAX} bytes${effect}`,
-    );
+    const bytesMax = isWritten ? WRITTEN_BYTES_MAX : RESULT_BYTES_MAX;
+    if (this.#characters + characters <= bytesMax) return;
+    const what = isWritten ? "The request has run, but its results exceed" : "The response exceeds";
+    throw new OperatingError("too_large", `${what} ${bytesMax} bytes`);
   }
 
   /** Call when the results so far have gone to a cursor, which has its own limit. */

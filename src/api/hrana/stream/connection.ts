@@ -173,6 +173,8 @@ export class HranaConnection {
     const id = this.#begin(caller);
     const outcomes = new Outcomes(stmts, caller, clock);
     try {
+      // After the large results of one write, no other begins.
+      caller.assertSpace(0, outcomes);
       const { results, raftIndex } = await this.#send(id, await this.bodyOf(stmts), options);
       outcomes.isWritten = raftIndex > 0;
       const isLarge = typeof results !== "string" || results.length > PIECE_CHARACTERS;

@@ -6,6 +6,7 @@ import {
 } from "../../../command/hrana/result_records.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { mainKeyword } from "../../../base/sql_text/statements.ts";
+import { PATTERNS } from "../../../base/error_reasons.ts";
 import { NO_STATEMENT, statementError } from "../protocol/errors.ts";
 import type { Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult, type Success } from "../protocol/response.ts";
@@ -42,7 +43,7 @@ export function commitOutcome({ sql }: Stmt, index: number): Success {
 /** The outcomes of one database request, up to its first error. */
 export class Outcomes {
   readonly list: Outcome[] = [];
-  /** Whether the request is a write that was applied. */
+  /** Whether the request is a write that has run, and can no longer be rolled back. */
   isWritten = false;
   readonly #stmts: readonly Stmt[];
   readonly #caller: Caller;
@@ -72,6 +73,10 @@ export class Outcomes {
     const stmt = this.#current;
     if (stmt === undefined) return;
     const { rowRecords, columns, error } = result;
+    if (error !== undefined && !error.sqlite && PATTERNS.resultsLost.test(error.message)) {
+      // The statement itself has succeeded.
+      this.#caller.assertSpace(Infinity, this);
+    }
     let { rows } = result;
     if (rowRecords !== undefined && this.#caller.takesRowBytes) {
       for (const part of new RowSplitter().split(rowRecords)) this.addRowBytes(part as RowBytes);

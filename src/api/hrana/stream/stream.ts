@@ -24,6 +24,7 @@ import { type ConnectionOptions, HranaConnection } from "./connection.ts";
 import { beginModeOf, isWrite, nextPartLength, transactionControlOf } from "./control.ts";
 import { type Cursor, type CursorStep, entriesOf } from "./cursor.ts";
 import {
+  mayHaveCommitted,
   NO_STATEMENT,
   NO_TRANSACTION,
   NOT_PERMITTED,
@@ -517,11 +518,13 @@ export class HranaStream {
     const outcomes = stmts.length === 0
       ? []
       : await this.#connection.run(stmts, { caller, sink, transaction: true, readsOnly });
-    const isDone = outcomes.length === stmts.length && outcomes.at(-1)?.kind !== "error";
+    const last = outcomes.at(-1);
+    const isDone = outcomes.length === stmts.length && last?.kind !== "error";
+    const rollback = last?.kind === "error" && mayHaveCommitted(last.error) ? last : DONE;
     const all: StepOutcome[] = [DONE, ...outcomes];
     while (all.length < commit - begin) all.push(undefined);
     all.push(isDone ? DONE : undefined);
-    if (end > commit + 1) all.push(isDone ? undefined : DONE);
+    if (end > commit + 1) all.push(isDone ? undefined : rollback);
     else if (!isDone) this.#onLost(caller, {});
     return all;
   }

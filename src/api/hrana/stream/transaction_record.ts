@@ -12,7 +12,7 @@ import {
 } from "../../../command/connection_state.ts";
 import type { RequestId } from "../../../command/deduplication.ts";
 import type { Lookup } from "../../../node/ports/clients.ts";
-import { HranaProtocolError } from "../protocol/errors.ts";
+import { HranaProtocolError, RESULT_LOST } from "../protocol/errors.ts";
 import { jsonOf, type Stmt } from "../protocol/request.ts";
 import { type JsonPart, type Outcome, rowParts } from "../protocol/response.ts";
 import type { Caller } from "./caller.ts";
@@ -139,7 +139,7 @@ export class RepeatedCommit {
     const [digest, outcomes = [], after] = JSON.parse(text || "[]");
     if (digest === undefined) {
       const message = "The transaction has committed, but its results were too large to keep";
-      throw new HranaProtocolError(message, "TOO_LARGE");
+      throw new HranaProtocolError(message, RESULT_LOST);
     }
     const state = after === undefined ? before : parseConnection(after, STRICT_QUOTES_DECLINED);
     this.connection = { ...state, switches: state.switches & ~SWITCH.defer_foreign_keys };

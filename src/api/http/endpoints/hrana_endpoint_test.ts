@@ -140,10 +140,10 @@ Deno.test("after a transaction is aborted, no statement autocommits until the cl
 Deno.test("many large results, or one stored text in many statements, are rejected without crashing the node", async () => {
   const setup = new Setup();
   const row = `[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]`;
-  setup.database.answer = { results: `c[]\n${row}\nd0 0\n`, raftIndex: 7 };
+  setup.database.answer = { results: `c[]\n${row}\nd0 0\n`, raftIndex: 0 };
   const { results } = await (await setup.post({ requests: [SELECT, SELECT] })).json();
   deepStrictEqual([results[0].type, results[1].error], ["ok", {
-    message: "The response exceeds 16777216 bytes, but the write was applied",
+    message: "The response exceeds 16777216 bytes",
     code: "TOO_LARGE",
   }]);
 
