@@ -2,7 +2,7 @@
 import { createClient } from "@libsql/client/ws";
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { PIECE_CHARACTERS } from "../../../src/base/os/deno_large_json.ts";
-import { eventually, STEADY_LEADER, TestCluster } from "../../support/cluster.ts";
+import { eventually, type Member, STEADY_LEADER, TestCluster } from "../../support/cluster.ts";
 import { LARGE_REQUESTS, sendLarge, TRANSPORTS } from "../api/large_requests.ts";
 import { connect, pipeline, summaryOf, timedKey, valueOf } from "./libsql_clients.ts";
 
@@ -118,18 +118,18 @@ Deno.test("Large results keep their rows and their places among the others of a 
 
 Deno.test("A write whose results are large is reported as it has ended", async (test) => {
   await using cluster = await TestCluster.start(2, { flags: STEADY_LEADER });
-  const [{ node }] = cluster.others(await cluster.leader());
+  const [{ node }] = cluster.others(await cluster.leader()) as [Member];
   const client = connect(node);
   await client.executeMultiple("CREATE TABLE t(n UNIQUE); INSERT INTO t VALUES(0)");
   const add = "UPDATE t SET n = n + 1";
   const blobs = (count: number) => `SELECT zeroblob(1000000) FROM generate_series(1, ${count})`;
   const takeCount = async () =>
-    (await client.batch(["SELECT n FROM t", "UPDATE t SET n = 0"], "write"))[0].rows[0].n;
+    (await client.batch(["SELECT n FROM t", "UPDATE t SET n = 0"], "write"))[0]?.rows[0]?.[0];
 
   await test.step("past the limit of a response, it has its rows or its own error", async () => {
     const socket = createClient({ url: node.url.replace("http", "ws") });
     for (const each of [client, socket]) {
-      strictEqual((await each.batch([add, blobs(14), add], "write"))[1].rows.length, 14);
+      strictEqual((await each.batch([add, blobs(14), add], "write"))[1]?.rows.length, 14);
       await rejects(each.batch([add, blobs(14), "INSERT INTO t SELECT n FROM t"], "write"), {
         code: "SQLITE_CONSTRAINT",
       });
@@ -151,7 +151,8 @@ Deno.test("A write whose results are large is reported as it has ended", async (
       return { stmt: { sql }, condition };
     });
     const { results } = await pipeline(node, [{ type: "batch", batch: { steps } }], { key });
-    return results[0].response.result.step_errors.map((error) => error?.code ?? "");
+    const { step_errors: errors } = Object(results?.[0]?.response?.result);
+    return errors.map((error?: { code: string }) => error?.code ?? "");
   }
 
   await test.step("if its results are lost, no rollback is reported", async () => {
