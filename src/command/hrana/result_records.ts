@@ -16,7 +16,6 @@
  * So clients get the rows as they are. Results that are hashed, stored or sent by another node (X1, F2)
  * are always JSON, and are converted for a Protobuf client.
  */
-import { Buffer } from "node:buffer";
 import { type ConnectionState, parseConnection } from "../connection_state.ts";
 import { FORMAT, type ResultFormat } from "../request.ts";
 
@@ -35,7 +34,8 @@ export const RECORDS_FORMAT: ResultFormat = FORMAT.hrana | FORMAT.errorCodes | F
 /** A page ends with the row that passes this size. */
 export const PAGE_BYTES = 2 * 1024 * 1024;
 const LINE_BREAK = 0x0a;
-const ROW_START = `\n${RECORD.row}`;
+const ROW = RECORD.row.charCodeAt(0);
+const UTF8 = new TextDecoder();
 
 /** The complete result of one statement. A large one is in UTF-8. */
 export type Records = string | Uint8Array<ArrayBuffer>;
@@ -133,13 +133,14 @@ export function decodeRecords(text: string): Results {
 /** Decodes the result of one statement. Rows in UTF-8 stay as they are. */
 export function decodeResult(records: Records): Results {
   if (typeof records === "string") return decodeRecords(`${records}\n`);
-  const bytes = Buffer.from(records.buffer, records.byteOffset, records.length);
-  const from = bytes.indexOf(ROW_START) + 1;
-  const to = from && bytes.indexOf(LINE_BREAK, bytes.lastIndexOf(ROW_START) + 1) + 1;
-  const others = bytes.toString("utf8", 0, from) + bytes.toString("utf8", to);
+  let [from, to] = [0, records.length];
+  while (from < to && records[from] !== ROW) from = records.indexOf(LINE_BREAK, from) + 1 || to;
+  const lastLineAt = (): number => records.lastIndexOf(LINE_BREAK, to - 2) + 1;
+  while (from < to && records[lastLineAt()] !== ROW) to = lastLineAt();
+  const others = UTF8.decode(records.subarray(0, from)) + UTF8.decode(records.subarray(to));
   const { statements, connection } = decodeResult(others);
   const withRows = (result: StatementResult): StatementResult =>
-    from === 0 || result.error ? result : { ...result, rowRecords: records.subarray(from, to) };
+    from === to || result.error ? result : { ...result, rowRecords: records.subarray(from, to) };
   return { statements: statements.map(withRows), connection };
 }
 

@@ -31,7 +31,11 @@ export async function runStatement(
   statement: Statement,
 ): Promise<Pick<StepResult, "end"> & { readonly result: string }> {
   const outcome = await transaction.run([statement], { format: 0, mayTakeRowids: true });
-  if (typeof outcome !== "string") return { result: outcome.results[0] ?? "{}", end: outcome.end };
+  if (typeof outcome !== "string") {
+    const [records = "{}"] = outcome.results;
+    const result = typeof records === "string" ? records : new TextDecoder().decode(records);
+    return { result, end: outcome.end };
+  }
   transaction.onLocked();
   return await runStatement(transaction, statement);
 }
