@@ -111,7 +111,7 @@ const LEAKS: readonly PlantedBug[] = [
   }),
   bug("statements_of_other_settings", "nothing cached serves other settings (rule Q6)", {
     in: "src/sqlite/statement_cache.ts",
-    find: "${this.settings};",
+    find: "${settings};",
     replace: "",
   }),
   bug("temporary_objects_leak", "temporary objects end with their entry (rule Q6)", {
