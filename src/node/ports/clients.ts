@@ -48,6 +48,8 @@ export interface DatabasesPort {
   find(key: string | number): Eventual<NamedDatabase | undefined>;
   /** Like `find`, but the result reflects every acknowledged change. */
   latest(key: string | number): Promise<NamedDatabase | undefined>;
+  /** Like `latest`, but waits while this node heals the default database, which has the catalog. */
+  latestWhenHealed(name: string): Promise<NamedDatabase | undefined>;
   /** Returns undefined for the default database. @throws {OperatingError} if the id is unknown. */
   require(id: number | undefined): Promise<NamedDatabase | undefined>;
   /**

@@ -212,14 +212,15 @@ export class RequestRouter {
 
   /** Repeats work that needs this node's own file, and that fails without any effect while it is damaged. */
   async #whenHealed<Result>(source: HealingWait, work: () => Promise<Result>): Promise<Result> {
-    const { status: { clock }, reads } = this.require();
+    const { status: { clock }, reads, stateMachine: { named } } = this.require();
     const deadlineMs = clock.monotonicMs() + source.timeoutMs;
     for (let hasWaited = false;; hasWaited = true) {
       try {
         return await work();
       } catch (error) {
         // The quarantine ends a moment after the damage.
-        const isEnding = hasWaited && isCode(error, "quarantined") && reads.isBehind;
+        const isHealed = reads.isQuarantinedForDamage && named.defaultDamage.cause === undefined;
+        const isEnding = isCode(error, "quarantined") && (isHealed || hasWaited && reads.isBehind);
         // The default database has the catalog, so its healing holds up all others.
         const mayWait = isEnding || this.#reads.awaitsHealing(error, source) ||
           this.#reads.awaitsHealing(error, {});

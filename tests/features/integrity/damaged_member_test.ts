@@ -96,6 +96,13 @@ Deno.test("a member with a damaged page gives right answers, and heals without a
       match(await attempt(), /balance 1000/);
     },
     "a fork on a follower": fork,
+    "a fork on a follower that is in quarantine already": async (name: string) => {
+      if (name === "default") {
+        await query(name);
+        await eventually(() => /it is quarantined/.test(member.node.log()), "the quarantine");
+      }
+      await fork(name);
+    },
     "a fork on the leader": fork,
     "a backup of the leader": async (name: string) => {
       const response = await api(member).fetch(`GET /d/${name}/db/backup`);

@@ -76,7 +76,7 @@ export class NamespaceEndpoints {
         ? {}
         : responses.refusal(404, unknownNamespace(name));
     }
-    const database = await databases.latest(name);
+    const database = await (fork ? databases.latestWhenHealed(name) : databases.latest(name));
     if (database === undefined && name !== DEFAULT_NAME) {
       const earlier = await databases.recall(client);
       return earlier ? settingsJson(earlier) : responses.refusal(404, unknownNamespace(name));

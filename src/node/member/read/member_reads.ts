@@ -50,6 +50,7 @@ export interface MemberReads {
   readonly isBehind: boolean;
   /** Whether only its consistency level can make a read wait or fail. */
   readonly isUnhindered: boolean;
+  readonly isQuarantinedForDamage: boolean;
   /**
    * Rejects reads after `onOtherCluster`, and in quarantine (V2). A quarantined leader responds `not_leader`: it is about to
    * transfer leadership, and the request is retried with its successor.
@@ -187,6 +188,10 @@ export class MemberReadGate implements MemberReads {
     const { impairment } = this.#status;
     const isImpaired = impairment !== undefined && impairment !== "network_lossy";
     return !this.#options.health.mayRead || this.isApplyStalled || isImpaired;
+  }
+
+  get isQuarantinedForDamage(): boolean {
+    return this.#options.health.quarantineCause === "corrupt";
   }
 
   get isUnhindered(): boolean {

@@ -50,7 +50,10 @@ export interface DatabaseAdminOptions extends Pick<DataPort, "query"> {
   /** Waits until all acknowledged writes are applied here. */
   readonly catchUp: () => Promise<void>;
   /** Runs `work` again if it has met damage that this node is healing. */
-  readonly whenHealed: <Result>(fork: ForkRequest, work: () => Promise<Result>) => Promise<Result>;
+  readonly whenHealed: <Result>(
+    source: Partial<Pick<ForkRequest, "database">>,
+    work: () => Promise<Result>,
+  ) => Promise<Result>;
 }
 
 /** One per process. */
@@ -79,6 +82,10 @@ export class DatabaseAdmin implements DatabasesPort {
   async latest(key: string | number): Promise<NamedDatabase | undefined> {
     await this.#options.catchUp();
     return this.#list.find(key);
+  }
+
+  latestWhenHealed(name: string): Promise<NamedDatabase | undefined> {
+    return this.#options.whenHealed({}, () => this.latest(name));
   }
 
   async require(id = DEFAULT_DATABASE): Promise<NamedDatabase | undefined> {
