@@ -96,7 +96,7 @@ export const PATTERNS = {
   overTime: /^(?:execute timeout$|(?:statement aborted: it|a statement) ran longer than )/,
   /**
    * A write has run, but its results were too large to encode, to store for a repeat, or to return.
-   * The words "write was applied" are only for Dust 0.7.
+   * The words "result is too large" and "write was applied" are only for Dust 0.7.
    */
   resultsLost: new RegExp(
     "^(?:result is too large: a write may have |Cannot repeat the answer |" +

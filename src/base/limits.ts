@@ -52,12 +52,29 @@ export const LARGE_BODY_CHARACTERS = 64 * 1024;
 /** The JSON result of one statement of an interactive transaction. It is built in memory. */
 export const TRANSACTION_RESULT_BYTES_MAX = 16 * 1024 * 1024;
 
-/** The same if its client fetches it in pages: a share of the node's memory, within these bounds. */
-export const PAGED_RESULT_BYTES = {
+/** A limit that is a share of the node's memory, less `reserved` bytes, within two bounds. */
+export interface MemoryShare {
+  readonly reserved: number;
+  readonly share: number;
+  readonly least: number;
+  readonly most: number;
+}
+
+/** The limit of such a result if its client fetches it in pages. */
+export const PAGED_RESULT_BYTES: MemoryShare = {
+  reserved: 0,
   share: 1 / 16,
   least: 32 * 2 ** 20,
   most: 250 * 2 ** 20,
-} as const;
+};
+
+/** The JSON results of one write. They take many times their size on their way to the client. */
+export const WRITE_RESULT_BYTES: MemoryShare = {
+  reserved: 256 * 2 ** 20,
+  share: 1 / 16,
+  least: 16 * 2 ** 20,
+  most: 250 * 2 ** 20,
+};
 
 /** A write that takes the writer this long is costly. Cheaper ones are never throttled (A7). */
 export const COSTLY_WRITE_MS_MIN = 10;

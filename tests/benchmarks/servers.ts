@@ -1,6 +1,7 @@
 /** New clusters of Dust or rqlited with default settings, for figures that compare the two. */
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { eventually, TestCluster } from "../support/cluster.ts";
+import { inMemoryGroup } from "../support/memory_group.ts";
 import { freePort, isReady } from "../support/process.ts";
 import { AUTHORIZATION, prepareProduction } from "../support/production.ts";
 import { type ProxyName, startProxy } from "../support/proxies.ts";
@@ -35,18 +36,6 @@ export async function dust(
   const leader = await cluster.leader();
   const servers = [...cluster.others(leader), leader].map(({ node }) => node);
   return Object.assign(stack.move(), { servers, leader: leader.node });
-}
-
-/** Returns the wrapper command that runs a process in a new cgroup with this limit. */
-function inMemoryGroup(bytes: number, cleanUp: DisposableStack): readonly string[] {
-  const parent = /^\d+:memory:(.*)$/m.exec(Deno.readTextFileSync("/proc/self/cgroup"))?.[1];
-  // With cgroup v2, systemd manages the groups.
-  if (parent === undefined) return ["systemd-run", "--scope", "-q", "-p", `MemoryMax=${bytes}`];
-  const group = `/sys/fs/cgroup/memory${parent}/dust-${crypto.randomUUID()}`;
-  Deno.mkdirSync(group);
-  cleanUp.defer(() => Deno.removeSync(group));
-  Deno.writeTextFileSync(`${group}/memory.limit_in_bytes`, `${bytes}`);
-  return ["sh", "-c", `echo $$ > ${group}/cgroup.procs && exec "$@"`, "sh"];
 }
 
 /** Three nodes as in docs/production.md. The proxies list the leader last. */

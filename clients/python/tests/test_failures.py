@@ -327,6 +327,15 @@ def test_a_large_result_in_a_transaction_passes_through_a_follower(connect, foll
     assert (run(connect([follower]), begin) == run(plain, "BEGIN")) is True
 
 
+def test_a_write_whose_results_are_lost_is_unknown_and_not_repeated(url):
+    connection = dustdb.connect(url, isolation_level=None)
+    connection.execute("CREATE TABLE t(a)")
+    with pytest.raises(OutcomeUnknown) as raised:
+        connection.execute("INSERT INTO t VALUES(1) RETURNING zeroblob(60000000)")
+    assert raised.value.code == "RESULT_LOST"
+    assert connection.execute("SELECT a FROM t").fetchall() == [(1,)]
+
+
 def test_a_deadline_ends_a_query_and_leaves_a_write_unknown(url):
     connection = dustdb.connect(url, response_timeout=1, isolation_level=None)
     endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n"

@@ -3,7 +3,7 @@
  * container if that is lower. Beyond it, the kernel kills the process.
  */
 import { runInBackground } from "../background.ts";
-import { PAGED_RESULT_BYTES } from "../limits.ts";
+import { type MemoryShare, PAGED_RESULT_BYTES, WRITE_RESULT_BYTES } from "../limits.ts";
 import { openCLibrary } from "./deno_c_library.ts";
 import { readText } from "./files/deno_plain_file.ts";
 
@@ -63,13 +63,16 @@ export function memoryBytesMax(): number {
   return Math.min(Deno.systemMemoryInfo().total, groupBytesMax(readText));
 }
 
-let pagedBytesMax: number | undefined;
-
-/** Returns the limit of a paged result. It takes up to twice that while it grows. */
-export function pagedResultBytesMax(): number {
-  const { least, most, share } = PAGED_RESULT_BYTES;
-  return pagedBytesMax ??= Math.min(Math.max(Math.floor(memoryBytesMax() * share), least), most);
+/** Returns a function that computes the limit when it is first needed. */
+function limitOf({ reserved, share, least, most }: MemoryShare): () => number {
+  let bytesMax: number | undefined;
+  return () =>
+    bytesMax ??= Math.min(Math.max(Math.floor((memoryBytesMax() - reserved) * share), least), most);
 }
+
+/** A paged result takes up to twice its limit while it grows. */
+export const pagedResultBytesMax: () => number = limitOf(PAGED_RESULT_BYTES);
+export const writeResultBytesMax: () => number = limitOf(WRITE_RESULT_BYTES);
 
 /** Returns the memory from which caches take their shares. Above `memory.high`, the kernel throttles the process. */
 export function cacheMemoryBytes(): number {

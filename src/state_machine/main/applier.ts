@@ -1,4 +1,5 @@
 /** Gives entries, decisions and the steps of transactions to the writer, and follows its replies. */
+import { countResults } from "../../base/os/deno_result_memory.ts";
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex, term } from "../../base/ids.ts";
@@ -21,6 +22,7 @@ import type { PendingWrite } from "./writes/pending_write.ts";
 import { WrittenTableSet } from "../shared/channels/written_tables.ts";
 import {
   type AppliedReply,
+  largeLength,
   unpackResults,
   type WriterState,
 } from "../shared/channels/writer_messages.ts";
@@ -144,6 +146,7 @@ export class Applier {
     else this.written.add(reply.written);
     this.#onSpaceReport(reply);
     this.#options.pending.onReply(reply);
+    countResults(largeLength(reply.answers));
     // A long write that has filled memory gets another attempt on disk.
     const spills = blocked?.shortage === "disk" &&
       this.#current.spill.request(this.#current.live, "full");

@@ -17,6 +17,7 @@ import type { ForwardedWrite } from "../../node/requests/forwarding/forwarded_wr
 import type { WriteOutcome } from "../../node/loop/write/proposals.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { Entropy } from "../../base/os/entropy.ts";
+import { countResults, hasRoomForResults } from "../../base/os/deno_result_memory.ts";
 import type { Head, SmallCall } from "../generated/dust.ts";
 import { PIECE_BYTES, STREAM_CALL_BYTES_MAX, STREAM_CALLS_MAX } from "../limits.ts";
 import type { PeerServices } from "../peer_services.ts";
@@ -236,6 +237,12 @@ export class StreamCalls {
     if (pending === undefined) return;
     if (!last.isLast) return void (pending.earlier ??= []).push(last);
     const { head } = pending.earlier?.[0] ?? last;
+    const size = pending.earlier?.reduce((sum, { body }) => sum + body.length, 0) ?? 0;
+    countResults(size);
+    if (pending.isWrite && !hasRoomForResults(size)) {
+      this.#pending.delete(last.number);
+      return pending.reject(resultsDropped());
+    }
     const body = DECODER.decode(
       pending.earlier === undefined
         ? last.body
@@ -256,11 +263,7 @@ export class StreamCalls {
     this.#options.services.write({ payload, format, credentials }).then(
       ({ results, raftIndex }) => {
         if (results.length > PIECE_BYTES && stream.queue.hasTooManyCalls) {
-          this.#replyWithError(
-            number,
-            new OperatingError("conflict", RESULTS_DROPPED_MESSAGE),
-            stream,
-          );
+          this.#replyWithError(number, resultsDropped(), stream);
         } else this.#reply({ number, head: undefined, text: results, index: raftIndex }, stream);
       },
       (error) => this.#replyWithError(number, error, stream),
@@ -335,4 +338,8 @@ export class StreamCalls {
       if (!this.#send(stream, call, false)) return;
     } while (at < all.length);
   }
+}
+
+function resultsDropped(): OperatingError {
+  return new OperatingError("conflict", RESULTS_DROPPED_MESSAGE);
 }

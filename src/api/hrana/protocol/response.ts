@@ -66,22 +66,28 @@ export function failure(error: HranaError): Failure {
 export type JsonPart = string | Uint8Array;
 
 /** The rows of each result that has `APART` in their place, in order. */
-type Apart = (readonly JsonPart[])[];
+export type Apart = (readonly JsonPart[])[];
 
 /** Stands in a text for rows that are kept apart. JSON has no such character. */
 const APART = "\0";
 /** More rows are kept apart, in groups of this size. */
 const GROUP_ROWS = 256;
+const LONG_ROW_CHARACTERS = 64 * 1024;
 
 /** The response's JSON. Large results are parts of their own, because one long string costs several copies. */
 export function pipelineParts({ baton, results }: PipelineResponse): Eventual<readonly JsonPart[]> {
   const head = `"baton":${baton === undefined ? "null" : `"${baton}"`},"base_url":null`;
   const apart: Apart = [];
-  return whenKnown(joinInSlices(results, (result) => streamResultJson(result, apart)), (all) => {
-    const text = `{${head},"results":[${all}]}`;
-    if (apart.length === 0) return [text];
-    return text.split(APART).flatMap((between, at) => [between, ...apart[at] ?? []]);
-  });
+  return whenKnown(
+    joinInSlices(results, (result) => streamResultJson(result, apart)),
+    (all) => withRows(`{${head},"results":[${all}]}`, apart),
+  );
+}
+
+/** Puts the rows that were kept apart in their places. */
+export function withRows(text: string, apart: Apart): readonly JsonPart[] {
+  if (apart.length === 0) return [text];
+  return text.split(APART).flatMap((between, at) => [between, ...apart[at] ?? []]);
 }
 
 export function streamResultJson(result: StreamResult, apart?: Apart): Eventual<string> {
@@ -141,7 +147,8 @@ export function entryJson(entry: CursorEntry): string {
 
 function successJson(result: Success, apart: Apart | undefined): string {
   const { columns, rows, rowBytes, hasMore } = result;
-  const isApart = rowBytes !== undefined || apart !== undefined && rows.length > GROUP_ROWS;
+  const isApart = rowBytes !== undefined ||
+    apart !== undefined && (rows.length > GROUP_ROWS || rows.some(isLong));
   if (isApart) assertDefined(apart, "successJson: rows as bytes").push(rowParts(result));
   const more = hasMore ? ',"has_more":true' : "";
   return `{"cols":${columns},"rows":[${isApart ? APART : rows.join()}],${changeMembers(result)},${
@@ -153,10 +160,15 @@ function successJson(result: Success, apart: Apart | undefined): string {
 export function rowParts({ rows, rowBytes }: Success): readonly JsonPart[] {
   const last = rowBytes?.at(-1);
   if (rowBytes !== undefined && last !== undefined) return rowBytes.with(-1, last.subarray(0, -1));
+  if (rows.every(isLong)) return rows.flatMap((row, at) => at === 0 ? row : [",", row]);
   return Array.from(
     { length: Math.ceil(rows.length / GROUP_ROWS) },
     (_, at) => (at === 0 ? "" : ",") + rows.slice(at * GROUP_ROWS, (at + 1) * GROUP_ROWS).join(),
   );
+}
+
+function isLong(row: string): boolean {
+  return row.length > LONG_ROW_CHARACTERS;
 }
 
 function changeMembers({ changeCount, rowid }: Pick<Success, "changeCount" | "rowid">): string {

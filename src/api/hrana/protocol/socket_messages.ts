@@ -1,7 +1,7 @@
 /** The messages of Hrana over WebSocket, and their JSON encoding. */
 import type { HranaError } from "./errors.ts";
 import { parseJson, protocolError } from "./request.ts";
-import { contentMember, type StreamResult } from "./response.ts";
+import { type Apart, contentMember, type StreamResult, withRows } from "./response.ts";
 
 export type ServerMessage =
   | { readonly type: "hello_ok" }
@@ -26,6 +26,9 @@ export const JSON_ENCODING: SocketEncoding = {
     if (message.type !== "response") return JSON.stringify(message);
     const { requestId, result } = message;
     const type = result.kind === "error" ? "response_error" : "response_ok";
-    return `{"type":"${type}","request_id":${requestId},${await contentMember(result)}}`;
+    const apart: Apart = [];
+    const content = await contentMember(result, apart);
+    // A socket's caller does not take rows as bytes.
+    return withRows(`{"type":"${type}","request_id":${requestId},${content}}`, apart).join("");
   },
 };

@@ -1,19 +1,16 @@
 /** The client on whose behalf a pipeline runs. */
 import { scopedId } from "../../auth/credentials.ts";
 import { InterruptedError, OperatingError } from "../../../base/errors.ts";
-import { pagedResultBytesMax } from "../../../base/os/deno_memory.ts";
+import { writeResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { AttemptId, ReadLevel } from "../../../command/request.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 
 /** Limit on the total results of one HTTP request, because the response is built in memory. */
 export const RESULT_BYTES_MAX = 16 * 1024 * 1024;
 
-/**
- * The same with the results of a write that has run, because its client would take an error for a
- * rollback. Sending them takes many times their size, so a small node gets no more than for a read.
- */
+/** The same with the results of a write that has run, because its client would take an error for a rollback. */
 function writtenBytesMax(): number {
-  return Math.min(Math.floor(pagedResultBytesMax() / 2), 4 * RESULT_BYTES_MAX);
+  return Math.min(writeResultBytesMax(), 4 * RESULT_BYTES_MAX);
 }
 
 type HranaLevel = Extract<ReadLevel, "default" | "weak" | "linearizable">;
@@ -145,14 +142,21 @@ export class Caller {
     if (this.#characters + characters <= RESULT_BYTES_MAX) return;
     const bytesMax = isWritten ? writtenBytesMax() : RESULT_BYTES_MAX;
     if (this.#characters + characters <= bytesMax) return;
-    const what = isWritten ? "The request has run, but its results exceed" : "The response exceeds";
-    throw new OperatingError("too_large", `${what} ${bytesMax} bytes`);
+    throw tooLarge(`${bytesMax} bytes`, { isWritten });
   }
 
   /** Call when the results so far have gone to a cursor, which has its own limit. */
   releaseSpace(): void {
     this.#characters = 0;
   }
+}
+
+export function tooLarge(
+  limit: string,
+  { isWritten }: { readonly isWritten: boolean },
+): OperatingError {
+  const what = isWritten ? "The request has run, but its results exceed" : "The response exceeds";
+  return new OperatingError("too_large", `${what} ${limit}`);
 }
 
 /**

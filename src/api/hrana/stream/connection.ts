@@ -39,10 +39,11 @@ import type { Clock } from "../../../base/os/clock.ts";
 import { PIECE_CHARACTERS } from "../../../base/os/deno_large_json.ts";
 import { inSlice, mapInSlices } from "../../../base/os/deno_time_slices.ts";
 import type { Entropy } from "../../../base/os/entropy.ts";
+import { HeldResults } from "../../../base/os/deno_result_memory.ts";
 import { isStatementFailure, requestError } from "../protocol/errors.ts";
 import { assertBatchSize, type Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult } from "../protocol/response.ts";
-import type { Caller, CallerOptions } from "./caller.ts";
+import { type Caller, type CallerOptions, tooLarge } from "./caller.ts";
 import { type RowBytes, RowSplitter } from "./row_splitter.ts";
 import { isWrite, writesIn } from "./control.ts";
 import type { CursorStep } from "./cursor.ts";
@@ -269,7 +270,11 @@ export class HranaConnection {
         ? outcomes.add(result)
         : outcomes.addToCursor(result, sink);
     const reader = new RecordReader();
+    using held = new HeldResults();
     for await (const piece of piecesOf(results, caller)) {
+      if (!held.growTo(typeof results === "string" ? results.length : outcomes.characters)) {
+        throw tooLarge("the memory that the node has free now", outcomes);
+      }
       if (typeof piece !== "string") {
         outcomes.addRowBytes(piece);
         continue;

@@ -54,6 +54,8 @@ export class Outcomes {
   #rowBytes: Uint8Array[] | undefined;
   #characters = 0;
   #rowCount = 0;
+  /** The length of the earlier statements' kept rows. */
+  #earlierCharacters = 0;
 
   /** Create it when the request starts. */
   constructor(stmts: readonly Stmt[], caller: Caller, clock: Clock) {
@@ -61,6 +63,11 @@ export class Outcomes {
     this.#caller = caller;
     this.#clock = clock;
     this.#startedMs = clock.monotonicMs();
+  }
+
+  /** The length of all kept rows. */
+  get characters(): number {
+    return this.#earlierCharacters + this.#characters;
   }
 
   /** Undefined after an error, although reads go on. */
@@ -94,6 +101,7 @@ export class Outcomes {
     this.list.push(hasMore && outcome.kind === "ok" ? { ...outcome, hasMore } : outcome);
     this.#rows = [];
     this.#rowBytes = undefined;
+    this.#earlierCharacters += this.#characters;
     this.#characters = this.#rowCount = 0;
   }
 

@@ -14,6 +14,7 @@ import { integerOf, protocolError, type Unchecked } from "../../hrana/protocol/r
 import type { ServerMessage, SocketEncoding } from "../../hrana/protocol/socket_messages.ts";
 import type { CallerOptions } from "../../hrana/stream/caller.ts";
 import type { Timer } from "../../../base/os/clock.ts";
+import { countResults } from "../../../base/os/deno_result_memory.ts";
 import { admitToDatabase, type DatabaseAccessOptions } from "../database_access.ts";
 import { BODY_IDLE_MS_MAX, SOCKET_REQUESTS_MAX, UNREAD_BYTES_MAX } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
@@ -224,6 +225,7 @@ export class SocketSession implements SocketListener {
 
   #write(reply: ServerMessage, encoded: string | Uint8Array): void {
     if (this.#state === "closed") return;
+    countResults(encoded.length);
     const { socket } = this.#peer;
     const { unfetchedCharacters } = this.#requests;
     const isFetch = reply.type === "response" && reply.result.kind === "fetch_cursor";

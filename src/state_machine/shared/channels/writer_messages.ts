@@ -226,6 +226,14 @@ export function unpackResults(packed: PackedResults): (EntryResult | undefined)[
   return answers;
 }
 
+/** The total length of the large results. */
+export function largeLength({ others }: PackedResults): number {
+  return others.reduce(
+    (sum, [, answer]) => sum + (typeof answer === "string" ? answer.length : 0),
+    0,
+  );
+}
+
 const UNCHANGED_FIELDS = { configuration: undefined, members: undefined, featureLevel: undefined };
 
 /** The first line of a mailbox reply. The results follow it. */

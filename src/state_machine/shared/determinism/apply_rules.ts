@@ -81,6 +81,8 @@ export interface ApplyRules {
   readonly hasCaseSensitiveLike?: true;
   /** Whether the error of a denied pragma names it. */
   readonly namesDeniedPragmas?: true;
+  /** Whether results that are too large are dropped as a whole, instead of becoming a statement's error. */
+  readonly dropsLargeResults?: true;
   /** Replaces `SQL_LIMITS.parameterCount`. */
   readonly parameterCount?: number;
   /**
@@ -184,6 +186,7 @@ const VERSION_8: ApplyRules = {
   marksReshapes: true,
   hasCaseSensitiveLike: true,
   namesDeniedPragmas: true,
+  dropsLargeResults: true,
   parameterCount: 250_000,
 };
 

@@ -52,7 +52,7 @@ const DIGESTS = [
   "b9d65eae51c0",
   "a4a6b4ae6532",
   "9b05c03c9755",
-  "c4c64121b75d",
+  "2bc4434e8d21",
 ];
 
 /** The digest that Dust 0.1.0 puts into its build fingerprint, and its limits that are gone. */

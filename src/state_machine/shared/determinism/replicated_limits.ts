@@ -65,7 +65,10 @@ export const SAVEPOINTS_OPEN_MAX = 1000;
  */
 export const ENTRY_RESULT_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Size of one entry's JSON result. The longest string that V8 supports is twice this. */
+/**
+ * Size of one entry's JSON result. The longest string that V8 supports is twice this. From apply
+ * version 8 on, each node has a lower limit of its own.
+ */
 export const JSON_BYTES_MAX = 256 * 1024 * 1024;
 
 /**

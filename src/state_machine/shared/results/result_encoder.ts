@@ -67,7 +67,9 @@ export function framingOf(format: ResultFormat): Framing {
 
 export function joinResults(results: readonly string[], format: ResultFormat): string {
   const { open, separator, close } = framingOf(format);
-  return open + (results.length === 1 ? results[0] : results.join(separator)) + close;
+  if (results.length <= 1) return open + (results[0] ?? "") + close;
+  // A frame around the joined text would cost another copy of it.
+  return results.with(0, open + results[0]).with(-1, results.at(-1) + close).join(separator);
 }
 
 /** Follows the statements' results, if they have changed the connection (F4). */

@@ -18,6 +18,7 @@ import {
   SESSIONS_MAX,
 } from "../determinism/replicated_limits.ts";
 import {
+  contentOf,
   entry,
   type EntrySettings,
   type ShortStatement,
@@ -208,6 +209,35 @@ Deno.test("a result over 64 KiB is not stored: a retry does not run and returns 
   test.run(wide, keyed("wide"));
   match(test.run(wide, keyed("wide")), /^!Cannot repeat the answer/);
   strictEqual(test.count(), "[[3]]");
+});
+
+Deno.test("a node without a client encodes less, but stores the same result", () => {
+  const rows = (count: number, letter = "x") =>
+    `SELECT printf('%.*c', 1000, '${letter}') FROM generate_series(1, ${count})`;
+  const fail = "INSERT INTO t(id) VALUES('text')";
+  const NOT_KEPT = /^!Cannot repeat the answer/;
+  const requests: readonly [readonly ShortStatement[], RegExp][] = [
+    [[...INSERT, rows(60)], /^=.*xxx/],
+    [[...INSERT, rows(500)], NOT_KEPT],
+    [[rows(40), rows(40)], NOT_KEPT],
+    // It has fewer characters than can be stored, but more bytes.
+    [["BEGIN", rows(30, "数"), fail, "COMMIT"], NOT_KEPT],
+    [["BEGIN", rows(40), rows(40), fail, "COMMIT"], NOT_KEPT],
+    [["BEGIN", rows(40), fail, "COMMIT"], /^=.*rolled back/],
+    [[`${rows(500)}; SELECT 'last'`], /^=.*last/],
+    [[`${rows(500)} UNION ALL SELECT json('{')`], /^=.*malformed JSON/],
+  ];
+  const [withClient, without] = [0, undefined].map((format) => {
+    using test = new Setup();
+    for (const [at, [statements, repeated]] of requests.entries()) {
+      const settings = { ...keyed(`${at}`), rows: true };
+      const first = test.run(statements, { ...settings, format });
+      match(first, format === undefined ? /^$/ : /^\[/);
+      match(test.run(statements, settings), repeated);
+    }
+    return contentOf(test.path);
+  });
+  strictEqual(withClient, without);
 });
 
 Deno.test("a key expires by the log clock, regardless of the wall clock, and never early", () => {

@@ -1,6 +1,7 @@
 /** The stored result of a deduplicated write. The error messages are replicated results and must not change. */
 import { Buffer } from "node:buffer";
 import { assert } from "../../../base/assert.ts";
+import { DROPPED } from "../../../command/results_budget.ts";
 import type { EntryResult } from "../../../node/ports/apply.ts";
 import type { ReadValue } from "../../../sqlite/values.ts";
 import { KEPT_ANSWER_BYTES_MAX } from "../determinism/replicated_limits.ts";
@@ -23,7 +24,7 @@ export function keep(index: number, answer: EntryResult): StoredResult {
   assert(typeof answer === "string" || "error" in answer, "keep: a result that was repeated");
   const text = typeof answer === "string" ? answer : answer.error;
   const sizeBytes = text.length > KEPT_ANSWER_BYTES_MAX ? text.length : Buffer.byteLength(text);
-  if (sizeBytes > KEPT_ANSWER_BYTES_MAX) return notKept(index);
+  if (answer === DROPPED || sizeBytes > KEPT_ANSWER_BYTES_MAX) return notKept(index);
   const outcome = typeof answer === "string" ? OUTCOME.results : OUTCOME.error;
   return { index, outcome, text, sizeBytes };
 }

@@ -20,8 +20,13 @@ import { ELAPSED_MS_MAX, KIND, UNIX_MS_MAX } from "../../../command/command_form
 import { applyVersionAt, assertLevelIsKnown } from "../../../command/feature_level.ts";
 import { decodeText } from "../../../command/command_decoder.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
-import { RESULTS_DROPPED_MESSAGE, ResultsBudget } from "../../../command/results_budget.ts";
+import {
+  DROPPED,
+  RESULTS_DROPPED_MESSAGE,
+  ResultsBudget,
+} from "../../../command/results_budget.ts";
 import { logIndex } from "../../../base/ids.ts";
+import { writeResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { Blocked, Decision, EntryResult, Shortage } from "../../../node/ports/apply.ts";
 import { widenJournal } from "../../../sqlite/page_cache.ts";
 import { ENTRY_WRITE_BYTES } from "../../shared/determinism/replicated_limits.ts";
@@ -336,9 +341,11 @@ export class BatchRunner {
   ): { readonly at: number; readonly cause?: InterruptionCause } {
     let { to } = run;
     let at = run.from;
-    const budget = new ResultsBudget();
+    const budget = new ResultsBudget(writeResultBytesMax());
     const shown = (answer: EntryResult | undefined): EntryResult | undefined =>
-      typeof answer !== "string" || budget.take(answer.length) ? answer : RESULTS_TOO_LARGE;
+      typeof answer !== "string" || (answer !== DROPPED && budget.take(answer.length))
+        ? answer
+        : RESULTS_TOO_LARGE;
     for (const answer of run.answers.slice(0, at)) shown(answer);
     try {
       this.#start();

@@ -8,8 +8,10 @@
  * transactions and rollbacks.
  */
 import { isCode } from "../../../base/errors.ts";
+import { writeResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { CommandReader } from "../../../command/command_reader.ts";
 import { FORMAT, type ResultFormat } from "../../../command/request.ts";
+import { DROPPED } from "../../../command/results_budget.ts";
 import type { Decision, EntryResult } from "../../../node/ports/apply.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import type { CdcStore } from "../../shared/system_tables/cdc_store.ts";
@@ -151,7 +153,8 @@ export class ClientWrite {
       ? this.#complete(entry)
       : this.#load(index, reader.loadedFile);
     record.resultChain = digest.close();
-    if (isDeduplicated) this.#dedup.remember(reader, { index, answer });
+    const stored = context.isDroppable ? DROPPED : answer;
+    if (isDeduplicated) this.#dedup.remember(reader, { index, answer: stored });
     return answer;
   }
 
@@ -251,7 +254,13 @@ export class ClientWrite {
   }
 
   #statements({ index, format }: WriteEntry): EntryResult {
-    const options = { format: this.formatOf(format), failures: this.#knownFailures(index) };
+    const options = {
+      // The client of an interactive transaction has its results already.
+      format: this.#reader.replay === undefined ? this.formatOf(format) : undefined,
+      failures: this.#knownFailures(index),
+      // Without a client, only results that can be stored are needed.
+      sizeMax: format === undefined ? 0 : writeResultBytesMax(),
+    };
     try {
       const { rowidRuns } = this.#reader;
       if (rowidRuns.length === 0) return this.#entries.run(this.#reader, options);
@@ -280,6 +289,7 @@ export class ClientWrite {
     context.rules = applyRulesOf(reader.applyVersion);
     context.hasWritten = false;
     context.resultBytes = 0;
+    context.isDroppable = false;
     context.session.useApplyVersion(reader.applyVersion);
     this.#resetChanges.run();
     // An interactive transaction must give the same results whatever was inserted before it.

@@ -11,10 +11,12 @@
  */
 import { isSameEntryChain } from "../../../base/entry_chain.ts";
 import { reasonText, withLine } from "../../../base/error_reasons.ts";
+import { pagedResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { Replay } from "../../../command/command.ts";
 import { FLAG } from "../../../command/command_format.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
 import { FORMAT, type ResultFormat } from "../../../command/request.ts";
+import { DROPPED, RESULTS_DROPPED_MESSAGE } from "../../../command/results_budget.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
 import { SqlText } from "../../../sqlite/sql_text.ts";
@@ -35,7 +37,7 @@ import {
   executeResult,
   joinResults,
 } from "../../shared/results/result_encoder.ts";
-import { JSON_BYTES_MAX } from "../../shared/determinism/replicated_limits.ts";
+import { ResultList } from "./result_list.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
 import { lineOfStatement } from "./script_line.ts";
 import type { Pragma } from "../../shared/sql/sql_authorizer.ts";
@@ -58,7 +60,11 @@ export interface EntryOptions {
   /** Undefined when no client of this node waits for the result. */
   readonly format: ResultFormat | undefined;
   readonly failures: readonly KnownFailure[];
+  /** Results with more bytes than this are `DROPPED`. */
+  readonly sizeMax: number;
 }
+
+const NO_RESULTS: EntryOptions = { format: undefined, failures: [], sizeMax: 0 };
 
 const BOOLEAN = /^(?:on|off|true|false|yes|no|1|0)$/i;
 
@@ -70,9 +76,7 @@ const TEMPORARY_MESSAGE = "a temporary object lasts only for its request or tran
 export class EntryRunner {
   readonly #context: WriterContext;
   readonly #runner: StatementRunner;
-  #results: string[] = [];
-  /** Length of all results so far. */
-  #length = 0;
+  #results = new ResultList(0, 0);
   /** Position of the result of the open BEGIN or outermost SAVEPOINT, and its error, if any. */
   #begun: { readonly at: number; readonly error: string | undefined } = { at: 0, error: undefined };
   #sql = "";
@@ -81,7 +85,7 @@ export class EntryRunner {
   /** Where the running statement begins in its SQL string, in bytes. */
   #statementFrom = 0;
   readonly #user: UserTransaction;
-  #options: EntryOptions = { format: 0, failures: [] };
+  #options = NO_RESULTS;
   /** Positioned at the SQL string that is running. */
   #command = new CommandReader();
   #isTransaction = false;
@@ -113,7 +117,7 @@ export class EntryRunner {
 
   /** Begins an interactive transaction. Its digest is the one that `#replay` will compute. */
   beginSteps(command: CommandReader): void {
-    this.#begin(command, { format: undefined, failures: [] });
+    this.#begin(command, NO_RESULTS);
     this.#context.isDeduplicated = true;
     this.#context.digest.open({ high: 0, low: 0 }, 0);
     this.#context.digest.beginNested();
@@ -125,10 +129,14 @@ export class EntryRunner {
    * @throws {Interruption}
    */
   step(format: ResultFormat | undefined): { readonly text: string; readonly isFailed: boolean } {
-    this.#options = { format, failures: [] };
-    this.#length = 0;
+    this.#beginResults({ format, failures: [], sizeMax: pagedResultBytesMax() });
     const isFailed = this.#runString() !== undefined;
-    return { text: this.#results.pop() ?? emptyResult(this.#format), isFailed };
+    const text = this.#results.takeLast() ?? emptyResult(this.#format);
+    if (text !== DROPPED) return { text, isFailed };
+    return {
+      text: errorResult(RESULTS_DROPPED_MESSAGE, this.#format, { isQuery: true }),
+      isFailed,
+    };
   }
 
   /** Whether the client has a transaction open. */
@@ -144,11 +152,9 @@ export class EntryRunner {
   }
 
   #begin(command: CommandReader, options: EntryOptions): void {
-    this.#options = options;
+    this.#beginResults(options);
     this.#command = command;
-    this.#results = [];
     this.#stringCount = 0;
-    this.#length = 0;
     this.#statementCount = 0;
     this.#isTransaction = (command.flags & FLAG.transaction) !== 0;
     this.#isRows = (command.flags & FLAG.rows) !== 0;
@@ -159,6 +165,12 @@ export class EntryRunner {
     if (this.#context.settings.isOn("defer_foreign_keys")) this.#context.deferKeys();
   }
 
+  #beginResults(options: EntryOptions): void {
+    this.#options = options;
+    const sizeMax = this.#context.rules.dropsLargeResults ? options.sizeMax : Infinity;
+    this.#results = new ResultList(this.#format, sizeMax);
+  }
+
   /** The result format. Any format will do when no client waits. */
   get #format(): ResultFormat {
     return this.#options.format ?? 0;
@@ -166,7 +178,7 @@ export class EntryRunner {
 
   /** The result of a VACUUM that ran outside the transaction. `failure` is its error message. */
   vacuumResult(failure: string | undefined, format: ResultFormat | undefined): EntryResult {
-    this.#options = { format, failures: [] };
+    this.#options = { ...NO_RESULTS, format };
     if (failure !== undefined) this.#context.digest.error(failure);
     const result = failure === undefined
       ? this.#counters({ isDml: false, keyword: "VACUUM" }, undefined)
@@ -199,7 +211,7 @@ export class EntryRunner {
     run: () => this.#runCurrent(),
     fail: (at, message) => {
       this.#context.digest.error(message);
-      this.#results[at] = this.#bounded(errorResult(message, this.#format, { isQuery: false }));
+      this.#results.add(errorResult(message, this.#format, { isQuery: false }), at);
     },
   };
 
@@ -259,8 +271,9 @@ export class EntryRunner {
   #text(): string {
     if (this.#options.format === undefined) return "";
     const state = this.#context.settings.changedState;
-    if (state !== undefined) this.#results.push(connectionResult(state, this.#format));
-    return joinResults(this.#results, this.#format);
+    if (state !== undefined) this.#results.set(connectionResult(state, this.#format));
+    this.#context.isDroppable = this.#results.isDroppable;
+    return this.#results.takeText();
   }
 
   /** Runs one SQL string, which gives one result unless it is empty. @returns its error, if any. */
@@ -275,26 +288,14 @@ export class EntryRunner {
   }
 
   #runCurrent(): string | undefined {
-    const at = this.#results.length;
+    const at = this.#results.count;
     const wasOpen = this.#user.isOpen;
     const result = this.#stringResult(this.#sql);
     addToCounter(this.#isRows ? "requests" : "executions");
     if (result.error !== undefined) addToCounter("execution_errors");
     if (!wasOpen && this.#user.isOpen) this.#begun = { at, error: result.error };
-    this.#results.push(this.#bounded(result.text));
+    this.#results.add(result.text);
     return result.error;
-  }
-
-  /**
-   * Replaces the result with an error if the total would be too long for one string, which long
-   * column names can cause.
-   */
-  #bounded(result: string): string {
-    this.#length += result.length;
-    if (this.#length <= JSON_BYTES_MAX) return result;
-    this.#length -= result.length;
-    const message = `result is too large: a write may have ${JSON_BYTES_MAX} bytes of JSON`;
-    return errorResult(message, this.#format, { isQuery: true });
   }
 
   #stringResult(sql: string): { readonly text: string; readonly error: string | undefined } {
@@ -462,9 +463,9 @@ export class EntryRunner {
       // VACUUM must be the only statement, both in its string and in the request.
       this.#refuseVacuum({ isAutocommitted, isOnly: info.isOnlyStatement && number === 0 });
     }
-    const { format } = this.#options;
+    const [{ format }, sizeMax] = [this.#options, this.#results.room];
     const run = (): StatementOutcome =>
-      this.#runner.run(statement, info, { format, number, isAutocommitted, isQuery });
+      this.#runner.run(statement, info, { format, number, isAutocommitted, isQuery, sizeMax });
     const outcome = this.#recorded(
       statement,
       info,
@@ -607,7 +608,7 @@ export class EntryRunner {
     // A script that failed midway never reached its COMMIT, so report the original error first.
     const message = error === undefined ? reason : `${error}; ${reason}`;
     this.#context.digest.error(message);
-    this.#results[at] = errorResult(message, this.#format, { isQuery: false });
+    this.#results.set(errorResult(message, this.#format, { isQuery: false }), at);
   }
 }
 

@@ -528,7 +528,7 @@ Deno.test("A long error message from RAISE is truncated instead of crashing the 
   ]);
 });
 
-Deno.test("Results too long in total for one string are replaced by an error, but the writes take effect", () => {
+Deno.test("Results too long in total for one string are not returned, but the writes take effect", () => {
   using folder = new TemporaryFolder();
   using writer = new TestWriter(folder.file("db.sqlite"));
   const rows = "SELECT value FROM json_each(?)";
@@ -536,9 +536,11 @@ Deno.test("Results too long in total for one string are replaced by an error, bu
   writer.run(["CREATE TABLE t(a)", [`INSERT INTO t ${rows}`, hundred]]);
   // The name is repeated in each row.
   const sql = `UPDATE t SET a=a+1 RETURNING a AS ${"n".repeat(JSON_BYTES_MAX / 250)}`;
-  const text = writer.run([sql, "SELECT 1", sql, sql], { format: FORMAT.associative });
+  const [statements, format] = [[sql, "SELECT 1", sql, sql], FORMAT.associative];
+  match(writer.run(statements, { format }), /^!The request has run, but its results were dropped/);
+  const text = writer.run(statements, { format, applyVersion: 7 });
   match(text.slice(-200), /\{"rows":\[\],"error":"result is too large: a write may have \d+ bytes/);
-  strictEqual(writer.rows("SELECT sum(a) FROM t"), "[[400]]");
+  strictEqual(writer.rows("SELECT sum(a) FROM t"), "[[700]]");
 });
 
 Deno.test("A full-text index that cannot flush its rows fails the entry, not the node (A3)", () => {

@@ -15,6 +15,8 @@ import { ValueType } from "../../../sqlite/values.ts";
 const INITIAL_SIZE_BYTES = 4096;
 /** A buffer of this size is folded into the chain before the entry ends. */
 const FOLD_SIZE_BYTES = 256 * 1024;
+/** A buffer that a long value has grown beyond this size is released afterwards. */
+const KEEP_SIZE_BYTES_MAX = 4 * FOLD_SIZE_BYTES;
 const LITTLE_ENDIAN = true;
 const UTF8 = new TextEncoder();
 const KIND = { counters: 1, error: 2, row: 3, end: 4, void: 5, notRun: 6, own: 7 } as const;
@@ -38,6 +40,7 @@ export class ResultDigest {
     this.#index = index;
     this.#at = this.#markedAt = 0;
     this.#mark = NOTHING;
+    if (this.#bytes.length > KEEP_SIZE_BYTES_MAX) this.#use(INITIAL_SIZE_BYTES);
   }
 
   /** @returns the chain at this entry. */
@@ -159,9 +162,9 @@ export class ResultDigest {
         return 8;
       case ValueType.TEXT:
       case ValueType.BLOB: {
-        const content = statement.columnBytes(column);
-        this.#text(type, content);
-        return content.length;
+        const size = statement.columnSize(column);
+        statement.copyColumn(column, this.#space(type, size), 0, size);
+        return size;
       }
       default:
         this.#reserve(1);
@@ -171,11 +174,16 @@ export class ResultDigest {
   }
 
   #text(kind: number, content: Uint8Array): void {
-    this.#reserve(5 + content.length);
+    this.#space(kind, content.length).set(content);
+  }
+
+  /** Appends a kind and a size. @returns the space for the content. */
+  #space(kind: number, size: number): Uint8Array {
+    this.#reserve(5 + size);
     this.#byte(kind);
-    this.#view.setUint32(this.#at, content.length, LITTLE_ENDIAN);
-    this.#bytes.set(content, this.#at + 4);
-    this.#at += 4 + content.length;
+    this.#view.setUint32(this.#at, size, LITTLE_ENDIAN);
+    this.#at += 4 + size;
+    return this.#bytes.subarray(this.#at - size, this.#at);
   }
 
   /** Appends a 64-bit integer as eight bytes, without loss of precision. */
@@ -196,10 +204,12 @@ export class ResultDigest {
     }
     if (this.#at + size <= this.#bytes.length) return;
     const written = this.#bytes.subarray(0, this.#at);
-    this.#bytes = new Uint8Array(
-      new ArrayBuffer(Math.max(2 * this.#bytes.length, this.#at + size)),
-    );
+    this.#use(Math.max(2 * this.#bytes.length, this.#at + size));
     this.#bytes.set(written);
+  }
+
+  #use(size: number): void {
+    this.#bytes = new Uint8Array(new ArrayBuffer(size));
     this.#view = new DataView(this.#bytes.buffer);
   }
 }

@@ -4,7 +4,9 @@
  * the entry's result, and savepoints.ts emulates client transactions.
  */
 import { FatalError } from "../../../base/errors.ts";
+import { countResults, hasRoomForResults } from "../../../base/os/deno_result_memory.ts";
 import { FORMAT, type ResultFormat } from "../../../command/request.ts";
+import { DROPPED } from "../../../command/results_budget.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
@@ -27,6 +29,8 @@ export interface StatementOptions {
   readonly isAutocommitted: boolean;
   /** Whether its result has rows. */
   readonly isQuery: boolean;
+  /** Rows with more bytes than this may be `DROPPED`. */
+  readonly sizeMax: number;
 }
 
 /** If `rows` is undefined, the result consists of the change counters. */
@@ -140,8 +144,8 @@ export class StatementRunner {
       readonly isDml: boolean;
     },
   ): string {
-    const { json, digest, nowMs } = this.#context;
-    const { format } = run.options;
+    const { json, digest, nowMs, rules } = this.#context;
+    const { format, sizeMax } = run.options;
     // EXPLAIN's output depends on the connection's history, so it is returned but not hashed.
     const onRow = statement.explain === 0 ? (): void => this.#countRow(statement) : (): void => {};
     json.clear();
@@ -153,6 +157,9 @@ export class StatementRunner {
     const { connection } = statement;
     const sink: RowSink = {
       onRow,
+      onChunk: () => {
+        if (json.size > sizeMax) throw new UnencodableValueError("result is too large");
+      },
       ...(this.#hasTimings(run.options)
         ? { elapsedSeconds: () => (nowMs() - run.startedMs) / 1000 }
         : {}),
@@ -167,16 +174,20 @@ export class StatementRunner {
     };
     let text: string;
     try {
-      const released = this.#context.rules.keepsValues === true ? 0 : FORMAT.lossy;
+      const released = rules.keepsValues === true ? 0 : FORMAT.lossy;
       writeRows(json, statement, { format: format | released, sink });
-      text = json.text();
+      text = rules.dropsLargeResults && !hasRoomForResults(json.size) ? DROPPED : json.text();
     } catch (error) {
       // An encoding failure must not affect the database: the statement still succeeds.
       if (!(error instanceof UnencodableValueError)) throw error;
       // Stepping a statement that has already finished would run it again.
       while (statement.isBusy && statement.step()) onRow();
-      text = errorResult(error.message, format, { isQuery: true });
+      text = rules.dropsLargeResults
+        ? DROPPED
+        : errorResult(error.message, format, { isQuery: true });
     }
+    json.clear();
+    countResults(text === DROPPED ? sizeMax : text.length);
     digest.end();
     return text;
   }

@@ -59,6 +59,8 @@ export class WriterContext {
   totalChangesBefore = 0;
   /** Total size of the values in the rows that the current entry has returned. */
   resultBytes = 0;
+  /** Whether some node may have dropped the current entry's results. No node then stores them. */
+  isDroppable = false;
   /**
    * Whether the current entry's result becomes part of the replicated database. If so, it must not
    * depend on the connection's history.
