@@ -188,10 +188,7 @@ export class ChangeFeed {
     source: ChangeSource,
     { appliedIndex, stop }: { readonly appliedIndex: number; readonly stop: AbortSignal },
   ): Promise<number> {
-    if (!this.#isOlderCopy && source.isOlderCopy?.() === true) {
-      [this.#isOlderCopy, this.#batch] = [true, undefined];
-      this.#gapAfterIndex ??= this.#deliveredIndex;
-    }
+    this.#noticeOlderCopy(source);
     // This write fails if the disk is full. Events that are already stored are still delivered.
     if (this.#isRecordingDue(appliedIndex)) await this.#attempt(() => this.#recordProgress(source));
     if (this.#batch === undefined) {
@@ -204,6 +201,12 @@ export class ChangeFeed {
       if (this.#batch === undefined) this.#scannedIndex = appliedIndex;
     }
     return this.#batch === undefined ? 0 : await this.#send(this.#batch, stop);
+  }
+
+  #noticeOlderCopy(source: ChangeSource): void {
+    if (this.#isOlderCopy || source.isOlderCopy?.() !== true) return;
+    [this.#isOlderCopy, this.#batch] = [true, undefined];
+    this.#gapAfterIndex ??= this.#deliveredIndex;
   }
 
   /** What the log may record. A new leader knows of no gap, so it must still have the dropped events. */
@@ -249,6 +252,8 @@ export class ChangeFeed {
         timestampUnit,
       };
       const { payload, index } = await source.read(request);
+      // The node may have noticed it during this step, and accepted these writes afterwards.
+      this.#noticeOlderCopy(source);
       if (payload !== "" || this.#gapAfterIndex !== undefined) {
         const entries = [this.#gapEntry(), payload].filter((text) => text !== "");
         const service = serviceId === "" ? "" : `"service_id":${JSON.stringify(serviceId)},`;

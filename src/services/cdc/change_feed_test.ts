@@ -17,6 +17,8 @@ class Fixture implements ChangeSource {
   readonly lines: string[] = [];
   readonly sent: string[] = [];
   readonly kept: number[] = [];
+  readonly clusters: string[] = [];
+  isOlderCopy = () => false;
   lastIndex = 3;
   /** Number of upcoming requests that fail. */
   failures = 0;
@@ -76,6 +78,7 @@ class Fixture implements ChangeSource {
     const isRefused = this.failures-- > 0 || payload.length > this.lengthMax;
     if (isRefused) return Promise.reject(new Error("away"));
     this.sent.push(payload);
+    this.clusters.push(JSON.parse(body).cluster);
     return Promise.resolve();
   }
 }
@@ -91,6 +94,15 @@ Deno.test("ChangeFeed records the delivered index when it stops, so the next lea
   const fixture = new Fixture({ deliveredIntervalMs: 60_000 });
   await fixture.until(() => fixture.sent.length === 1);
   deepStrictEqual(fixture.kept, [0, 3]);
+});
+
+Deno.test("ChangeFeed sends nothing under the old id once it is known to be an older copy", async () => {
+  const fixture = new Fixture();
+  // The node finds that out while the feed registers in the log.
+  fixture.isOlderCopy = () => fixture.kept.length > 0;
+  await fixture.until(() => fixture.sent.length > 0);
+  deepStrictEqual(fixture.clusters, ["c1-older-copy"]);
+  match(fixture.sent.join(), /older copy.*,1,2,3$/);
 });
 
 Deno.test("ChangeFeed retries until delivery succeeds, and logs the outage once", async () => {
