@@ -22,7 +22,7 @@ type Tools = Pick<ProcessParts, "config" | "database" | "clock" | "logger" | "st
 interface Services {
   readonly changes?: ChangeFeed | undefined;
   readonly backups?: AutoBackup | undefined;
-  maintenance?: MaintenanceScheduler;
+  readonly maintenance: MaintenanceScheduler;
 }
 
 /** One per process. */
@@ -35,7 +35,9 @@ export class BackgroundServices {
 
   constructor(tools: Tools, services: Omit<Services, "maintenance">) {
     this.#tools = tools;
-    this.services = { ...services };
+    const { config, clock, logger } = tools;
+    const maintenance = new MaintenanceScheduler({ ...config.maintenance, clock, logger });
+    this.services = { ...services, maintenance };
   }
 
   startChanges(olderCopy: Pick<OlderCopy, "isKnown">): void {
@@ -60,10 +62,8 @@ export class BackgroundServices {
 
   /** @param openedMs the time of the last write before the node started. */
   startMaintenance(openedMs: number): void {
-    const { config, database, clock, logger } = this.#tools;
-    const scheduler = new MaintenanceScheduler({ ...config.maintenance, clock, logger });
-    const source = new MaintainedDatabase(database);
-    this.services.maintenance = scheduler;
+    const scheduler = this.services.maintenance;
+    const source = new MaintainedDatabase(this.#tools.database);
     this.ends.maintenance = this.#keepRunning((stop) => scheduler.run(source, { openedMs, stop }));
   }
 
