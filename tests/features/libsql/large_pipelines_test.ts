@@ -166,7 +166,7 @@ Deno.test("A write whose results are large is reported as it has ended", async (
 
   await test.step("nor if they are too large to encode", async () => {
     const escaped = "SELECT printf('%.*c', 1000000, char(1)) FROM generate_series(1, 50)";
-    deepStrictEqual(await codesOf(escaped), ["", "", "RESULT_LOST", "", "RESULT_LOST"]);
+    deepStrictEqual(await codesOf(escaped), ["", "RESULT_LOST", "", "", "RESULT_LOST"]);
     strictEqual(await takeCount(), 1);
     const returning = `${add} RETURNING printf('%.*c', 50000000, char(1))`;
     const reply = await pipeline(node, ["BEGIN IMMEDIATE", returning, "COMMIT"]);
