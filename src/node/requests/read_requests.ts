@@ -117,7 +117,7 @@ export class ReadRequests {
     const hasWaited = isFollower &&
       (this.#levelOf(request) === "strong" || this.#mustForward(request));
     if (hasWaited && status.leaderId === NO_NODE) throw notLeader();
-    // Healing can take longer than an election.
+    // Healing can take longer than an election, and so can the handover of a damaged leader.
     const limitMs = this.#hasFault(request) ? Infinity : LEADER_WAIT_MS_MAX;
     return await this.#underLeader(
       Math.min(weakTimeoutMs(request), limitMs),
@@ -167,11 +167,16 @@ export class ReadRequests {
       : this.#forwardMixed(request);
   }
 
-  /** Runs `work` once there is a leader, and again while the leader changes. */
+  /** Runs `work` once there is a leader, and again while the leader changes, all within `timeoutMs`. */
   #underLeader<Result>(timeoutMs: number, work: () => Promise<Result>): Promise<Result> {
     const { status } = this.#opened();
     const deadlineMs = status.clock.monotonicMs() + timeoutMs;
-    return callLeader(status, { deadlineMs, isRepeatable: false, local: work });
+    return callLeader(status, {
+      deadlineMs,
+      leaderWaitMs: timeoutMs,
+      isRepeatable: false,
+      local: work,
+    });
   }
 
   #hasFault({ database }: Pick<QueryRequest, "database">): boolean {

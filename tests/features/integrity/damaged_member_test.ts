@@ -1,6 +1,7 @@
 /** Damaged and outdated pages on one member of a cluster, case by case. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { rowsOf } from "../../../src/state_machine/testing/loads.ts";
 import { fileOf } from "../databases/damaged_files.ts";
 import { Tenants } from "../databases/tenants.ts";
@@ -19,6 +20,7 @@ import {
   meddle,
   QUARANTINED,
   replicaFacts,
+  tryHandOver,
   untilRenewed,
 } from "../../support/diverging.ts";
 import { HranaStream } from "../../support/hrana_stream.ts";
@@ -126,6 +128,28 @@ Deno.test("a member with a damaged page gives right answers, and heals without a
       deepStrictEqual(await everywhere(cluster, BALANCE), new Set([RIGHT]));
       strictEqual(member.node.ended(), undefined);
     });
+  }
+});
+
+Deno.test("a query of a damaged leader outwaits a handover that stalls (S7)", async () => {
+  const { cluster, members: [member, frozen] } = await startThree();
+  await using _ = cluster;
+  // The restart moves the row from the WAL to the file, and empties the caches.
+  await whileStopped(cluster, member, () => {});
+  const current = await cluster.leader();
+  if (current !== member) await handOverTo(current, member);
+  await values(member, BALANCE);
+  // The check at the start must not find the damage.
+  await sleep(1_000);
+  flipText(fileOf(member, 1), "1000");
+  Deno.kill(frozen.node.pid, "SIGSTOP");
+  try {
+    const handover = tryHandOver(member, frozen);
+    await sleep(100);
+    strictEqual(await api(member).rows("acme"), "balance 1000");
+    strictEqual(await handover, false);
+  } finally {
+    Deno.kill(frozen.node.pid, "SIGCONT");
   }
 });
 
