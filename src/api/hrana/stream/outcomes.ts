@@ -10,7 +10,7 @@ import { PATTERNS } from "../../../base/error_reasons.ts";
 import { NO_STATEMENT, statementError } from "../protocol/errors.ts";
 import type { Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult, type Success } from "../protocol/response.ts";
-import type { Caller } from "./caller.ts";
+import { type Caller, tooLarge } from "./caller.ts";
 import type { CursorStep } from "./cursor.ts";
 import { COMMIT_WITH_INDEX } from "./control.ts";
 import { type RowBytes, RowSplitter } from "./row_splitter.ts";
@@ -82,7 +82,7 @@ export class Outcomes {
     const { rowRecords, columns, error } = result;
     if (error !== undefined && !error.sqlite && PATTERNS.resultsLost.test(error.message)) {
       // The statement itself has succeeded.
-      this.#caller.assertSpace(Infinity, this);
+      throw tooLarge("what the node can hold in memory", this);
     }
     let { rows } = result;
     if (rowRecords !== undefined && this.#caller.takesRowBytes) {

@@ -69,7 +69,9 @@ export function joinResults(results: readonly string[], format: ResultFormat): s
   const { open, separator, close } = framingOf(format);
   if (results.length <= 1) return open + (results[0] ?? "") + close;
   // A frame around the joined text would cost another copy of it.
-  return results.with(0, open + results[0]).with(-1, results.at(-1) + close).join(separator);
+  const framed = results.with(0, open + results[0]);
+  framed[framed.length - 1] += close;
+  return framed.join(separator);
 }
 
 /** Follows the statements' results, if they have changed the connection (F4). */
