@@ -2,6 +2,7 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { openHttp, openWs } from "@libsql/hrana-client";
 import { metric, TestCluster } from "../../support/cluster.ts";
+import { HranaStream } from "../../support/hrana_stream.ts";
 import { sleep, startNode } from "../../support/process.ts";
 import { assertWaits, connect, pipeline, valueOf } from "./libsql_clients.ts";
 import { begin, CONFLICT, NEVER_IDLE } from "./transaction_client.ts";
@@ -226,6 +227,29 @@ Deno.test("a concurrent transaction takes the lock when it passes its budget or 
     const other = client.execute("DELETE FROM t");
     await assertWaits(other);
     await Promise.all([run("COMMIT"), other]);
+  }
+});
+
+Deno.test("a query that cannot be compared conflicts with a write, but with no other entry (F2)", async () => {
+  await using node = await startNode({ flags: [NEVER_IDLE] });
+  await (await fetch(`${node.url}/v1/namespaces/acme/create`, { method: "POST", body: "{}" }))
+    .text();
+  const random = "SELECT random() + n FROM t";
+  const long = `SELECT n FROM t WHERE name IS NOT '${"x".repeat(1_100_000)}'`;
+  const starts = [["BEGIN", random], ["BEGIN", long], ["BEGIN CONCURRENT", random]];
+  for (const url of [node.url, `${node.url}/d/acme`]) {
+    const other = new HranaStream({ url });
+    await other.run("CREATE TABLE t(n, name)", "INSERT INTO t(n) VALUES(0)");
+    for (const start of starts) {
+      const [spared, overtaken] = [new HranaStream({ url }), new HranaStream({ url })];
+      await other.run("UPDATE t SET n = 0");
+      await spared.run(...start);
+      await other.run("DELETE FROM t WHERE n < 0");
+      await overtaken.run(...start);
+      await spared.run("UPDATE t SET n = n + 1", "COMMIT");
+      match(await overtaken.attempt("UPDATE t SET n = n + 10", "COMMIT"), /\(conflict\)/);
+      strictEqual(await other.run("SELECT n FROM t"), "1");
+    }
   }
 });
 

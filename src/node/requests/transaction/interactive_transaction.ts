@@ -398,8 +398,14 @@ export class InteractiveTransaction implements Transaction, Work {
     this.#writes?.onLocked();
   }
 
-  /** Begins on the writer, where the queries on the snapshot must give the same results. */
-  async #takeOverReads(request: ParsedRequest): Promise<WriteTransaction> {
+  /**
+   * Begins on the writer, where the queries on the snapshot must give the same results.
+   * @param isUnchanged whether it is known, under the lock, that nothing was written since the snapshot.
+   */
+  async #takeOverReads(
+    request: ParsedRequest,
+    { isUnchanged } = { isUnchanged: false },
+  ): Promise<WriteTransaction> {
     const { stateMachine, writes: { timeMs: nowMs } } = this.#host;
     const { heldRowids, commitOrder } = this.#shared;
     const { entropy, beginsItself, sizeBytesMax, commitId } = this.#options;
@@ -428,18 +434,18 @@ export class InteractiveTransaction implements Transaction, Work {
           this.#attempt !== undefined && this.#host.contention.knows(this.#attempt),
       });
     }
-    const isCurrent = (): boolean =>
-      this.#reads?.index === stateMachine.applied.index ||
-      (this.#reads?.index ?? 0) >=
-        (stateMachine.named?.lastIndexOf(this.#options.database) ?? Infinity);
-    if (this.#reads === undefined || hasLock && isCurrent() || await this.#readsHold(writes)) {
-      return writes;
-    }
-    if (!isCurrent()) throw new ReasonError("transaction_conflict");
-    // Nothing has changed, so a query has used the time or random(). With the lock, none runs again.
+    const index = this.#reads?.index ?? 0;
+    const isCurrent = index === stateMachine.applied.index ||
+      index >= (stateMachine.named?.lastIndexOf(this.#options.database) ?? Infinity);
+    if (this.#reads === undefined || isUnchanged || hasLock && isCurrent) return writes;
+    if (await this.#readsHold(writes)) return writes;
+    // Only the writer knows whether the entries since the snapshot have changed anything.
+    if (writes.lastWriteIndex === undefined) await this.#step(writes, [], RECORDS_FORMAT);
+    if ((writes.lastWriteIndex ?? Infinity) > index) throw new ReasonError("transaction_conflict");
+    // A query is too large to compare, or has used the time or random(). With the lock, none runs again.
     writes.close();
     await this.#becomeOrdinary();
-    return await this.#takeOverReads(request);
+    return await this.#takeOverReads(request, { isUnchanged: hasLock });
   }
 
   /** A time that no open transaction could still have is replaced. */

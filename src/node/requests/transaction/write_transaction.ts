@@ -118,6 +118,11 @@ export class WriteTransaction {
     return { nowMs, seed, rowids, sinceIndex, lastWriteIndex: isOvertaken ? -1 : lastWriteIndex };
   }
 
+  /** @see RanStep.lastWriteIndex. Undefined before its first step. */
+  get lastWriteIndex(): number | undefined {
+    return this.#last?.lastWriteIndex;
+  }
+
   onReplayed(): void {
     this.#earlier = undefined;
     // Its client may have seen neither its time nor its rowids, so it tries again as the latest write.
