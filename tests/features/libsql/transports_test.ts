@@ -274,14 +274,17 @@ for (const [name, flags] of SERVERS) {
 
       const holder = await (await RawSocket.open(node)).lock();
       const blocked = raw.execute("DELETE FROM t");
+      const insert = () => raw.execute("INSERT INTO t VALUES(1)");
+      // Only a request that has reached its stream gets a response. A flood may be refused before any has.
+      const first = insert();
       await raw.request({ type: "get_autocommit", stream_id: 2 });
-      const queued = repeat(SOCKET_REQUESTS_MAX, () => raw.execute("INSERT INTO t VALUES(1)"));
+      const queued = repeat(SOCKET_REQUESTS_MAX, insert);
       await eventually(async () => {
         return /"overloaded":1\b/.test(await (await fetch(`${node.url}/debug/vars`)).text());
       }, "the refusal");
       holder.socket.terminate();
       strictEqual(await blocked, "ok");
-      deepStrictEqual(new Set(await queued), new Set(["OVERLOADED", "closed"]));
+      deepStrictEqual(new Set([await first, ...await queued]), new Set(["OVERLOADED", "closed"]));
       match(await raw.closed, /^1008 Too many requests/);
       await assertUnlocked(node);
     });
