@@ -1,4 +1,4 @@
-# Makes a draft release from a tag such as v0.7.0. Not yet run on a hosted service; actionlint accepts it.
+# Makes a draft release from a tag such as v0.9.0. Not yet run on a hosted service; actionlint accepts it.
 name: Release
 
 on:

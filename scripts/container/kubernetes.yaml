@@ -79,7 +79,7 @@ spec:
                     app.kubernetes.io/name: dust
       containers:
         - name: dust
-          image: registry.example/dust:0.8.0
+          image: registry.example/dust:0.9.0
           # The entry point makes the pod's name the node's id, and advertises the pod's DNS name.
           args:
             - --bootstrap-expect=3

@@ -200,7 +200,7 @@ export const LANDING_SOURCE_TESTS: readonly string[] = [
   ...SLOW_UNIT_TESTS,
 ];
 
-const LAST_RELEASE = "a8feeed1";
+const LAST_RELEASE = "c351110b";
 
 /**
  * What it then runs on the executable, slow files first: all tests of a file, or those whose names

@@ -91,6 +91,9 @@ export const ROUTE_PROBES: readonly RouteProbe[] = [
   { request: "GET /db/backup?fmt=tar&partial" },
   { request: "POST /snapshot?purge" },
   { request: "GET /readyz?noleader&open" },
+  { request: "GET /activity" },
+  { request: "GET /console-session" },
+  { request: "GET /db/query?errors=v2&q=SELECT+x" },
 ];
 
 /** Returns the status of the response; redirects are not followed. */

@@ -139,6 +139,7 @@ export class Workload {
       await this.#send({ path: "/db/execute", body: [insert(sql.replaceAll("'", ""), sql)] });
     }
     await this.#writeCarelessly();
+    await this.#writeWithRequestIds();
     const keyed = "UPDATE account SET balance = balance + 1 RETURNING name, balance, random()";
     await this.accepted([keyed], "tail-key");
     await this.#load(`BEGIN; ${insert("loaded", "random()")}; COMMIT;`);
@@ -309,9 +310,43 @@ export class Workload {
   }
 
   async #writeCarelessly(): Promise<void> {
-    if (await hasLevel(this.#node, 8)) return;
-    for (const body of CARELESS_REQUESTS) await this.#send({ path: "/db/execute", body });
-    this.#queries.push("SELECT id, quote(text), n FROM careless", "SELECT * FROM child");
+    // Since level 8, some are refused before they reach the log.
+    for (const body of CARELESS_REQUESTS) await post(this.#node, { path: "/db/execute", body });
+    this.#queries.push(
+      "SELECT id, quote(text), n FROM careless",
+      "SELECT count(*), sum(parent) FROM child",
+    );
+  }
+
+  /** Entries with request ids (X3), and stored results whose form a later release may change. */
+  async #writeWithRequestIds(): Promise<void> {
+    if (!await hasLevel(this.#node, 8)) return;
+    const health = await fetch(`${this.#node.url}/health`);
+    await health.body?.cancel();
+    const key = (name: string): string => `dust-${health.headers.get("dust-time")}-${name}`;
+    const pipeline = (...sqls: string[]): unknown => ({
+      requests: sqls.map((sql) => ({ type: "execute", stmt: { sql } })),
+    });
+    const like = "SELECT 'a' LIKE 'A'";
+    const calls: readonly Call[] = [
+      { path: "/db/execute", body: [insert("request id", "random()")], idempotencyKey: key("a") },
+      {
+        path: "/v3/pipeline",
+        body: pipeline("BEGIN IMMEDIATE", insert("keyed transaction", "random()"), "COMMIT"),
+        idempotencyKey: key("b"),
+      },
+      {
+        path: "/v3/pipeline",
+        body: pipeline("PRAGMA case_sensitive_like=ON", "PRAGMA busy_timeout=9", insert("a", like)),
+      },
+    ];
+    for (const call of calls) doesNotMatch((await post(this.#node, call)).body, /"error"/);
+    await this.accepted([
+      insert("infinite", "9e999") + " RETURNING value, -value",
+      insert("before a change of the schema", "1"),
+      "CREATE TABLE after_an_insert(x)",
+      "UPDATE after_an_insert SET x = 1",
+    ], "counters-key");
   }
 
   async #load(body: BodyInit): Promise<void> {

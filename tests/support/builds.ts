@@ -12,7 +12,7 @@ import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 const PROJECT = fileURLToPath(new URL("../..", import.meta.url));
 
 /** The only release from which a cluster can be upgraded node by node. */
-export const LAST_RELEASE = { commit: "a8feeed1", version: "0.7.0", level: 7 };
+export const LAST_RELEASE = { commit: "c351110b", version: "0.8.0", level: 8 };
 
 const LIBRARY = [`lib/${libraryFileName()}`, "lib/libsqlite3.json"];
 
