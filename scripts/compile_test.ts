@@ -30,7 +30,7 @@ Deno.test("runtimeOptions() returns the memory-saving options of deno task start
 
 Deno.test("isBaseMissing() tells a failed download of the base runtime from other errors", () => {
   const download = "Caused by:\n    0: Setting up base binary.\n    1: error sending request for " +
-    "url (https://host/release/v2.9.6/denort-x86_64-unknown-linux-gnu.zip): client error\n";
+    "url (https://host/release/v2.9.11/denort-x86_64-unknown-linux-gnu.zip): client error\n";
   strictEqual(isBaseMissing(download), Deno.env.get("DENORT_BIN") === undefined);
   ok(!isBaseMissing("Compile main.ts\nerror: Module not found\n"));
 });

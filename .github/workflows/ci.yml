@@ -48,9 +48,9 @@ jobs:
       - run: .ci/install
       - name: Build with deno compile, and fail if the build falls back to the launcher
         run: |
-          npx -y deno@2.9.6 task compile --output /tmp/dust | tee /tmp/compile.log
+          npx -y deno@2.9.11 task compile --output /tmp/dust | tee /tmp/compile.log
           grep -q 'with deno compile$' /tmp/compile.log
-      - run: npx -y deno@2.9.6 task test:executable
+      - run: npx -y deno@2.9.11 task test:executable
         env:
           TEST_EXECUTABLE: /tmp/dust
           TEST_EXPECTED_SKIPS: needs the launcher

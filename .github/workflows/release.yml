@@ -29,7 +29,7 @@ jobs:
           test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
           grep -qxF "## ${GITHUB_REF_NAME#v}" CHANGELOG.md
       - name: Build the packages and their checksums
-        run: npx -y deno@2.9.6 task package --target "$ARCH"
+        run: npx -y deno@2.9.11 task package --target "$ARCH"
       - name: Keep one copy of the package that is the same for all architectures
         if: matrix.arch != 'x86_64'
         run: rm dist/dust-rqlite_*

@@ -6,7 +6,7 @@ WORKDIR /build
 COPY deno.json deno.lock main.ts ./
 COPY scripts scripts
 COPY src src
-RUN npx -y deno@2.9.6 task compile
+RUN npx -y deno@2.9.11 task compile
 
 FROM debian:trixie-slim
 # Without the library beside it, an executable from `deno compile` unpacks its own copy into /tmp,

@@ -57,7 +57,7 @@ compile() {
   cp -R "$package/." "$work" || fail "cannot copy the source to $work"
   # On Linux, the launcher needs no download except from the npm registry.
   [ "$(uname)" = Linux ] && kind=--launcher || kind=
-  interruptible sh -c 'cd "$0" && exec npx --yes deno@2.9.6 task --quiet compile $1 >/dev/null' \
+  interruptible sh -c 'cd "$0" && exec npx --yes deno@2.9.11 task --quiet compile $1 >/dev/null' \
     "$work" "$kind" || fail "see above"
   mv "$work/dust" "$folder/dust.$$" && sync "$folder/dust.$$" && mv "$folder/dust.$$" "$folder/dust" ||
     fail "cannot write to $folder"

@@ -49,7 +49,7 @@ export const FORMAT_VERSION_MIN = 1;
  * build reads; the leader then stamps it with the cluster's (feature_level.ts).
  */
 export const APPLY_VERSION_FIRST = 1;
-export const APPLY_VERSION = 8;
+export const APPLY_VERSION = 9;
 
 /** The byte at `OFFSET.kind`. */
 export const KIND = {

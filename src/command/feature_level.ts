@@ -18,17 +18,18 @@
  *   8   Dust 0.8.0: apply version 8; leases (E3); strict quotes by default; text parameters that
  *       look like blobs; `case_sensitive_like`; a client's own wait for the write lock; paged results;
  *       stored results as records; request ids (X3)
+ *   9   Dust 0.9.0: apply version 9
  */
 import { FatalError } from "../base/errors.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
-export const FEATURE_LEVEL = 8;
+export const FEATURE_LEVEL = 9;
 
 /**
  * The last release's level. Older peers are refused, so a leader raises a lower level without waiting
  * for any member, and accepts no request before. Lower levels remain only in stored data.
  */
-export const FEATURE_LEVEL_MIN = 7;
+export const FEATURE_LEVEL_MIN = 8;
 
 /** The level of a cluster whose genesis names none. */
 export const FEATURE_LEVEL_FIRST = 1;
@@ -67,7 +68,7 @@ export const FEATURE_LEVEL_REQUEST_IDS = 8;
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {
-  return Math.min(level, 8);
+  return Math.min(level, 9);
 }
 
 /** @throws {FatalError} (65), prefixed with `what`, if this build does not support `level`. */

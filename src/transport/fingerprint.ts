@@ -37,9 +37,9 @@ export function buildRefusal(
 ): string | undefined {
   if (theirs.featureLevel < FEATURE_LEVEL_MIN) {
     // By `REFUSALS.build`, both nodes know that no member is lost.
-    return `${theirs.name} runs a release of Dust before 0.7 and${REFUSALS.build}` +
+    return `${theirs.name} runs a release of Dust before 0.8 and${REFUSALS.build}` +
       `${theirs.build.fingerprint}, so it cannot share a cluster with ${ours.name}: upgrade it. ` +
-      "If most nodes run that release, upgrade all to 0.7 first, or stop all nodes and upgrade them together";
+      "If most nodes run that release, upgrade all to 0.8 first, or stop all nodes and upgrade them together";
   }
   const isRelated = sqliteOf(theirs) === sqliteOf(ours) || succeeds(theirs, ours) ||
     succeeds(ours, theirs);

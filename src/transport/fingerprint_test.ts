@@ -6,7 +6,7 @@ function build(sqlite: string, predecessors: readonly string[] = [], math = "01"
   const fingerprint = `SQLite 3 (${sqlite}, options 00), math ${math}, Dust 1`;
   return {
     name: "n",
-    featureLevel: 7,
+    featureLevel: 8,
     build: { fingerprint, predecessors },
   };
 }
@@ -49,11 +49,11 @@ Deno.test("buildRefusal() refuses a system SQLite or an unrelated build, unless 
   ]);
 });
 
-Deno.test("buildRefusal() refuses a release before 0.7, whatever the flags (F1)", () => {
-  const refusal = buildRefusal({ ...SECOND, name: "old", featureLevel: 6 }, {
+Deno.test("buildRefusal() refuses a release before 0.8, whatever the flags (F1)", () => {
+  const refusal = buildRefusal({ ...SECOND, name: "old", featureLevel: 7 }, {
     ...SECOND,
     allowsOtherSqlite: true,
   });
-  match(refusal ?? "", /^old runs a release of Dust before 0\.7.*stop all nodes/);
+  match(refusal ?? "", /^old runs a release of Dust before 0\.8.*stop all nodes/);
   deepStrictEqual(refusalReason(refusal ?? "", 1), "build");
 });

@@ -286,7 +286,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "RequestRouter.executeForwarded() rejects a command that this build cannot decode, which would stop every node (F1)",
       "checkCommand() refuses versions, kinds and flags of newer builds",
       "a log in a newer format is refused with an error that says so",
-      "buildRefusal() refuses a release before 0.7, whatever the flags (F1)",
+      "buildRefusal() refuses a release before 0.8, whatever the flags (F1)",
       "A leader takes no client's write until it has applied the lowest level, and the one that its peers announce (F1)",
     ],
   },

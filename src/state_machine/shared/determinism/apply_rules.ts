@@ -190,6 +190,12 @@ const VERSION_8: ApplyRules = {
   parameterCount: 250_000,
 };
 
+const VERSION_9: ApplyRules = {
+  ...VERSION_8,
+  version: 9,
+  sqliteVersion: "3.55.0",
+};
+
 const RULES: readonly ApplyRules[] = [
   VERSION_1,
   VERSION_2,
@@ -199,6 +205,7 @@ const RULES: readonly ApplyRules[] = [
   VERSION_6,
   VERSION_7,
   VERSION_8,
+  VERSION_9,
 ];
 
 /** `version` must be known to this build, which the command reader checks. */
