@@ -30,10 +30,13 @@ Deno.test("runJob() counts the tests, names the skipped ones, and kills what the
     });
     Deno.test({ name: "test (skipped: two)", ignore: true, fn() {} });
     Deno.test("fails", () => { throw new Error("the cause"); });`);
-  deepStrictEqual([passed, failed, skipped], [1, 1, [
-    "step (skipped: one)",
-    "test (skipped: two)",
-  ]]);
+  deepStrictEqual(
+    [passed, failed, skipped],
+    [1, 1, [
+      "step (skipped: one)",
+      "test (skipped: two)",
+    ]],
+  );
   match(errors, /^fails .*\n.*the cause/);
   ok(cpuSeconds > 0);
   await lock.lock();

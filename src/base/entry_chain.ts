@@ -32,11 +32,10 @@ const TEXT_PATTERN = /^[0-9a-f]{16}$/;
 
 /** The chain before the first entry of a cluster. */
 export function startEntryChain(clusterId: Uint8Array): EntryChain {
-  return nextEntryChain({ high: 0x44757374, low: 0x4c6f6731 }, {
-    index: 0,
-    term: 0,
-    payload: clusterId,
-  });
+  return nextEntryChain(
+    { high: 0x44757374, low: 0x4c6f6731 },
+    { index: 0, term: 0, payload: clusterId },
+  );
 }
 
 /**

@@ -4,16 +4,19 @@ export function pulledStream<Chunk>(
   cancel: (reason: unknown) => void | Promise<void>,
 ): ReadableStream<Chunk> {
   let isCanceled = false;
-  return new ReadableStream({
-    pull: async (controller) => {
-      const chunk = await read();
-      if (isCanceled) return;
-      if (chunk === undefined) controller.close();
-      else controller.enqueue(chunk);
+  return new ReadableStream(
+    {
+      pull: async (controller) => {
+        const chunk = await read();
+        if (isCanceled) return;
+        if (chunk === undefined) controller.close();
+        else controller.enqueue(chunk);
+      },
+      cancel: (reason) => {
+        isCanceled = true;
+        return cancel(reason);
+      },
     },
-    cancel: (reason) => {
-      isCanceled = true;
-      return cancel(reason);
-    },
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
 }

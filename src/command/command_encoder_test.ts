@@ -39,9 +39,10 @@ const anyStatement = fc.record({
 const anyUint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
 
 const anyRetryName: fc.Arbitrary<DedupId> = fc.oneof(
-  fc.record({ kind: fc.constant("key" as const), user: anyText, key: anyText, format: fc.nat() }, {
-    noNullPrototype: true,
-  }),
+  fc.record(
+    { kind: fc.constant("key" as const), user: anyText, key: anyText, format: fc.nat() },
+    { noNullPrototype: true },
+  ),
   fc.tuple(fc.maxSafeNat(), anyUint64, fc.maxSafeNat(), fc.nat(100), fc.nat()).map(
     ([nodeId, bootNonce, sequence, waiting, format]): DedupId => ({
       kind: "session",
@@ -56,21 +57,27 @@ const anyRetryName: fc.Arbitrary<DedupId> = fc.oneof(
 
 const anyWord = fc.nat({ max: 0xffffffff });
 
-const anyReplay = fc.record({
-  nowMs: fc.maxSafeNat(),
-  seed: fc.tuple(anyWord, anyWord),
-  digest: fc.record({ high: anyWord, low: anyWord }, { noNullPrototype: true }),
-}, { noNullPrototype: true });
+const anyReplay = fc.record(
+  {
+    nowMs: fc.maxSafeNat(),
+    seed: fc.tuple(anyWord, anyWord),
+    digest: fc.record({ high: anyWord, low: anyWord }, { noNullPrototype: true }),
+  },
+  { noNullPrototype: true },
+);
 
 const anyExecute: fc.Arbitrary<ExecuteCommand> = fc.record({
   kind: fc.constant("execute" as const),
-  options: fc.record({
-    transaction: fc.boolean(),
-    rows: fc.boolean(),
-    timeoutMs: fc.nat(),
-    lastWriteIndexMax: fc.maxSafeNat(),
-    replay: anyReplay,
-  }, { requiredKeys: ["transaction", "rows", "timeoutMs"] }),
+  options: fc.record(
+    {
+      transaction: fc.boolean(),
+      rows: fc.boolean(),
+      timeoutMs: fc.nat(),
+      lastWriteIndexMax: fc.maxSafeNat(),
+      replay: anyReplay,
+    },
+    { requiredKeys: ["transaction", "rows", "timeoutMs"] },
+  ),
   nowMs: fc.maxSafeNat().map((value) => value % NOW_MS_END),
   elapsedMs: fc.nat(ELAPSED_MS_MAX),
   seed: anyUint64,
@@ -84,18 +91,24 @@ const anyExecute: fc.Arbitrary<ExecuteCommand> = fc.record({
 const anyCommand: fc.Arbitrary<Command> = fc.oneof(
   anyExecute,
   fc.constant<Command>({ kind: "barrier" }),
-  fc.record({
-    kind: fc.constant("decision" as const),
-    index: fc.maxSafeNat(),
-    decision: fc.constantFrom("run" as const, "abort" as const),
-    reason: anyText,
-  }, { noNullPrototype: true }),
-  fc.record({
-    kind: fc.constant("open_session" as const),
-    nodeId: fc.maxSafeNat(),
-    bootNonce: anyUint64,
-    seenIndex: fc.maxSafeNat(),
-  }, { noNullPrototype: true }),
+  fc.record(
+    {
+      kind: fc.constant("decision" as const),
+      index: fc.maxSafeNat(),
+      decision: fc.constantFrom("run" as const, "abort" as const),
+      reason: anyText,
+    },
+    { noNullPrototype: true },
+  ),
+  fc.record(
+    {
+      kind: fc.constant("open_session" as const),
+      nodeId: fc.maxSafeNat(),
+      bootNonce: anyUint64,
+      seenIndex: fc.maxSafeNat(),
+    },
+    { noNullPrototype: true },
+  ),
   fc.constant({ kind: "compare" as const }),
   fc.record(
     { kind: fc.constant("set_time" as const), nowMs: fc.nat({ max: NOW_MS_END - 1 }) },
@@ -116,14 +129,17 @@ const anyCommand: fc.Arbitrary<Command> = fc.oneof(
     { kind: fc.constant("use_extensions" as const), extensions: anyText },
     { noNullPrototype: true },
   ),
-  fc.record({
-    kind: fc.constant("check_result" as const),
-    index: fc.maxSafeNat(),
-    digests: fc.array(
-      fc.record({ nodeId: fc.maxSafeNat(), digest: anyText }, { noNullPrototype: true }),
-      { maxLength: 5 },
-    ),
-  }, { noNullPrototype: true }),
+  fc.record(
+    {
+      kind: fc.constant("check_result" as const),
+      index: fc.maxSafeNat(),
+      digests: fc.array(
+        fc.record({ nodeId: fc.maxSafeNat(), digest: anyText }, { noNullPrototype: true }),
+        { maxLength: 5 },
+      ),
+    },
+    { noNullPrototype: true },
+  ),
 );
 
 function execute(statements: ExecuteCommand["statements"]): ExecuteCommand {

@@ -132,10 +132,13 @@ Deno.test("5.3: a leader appends, replicates, commits with a majority, applies, 
 });
 
 Deno.test("5.3: a follower refuses an append whose preceding entry it does not have", () => {
-  const cases = [[[0, 0], true], [[1, 1], true], [[2, 2], true], [[2, 1], false], [
-    [3, 3],
-    false,
-  ]] as const;
+  const cases = [
+    [[0, 0], true],
+    [[1, 1], true],
+    [[2, 2], true],
+    [[2, 1], false],
+    [[3, 3], false],
+  ] as const;
   for (const [prev, accepts] of cases) {
     const node = new TestNode({
       id: 1,

@@ -35,11 +35,10 @@ Deno.test("prepareNext() reports the offset of an error from the start of the te
   using db = openMemory();
   const text = new SqlText("SELECT 1; SELECT nix");
   throws(() => db.prepareNext(text, 9), (error: SqliteError) => {
-    deepStrictEqual([error.extendedCode, error.message, error.offset], [
-      1,
-      "no such column: nix",
-      17,
-    ]);
+    deepStrictEqual(
+      [error.extendedCode, error.message, error.offset],
+      [1, "no such column: nix", 17],
+    );
     return true;
   });
 });

@@ -241,10 +241,10 @@ Deno.test(pinnedOnly("A VACUUM adds checksums beside readers, and only if it may
   reader.exec("BEGIN; SELECT 1 FROM f");
   letVacuumAddChecksums(writer);
   writer.exec("VACUUM");
-  deepStrictEqual([reader.query("PRAGMA integrity_check"), hasChecksums(reader)], [
-    [["ok"]],
-    false,
-  ]);
+  deepStrictEqual(
+    [reader.query("PRAGMA integrity_check"), hasChecksums(reader)],
+    [[["ok"]], false],
+  );
   reader.exec("COMMIT");
   deepStrictEqual([reader.query("PRAGMA integrity_check"), hasChecksums(reader)], [[["ok"]], true]);
   reader.exec("VACUUM; PRAGMA wal_checkpoint(TRUNCATE)");

@@ -50,10 +50,10 @@ Deno.test("buildRefusal() refuses a system SQLite or an unrelated build, unless 
 });
 
 Deno.test("buildRefusal() refuses a release before 0.8, whatever the flags (F1)", () => {
-  const refusal = buildRefusal({ ...SECOND, name: "old", featureLevel: 7 }, {
-    ...SECOND,
-    allowsOtherSqlite: true,
-  });
+  const refusal = buildRefusal(
+    { ...SECOND, name: "old", featureLevel: 7 },
+    { ...SECOND, allowsOtherSqlite: true },
+  );
   match(refusal ?? "", /^old runs a release of Dust before 0\.8.*stop all nodes/);
   deepStrictEqual(refusalReason(refusal ?? "", 1), "build");
 });

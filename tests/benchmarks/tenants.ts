@@ -48,8 +48,10 @@ const SCHEMA = [
   ]),
   ...Array.from(
     { length: 16 },
-    (_, at) =>
-      `CREATE TABLE other${at}(id INT NOT NULL, owner INT NOT NULL, name VARCHAR(80), state VARCHAR(8) DEFAULT 'new', created INT, changed INT);
+    (
+      _,
+      at,
+    ) => `CREATE TABLE other${at}(id INT NOT NULL, owner INT NOT NULL, name VARCHAR(80), state VARCHAR(8) DEFAULT 'new', created INT, changed INT);
     CREATE INDEX other${at}_owner ON other${at}(owner, created)`,
   ),
 ].join(";");

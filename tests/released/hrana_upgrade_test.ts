@@ -95,10 +95,10 @@ function cursorRowidFactor(tag: string): bigint {
 function checkInserted(result: RowsResult | undefined, count: number, rowidFactor = 1n): void {
   ok(result !== undefined);
   checkRows(result, count);
-  deepStrictEqual([result.affectedRowCount, result.lastInsertRowid], [
-    count,
-    rowidFactor * BigInt(`${result.rows.at(-1)?.[0]}`),
-  ]);
+  deepStrictEqual(
+    [result.affectedRowCount, result.lastInsertRowid],
+    [count, rowidFactor * BigInt(`${result.rows.at(-1)?.[0]}`)],
+  );
 }
 
 async function checkStored(stream: Stream, tag: string): Promise<void> {
@@ -128,10 +128,10 @@ async function runBatch(
   for (const each of [first, second]) {
     checkInserted(each, 1, usesCursor ? cursorRowidFactor(tag) : 1n);
   }
-  deepStrictEqual([series?.rows.length, series?.rows.at(-1)?.[0]], [
-    CURSOR_ROWS,
-    BigInt(CURSOR_ROWS),
-  ]);
+  deepStrictEqual(
+    [series?.rows.length, series?.rows.at(-1)?.[0]],
+    [CURSOR_ROWS, BigInt(CURSOR_ROWS)],
+  );
 }
 
 /** The client can speak version 3, which has cursors, in JSON too, but has no option for that. */

@@ -12,11 +12,10 @@ Deno.test("readCampaignOptions() parses numbers, strings and switches by name", 
     switches: ["trace", "short"],
   };
   const args = ["--", "--minutes", "0.5", "--plant", "all", "--trace"];
-  deepStrictEqual({ ...readCampaignOptions(args, names) }, {
-    minutes: 0.5,
-    plant: "all",
-    trace: true,
-  });
+  deepStrictEqual(
+    { ...readCampaignOptions(args, names) },
+    { minutes: 0.5, plant: "all", trace: true },
+  );
 });
 
 Deno.test("A campaign with a misspelled option or number does not start", async () => {

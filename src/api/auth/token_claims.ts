@@ -39,10 +39,13 @@ const READ: ReadonlySet<Permission> = new Set(["query", "dump"]);
 const WRITE: ReadonlySet<Permission> = new Set([...READ, "execute"]);
 
 /** The members of `p`, the strongest first. Dust has no ATTACH, so `rwa` and `roa` add nothing. */
-const SCOPES = [["rw", WRITE], ["rwa", WRITE], ["ddl", WRITE], ["ro", READ], [
-  "roa",
-  READ,
-]] as const;
+const SCOPES = [
+  ["rw", WRITE],
+  ["rwa", WRITE],
+  ["ddl", WRITE],
+  ["ro", READ],
+  ["roa", READ],
+] as const;
 const ACCESS: ReadonlyMap<unknown, ReadonlySet<Permission>> = new Map(
   [["rw", WRITE], ["ro", READ], ["roa", READ]],
 );

@@ -525,11 +525,10 @@ Deno.test("redirect points to the leader's address, if it is known", async () =>
   const setup = setUp();
   setup.database.leaderUrl = "https://foo:4001";
   const response = await call(setup, "/db/query?redirect&q=SELECT%20*");
-  deepStrictEqual([response.status, response.headers.get("Location"), await response.text()], [
-    301,
-    "https://foo:4001/db/query?redirect&q=SELECT%20*",
-    "",
-  ]);
+  deepStrictEqual(
+    [response.status, response.headers.get("Location"), await response.text()],
+    [301, "https://foo:4001/db/query?redirect&q=SELECT%20*", ""],
+  );
   setup.database.leaderKnown = false;
   await expectText(call(setup, "/db/query?redirect&q=x"), {
     status: 503,
@@ -539,11 +538,14 @@ Deno.test("redirect points to the leader's address, if it is known", async () =>
 
 Deno.test("a body over the limit is rejected by its Content-Length, without being read", async () => {
   const setup = setUp();
-  const body = new ReadableStream({
-    pull: () => {
-      throw new Error("must not be read");
+  const body = new ReadableStream(
+    {
+      pull: () => {
+        throw new Error("must not be read");
+      },
     },
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
   const headers = { "content-length": String(BODY_BYTES_MAX + 1) };
   const response = await call(setup, "/db/execute", post(body, headers));
   deepStrictEqual([response.status, setup.database.calls], [413, []]);

@@ -127,11 +127,14 @@ Deno.test("permissions are checked after the query string and route, and before 
   strictEqual((await ask(setup, ["GET", "/console"])).status, 301);
   strictEqual((await ask(setup, ["GET", "/db/execute"])).status, 401);
   strictEqual((await ask(setup, ["GET", "/db/execute"], "execute")).status, 405);
-  const body = new ReadableStream({
-    pull: () => {
-      throw new Error("The body was read");
+  const body = new ReadableStream(
+    {
+      pull: () => {
+        throw new Error("The body was read");
+      },
     },
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
   const request = new Request("http://a:1/db/execute", { method: "POST", body });
   strictEqual((await setup.api.handle(request)).status, 401);
   deepStrictEqual(setup.database.calls, []);

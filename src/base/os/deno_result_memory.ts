@@ -30,7 +30,7 @@ export function hasRoomForResults(length: number): boolean {
   if (length <= UNCHECKED_LENGTH_MAX) return true;
   const fits = (): boolean =>
     Deno.memoryUsage().rss + (heldLength + length) * BYTES_PER_CHARACTER <=
-      (bytesMax ??= memoryBytesMax());
+    (bytesMax ??= memoryBytesMax());
   if (fits()) return true;
   collectAllGarbage();
   return fits();

@@ -36,13 +36,16 @@ Deno.test("saveFile() applies the existing file's permissions during the downloa
   const path = folder.file("backup");
   await Deno.writeTextFile(path, "yesterday", { mode: 0o600 });
   const modes: number[] = [];
-  const content = new ReadableStream<Uint8Array>({
-    pull(controller): void {
-      const files = [...Deno.readDirSync(folder.path)];
-      modes.push(...files.map(({ name }) => Deno.statSync(folder.file(name)).mode ?? 0));
-      controller.close();
+  const content = new ReadableStream<Uint8Array>(
+    {
+      pull(controller): void {
+        const files = [...Deno.readDirSync(folder.path)];
+        modes.push(...files.map(({ name }) => Deno.statSync(folder.file(name)).mode ?? 0));
+        controller.close();
+      },
     },
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
   await saveFile(path, content);
   deepStrictEqual(modes.map((mode) => mode & 0o777), [0o600, 0o600]);
 });

@@ -92,11 +92,13 @@ export class CopyCheck {
       // The copies of the newest base are checked already.
       const next = bases.find((base) => base.index >= index);
       if (next !== undefined) this.#onReplaced(name, next.index);
-      else {onDamage(
+      else {
+        onDamage(
           new Error(
             `the database ${name}: the copy after its load or fork at index ${index} is missing, or is still being stored`,
           ),
-        );}
+        );
+      }
     }
   }
 

@@ -18,10 +18,10 @@ Deno.test("statementsOf() keeps the value types that the client declares", () =>
     { type: "blob", base64: "AP8" },
   ];
   const named_args = [":a", "@b", "$c", "d"].map((name) => ({ name, value: args[0] }));
-  const text = JSON.stringify([{ sql: "A", args, named_args, want_rows: true }, {
-    sql: "B",
-    args: null,
-  }]);
+  const text = JSON.stringify([
+    { sql: "A", args, named_args, want_rows: true },
+    { sql: "B", args: null },
+  ]);
   deepStrictEqual(statementsOf(text), [
     {
       sql: "A",

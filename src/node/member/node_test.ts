@@ -323,10 +323,10 @@ Deno.test("Node.untilApplied() waits for the index, and reports the applied inde
   const far = logIndex(next + 5);
   const late = rejects(node.reads.untilApplied(far, 1_000), (error) => {
     ok(error instanceof OperatingError);
-    deepStrictEqual([error.code, error.message], [
-      "index_not_reached",
-      `Cannot read at index ${far}: this node has applied ${next}`,
-    ]);
+    deepStrictEqual(
+      [error.code, error.message],
+      ["index_not_reached", `Cannot read at index ${far}: this node has applied ${next}`],
+    );
     return true;
   });
   await pass(clock, 1_100);
@@ -541,11 +541,10 @@ Deno.test("Node.stop() rejects queued writes, and reports proposed ones as unkno
   log.recover();
   await stopped;
   await settle();
-  deepStrictEqual([applying, syncing, queued], [
-    ["outcome_unknown"],
-    ["outcome_unknown"],
-    ["not_ready"],
-  ]);
+  deepStrictEqual(
+    [applying, syncing, queued],
+    [["outcome_unknown"], ["outcome_unknown"], ["not_ready"]],
+  );
 });
 
 /** A proposal whose outcome is ignored. */

@@ -13,27 +13,33 @@ import {
 } from "./conf_change.ts";
 import { change } from "../testing/test_cluster.ts";
 
-const anyChange: fc.Arbitrary<ConfChange> = fc.record({
-  form: fc.constantFrom("single", "joint"),
-  transition: fc.constantFrom("auto", "implicit", "explicit"),
-  changes: fc.array(
-    fc.record({
-      type: fc.constantFrom("add_voter", "add_learner", "remove", "update"),
-      nodeId: fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER }).map(nodeId),
-    }, { noNullPrototype: true }),
-    { maxLength: 5 },
-  ),
-  context: fc.uint8Array({ maxLength: 20 }),
-}, { noNullPrototype: true });
+const anyChange: fc.Arbitrary<ConfChange> = fc.record(
+  {
+    form: fc.constantFrom("single", "joint"),
+    transition: fc.constantFrom("auto", "implicit", "explicit"),
+    changes: fc.array(
+      fc.record(
+        {
+          type: fc.constantFrom("add_voter", "add_learner", "remove", "update"),
+          nodeId: fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER }).map(nodeId),
+        },
+        { noNullPrototype: true },
+      ),
+      { maxLength: 5 },
+    ),
+    context: fc.uint8Array({ maxLength: 20 }),
+  },
+  { noNullPrototype: true },
+);
 
 Deno.test("decodeConfChange() reads what encodeConfChange() wrote, the context included", async () => {
   await assertProperty(fc.property(anyChange, (value) => {
     const decoded = decodeConfChange(encodeConfChange(value));
     ok(decoded !== undefined);
-    deepStrictEqual({ ...decoded, context: [...decoded.context] }, {
-      ...value,
-      context: [...value.context],
-    });
+    deepStrictEqual(
+      { ...decoded, context: [...decoded.context] },
+      { ...value, context: [...value.context] },
+    );
   }));
 });
 

@@ -14,13 +14,10 @@ import {
 
 const ids = fc.array(fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER }), { maxLength: 9 })
   .map((list) => ascending(list.map(nodeId)));
-const configuration = fc.record({
-  voters: ids,
-  votersOutgoing: ids,
-  learners: ids,
-  learnersNext: ids,
-  autoLeave: fc.boolean(),
-}, { noNullPrototype: true });
+const configuration = fc.record(
+  { voters: ids, votersOutgoing: ids, learners: ids, learnersNext: ids, autoLeave: fc.boolean() },
+  { noNullPrototype: true },
+);
 
 Deno.test("decodeConfiguration() reads what encodeConfiguration() wrote, and no prefix of it", async () => {
   await assertProperty(fc.property(configuration, (value) => {

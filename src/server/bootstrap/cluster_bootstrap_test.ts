@@ -144,10 +144,10 @@ Deno.test("ClusterBootstrap.promise() survives a power failure (M2)", async () =
 
 Deno.test("ClusterBootstrap.promise() can be replaced if the proposer lost its disk before restoring the backup", async () => {
   for (
-    const [flags, outcome] of [[["--auto-restore", "f"], { kind: "pledged" }], [
-      [],
-      taken(ONE),
-    ]] as const
+    const [flags, outcome] of [
+      [["--auto-restore", "f"], { kind: "pledged" }],
+      [[], taken(ONE)],
+    ] as const
   ) {
     const bootstrap = node(await emptyDisk(), { flags });
     deepStrictEqual(await bootstrap.promise(proposal(ONE, "a")), { kind: "pledged" });

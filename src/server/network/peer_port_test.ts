@@ -26,10 +26,13 @@ function openPort(argv: readonly string[], report: (event: string) => void): Pee
     config: outcome.config,
     identity: identityOf(1),
     makeServices: () =>
-      recordingServices({ messages: [], events: [] }, {
-        onBug: (error) => report(`bug ${error}`),
-        answer: (() => Promise.resolve({ kind: "done" })) as unknown as PeerServices["answer"],
-      }),
+      recordingServices(
+        { messages: [], events: [] },
+        {
+          onBug: (error) => report(`bug ${error}`),
+          answer: (() => Promise.resolve({ kind: "done" })) as unknown as PeerServices["answer"],
+        },
+      ),
     clock: new DenoClock(),
     entropy: new DenoEntropy(),
     logger: new Logger({

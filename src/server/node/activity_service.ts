@@ -143,11 +143,11 @@ export class ActivityService {
 
   #reportOf(row: MemberRow, options: AdminRequestOptions): Promise<NodeActivity> {
     const [{ port }, { credentials, timeoutMs }] = [this.#options, options];
-    return row.nodeId === this.#options.status.id
-      ? this.own(credentials)
-      : port.call<"activity">(port.addressOf(row), { kind: "activity", credentials }, {
-        timeoutMs,
-      });
+    return row.nodeId === this.#options.status.id ? this.own(credentials) : port.call<"activity">(
+      port.addressOf(row),
+      { kind: "activity", credentials },
+      { timeoutMs },
+    );
   }
 
   /** A forwarded write has an id (X1, X2), so its checksum tells it from an equal write of another client. */

@@ -85,10 +85,10 @@ export class BackgroundServices {
           );
         },
         backup: (request) =>
-          admin.backup({ ...request, isWhole: true }, {
-            isStale: false,
-            timeoutMs: CATCH_UP_MS_MAX,
-          }),
+          admin.backup(
+            { ...request, isWhole: true },
+            { isStale: false, timeoutMs: CATCH_UP_MS_MAX },
+          ),
       }, stop)
     );
   }

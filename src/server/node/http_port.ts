@@ -128,11 +128,10 @@ async function startServer(
   });
   if (warning !== undefined) logger.warn(warning);
   const limits = connectionLimits(count > 1 ? count : 0);
-  const onRefused = refusalWarning({ logger, clock }, {
-    port: "clients",
-    ...limits,
-    countMax: limits.clients,
-  });
+  const onRefused = refusalWarning(
+    { logger, clock },
+    { port: "clients", ...limits, countMax: limits.clients },
+  );
   const connections = new ConnectionCount(
     { countMax: limits.clients, count: DESCRIPTORS_IN_USE },
     onRefused,

@@ -149,10 +149,10 @@ Deno.test("AutoBackup.run() discards a backup if leadership is lost, since the n
   const running = autoBackup.run(source, stop.signal);
   clock.advance(SETTINGS.intervalMs);
   await new Promise((resolve) => setTimeout(resolve, 20));
-  deepStrictEqual([outcomes, autoBackup.status().last_error], [
-    ["OperatingError: leader not found"],
-    "",
-  ]);
+  deepStrictEqual(
+    [outcomes, autoBackup.status().last_error],
+    [["OperatingError: leader not found"], ""],
+  );
   stop.abort();
   clock.advance(SETTINGS.intervalMs);
   await running;

@@ -38,15 +38,18 @@ async function bytesOf(stream: Promise<ReadableStream<Uint8Array>>): Promise<Uin
 /** Delivers `first` and then zeros without end, or fails with `error` after `first`. */
 function endless(first: Uint8Array, error?: Error) {
   const seen = { bytes: 0, isCanceled: false };
-  const stream = new ReadableStream<Uint8Array>({
-    pull(controller): void {
-      if (seen.bytes > 0 && error !== undefined) throw error;
-      const chunk = seen.bytes === 0 ? first : new Uint8Array(CHUNK_BYTES);
-      seen.bytes += chunk.length;
-      controller.enqueue(chunk);
+  const stream = new ReadableStream<Uint8Array>(
+    {
+      pull(controller): void {
+        if (seen.bytes > 0 && error !== undefined) throw error;
+        const chunk = seen.bytes === 0 ? first : new Uint8Array(CHUNK_BYTES);
+        seen.bytes += chunk.length;
+        controller.enqueue(chunk);
+      },
+      cancel: () => void (seen.isCanceled = true),
     },
-    cancel: () => void (seen.isCanceled = true),
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
   return { stream, seen };
 }
 
@@ -71,10 +74,11 @@ Deno.test("plain content passes through encrypt() without recipients, and decryp
 });
 
 Deno.test("decrypt() tells a missing, wrong and mistyped key apart, and cancels", async () => {
-  const cases = [[[], /no secret key/], [[OTHER_KEY], /another key/], [
-    [mistyped(KEY)],
-    /mistyped/,
-  ]] as const;
+  const cases = [
+    [[], /no secret key/],
+    [[OTHER_KEY], /another key/],
+    [[mistyped(KEY)], /mistyped/],
+  ] as const;
   for (const [identities, message] of cases) {
     const { stream, seen } = endless(SEALED);
     await rejects(decrypt(stream, identities), (error) => {

@@ -92,10 +92,10 @@ Deno.test("FolderStorage.read() reports a file that is deleted just before it is
   using fileSystem = new DenoMount();
   const folder = await Deno.makeTempDir();
   try {
-    const storage = new FolderStorage({ type: "file", folder, name: "db" }, {
-      ...NODE,
-      fileSystem,
-    });
+    const storage = new FolderStorage(
+      { type: "file", folder, name: "db" },
+      { ...NODE, fileSystem },
+    );
     const options = { name: "db", signal: SIGNAL };
     await storage.save(pieces("first"), options);
     const content = await storage.read(options);

@@ -64,11 +64,10 @@ class Leader extends FakeClock {
     super();
     this.#clusterId = cluster.repeat(32);
     const settings = parseBackupSettings(sourceOf(fileWith(fields), {}));
-    this.storage = new FaultyFolder({ type: "file", folder: path, name: "db" }, {
-      nodeId: "1",
-      fileSystem: new DenoFileSystem(),
-      assertFreeSpace: () => undefined,
-    });
+    this.storage = new FaultyFolder(
+      { type: "file", folder: path, name: "db" },
+      { nodeId: "1", fileSystem: new DenoFileSystem(), assertFreeSpace: () => undefined },
+    );
     const sink = (line: string): void => void this.lines.push(line);
     const logger = new Logger({
       level: "WARN",

@@ -67,13 +67,16 @@ export async function openDiscovery(
     hosts === undefined ? findAt(name, port) : Promise.resolve(hosts);
   return mode === "dns"
     ? new DnsDiscovery({ mode, name, port }, { resolve, own })
-    : new DnsDiscovery({ mode, name, service }, {
-      resolve: async () => {
-        const servers = await names.serversOf(`_${service}._tcp.${name}`);
-        return await findAny(servers.map(({ host, port }) => findAt(host, port)));
+    : new DnsDiscovery(
+      { mode, name, service },
+      {
+        resolve: async () => {
+          const servers = await names.serversOf(`_${service}._tcp.${name}`);
+          return await findAny(servers.map(({ host, port }) => findAt(host, port)));
+        },
+        own,
       },
-      own,
-    });
+    );
 }
 
 /** Returns the addresses that replace the DNS lookup, if the environment lists any. */

@@ -11,10 +11,11 @@ const HOSTS = new Map([
   ["b.nodes", ["10.0.0.4", "10.0.0.3"]],
 ]);
 const SERVICES = new Map([
-  ["_raft._tcp.nodes", [{ host: "b.nodes", port: 7 }, { host: "a.nodes", port: 7 }, {
-    host: "gone.nodes",
-    port: 7,
-  }]],
+  ["_raft._tcp.nodes", [
+    { host: "b.nodes", port: 7 },
+    { host: "a.nodes", port: 7 },
+    { host: "gone.nodes", port: 7 },
+  ]],
   ["_rqlite._tcp.gone", [{ host: "gone.nodes", port: 7 }]],
 ]);
 
@@ -68,11 +69,10 @@ Deno.test("openDiscovery() finds each SRV target once, with its port, even if on
 
 Deno.test("openDiscovery() returns the --join addresses unchanged, and reads settings from a file", async () => {
   const joined = await open("--join", "b:1,a:1");
-  deepStrictEqual([joined.isConfigured, await joined.find(), joined.status()], [
-    true,
-    ["b:1", "a:1"],
-    undefined,
-  ]);
+  deepStrictEqual(
+    [joined.isConfigured, await joined.find(), joined.status()],
+    [true, ["b:1", "a:1"], undefined],
+  );
   const alone = await open();
   deepStrictEqual([alone.isConfigured, await alone.find()], [false, []]);
   const path = await Deno.makeTempFile();

@@ -8,10 +8,10 @@ import type { PackedSegment } from "./history_store.ts";
 const MIB = 1024 * 1024;
 
 /** A run ends at either limit of its level, and then joins the run of the next level. */
-const LEVELS = [{ countMax: 100, bytesMax: 2 * MIB }, {
-  countMax: 32,
-  bytesMax: 24 * MIB,
-}] as const;
+const LEVELS = [
+  { countMax: 100, bytesMax: 2 * MIB },
+  { countMax: 32, bytesMax: 24 * MIB },
+] as const;
 
 /** Fewer segments than this are not worth another upload. */
 const COUNT_MIN = 8;

@@ -89,17 +89,20 @@ function abort(index: number): Decision {
 }
 
 async function rowCount(machine: StateMachine): Promise<number> {
-  const outcome = await machine.readers.query({
-    id: 1,
-    body: { kind: "sql", text: "SELECT count(*) FROM t" },
-    transaction: false,
-    format: 0,
-    timeoutMs: 0,
-    level: "none",
-    freshnessMs: 0,
-    freshnessStrict: false,
-    linearizableTimeoutMs: 0,
-  }, { unified: false });
+  const outcome = await machine.readers.query(
+    {
+      id: 1,
+      body: { kind: "sql", text: "SELECT count(*) FROM t" },
+      transaction: false,
+      format: 0,
+      timeoutMs: 0,
+      level: "none",
+      freshnessMs: 0,
+      freshnessStrict: false,
+      linearizableTimeoutMs: 0,
+    },
+    { unified: false },
+  );
   ok(outcome.kind === "answer" && typeof outcome.results === "string");
   return JSON.parse(outcome.results)[0].values[0][0];
 }

@@ -162,9 +162,14 @@ Deno.test("apply() keeps batches in order although a large entry is packed in ch
     await test.apply([["CREATE TABLE t(a)"]]);
     const value = "z".repeat(3 * APPLY_BATCH_BYTES_MAX);
     const insert = (a: string): ShortStatement => ["INSERT INTO t VALUES(?)", a];
-    const batches = test.entries([[insert(value)]], [[insert("b")]], [[insert(value)]], [[
-      insert("d"),
-    ]]);
+    const batches = test.entries(
+      [[insert(value)]],
+      [[insert("b")]],
+      [[insert(value)]],
+      [[
+        insert("d"),
+      ]],
+    );
     for (let at = 0; at < batches.length; at += 2) {
       const outcomes = await Promise.all(
         batches.slice(at, at + 2).map((each) => test.machine.apply([each])),

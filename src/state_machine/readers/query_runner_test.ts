@@ -430,8 +430,9 @@ Deno.test("isRead() uses SQLite's classification of every statement", () => {
 
 Deno.test("A query that exceeds its memory limit fails only its statement", () => {
   using test = new ReadTest();
-  const sort = (rows: number): string =>
-    `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ${rows})
+  const sort = (
+    rows: number,
+  ): string => `WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM c LIMIT ${rows})
       SELECT count(*) AS n FROM (SELECT DISTINCT zeroblob(1000000) || x AS b FROM c)`;
   const few = '{"columns":["n"],"types":["integer"],"values":[[5]]}';
   const sent = JSON.stringify([sort(5), sort(100), sort(5)]);

@@ -37,8 +37,8 @@ function makeState(): Connection {
     connection.exec(`
       INSERT INTO sqlite_dust_key VALUES('', 'k${number}', 'hash', ${number}, 1, '[]');
       INSERT INTO sqlite_dust_key_age VALUES(${number}, 0, 100, ${
-      number * 100
-    }, '', 'k${number}')`);
+        number * 100
+      }, '', 'k${number}')`);
   }
   connection.exec(`INSERT INTO sqlite_dust_session VALUES(2, 'n', 5, 7, 8);
     INSERT INTO sqlite_dust_answer VALUES(2, 7, 8, 1, '[]')`);

@@ -307,11 +307,10 @@ Deno.test("RAM mode snapshots into a new generation, which the next startup uses
   await place.use({}, async (machine) => {
     await applySome(4)(machine);
     const snapshotPoint = await machine.snapshot();
-    deepStrictEqual([snapshotPoint.index, snapshotPoint.generation, machine.durableIndex], [
-      5,
-      2,
-      5,
-    ]);
+    deepStrictEqual(
+      [snapshotPoint.index, snapshotPoint.generation, machine.durableIndex],
+      [5, 2, 5],
+    );
     strictEqual(snapshotPoint.entryChain, machine.applied.entryChain);
     deepStrictEqual(snapshotPoint.configuration, CONFIGURATION);
     deepStrictEqual(place.generations, ["1", "2"]);

@@ -69,12 +69,14 @@ Deno.test("a table is the same however it was saved, and wherever its chunks end
   for (const [content, description] of cases) {
     for (const chunkBytes of [1, 7, 4096]) {
       const file = await scan(content, chunkBytes);
-      deepStrictEqual([file.description, columnsOf(file), file.rowCount, file.sample], [
-        description,
-        "zip TEXT, name TEXT, price REAL",
-        2,
-        [["01234", 'Zoë, "Z"', 1.5], ["99999", "a\nb", null]],
-      ], String(content));
+      deepStrictEqual(
+        [file.description, columnsOf(file), file.rowCount, file.sample],
+        [description, "zip TEXT, name TEXT, price REAL", 2, [
+          ["01234", 'Zoë, "Z"', 1.5],
+          ["99999", "a\nb", null],
+        ]],
+        String(content),
+      );
     }
   }
 });

@@ -30,7 +30,7 @@ export function compareWithRecords(
     ({ name }, old) => versionOf(name) === versionOf(old),
     (migration) =>
       all.indexOf(migration) <
-        all.findLastIndex((each) => !pending.has(each) && !each.isRepeatable),
+      all.findLastIndex((each) => !pending.has(each) && !each.isRepeatable),
   ];
   for (const isSign of signs) {
     for (const [old, checksum] of missing) {

@@ -114,10 +114,10 @@ Deno.test("An HTTP/2 library reads what TalkFramer sends as a gRPC call", async 
   const socket = connect((server.address() as AddressInfo).port, "127.0.0.1").resume();
   socket.write(openingOf("talk", { isSecure: false }));
   const [stream, headers] = await once(server, "stream");
-  deepStrictEqual([headers[":path"], headers["content-type"]], [
-    "/dust.v1.Peer/Talk",
-    "application/grpc",
-  ]);
+  deepStrictEqual(
+    [headers[":path"], headers["content-type"]],
+    ["/dust.v1.Peer/Talk", "application/grpc"],
+  );
   new TalkFramer(socket, "client").write(Uint8Array.of(7, 8), NOTHING);
   deepStrictEqual([...(await once(stream, "data"))[0]], [0, 0, 0, 0, 2, 7, 8]);
   socket.destroy();
@@ -152,11 +152,10 @@ Deno.test("TalkDialer leaves a peer to grpc-js that begins otherwise, or has sen
     await new Promise((resolve) => setTimeout(resolve, 20));
     return text;
   };
-  deepStrictEqual([await dial(), await dial(), await dial()], [
-    "grpc-js has 5",
-    "The peer sent a frame of type 6",
-    "grpc-js has 5",
-  ]);
+  deepStrictEqual(
+    [await dial(), await dial(), await dial()],
+    ["grpc-js has 5", "The peer sent a frame of type 6", "grpc-js has 5"],
+  );
   await once(server.close(), "close");
   match(await dial(), /^No connection: .*ECONNREFUSED/);
 });

@@ -83,22 +83,28 @@ const KINDS: {
   }, {
     requiredKeys: ["kind", "from", "to", "term", "ballot", "isGranted", "commit", "commitTerm"],
   }),
-  heartbeat: fc.record({
-    kind: fc.constant("heartbeat"),
-    ...envelope,
-    commit: index,
-    readRound: number,
-    leaderCommit: fc.integer({ min: 1, max: 2 ** 48 }).map(logIndex),
-    leaseMs: fc.integer({ min: 1, max: 1000 }),
-    leaseEndMs: fc.integer({ min: 1, max: 2 ** 48 }),
-  }, { requiredKeys: ["kind", "from", "to", "term", "commit", "readRound"] }),
-  heartbeat_response: fc.record({
-    kind: fc.constant("heartbeat_response"),
-    ...envelope,
-    readRound: number,
-    wallMs: fc.integer({ min: 1, max: 2 ** 48 }),
-    leaseEndMs: fc.integer({ min: 1, max: 2 ** 48 }),
-  }, { requiredKeys: ["kind", "from", "to", "term", "readRound"] }),
+  heartbeat: fc.record(
+    {
+      kind: fc.constant("heartbeat"),
+      ...envelope,
+      commit: index,
+      readRound: number,
+      leaderCommit: fc.integer({ min: 1, max: 2 ** 48 }).map(logIndex),
+      leaseMs: fc.integer({ min: 1, max: 1000 }),
+      leaseEndMs: fc.integer({ min: 1, max: 2 ** 48 }),
+    },
+    { requiredKeys: ["kind", "from", "to", "term", "commit", "readRound"] },
+  ),
+  heartbeat_response: fc.record(
+    {
+      kind: fc.constant("heartbeat_response"),
+      ...envelope,
+      readRound: number,
+      wallMs: fc.integer({ min: 1, max: 2 ** 48 }),
+      leaseEndMs: fc.integer({ min: 1, max: 2 ** 48 }),
+    },
+    { requiredKeys: ["kind", "from", "to", "term", "readRound"] },
+  ),
   snapshot: fc.record({
     kind: fc.constant("snapshot"),
     ...envelope,
@@ -167,10 +173,11 @@ Deno.test("a call means the same to the generated code, in both directions", () 
   const head = { ...emptyHead(), kind: "forward", document: "{}" };
   const body = new Uint8Array(100_000).fill(7);
   for (
-    const fields of [{}, { head, body, isAnswer: true, index: 2 ** 40 }, {
-      format: 3,
-      credentials: "é",
-    }]
+    const fields of [
+      {},
+      { head, body, isAnswer: true, index: 2 ** 40 },
+      { format: 3, credentials: "é" },
+    ]
   ) {
     const call = smallCall({ number: 2 ** 51, ...fields });
     const writer = new PacketWriter();

@@ -83,11 +83,10 @@ const REQUESTS: readonly (readonly [PeerRequest, PeerResponses[PeerRequest["kind
   ],
   [{ kind: "transfer_leader", to: nodeId(3), credentials: "c" }, { kind: "done" }],
   [{ kind: "set_time", credentials: "c" }, { kind: "done" }],
-  [{ kind: "cancel_write", index: 7, credentials: "c" }, {
-    kind: "cancel_write",
-    index: 7,
-    outcome: "aborted",
-  }],
+  [
+    { kind: "cancel_write", index: 7, credentials: "c" },
+    { kind: "cancel_write", index: 7, outcome: "aborted" },
+  ],
   [{ kind: "snapshot_now", credentials: "c" }, { kind: "done" }],
   [forward(new Uint8Array([9, 8])), {
     kind: "forward",
@@ -222,14 +221,17 @@ Deno.test("PeerNetwork.call(): the timeout applies to each part, not to the whol
   const clock = new DenoClock();
   const [one, two] = await pair(networks, () => {
     let pieces = 0;
-    const results = new ReadableStream<Uint8Array>({
-      pull: async (controller) => {
-        await clock.sleep(200);
-        pieces += 1;
-        if (pieces <= 10) controller.enqueue(new Uint8Array(10));
-        else if (pieces === 11) controller.close();
+    const results = new ReadableStream<Uint8Array>(
+      {
+        pull: async (controller) => {
+          await clock.sleep(200);
+          pieces += 1;
+          if (pieces <= 10) controller.enqueue(new Uint8Array(10));
+          else if (pieces === 11) controller.close();
+        },
       },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
     return Promise.resolve({ kind: "forward", answer: { results, raftIndex: 0 } });
   });
   const { answer } = await one.network.call(two.peer.address, READ, { timeoutMs: 1500 });
@@ -264,13 +266,16 @@ Deno.test("PeerNetwork.call(): an error in mid-stream reaches the reader instead
   await using networks = new TestNetworks();
   const [one, two] = await pair(networks, () => {
     let isFirst = true;
-    const results = new ReadableStream<Uint8Array>({
-      pull: (controller) => {
-        if (!isFirst) throw new OperatingError("canceled", "Query was interrupted");
-        isFirst = false;
-        controller.enqueue(new Uint8Array(10));
+    const results = new ReadableStream<Uint8Array>(
+      {
+        pull: (controller) => {
+          if (!isFirst) throw new OperatingError("canceled", "Query was interrupted");
+          isFirst = false;
+          controller.enqueue(new Uint8Array(10));
+        },
       },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
     return Promise.resolve({ kind: "forward", answer: { results, raftIndex: 0 } });
   });
   const { answer } = await one.network.call(two.peer.address, forward(new Uint8Array(0)), WAIT);

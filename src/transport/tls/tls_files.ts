@@ -163,10 +163,12 @@ export class TlsFiles {
     const fields = { path: this.#paths.certificatePath, validTo: this.validTo };
     if (stage === "expired") {
       logger.error(`The certificate of the ${name} has expired: ${refusal}`, fields);
-    } else {logger.warn(
+    } else {
+      logger.warn(
         `The certificate of the ${name} expires soon: after that, ${refusal}`,
         fields,
-      );}
+      );
+    }
   }
 
   async #reloadAndLog(

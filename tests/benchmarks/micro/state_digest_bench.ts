@@ -35,8 +35,8 @@ function fillTable(
     CREATE TABLE t(id INTEGER PRIMARY KEY, a INTEGER, b TEXT, c REAL);
     INSERT INTO t(a, b, c)
       WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n LIMIT ${
-    Math.ceil(sizeBytes / rowBytes)
-  })
+        Math.ceil(sizeBytes / rowBytes)
+      })
       SELECT x, printf('%.*c', ${rowBytes}, 'x'), x + 0.5 FROM n`);
 }
 

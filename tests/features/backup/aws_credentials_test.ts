@@ -63,12 +63,15 @@ Deno.test("a profile gives keys and a region, and is read again when its keys ha
   await using storage = new FakeS3("backups");
   await using identity = new FakeAwsIdentity();
   const keys = "[dust]\naws_access_key_id=KEY\naws_secret_access_key=SECRET\naws_session_token=";
-  await using node = await start({ folder, storage, identity }, {
-    AWS_PROFILE: "dust",
-    AWS_CONFIG_FILE: write(folder, "config", "[profile dust]\nregion=eu-north-1\n"),
-    AWS_SHARED_CREDENTIALS_FILE: write(folder, "credentials", `${keys}old\n`),
-    AWS_CA_BUNDLE: folder.file("missing.pem"),
-  });
+  await using node = await start(
+    { folder, storage, identity },
+    {
+      AWS_PROFILE: "dust",
+      AWS_CONFIG_FILE: write(folder, "config", "[profile dust]\nregion=eu-north-1\n"),
+      AWS_SHARED_CREDENTIALS_FILE: write(folder, "credentials", `${keys}old\n`),
+      AWS_CA_BUNDLE: folder.file("missing.pem"),
+    },
+  );
   deepStrictEqual(await backUp(node, storage), { region: "eu-north-1", token: "old" });
   write(folder, "credentials", `${keys}new\n`);
   storage.expiredTokens.add("old");
@@ -87,12 +90,15 @@ Deno.test("a web identity is exchanged at STS, and AWS_CA_BUNDLE is trusted for 
   });
   await using storage = new FakeS3("backups", { cert, key });
   await using identity = new FakeAwsIdentity({ cert, key });
-  await using node = await start({ folder, storage, identity }, {
-    AWS_REGION: "eu-west-3",
-    AWS_ROLE_ARN: "arn:aws:iam::123456789012:role/dust",
-    AWS_WEB_IDENTITY_TOKEN_FILE: write(folder, "token", IDENTITY_TOKEN),
-    AWS_CA_BUNDLE: write(folder, "ca.pem", authority.certificate),
-  });
+  await using node = await start(
+    { folder, storage, identity },
+    {
+      AWS_REGION: "eu-west-3",
+      AWS_ROLE_ARN: "arn:aws:iam::123456789012:role/dust",
+      AWS_WEB_IDENTITY_TOKEN_FILE: write(folder, "token", IDENTITY_TOKEN),
+      AWS_CA_BUNDLE: write(folder, "ca.pem", authority.certificate),
+    },
+  );
   deepStrictEqual(await backUp(node, storage), { region: "eu-west-3", token: "web-1" });
   storage.expiredTokens.add("web-1");
   deepStrictEqual(await backUp(node, storage), { region: "eu-west-3", token: "web-2" });
@@ -103,10 +109,13 @@ Deno.test("a container's credentials are renewed before they expire, and cached 
   await using storage = new FakeS3("backups");
   await using identity = new FakeAwsIdentity();
   identity.lifetimeMs = 30_000;
-  await using node = await start({ folder, storage, identity }, {
-    AWS_CONTAINER_CREDENTIALS_FULL_URI: `${identity.url}/container`,
-    AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: write(folder, "token", IDENTITY_TOKEN),
-  });
+  await using node = await start(
+    { folder, storage, identity },
+    {
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: `${identity.url}/container`,
+      AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: write(folder, "token", IDENTITY_TOKEN),
+    },
+  );
   await backUp(node, storage);
   identity.lifetimeMs = 3_600_000;
   const renewed = { region: "us-east-1", token: `container-${identity.issuedCount + 1}` };

@@ -57,11 +57,10 @@ Deno.test("both routes work over TLS, and need the permission query", async () =
   using folder = new TemporaryFolder();
   const authority = makeTestCertificate({ commonName: "authority", isAuthority: true });
   const own = makeTestCertificate({ commonName: "dust", authority, addresses: ["127.0.0.1"] });
-  const users = [{ username: "*", perms: ["execute", "ready"] }, {
-    username: "a",
-    password: "b",
-    perms: ["query"],
-  }];
+  const users = [
+    { username: "*", perms: ["execute", "ready"] },
+    { username: "a", password: "b", perms: ["query"] },
+  ];
   const files = { "http-cert": own.certificate, "http-key": own.key, auth: JSON.stringify(users) };
   const flags = Object.entries(files).map(([name, text]) => {
     Deno.writeTextFileSync(folder.file(name), text);
@@ -110,8 +109,8 @@ Deno.test(
       folder.file("nginx.conf"),
       `user root root; daemon off; master_process off; pid nginx.pid; events {}
     http { access_log off; ${
-        paths.join(" ")
-      } server { listen ${address}; location / { proxy_pass ${node.url}; } } }`,
+      paths.join(" ")
+    } server { listen ${address}; location / { proxy_pass ${node.url}; } } }`,
     );
     await using _nginx = new Deno.Command(installedPath(NGINX), {
       args: ["-p", folder.path, "-c", "nginx.conf", "-e", "stderr"],

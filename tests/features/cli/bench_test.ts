@@ -163,12 +163,10 @@ Deno.test("dust bench prints one line of JSON, and its limits", async () => {
     bodies[0]?.includes("CREATE TABLE dust_bench") && bodies[1]?.includes("INSERT INTO dust_bench"),
   );
   const figures = JSON.parse(stdout);
-  deepStrictEqual([figures.mode, figures.clients, figures.batch, figures.errors], [
-    "bulk",
-    2,
-    2,
-    0,
-  ]);
+  deepStrictEqual(
+    [figures.mode, figures.clients, figures.batch, figures.errors],
+    ["bulk", 2, 2, 0],
+  );
   ok(figures.perSecond > 0 && Math.abs(figures.rowsPerSecond - 2 * figures.perSecond) <= 2);
   ok(figures.p50Ms <= figures.p90Ms && figures.p999Ms <= figures.maxMs);
   ok(figures.diskSyncsPerSecond > 0 && figures.bareServerPerSecond > 0);

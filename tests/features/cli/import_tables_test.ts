@@ -52,12 +52,10 @@ const CASES: readonly (readonly [string, string, RegExp, unknown[][], string?])[
   ["a REAL", "a\n3.14159265358979323846\n", /1 row/, [[Math.PI]]],
   ["a BOOLEAN", '[{"a":"true"},{"a":false}]', /2 rows/, [[true], [false]]],
   [DEFAULTS, 'a,b,c,d\n1,"","",""\n2,,,\n', /2 rows/, [[1, "", 2, null], [2, "x", 2, null]]],
-  [DEFAULTS, '{"a":1,"b":"","c":0,"d":null}\n{"a":2}', /2 rows/, [[1, "", 0, null], [
-    2,
-    "x",
-    2,
-    "word",
-  ]]],
+  [DEFAULTS, '{"a":1,"b":"","c":0,"d":null}\n{"a":2}', /2 rows/, [
+    [1, "", 0, null],
+    [2, "x", 2, "word"],
+  ]],
   [DEFAULTS, '{"b":null}', /NOT NULL constraint failed/, []],
   [TREE, children(150), /150 rows/, [[1, 150], [2, 150]]],
   [TREE, children(151), /without a parent in table t: 150; nothing/, []],

@@ -95,13 +95,10 @@ Deno.test("dust shell exits silently when its output pipe is closed, as by head"
 
 Deno.test("dust shell runs the lines of a pipe in order and exits with 0", async () => {
   await using server = startServer(() => new Response(TABLE));
-  const { code, stdout, stderr } = await runShell(["--port", server.port], [
-    ".help",
-    ".mode csv",
-    "SELECT 1",
-    ".mode line",
-    "SELECT 1",
-  ]);
+  const { code, stdout, stderr } = await runShell(
+    ["--port", server.port],
+    [".help", ".mode csv", "SELECT 1", ".mode line", "SELECT 1"],
+  );
   strictEqual(stderr, "");
   strictEqual(code, 0);
   ok(stdout.includes("Show"));

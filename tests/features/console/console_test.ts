@@ -325,11 +325,10 @@ async function checkLosses({ page, own, cluster }: Scene): Promise<void> {
 
 async function checkDatabases({ page, own }: Scene): Promise<void> {
   for (
-    const [opener, name, text] of [["New database", "empty", /no such table/], [
-      "Fork default",
-      "copy",
-      /Oslo/,
-    ]] as const
+    const [opener, name, text] of [
+      ["New database", "empty", /no such table/],
+      ["Fork default", "copy", /Oslo/],
+    ] as const
   ) {
     await go(page, "Databases");
     await button(page, opener).click();

@@ -79,10 +79,11 @@ Deno.test(
       await using node = await startNode({ flags: ["--http-allow-host=One.test,*.many.test"] });
       await new Tenants(node).create("a");
       for (
-        const [host, status] of [["one.test", 200], ["x.many.test", 200], [
-          "x.one.test",
-          403,
-        ]] as const
+        const [host, status] of [
+          ["one.test", 200],
+          ["x.many.test", 200],
+          ["x.one.test", 403],
+        ] as const
       ) {
         deepStrictEqual(await statusesAt(browser, node, host), new Set([status]), host);
       }

@@ -27,12 +27,15 @@ function connect(
 
 async function addresses(api: Tenants): Promise<void> {
   const header = api.as({ ...api.headers, "x-namespace": "b" });
-  deepStrictEqual([
-    await api.rows(),
-    await api.rows("a"),
-    await header.rows(),
-    await api.as(user("owner")).rows(),
-  ], ["default", "a", "b", "a"]);
+  deepStrictEqual(
+    [
+      await api.rows(),
+      await api.rows("a"),
+      await header.rows(),
+      await api.as(user("owner")).rows(),
+    ],
+    ["default", "a", "b", "a"],
+  );
   const atHost = (name: string, path = "/db/query?q=SELECT+a+FROM+t") =>
     `${
       execFileSync("curl", [
@@ -182,11 +185,10 @@ async function writesApart(api: Tenants): Promise<void> {
   const owner = api.as(user("owner"));
   await owner.json("POST /db/load", "INSERT INTO t VALUES('load');");
   match(await owner.send("POST /db/query?level=strong", ["SELECT a FROM t"]), /load/);
-  deepStrictEqual([await api.rows("a"), await api.rows("b"), await api.rows()], [
-    "a,key,qa,load",
-    "b,key,qb",
-    "default",
-  ]);
+  deepStrictEqual(
+    [await api.rows("a"), await api.rows("b"), await api.rows()],
+    ["a,key,qa,load", "b,key,qb", "default"],
+  );
   const moved = await api.fetch("POST /d/a/db/execute?redirect", ["DELETE FROM t"]);
   await moved.text();
   match(moved.headers.get("location") ?? "", /\d\/d\/a\/db\/execute/);
@@ -236,10 +238,10 @@ async function subscribesUntilRevoked(api: Tenants): Promise<void> {
   using live = await open("live?q=SELECT+a+FROM+t");
   using changes = await open("changes");
   using socket = connect(api, "/d/s", { scheme: "ws", claims });
-  deepStrictEqual([
-    (await other.next()).results?.[0]?.values,
-    (await live.next()).results?.[0]?.values,
-  ], [[["default"]], [["s"]]]);
+  deepStrictEqual(
+    [(await other.next()).results?.[0]?.values, (await live.next()).results?.[0]?.values],
+    [[["default"]], [["s"]]],
+  );
   const since = await api.write("a", "INSERT INTO t VALUES('other')");
   await socket.execute("INSERT INTO t VALUES('own')");
   using resumed = await open(`changes?since=${since}`);

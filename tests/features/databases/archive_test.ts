@@ -113,10 +113,13 @@ Deno.test("a tar file of all databases", async (t) => {
     execFileSync("sh", ["-c", `cat sealed | ${restore} --db b --identity key - 2>&1`], {
       cwd: folder.path,
     });
-    deepStrictEqual([await rowsInCluster(api), await settingsOf(api)], [{
-      ...SAVED,
-      default: "later",
-    }, settings]);
+    deepStrictEqual(
+      [await rowsInCluster(api), await settingsOf(api)],
+      [{
+        ...SAVED,
+        default: "later",
+      }, settings],
+    );
   });
 
   await t.step("the question and the output name each setting that changes", async () => {

@@ -19,10 +19,10 @@ async function queuesApart(api: Tenants): Promise<void> {
   ({ baton } = await run("INSERT INTO t VALUES('first')", baton));
   await run("COMMIT", baton);
   await api.json("POST /d/locked/db/execute?queue&wait", []);
-  deepStrictEqual([await api.rows("locked"), await api.rows("free")], [
-    "locked,first,queued",
-    "free,queued",
-  ]);
+  deepStrictEqual(
+    [await api.rows("locked"), await api.rows("free")],
+    ["locked,first,queued", "free,queued"],
+  );
 }
 
 async function restoresLongSql(api: Tenants): Promise<void> {

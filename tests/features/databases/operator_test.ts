@@ -137,11 +137,10 @@ async function migratesForks(api: Tenants, other: Tenants, folder: string): Prom
   const late = other.manage("tenant-template/fork/tenant-late");
   await pipeline("ROLLBACK", baton);
   await Promise.all([run, late]);
-  deepStrictEqual([
-    await api.rows("tenant-early"),
-    await api.rows("tenant-late"),
-    await api.rows("b"),
-  ], ["migrated", "migrated", "b"]);
+  deepStrictEqual(
+    [await api.rows("tenant-early"), await api.rows("tenant-late"), await api.rows("b")],
+    ["migrated", "migrated", "b"],
+  );
 }
 
 async function waitsForVoters(cluster: TestCluster, api: Tenants): Promise<void> {

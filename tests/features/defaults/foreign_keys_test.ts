@@ -96,8 +96,7 @@ test("in the shell, the pragma holds for that shell alone", async (db) => {
 });
 
 test("a dump may fill a child table before its parent exists, but leaves no orphan", async (db) => {
-  const dump = (user: number) =>
-    `BEGIN TRANSACTION;
+  const dump = (user: number) => `BEGIN TRANSACTION;
     CREATE TABLE token(user REFERENCES user); INSERT INTO "token" VALUES(${user});
     CREATE TABLE user(id INTEGER PRIMARY KEY); INSERT INTO "user" VALUES(1);
     COMMIT;`;
@@ -137,10 +136,11 @@ Deno.test("--fk=false begins a cluster without them, which keeps its setting unt
   match(await status(), /Foreign keys: off/);
   match(await db.errorOf("execute", "PRAGMA foreign_keys=ON"), ALONE);
   for (
-    const [route, sql] of [["execute?transaction", "ON"], ["execute", "maybe"], [
-      "query",
-      "ON",
-    ]] as const
+    const [route, sql] of [
+      ["execute?transaction", "ON"],
+      ["execute", "maybe"],
+      ["query", "ON"],
+    ] as const
   ) {
     match(
       await db.errorOf(route, `PRAGMA default_foreign_keys=${sql}`),

@@ -145,10 +145,12 @@ test("a temporary table never leads to the permanent one of its name", async (db
   const create = "CREATE TEMP TABLE Orders(n)";
   const refusal = /cannot commit: the temporary object/;
   for (
-    const [begin, commit] of [["BEGIN", "COMMIT"], ["BEGIN IMMEDIATE", "END"], [
-      "BEGIN CONCURRENT",
-      "COMMIT",
-    ], ["SAVEPOINT a", "RELEASE a"]] as const
+    const [begin, commit] of [
+      ["BEGIN", "COMMIT"],
+      ["BEGIN IMMEDIATE", "END"],
+      ["BEGIN CONCURRENT", "COMMIT"],
+      ["SAVEPOINT a", "RELEASE a"],
+    ] as const
   ) {
     const stream = db.stream();
     await stream.run(begin, create, "INSERT INTO orders VALUES('temporary')");

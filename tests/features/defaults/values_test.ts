@@ -151,9 +151,15 @@ test("a result has the stored value, unless a conversion keeps its meaning", asy
       "DELETE FROM t",
       `INSERT INTO t(${column}) VALUES(${literal}) RETURNING ${column}`,
     );
-    deepStrictEqual([values, await db.rows(`SELECT ${column} FROM t`)], [[[expected]], [[
-      expected,
-    ]]]);
+    deepStrictEqual(
+      [values, await db.rows(`SELECT ${column} FROM t`)],
+      [
+        [[expected]],
+        [[
+          expected,
+        ]],
+      ],
+    );
   }
   deepStrictEqual(await db.send("query?blob_array", "SELECT x'ff00' AS b"), [{
     columns: ["b"],

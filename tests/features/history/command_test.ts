@@ -243,10 +243,10 @@ Deno.test("dust history and dust restore --from undo a mistake", async (t) => {
 
   await t.step("leaves nothing behind after Ctrl-C", async () => {
     for (
-      const [flag, message] of [["--output x", /no file was saved/], [
-        "--yes",
-        /all or none/,
-      ]] as const
+      const [flag, message] of [
+        ["--output x", /no file was saved/],
+        ["--yes", /all or none/],
+      ] as const
     ) {
       using watcher = Deno.watchFs(folder.path);
       const child = scene.spawn(`dust restore --from history --before ${index} ${flag}`);
@@ -255,11 +255,10 @@ Deno.test("dust history and dust restore --from undo a mistake", async (t) => {
       child.kill("SIGINT");
       const { code, stderr } = await child.output();
       match(new TextDecoder().decode(stderr), message);
-      deepStrictEqual([code, scene.files(), await values(scene, ORDERS)], [
-        130,
-        ["history"],
-        latest,
-      ]);
+      deepStrictEqual(
+        [code, scene.files(), await values(scene, ORDERS)],
+        [130, ["history"], latest],
+      );
     }
   });
 

@@ -148,9 +148,11 @@ Deno.test("three nodes with an interval of an hour", async (t) => {
 Deno.test("a node with a failing bucket", async (t) => {
   using folder = new TemporaryFolder();
   await using storage = new FakeS3("backups");
-  const source = bucketSettings(folder.file("h.json"), { endpoint: storage.endpoint }, {
-    interval: "1h",
-  });
+  const source = bucketSettings(
+    folder.file("h.json"),
+    { endpoint: storage.endpoint },
+    { interval: "1h" },
+  );
   await using node = await startNode({ flags: ["--history", source] });
   const refuseUploads: FakeS3["outage"] = ({ method }) =>
     Promise.resolve(method === "PUT" ? refusal(403, "AccessDenied") : undefined);

@@ -22,11 +22,10 @@ Deno.test("other recipients get a base, even after a leader that failed to store
     while (countOf(cluster, "_rekey") > 0 && performance.now() < untilMs) await cluster.pass(1);
     const { nowMs } = cluster;
     const state = await cluster.replay((await cluster.planner())(nowMs), nowMs, [key]);
-    deepStrictEqual([state, countOf(cluster, "_base_"), countOf(cluster, "_rekey")], [
-      cluster.stateAt(nowMs),
-      baseCount,
-      0,
-    ]);
+    deepStrictEqual(
+      [state, countOf(cluster, "_base_"), countOf(cluster, "_rekey")],
+      [cluster.stateAt(nowMs), baseCount, 0],
+    );
   };
   await leadWith();
   await leadWith(first);

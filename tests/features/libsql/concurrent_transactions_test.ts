@@ -21,18 +21,19 @@ const ANOMALIES: Record<string, readonly [string[], string[]]> = {
     ["SELECT sum(n) FROM t", "UPDATE t SET n = 0 WHERE id = 1"],
     ["SELECT sum(n) FROM t", "UPDATE t SET n = 0 WHERE id = 2"],
   ],
-  "a phantom": [["INSERT INTO t(n) VALUES(7)"], [
-    "SELECT id FROM t WHERE n = 7",
-    "INSERT INTO t(n) VALUES(7)",
-  ]],
+  "a phantom": [
+    ["INSERT INTO t(n) VALUES(7)"],
+    ["SELECT id FROM t WHERE n = 7", "INSERT INTO t(n) VALUES(7)"],
+  ],
   "a phantom in a write": [["INSERT INTO t(n) VALUES(1)"], ["DELETE FROM t WHERE n = 1"]],
   "read skew": [["UPDATE t SET n = 5"], ["SELECT max(n) FROM t WHERE id = 1"]],
   "a duplicate key": [["INSERT INTO t(name) VALUES('a')"], ["INSERT INTO t(name) VALUES('a')"]],
   "a duplicate rowid": [["INSERT INTO t(id) VALUES(3)"], ["INSERT INTO t(n) VALUES(8), (9)"]],
   "a child of a deleted parent": [["DELETE FROM t WHERE id = 2"], ["INSERT INTO child VALUES(2)"]],
-  "a deleted parent of a new child": [["INSERT INTO child VALUES(2)"], [
-    "DELETE FROM t WHERE id = 2",
-  ]],
+  "a deleted parent of a new child": [
+    ["INSERT INTO child VALUES(2)"],
+    ["DELETE FROM t WHERE id = 2"],
+  ],
   "a dropped table": [["DROP TABLE child"], ["INSERT INTO child(parent) VALUES(1)"]],
 };
 

@@ -297,10 +297,10 @@ Deno.test("POST / needs the permission query, and execute for a write", async ()
   const path = await Deno.makeTempFile();
   await Deno.writeTextFile(
     path,
-    JSON.stringify([{ username: "r", password: "p", perms: ["query"] }, {
-      username: "*",
-      perms: ["ready"],
-    }]),
+    JSON.stringify([
+      { username: "r", password: "p", perms: ["query"] },
+      { username: "*", perms: ["ready"] },
+    ]),
   );
   await using node = await startNode({ flags: [`--auth=${path}`] });
   const reader = { authorization: `Basic ${btoa("r:p")}` };

@@ -101,11 +101,10 @@ async function exerciseSizes(stream: ReturnType<Client["openStream"]>): Promise<
     .flatMap((size) => ["\n".repeat(size), new Uint8Array(size).fill(200).buffer]);
   for (const value of [...integers, ...sized, -0.5, 1e300]) {
     const { rows: [row] } = await stream.query(["SELECT ?, NULL, CAST(x'61ff' AS TEXT)", [value]]);
-    deepStrictEqual([row?.[0], row?.[1], row?.[2]], [
-      value,
-      null,
-      Uint8Array.of(0x61, 0xff).buffer,
-    ]);
+    deepStrictEqual(
+      [row?.[0], row?.[1], row?.[2]],
+      [value, null, Uint8Array.of(0x61, 0xff).buffer],
+    );
   }
   const { rows } = await stream.query("UPDATE v SET b = 'é' WHERE rowid = 2 RETURNING a, b");
   deepStrictEqual([rows[0]?.a, rows[0]?.b], [-(2n ** 63n), "é"]);
@@ -417,10 +416,10 @@ for (const [name, flags] of SERVERS) {
       await rejects(run(credentials, "DROP TABLE t"), { code: "UNAUTHORIZED" });
     }
     await run("reader:secret", "SELECT * FROM t");
-    deepStrictEqual([await statusOf("/dump", "reader"), await statusOf("/dump", "writer")], [
-      401,
-      200,
-    ]);
+    deepStrictEqual(
+      [await statusOf("/dump", "reader"), await statusOf("/dump", "writer")],
+      [401, 200],
+    );
     for (
       const path of ["/v1/execute", "/v1/batch", "/v3-protobuf/pipeline", "/v3-protobuf/cursor"]
     ) {

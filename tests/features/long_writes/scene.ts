@@ -76,7 +76,7 @@ export class Scene implements AsyncDisposable {
       const leader = await cluster.leader();
       const isCurrent = async (): Promise<boolean> =>
         await get(leader, "/status?key=cluster.feature_level") ===
-          await get(leader, "/status?key=build.feature_level");
+        await get(leader, "/status?key=build.feature_level");
       await eventually(isCurrent, "the feature level of this build");
       const setup = ["CREATE TABLE t(a)", "INSERT INTO t VALUES('first')", "SELECT waiting('/')"];
       doesNotMatch(await execute(leader, setup), /error/);

@@ -22,8 +22,7 @@ CREATE TABLE c(a REFERENCES a ON DELETE CASCADE);
 INSERT INTO a VALUES(1, 'one
 line'); INSERT INTO c VALUES(1);
 `;
-const rebuild = (select: string) =>
-  `PRAGMA foreign_keys=OFF;--> statement-breakpoint
+const rebuild = (select: string) => `PRAGMA foreign_keys=OFF;--> statement-breakpoint
 BEGIN; CREATE TABLE b(id INTEGER PRIMARY KEY, colour);
 INSERT INTO b ${select};
 DROP TABLE a; ALTER TABLE b RENAME TO a; COMMIT;
@@ -62,10 +61,10 @@ Deno.test("A migration applies once, in order, completely or not at all", async 
   const sql = "SELECT count(*) FROM _dust_migrations";
   const countBefore = (index: number) =>
     restoredValue(history.path, { sql, target: { kind: "before", index } });
-  deepStrictEqual([await countBefore(index), await restoredValue(history.path, { sql })], [
-    "1",
-    "2",
-  ]);
+  deepStrictEqual(
+    [await countBefore(index), await restoredValue(history.path, { sql })],
+    ["1", "2"],
+  );
   folder.write({ "11_delete.sql": "DELETE FROM a" });
   await folder.fails(/already has migrations/, "--baseline");
   await folder.succeeds();

@@ -57,10 +57,10 @@ Deno.test("each run of a statement counts once for its shape, on whichever threa
 
 Deno.test("slow SQL is logged with its user and without its values", async () => {
   using folder = new TemporaryFolder();
-  const users = [{ username: "ann", password: "x", perms: ["all"] }, {
-    username: "*",
-    perms: ["ready"],
-  }];
+  const users = [
+    { username: "ann", password: "x", perms: ["all"] },
+    { username: "*", perms: ["ready"] },
+  ];
   Deno.writeTextFileSync(folder.file("users"), JSON.stringify(users));
   await using node = await startNode({
     flags: ["--slow-query-time=500ms", `--auth=${folder.file("users")}`],

@@ -125,17 +125,20 @@ Deno.test("a read that is running while extensions change completes", async () =
   const extensions = install(folder.path, "!");
   const count =
     "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c LIMIT 999999) SELECT max(i) AS i FROM c";
-  const read = machine.readers.query({
-    id: 1,
-    body: { kind: "json", text: JSON.stringify([count]) },
-    transaction: false,
-    format: 0,
-    timeoutMs: 0,
-    level: "none",
-    freshnessMs: 0,
-    freshnessStrict: false,
-    linearizableTimeoutMs: 0,
-  }, { unified: false });
+  const read = machine.readers.query(
+    {
+      id: 1,
+      body: { kind: "json", text: JSON.stringify([count]) },
+      transaction: false,
+      format: 0,
+      timeoutMs: 0,
+      level: "none",
+      freshnessMs: 0,
+      freshnessStrict: false,
+      linearizableTimeoutMs: 0,
+    },
+    { unified: false },
+  );
   const [outcome] = await Promise.all([read, machine.apply([use(2, extensions)])]);
   match(JSON.stringify(outcome), /999999/);
   await machine.close();

@@ -138,28 +138,41 @@ for (const [name, writes] of Object.entries(INDEPENDENT)) {
 
 /** The writes, the conflicts, and what is left of the bad write if they are skipped. */
 const CONFLICTS: readonly (readonly [string[], string[], string])[] = [
-  [[SHOP, "UPDATE orders SET paid = 5", "UPDATE orders SET paid = 5.0 WHERE id = 1"], [
-    "orders: a later write assigned the same column",
-  ], ""],
-  [[SHOP, "UPDATE orders SET paid = 5", "DELETE FROM orders WHERE id = 1"], [
-    "orders: the row was deleted later",
-  ], ""],
-  [[SHOP, "DELETE FROM orders", "INSERT INTO orders VALUES(1, 'new', 0, 0)"], [
-    "orders: its key is in use again",
-    "item: its parent has a conflict",
-  ], "DELETE FROM orders WHERE id = 1"],
-  [[SHOP, "DELETE FROM orders", "INSERT INTO orders VALUES(7, 'c', 0, 0)"], [
-    "orders: UNIQUE constraint failed: orders.code",
-  ], ""],
-  [[SHOP, "UPDATE orders SET code = id", "INSERT INTO orders VALUES(7, 'c', 0, 0)"], [
-    "orders: UNIQUE constraint failed: orders.code",
-  ], "UPDATE orders SET code = id WHERE id = 3"],
-  [[SHOP, "INSERT INTO orders(id) VALUES(4), (5)", "INSERT INTO item VALUES(40, 4)"], [
-    "orders: a row of item refers to it",
-  ], "INSERT INTO orders(id) VALUES(4)"],
-  [[SHOP, "DELETE FROM item", "DELETE FROM orders WHERE id = 1"], [
-    "item: its parent in orders is gone",
-  ], ""],
+  [
+    [SHOP, "UPDATE orders SET paid = 5", "UPDATE orders SET paid = 5.0 WHERE id = 1"],
+    ["orders: a later write assigned the same column"],
+    "",
+  ],
+  [
+    [SHOP, "UPDATE orders SET paid = 5", "DELETE FROM orders WHERE id = 1"],
+    ["orders: the row was deleted later"],
+    "",
+  ],
+  [
+    [SHOP, "DELETE FROM orders", "INSERT INTO orders VALUES(1, 'new', 0, 0)"],
+    ["orders: its key is in use again", "item: its parent has a conflict"],
+    "DELETE FROM orders WHERE id = 1",
+  ],
+  [
+    [SHOP, "DELETE FROM orders", "INSERT INTO orders VALUES(7, 'c', 0, 0)"],
+    ["orders: UNIQUE constraint failed: orders.code"],
+    "",
+  ],
+  [
+    [SHOP, "UPDATE orders SET code = id", "INSERT INTO orders VALUES(7, 'c', 0, 0)"],
+    ["orders: UNIQUE constraint failed: orders.code"],
+    "UPDATE orders SET code = id WHERE id = 3",
+  ],
+  [
+    [SHOP, "INSERT INTO orders(id) VALUES(4), (5)", "INSERT INTO item VALUES(40, 4)"],
+    ["orders: a row of item refers to it"],
+    "INSERT INTO orders(id) VALUES(4)",
+  ],
+  [
+    [SHOP, "DELETE FROM item", "DELETE FROM orders WHERE id = 1"],
+    ["item: its parent in orders is gone"],
+    "",
+  ],
   [
     [
       SHOP,

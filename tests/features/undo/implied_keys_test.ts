@@ -70,70 +70,91 @@ const DELETE_LAST = "DELETE FROM songs WHERE title = 'b';";
 
 /** The writes, of which the second is bad, and the conflicts. */
 const CASES: Record<string, readonly [readonly string[], readonly string[]]> = {
-  "only the child was deleted": [[SONGS, "DELETE FROM favorites", DELETE_LAST + ADD], [
-    "favorites: its parent in songs is another row now",
-  ]],
+  "only the child was deleted": [
+    [SONGS, "DELETE FROM favorites", DELETE_LAST + ADD],
+    ["favorites: its parent in songs is another row now"],
+  ],
   "only the parent was deleted": [[SONGS, DELETE_LAST, ADD], ["songs: its key is in use again"]],
   "a VACUUM has given the rowid to another row": [
     [SONGS, "DELETE FROM songs WHERE rowid = 1; DELETE FROM favorites WHERE song_id = 1", "VACUUM"],
     ["songs: its key is in use again", "favorites: its parent has a conflict"],
   ],
-  "a column of a table without a key": [[
-    `CREATE TABLE songs(id, title); CREATE TABLE favorites(song_id);
+  "a column of a table without a key": [
+    [
+      `CREATE TABLE songs(id, title); CREATE TABLE favorites(song_id);
     INSERT INTO songs VALUES(7, 'a'); INSERT INTO favorites VALUES(7)`,
-    "DELETE FROM favorites",
-    "DELETE FROM songs; INSERT INTO songs VALUES(7, 'new')",
-  ], ["favorites: its parent in songs is another row now"]],
-  "a parent in the same table": [[
-    "CREATE TABLE pages(title, parent_id); INSERT INTO pages VALUES('a', NULL), ('b', 1)",
-    "DELETE FROM pages",
-    "INSERT INTO pages VALUES('new', NULL)",
-  ], ["pages: its key is in use again", "pages: its parent has a conflict"]],
+      "DELETE FROM favorites",
+      "DELETE FROM songs; INSERT INTO songs VALUES(7, 'new')",
+    ],
+    ["favorites: its parent in songs is another row now"],
+  ],
+  "a parent in the same table": [
+    [
+      "CREATE TABLE pages(title, parent_id); INSERT INTO pages VALUES('a', NULL), ('b', 1)",
+      "DELETE FROM pages",
+      "INSERT INTO pages VALUES('new', NULL)",
+    ],
+    ["pages: its key is in use again", "pages: its parent has a conflict"],
+  ],
   ...Object.fromEntries(
     [["user_id", ""], ["author_id", ", if posts.author_id refers to users"]].map((
       [column, doubt],
     ) => [
       `a later row has a wrongly inserted parent as its ${column}`,
-      [[
-        `CREATE TABLE users(id INTEGER PRIMARY KEY); CREATE TABLE posts(${column}); INSERT INTO users VALUES(1)`,
-        "INSERT INTO users VALUES(2)",
-        "INSERT INTO posts VALUES(2)",
-      ], [`users: a row of posts refers to it${doubt}`]],
+      [
+        [
+          `CREATE TABLE users(id INTEGER PRIMARY KEY); CREATE TABLE posts(${column}); INSERT INTO users VALUES(1)`,
+          "INSERT INTO users VALUES(2)",
+          "INSERT INTO posts VALUES(2)",
+        ],
+        [`users: a row of posts refers to it${doubt}`],
+      ],
     ]),
   ),
-  "a queue reuses one of the ids": [[
-    `CREATE TABLE users(id INTEGER PRIMARY KEY); CREATE TABLE posts(author_id); CREATE TABLE job(id INTEGER PRIMARY KEY, task);
+  "a queue reuses one of the ids": [
+    [
+      `CREATE TABLE users(id INTEGER PRIMARY KEY); CREATE TABLE posts(author_id); CREATE TABLE job(id INTEGER PRIMARY KEY, task);
     INSERT INTO users VALUES(1), (3); INSERT INTO posts VALUES(1), (3); INSERT INTO job VALUES(1, 'a')`,
-    "DELETE FROM posts",
-    "DELETE FROM job; INSERT INTO job VALUES(1, 'b')",
-  ], []],
+      "DELETE FROM posts",
+      "DELETE FROM job; INSERT INTO job VALUES(1, 'b')",
+    ],
+    [],
+  ],
   "no rowid is taken": [[SONGS, DELETE_ALL], []],
   "the bad write itself has taken the rowid": [[SONGS, DELETE_ALL + ADD], []],
-  "no row refers to the rowid": [[
-    `${SONGS} DELETE FROM favorites WHERE song_id = 1`,
-    DELETE_ALL,
-    ADD,
-  ], []],
-  "the ids are texts": [[
-    `CREATE TABLE songs(id TEXT PRIMARY KEY); CREATE TABLE favorites(song_id);
+  "no row refers to the rowid": [
+    [`${SONGS} DELETE FROM favorites WHERE song_id = 1`, DELETE_ALL, ADD],
+    [],
+  ],
+  "the ids are texts": [
+    [
+      `CREATE TABLE songs(id TEXT PRIMARY KEY); CREATE TABLE favorites(song_id);
     INSERT INTO songs VALUES('1'); INSERT INTO favorites VALUES(1)`,
-    DELETE_ALL,
-    "INSERT INTO songs VALUES('new')",
-  ], []],
-  "a table's own ids and numbers": [[
-    `CREATE TABLE songs(song_id, title); CREATE TABLE orders(id INTEGER PRIMARY KEY, order_no);
+      DELETE_ALL,
+      "INSERT INTO songs VALUES('new')",
+    ],
+    [],
+  ],
+  "a table's own ids and numbers": [
+    [
+      `CREATE TABLE songs(song_id, title); CREATE TABLE orders(id INTEGER PRIMARY KEY, order_no);
     CREATE TABLE items(order_no); INSERT INTO songs VALUES(1, 'a'); INSERT INTO items VALUES(2);
     INSERT INTO orders VALUES(1, 2)`,
-    "DELETE FROM songs; DELETE FROM items; DELETE FROM orders",
-    "INSERT INTO songs VALUES(2, 'new'); INSERT INTO orders VALUES(2, 3)",
-  ], []],
-  "the names only look alike": [[
-    `CREATE TABLE songs(title); CREATE TABLE favorites(song_count, singer_id);
+      "DELETE FROM songs; DELETE FROM items; DELETE FROM orders",
+      "INSERT INTO songs VALUES(2, 'new'); INSERT INTO orders VALUES(2, 3)",
+    ],
+    [],
+  ],
+  "the names only look alike": [
+    [
+      `CREATE TABLE songs(title); CREATE TABLE favorites(song_count, singer_id);
     CREATE TABLE singers(name);
     INSERT INTO songs VALUES('a'); INSERT INTO favorites VALUES(1, 1)`,
-    DELETE_ALL,
-    ADD,
-  ], []],
+      DELETE_ALL,
+      ADD,
+    ],
+    [],
+  ],
 };
 
 for (const [name, [writes, expected]] of Object.entries(CASES)) {
@@ -183,10 +204,10 @@ for (const [table, key, column, value] of UNNAMED) {
       ];
       const others = `DELETE FROM posts WHERE ${name} = ${prefix} 40;`;
       for (
-        const [bad, later] of [["DELETE FROM posts", leave + join], [
-          `DELETE FROM posts; ${leave}`,
-          join,
-        ]]
+        const [bad, later] of [
+          ["DELETE FROM posts", leave + join],
+          [`DELETE FROM posts; ${leave}`, join],
+        ]
       ) {
         using database = new LocalDatabase([schema, `${bad}`, `${later}`]);
         const { script, conflicts } = database.plan(2);

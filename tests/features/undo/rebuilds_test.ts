@@ -20,17 +20,23 @@ function rebuild(items: string, columns = COLUMNS, where = "1"): string {
 const UNDONE: Record<string, readonly [readonly string[], readonly number[]]> = {
   "casts": [[rebuild(CAST, WHOLE)], [2]],
   "casts and filters": [[rebuild(CAST, WHOLE, "id > 1")], [2]],
-  "casts between two updates": [[
-    `UPDATE item SET price = 7.5 WHERE id = 1; ${
-      rebuild(CAST, WHOLE).replace("DROP", "UPDATE new SET price = price + 1; DROP")
-    }`,
-  ], [2]],
+  "casts between two updates": [
+    [
+      `UPDATE item SET price = 7.5 WHERE id = 1; ${
+        rebuild(CAST, WHOLE).replace("DROP", "UPDATE new SET price = price + 1; DROP")
+      }`,
+    ],
+    [2],
+  ],
   "cuts and fills texts": [[rebuild("id, price, ifnull(substr(zip, 2), '')")], [2]],
   "casts in four writes": [rebuild(CAST, WHOLE).split(";"), [4]],
-  "casts from a temporary copy": [[
-    `CREATE TEMP TABLE old AS SELECT * FROM item; DROP TABLE item; CREATE TABLE item(${WHOLE});
+  "casts from a temporary copy": [
+    [
+      `CREATE TEMP TABLE old AS SELECT * FROM item; DROP TABLE item; CREATE TABLE item(${WHOLE});
     INSERT INTO item SELECT ${CAST} FROM old`,
-  ], [2]],
+    ],
+    [2],
+  ],
 };
 
 for (const [name, [writes, bad]] of Object.entries(UNDONE)) {

@@ -28,10 +28,11 @@ const DOCUMENTS: readonly (readonly [path: string, text: string | Uint8Array])[]
   [
     "/v3/pipeline",
     JSON.stringify({
-      requests: [{ type: "sequence", sql: "BEGIN" }, {
-        type: "execute",
-        stmt: { sql: "SELECT 1", args: [] },
-      }, { type: "close" }],
+      requests: [
+        { type: "sequence", sql: "BEGIN" },
+        { type: "execute", stmt: { sql: "SELECT 1", args: [] } },
+        { type: "close" },
+      ],
     }),
   ],
 ];

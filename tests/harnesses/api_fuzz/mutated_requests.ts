@@ -161,10 +161,10 @@ export class MutatedRequests {
 
   #hrana1(): Promise<string> {
     const stmt = this.#statement();
-    const [path, message] = this.#random.pick<[string, Message]>([["/v1/execute", { stmt }], [
-      "/v1/batch",
-      { batch: valid.batchWith(stmt) },
-    ]]);
+    const [path, message] = this.#random.pick<[string, Message]>([
+      ["/v1/execute", { stmt }],
+      ["/v1/batch", { batch: valid.batchWith(stmt) }],
+    ]);
     return this.#send({ path, body: this.#mutated(JSON_ENCODING, { kind: "pipeline", message }) });
   }
 
@@ -217,19 +217,21 @@ export class MutatedRequests {
       () => gzipSync(file),
       () => mutateBytes(file, random),
     ])();
-    return this.#send({ path: random.chance(0.9) ? "/db/load" : "/boot", body }, {
-      "content-type": "application/octet-stream",
-    });
+    return this.#send(
+      { path: random.chance(0.9) ? "/db/load" : "/boot", body },
+      { "content-type": "application/octet-stream" },
+    );
   }
 
   /** Sends a valid conversation with one mutated message. Each message must get a response. */
   async #socket(encoding: Encoding): Promise<string> {
     const random = this.#random;
     const stmt = this.#statement();
-    const cursor = [{ type: "open_cursor", batch: valid.batchWith(stmt) }, {
-      type: "fetch_cursor",
-      max_count: 3,
-    }, { type: "close_cursor" }];
+    const cursor = [
+      { type: "open_cursor", batch: valid.batchWith(stmt) },
+      { type: "fetch_cursor", max_count: 3 },
+      { type: "close_cursor" },
+    ];
     const requests = [
       { type: "open_stream" },
       ...random.pick([...valid.streamRequestsWith(stmt), cursor]),

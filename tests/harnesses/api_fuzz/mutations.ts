@@ -14,18 +14,38 @@ const TOKENS = [
 ];
 
 /** Integers that are special as a byte, as a Protobuf varint, or in an SQLite file's header. */
-const BYTE_RUNS = [[0], [0xff], [0x7f], [0x80], [0, 0, 0, 0], [0xff, 0xff, 0xff, 0xff, 0x0f], [
-  ...Array(9).fill(0xff),
-  1,
-]];
+const BYTE_RUNS = [
+  [0],
+  [0xff],
+  [0x7f],
+  [0x80],
+  [0, 0, 0, 0],
+  [0xff, 0xff, 0xff, 0xff, 0x0f],
+  [...Array(9).fill(0xff), 1],
+];
 
 /** Converting it to a string or a number throws. */
 const UNCONVERTIBLE = { toString: 1, valueOf: 1 };
 
 const ODD_VALUES: readonly unknown[] = [
-  ...[null, true, 0, -1, 1.5, 2 ** 31, 2 ** 53, 1e308, "", "0", "\0", "\ud800", [], {}, [[]], [
+  ...[
     null,
-  ]],
+    true,
+    0,
+    -1,
+    1.5,
+    2 ** 31,
+    2 ** 53,
+    1e308,
+    "",
+    "0",
+    "\0",
+    "\ud800",
+    [],
+    {},
+    [[]],
+    [null],
+  ],
   ...["-0", "1e999", "9".repeat(400)].map(rawJson),
   UNCONVERTIBLE,
   [UNCONVERTIBLE],

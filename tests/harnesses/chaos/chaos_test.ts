@@ -210,17 +210,25 @@ type Lists = readonly (readonly [number, readonly number[]])[];
 
 const GOOD_LISTS: readonly (readonly [string, readonly ListTransaction[], Lists])[] = [
   ["nothing", [], []],
-  ["one after the other", [
-    done(1, append(1, 10)),
-    done(2, look(1, 10), append(1, 11), look(1, 10, 11)),
-    done(2.5, look(1, 10, 11), look(2)),
-  ], [[1, [10, 11]]]],
-  ["unknown ones, there and not", [
-    done(1, append(1, 10)),
-    other("unknown", 2, append(1, 11), append(2, 20)),
-    other("unknown", 2, append(1, 12)),
-    done(3, look(1, 10, 11)),
-  ], [[1, [10, 11]], [2, [20]]]],
+  [
+    "one after the other",
+    [
+      done(1, append(1, 10)),
+      done(2, look(1, 10), append(1, 11), look(1, 10, 11)),
+      done(2.5, look(1, 10, 11), look(2)),
+    ],
+    [[1, [10, 11]]],
+  ],
+  [
+    "unknown ones, there and not",
+    [
+      done(1, append(1, 10)),
+      other("unknown", 2, append(1, 11), append(2, 20)),
+      other("unknown", 2, append(1, 12)),
+      done(3, look(1, 10, 11)),
+    ],
+    [[1, [10, 11]], [2, [20]]],
+  ],
   ["a refused one", [other("refused", 1, append(1, 10)), done(2, look(1))], []],
 ];
 

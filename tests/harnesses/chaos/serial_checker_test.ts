@@ -30,24 +30,30 @@ const unknown = withOutcome("unknown");
 type Case = readonly [string, readonly SerialTransaction[], readonly number[]];
 
 const VALID: readonly Case[] = [
-  ["one after the other", [
-    done(0, 1, append(10)),
-    done(2, 3, read(1, 10), append(11), append(20), read(1, 10, 11)),
-    done(4, 5, read(1, 10, 11), read(2, 20)),
-  ], [10, 11, 20]],
-  ["a reader that keeps its snapshot", [
-    done(0, 9, read(1), read(2)),
-    done(1, 2, append(10), append(20)),
-  ], [10, 20]],
-  ["unknown outcomes: late, and never", [
-    unknown(0, 1, append(10)),
-    unknown(0, 1, append(11)),
-    done(2, 3, read(1), append(20)),
-  ], [20, 10]],
-  ["a failed transaction that read a stale state and its own append", [
-    done(0, 1, append(10)),
-    refused(2, 3, append(11), read(1, 11)),
-  ], [10]],
+  [
+    "one after the other",
+    [
+      done(0, 1, append(10)),
+      done(2, 3, read(1, 10), append(11), append(20), read(1, 10, 11)),
+      done(4, 5, read(1, 10, 11), read(2, 20)),
+    ],
+    [10, 11, 20],
+  ],
+  [
+    "a reader that keeps its snapshot",
+    [done(0, 9, read(1), read(2)), done(1, 2, append(10), append(20))],
+    [10, 20],
+  ],
+  [
+    "unknown outcomes: late, and never",
+    [unknown(0, 1, append(10)), unknown(0, 1, append(11)), done(2, 3, read(1), append(20))],
+    [20, 10],
+  ],
+  [
+    "a failed transaction that read a stale state and its own append",
+    [done(0, 1, append(10)), refused(2, 3, append(11), read(1, 11))],
+    [10],
+  ],
 ];
 
 const INVALID: readonly (readonly [...Case, RegExp])[] = [

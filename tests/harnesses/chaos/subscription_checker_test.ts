@@ -20,10 +20,10 @@ Deno.test("TableCopy finds writes that are repeated, reordered or missing", () =
     ] as const
   ) {
     const anomalies: string[] = [];
-    const copy = new TableCopy({ index: 5, rows: [[1, 10]] }, {
-      onAnomaly: (anomaly) => anomalies.push(anomaly),
-      onCompared: () => {},
-    });
+    const copy = new TableCopy(
+      { index: 5, rows: [[1, 10]] },
+      { onAnomaly: (anomaly) => anomalies.push(anomaly), onCompared: () => {} },
+    );
     copy.expect({ index: 8, rows: [[1, 12], [2, 0]] });
     for (const line of lines) copy.apply(line);
     match(anomalies.join(), expected);

@@ -102,10 +102,11 @@ function virtualTables(draw: Draw): string[] {
     ", content='t1'",
     ", content='', contentless_delete=1",
   ]);
-  const [fts = "fts4", of = ""] = draw.pick([["fts3", ""], ["fts4", ""], [
-    "fts4",
-    "content='t1', ",
-  ]]);
+  const [fts = "fts4", of = ""] = draw.pick([
+    ["fts3", ""],
+    ["fts4", ""],
+    ["fts4", "content='t1', "],
+  ]);
   for (const name of ["fts5", fts, "rtree", "rtree_i32", "geopoly", "fts5vocab"]) draw.mark(name);
   return [
     `CREATE VIRTUAL TABLE f5 USING fts5(a, b${tokenizer})`,

@@ -173,14 +173,17 @@ export class SimCalls {
         };
         this.#process.plan(100, poll);
       });
-    const results = new ReadableStream<Uint8Array>({
-      pull: async (controller) => {
-        const { done, value } = await unlessDead(reader.read());
-        if (done) controller.close();
-        else controller.enqueue(value);
+    const results = new ReadableStream<Uint8Array>(
+      {
+        pull: async (controller) => {
+          const { done, value } = await unlessDead(reader.read());
+          if (done) controller.close();
+          else controller.enqueue(value);
+        },
+        cancel: () => unlessDead(reader.cancel()),
       },
-      cancel: () => unlessDead(reader.cancel()),
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
     return { ...response, results };
   }
 

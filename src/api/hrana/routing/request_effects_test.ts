@@ -25,10 +25,10 @@ Deno.test("mayCommit() finds every SQL text that may end a transaction, so that 
   ok(mayCommit([execute("ROLLBACK"), execute("INSERT INTO t VALUES(1)")]));
   ok(mayCommit([{ type: "sequence", sql: "ROLLBACK; INSERT INTO t VALUES(1)" }]));
   ok(
-    mayCommit([{ type: "store_sql", sql_id: 1, sql: "ROLLBACK" }, {
-      type: "execute",
-      stmt: { sql_id: 1 },
-    }]),
+    mayCommit([
+      { type: "store_sql", sql_id: 1, sql: "ROLLBACK" },
+      { type: "execute", stmt: { sql_id: 1 } },
+    ]),
   );
   for (const request of ending) {
     ok(mayCommit([...harmless, request]), JSON.stringify(request));

@@ -320,12 +320,15 @@ export class StreamRunner {
     const baton = id === undefined && stream.isUnfinished
       ? transactionBaton(kind, stream.connection, this.#options)
       : heldBaton(kind, this.#host.nodeId, entropy);
-    const checkpoint = id === undefined ? "" : checkpointText({
-      ...stream.checkpoint(),
-      stream: place?.stream ?? id,
-      number: (place?.number ?? 0) + 1,
-      timeMs: this.#host.timeMs,
-    }, { cluster: this.#host, database: caller.database?.id });
+    const checkpoint = id === undefined ? "" : checkpointText(
+      {
+        ...stream.checkpoint(),
+        stream: place?.stream ?? id,
+        number: (place?.number ?? 0) + 1,
+        timeMs: this.#host.timeMs,
+      },
+      { cluster: this.#host, database: caller.database?.id },
+    );
     // Others may be waiting for its lock. The stream stays, because a client that gets no baton sends
     // the rest of its transaction on a new stream, where each statement commits.
     if (caller.isDisconnected) stream.interrupt(connectionLost());

@@ -70,10 +70,10 @@ export class BackupEndpoint {
       if (leaderUrl !== undefined) return this.#responses.toLeader(leaderUrl, exchange);
     }
     const isWhole = request.format === "tar";
-    const backup = isWhole ? await this.#archive(exchange) : await this.#admin.backup({
-      ...request,
-      ...exchange.database && { database: exchange.database.id },
-    }, { isStale, timeoutMs });
+    const backup = isWhole ? await this.#archive(exchange) : await this.#admin.backup(
+      { ...request, ...exchange.database && { database: exchange.database.id } },
+      { isStale, timeoutMs },
+    );
     const { content, sizeBytes, stateIndex } = backup;
     const stalls = this.#stalls;
     const response = this.#responses.bytes(
@@ -100,10 +100,10 @@ export class BackupEndpoint {
     // Spares the node the copies. The check that counts is that of the archive's own list.
     const known = isStale ? [] : await this.#databases.list();
     await this.#assertMayBackUp(exchange, known.map(({ name }) => name));
-    const backup = await this.#admin.backup({ ...request, isWhole: true, isChecked: true }, {
-      isStale,
-      timeoutMs,
-    });
+    const backup = await this.#admin.backup(
+      { ...request, isWhole: true, isChecked: true },
+      { isStale, timeoutMs },
+    );
     const { names = [], unavailable = [] } = backup;
     try {
       await this.#assertMayBackUp(exchange, names);

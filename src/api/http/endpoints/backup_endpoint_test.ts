@@ -130,11 +130,10 @@ Deno.test("POST /db/load runs its whole body as one string, whatever the content
   const calls = setup.database.calls.map(({ argument }) => argument as ExecuteRequest);
   deepStrictEqual(calls.map(({ idempotencyKey }) => idempotencyKey), [undefined, undefined, "k"]);
   for (const { body, transaction } of calls) {
-    deepStrictEqual([body.kind, decodeBody((body as TextBody).text), transaction], [
-      "sql",
-      sql,
-      false,
-    ]);
+    deepStrictEqual(
+      [body.kind, decodeBody((body as TextBody).text), transaction],
+      ["sql", sql, false],
+    );
   }
 });
 

@@ -171,10 +171,10 @@ Deno.test("DELETE /running-write reports the outcome, and cancels nothing if the
   database.cancellation = { index: 8, outcome: "pending" };
   deepStrictEqual(await cancel(""), [202, '{"index":8,"outcome":"pending"}']);
   const options = { timeoutMs: 30_000 };
-  deepStrictEqual(database.calls.map(({ argument }) => argument), [{ index: 7, options }, {
-    index: undefined,
-    options,
-  }]);
+  deepStrictEqual(database.calls.map(({ argument }) => argument), [
+    { index: 7, options },
+    { index: undefined, options },
+  ]);
   database.cancellation = new OperatingError("conflict", "not running");
   deepStrictEqual(await cancel(""), [409, "not running\n"]);
 });

@@ -142,10 +142,13 @@ Deno.test("many large results, or one stored text in many statements, are reject
   const row = `[{"type":"text","value":"${"x".repeat(10 * 1024 * 1024)}"}]`;
   setup.database.answer = { results: `c[]\n${row}\nd0 0\n`, raftIndex: 0 };
   const { results } = await (await setup.post({ requests: [SELECT, SELECT] })).json();
-  deepStrictEqual([results[0].type, results[1].error], ["ok", {
-    message: "The response exceeds 16777216 bytes",
-    code: "TOO_LARGE",
-  }]);
+  deepStrictEqual(
+    [results[0].type, results[1].error],
+    ["ok", {
+      message: "The response exceeds 16777216 bytes",
+      code: "TOO_LARGE",
+    }],
+  );
 
   const count = 10_000;
   const steps = Array.from({ length: count }, (_, at) => ({
@@ -154,10 +157,10 @@ Deno.test("many large results, or one stored text in many statements, are reject
   }));
   const stored = { type: "store_sql", sql_id: 1, sql: `SELECT 1 --${"x".repeat(90_000)}` };
   const response = await setup.post({ requests: [stored, { type: "batch", batch: { steps } }] });
-  deepStrictEqual([response.status, await response.text()], [
-    413,
-    `Request too large: a batch has over ${BODY_BYTES_MAX} bytes of SQL\n`,
-  ]);
+  deepStrictEqual(
+    [response.status, await response.text()],
+    [413, `Request too large: a batch has over ${BODY_BYTES_MAX} bytes of SQL\n`],
+  );
 });
 
 Deno.test("pipelines are counted and timed like rqlite's requests", async () => {

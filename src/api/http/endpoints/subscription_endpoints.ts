@@ -172,46 +172,49 @@ export class SubscriptionEndpoints {
       unread.hold(abort, 0);
       subscription.close();
     };
-    return new ReadableStream({
-      start: (controller) => {
-        abort = (cause) => {
-          finish();
-          controller.enqueue(UTF8.encode(framing.end(reasonJson(cause))));
-          if (!isCanceled) controller.close();
-        };
-        // The server may never read the stream of a client that has left.
-        unread.hold(abort, 1);
-      },
-      pull: async (controller) => {
-        unread.hold(abort, 0);
-        try {
-          const message = await subscription.next();
-          // A live query may see an entry early. Change events are read only up to the applied index.
-          if (database !== undefined) await databases.untilKnown(indexIn(message.lines));
-          if (users !== undefined && users.version !== checkedVersion) {
-            checkedVersion = users.version;
-            if (!await users.allows(sender?.credentials, ["query"], undefined, database)) {
-              throw accessRemoved();
+    return new ReadableStream(
+      {
+        start: (controller) => {
+          abort = (cause) => {
+            finish();
+            controller.enqueue(UTF8.encode(framing.end(reasonJson(cause))));
+            if (!isCanceled) controller.close();
+          };
+          // The server may never read the stream of a client that has left.
+          unread.hold(abort, 1);
+        },
+        pull: async (controller) => {
+          unread.hold(abort, 0);
+          try {
+            const message = await subscription.next();
+            // A live query may see an entry early. Change events are read only up to the applied index.
+            if (database !== undefined) await databases.untilKnown(indexIn(message.lines));
+            if (users !== undefined && users.version !== checkedVersion) {
+              checkedVersion = users.version;
+              if (!await users.allows(sender?.credentials, ["query"], undefined, database)) {
+                throw accessRemoved();
+              }
             }
+            const bytes = framing.bytes(message, subscription);
+            if (isOver) return;
+            if (database !== undefined) databases.assertOpen(database);
+            const leftMs = untilMs - clock.wallMs();
+            if (leftMs <= 0) return expire();
+            if (leftMs < EXPIRY_TIMER_MS) expiry ??= clock.startTimer(leftMs, expire);
+            controller.enqueue(bytes);
+            if (isCanceled) return;
+            unread.hold(abort, bytes.length < COUNTED_BYTES_MIN ? 1 : bytes.length);
+          } catch (error) {
+            if (!isOver) abort(error instanceof OperatingError ? error : requestFailure(error));
           }
-          const bytes = framing.bytes(message, subscription);
-          if (isOver) return;
-          if (database !== undefined) databases.assertOpen(database);
-          const leftMs = untilMs - clock.wallMs();
-          if (leftMs <= 0) return expire();
-          if (leftMs < EXPIRY_TIMER_MS) expiry ??= clock.startTimer(leftMs, expire);
-          controller.enqueue(bytes);
-          if (isCanceled) return;
-          unread.hold(abort, bytes.length < COUNTED_BYTES_MIN ? 1 : bytes.length);
-        } catch (error) {
-          if (!isOver) abort(error instanceof OperatingError ? error : requestFailure(error));
-        }
+        },
+        cancel: () => {
+          isCanceled = true;
+          finish();
+        },
       },
-      cancel: () => {
-        isCanceled = true;
-        finish();
-      },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 }
 

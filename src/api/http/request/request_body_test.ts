@@ -136,13 +136,16 @@ Deno.test("BodyReader.read() times out on a large body that arrives too slowly",
   const bodies = new BodyReader({ clock, bodyBytesMax: BODY_BYTES_MAX });
   for (const [sizeBytes, isRefused] of [[BODY_PACE_BYTES, false], [1000, true]] as const) {
     let left = 8;
-    const body = new ReadableStream<Uint8Array>({
-      pull: (controller) => {
-        clock.advance(BODY_IDLE_MS_MAX * 0.75);
-        if (left-- === 0) controller.close();
-        else controller.enqueue(new Uint8Array(sizeBytes).fill(0x20));
+    const body = new ReadableStream<Uint8Array>(
+      {
+        pull: (controller) => {
+          clock.advance(BODY_IDLE_MS_MAX * 0.75);
+          if (left-- === 0) controller.close();
+          else controller.enqueue(new Uint8Array(sizeBytes).fill(0x20));
+        },
       },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
     const reading = bodies.read(request(body, { "transfer-encoding": "chunked" }));
     if (isRefused) await rejects(reading, withCode("canceled"));
     else bodies.release((await reading).sizeBytes);

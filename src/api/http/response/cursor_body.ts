@@ -18,25 +18,28 @@ export function cursorBody(cursor: Cursor, { head, encode, unread }: {
     unread.hold(abort, 0);
     cursor.close();
   };
-  return new ReadableStream({
-    start(controller): void {
-      abort = (cause) => {
-        cancel();
-        controller.error(cause);
-      };
-      controller.enqueue(head);
-      unread.hold(abort, head.length + cursor.characters);
+  return new ReadableStream(
+    {
+      start(controller): void {
+        abort = (cause) => {
+          cancel();
+          controller.error(cause);
+        };
+        controller.enqueue(head);
+        unread.hold(abort, head.length + cursor.characters);
+      },
+      async pull(controller): Promise<void> {
+        // The time that a slow query takes is no stall of the client.
+        unread.hold(abort, 0);
+        const entries = await cursor.take(Infinity);
+        const chunk = await inSlice(() => encode(entries));
+        if (isCanceled) return;
+        if (entries.length === 0) return controller.close();
+        controller.enqueue(chunk);
+        unread.hold(abort, chunk.length + cursor.characters);
+      },
+      cancel,
     },
-    async pull(controller): Promise<void> {
-      // The time that a slow query takes is no stall of the client.
-      unread.hold(abort, 0);
-      const entries = await cursor.take(Infinity);
-      const chunk = await inSlice(() => encode(entries));
-      if (isCanceled) return;
-      if (entries.length === 0) return controller.close();
-      controller.enqueue(chunk);
-      unread.hold(abort, chunk.length + cursor.characters);
-    },
-    cancel,
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
 }

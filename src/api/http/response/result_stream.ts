@@ -66,29 +66,32 @@ export class UnreadResponses {
     let length = parts.reduce((sum, part) => sum + part.length, 0);
     let from = 0;
     let abort = (_: OperatingError): void => {};
-    return new ReadableStream({
-      start: (controller) => {
-        abort = (cause) => {
-          rest.length = 0;
-          controller.error(cause);
-        };
-        this.hold(abort, length);
+    return new ReadableStream(
+      {
+        start: (controller) => {
+          abort = (cause) => {
+            rest.length = 0;
+            controller.error(cause);
+          };
+          this.hold(abort, length);
+        },
+        pull: (controller) => {
+          const part = rest.at(-1) ?? "";
+          let to = Math.min(from + RESPONSE_CHUNK_CHARACTERS, part.length);
+          if (typeof part === "string") {
+            // Do not split a surrogate pair.
+            if (to < part.length && isHighSurrogate(part.charCodeAt(to - 1))) to += 1;
+            controller.enqueue(UTF8.encode(part.substring(from, to)));
+          } else controller.enqueue(part.slice(from, to));
+          from = to < part.length ? to : 0;
+          if (from === 0) length -= rest.pop()?.length ?? 0;
+          if (rest.length === 0) controller.close();
+          this.hold(abort, length);
+        },
+        cancel: () => this.hold(abort, 0),
       },
-      pull: (controller) => {
-        const part = rest.at(-1) ?? "";
-        let to = Math.min(from + RESPONSE_CHUNK_CHARACTERS, part.length);
-        if (typeof part === "string") {
-          // Do not split a surrogate pair.
-          if (to < part.length && isHighSurrogate(part.charCodeAt(to - 1))) to += 1;
-          controller.enqueue(UTF8.encode(part.substring(from, to)));
-        } else controller.enqueue(part.slice(from, to));
-        from = to < part.length ? to : 0;
-        if (from === 0) length -= rest.pop()?.length ?? 0;
-        if (rest.length === 0) controller.close();
-        this.hold(abort, length);
-      },
-      cancel: () => this.hold(abort, 0),
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 
   #evictIdle(): void {

@@ -14,17 +14,20 @@ interface Source {
 /** A stream of `chunks` that counts how many were pulled. */
 function source(chunks: readonly Uint8Array[], failure?: Error): Source {
   const state = { pulled: 0, cancelled: undefined as unknown };
-  const stream = new ReadableStream<Uint8Array>({
-    pull: (controller) => {
-      const chunk = chunks[state.pulled++];
-      if (chunk !== undefined) controller.enqueue(chunk);
-      else if (failure !== undefined) controller.error(failure);
-      else controller.close();
+  const stream = new ReadableStream<Uint8Array>(
+    {
+      pull: (controller) => {
+        const chunk = chunks[state.pulled++];
+        if (chunk !== undefined) controller.enqueue(chunk);
+        else if (failure !== undefined) controller.error(failure);
+        else controller.close();
+      },
+      cancel: (reason) => {
+        state.cancelled = reason;
+      },
     },
-    cancel: (reason) => {
-      state.cancelled = reason;
-    },
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
   return Object.assign(state, { stream });
 }
 
@@ -92,13 +95,16 @@ Deno.test("resultStream() disconnects a client that stops reading, and cancels t
 Deno.test("resultStream() does not count slow results as a client stall", async () => {
   const clock = new FakeClock();
   const { promise, resolve } = Promise.withResolvers<void>();
-  const slow = new ReadableStream<Uint8Array>({
-    pull: async (controller) => {
-      await promise;
-      controller.enqueue(bytes("[]"));
-      controller.close();
+  const slow = new ReadableStream<Uint8Array>(
+    {
+      pull: async (controller) => {
+        await promise;
+        controller.enqueue(bytes("[]"));
+        controller.close();
+      },
     },
-  }, { highWaterMark: 0 });
+    { highWaterMark: 0 },
+  );
   const text = new Response(answer({ stream: slow, pulled: 0, cancelled: undefined }, { clock }))
     .text();
   await new Promise((done) => setTimeout(done));

@@ -280,13 +280,16 @@ for (const kind of ["deno", "node"] as const) {
     const cancelled = Promise.withResolvers<void>();
     const chunk = new TextEncoder().encode("1,".repeat(32_768));
     let chunks = 0;
-    const results = new ReadableStream<Uint8Array>({
-      pull: (controller) => {
-        chunks++;
-        controller.enqueue(chunk);
+    const results = new ReadableStream<Uint8Array>(
+      {
+        pull: (controller) => {
+          chunks++;
+          controller.enqueue(chunk);
+        },
+        cancel: () => cancelled.resolve(),
       },
-      cancel: () => cancelled.resolve(),
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
     setup.database.answer = { results, raftIndex: 0 };
     const connection = await Deno.connect(setup.server);
     await connection.write(new TextEncoder().encode(head("GET /db/query?q=x HTTP/1.1")));

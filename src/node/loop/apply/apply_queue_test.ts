@@ -393,10 +393,10 @@ Deno.test("ApplyQueue sends the rest again after a batch returns early, once lat
   await give(40);
   stateMachine.release();
   await settle();
-  deepStrictEqual([stateMachine.batches, stateMachine.longWrite?.index], [
-    ["2-5", "6-40", "4-40"],
-    4,
-  ]);
+  deepStrictEqual(
+    [stateMachine.batches, stateMachine.longWrite?.index],
+    [["2-5", "6-40", "4-40"], 4],
+  );
   stateMachine.report({ state: "finished" });
   await give(60, { 60: decisionPayload(4, "run") });
   await settle();
@@ -472,11 +472,10 @@ Deno.test("ApplyQueue.drain() and stop() roll back a long write, whenever it is 
       const ended = queue[end]();
       stateMachine.release();
       await settle();
-      deepStrictEqual([queue.isBusy, queue.pending, queue.longWrite], [
-        false,
-        undefined,
-        undefined,
-      ]);
+      deepStrictEqual(
+        [queue.isBusy, queue.pending, queue.longWrite],
+        [false, undefined, undefined],
+      );
       deepStrictEqual([stateMachine.batches, stateMachine.entries], [["2-3"], []]);
       await ended;
     }

@@ -18,17 +18,15 @@ Deno.test("ReplicaHealth allows no snapshots in quarantine or while a check is u
   const health = new ReplicaHealth();
   ok(health.maySendSnapshot);
   health.recordResult({ kind: "undecided", reported: [nodeId(1)] }, FIVE);
-  deepStrictEqual([health.maySendSnapshot, health.mustRetainLog, health.isUndecided], [
-    false,
-    true,
-    true,
-  ]);
+  deepStrictEqual(
+    [health.maySendSnapshot, health.mustRetainLog, health.isUndecided],
+    [false, true, true],
+  );
   health.unblockSnapshots();
-  deepStrictEqual([health.maySendSnapshot, health.mustRetainLog, health.isUndecided], [
-    true,
-    false,
-    true,
-  ]);
+  deepStrictEqual(
+    [health.maySendSnapshot, health.mustRetainLog, health.isUndecided],
+    [true, false, true],
+  );
   health.recordResult({ kind: "undecided", reported: [nodeId(1)] }, FIVE);
   health.recordResult({ kind: "unknown" }, FIVE);
   ok(!health.maySendSnapshot, "too few reports decide nothing");

@@ -12,11 +12,11 @@ Deno.test("a lease ends early only if its relay has exited and others wait (F5)"
   leases.onGone(3);
   leases.onHeard(3);
   for (
-    const [atMs, waitingCount, expected] of [[700, 0, 0], [700, 1, 1], [
-      RELAY_LEASE_MS + 1,
-      0,
-      3,
-    ]] as const
+    const [atMs, waitingCount, expected] of [
+      [700, 0, 0],
+      [700, 1, 1],
+      [RELAY_LEASE_MS + 1, 0, 3],
+    ] as const
   ) {
     [nowMs, lock.waitingCount] = [atMs, waitingCount];
     leases.poll();

@@ -50,11 +50,10 @@ Deno.test("WriteLock holds back writes at once, but is granted only when earlier
   const setup = new Setup();
   setup.isDrained = false;
   const ticket = setup.acquire("a");
-  deepStrictEqual([await setup.take(), setup.lock.isClosed, setup.lock.isGranted], [
-    [],
-    true,
-    false,
-  ]);
+  deepStrictEqual(
+    [await setup.take(), setup.lock.isClosed, setup.lock.isGranted],
+    [[], true, false],
+  );
   setup.drain();
   deepStrictEqual([await setup.take(), setup.lock.isGranted], [["a granted"], true]);
   ticket.release();

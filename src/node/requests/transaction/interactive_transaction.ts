@@ -520,7 +520,13 @@ export class InteractiveTransaction implements Transaction, Work {
     this.#leaveCommitOrder();
     try {
       const { results, raftIndex } = await (transaction?.isConcurrent
-        ? new ConcurrentCommit({ writes, shared: this.#shared, transaction, entry, assertLeading })
+        ? new ConcurrentCommit({
+          writes,
+          shared: this.#shared,
+          transaction,
+          entry,
+          assertLeading,
+        })
           .run(this.#lock.take())
         : writes.commit(entry, { format, ticket: this.#lock.take() }));
       assert(typeof results === "string", "InteractiveTransaction: a commit returned rows");

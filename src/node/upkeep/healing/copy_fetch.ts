@@ -48,10 +48,11 @@ export async function findSource(
   const found = Promise.withResolvers<Source>();
   let fallback: Source | undefined;
   const ask = async (member: NodeId): Promise<Offer> => {
-    const { results } = await call(member, { step: "find", ...need }, {
-      timeoutMs: FIND_TIMEOUT_MS,
-      signal,
-    });
+    const { results } = await call(
+      member,
+      { step: "find", ...need },
+      { timeoutMs: FIND_TIMEOUT_MS, signal },
+    );
     return JSON.parse(typeof results === "string" ? results : await new Response(results).text());
   };
   // A node that is far behind may not know the leader as a member yet.
@@ -89,10 +90,11 @@ export async function fetchFrom(
   if (offer.kind === "dropped") return void await copies.repair(database, offer);
   await copies.repair(database, { kind: "hold" });
   const [{ fileIndex }, index] = [offer, Math.max(neededIndex, named.lastIndexOf(database) ?? 0)];
-  const { results } = await call(member, { step: "copy", database, index, fileIndex }, {
-    timeoutMs: LONG_CALL_MS,
-    signal,
-  });
+  const { results } = await call(
+    member,
+    { step: "copy", database, index, fileIndex },
+    { timeoutMs: LONG_CALL_MS, signal },
+  );
   assert(typeof results !== "string", "fetchFrom: a file was not streamed");
   const copy = await copies.receive(results, signal);
   try {

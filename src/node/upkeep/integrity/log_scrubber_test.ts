@@ -114,10 +114,13 @@ Deno.test("LogScrubber immediately repairs corruption hit by a slow follower, on
     parts.clock.advance(SCRUB_SLICE_MS);
     await settle();
   }
-  deepStrictEqual([parts.scrubber.status().damage, parts.events], ["entry 5", [
-    "entry 5",
-    ...healing,
-  ]]);
+  deepStrictEqual(
+    [parts.scrubber.status().damage, parts.events],
+    ["entry 5", [
+      "entry 5",
+      ...healing,
+    ]],
+  );
   // From here on it is handled like corruption that the scrubber found itself.
   parts.mayHeal = true;
   await parts.pass();

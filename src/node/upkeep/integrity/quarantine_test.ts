@@ -463,10 +463,10 @@ Deno.test("A node in quarantine reports that no healthy replica is left, until o
   follower.out.add(nodeId(1));
   follower.silent.add(nodeId(2));
   await follower.pass(CENSUS_INTERVAL_MS);
-  deepStrictEqual([follower.said, follower.node.health.hasNoHealthyReplica], [
-    ["stranded 1"],
-    true,
-  ]);
+  deepStrictEqual(
+    [follower.said, follower.node.health.hasNoHealthyReplica],
+    [["stranded 1"], true],
+  );
   ok(!await follower.quarantine.mayBegin());
   follower.silent.clear();
   await follower.pass(CENSUS_INTERVAL_MS);

@@ -72,40 +72,63 @@ async function run(
 }
 
 const CASES: readonly (readonly [string, Parameters<typeof run>, readonly string[]])[] = [
-  ["aborts what no voter has applied", [["unapplied", "unapplied", "unapplied"]], [
-    "abort at once",
-  ]],
+  [
+    "aborts what no voter has applied",
+    [["unapplied", "unapplied", "unapplied"]],
+    ["abort at once"],
+  ],
   ["waits for a voter that still runs it", [["unapplied", "unapplied", "running"]], []],
-  ["yields to a voter that has applied it", [["unapplied", "unapplied", "applied"]], [
-    "transfer to 3 at once",
-  ]],
-  ["passes over a voter that is down and has not led", [["unapplied", "unapplied", "down"]], [
-    "abort after the wait",
-  ]],
-  ["does not pass over the voter that proposed it", [["unapplied", "unapplied", "down"], {
-    proposer: 3,
-  }], ["report after the wait"]],
-  ["needs a majority that has never applied it", [["unapplied", "behind", "down"], {
-    proposer: 1,
-  }], ["report after the wait"]],
-  ["lets a blocked voter try it first", [["unapplied", "unapplied", "blocked"]], [
-    "transfer to 3 at once",
-    "abort after the wait",
-  ]],
-  ["yields to a proposer that may have applied it", [["unapplied", "uncertain", "unapplied"]], [
-    "report at once",
-    "transfer to 2 at once",
-  ]],
-  ["retries what this node may have applied", [["uncertain", "unapplied", "unapplied"]], [
-    "report at once",
-    "retry at once",
-  ]],
-  ["obeys the operator", [["uncertain", "uncertain", "down"], { isForced: true }], [
-    "abort at once",
-  ]],
-  ["prefers a voter's state to the operator's abort", [["uncertain", "applied", "down"], {
-    isForced: true,
-  }], ["transfer to 2 at once"]],
+  [
+    "yields to a voter that has applied it",
+    [["unapplied", "unapplied", "applied"]],
+    ["transfer to 3 at once"],
+  ],
+  [
+    "passes over a voter that is down and has not led",
+    [["unapplied", "unapplied", "down"]],
+    ["abort after the wait"],
+  ],
+  [
+    "does not pass over the voter that proposed it",
+    [["unapplied", "unapplied", "down"], {
+      proposer: 3,
+    }],
+    ["report after the wait"],
+  ],
+  [
+    "needs a majority that has never applied it",
+    [["unapplied", "behind", "down"], {
+      proposer: 1,
+    }],
+    ["report after the wait"],
+  ],
+  [
+    "lets a blocked voter try it first",
+    [["unapplied", "unapplied", "blocked"]],
+    ["transfer to 3 at once", "abort after the wait"],
+  ],
+  [
+    "yields to a proposer that may have applied it",
+    [["unapplied", "uncertain", "unapplied"]],
+    ["report at once", "transfer to 2 at once"],
+  ],
+  [
+    "retries what this node may have applied",
+    [["uncertain", "unapplied", "unapplied"]],
+    ["report at once", "retry at once"],
+  ],
+  [
+    "obeys the operator",
+    [["uncertain", "uncertain", "down"], { isForced: true }],
+    ["abort at once"],
+  ],
+  [
+    "prefers a voter's state to the operator's abort",
+    [["uncertain", "applied", "down"], {
+      isForced: true,
+    }],
+    ["transfer to 2 at once"],
+  ],
 ];
 
 for (const [name, input, expected] of CASES) {

@@ -161,11 +161,10 @@ Deno.test("A long write runs once on every node, and commits only after the lead
   await cluster.pass(2_000);
   deepStrictEqual([outcome, appliedOf(cluster)], [[], [2, 2, 2]]);
   await cluster.report({ state: "finished" }, [1]);
-  deepStrictEqual([outcome, appliedOf(cluster).map((index) => index >= LONG)], [["[]"], [
-    true,
-    true,
-    false,
-  ]]);
+  deepStrictEqual(
+    [outcome, appliedOf(cluster).map((index) => index >= LONG)],
+    [["[]"], [true, true, false]],
+  );
   await cluster.report({ state: "finished" }, [3]);
   deepStrictEqual(cluster.decisions, ["run 3", "run 3", "run 3"]);
   for (const { machine } of cluster.members) {

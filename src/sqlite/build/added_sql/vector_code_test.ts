@@ -62,10 +62,16 @@ testInMemory(
   "A search by codes is exact for any kind of vector, on both sides of each threshold",
   (db) => {
     const random = randomNumbers(1);
-    const sizes = [[63, 60], [64, 9000], [100, 4096], [1920, 60], [1921, 60], [3840, 60], [
-      3841,
-      60,
-    ], [9000, 30]] as const;
+    const sizes = [
+      [63, 60],
+      [64, 9000],
+      [100, 4096],
+      [1920, 60],
+      [1921, 60],
+      [3840, 60],
+      [3841, 60],
+      [9000, 30],
+    ] as const;
     for (const [name, make] of Object.entries(KINDS)) {
       for (const [dimensions, rows] of sizes) {
         const vectors = many(rows, () => make(random, dimensions));

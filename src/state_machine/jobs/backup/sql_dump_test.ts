@@ -188,9 +188,10 @@ Deno.test("dumpDatabase() creates full-text indexes after their content, even if
   loaded.exec(dump(made));
   deepStrictEqual(loaded.query("SELECT docid FROM a4 WHERE a4 MATCH 'two'"), [[1]]);
   deepStrictEqual(loaded.query("SELECT rowid FROM a5 WHERE a5 MATCH 'one'"), [[1]]);
-  deepStrictEqual(loaded.query("SELECT name FROM sqlite_schema WHERE name LIKE 'b_'"), [["b4"], [
-    "b5",
-  ]]);
+  deepStrictEqual(loaded.query("SELECT name FROM sqlite_schema WHERE name LIKE 'b_'"), [
+    ["b4"],
+    ["b5"],
+  ]);
 });
 
 Deno.test("dumpDatabase() does not fill a full-text index with unreadable content, which would fail to load", () => {

@@ -51,14 +51,17 @@ export function createStateFile(
   const { identity, foreignKeys, softLimitSteps, featureLevel = FEATURE_LEVEL_FIRST } = options;
   using connection = Connection.open(library, { path: options.path, mode: "create" });
   connection.exec("PRAGMA synchronous=FULL");
-  const record = firstRecord({
-    appliedIndex: GENESIS,
-    appliedTerm: GENESIS,
-    entryChain: genesisChain(identity),
-    lastTimeMs: 0,
-    logClockMs: 0,
-    featureLevel,
-  }, { clusterId: identity.clusterId, foreignKeys, softLimitSteps });
+  const record = firstRecord(
+    {
+      appliedIndex: GENESIS,
+      appliedTerm: GENESIS,
+      entryChain: genesisChain(identity),
+      lastTimeMs: 0,
+      logClockMs: 0,
+      featureLevel,
+    },
+    { clusterId: identity.clusterId, foreignKeys, softLimitSteps },
+  );
   createState(connection, { record, identity });
   return record;
 }

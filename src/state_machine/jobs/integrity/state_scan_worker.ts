@@ -87,10 +87,11 @@ export async function scan(request: ScanRequest): Promise<readonly ScannedFile[]
       const isDefault = file.id === DEFAULT_DATABASE;
       const stop = new Int32Array(request.stop).subarray(isDefault ? 0 : 1);
       scanned.push(
-        scanFile(library, { ...request, ...file }, {
-          stop,
-          verifyCopy: isDefault ? verifyCopy : undefined,
-        }),
+        scanFile(
+          library,
+          { ...request, ...file },
+          { stop, verifyCopy: isDefault ? verifyCopy : undefined },
+        ),
       );
       isStopped = Atomics.load(stop, 0) !== RUNNING;
     });

@@ -22,11 +22,9 @@ Deno.test("rewriteFile() leaves no deleted text in a fork, and changes no row", 
     // The lengths pass every limit for what a cell holds itself.
     const step = Math.max(1, pageBytes / 512) ** 1.2;
     const fill = (word: string) =>
-      ["plain(rowid, a)", "keyed"].map((table) =>
-        `INSERT INTO ${table}
+      ["plain(rowid, a)", "keyed"].map((table) => `INSERT INTO ${table}
         SELECT random(), substr(replace(hex(zeroblob(value * ${step} / 4)), '0', '${word}'), 1, value * ${step})
-        FROM generate_series(0, ${Math.ceil(2.2 * pageBytes / step)})`
-      )
+        FROM generate_series(0, ${Math.ceil(2.2 * pageBytes / step)})`)
         .concat(["f4", "f5"].map((table) => `INSERT INTO ${table} VALUES('${word}')`));
     const tables = ["plain", "keyed", "f4", "f5"];
     run(

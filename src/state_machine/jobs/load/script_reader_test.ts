@@ -37,9 +37,10 @@ Deno.test("ScriptReader finds each statement and its line, wherever a read ends"
 Deno.test("ScriptReader reads a statement longer than its buffer, up to the limit", () => {
   const long = `SELECT '${";".repeat(5_000_000)}';`;
   const reader = readerOf(`SELECT 1;${long}SELECT 2`, Infinity);
-  deepStrictEqual([reader.next(), reader.next() === long, reader.next()], [
-    ...["SELECT 1;", true, "SELECT 2"],
-  ]);
+  deepStrictEqual(
+    [reader.next(), reader.next() === long, reader.next()],
+    [...["SELECT 1;", true, "SELECT 2"]],
+  );
   throws(() => readerOf(long, Infinity, 2_000_000).next(), /longer than 2000000 bytes/);
 });
 

@@ -115,11 +115,14 @@ Deno.test("A query that is running at the switch runs again on the loaded databa
     const { snapshot } = await machine.loads.install(loadEntry(3), NAME);
     const endlessIfOld = `WITH RECURSIVE c(a) AS
       (SELECT a FROM t UNION ALL SELECT a FROM c WHERE a = 'old') SELECT max(a) FROM c`;
-    const answered = machine.readers.query({
-      ...{ id: 1, body: { kind: "sql", text: endlessIfOld }, transaction: false, format: 0 },
-      ...{ timeoutMs: 60_000, level: "none", linearizableTimeoutMs: 0 },
-      ...{ freshnessMs: 0, freshnessStrict: false },
-    }, { unified: false });
+    const answered = machine.readers.query(
+      {
+        ...{ id: 1, body: { kind: "sql", text: endlessIfOld }, transaction: false, format: 0 },
+        ...{ timeoutMs: 60_000, level: "none", linearizableTimeoutMs: 0 },
+        ...{ freshnessMs: 0, freshnessStrict: false },
+      },
+      { unified: false },
+    );
     const [outcome] = await Promise.all([
       answered,
       machine.activateGeneration(snapshot.generation),

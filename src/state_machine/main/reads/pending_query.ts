@@ -155,16 +155,19 @@ class PieceQueue {
 
   constructor(host: StreamHost) {
     this.#host = host;
-    this.readable = new ReadableStream<Uint8Array>({
-      start: (controller) => {
-        this.#controller = controller;
+    this.readable = new ReadableStream<Uint8Array>(
+      {
+        start: (controller) => {
+          this.#controller = controller;
+        },
+        pull: () => this.#pull(),
+        cancel: () => {
+          this.#end();
+          this.#host.onCanceled();
+        },
       },
-      pull: () => this.#pull(),
-      cancel: () => {
-        this.#end();
-        this.#host.onCanceled();
-      },
-    }, { highWaterMark: 0 });
+      { highWaterMark: 0 },
+    );
   }
 
   get bufferedBytes(): number {

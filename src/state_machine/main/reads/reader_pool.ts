@@ -350,11 +350,11 @@ export class ReaderPool {
 
   #beginLong(): void {
     for (let query = this.#long[0]; query !== undefined; query = this.#long[0]) {
-      const thread = this.#threads.find((each) =>
-        each.batches.length === 0 && !this.#isExpress(each)
-      ) ?? (this.#threads.length < this.#options.readers + READERS_EXTRA_MAX - 1
-        ? this.#startThread(this.#threads)
-        : undefined);
+      const thread =
+        this.#threads.find((each) => each.batches.length === 0 && !this.#isExpress(each)) ??
+          (this.#threads.length < this.#options.readers + READERS_EXTRA_MAX - 1
+            ? this.#startThread(this.#threads)
+            : undefined);
       if (thread === undefined) return;
       this.#long.shift();
       this.#dispatch(thread, [query]);

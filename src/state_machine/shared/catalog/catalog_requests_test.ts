@@ -21,10 +21,10 @@ Deno.test("CatalogRequests refuses a request whose id it may have forgotten (X1)
 
 Deno.test("CatalogRequests refuses new keys while it is full, until the old ones expire (X2)", () => {
   const [requests, key] = [filled(CATALOG_KEYS_MAX, { hash: "" }), { id: "new", hash: "" }];
-  const [before, after] = [{ ...NOW, timeMs: KEY_AGE_MS_MAX - 1 }, {
-    ...NOW,
-    timeMs: KEY_AGE_MS_MAX,
-  }];
+  const [before, after] = [
+    { ...NOW, timeMs: KEY_AGE_MS_MAX - 1 },
+    { ...NOW, timeMs: KEY_AGE_MS_MAX },
+  ];
   strictEqual(Object(requests.find(key, before)).code, "keys_full");
   strictEqual(requests.find({ ...key, id: "1" }, before), "[1]");
   strictEqual(requests.find(key, after), undefined);

@@ -71,11 +71,10 @@ Deno.test("Requests without a connection share last_insert_rowid() in apply vers
   const last = (settings: EntrySettings = released) =>
     database.write(["SELECT last_insert_rowid()"], settings).flat(2)[0];
   database.write(["CREATE TABLE p(a)", "CREATE TABLE c(p)", "INSERT INTO p(rowid) VALUES(7)"]);
-  deepStrictEqual([last(), last({ applyVersion: 2 }), last({ connection: NEW_CONNECTION })], [
-    7,
-    0,
-    0,
-  ]);
+  deepStrictEqual(
+    [last(), last({ applyVersion: 2 }), last({ connection: NEW_CONNECTION })],
+    [7, 0, 0],
+  );
   database.write(["INSERT INTO c VALUES(last_insert_rowid())"], released);
   deepStrictEqual(database.read(["SELECT p FROM c"]), [[[7]]]);
   database.write(["INSERT INTO p(rowid) VALUES(0)"], released);

@@ -51,13 +51,10 @@ Deno.test("power() is exact where the result is a double", () => {
   for (let exponent = -1074; exponent < 1024; exponent++) {
     strictEqual(power(2, exponent), 2 ** exponent);
   }
-  deepStrictEqual([power(10, 22), power(3, 33), power(7, 18), power(-5, 3), power(1.5, 2)], [
-    1e22,
-    5559060566555523,
-    1628413597910449,
-    -125,
-    2.25,
-  ]);
+  deepStrictEqual(
+    [power(10, 22), power(3, 33), power(7, 18), power(-5, 3), power(1.5, 2)],
+    [1e22, 5559060566555523, 1628413597910449, -125, 2.25],
+  );
 });
 
 Deno.test("hyperbolicTangent() is within two ulps of V8's on any CPU", () => {

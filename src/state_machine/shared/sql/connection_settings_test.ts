@@ -97,10 +97,10 @@ Deno.test("A connection's settings reach neither other connections nor requests 
     ] as const;
     for (const [connection, expected] of clients) {
       database.connection = connection;
-      deepStrictEqual([database.read(get).flat(2), database.write(get).flat(2)], [
-        expected,
-        expected,
-      ]);
+      deepStrictEqual(
+        [database.read(get).flat(2), database.write(get).flat(2)],
+        [expected, expected],
+      );
     }
   }
 });

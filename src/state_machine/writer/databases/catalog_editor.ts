@@ -153,11 +153,11 @@ export class CatalogEditor {
         library,
         { staged, statePath: this.#pathOf(old), path },
         () =>
-          applyLoadEntry(library, { path: staged, name }, {
-            batch,
-            answers,
-            shared: this.#catalog,
-          }),
+          applyLoadEntry(
+            library,
+            { path: staged, name },
+            { batch, answers, shared: this.#catalog },
+          ),
       );
     return this.#publish(loadedAt(old, batch.index(answers.length)), { name, make });
   }
@@ -206,11 +206,15 @@ export class CatalogEditor {
     const { clusterId, connection: { library }, record: { extensions } } =
       this.#options.defaultWriter;
     const make = (path: string, staged?: string): void =>
-      createDatabaseFile(library, { path, staged }, {
-        record: { ...firstRecord(position, { clusterId, foreignKeys }), extensions },
-        identity: { clusterId, configuration: this.#catalog.configuration },
-        closedSessions: command.replaces === undefined ? [] : this.#catalog.sessions,
-      });
+      createDatabaseFile(
+        library,
+        { path, staged },
+        {
+          record: { ...firstRecord(position, { clusterId, foreignKeys }), extensions },
+          identity: { clusterId, configuration: this.#catalog.configuration },
+          closedSessions: command.replaces === undefined ? [] : this.#catalog.sessions,
+        },
+      );
     return this.#publish(database, { name, make });
   }
 

@@ -3,10 +3,10 @@ import { deepStrictEqual } from "node:assert/strict";
 import { findDownSection } from "./down_migrations.ts";
 
 function beginsDown(comment: string): boolean {
-  const statements = [{ sql: "CREATE TABLE a(b)", comments: [] }, {
-    sql: "DROP TABLE a",
-    comments: [comment],
-  }];
+  const statements = [
+    { sql: "CREATE TABLE a(b)", comments: [] },
+    { sql: "DROP TABLE a", comments: [comment] },
+  ];
   return findDownSection(statements) !== undefined;
 }
 

@@ -106,9 +106,8 @@ export const SQLX_RECORDS: RecordFormat = {
   match: (rows, all) =>
     rows.map(({ version, success, checksum = "" }) => {
       const record = recordOf(all, "version", version);
-      const hasChanged = record.migrations?.some((each) =>
-        !hashesOf(each, "sha384").includes(checksum)
-      ) ?? false;
+      const hasChanged =
+        record.migrations?.some((each) => !hashesOf(each, "sha384").includes(checksum)) ?? false;
       return { ...record, hasFailed: !isTrue(success), hasChanged };
     }),
 };

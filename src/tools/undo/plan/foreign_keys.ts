@@ -186,7 +186,7 @@ function newOrphans(
   const names = key.parts.map((_, at) => `v${at}`);
   return `SELECT ${names} FROM (SELECT *, 1 AS weight FROM (${orphans}) UNION ALL
     SELECT ${valuesOf(key)}, -1 FROM ${BEFORE}.${quoteName(key.child)} t WHERE ${
-    isOrphan(key, before, BEFORE)
-  })
+      isOrphan(key, before, BEFORE)
+    })
     GROUP BY ${names} HAVING sum(weight) > 0`;
 }

@@ -113,10 +113,10 @@ function overlapIn(state: Connection, from: Place, to: Place): Overlap {
     FROM (SELECT DISTINCT v FROM (SELECT ${value} AS v FROM ${child} WHERE ${value} NOT NULL LIMIT ${SAMPLE_ROWS})) c`,
   );
   const isSpread = Number(keyCount) > 0 && state.query(
-        `SELECT 1 FROM ${child} c WHERE 2 * c.${value} >= (SELECT max(${key}) + 0 FROM ${parent}) AND ${
-          isKey(`c.${value}`)
-        } LIMIT 1`,
-      ).length > 0;
+    `SELECT 1 FROM ${child} c WHERE 2 * c.${value} >= (SELECT max(${key}) + 0 FROM ${parent}) AND ${
+      isKey(`c.${value}`)
+    } LIMIT 1`,
+  ).length > 0;
   return {
     valueCount: Number(valueCount),
     keyCount: Number(keyCount),

@@ -189,8 +189,8 @@ export function checkParentIds(
     ];
     const witnesses = now.query(`SELECT ${rowid}, ${mark} FROM ${rows} WHERE ${rowid} >=
       (SELECT max(${rowid}) FROM ${rows} WHERE ${rowid} IN (${
-      each.restoredValues(change)
-    })) ORDER BY 1 LIMIT ${WITNESSES_MAX}`);
+        each.restoredValues(change)
+      })) ORDER BY 1 LIMIT ${WITNESSES_MAX}`);
     if (witnesses.length === 0) return "";
     return check(
       `EXISTS(SELECT 1 FROM ${rows} WHERE ${rowid} IN (${witnesses.map(([value]) => value)}) ` +

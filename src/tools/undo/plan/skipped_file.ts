@@ -57,8 +57,8 @@ function withTwinCounts({ skipped, stage, table, fields, rowid }: TableChange): 
       WHERE ${rowid} NOT IN (SELECT new_rowid FROM ${stage} WHERE action <> 'insert'
         UNION ALL SELECT new_rowid FROM ${skipped} s WHERE ${IS_PRESENT})
     UNION ALL SELECT NULL, ${
-    fields.map((field) => field.old)
-  } FROM ${stage} WHERE action <> 'delete'
+      fields.map((field) => field.old)
+    } FROM ${stage} WHERE action <> 'delete'
     UNION ALL SELECT id, ${fields.map((field) => field.new)} FROM ${skipped}`;
   const counts = `SELECT id, sum(id IS NULL) OVER (PARTITION BY ${names}) AS twins FROM (${rows})`;
   return `SELECT * FROM ${skipped} JOIN (SELECT * FROM (${counts}) WHERE id NOT NULL) USING(id)`;

@@ -138,7 +138,7 @@ export function planUndo(library: Library, job: UndoJob): UndoPlan {
   if (
     kept &&
     job.tables.length + tables.length + columns.length + schema.created.length +
-          schema.dropped.length === 0
+        schema.dropped.length === 0
   ) {
     throw refusal(`it changed the schema (${kept.type} ${kept.name}), and lost no row or column`);
   }

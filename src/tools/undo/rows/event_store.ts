@@ -122,10 +122,10 @@ export class EventStore implements Disposable {
           `max(${column}) FILTER (WHERE kind = ${kind})`;
         this.#connection.exec(`CREATE TABLE pair(old INT, new INT, original INT, copy INT);
           INSERT INTO pair SELECT ${
-          ["event", "row"].flatMap((
-            each,
-          ) => [only(RECORD_KIND.drop, each), only(RECORD_KIND.insert, each)])
-        }
+            ["event", "row"].flatMap((
+              each,
+            ) => [only(RECORD_KIND.drop, each), only(RECORD_KIND.insert, each)])
+          }
             FROM (SELECT *, row_number() OVER (PARTITION BY key, kind ORDER BY event) AS position
               FROM moved WHERE stored = ${generations[generation]?.id})
             GROUP BY key, position HAVING count(*) = 2;

@@ -71,10 +71,10 @@ sandboxTest("The image runs a node with rqlite's defaults, and keeps its data", 
     [status.os.pid, status.store.node_id, status.store.dir, status.store.sqlite3.pinned],
     [1, "box", "/rqlite/file/data", true],
   );
-  deepStrictEqual([status.cluster.api_addr, status.cluster.addr], [
-    "box.example:4001",
-    "box.example:4002",
-  ]);
+  deepStrictEqual(
+    [status.cluster.api_addr, status.cluster.addr],
+    ["box.example:4001", "box.example:4002"],
+  );
   const limits = "id -u; touch /x; cp /bin/true /tmp && /tmp/true; df --output=size /dev/shm";
   const { stdout, stderr } = await node.exec("sh", "-c", limits);
   match(stdout + stderr, /^1000\n.*\b65536\n.*Read-only file system.*Permission denied/s);

@@ -108,10 +108,10 @@ Deno.test("The executable's process is the node: its id, its signals and its exi
   using place = install();
   await using node = await startNode(place);
   const { os, store } = await (await fetch(`${node.url}/status`)).json();
-  deepStrictEqual([os.pid, os.executable], [
-    node.pid,
-    Deno.realPathSync(place.folder.file("dust")),
-  ]);
+  deepStrictEqual(
+    [os.pid, os.executable],
+    [node.pid, Deno.realPathSync(place.folder.file("dust"))],
+  );
   match(JSON.stringify(store.sqlite3), /"version":"3\./);
   match(await (await fetch(`${node.url}/console/`)).text(), /<title>/);
   const second = await place.command(["-http-addr", `127.0.0.1:${freePort()}`, "data"]).output();
@@ -165,10 +165,10 @@ Deno.test({
     using place = install();
     Deno.truncateSync(place.folder.file("dust"), BYTES.length - 1);
     const { code, stderr } = await place.command(["version"]).output();
-    deepStrictEqual([code, UTF8.decode(stderr)], [
-      1,
-      "Cannot start Dust: the executable is incomplete; download or copy it again\n",
-    ]);
+    deepStrictEqual(
+      [code, UTF8.decode(stderr)],
+      [1, "Cannot start Dust: the executable is incomplete; download or copy it again\n"],
+    );
   },
 });
 

@@ -82,13 +82,16 @@ export class FolderHost implements FolderOwner {
       catalog: findCatalog(databasesFolder(dataDirectory), recordOf(path)),
       reseed: isRam ? reseed : undefined,
     };
-    return await StateMachine.start({ live, crashes: CRASHES, clock, onFatal }, {
-      ...folders,
-      copyOnThread,
-      liveFileBytes: () => STATS.databaseBytes,
-      startThreads: this.#startThreads,
-      openLoads: (options) => new WatchedLoads(options, this.#around),
-    });
+    return await StateMachine.start(
+      { live, crashes: CRASHES, clock, onFatal },
+      {
+        ...folders,
+        copyOnThread,
+        liveFileBytes: () => STATS.databaseBytes,
+        startThreads: this.#startThreads,
+        openLoads: (options) => new WatchedLoads(options, this.#around),
+      },
+    );
   }
 
   readonly #startThreads: Host["startThreads"] = (live, pending) =>
