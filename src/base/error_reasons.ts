@@ -94,14 +94,8 @@ export const PATTERNS = {
   aborted: /^(?:execute timeout$|statement aborted: )/,
   /** A write, or a statement of a transaction, has passed its time limit. */
   overTime: /^(?:execute timeout$|(?:statement aborted: it|a statement) ran longer than )/,
-  /**
-   * A write has run, but its results were too large to encode, to store for a repeat, or to return.
-   * The words "result is too large" and "write was applied" are only for Dust 0.7.
-   */
-  resultsLost: new RegExp(
-    "^(?:result is too large: a write may have |Cannot repeat the answer |" +
-      "The (?:request has run|write was applied), but its results )",
-  ),
+  /** A write has run, but its results were too large to store for a repeat, or to return. */
+  resultsLost: /^(?:Cannot repeat the answer |The request has run, but its results )/,
   notAByte: /^unsupported type (-?\d.*)$/,
   missingParameter: /^no value for parameter (.*): check the names of the values$/s,
   tooFewArguments: /^not enough args to execute query: want \d+ got (\d+)$/,

@@ -110,8 +110,7 @@ async function run({ client, values, file, progress }: ClientRun<typeof FLAGS>):
     }
   };
   progress.start((seconds) => `the node is preparing the backup, ${seconds.toFixed(0)} s`);
-  // Only for Dust 0.7, which without `delete` sends a file in WAL mode, and so without checksums.
-  const kind = values.all ? "tar&partial" : format.isSql ? "sql" : "delete";
+  const kind = values.all ? "tar&partial" : format.isSql ? "sql" : "binary";
   const query = `fmt=${kind}${format.isCompressed ? "&compress" : ""}`;
   // Without a name in the path, the user's home would select a database.
   const response = await fetchDownload(values.all ? client.forDatabase(DEFAULT_NAME) : client, {

@@ -284,7 +284,7 @@ Deno.test("stampCommand() changes times and seed and nothing else", async () => 
   );
 });
 
-Deno.test("CommandReader accepts apply versions 1 to 8, and refuses 0 and 9 (F3)", () => {
+Deno.test("CommandReader accepts apply versions 1 to 9, and refuses 0 and 10 (F3)", () => {
   const reader = new CommandReader();
   const payload = encodeCommand(execute([{ sql: "SELECT 1", positional: [], named: [] }]));
   const open = (applyVersion: number): number => {
@@ -294,8 +294,8 @@ Deno.test("CommandReader accepts apply versions 1 to 8, and refuses 0 and 9 (F3)
   };
   reader.open(payload);
   strictEqual(reader.applyVersion, 1, "before the leader stamps it");
-  deepStrictEqual([8, 7, 6, 5, 4, 3, 2, 1].map(open), [8, 7, 6, 5, 4, 3, 2, 1]);
-  for (const version of [0, 9]) {
+  deepStrictEqual([9, 8, 7, 6, 5, 4, 3, 2, 1].map(open), [9, 8, 7, 6, 5, 4, 3, 2, 1]);
+  for (const version of [0, 10]) {
     throws(() => open(version), new RegExp(`apply version ${version} are not known`));
   }
 });

@@ -37,35 +37,6 @@ export const FEATURE_LEVEL_FIRST = 1;
 /** In a cluster that was founded below this level, streams have another default for foreign keys. */
 export const FEATURE_LEVEL_CONNECTIONS = 2;
 
-// Only for Dust 0.7: the levels from here on, and the code that asks for them.
-
-/** The first level at which strict quotes spare stored views and triggers, and streams may have `QUOTED_VALUES`. */
-export const FEATURE_LEVEL_QUOTE_RULES = 8;
-
-/** The first level at which an entry may have `TAG.hexText`. */
-export const FEATURE_LEVEL_HEX_TEXT = 8;
-
-/** The first level at which an error rolls back a block from BEGIN to COMMIT. */
-export const FEATURE_LEVEL_BLOCKS = 8;
-
-/** The first level at which every member keeps the promise of a lease (E3), also after a restart. */
-export const FEATURE_LEVEL_LEASES = 8;
-
-/** The first level at which a connection may have the switch `case_sensitive_like`. */
-export const FEATURE_LEVEL_LIKE = 8;
-
-/** The first level at which an entry's connection may have `lockWaitMs`. */
-export const FEATURE_LEVEL_LOCK_WAIT = 8;
-
-/** The first level at which every node relays `has_more`, without which a page looks like a whole result. */
-export const FEATURE_LEVEL_PAGES = 8;
-
-/** The first level at which the stored result of a forwarded write (X1) may have `FORMAT.records`. */
-export const FEATURE_LEVEL_STORED_RECORDS = 8;
-
-/** The first level at which an entry may have a request id (X3), and a transaction can continue (F7). */
-export const FEATURE_LEVEL_REQUEST_IDS = 8;
-
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {
   return Math.min(level, 9);

@@ -49,7 +49,6 @@ export function makeHello(
     version: identity.version,
     memoryBytes: identity.memoryBytes ?? 0,
     extensions: identity.extensions ?? "",
-    isDuplex: true,
     toNodeId: to?.nodeId ?? 0,
     toIncarnation: to?.incarnation ?? NO_BYTES,
     lane: lane === undefined ? Lane.LANE_UNSPECIFIED : LANES[lane],

@@ -111,7 +111,6 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     tests: [
       "LeaderLease counts from when the heartbeat was sent, and ends before the promise (E3)",
       "LeaderLease needs the promises of a quorum of the voters, in any order (E3)",
-      "EventLoop asks for a lease only once every member knows leases (E3)",
       "EventLoop sends no vote during its promise or after a start, even for a transfer (E3)",
       "EventLoop counts no vote during its promise, except that of the lease's holder (E3)",
       "a leader has no lease while it has not applied a change of the members (E3)",
@@ -305,7 +304,7 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
     what: "Apply versions: every build applies an entry by the rules of the version stamped on it",
     tests: [
       "The leader stamps an entry with the apply version of the cluster's feature level (F3)",
-      "CommandReader accepts apply versions 1 to 8, and refuses 0 and 9 (F3)",
+      "CommandReader accepts apply versions 1 to 9, and refuses 0 and 10 (F3)",
     ],
   },
   F4: {

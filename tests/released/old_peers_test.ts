@@ -18,14 +18,14 @@ import {
 } from "../support/cluster.ts";
 import { startNode } from "../support/process.ts";
 
-const RELEASE = "f7f1bc27";
+const RELEASE = "a8feeed1";
 const NO_RELEASE = hasCommit(RELEASE) ? undefined : "the Git history lacks the release";
-const REFUSAL = /runs a release of Dust before 0\.7.*stop all nodes and upgrade them together/;
+const REFUSAL = /runs a release of Dust before 0\.8.*stop all nodes and upgrade them together/;
 
 const levelOf = async (member: Member) =>
   Number(await get(member, "/status?key=cluster.feature_level"));
 
-Deno.test(testUnless(NO_RELEASE, "A node of 0.6.0 cannot join"), async () => {
+Deno.test(testUnless(NO_RELEASE, "A node of 0.7.0 cannot join"), async () => {
   using release = await OtherBuild.ofRelease(RELEASE);
   await using node = await startNode();
   const flags = ["--join", node.raftAddress];
@@ -35,7 +35,7 @@ Deno.test(testUnless(NO_RELEASE, "A node of 0.6.0 cannot join"), async () => {
 Deno.test(
   testUnless(
     NO_RELEASE,
-    "Two of three nodes of 0.6.0 go on without the third, and decide its long write",
+    "Two of three nodes of 0.7.0 go on without the third, and decide its long write",
   ),
   async () => {
     using release = await OtherBuild.ofRelease(RELEASE);
@@ -79,7 +79,7 @@ Deno.test(
 Deno.test(
   testUnless(
     NO_RELEASE,
-    "A node of 0.6.0 that has missed a load catches up after the upgrade (S6)",
+    "A node of 0.7.0 that has missed a load catches up after the upgrade (S6)",
   ),
   async () => {
     using release = await OtherBuild.ofRelease(RELEASE);

@@ -56,7 +56,7 @@ export class Cluster {
     return failover;
   }
 
-  /** An `Idempotency-Key`; undefined while a node has Dust 0.7. @param {string} node */
+  /** An `Idempotency-Key`; undefined if the node has not told the time. @param {string} node */
   async newKey(node) {
     // Unlike the monotonic clock, this one shows a suspended machine. Tests may freeze both.
     const ageMs = Date.now() - this.#clock.readAtMs;

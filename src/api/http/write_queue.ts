@@ -16,7 +16,6 @@ import { PATTERNS } from "../../base/error_reasons.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
 import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { FEATURE_LEVEL_BLOCKS } from "../../command/feature_level.ts";
 import { STATEMENTS_MAX } from "../../command/limits.ts";
 import { type BodyText, decodeBody } from "../../command/request.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
@@ -273,9 +272,7 @@ export class WriteQueue {
     if (request.transaction !== true || resultCount === 0 || this.#settings.transaction) {
       return content;
     }
-    if (needsOwnEntry || this.#database.streams.featureLevel < FEATURE_LEVEL_BLOCKS) {
-      return { ...content, needsOwnEntry: true, isTransaction: true };
-    }
+    if (needsOwnEntry) return { ...content, isTransaction: true };
     return {
       ...content,
       statements: `"BEGIN",${statements},"COMMIT"`,

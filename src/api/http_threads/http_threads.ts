@@ -76,16 +76,13 @@ export class HttpThreads implements HttpServer, OutsideReaders {
   permitReads(): NodeObserver {
     const { database } = this.#options;
     const node = database.require();
-    let sentLevel = 0;
+    const { clusterId } = node.status;
+    for (const thread of this.#threads) thread.notify("onCluster", { clusterId });
     this.#catalog.follow(node.stateMachine.named);
     const update = (): void => {
       this.#catalog.update(node.status.appliedIndex);
       // The first read goes to the main thread, because /readyz depends on whether there was one.
       this.#permit.update(database.hasQueried ? node : undefined);
-      const { clusterId, featureLevel } = node.status;
-      if (featureLevel === sentLevel) return;
-      sentLevel = featureLevel;
-      for (const thread of this.#threads) thread.notify("onCluster", { clusterId, featureLevel });
     };
     update();
     return { onReadRulesChanged: update };

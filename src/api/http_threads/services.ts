@@ -43,7 +43,7 @@ export interface ThreadSetup extends DispatcherSettings {
   readonly connections: ConnectionCountSettings;
 }
 
-export type ThreadCluster = Pick<StreamsPort, "clusterId" | "featureLevel">;
+export type ThreadCluster = Pick<StreamsPort, "clusterId">;
 
 /** Valid while `CatalogStamps` has this stamp for it. */
 export interface SharedDatabase extends NamedDatabase {

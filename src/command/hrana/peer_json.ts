@@ -2,7 +2,7 @@
 import { connectionText, parseConnection } from "../connection_state.ts";
 import type { ParsedRequest } from "../request.ts";
 import { isHexText, realJson, textOfHex, type Value } from "../value.ts";
-import { type JsonValue, RECORD } from "./result_records.ts";
+import type { JsonValue } from "./result_records.ts";
 import { readStatements } from "./statements.ts";
 
 /** The body of a forwarded read. */
@@ -36,17 +36,6 @@ export function argumentOf(value: Value): unknown {
   const real = value.value;
   if (Object.is(real, -0)) return { type: "float", value: "-0" };
   return { type: "float", value: Number.isFinite(real) ? real : String(real) };
-}
-
-/** Only for Dust 0.7: converts one element of the results that it stores as a JSON array. */
-export function recordsOf(element: ReturnType<typeof JSON.parse>): string {
-  const { connection, params, cols = [], rows = [], error_v2: error } = element;
-  if (connection !== undefined) return `${RECORD.connection}${connection}\n`;
-  if (params !== undefined) return `${RECORD.description}${JSON.stringify(element)}\n`;
-  const end = error === undefined
-    ? `${RECORD.done}${element.affected_row_count ?? 0} ${element.last_insert_rowid ?? 0}`
-    : RECORD.error + JSON.stringify(error);
-  return `${RECORD.columns}${JSON.stringify(cols)}\n${rows.map(encodeRow).join("\n")}\n${end}\n`;
 }
 
 /** Undoes `JSON.parse`. */

@@ -1,7 +1,7 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { parseConnection } from "../connection_state.ts";
 import { Real } from "../value.ts";
-import { decodeForwardedRead, encodeForwardedRead, recordsOf } from "./peer_json.ts";
+import { decodeForwardedRead, encodeForwardedRead } from "./peer_json.ts";
 import { decodeRecords, newResult, RecordReader } from "./result_records.ts";
 
 const TEXT = JSON.stringify([{ type: "text", value: '\ufeff"]},\n[{é😀$&\\' }, { type: "null" }]);
@@ -17,13 +17,6 @@ const RECORDS = [
   ...[`c${COLUMNS}`, TEXT, FLOATS, "d2 -9223372036854775808", "c[]", "", "d0 0"],
   ...[`c${COLUMNS}`, TEXT, `e${JSON.stringify(ERROR)}`, `p${DESCRIPTION}`, `s${STATE}`, ""],
 ].join("\n");
-const RELEASED = `[${[
-  `{"cols":${COLUMNS},"rows":[${TEXT},${FLOATS}],"affected_row_count":2,"last_insert_rowid":"-9223372036854775808"}`,
-  '{"cols":[],"rows":[],"affected_row_count":0,"last_insert_rowid":null}',
-  `{"cols":${COLUMNS},"rows":[${TEXT}],"error_v2":${JSON.stringify(ERROR)}}`,
-  DESCRIPTION,
-  `{"connection":"${STATE}"}`,
-]}]`;
 const EXPECTED = {
   statements: [
     {
@@ -39,24 +32,22 @@ const EXPECTED = {
   connection: parseConnection(STATE),
 };
 
-Deno.test("records and the released JSON decode to the same results, wherever their chunks end", () => {
-  for (const text of [RECORDS, JSON.parse(RELEASED).map(recordsOf).join("")]) {
-    deepStrictEqual(decodeRecords(text), EXPECTED);
-    const bytes = new TextEncoder().encode(text);
-    for (const size of [1, 2, 3, 7, 50, bytes.length]) {
-      const [reader, decoder] = [new RecordReader(), new TextDecoder("utf-8", { ignoreBOM: true })];
-      const parts = Array.from(
-        { length: Math.ceil(bytes.length / size) },
-        (_, at) =>
-          reader.read(decoder.decode(bytes.slice(at * size, (at + 1) * size), { stream: true })),
-      );
-      const rows: string[] = [];
-      const statements = parts.flatMap((part) => part.statements).flatMap((result) => {
-        rows.push(...result.rows);
-        return result.isComplete ? [{ ...result, rows: rows.splice(0) }] : [];
-      });
-      deepStrictEqual({ statements, connection: parts.at(-1)?.connection }, EXPECTED);
-    }
+Deno.test("records decode to the same results, wherever their chunks end", () => {
+  deepStrictEqual(decodeRecords(RECORDS), EXPECTED);
+  const bytes = new TextEncoder().encode(RECORDS);
+  for (const size of [1, 2, 3, 7, 50, bytes.length]) {
+    const [reader, decoder] = [new RecordReader(), new TextDecoder("utf-8", { ignoreBOM: true })];
+    const parts = Array.from(
+      { length: Math.ceil(bytes.length / size) },
+      (_, at) =>
+        reader.read(decoder.decode(bytes.slice(at * size, (at + 1) * size), { stream: true })),
+    );
+    const rows: string[] = [];
+    const statements = parts.flatMap((part) => part.statements).flatMap((result) => {
+      rows.push(...result.rows);
+      return result.isComplete ? [{ ...result, rows: rows.splice(0) }] : [];
+    });
+    deepStrictEqual({ statements, connection: parts.at(-1)?.connection }, EXPECTED);
   }
 });
 

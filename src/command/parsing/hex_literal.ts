@@ -2,11 +2,7 @@
  * Text parameters that look like SQL hex literals, which rqlite's API uses for blobs. After trimming white
  * space, the text must be `x'<hex>'` or `X'<hex>'` with an even number of digits, possibly zero.
  */
-import { decodeCommand } from "../command_decoder.ts";
-import { encodeCommand } from "../command_encoder.ts";
-import { TAG } from "../command_format.ts";
-import { CommandReader } from "../command_reader.ts";
-import { type HexText, isHexText, type Value } from "../value.ts";
+import type { HexText } from "../value.ts";
 
 const APOSTROPHE = 0x27;
 
@@ -32,30 +28,6 @@ function bytesOf(digits: string): Uint8Array | undefined {
     if (error instanceof SyntaxError) return undefined;
     throw error;
   }
-}
-
-/** Only for Dust 0.7, which cannot read a `HexText`: the command with a blob for each. */
-export function withoutHexText(payload: Uint8Array): Uint8Array {
-  const command = hasHexText(payload) ? decodeCommand(payload) : undefined;
-  if (command?.kind !== "execute") return payload;
-  const convert = (value: Value): Value => isHexText(value) ? value.blob : value;
-  const statements = command.statements.map((each) => ({
-    ...each,
-    positional: each.positional.map(convert),
-    named: each.named.map(({ name, value }) => ({ name, value: convert(value) })),
-  }));
-  return encodeCommand({ ...command, statements });
-}
-
-function hasHexText(payload: Uint8Array): boolean {
-  const reader = new CommandReader();
-  reader.open(payload);
-  while (reader.nextStatement()) {
-    while (reader.nextPositional() || reader.nextNamed()) {
-      if (reader.tag === TAG.hexText) return true;
-    }
-  }
-  return false;
 }
 
 /** A cheap pre-check, run on every text: it starts with x and ends with ', or may need trimming. */

@@ -49,11 +49,7 @@ import { switchDatabase, type SwitchPort } from "./log/database_switch.ts";
 import { AppliedMembers, readChange } from "./membership/applied_members.ts";
 import { type ApplyListener, ApplyQueue } from "./apply/apply_queue.ts";
 import type { DecisionSource } from "./apply/pending_decision.ts";
-import {
-  applyVersionAt,
-  FEATURE_LEVEL_FIRST,
-  FEATURE_LEVEL_LEASES,
-} from "../../command/feature_level.ts";
+import { applyVersionAt, FEATURE_LEVEL_FIRST } from "../../command/feature_level.ts";
 import { MembershipGate } from "./membership/membership_gate.ts";
 import { DelayedAppends } from "./write/delayed_appends.ts";
 import { DataAge } from "./read/data_age.ts";
@@ -667,10 +663,7 @@ export class EventLoop {
     return { ...message, wallMs, leaseEndMs: this.#promise.leaseEndMsIn(message.term) };
   }
 
-  /** Below the feature level, a member could restart as a release that knows no promises. */
   #leaseRequest(): LeaseRequest | undefined {
-    const { featureLevel = FEATURE_LEVEL_FIRST } = this.#stateMachine.applied;
-    if (featureLevel < FEATURE_LEVEL_LEASES) return undefined;
     return this.#lease.request({ nowMs: this.#clock.monotonicMs(), distanceMs: this.#distanceMs });
   }
 

@@ -344,20 +344,6 @@ Deno.test("EventLoop does not count heartbeat responses from an older term (E4)"
   strictEqual(loop.leaseEndMs, 5_000);
 });
 
-Deno.test("EventLoop asks for a lease only once every member knows leases (E3)", async () => {
-  const leader = startFollower();
-  const { loop, stateMachine, sent } = leader;
-  await elect(leader);
-  const askedAt = async (featureLevel: number): Promise<number | undefined> => {
-    stateMachine.applied = { ...stateMachine.applied, featureLevel };
-    loop.readIndex(featureLevel);
-    loop.scheduleTurn();
-    await settle();
-    return sent.splice(0).findLast((message) => message.kind === "heartbeat")?.leaseMs;
-  };
-  deepStrictEqual([await askedAt(7), await askedAt(8)], [undefined, LEASE_MS]);
-});
-
 /** Has node 1 promise a lease to node 2, the leader of term 1. */
 async function promiseLease({ loop, sent }: Follower): Promise<void> {
   loop.receive({

@@ -573,7 +573,7 @@ Deno.test("Node serves weak reads until its lease ends, or until it votes for it
     await settle();
     return node.reads.mayReadWeakly();
   };
-  strictEqual(await respond(undefined), false, "a voter of Dust 0.7.0 promises nothing");
+  strictEqual(await respond(undefined), false, "a response without a promise");
   ok(await respond(clock.monotonicMs() + TICK_MS));
   await pass(clock, TICK_MS);
   strictEqual(node.reads.mayReadWeakly(), false);
@@ -683,7 +683,7 @@ Deno.test("Node forgets the lock of a database that a snapshot has dropped", asy
 });
 
 Deno.test("A leader takes no client's write until it has applied the lowest level, and the one that its peers announce (F1)", async () => {
-  for (const [applied, announced, needed] of [[6, 0, 7], [7, 8, 8]] as const) {
+  for (const [applied, announced, needed] of [[7, 0, 8], [8, 9, 9]] as const) {
     const [log, clock] = [new MemoryLog(), new FakeClock()];
     const machine = new MemoryStateMachine(log);
     machine.applied = { ...machine.applied, featureLevel: applied };

@@ -105,8 +105,6 @@ export type CatalogResult = DatabaseSettings | null | undefined;
 export interface StreamsPort {
   readonly nodeId: number;
   readonly clusterId: Uint8Array;
-  /** Decides what of a connection (F4) a request may carry. */
-  readonly featureLevel: number;
   /** The replicated time (T1), as far as this node knows it. */
   readonly timeMs: number;
   /** Whether transactions begin on this node. Otherwise their streams must move to the leader. */

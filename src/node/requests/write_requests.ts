@@ -19,9 +19,7 @@ import { RECORDS_FORMAT } from "../../command/hrana/result_records.ts";
 import { checkCommand, markAsScript, statementCountOf } from "../../command/command_reader.ts";
 import { databaseOf, DEFAULT_DATABASE, withDatabase } from "../../command/database_id.ts";
 import { attachDedupId, LOOKUP, type RequestId } from "../../command/deduplication.ts";
-import { FEATURE_LEVEL_HEX_TEXT, FEATURE_LEVEL_REQUEST_IDS } from "../../command/feature_level.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
-import { withoutHexText } from "../../command/parsing/hex_literal.ts";
 import {
   type AttemptId,
   type DatabaseResponse,
@@ -165,10 +163,8 @@ export class WriteRequests {
    * idempotency key or no deduplication id at all.
    */
   async propose(command: Uint8Array, request: ProposedRequest): Promise<DatabaseResponse> {
-    const { featureLevel } = this.#opened().status;
     const { requestId, database } = request;
-    let payload = featureLevel < FEATURE_LEVEL_HEX_TEXT ? withoutHexText(command) : command;
-    if (requestId !== undefined) payload = this.#withId(payload, requestId, request.format);
+    const payload = requestId === undefined ? command : withId(command, requestId, request.format);
     const active = new ActiveWrite(request, withDatabase(payload, database));
     const number = this.#activities.add(active);
     try {
@@ -185,7 +181,7 @@ export class WriteRequests {
   /** @see StreamsPort.lookUp */
   async lookUp(id: RequestId, { database, credentials }: RequestClient): Promise<Lookup> {
     const { results, raftIndex: index } = await this.#opened().forwarding.write({
-      payload: withDatabase(this.#withId(NO_STATEMENTS, id, RECORDS_FORMAT), database),
+      payload: withDatabase(withId(NO_STATEMENTS, id, RECORDS_FORMAT), database),
       format: RECORDS_FORMAT,
       hasIdempotencyKey: true,
       timeoutMs: undefined,
@@ -198,16 +194,6 @@ export class WriteRequests {
       text: text.slice(1),
       index,
     };
-  }
-
-  #withId(payload: Uint8Array, { id, sinceMs, note }: RequestId, format: number): Uint8Array {
-    if (this.#opened().status.featureLevel < FEATURE_LEVEL_REQUEST_IDS) {
-      const message =
-        "An Idempotency-Key with a time needs Dust 0.8.0 on all nodes: finish the upgrade";
-      throw new OperatingError("not_ready", message);
-    }
-    const stored = format & ~FORMAT.protobuf;
-    return attachDedupId(payload, { kind: "request", id, sinceMs, note, format: stored });
   }
 
   /**
@@ -300,4 +286,9 @@ export class WriteRequests {
       () => writes.write(payload, format),
     );
   }
+}
+
+function withId(payload: Uint8Array, { id, sinceMs, note }: RequestId, format: number): Uint8Array {
+  const stored = format & ~FORMAT.protobuf;
+  return attachDedupId(payload, { kind: "request", id, sinceMs, note, format: stored });
 }

@@ -7,7 +7,7 @@
  * alone, so that a rolling restart can turn access control on. `--no-auth` waives all of this.
  */
 import { runInBackground } from "../../base/background.ts";
-import { failureOf, FatalError, unlessFailed } from "../../base/errors.ts";
+import { FatalError, unlessFailed } from "../../base/errors.ts";
 import { type FileSystem, joinPath } from "../../base/os/files/file_system.ts";
 import { replaceSmallFile } from "../../base/os/files/small_file.ts";
 import type { Config } from "../../config/config.ts";
@@ -23,9 +23,6 @@ const ASK_TIMEOUT_MS = 1_000;
 
 const ADVICE = "start it with -auth or -auth-jwt-key-file like the other nodes, or with -no-auth " +
   "to give every client all data";
-
-/** The entry of a cluster's genesis, which is never a running write. */
-const FIRST_INDEX = 1;
 
 type Port = Pick<PeerPort, "call" | "peers" | "identity">;
 
@@ -127,21 +124,15 @@ function isConnected({ control }: PeerStatus): boolean {
 }
 
 /**
- * Whether the member has access control; undefined if that is not known yet.
+ * Whether the member has access control; undefined if another node has its address.
  * @throws {OperatingError} if nothing responds there.
  */
 async function ask(port: Port, { address, nodeId }: PeerStatus): Promise<boolean | undefined> {
   const options = { timeoutMs: ASK_TIMEOUT_MS };
   const response = await port.call<"identify">(address, { kind: "identify" }, options);
-  // Another node may have the address by now.
   const { clusterId, nodeId: found } = response.identity;
   if (found !== nodeId || clusterId?.toHex() !== port.identity.clusterId?.toHex()) return undefined;
-  if (response.hasAccessControl !== undefined) return response.hasAccessControl;
-  // Only for Dust 0.7, which does not say, but checks the credentials of this request, which has no effect.
-  const probe = { kind: "cancel_write", index: FIRST_INDEX, credentials: undefined } as const;
-  const code = (await failureOf(port.call(address, probe, options)))?.code;
-  if (code === "unauthorized") return true;
-  return code === "conflict" || code === "not_leader" ? false : undefined;
+  return response.hasAccessControl;
 }
 
 async function writeRecord({ config, fileSystem }: Parts): Promise<void> {

@@ -47,7 +47,7 @@ function identity(name: string, clusterId?: Uint8Array): LocalIdentity {
     apiUrl: `http://${name}:2`,
     build: { fingerprint: "", predecessors: [] },
     allowsOtherSqlite: false,
-    featureLevel: 7,
+    featureLevel: 8,
     version: "",
   };
 }
@@ -94,7 +94,7 @@ function node(
   return new ClusterBootstrap({
     config: outcome.config,
     port: {
-      identity: { ...identity("b"), featureLevel: options.featureLevel ?? 7 },
+      identity: { ...identity("b"), featureLevel: options.featureLevel ?? 8 },
       credentials: undefined,
       call: call as ClusterBootstrapOptions["port"]["call"],
       open: options.open ?? (() => Promise.resolve({} as PeerNetwork)),
@@ -242,20 +242,20 @@ Deno.test("ClusterBootstrap.form() founds the cluster at the lowest feature leve
   const found = async (levelOfD: number, flags: readonly string[]): Promise<number | undefined> => {
     const bootstrap = node(await emptyDisk(), {
       flags,
-      featureLevel: 8,
+      featureLevel: 9,
       answer: (address, { kind }) => {
         const name = address.replace(":1", "");
         if (name === "a") return undefined;
         if (kind !== "identify") return { kind, outcome: { kind: "pledged" } };
-        const featureLevel = name === "d" ? levelOfD : 8;
+        const featureLevel = name === "d" ? levelOfD : 9;
         return { kind, identity: { ...identity(name), featureLevel }, hasData: false };
       },
     });
     return (await bootstrap.form()).genesis.featureLevel;
   };
   for (const flags of [[], ["--auto-restore", "restore.json"]]) {
-    const levels = [await found(9, flags), await found(7, flags)];
-    deepStrictEqual(levels, [8, 7]);
+    const levels = [await found(10, flags), await found(8, flags)];
+    deepStrictEqual(levels, [9, 8]);
   }
 });
 

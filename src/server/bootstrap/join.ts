@@ -48,7 +48,6 @@ export function joinRequest(
     raftAddress,
     apiUrl,
     isReadOnly: config.cluster.isReadOnly,
-    sqliteFingerprint: "",
     build,
     featureLevel,
     extensions,

@@ -275,7 +275,7 @@ export class PeerHandlers implements PeerServices {
     EXPVAR.cluster.num_get_node_api_resp += 1;
     return {
       kind: "identify",
-      identity: { ...port.identity, sqliteFingerprint: "" },
+      identity: port.identity,
       leader,
       // A node of any release proposes no cluster while it finds one with data.
       hasData: port.identity.clusterId !== undefined ||
@@ -333,7 +333,7 @@ export class PeerHandlers implements PeerServices {
   /** Refuses a new node without access control if any member has it. The leader need not be one. */
   async #assertNotOpen({ name, isOpenByDefault }: JoinRequest): Promise<void> {
     const { config, port } = this.#options;
-    if (isOpenByDefault !== true) return;
+    if (!isOpenByDefault) return;
     if (hasAccessControl(config) || await hasControlledMember(port)) {
       throw new OperatingError("unauthorized", joinRefusal(name));
     }

@@ -1,8 +1,8 @@
 // Written by scripts/proto.ts. DO NOT EDIT.
 // SHA-256 of what it was made of and of what was made with it.
 export const DIGESTS: Readonly<Record<string, string>> = {
-  "proto/dust.proto": "6ffbfab0de410fa0dc87155c48602d2cb186180a0c3ef3b016e5e0b1fcb80d27",
-  "src/transport/generated/dust.ts": "35a6001001b13fb79f7ff26c3869bdeb19836288ae0e11f75a1da47fc5236ef3",
+  "proto/dust.proto": "a8fe47600a985af9871ddfe185873e7484a3ae5313e00a8a39c002fe6f1fa16d",
+  "src/transport/generated/dust.ts": "c107da5c5081469334016f7e1027ea10c90788f9eb04c73e460ca7d0b6763373",
   "proto/health.proto": "d71c36d8def3b7e85b436e626270b72f4bd9142d715a82accb048cff184063cd",
   "src/transport/generated/health.ts": "12c292fda2fa9b6de1868dc1bee033cafaa9379cc2d3f7523586c12d76d9744d",
   "proto/hrana.proto": "52a3fc72882c7c055e56b0fb1acf361e13a6de567f19175166e98c627d08af6a",

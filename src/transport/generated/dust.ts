@@ -53,8 +53,6 @@ export interface Hello {
   build?:
     | Build
     | undefined;
-  /** Only for Dust 0.7, which otherwise sends no response on a stream that it has not dialed. Always set. */
-  isDuplex: boolean;
   /** The feature level that the cluster has reached, as far as the sender knows; 0 if it does not say. */
   clusterLevel: number;
 }
@@ -342,7 +340,6 @@ function createBaseHello(): Hello {
     memoryBytes: 0,
     extensions: "",
     build: undefined,
-    isDuplex: false,
     clusterLevel: 0,
   };
 }
@@ -396,9 +393,6 @@ export const Hello: MessageFns<Hello> = {
     }
     if (message.build !== undefined) {
       Build.encode(message.build, writer.uint32(146).fork()).join();
-    }
-    if (message.isDuplex !== false) {
-      writer.uint32(152).bool(message.isDuplex);
     }
     if (message.clusterLevel !== 0) {
       writer.uint32(160).uint32(message.clusterLevel);
@@ -545,14 +539,6 @@ export const Hello: MessageFns<Hello> = {
             }
 
             message.build = Build.decode(reader, reader.uint32());
-            continue;
-          }
-          case 19: {
-            if (tag !== 152) {
-              break;
-            }
-
-            message.isDuplex = reader.bool();
             continue;
           }
           case 20: {

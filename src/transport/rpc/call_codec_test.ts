@@ -10,9 +10,9 @@ const JOIN: JoinRequest = {
   raftAddress: "a:4002",
   apiUrl: "http://a:4001",
   isReadOnly: false,
-  sqliteFingerprint: "",
   build: { fingerprint: "f", predecessors: [] },
   featureLevel: 1,
+  isOpenByDefault: false,
   extensions: "",
   credentials: undefined,
 };

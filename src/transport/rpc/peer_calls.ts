@@ -20,15 +20,15 @@ export interface IdentifyRequest {
 /** @see IdentifyRequest */
 export interface IdentifyResponse {
   readonly kind: "identify";
-  readonly identity: RemoteIdentity & Pick<JoinRequest, "sqliteFingerprint">;
+  readonly identity: RemoteIdentity;
   /** The leader's address, or undefined while no leader is known. */
   readonly leader: LeaderAddress | undefined;
   /** Whether its data directory already holds a log, which excludes it from bootstrap (M2). A removed member that waits to rejoin has one, but no cluster id. */
   readonly hasData: boolean;
   /** Whether the node is in quarantine (V2). */
   readonly isQuarantined?: boolean | undefined;
-  /** Whether the node has users or token keys. Optional only for Dust 0.7. */
-  readonly hasAccessControl?: boolean | undefined;
+  /** Whether the node has users or token keys. */
+  readonly hasAccessControl: boolean;
   /** Only for members of the cluster. */
   readonly health?: MemberHealth | undefined;
 }
@@ -49,14 +49,12 @@ export interface JoinRequest {
   readonly apiUrl: string;
   /** The node stays a learner (`--raft-non-voter`). */
   readonly isReadOnly: boolean;
-  /** Only for Dust 0.7, which requires the field. */
-  readonly sqliteFingerprint?: "";
   readonly build: Build;
   readonly featureLevel: number;
   /** The SQLite extensions set by the node's flags (command/extension_list.ts). */
   readonly extensions: string;
-  /** Whether the node has no users, token keys or `--no-auth`. Optional only for Dust 0.7. */
-  readonly isOpenByDefault?: boolean | undefined;
+  /** Whether the node has no users, token keys or `--no-auth`. */
+  readonly isOpenByDefault: boolean;
   /** The `Authorization` value of the `--join-as` user, if any. The leader checks it. */
   readonly credentials: string | undefined;
 }

@@ -59,9 +59,9 @@ const REQUESTS: readonly (readonly [PeerRequest, PeerResponses[PeerRequest["kind
       raftAddress: "a:1",
       apiUrl: "http://a",
       isReadOnly: true,
-      sqliteFingerprint: "",
       build: { fingerprint: "s", predecessors: [] },
       featureLevel: 1,
+      isOpenByDefault: true,
       extensions: "a.so 00\n",
       credentials: "u:p",
     },
@@ -346,7 +346,13 @@ Deno.test("PeerNetwork.call() with a body that is too large is refused", async (
 
 Deno.test("decodeResponse() accepts an identify response from a build without quarantine (F1)", () => {
   const { allowsOtherSqlite: _, ...identity } = identityOf(1);
-  const answer = { kind: "identify", identity, leader: undefined, hasData: true } as const;
+  const answer = {
+    kind: "identify",
+    identity,
+    leader: undefined,
+    hasData: true,
+    hasAccessControl: false,
+  } as const;
   const { document, body } = encodeResponse(answer);
   ok(decodeResponse("identify", { document, body }).hasData);
   const { isQuarantined } = decodeResponse(

@@ -1,9 +1,7 @@
 /** A node without users or token keys never serves the data of a cluster that has them, unless it is told to. */
 import { match, ok, rejects, strictEqual } from "node:assert/strict";
 import { SigningKey } from "../../../src/api/auth/testing/signing_key.ts";
-import { testUnless } from "../../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
-import { hasCommit, LAST_RELEASE, OtherBuild } from "../../support/builds.ts";
 import { eventually, type Member, STEADY_LEADER, TestCluster } from "../../support/cluster.ts";
 import { freePort, READY_MS_MAX, startNode, waitUntilReady } from "../../support/process.ts";
 import { Tenants } from "../databases/tenants.ts";
@@ -105,19 +103,16 @@ Deno.test("a rolling restart turns access control on, and only --no-auth turns i
 });
 
 Deno.test(
-  testUnless(
-    hasCommit(LAST_RELEASE.commit) ? undefined : "the Git history lacks the release",
-    `a member that is upgraded from ${LAST_RELEASE.commit} learns from the others that it had users`,
-  ),
+  "a member without a record of access control learns from the others that it had users",
   async () => {
     using folder = new TemporaryFolder();
-    using release = await OtherBuild.ofRelease(LAST_RELEASE.commit);
     const users = usersFlags(folder);
-    const { program } = release;
-    await using cluster = await TestCluster.start(3, { program, flagsOf: () => users });
+    await using cluster = await TestCluster.start(3, { flagsOf: () => users });
     const [first, second, third] = cluster.members as [Member, Member, Member];
     const upgrade = async ({ name: nodeId, dataDirectory, node: at, flags }: Member) => {
       await at.stop("SIGTERM");
+      // Releases before 0.8.0 wrote none.
+      Deno.removeSync(`${dataDirectory}/ACCESS_CONTROL`);
       const others = flags.filter((flag) => !users.includes(flag));
       return await startNode({ nodeId, dataDirectory, at, flags: others, isNotAwaited: true });
     };
@@ -130,7 +125,7 @@ Deno.test(
     const isOpen = async () => /^200/.test(await new Tenants(early).send("GET /readyz?noleader"));
     await eventually(isOpen, "the node's start");
     const { name: nodeId, dataDirectory, node: at, flags } = first;
-    first.node = await startNode({ nodeId, dataDirectory, at, flags, program, isNotAwaited: true });
+    first.node = await startNode({ nodeId, dataDirectory, at, flags, isNotAwaited: true });
     await eventually(() => early.ended() !== undefined, "the node's exit");
     await eventually(() => OTHER_HAS_IT.test(early.log()), "the reason");
   },

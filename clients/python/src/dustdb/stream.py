@@ -83,8 +83,6 @@ class Stream:
         self._last_node: Node | None = None
         """The one that got the last request, while a transaction may be open."""
         self._began_with_savepoint = False
-        self._has_key = False
-        """Whether the transaction began with a key. Dust 0.7 cannot look up its commit."""
         self._lost: sqlite3.Error | None = None
         """Fails every statement until a rollback. Otherwise they would commit one by one."""
         self._failed_commit: sqlite3.Error | None = None
@@ -278,7 +276,7 @@ class Stream:
                 doubt = doubt or (failure if failure.is_unknown else None)
                 if failure.code in _UNANSWERED:
                     continue
-                doubt = None if self._has_key and failure.code == "SQLITE_BUSY" else doubt
+                doubt = None if failure.code == "SQLITE_BUSY" else doubt
                 self._discard(node, self._baton)
                 break
             if reply.failure is None or not _has_ended_transaction(reply.failure):
@@ -312,7 +310,6 @@ class Stream:
         members = f'"lock_timeout_ms":{self._lock_ms},"requests":[{requests}]'
         if begins:
             self._transaction_id = secrets.token_hex(16)
-            self._has_key = "Idempotency-Key" in headers
         if begins or self.in_transaction:
             self._last_node = node
             members = f'"transaction_id":"{self._transaction_id}",{members}'

@@ -11,9 +11,6 @@
  * permanently if it had. They grant nothing that SQL could not set, so the check only detects a
  * baton that was altered or comes from another cluster. The others are unguessable, and
  * end with a checkpoint from which any leader can continue the stream (checkpoint.ts).
- *
- * Only for Dust 0.7, they have none. Within a transaction, RANDOM then has what a ROLLBACK needs once the stream is gone. It has 32
- * digits: 3 of pragmas, 24 random ones and 5 of a check.
  */
 import { crc32c } from "../../../base/crc32c.ts";
 import {
@@ -22,7 +19,6 @@ import {
   NEW_CONNECTION,
   parseConnection,
   STRICT_QUOTES_DECLINED,
-  SWITCH,
 } from "../../../command/connection_state.ts";
 import type { Entropy } from "../../../base/os/entropy.ts";
 import { HranaProtocolError } from "../protocol/errors.ts";
@@ -33,7 +29,6 @@ const RANDOM_BYTES = 16;
 const EMPTY = /^empty-[0-9a-f]{32}$/;
 const STATE = /^(state-([-\d_]+)-[0-9a-f]{32})-([0-9a-f]+)$/;
 const HELD = /^(held|open)-([1-9]\d{0,14})-[0-9a-f]{32}(?=\.|$)/;
-const IN_TRANSACTION = /^(.*-([0-7]..).{24})(.{5})$/;
 const UTF8 = new TextEncoder();
 
 export type Baton =
@@ -45,7 +40,7 @@ export interface HeldBaton {
   readonly nodeId: number;
   /** The part by which its holder knows it. It is a valid baton too. */
   readonly text: string;
-  /** The rest; "" if there is none. */
+  /** The rest; "" in the baton of a cursor whose batch was still running. */
   readonly checkpoint: string;
 }
 
@@ -68,24 +63,6 @@ export function heldBaton(kind: "held" | "open", nodeId: number, entropy: Entrop
 /** @returns `HeldBaton.text`; undefined for any other baton. */
 export function heldPartOf(text: string): string | undefined {
   return HELD.exec(text)?.[0];
-}
-
-/** Only for Dust 0.7: a held baton for a stream in a transaction. */
-export function transactionBaton(
-  kind: "held" | "open",
-  connection: ConnectionState,
-  { host, entropy }: { readonly host: Cluster & { nodeId: number }; readonly entropy: Entropy },
-): string {
-  const switches = (connection.switches & ~SWITCH.defer_foreign_keys).toString(16).padStart(3, "0");
-  const content = `${kind}-${host.nodeId}-${switches}${entropy.bytes(12).toHex()}`;
-  return content + shortCheckOf(content, host);
-}
-
-/** @returns undefined unless `transactionBaton` has made this held baton, in this cluster. */
-export function pragmasOf(text: string, cluster: Cluster): ConnectionState | undefined {
-  const [, content = "", switches = "", check] = IN_TRANSACTION.exec(text) ?? [];
-  if (check !== shortCheckOf(content, cluster)) return undefined;
-  return { ...NEW_CONNECTION, switches: Number.parseInt(switches, 16) };
 }
 
 /** No baton means a new stream. @throws {HranaProtocolError} */
@@ -117,8 +94,4 @@ function random(entropy: Entropy): string {
 
 export function checkOf(content: string, { clusterId }: Cluster): string {
   return crc32c(UTF8.encode(content), crc32c(clusterId)).toString(16);
-}
-
-function shortCheckOf(content: string, cluster: Cluster): string {
-  return checkOf(content, cluster).padStart(5, "0").slice(-5);
 }

@@ -102,7 +102,7 @@ export class Continuation {
     if (stream.repeatsCommit) throw committedByOther();
     for (const transaction of stream.used) {
       const { record, isOpen, hasFailed, error = ENDED } = transaction;
-      if (record === undefined || record.isDecided || !record.mayWrite) continue;
+      if (record.isDecided || !record.mayWrite) continue;
       const isOver = !isOpen || hasFailed;
       // Another attempt of this request may run without the error, and commit.
       if (!(isOver && record.isReplayable || record.hasError && caller.mayCommit())) continue;

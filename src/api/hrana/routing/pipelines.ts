@@ -12,14 +12,7 @@ import { InterruptedError, isCode, notLeader, OperatingError } from "../../../ba
 import type { StreamCall } from "../../../command/request.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
 import type { PipelineResponse } from "../protocol/response.ts";
-import {
-  type Baton,
-  type HeldBaton,
-  heldPartOf,
-  parseBaton,
-  pragmasOf,
-  statelessBaton,
-} from "./baton.ts";
+import { type Baton, heldPartOf, parseBaton } from "./baton.ts";
 import { Caller } from "../stream/caller.ts";
 import { Cursor } from "../stream/cursor.ts";
 import { mayHaveCommitted, rolledBack } from "../stream/decisions.ts";
@@ -28,18 +21,8 @@ import { PipelineRelay, UnansweredError } from "./pipeline_relay.ts";
 import { type Pipeline, readPipeline, readRequests } from "../protocol/request.ts";
 import { beginsAndCloses } from "../stream/control.ts";
 import { encodeRelayed } from "./relayed_response.ts";
-import {
-  beginsTransactionFirst,
-  leavesTransaction,
-  mayCommit,
-  rollsBackFirst,
-} from "./request_effects.ts";
-import {
-  MissingStreamError,
-  type RunOptions,
-  StreamRunner,
-  type StreamRunnerOptions,
-} from "./stream_runner.ts";
+import { beginsTransactionFirst, leavesTransaction, mayCommit } from "./request_effects.ts";
+import { type RunOptions, StreamRunner, type StreamRunnerOptions } from "./stream_runner.ts";
 import { TransactionIds } from "./transaction_ids.ts";
 
 /** The pause before this node repeats a pipeline itself, while it hands over or heals a database. */
@@ -120,9 +103,9 @@ export class Pipelines {
         ? this.#relay.toHolder(pipeline, baton, caller)
         : this.#runner.run(pipeline, baton, options));
     } catch (error) {
-      if (!(error instanceof InterruptedError || error instanceof MissingStreamError)) throw error;
+      if (!(error instanceof InterruptedError)) throw error;
       if (baton.kind !== "stateless" && baton.checkpoint === "") {
-        return await this.#afterLoss(pipeline, baton, { ...options, error });
+        throw lossOf(pipeline, baton, { caller, error });
       }
       if (caller.relay !== undefined) throw new OperatingError("outcome_unknown", error.message);
       caller.onRepeat();
@@ -150,28 +133,6 @@ export class Pipelines {
       caller.onRepeat();
       await clock.sleep(REPEAT_DELAY_MS);
     }
-  }
-
-  /**
-   * For a lost stream whose baton has no checkpoint. A ROLLBACK still works: some clients keep their
-   * baton after an error, and could otherwise never use their connection again.
-   */
-  #afterLoss(
-    pipeline: Pipeline,
-    baton: HeldBaton,
-    { error, ...options }: RunOptions & { readonly error: OperatingError },
-  ): Promise<PipelineResponse> {
-    const { requests, lockWaitMs } = pipeline;
-    const connection = pragmasOf(baton.text, this.#host);
-    const isMissing = error instanceof MissingStreamError;
-    if (
-      connection !== undefined && rollsBackFirst(requests) &&
-      (isMissing || !mayCommit(readRequests(pipeline)))
-    ) {
-      const fresh = statelessBaton(connection, this.#host, this.#options.entropy);
-      return this.#run({ baton: fresh, requests, lockWaitMs, lost: {} }, options);
-    }
-    throw isMissing ? error : lossOf(pipeline, baton, { caller: options.caller, error });
   }
 
   /** Serves a pipeline that another node has passed on. */

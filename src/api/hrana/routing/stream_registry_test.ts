@@ -1,3 +1,4 @@
+import { attemptAt } from "../../../command/request.ts";
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { NEW_CONNECTION } from "../../../command/connection_state.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
@@ -13,7 +14,11 @@ Deno.test("a pipeline whose relay has given up begins no transaction, but the ne
   const host = { relayLeases, begin: () => ({}) } as unknown as StreamsPort;
   const registry = new StreamRegistry({ clock: new FakeClock(), idleMsMax: 1, host });
   const stream = new HranaStream({ host } as unknown as ConnectionOptions, NEW_CONNECTION);
-  const caller = new Caller({ credentials: undefined, mayWrite: true });
+  const caller = new Caller({
+    credentials: undefined,
+    mayWrite: true,
+    attempt: attemptAt(1, "a", true),
+  });
   const begin = () => stream.handle({ type: "execute", stmt: { sql: "BEGIN" } }, caller);
   registry.beginRelay(stream, { baton: "first", relay: 2 });
   registry.revoke("first");

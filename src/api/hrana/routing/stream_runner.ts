@@ -3,7 +3,6 @@ import { runInBackground } from "../../../base/background.ts";
 import { formatDuration } from "../../../base/duration.ts";
 import { InterruptedError, notLeader, unlessFailed } from "../../../base/errors.ts";
 import { requestFailure } from "../../../base/internal_errors.ts";
-import { FEATURE_LEVEL_REQUEST_IDS } from "../../../command/feature_level.ts";
 import { attemptAt } from "../../../command/request.ts";
 import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts";
 import {
@@ -24,13 +23,7 @@ import { type Caller, connectionLost } from "../stream/caller.ts";
 import type { ConnectionOptions } from "../stream/connection.ts";
 import type { Cursor } from "../stream/cursor.ts";
 import { HranaStream } from "../stream/stream.ts";
-import {
-  type Baton,
-  type HeldBaton,
-  heldBaton,
-  statelessBaton,
-  transactionBaton,
-} from "./baton.ts";
+import { type Baton, type HeldBaton, heldBaton, statelessBaton } from "./baton.ts";
 import { checkpointText, parseCheckpoint } from "./checkpoint.ts";
 import { Continuation } from "./continuation.ts";
 import { mayCommit } from "./request_effects.ts";
@@ -60,9 +53,6 @@ interface Run extends RunOptions {
   place?: { readonly stream: string; readonly number: number };
   turn?: Turn;
 }
-
-/** A baton without a checkpoint, whose stream this node does not have. */
-export class MissingStreamError extends HranaProtocolError {}
 
 /** One per node. */
 export class StreamRunner {
@@ -116,9 +106,8 @@ export class StreamRunner {
     const database = caller.database?.id;
     if (baton.checkpoint === "") {
       const stream = this.registry.take(baton.text, database);
-      if (stream === undefined) {
-        throw new MissingStreamError(this.#expired().message, "STREAM_EXPIRED");
-      }
+      if (stream === undefined) throw this.#expired();
+      this.#identify(caller);
       return stream;
     }
     const checkpoint = parseCheckpoint(baton.checkpoint, { cluster: this.#host, database });
@@ -226,19 +215,16 @@ export class StreamRunner {
     const hadId = caller.attempt !== undefined;
     const stream = this.#identify(caller);
     // The earlier statements have run without an id, so only the rest can be repeated.
-    if (stream !== undefined && !hadId && hasRunSql) return false;
+    if (!hadId && hasRunSql) return false;
     const mayStay = run.isAtLeader === true || this.#host.hostsTransactions ||
       this.#host.hasLocalReads && await this.#isLocalRead(request, caller);
-    if (mayStay && stream !== undefined && run.turn === undefined) {
-      await this.#enter({ stream, number: 0 }, run);
-    }
+    if (mayStay && run.turn === undefined) await this.#enter({ stream, number: 0 }, run);
     return mayStay;
   }
 
-  /** @returns the id of the caller's pipeline; only for Dust 0.7, undefined. */
-  #identify(caller: Caller): string | undefined {
-    const { featureLevel, timeMs } = this.#host;
-    if (featureLevel < FEATURE_LEVEL_REQUEST_IDS) return undefined;
+  /** @returns the id of the caller's pipeline. */
+  #identify(caller: Caller): string {
+    const { timeMs } = this.#host;
     caller.attempt ??= attemptAt(
       timeMs,
       `${timeMs}-${this.#options.entropy.bytes(12).toHex()}`,
@@ -317,10 +303,8 @@ export class StreamRunner {
     if (stream.isStateless) return statelessBaton(stream.connection, this.#host, entropy);
     const kind = stream.isInTransaction && !stream.stored.mayCommit ? "open" : "held";
     const id = this.#identify(caller);
-    const baton = id === undefined && stream.isUnfinished
-      ? transactionBaton(kind, stream.connection, this.#options)
-      : heldBaton(kind, this.#host.nodeId, entropy);
-    const checkpoint = id === undefined ? "" : checkpointText(
+    const baton = heldBaton(kind, this.#host.nodeId, entropy);
+    const checkpoint = checkpointText(
       {
         ...stream.checkpoint(),
         stream: place?.stream ?? id,

@@ -1,19 +1,11 @@
 /** A stream's way to the database. It sends parsed statements, and turns their results into outcomes. */
-import { OperatingError } from "../../../base/errors.ts";
+import type { OperatingError } from "../../../base/errors.ts";
 import { type Eventual, whenKnown } from "../../../base/when_known.ts";
 import {
   type ConnectionState,
-  QUOTED_VALUES,
   STRICT_QUOTES_DECLINED,
   SWITCH,
 } from "../../../command/connection_state.ts";
-import {
-  FEATURE_LEVEL_LIKE,
-  FEATURE_LEVEL_LOCK_WAIT,
-  FEATURE_LEVEL_PAGES,
-  FEATURE_LEVEL_QUOTE_RULES,
-  FEATURE_LEVEL_REQUEST_IDS,
-} from "../../../command/feature_level.ts";
 import {
   decodeRecords,
   RecordReader,
@@ -57,7 +49,7 @@ export interface ConnectionOptions {
   /** An HTTP thread has neither of these two, since it has no transactions, and only databases that refuse nothing. */
   readonly databases?: Pick<DatabasesPort, "refusal">;
   readonly guard?: { check(client: Pick<QueryRequest, "database" | "credentials">): Promise<void> };
-  readonly host: Pick<StreamsPort, "featureLevel" | "begin" | "lookUp" | "timeMs">;
+  readonly host: Pick<StreamsPort, "begin" | "lookUp" | "timeMs">;
   readonly clock: Clock;
   readonly entropy: Entropy;
   /** Generates the ids by which database requests can be canceled. */
@@ -103,44 +95,24 @@ export class HranaConnection {
     );
   }
 
-  /** Only what every member can read (F1). */
   #stateToSend(): ConnectionState {
-    const { featureLevel } = this.#options.host;
     let { switches } = this.state;
     if ((switches & STRICT_QUOTES_DECLINED) !== 0) switches &= ~STRICT_QUOTES_DECLINED;
     else if (this.#beginsStrict) switches |= SWITCH.strict_quotes;
     const { lockWaitMs } = this;
-    if (lockWaitMs !== undefined && featureLevel >= FEATURE_LEVEL_LOCK_WAIT) {
-      return { ...this.state, switches, lockWaitMs };
-    }
+    if (lockWaitMs !== undefined) return { ...this.state, switches, lockWaitMs };
     return switches === this.state.switches ? this.state : { ...this.state, switches };
   }
 
-  get hasPages(): boolean {
-    return this.#options.host.featureLevel >= FEATURE_LEVEL_PAGES;
-  }
-
-  /** At earlier levels, strict quotes break stored views and triggers, and so need the flag. */
   get #beginsStrict(): boolean {
-    const { host, hasStrictQuotes } = this.#options;
-    return hasStrictQuotes ?? host.featureLevel >= FEATURE_LEVEL_QUOTE_RULES;
+    return this.#options.hasStrictQuotes ?? true;
   }
 
-  /**
-   * Takes over the state in which the statements have left the connection.
-   * @throws {OperatingError} if a reader has accepted a pragma that some member could not apply.
-   */
+  /** Takes over the state in which the statements have left the connection. */
   adopt({ statements, connection }: Results): readonly StatementResult[] {
     if (connection === undefined) return statements;
     let { switches } = connection;
-    const hasLike = (switches & SWITCH.case_sensitive_like) !== 0;
-    if (hasLike && this.#options.host.featureLevel < FEATURE_LEVEL_LIKE) {
-      const message =
-        "PRAGMA case_sensitive_like needs Dust 0.8.0 on all nodes: finish the upgrade";
-      throw new OperatingError("unauthorized", message);
-    }
     if (this.#declinesStrictQuotes(connection)) switches |= STRICT_QUOTES_DECLINED;
-    if (this.#options.host.featureLevel < FEATURE_LEVEL_QUOTE_RULES) switches &= ~QUOTED_VALUES;
     this.state = switches === connection.switches ? connection : { ...connection, switches };
     return statements;
   }
@@ -250,14 +222,8 @@ export class HranaConnection {
   #requestIdOf(caller: Caller): AttemptId | undefined {
     const { attempt } = caller;
     if (attempt === undefined) return undefined;
-    // Only for Dust 0.7, which ignores the keys of libSQL clients.
-    const isIgnored = attempt.sinceMs === 0 && !this.hasRequestIds;
     const { sinceMs, isFirst } = attempt;
-    return isIgnored ? undefined : { id: caller.scoped(caller.position), sinceMs, isFirst };
-  }
-
-  get hasRequestIds(): boolean {
-    return this.#options.host.featureLevel >= FEATURE_LEVEL_REQUEST_IDS;
+    return { id: caller.scoped(caller.position), sinceMs, isFirst };
   }
 
   async #readLarge(

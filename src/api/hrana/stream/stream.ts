@@ -173,7 +173,7 @@ export class HranaStream {
     const open = this.isInTransaction ? this.#transaction : undefined;
     const transaction = open?.checkpoint();
     this.#used = open === undefined ? [] : [open];
-    const journal = transaction && open?.record?.journal || this.#newJournal();
+    const journal = transaction && open?.record.journal || this.#newJournal();
     const isRolledBack = this.isUnfinished && transaction === undefined;
     return { connection: this.connection, journal: journal.text, transaction, isRolledBack };
   }
@@ -340,7 +340,7 @@ export class HranaStream {
   }
 
   #record(item: JournalItem): void {
-    if (this.#transaction?.isOpen === true) this.#transaction.record?.journal.add(item);
+    if (this.#transaction?.isOpen === true) this.#transaction.record.journal.add(item);
   }
 
   #newJournal(): Journal {
@@ -442,18 +442,21 @@ export class HranaStream {
     const mode = beginsItself ? "EXCLUSIVE" : beginModeOf(stmt.sql);
     if ((mode === "IMMEDIATE" || mode === "EXCLUSIVE") && !caller.mayWrite) return NOT_PERMITTED;
     const mayWrite = caller.mayWrite && mode !== "READONLY";
-    const id = this.#connection.hasRequestIds ? checkpoint ?? transactionIdOf(caller) : undefined;
+    const id = checkpoint ?? transactionIdOf(caller);
     const mayBeRepeat = mayWrite && checkpoint === undefined && caller.attempt?.isFirst !== true;
-    if (id !== undefined && mayBeRepeat && caller.mayCommit()) {
+    if (mayBeRepeat && caller.mayCommit()) {
       const found = await earlierCommit(id, { host: this.#options.host, caller });
       if (found !== undefined) {
         this.repeatCommit(found);
         return beginsItself ? await this.#statement(stmt, caller) : DONE;
       }
     }
-    const record = id &&
-      new TransactionRecord(id, { start: this.connection, mayWrite, journal: this.#newJournal() });
-    if (!beginsItself) record?.journal.add({ type: "execute", stmt });
+    const record = new TransactionRecord(id, {
+      start: this.connection,
+      mayWrite,
+      journal: this.#newJournal(),
+    });
+    if (!beginsItself) record.journal.add({ type: "execute", stmt });
     const transaction = this.#transaction = new HranaTransaction(this.#options, {
       mode,
       beginsItself,

@@ -42,7 +42,7 @@ interface BeginOptions {
   readonly beginsItself: boolean;
   readonly caller: Caller;
   readonly connection: HranaConnection;
-  readonly record: TransactionRecord | undefined;
+  readonly record: TransactionRecord;
   /** Set for a replay. */
   readonly checkpoint: TransactionCheckpoint | undefined;
   /** Called when SQLite has rolled it back because of an error. It is then no longer open. */
@@ -53,11 +53,10 @@ interface BeginOptions {
  * A client's interactive transaction. After an error that ends it, it stays open until the client
  * ends it too, and all statements fail; otherwise they would commit one by one.
  *
- * If it has a record, its methods throw `InterruptedError` where it may continue elsewhere (F7).
+ * Its methods throw `InterruptedError` where it may continue elsewhere (F7).
  */
 export class HranaTransaction {
-  /** Only for Dust 0.7, it may be undefined. */
-  readonly record: TransactionRecord | undefined;
+  readonly record: TransactionRecord;
   readonly #transaction: Transaction;
   readonly #connection: HranaConnection;
   readonly #clock: Clock;
@@ -96,14 +95,14 @@ export class HranaTransaction {
       onLockExpired: (expiry) => onLockExpired?.(expiry, caller),
       // The leader may be lost before the client has heard of it.
       onCanceled: (cause) => {
-        if (record?.mayWrite !== true) return;
+        if (!record.mayWrite) return;
         const decided = decideAgainst(record, { host, caller }, transactionError(cause));
         runInBackground(unlessFailed(decided), requestFailure);
       },
-      commitId: record && (() => {
+      commitId: () => {
         const note = record.noteOf(this.#caller, connection.state);
         return requestIdOf(record, { caller: this.#caller, sinceMs: host.timeMs }, note);
-      }),
+      },
     });
   }
 
@@ -123,7 +122,7 @@ export class HranaTransaction {
   /** Call between two requests. @returns undefined if it cannot continue. */
   checkpoint(): TransactionCheckpoint | undefined {
     const { record } = this;
-    if (record === undefined || this.hasFailed) return undefined;
+    if (this.hasFailed) return undefined;
     record.onCheckpoint();
     const { id, isLasting, start, digest, mayWrite, hasWritten } = record;
     const { basis, keepsLock: hadLock } = this.#transaction;
@@ -133,8 +132,8 @@ export class HranaTransaction {
   /** Ends a replay. @returns whether it has given the same results. */
   onReplayed({ digest }: TransactionCheckpoint): boolean {
     this.#transaction.onReplayed();
-    this.record?.onCheckpoint();
-    return this.#isOpen && !this.hasFailed && this.record?.digest === digest;
+    this.record.onCheckpoint();
+    return this.#isOpen && !this.hasFailed && this.record.digest === digest;
   }
 
   /** @see Transaction.beginWriting @returns the error, after which the transaction is over. */
@@ -145,7 +144,7 @@ export class HranaTransaction {
       return undefined;
     } catch (error) {
       this.#isOpen = false;
-      if (this.record !== undefined) this.record.hasError = true;
+      this.record.hasError = true;
       return this.#fail(error, caller);
     }
   }
@@ -159,7 +158,6 @@ export class HranaTransaction {
   async runAll(stmts: readonly Stmt[], caller: Caller): Promise<readonly Outcome[]> {
     const outcomes = await this.#runAll(stmts, caller);
     const { record } = this;
-    if (record === undefined) return outcomes;
     record.isDecided ||= !this.#isOpen && outcomes.at(-1)?.kind === "ok";
     for (const [at, outcome] of record.isDecided ? [] : outcomes.entries()) {
       const stmt = stmts[at] as Stmt;
@@ -178,7 +176,7 @@ export class HranaTransaction {
     const access = this.isWriting ? "write" : mayWrite ? accessOf(stmts[0]?.sql ?? "") : "read";
     const outcomes = new Outcomes(stmts, caller, this.#clock);
     const [first] = stmts;
-    const isPaged = first?.paged === true && this.#connection.hasPages;
+    const isPaged = first?.paged === true;
     this.#paged = undefined;
     const request = { stmts, access, describes: false, isPaged };
     const failed = await this.#send(request, caller, (results) => {
@@ -253,7 +251,7 @@ export class HranaTransaction {
   /** Rolls it back without the client, which learns of that at its next statement. */
   abort(cause: OperatingError): void {
     if (!this.#transaction.isOpen) return;
-    if (cause instanceof InterruptedError && this.record !== undefined) {
+    if (cause instanceof InterruptedError) {
       this.#interruption ??= cause;
     } else this.#failure ??= { kind: "error", error: transactionError(cause) };
     this.#paged = undefined;
@@ -262,7 +260,7 @@ export class HranaTransaction {
 
   /** Like `abort`, when the client is about to repeat its request. The write lock stays free for that. */
   interrupt(cause: OperatingError): void {
-    if (this.record?.journal.text !== undefined && this.#transaction.isOpen) {
+    if (this.record.journal.text !== undefined && this.#transaction.isOpen) {
       this.#transaction.reserveLock();
     }
     this.abort(cause);
@@ -302,7 +300,7 @@ export class HranaTransaction {
     this.#transaction.rollback();
     if (!isStatementFailure(error)) throw error;
     const isInterrupted = isLost(error) || isCode(error, "canceled") && caller.isDisconnected;
-    if (isInterrupted && this.record !== undefined) {
+    if (isInterrupted) {
       throw new InterruptedError(error.message, { cause: error });
     }
     this.#failure = { kind: "error", error: transactionError(error) };

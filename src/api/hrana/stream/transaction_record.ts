@@ -2,6 +2,7 @@
  * What it takes to continue an interactive transaction on another leader, and to answer a repeated
  * request after its commit (F7).
  */
+import { assertDefined } from "../../../base/assert.ts";
 import { createHash, hash } from "node:crypto";
 import {
   type ConnectionState,
@@ -46,8 +47,9 @@ export interface TransactionCheckpoint extends TransactionId {
 }
 
 /** For a transaction that begins at the caller's position. */
-export function transactionIdOf({ attempt, position }: Caller): TransactionId | undefined {
-  return attempt && { id: position, isLasting: attempt.sinceMs === 0 };
+export function transactionIdOf({ attempt, position }: Caller): TransactionId {
+  const { sinceMs } = assertDefined(attempt, "transactionIdOf: the pipeline has no id");
+  return { id: position, isLasting: sinceMs === 0 };
 }
 
 /** The id under which the log has the transaction's outcome. */

@@ -21,7 +21,6 @@ import { historyStatus } from "../response/history_status.ts";
 import { prettyJson } from "../response/pretty_json.ts";
 import { JSON_TYPE, type Responses } from "../response/responses.ts";
 import type { WriteQueues } from "../write_queues.ts";
-import { FEATURE_LEVEL_REQUEST_IDS } from "../../../command/feature_level.ts";
 
 /** The endpoints that run no SQL. */
 export class AdminEndpoints {
@@ -29,7 +28,7 @@ export class AdminEndpoints {
   readonly #responses: Responses;
   readonly #counters: Counters;
   readonly #databases: DatabasesPort;
-  readonly #streams: Pick<StreamsPort, "featureLevel" | "timeMs">;
+  readonly #streams: Pick<StreamsPort, "timeMs">;
   readonly #users: Users | undefined;
   readonly #queue: WriteQueues;
   readonly #httpStatus: { readonly [key: string]: StatusTree };
@@ -40,7 +39,7 @@ export class AdminEndpoints {
     readonly responses: Responses;
     readonly counters: Counters;
     readonly databases: DatabasesPort;
-    readonly streams: Pick<StreamsPort, "featureLevel" | "timeMs">;
+    readonly streams: Pick<StreamsPort, "timeMs">;
     readonly users: Users | undefined;
     readonly queue: WriteQueues;
     /** The `http` section of /status, except for the queue. */
@@ -168,12 +167,10 @@ export class AdminEndpoints {
     return this.#withTime(this.#responses.empty({ status: 200 }));
   }
 
-  /** Tells clients and proxies that they may repeat requests, and the time for their keys (X3). */
+  /** Gives clients and proxies the time for their keys (X3), once the node is open. */
   #withTime(response: Response): Response {
-    // Only for Dust 0.7, which would apply a repeated request again.
-    const mayRepeat = this.#admin.role !== "closed" &&
-      this.#streams.featureLevel >= FEATURE_LEVEL_REQUEST_IDS;
-    if (mayRepeat) response.headers.append("Dust-Time", String(this.#streams.timeMs));
+    if (this.#admin.role === "closed") return response;
+    response.headers.append("Dust-Time", String(this.#streams.timeMs));
     return response;
   }
 

@@ -42,11 +42,11 @@ Deno.test("a pipeline returns a result per request, and keeps a transaction unti
   });
   const { baton } = first;
   const second = await (await setup.post({ baton, requests: [] })).json();
-  ok(typeof baton === "string" && second.baton !== baton, "a baton is single-use");
-  strictEqual((await setup.post({ baton, requests: [] })).status, 400);
+  ok(typeof baton === "string" && second.baton !== baton, "each response has a new baton");
   const closed = await (await setup.post({ baton: second.baton, requests: [{ type: "close" }] }))
     .json();
   deepStrictEqual([closed.baton, closed.results.length], [null, 1]);
+  strictEqual((await setup.post({ baton, requests: [] })).status, 400);
   const idle = await (await setup.post({ requests: [BEGIN] })).json();
   await setup.clock.advance(STREAM_IDLE_MS_DEFAULT);
   const { message, code } = await (await setup.post({ baton: idle.baton, requests: [] })).json();

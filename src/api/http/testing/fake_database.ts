@@ -18,7 +18,6 @@ import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
 import type { MemberReport } from "../../../node/upkeep/status/cluster_view.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import type { AdminPort, DatabasePort, SubscriptionsPort } from "../database_port.ts";
-import { FEATURE_LEVEL_MIN } from "../../../command/feature_level.ts";
 import type { ClusterActivity } from "../../../command/activity.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */
@@ -30,14 +29,13 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     results: "[]",
     raftIndex: 0,
   };
-  /** A single node at feature level 1, on which every transaction fails. */
+  /** A single node on which every transaction fails. */
   readonly named = { isInUse: false, count: 0, find: () => undefined } as Partial<
     DatabasesPort
   > as DatabasesPort;
   readonly streams: StreamsPort = {
     nodeId: 1,
     clusterId: new Uint8Array(16),
-    featureLevel: FEATURE_LEVEL_MIN,
     timeMs: 0,
     hostsTransactions: true,
     hasStopped: false,
@@ -61,7 +59,8 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
     callNode: () => Promise.reject(notLeader()),
     callLeader: () => Promise.resolve(undefined),
     revoke: () => Promise.resolve(),
-    lookUp: () => Promise.reject(notLeader()),
+    lookUp: ({ note }) =>
+      Promise.resolve({ kind: note === undefined ? "none" : "failed", text: note ?? "", index: 1 }),
     relayLeases: {
       grant: () => () => {},
       isSilent: () => false,

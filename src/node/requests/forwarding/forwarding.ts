@@ -30,8 +30,6 @@ import { ForwardingSession } from "./forwarding_session.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../../limits.ts";
 import type { LoadCall } from "../../ports/load_calls.ts";
 import { callLeader, callWatched, deadlineError, LOST_GRACE_MS } from "./leader_call.ts";
-import { viaReleasedForm } from "./released_results.ts";
-import { FEATURE_LEVEL_STORED_RECORDS } from "../../../command/feature_level.ts";
 
 /**
  * How long a node that is not the leader may leave pings unanswered before a call to it is given up.
@@ -140,14 +138,8 @@ export class Forwarding {
    * Writes an encoded command through the leader, which may be this node by then.
    * @throws {OperatingError} a rejection, or `outcome_unknown`.
    */
-  write(write: ClientWrite): Promise<DatabaseResponse> {
-    // Every replica stores the result, so all must know its format.
-    return this.#status.featureLevel < FEATURE_LEVEL_STORED_RECORDS
-      ? viaReleasedForm(write.format, (format) => this.#write(write, format))
-      : this.#write(write, write.format & ~FORMAT.protobuf);
-  }
-
-  async #write(write: ClientWrite, format: ResultFormat): Promise<DatabaseResponse> {
+  async write(write: ClientWrite): Promise<DatabaseResponse> {
+    const format = write.format & ~FORMAT.protobuf;
     const { payload, credentials, isAcknowledged } = write;
     const longerLockWaitMs = Math.max((lockWaitMsOf(payload) ?? 0) - LOCK_WAIT_MS_MAX, 0);
     let deadlineMs = this.#deadline(write.timeoutMs) + longerLockWaitMs;

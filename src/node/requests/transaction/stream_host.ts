@@ -59,10 +59,6 @@ export class StreamHost {
     return this.#options.opened().status.clusterId;
   }
 
-  get featureLevel(): number {
-    return this.#options.opened().status.featureLevel;
-  }
-
   get timeMs(): number {
     return this.#options.opened().writes.timeMs;
   }

@@ -305,12 +305,12 @@ Deno.test("Membership.transfer() finds a successor right after a check-quorum ro
   await rejects(lonely.membership.transfer(undefined), /cannot find peer/);
 });
 
-Deno.test("Membership raises an old level to 7 without an absent member, and further only with it (F1)", async () => {
+Deno.test("Membership raises an old level to 8 without an absent member, and further only with it (F1)", async () => {
   const leader = new Leader();
   leader.level = 3;
   leader.alive.delete(3);
-  for (const level of [7, 7, FEATURE_LEVEL]) {
-    if (level > 7) leader.alive.add(3);
+  for (const level of [8, 8, FEATURE_LEVEL]) {
+    if (level > 8) leader.alive.add(3);
     await leader.tick(POLL_MS);
     await leader.pass();
     strictEqual(leader.level, level);

@@ -316,12 +316,12 @@ Deno.test("Node.stop() rolls back a long write, even one that a snapshot waits f
 Deno.test("The leader stamps an entry with the apply version of the cluster's feature level (F3)", async () => {
   const cluster = await Cluster.start();
   const { node, machine } = cluster.at(1);
-  for (const featureLevel of [7, 7, 8]) {
+  for (const featureLevel of [8, 8, 9]) {
     machine.applied = { ...machine.applied, featureLevel };
     const outcome = outcomeOf(node.writes.write(writePayload(), 0));
     await cluster.pass(200);
     deepStrictEqual(outcome, ["[]"]);
   }
   const versions = cluster.at(2).log.entries.map(({ payload }) => payload[OFFSET.applyVersion]);
-  deepStrictEqual(versions.slice(1), [7, 7, 8]);
+  deepStrictEqual(versions.slice(1), [8, 8, 9]);
 });

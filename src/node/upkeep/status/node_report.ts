@@ -11,7 +11,7 @@ import { QUARANTINE_REASONS, type ReplicaHealth } from "../../member/health/repl
 import { type StoreSources, type StoreStatus, storeStatus } from "./store_status.ts";
 import { FEATURE_LEVEL_MIN } from "../../../command/feature_level.ts";
 
-/** Only for Dust 0.7, whose leader raises the level only once every member has connected. */
+/** A leader of the last release raises the level to its own only once every member has announced it. */
 const OLD_LEVEL_ADVICE = `the cluster's feature level is below ${FEATURE_LEVEL_MIN}: ` +
   "upgrade the leader, or remove the members that are down";
 
