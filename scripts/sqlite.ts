@@ -25,6 +25,9 @@ const COMPILER_HINT = "install one (Debian and Ubuntu: apt-get install gcc libc6
 /** C23, with the POSIX functions that SQLite calls. */
 export const C_STANDARD = "-std=gnu23";
 
+/** For Dust's own C. SQLite's callbacks have fixed parameters, of which many go unused. */
+export const C_WARNINGS = ["-Wall", "-Wextra", "-Wshadow", "-Wno-unused-parameter", "-Werror"];
+
 /** The system that a library is built for. */
 export interface LibraryTarget {
   readonly name: string;
@@ -32,6 +35,8 @@ export interface LibraryTarget {
   readonly folder: string;
   /** The C compiler with its first arguments. */
   readonly compiler: readonly string[];
+  /** Options that override the pinned ones, for a library that only tests use. */
+  readonly testOptions?: readonly string[];
 }
 
 /** The content of lib/libsqlite3.json, which describes the library next to it. */
@@ -82,6 +87,7 @@ function compilerArguments(
   return [
     ...COMPILER_OPTIONS,
     C_STANDARD,
+    ...C_WARNINGS,
     // As on x86-64. On arm64, `char` is unsigned by default.
     "-fsigned-char",
     "-fPIC",
@@ -121,7 +127,8 @@ async function compile(
 ): Promise<void> {
   // With this option GCC generates the code of the one source file on all cores.
   const parallel = options.isGcc ? ["-flto=auto"] : [];
-  const result = await runCompiler(target, [...parallel, ...compilerArguments(options)]);
+  const args = [...parallel, ...compilerArguments(options), ...target.testOptions ?? []];
+  const result = await runCompiler(target, args);
   if (result.success) return;
   const text = new TextDecoder().decode(result.stderr).trim();
   throw new FatalError(

@@ -4,7 +4,7 @@
  */
 import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
-import { C_STANDARD } from "../sqlite.ts";
+import { C_STANDARD, C_WARNINGS } from "../sqlite.ts";
 import { BuildError, type Parts, PROJECT } from "./parts.ts";
 import type { Target } from "./target.ts";
 import { runTool } from "./tools.ts";
@@ -108,7 +108,7 @@ async function bundle(source: string, work: string): Promise<Uint8Array<ArrayBuf
  */
 async function compileLauncher(work: string, target: Target): Promise<Uint8Array> {
   const [compiler = "", ...first] = target.staticCompiler;
-  const options = [C_STANDARD, "-O2", "-s", "-Wall"];
+  const options = [C_STANDARD, "-O2", "-s", ...C_WARNINGS];
   const args = [...first, ...options, "-I", work, "-o", `${work}/launcher`, SOURCE];
   try {
     await runTool(compiler, [...args, "-static"]);

@@ -4,6 +4,7 @@
  * compiler.
  */
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
+import { setSwitches } from "../settings.ts";
 import { StatementStatus } from "../statement.ts";
 import { openMemory, pinnedOnly } from "../testing/fixtures.ts";
 
@@ -48,11 +49,13 @@ testPinned("Patch rowid-names: a column named oid can be added, renamed and drop
   deepStrictEqual(db.query("SELECT oid FROM t"), [[1]]);
 });
 
-testPinned("Patch many-table-expressions: each of 1,500 inserted rows can look up a value", () => {
+testPinned("SQLITE_MAX_CTES: each of 1,500 inserted rows can look up a value", () => {
   using db = openMemory();
   const rows = Array(1500).fill("((SELECT id FROM owner))").join(", ");
   db.exec(`CREATE TABLE t(a); WITH owner(id) AS (SELECT 2) INSERT INTO t VALUES ${rows}`);
   deepStrictEqual(db.query("SELECT sum(a) FROM t"), [[3000]]);
+  const SQLITE_LIMIT_CTES = 15;
+  strictEqual(db.library.symbols.sqlite3_limit(db.pointer, SQLITE_LIMIT_CTES, -1), 0);
 });
 
 testPinned("Patch added-check-of-nulls: a CHECK that is NULL for a row cannot be added", () => {
@@ -83,4 +86,63 @@ testPinned("Patch trigger-depth-message: a cascade that is too deep keeps its er
   throws(() => db.exec("DELETE FROM t WHERE id = 1"), {
     message: "too many levels of trigger recursion",
   });
+});
+
+testPinned("Patch negative-zero: a numeric column stores -0.0 as zero", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a INTEGER, b REAL) STRICT; INSERT INTO t VALUES (-0.0, -0.0)");
+  deepStrictEqual(db.query("SELECT typeof(a), b FROM t"), [["integer", 0]]);
+});
+
+testPinned("Patch rounding: a result of zero keeps its sign", () => {
+  using db = openMemory();
+  deepStrictEqual(db.query("SELECT round(-0.2), round(-0.001, 2)"), [[0, -0]]);
+});
+
+testPinned("Patch too-big: a value that is too large leaves the transaction open", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a); BEGIN; INSERT INTO t VALUES (1)");
+  throws(() => db.exec("INSERT INTO t VALUES (zeroblob(2000000000))"), /too big/);
+  db.exec("COMMIT");
+  deepStrictEqual(db.query("SELECT a FROM t"), [[1]]);
+});
+
+testPinned("Patch dropped-quoted-columns: a column can be dropped before its view", () => {
+  using db = openMemory();
+  db.exec(`CREATE TABLE t(a, b); CREATE VIEW v AS SELECT "a", "b" FROM t; ALTER TABLE t DROP b`);
+  deepStrictEqual(db.query("SELECT name FROM pragma_table_info('t')"), [["a"]]);
+});
+
+testPinned("Patch indexes-of-shadow-tables: only a unique index is refused", () => {
+  using db = openMemory();
+  setSwitches(db, { defensive: true });
+  db.exec("CREATE VIRTUAL TABLE f USING fts5(a); CREATE INDEX plain ON f_content(c0)");
+  throws(() => db.exec("CREATE UNIQUE INDEX one ON f_content(c0)"), /may not have a unique index/);
+});
+
+testPinned("Patch fts5-rebuild: 'rebuild' keeps the version number of the settings", () => {
+  using db = openMemory();
+  db.exec("CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f(f) VALUES ('rebuild')");
+  const cookie = "SELECT hex(substr(block, 1, 4)) FROM f_data WHERE id = 10";
+  deepStrictEqual(db.query(cookie), [["00000000"]]);
+});
+
+testPinned("Patch fts5-secure-delete: an index with contentless_delete=1 takes the setting", () => {
+  using db = openMemory();
+  db.exec(`CREATE VIRTUAL TABLE f USING fts5(a, content='', contentless_delete=1);
+    INSERT INTO f(f, rank) VALUES ('secure-delete', 1)`);
+  deepStrictEqual(db.query("SELECT v FROM f_config WHERE k = 'secure-delete'"), [[1]]);
+});
+
+testPinned("Patch percentiles: median() adds half of the difference to the lower value", () => {
+  using db = openMemory();
+  const [low, high] = [5.11, 13.55];
+  const sql = `SELECT median(column1) FROM (VALUES (${low}), (${high}))`;
+  deepStrictEqual(db.query(sql), [[low + (high - low) / 2]]);
+});
+
+testPinned("Patch text-defaults: existing rows read an added default as it was written", () => {
+  using db = openMemory();
+  db.exec("CREATE TABLE t(a); INSERT INTO t VALUES (1); ALTER TABLE t ADD price TEXT DEFAULT 1.50");
+  deepStrictEqual(db.query("SELECT price FROM t"), [["1.50"]]);
 });

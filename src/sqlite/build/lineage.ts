@@ -20,4 +20,6 @@ export const PREDECESSORS: readonly string[] = [
   "1e9edc68f804e682",
   // With page checksums, in Dust 0.7.0.
   "da4a29c013c01336",
+  // With the refusals of careless SQL, in Dust 0.8.0.
+  "cfc679f90de4af67",
 ];

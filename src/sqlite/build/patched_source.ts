@@ -40,17 +40,20 @@ const C_FILES = [
   ...ADDED_SQL,
 ];
 
-/** The comment at the top of a C file. It is left out, so rewording it needs no new build id. */
+/** The comment at the top of a C file. It is not hashed, so rewording it needs no new build id. */
 const HEADER_COMMENT = /^\/\*.*?\*\/\n/s;
 
 /**
- * The complete source to compile, ending with the function that returns the build id.
+ * The complete source to compile, ending with the function that returns the build id. Its line
+ * markers give diagnostics the names of Dust's files, and make SQLite a system header (flag 3), in
+ * which the compiler reports no warnings.
  * @throws {FatalError} as `readAmalgamation`, `patchSource` and `checkDeclaredBuild`.
  */
 export async function pinnedSource(): Promise<string> {
-  const source = patchSource(await readAmalgamation());
-  checkDeclaredBuild(buildSha256(source, COMPILER_OPTIONS, SQLITE_OPTIONS));
-  return source + readCFile("build_id.c").replace("@BUILD_ID@", BUILD.id);
+  const sqlite = applyPatches(await readAmalgamation());
+  checkDeclaredBuild(buildSha256(sqlite + ownSource(), COMPILER_OPTIONS, SQLITE_OPTIONS));
+  const own = [...C_FILES, "build_id.c"].map((name) => `# 1 "${name}"\n${readWholeFile(name)}`);
+  return `# 1 "sqlite3.c" 3\n${sqlite}${own.join("").replace('"@BUILD_ID@"', `"${BUILD.id}"`)}`;
 }
 
 /**
@@ -84,9 +87,13 @@ export async function readAmalgamation(): Promise<string> {
 
 /** Applies all patches and appends Dust's C files. @throws {FatalError} as `applyPatchFile`. */
 export function patchSource(amalgamation: string): string {
+  return applyPatches(amalgamation) + ownSource();
+}
+
+function applyPatches(amalgamation: string): string {
   let source = amalgamation;
   for (const name of patchNames()) source = applyPatchFile(source, name, readPatch(name));
-  return source + C_FILES.map(readCFile).join("");
+  return source;
 }
 
 /** File names of the patches, in the order in which they are applied. */
@@ -162,8 +169,12 @@ export function checkDeclaredBuild(sha256: string): void {
   );
 }
 
-function readCFile(name: string): string {
-  return Deno.readTextFileSync(new URL(name, import.meta.url)).replace(HEADER_COMMENT, "");
+function ownSource(): string {
+  return C_FILES.map((name) => readWholeFile(name).replace(HEADER_COMMENT, "")).join("");
+}
+
+function readWholeFile(name: string): string {
+  return Deno.readTextFileSync(new URL(name, import.meta.url));
 }
 
 function patchError(name: string, reason: string, options: ErrorOptions = {}): FatalError {

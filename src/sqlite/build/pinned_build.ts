@@ -10,8 +10,8 @@ export const SOURCE = {
   package: "better-sqlite3",
   /** Path of the amalgamation inside the package. */
   file: "deps/sqlite3/sqlite3.c",
-  sqliteVersion: "3.54.1",
-  sha256: "75a4760a7b9727a4c4c877aec92eacf39e52a8f2921ce00bd33be6d3a8e8e254",
+  sqliteVersion: "3.55.0",
+  sha256: "facdb3a3faefe3bdc924f0751dd7d07042e6e923ebab5d294374f28b47e36f9d",
 } as const;
 
 /**
@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "cfc679f90de4af67",
+  id: "7fd9fa9d0a0bf8fe",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "cfc679f90de4af67c151489a3b34614104d41f2a8ec07f4c8472e1e5a0e682d6",
+  sha256: "7fd9fa9d0a0bf8fe498541ee4bb0cbffc6cdb8b08921a0e6e02816b797fdeb29",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */
@@ -66,6 +66,8 @@ export const SQLITE_OPTIONS: readonly string[] = [
   "SQLITE_MAX_WORKER_THREADS=0",
   // As in Debian's and Ubuntu's builds. Each apply version has its own limit within this one.
   "SQLITE_MAX_VARIABLE_NUMBER=250000",
+  // No limit. It counts cursors, so an INSERT whose rows each look up a value in a CTE would reach it.
+  "SQLITE_MAX_CTES=0",
   "SQLITE_OMIT_SHARED_CACHE",
   "SQLITE_ENABLE_COLUMN_METADATA",
   "SQLITE_ENABLE_DBSTAT_VTAB",

@@ -163,7 +163,7 @@ testPinned(
     const library = testLibrary();
     ok(library.isPinned);
     strictEqual(library.buildId, declaredBuildId());
-    strictEqual(library.versionNumber, 3_054_001);
+    strictEqual(library.versionNumber, 3_055_000);
     const options = new Set(library.compileOptions);
     for (
       const option of [
@@ -338,7 +338,7 @@ testPinned("Patch fts5-segments: no setting makes an index run out of segments",
   deepStrictEqual(db.query("SELECT count(*) FROM f WHERE f MATCH 'word'"), [[5000]]);
 });
 
-testPinned("Patch fts5-cookie: an emptied index is the same bytes on a fresh connection", () => {
+testPinned("An emptied FTS5 index is the same bytes on a fresh connection", () => {
   const cookies = (connections: 1 | 2): unknown => {
     const path = Deno.makeTempFileSync();
     try {
@@ -371,7 +371,7 @@ testPinned("The process survives an SQL function that deoptimizes its caller", (
 });
 
 testPinned(
-  "Patches fts5-settings, fts5-cookie-undone: rolled-back settings have no effect",
+  "Patch fts5-cookie-undone: rolled-back settings have no effect",
   () => {
     const table = "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES('x'), ('x x')";
     const content = (db: Connection): unknown => {

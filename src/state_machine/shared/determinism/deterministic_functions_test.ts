@@ -56,7 +56,10 @@ Deno.test("installDeterministicMath() matches SQLite's math functions except in 
   for (const name of ["pow", "power", "atan2", "log"]) {
     for (const x of [...arguments_, NaN]) {
       for (const y of [0, 1, -1, 2.5, -0.5, 1e308]) {
-        assertClose(both(`${name}(?, ?)`, { value: x }, { value: y }), `${name}(${x}, ${y})`);
+        const results = both(`${name}(?, ?)`, { value: x }, { value: y });
+        // SQLite has since allowed a base below 1, but stored results must not change (Q2).
+        if (name === "log" && x < 1) strictEqual(results[0], null);
+        else assertClose(results, `${name}(${x}, ${y})`);
       }
     }
     assertClose(both(`${name}(NULL, 2)`), `${name}(NULL, 2)`);
