@@ -248,6 +248,7 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/features/databases/healing_test.ts": "members heal single databases",
   "tests/features/databases/other_programs_test.ts": "set back",
   "tests/features/integrity/damaged_single_node_test.ts": "",
+  "tests/features/integrity/sqlite_errors_test.ts": "all of 3",
   "tests/features/integrity/damaged_member_test.ts": "heals without an exit",
   "tests/features/databases/archive_test.ts": "a tar file of all databases",
   "tests/features/cli/production_test.ts": "",

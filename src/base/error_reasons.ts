@@ -80,6 +80,11 @@ export function receivedError(code: ErrorCode, message: string): OperatingError 
   return reason === undefined ? new OperatingError(code, message) : new ReasonError(reason, code);
 }
 
+/** Whether the crash-loop breaker (A4b) has aborted the write with this text. */
+export function isPoisonAbort(text: string): boolean {
+  return reasonOf(text) === "crashed" || text.startsWith("statement aborted: SQLite failed ");
+}
+
 /** The error of a script's statement that begins on `line`. */
 export function withLine(message: string, line: number): string {
   return `${message} (line ${line})`;

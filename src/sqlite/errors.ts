@@ -1,7 +1,7 @@
 /**
  * SQLite's result codes and how Dust treats them (error classes, A3). Some are deterministic
  * results of a statement, the same on every replica; others are conditions local to this node.
- * The extended code decides: CORRUPT_VTAB is a misuse of FTS5, whereas CORRUPT stops the node.
+ * The extended code decides: CORRUPT_VTAB is a misuse of FTS5, whereas CORRUPT is never a result.
  */
 import { OperatingError } from "../base/errors.ts";
 import { type Library, readCString } from "./library.ts";
@@ -57,7 +57,7 @@ const BAD_PAGE_MESSAGES: ReadonlyMap<number, string> = new Map([
  *   full         the disk is full: pause and retry; never a result
  *   interrupted  an interrupt was requested; the meaning depends on what requested it
  *   readonly     a write on a read-only connection: a user error on a reader, fatal on the writer
- *   fatal        IOERR, CORRUPT, NOMEM, ...: the node cannot continue
+ *   fatal        IOERR, CORRUPT, NOMEM, ...: never a result, since replicas may differ in it
  */
 export type ErrorClass = "result" | "busy" | "full" | "interrupted" | "readonly" | "fatal";
 
@@ -121,6 +121,13 @@ export class SqliteError extends OperatingError {
     if (this.isBadPage) return true;
     const code = this.extendedCode & 0xff;
     return this.class === "fatal" && (code === ResultCode.CORRUPT || code === ResultCode.NOTADB);
+  }
+
+  /** Whether a bug in SQLite or an extension can explain it, because it names no lack of the machine. */
+  get mayBeBug(): boolean {
+    const code = this.extendedCode & 0xff;
+    return (this.class === "fatal" || this.class === "readonly") &&
+      code !== ResultCode.IOERR && code !== ResultCode.NOMEM && code !== ResultCode.CANTOPEN;
   }
 
   /** Whether the file cannot be read, because of corruption or an I/O error. */

@@ -4,8 +4,9 @@
  *   shout(text)   the text in upper case, followed by the mark
  *   lower(text)   the same as shout
  *   crash()       kills the process
- *   die(way)      stops the process in one of several ways; die('if fragile') only if the
- *                 environment variable FRAGILE is set
+ *   die(way)      stops the process, or raises an error, in one of several ways; a way that ends in
+ *                 'if fragile' only if the environment variable FRAGILE is set
+ *   unstable(x)   claims to be deterministic, but returns last_insert_rowid()
  *   eval(sql)     runs a statement
  *   marked        a collation, descending if the mark is `?`
  *   bag           a virtual table module that stores its rows in a shadow table
@@ -38,12 +39,16 @@ static void crash(sqlite3_context *context, int count, sqlite3_value **values) {
 static void die(sqlite3_context *context, int count, sqlite3_value **values) {
   const char *way = (const char *)sqlite3_value_text(values[0]);
   if (!strcmp(way, "if fragile")) way = getenv("FRAGILE") ? "segfault" : "";
+  if (!strcmp(way, "corrupt if fragile")) way = getenv("FRAGILE") ? "corrupt" : "";
   if (!strcmp(way, "segfault")) *(volatile int *)8 = 1;
   if (!strcmp(way, "assertion")) abort();
   if (!strcmp(way, "kill")) raise(SIGKILL);
   if (!strcmp(way, "internal")) sqlite3_result_error_code(context, SQLITE_INTERNAL);
   if (!strcmp(way, "corrupt")) sqlite3_result_error_code(context, SQLITE_CORRUPT);
   if (!strcmp(way, "ioerr")) sqlite3_result_error_code(context, SQLITE_IOERR);
+}
+static void unstable(sqlite3_context *context, int count, sqlite3_value **values) {
+  sqlite3_result_int64(context, sqlite3_last_insert_rowid(sqlite3_context_db_handle(context)));
 }
 static void eval(sqlite3_context *context, int count, sqlite3_value **values) {
   const char *sql = (const char *)sqlite3_value_text(values[0]);
@@ -132,6 +137,7 @@ int sqlite3_shout_init(sqlite3 *db, char **error, const sqlite3_api_routines *ap
   sqlite3_create_collation(db, "marked", SQLITE_UTF8, 0, marked);
   sqlite3_create_function(db, "crash", 0, flags, 0, crash, 0, 0);
   sqlite3_create_function(db, "die", 1, SQLITE_UTF8, 0, die, 0, 0);
+  sqlite3_create_function(db, "unstable", 1, flags, 0, unstable, 0, 0);
   sqlite3_create_function(db, "eval", 1, SQLITE_UTF8, 0, eval, 0, 0);
   sqlite3_create_function(db, "lower", 1, flags, 0, shout, 0, 0);
   sqlite3_create_function(db, "shout", 1, flags, 0, shout, 0, 0);

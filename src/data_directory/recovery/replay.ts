@@ -122,6 +122,9 @@ async function unblock(blocked: Blocked, options: BatchOptions): Promise<void> {
   const { stateMachine, maxWriteMs } = options;
   const { index, shortage } = blocked;
   const logged = await options.findDecision(index);
+  if (blocked.failure !== undefined && logged?.decision !== "abort") {
+    throw new FatalError(74, `Cannot apply entry ${index}: ${blocked.failure}`);
+  }
   if (logged !== undefined) return stateMachine.decision(logged);
   const { crashes } = stateMachine;
   if (crashes.mayAbort(index)) return stateMachine.decision(abortOf(index, CRASH_REASON));

@@ -93,6 +93,8 @@ export interface Blocked {
   readonly index: LogIndex;
   readonly state: "blocked";
   readonly shortage: Shortage | undefined;
+  /** Set if the entry has just become poison, through this unexpected error of SQLite. */
+  readonly failure?: string | undefined;
 }
 
 /** An entry that needs a decision. */

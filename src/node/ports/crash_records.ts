@@ -2,7 +2,8 @@
 import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
 
 /**
- * What a node knows of a poison entry, one that crashed or hung it.
+ * What a node knows of a poison entry, one that crashed or hung it, or in which SQLite has
+ * raised an unexpected error.
  * `unapplied`: the node has never applied it, and never will.
  * `uncertain`: it may have applied the entry before, and has lost that state.
  */
@@ -41,6 +42,8 @@ export interface CrashRecordsPort {
   isSuspect(index: LogIndex): boolean;
   /** Undefined for an entry that is not poison. */
   poisonState(index: LogIndex): PoisonState | undefined;
+  /** The error of SQLite that has made the entry poison, if that was in this process. */
+  failureOf(index: LogIndex): string | undefined;
   /** Whether the operator has ordered the abort of this poison entry. */
   isAbortForced(index: LogIndex): boolean;
   onLeading(term: Term): Promise<void>;

@@ -46,6 +46,7 @@ export const ALONE: Uint8Array = encodeConfiguration({
 /** The crash records of a node that no entry has crashed. */
 export const NO_CRASHES: CrashRecordsPort = {
   poisonIndexes: [],
+  failureOf: () => undefined,
   ledTerms: [],
   isSuspect: () => false,
   poisonState: () => undefined,

@@ -1,6 +1,6 @@
 /** The observers that tell the operator, in the log, what happens to a node and its cluster. */
 import { formatDuration } from "../../base/duration.ts";
-import { reasonOf, refusalReason } from "../../base/error_reasons.ts";
+import { isPoisonAbort, refusalReason } from "../../base/error_reasons.ts";
 import { nodeId } from "../../base/ids.ts";
 import { type Impairment, IMPAIRMENTS } from "../../node/member/health/impairment.ts";
 import type { Members } from "../../node/loop/membership/applied_members.ts";
@@ -155,7 +155,7 @@ export function makeLongWrites(
     },
     onAborted: ({ index, reason, database }) => {
       // The crash-loop breaker (A4b) logs its aborts itself.
-      if (reasonOf(reason) !== "crashed") {
+      if (!isPoisonAbort(reason)) {
         logger.warn("Aborted a long write", { index, reason, database });
       }
     },

@@ -33,7 +33,7 @@ export interface ApplierOptions {
   readonly named: NamedDatabases;
   readonly pending: PendingWrite;
   readonly loads: Pick<LoadFiles, "stagedNames" | "claim">;
-  readonly crashes: Pick<CrashRecords, "onApplied" | "onBlocked" | "onAborted">;
+  readonly crashes: Pick<CrashRecords, "onApplied" | "onFailed" | "onBlocked" | "onAborted">;
   readonly host: Pick<Host, "liveFileBytes">;
   readonly clock: Clock;
   readonly onFatal: (error: unknown) => void;
@@ -51,6 +51,8 @@ export class Applier {
   /** From the writer's reports, because the main thread must not wait for a disk (E7). */
   #knownBytes: number;
   #batchesInFlight = 0;
+  /** Set while a failed entry is recorded as poison. Outcomes wait for it, and so keep their order. */
+  #recording: Promise<void> | undefined;
   #hasFreeSpace = true;
   #spaceTimer: Timer | undefined;
 
@@ -89,6 +91,16 @@ export class Applier {
     const outcome = this.#current.threads.extensions.isStalled
       ? this.#stall()
       : await this.#current.database.apply(entries, this.#outcomeOf);
+    if (outcome.blocked?.failure !== undefined && !this.#current.isClosed) {
+      this.#recording = this.#options.crashes.onFailed(
+        outcome.blocked.index,
+        outcome.blocked.failure,
+      );
+    }
+    if (this.#recording !== undefined) {
+      await this.#recording;
+      this.#recording = undefined;
+    }
     this.#batchesInFlight -= 1;
     const blocked = outcome.blocked &&
       entries.find(({ index }) => index === outcome.blocked?.index);

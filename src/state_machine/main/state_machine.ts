@@ -39,7 +39,7 @@ import { Readers } from "./readers.ts";
 
 type Crashes =
   & CrashRecordsPort
-  & Pick<CrashRecords, "onApplied" | "onBlocked" | "onAborted" | "mayAbort">;
+  & Pick<CrashRecords, "onApplied" | "onFailed" | "onBlocked" | "onAborted" | "mayAbort">;
 
 export interface StateMachineOptions {
   readonly live: LiveState;

@@ -92,6 +92,8 @@ export interface FileWriterOptions {
   readonly loadedFile?: string;
   /** @see BatchHost.reportsDamage */
   readonly reportsDamage?: boolean;
+  /** @see BatchHost.reportsFailures */
+  readonly reportsFailures?: boolean;
   /** Set in the replay of a history, if it needs the changed rows. */
   readonly recording?: Recording | undefined;
   readonly onNotice?: (notice: WriterNotice) => void;
@@ -247,6 +249,11 @@ export class FileWriter implements Disposable {
     return this.#context.written.take();
   }
 
+  /** Keeps the entry from running before its decision (A4b). */
+  markPoison(index: number): void {
+    this.#batches.markPoison(index);
+  }
+
   /** @see BatchRunner.retry */
   retry(index: number): void {
     this.#batches.retry(index);
@@ -328,10 +335,12 @@ export class FileWriter implements Disposable {
     this.#session.trusted(() => this.connection.exec(`PRAGMA synchronous=${mode}`));
   }
 
-  #host({ loadedFile, reportsDamage = false }: FileWriterOptions): BatchHost {
+  #host(options: FileWriterOptions): BatchHost {
+    const { loadedFile, reportsDamage = false, reportsFailures = false } = options;
     return {
       loadedFile,
       reportsDamage,
+      reportsFailures,
       beginEntry: ({ nowMs, seed }) => {
         this.#clock.setTimeMs(nowMs);
         this.#timeMs = nowMs;

@@ -133,7 +133,7 @@ export class OpenTransaction {
     } catch (error) {
       const stop = monitor.interruption ??
         (isOutOfMemory(error) ? new Interruption({ kind: "oversized" }) : error);
-      const cause = causeOf(stop);
+      const cause = this.#batches.failureIn(stop) ?? causeOf(stop);
       this.rollback();
       if (cause.kind === "busy") return { kind: "suspended" };
       if (cause.kind === "long" && step.isConcurrent) return undefined;
@@ -367,6 +367,7 @@ function failure(error: unknown, format: ResultFormat): string {
 }
 
 function ended(cause: Exclude<InterruptionCause, { readonly kind: "busy" }>): StepOutcome {
+  if (cause.kind === "failed") return { kind: "ended", reason: cause.failure, isDiskFull: false };
   const reason = cause.kind === "rolled_back" ? cause.failure.message : REASONS[cause.kind];
   return { kind: "ended", reason, isDiskFull: cause.kind === "full" };
 }

@@ -118,12 +118,10 @@ function poison(way: string): string[] {
 }
 
 const WAYS = [
-  { way: "internal", flags: [], losesMemory: false },
   { way: "assertion", flags: ["--on-disk"], losesMemory: false },
   { way: "segfault", flags: [], losesMemory: true },
   // What the OOM killer does.
   { way: "kill", flags: [], losesMemory: false },
-  { way: "corrupt", flags: ["--on-disk"], losesMemory: false },
 ];
 
 for (

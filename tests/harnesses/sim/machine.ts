@@ -12,6 +12,7 @@ import { encodeConfiguration } from "../../../src/raft/membership/configuration.
 import type { ConfState } from "../../../src/raft/types.ts";
 import { DurableFacts } from "./durable_facts.ts";
 import { appliedOf, type ModelState } from "./model_state.ts";
+import type { CrashFiles } from "./sim_crashes.ts";
 import type { SimFileSystem } from "./sim_file_system.ts";
 import type { SimProcess } from "./sim_process.ts";
 import { generationFile, LOADS_DIRECTORY, STATE_DIRECTORY, writeDurably } from "./state_host.ts";
@@ -48,6 +49,7 @@ export interface Machine {
   disk: SimFileSystem;
   readonly wals: SyncedWals;
   ram: ModelState | undefined;
+  readonly crashFiles: CrashFiles;
   process: SimProcess | undefined;
   boots: number;
   /** By database, the last entry that any of its processes has acknowledged or shown to a client. */

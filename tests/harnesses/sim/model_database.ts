@@ -44,6 +44,7 @@ export class ModelDatabase implements SimDatabase {
   #file: File | undefined;
   #fileEnd = 0;
   #decision: Decision | undefined;
+  #retriedIndex = 0;
   /** The last batch returned early. */
   #hasStopped = false;
 
@@ -85,13 +86,14 @@ export class ModelDatabase implements SimDatabase {
   }
 
   earlyResult(entry: ApplyEntry): string | undefined {
-    const isLight = decodeModelCommand(entry)?.weight === "light";
+    const isLight = decodeModelCommand(entry)?.weight === "light" && !this.#poison(entry);
     const result = isLight ? resultOf({ entry, isAborted: false }) : undefined;
     return typeof result === "string" ? result : undefined;
   }
 
   notify(request: WriterRequest): void {
-    this.#decision = request.kind === "decision" ? request.decision : notSimulated();
+    if (request.kind === "retry") this.#retriedIndex = request.index;
+    else this.#decision = request.kind === "decision" ? request.decision : notSimulated();
   }
 
   async sync(): Promise<number> {
@@ -117,6 +119,8 @@ export class ModelDatabase implements SimDatabase {
       if (loadedFile !== undefined && lastWriteIndexOf(this.#state) <= lastWriteIndexMax) {
         return { ...this.#finish(entries, { count }), awaitedFile: loadedFile };
       }
+      const poison = this.#poison(entry);
+      if (poison !== undefined) return this.#finish(entries, { count, blocked: poison });
       const run = this.#plan(entry);
       if (run.kind === "short") continue;
       if (run.kind === "blocked") {
@@ -139,6 +143,18 @@ export class ModelDatabase implements SimDatabase {
       };
     }
     return this.#finish(entries, { count: entries.length });
+  }
+
+  /** Stops before an entry that is poison (A4b), or becomes so now. */
+  #poison(entry: ApplyEntry): Blocked | undefined {
+    const { poison, failingIds } = this.#host.crashFiles;
+    const [decision, blocked] = [this.#decisionOn(entry), blockedOn(entry, undefined)];
+    if (decision === "abort") return undefined;
+    const isRetried = decision === "run" || entry.index === this.#retriedIndex;
+    if (poison.has(entry.index) && !isRetried) return blocked;
+    if (!failingIds.has(decodeModelCommand(entry)?.id ?? -1)) return undefined;
+    this.#host.onFinished(entry.index);
+    return { ...blocked, failure: "planted" };
   }
 
   #plan(entry: ApplyEntry): Run {

@@ -7,6 +7,7 @@ import { notLeader, OperatingError } from "../../../src/base/errors.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import type { DatabaseResponse } from "../../../src/command/request.ts";
 import { RequestRouter } from "../../../src/node/requests/request_router.ts";
+import { PoisonCompaction } from "../../../src/node/upkeep/log/poison_compaction.ts";
 import {
   type ForwardedWork,
   Forwarding,
@@ -66,6 +67,10 @@ export class SimCalls {
     };
     const bootNonce = this.#chance.bytes(8);
     this.forwarding = new Forwarding({ ...node, clock: process.clock, calls, bootNonce });
+    const dropLog = () => {
+      process.log?.cut();
+      return node.compaction.dropApplied();
+    };
     const { loads, loadSwitch, healer } = makeLoads({
       ...node,
       log,
@@ -79,12 +84,13 @@ export class SimCalls {
       quarantine: process.replicas?.quarantine ?? { begin: notSimulated, onLoadPossible: () => {} },
       calls,
       progress: new LoadProgress(),
-      dropLog: () => {
-        process.log?.cut();
-        return node.compaction.dropApplied();
-      },
+      dropLog,
     });
     this.loads = loads;
+    const { crashes } = stateMachine;
+    const appliedIndex = () => node.status.appliedIndex;
+    const onFatal = (error: unknown) => process.failed(error);
+    node.observers.push(new PoisonCompaction({ crashes, log, appliedIndex, dropLog, onFatal }));
     node.observers.push(loads, healer, loadSwitch, {
       onTick: () => {
         for (; healer.healedCount > 0; healer.healedCount--) world.count("databasesHealed");

@@ -4,7 +4,6 @@
  */
 import { assertDefined } from "../../../src/base/assert.ts";
 import { FatalError } from "../../../src/base/errors.ts";
-import { NO_CRASHES } from "../../../src/node/testing/fakes.ts";
 import { testLibrary, testLibraryLocation } from "../../../src/sqlite/testing/fixtures.ts";
 import type { Host, Threads } from "../../../src/state_machine/main/live/host.ts";
 import type { LiveState } from "../../../src/state_machine/main/storage/live_state.ts";
@@ -16,6 +15,7 @@ import type { CopyRequest } from "../../../src/state_machine/jobs/copy/copy_work
 import type { GenerationPlace } from "../../../src/state_machine/shared/files/state_folders.ts";
 import { ModelDatabase } from "./model_database.ts";
 import { appliedOf, decodeState, type ModelState } from "./model_state.ts";
+import { SimCrashes } from "./sim_crashes.ts";
 import { SimLoadFiles } from "./sim_load_files.ts";
 import { simThreads, STATS } from "./sim_threads.ts";
 import { SqliteDatabase } from "./sqlite_database.ts";
@@ -28,15 +28,6 @@ import {
   type StateHost,
   writeDurably,
 } from "./state_host.ts";
-
-export const CRASHES = {
-  ...NO_CRASHES,
-  onBlocked: () => {},
-  onApplied: () => {},
-  onAborted: () => {},
-  mayAbort: () => false,
-  [Symbol.dispose]: () => {},
-};
 
 /** One per process. */
 export class SimHost implements Host {
@@ -71,7 +62,10 @@ export class SimHost implements Host {
       durableIndex: isRam ? index : 0,
       reseed: isRam ? () => Promise.resolve({}) : undefined,
     };
-    return await StateMachine.start({ live, crashes: CRASHES, clock, onFatal }, this);
+    return await StateMachine.start(
+      { live, crashes: new SimCrashes(this.#host), clock, onFatal },
+      this,
+    );
   }
 
   async startThreads({ generation }: LiveState, pending: PendingWrite): Promise<Threads> {

@@ -370,6 +370,7 @@ export class SimProcess {
     const { trace } = world;
     return {
       fileSystem: machine.disk,
+      crashFiles: machine.crashFiles,
       isSqlite: world.options.isSqlite,
       realFolder: () => this.#world.folderOf(machine.id),
       mode: machine.mode,

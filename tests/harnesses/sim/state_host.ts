@@ -22,6 +22,7 @@ import type {
 } from "../../../src/state_machine/shared/channels/writer_messages.ts";
 import type { Chance } from "./chance.ts";
 import type { Counters } from "./counters.ts";
+import type { CrashFiles } from "./sim_crashes.ts";
 import type { ModelState } from "./model_state.ts";
 
 /** One file per generation. */
@@ -45,6 +46,7 @@ export interface Outcome {
 export interface StateHost {
   readonly fileSystem: FileSystem;
   readonly isSqlite: boolean;
+  readonly crashFiles: CrashFiles;
   /** A real folder, for real SQLite. @throws when the run has none. */
   realFolder(): string;
   readonly mode: "ram" | "disk";

@@ -23,6 +23,7 @@ import { Judge } from "./judge.ts";
 import { DISK_BYTES, genesisState, giveBirth, type Machine } from "./machine.ts";
 import { encodeState } from "./model_state.ts";
 import { RealFolders } from "./real_folders.ts";
+import { CrashFiles } from "./sim_crashes.ts";
 import { SimFileSystem } from "./sim_file_system.ts";
 import { type Parcel, SimNetwork } from "./sim_network.ts";
 import { SimProcess } from "./sim_process.ts";
@@ -186,6 +187,7 @@ export class World implements Disposable {
       stalledUntilMs: 0,
       lagsUntilMs: 0,
       sickness: undefined,
+      crashFiles: new CrashFiles(),
     };
     this.machines.set(id, machine);
     this.judge.facts.set(id, facts);

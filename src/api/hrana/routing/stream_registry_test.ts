@@ -1,6 +1,6 @@
-import { attemptAt } from "../../../command/request.ts";
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { NEW_CONNECTION } from "../../../command/connection_state.ts";
+import { attemptAt } from "../../../command/request.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
 import { pagedResultBytesMax } from "../../../base/os/deno_memory.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";

@@ -7,7 +7,7 @@
  *   decision while that change waits behind the entry.
  * - An abort from the crash-loop breaker (A4b) overrides `run`.
  */
-import { reasonOf } from "../../../base/error_reasons.ts";
+import { isPoisonAbort } from "../../../base/error_reasons.ts";
 import { type LogIndex, logIndex } from "../../../base/ids.ts";
 import type { DecisionCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
@@ -55,7 +55,7 @@ export class DecisionScan {
     const command = decodeCommand(payload);
     if (command.kind !== "decision") return;
     const known = this.decisionOn(logIndex(command.index));
-    const overridesRun = known?.decision === "run" && reasonOf(command.reason) === "crashed";
+    const overridesRun = known?.decision === "run" && isPoisonAbort(command.reason);
     if (known === undefined || overridesRun) this.#decisions.set(command.index, command);
   }
 }

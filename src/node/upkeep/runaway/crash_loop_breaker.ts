@@ -1,6 +1,6 @@
 /**
  * The leader's part of the crash-loop breaker (A4b): decides what happens to a poison entry, one
- * that crashed or hung this node.
+ * that crashed or hung this node, or in which SQLite has raised an unexpected error.
  *
  * An acknowledged write must never be aborted, so the leader first polls all voters. It aborts the
  * entry when none of them has ever applied it. Voters that do not confirm this, for example because
@@ -124,8 +124,12 @@ export class CrashLoopBreaker {
     if (this.#offer(having("blocked"), inquiry.offered)) return "wait";
     const isWaitOver = clock.monotonicMs() - inquiry.sinceMs >= ABSENT_WAIT_MS;
     const hasAllAnswers = having("unapplied").length + having("uncertain").length === voters.length;
-    if (!hasAllAnswers && !isWaitOver) return "wait";
+    const mayWait = !hasAllAnswers && !isWaitOver;
+    // An error stops no process, so a voter that is down is not about to return from this entry.
+    const expectsVoter = crashes.failureOf(index) === undefined || having("behind").length > 0;
+    if (mayWait && expectsVoter) return "wait";
     if (this.#isUnacknowledged(index, statuses)) return "abort";
+    if (mayWait) return "wait";
     const isUncertain = crashes.poisonState(index) === "uncertain";
     if (!inquiry.isReported) {
       inquiry.isReported = true;

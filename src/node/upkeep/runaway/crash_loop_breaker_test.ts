@@ -45,6 +45,7 @@ async function run(
   const crashes = {
     isAbortForced: () => isForced,
     poisonState: () => states[0],
+    failureOf: () => undefined,
     onUndecided: () => note("report"),
   };
   const breaker = new CrashLoopBreaker({

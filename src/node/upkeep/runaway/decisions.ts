@@ -121,15 +121,19 @@ export class Decisions implements DecisionSource, NodeObserver {
 
   #decideOnPoison(index: LogIndex): LocalAction {
     const decision = this.#breaker.decide(index);
-    if (decision === "abort") this.#propose(index, abortOf(index, CRASH_REASON));
+    const failure = this.#options.stateMachine.crashes.failureOf(index);
+    const reason = failure === undefined ? CRASH_REASON : `statement aborted: ${failure}`;
+    if (decision === "abort") this.#propose(index, abortOf(index, reason));
     if (decision !== "retry") return "wait";
     this.#retried = index;
-    return "retry";
+    return this.mayRun(index) ? "retry" : "wait";
   }
 
+  /** An entry that has failed in this process would only fail again. */
   mayRun(index: LogIndex): boolean {
-    return index === this.#retried ||
-      this.#options.stateMachine.crashes.poisonState(index) === undefined;
+    const { crashes } = this.#options.stateMachine;
+    return crashes.poisonState(index) === undefined ||
+      index === this.#retried && crashes.failureOf(index) === undefined;
   }
 
   onFound(decision: Decision): void {

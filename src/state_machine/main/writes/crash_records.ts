@@ -5,6 +5,8 @@
  * crashes `CRASHES_MAX` processes in a row alone, or hangs one, is poison: the node does not run it again,
  * and waits for the cluster's decision (node/upkeep/runaway/crash_loop_breaker.ts). An orderly exit for
  * another reason, such as SIGTERM or a failed disk, does not count as a crash.
+ *
+ * An entry in which SQLite raises an unexpected error is poison at once, and the process goes on.
  */
 import { EXIT_BUG } from "../../../base/errors.ts";
 import { type LogIndex, logIndex, type Term } from "../../../base/ids.ts";
@@ -42,10 +44,13 @@ export interface CrashRecordsOptions {
 export class CrashRecords implements CrashRecordsPort, Disposable {
   readonly #options: CrashRecordsOptions;
   readonly #file: ProgressFile;
-  readonly #poison: PoisonEntries;
   readonly #exitListener: Disposable;
+  #poison: PoisonEntries;
   #notes: ProcessNotes;
   #isEntryAtFault = false;
+  #failed: { readonly index: number; readonly failure: string } | undefined;
+  /** The last write of the poison file. Each waits for the one before. */
+  #saved: Promise<void> = Promise.resolve();
   /** The SQL of the poison entry that apply has stopped at. */
   #blocked: {
     readonly index: number;
@@ -107,6 +112,10 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     return this.#poison.get(index);
   }
 
+  failureOf(index: number): string | undefined {
+    return this.#failed?.index === index ? this.#failed.failure : undefined;
+  }
+
   isAbortForced(index: LogIndex): boolean {
     return index === this.#options.abortIndex && this.#poison.has(index);
   }
@@ -134,12 +143,24 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
     this.#note({ hungIndex: index });
   }
 
+  /** Makes the entry poison. No other member learns of that before it is durable. */
+  async onFailed(index: number, failure: string): Promise<void> {
+    const appliedMax = this.#file.read()?.appliedMax ?? Infinity;
+    const state = index > appliedMax ? "unapplied" : "uncertain";
+    await this.#save((entries) => entries.set(index, state));
+    this.#failed = { index, failure };
+  }
+
   /** Apply has stopped at `entry`, which may be poison. */
   onBlocked({ index, payload }: LogEntry, database?: string): void {
     if (!this.#poison.has(index) || this.#blocked?.index === index) return;
     this.#blocked = { index, statement: sqlOf(payload), database };
-    const text = "A write hung or repeatedly crashed this node; waiting for the cluster's decision";
-    this.#options.logger.error(text, this.#blocked);
+    const error = this.failureOf(index);
+    const what = error === undefined
+      ? "A write hung or repeatedly crashed this node"
+      : "SQLite failed in a write";
+    const text = `${what}; waiting for the cluster's decision`;
+    this.#options.logger.error(text, { ...this.#blocked, error });
   }
 
   /**
@@ -153,11 +174,15 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
 
   onAborted(index: number): void {
     if (this.#blocked?.index !== index) return;
-    this.#options.logger.error("Aborted a write that hung or crashed nodes", this.#blocked);
+    this.#options.logger.error(
+      `Aborted ${this.#describe(index, "hung or crashed")}`,
+      this.#blocked,
+    );
   }
 
   onUndecided(index: LogIndex, reason: string): void {
-    const text = "Cannot abort a write that crashes nodes: it may have been acknowledged. " +
+    const text =
+      `Cannot abort ${this.#describe(index, "crashes")}: it may have been acknowledged. ` +
       "Remove the cause, such as too little memory, or accept the loss of the write by " +
       `starting the nodes with --abort-entry=${index}`;
     this.#options.logger.error(text, { ...this.#blocked, index, reason });
@@ -165,13 +190,28 @@ export class CrashRecords implements CrashRecordsPort, Disposable {
 
   async forget(index: LogIndex): Promise<void> {
     if (this.isSuspect(index)) this.#note({ suspects: NO_RUN, crashCount: 0 });
-    this.#poison.delete(index);
-    await writePoisonEntries(this.#options.dataDirectory, this.#poison);
+    await this.#save((entries) => entries.delete(index));
   }
 
   [Symbol.dispose](): void {
     this.#exitListener[Symbol.dispose]();
     this.#file[Symbol.dispose]();
+  }
+
+  #describe(index: number, verb: string): string {
+    return this.failureOf(index) === undefined
+      ? `a write that ${verb} nodes`
+      : "a write in which SQLite failed";
+  }
+
+  /** Changes the poison file, and then the entries in memory. */
+  #save(change: (entries: PoisonEntries) => unknown): Promise<void> {
+    return this.#saved = this.#saved.then(async () => {
+      const entries = new Map(this.#poison);
+      change(entries);
+      await writePoisonEntries(this.#options.dataDirectory, entries);
+      this.#poison = entries;
+    });
   }
 
   #note(change: Partial<ProcessNotes>): void {

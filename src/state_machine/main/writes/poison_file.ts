@@ -1,6 +1,6 @@
 /**
  * `DATA_DIR/state/poison` lists the entries that this node does not run because they crashed or
- * hung it (crash-loop breaker, A4b). Each line has an index, a space, and `unapplied` or
+ * hung it, or made SQLite fail (crash-loop breaker, A4b). Each line has an index, a space, and `unapplied` or
  * `uncertain`. The file is replaced atomically and synced, because other nodes rely on this node's
  * promise not to run an entry when they abort it.
  */

@@ -10,6 +10,14 @@ export function sqliteFailed(action: "apply" | "read" | "go on", error: SqliteEr
   return new FatalError(74, text, { cause: error, isStateDamaged: isCorruption });
 }
 
+/** Describes an error that a bug in SQLite can explain (A4b); undefined for any other. */
+export function possibleBugIn(error: unknown): string | undefined {
+  if (error instanceof FatalError) return possibleBugIn(error.cause);
+  if (!(error instanceof SqliteError && error.mayBeBug)) return undefined;
+  return `SQLite failed unexpectedly with code ${error.extendedCode} (${error.message}); ` +
+    "the cause may be a damaged index, or a bug in SQLite or an extension";
+}
+
 /** For work that the node cannot do without. */
 export function asFatal(caught: unknown): unknown {
   return caught instanceof SqliteError ? sqliteFailed("go on", caught) : caught;

@@ -72,6 +72,8 @@ export class DatabaseSet implements Disposable {
   /** The latest decision (A4). It is kept here, because the entry's file may not be open. */
   #decision: Decision | undefined;
   #retriedIndex = 0;
+  /** The last entry that has become poison (A4b) on this thread. */
+  #failedIndex = 0;
 
   constructor(options: DatabaseSetOptions) {
     this.#options = options;
@@ -325,8 +327,10 @@ export class DatabaseSet implements Disposable {
   ): BatchOutcome {
     if (this.#decision !== undefined) writer.setDecision(this.#decision);
     if (this.#retriedIndex === this.appliedIndex + 1) writer.retry(this.#retriedIndex);
+    if (this.#failedIndex > this.appliedIndex) writer.markPoison(this.#failedIndex);
     if (this.#hasCatalogFile) this.time.start();
     const outcome = writer.apply(batch, run.answers, run.to);
+    if (outcome.blocked?.failure !== undefined) this.#failedIndex = outcome.blocked.index;
     const count = outcome.answers.length - run.answers.length;
     if (this.#hasCatalogFile) this.time.end(writer.database, count);
     if (outcome.isDiskFull) spaceGuard.releaseBallast();

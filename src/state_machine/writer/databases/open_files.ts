@@ -59,7 +59,8 @@ function openDefault(place: Place, parts: ThreadParts): OpenFile {
   const walBytes = (): number => fileBytes(`${path}-wal`);
   const temporaryFolder = { path: joinPath(dataDirectory, "state"), isBesideDatabase: !isRam };
   const recording = place.replay?.database === DEFAULT_NAME ? place.replay.recording : undefined;
-  const options = { ...parts, path, synchronous, temporaryFolder, recording, reportsDamage: true };
+  const reports = { reportsDamage: true, reportsFailures: true };
+  const options = { ...parts, ...reports, path, synchronous, temporaryFolder, recording };
   const file = new OpenFile(options, {
     spaceGuard: new FreeSpaceGuard({
       directory: parentPath(path),
@@ -92,6 +93,7 @@ function namedFiles(
       synchronous: "normal",
       temporaryFolder,
       recording,
+      reportsFailures: true,
       hasLookaside: files.size < LOOKASIDE_FILES_MAX,
     }, {
       spaceGuard,

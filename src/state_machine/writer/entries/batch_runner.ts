@@ -10,6 +10,9 @@
  * A long write (A4) has a batch of its own, so that no other entry's result waits for its decision
  * and nothing makes it run again. The batch returns early, before or after it.
  *
+ * If SQLite raises an unexpected error in a write that runs alone, the batch stops before that write,
+ * which is then poison (A4b).
+ *
  * An entry that uses temporary objects is the last of its transaction. They are dropped after it
  * (entry isolation, Q6), which is possible only outside one.
  *
@@ -36,6 +39,7 @@ import {
   openChecked,
   staleFileText,
 } from "../../shared/files/file_damage.ts";
+import { possibleBugIn } from "../../shared/files/thread_errors.ts";
 import type { SharedRetention } from "../../shared/system_tables/cdc_retention.ts";
 import type { ApplyBatch } from "../../shared/apply_batch.ts";
 import type { CdcStore } from "../../shared/system_tables/cdc_store.ts";
@@ -84,6 +88,8 @@ export interface BatchHost extends WriteHost {
   pause(): void;
   /** Whether a damaged page only ends the batch. Otherwise it is thrown. */
   readonly reportsDamage: boolean;
+  /** The same for an unexpected error of SQLite in a client's write. */
+  readonly reportsFailures: boolean;
 }
 
 /**
@@ -124,7 +130,7 @@ export class BatchRunner {
   readonly #storedIndex: InternalStatement;
   readonly #reader = new CommandReader();
   readonly #write: ClientWrite;
-  /** Entries that crashed or hung earlier processes. None runs before its decision. */
+  /** Entries that have failed, or have crashed or hung a process. None runs before its decision. */
   readonly #poison: Set<number>;
   /** The record as it was last committed. */
   #committed: StateRecord;
@@ -134,6 +140,8 @@ export class BatchRunner {
   #nextConfiguration: Uint8Array | undefined;
   #nextMembers: Uint8Array | undefined;
   #mustReload = false;
+  /** False if the last transaction has failed to begin, for which no write is to blame. */
+  #hasStarted = false;
 
   constructor(options: {
     readonly context: WriterContext;
@@ -189,6 +197,10 @@ export class BatchRunner {
   /** Records a decision: the entry will run without limits, or not at all. */
   setDecision(decision: Decision): void {
     this.#write.setDecision(decision);
+  }
+
+  markPoison(index: number): void {
+    this.#poison.add(index);
   }
 
   /** Lets a poison entry run once more. It then needs a decision, like a long write. */
@@ -260,12 +272,15 @@ export class BatchRunner {
           }
           const stop = this.#runVacuum(batch, at, answers);
           if (stop?.kind === "damaged") return outcome({ damage: stop.damage });
+          if (stop?.kind === "failed") return outcome(failed(index, stop.failure));
           if (stop !== undefined) return outcome({ isDiskFull: stop.kind === "full" });
           committed = at + 1;
           break;
         }
         case "damaged":
           return outcome({ damage: cause.damage });
+        case "failed":
+          return outcome(failed(index, cause.failure));
         case "load":
           return outcome({ awaitedFile: cause.name });
         case "rolled_back":
@@ -360,13 +375,23 @@ export class BatchRunner {
       this.#finish();
       return { at };
     } catch (error) {
-      const cause = this.#causeOf(error);
+      at = Math.min(at, to - 1);
+      // An aborted write runs no SQL of its own.
+      const isClients = batch.kind(at) === KIND.execute &&
+        this.#write.decisionOn(batch.index(at))?.decision !== "abort";
+      const cause = isClients && this.failureIn(error) || this.#causeOf(error);
       this.#undo();
       // Wait for the log even after a rollback: the caller may next change the file, as VACUUM
       // does.
       this.#untilDurable?.(batch.index(to - 1), undefined);
-      return { at: Math.min(at, to - 1), cause };
+      return { at, cause };
     }
+  }
+
+  /** Call with the error of a client's SQL. @returns undefined unless a bug can explain it. */
+  failureIn(error: unknown): InterruptionCause | undefined {
+    const failure = this.#host.reportsFailures && this.#hasStarted && possibleBugIn(error);
+    return failure ? { kind: "failed", failure } : undefined;
   }
 
   #causeOf(error: unknown): InterruptionCause {
@@ -375,6 +400,7 @@ export class BatchRunner {
   }
 
   #start(): void {
+    this.#hasStarted = false;
     this.#lock();
     if (this.shared?.sessions !== undefined) this.#checkStoredIndex();
     widenJournal(this.#context.session.connection);
@@ -384,6 +410,7 @@ export class BatchRunner {
     }
     this.#changes.onTransaction();
     if (this.shared !== undefined) this.#adopt(this.shared);
+    this.#hasStarted = true;
   }
 
   #lock(): void {
@@ -528,11 +555,12 @@ export class BatchRunner {
     reader.nextStatement();
     const sql = new TextDecoder().decode(batch.bytes.subarray(reader.sqlFrom, reader.sqlTo));
     if (this.#context.rules.isolatesQuotes) this.#context.settings.allowQuotedStrings();
-    for (;;) {
+    for (let hasRun = false;;) {
       try {
         const { recorder } = this.#context;
         recorder?.beforeVacuum(batch.index(at));
         const failure = this.#watchedVacuum(batch.index(at), sql);
+        hasRun = true;
         if (failure === undefined) recorder?.commit();
         else recorder?.rollback();
         this.#start();
@@ -541,9 +569,10 @@ export class BatchRunner {
         this.#mustReload = true;
         return undefined;
       } catch (error) {
-        const cause = this.#causeOf(error);
+        // A VACUUM that has run cannot be aborted.
+        const cause = !hasRun && this.failureIn(error) || this.#causeOf(error);
         this.#undo();
-        if (["full", "stopped", "damaged"].includes(cause.kind)) return cause;
+        if (["full", "stopped", "damaged", "failed"].includes(cause.kind)) return cause;
         assert(cause.kind === "busy", "BatchRunner: vacuum was interrupted");
         this.#host.pause();
       }
@@ -600,4 +629,8 @@ export class BatchRunner {
   ): Pick<BatchOutcome, "blocked"> {
     return { blocked: { state: "blocked", index: logIndex(batch.index(at)), shortage } };
   }
+}
+
+function failed(index: number, failure: string): Pick<BatchOutcome, "blocked"> {
+  return { blocked: { state: "blocked", index: logIndex(index), shortage: undefined, failure } };
 }

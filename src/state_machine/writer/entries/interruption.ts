@@ -30,6 +30,7 @@ export interface KnownFailure {
  *   busy         another connection holds a lock; retry indefinitely
  *   full         the disk is full; retry later
  *   damaged      a page of the default database is damaged (S7)
+ *   failed       SQLite has raised an unexpected error, which makes the entry poison (A4b)
  */
 export type InterruptionCause =
   | { readonly kind: "rolled_back"; readonly failure: KnownFailure }
@@ -40,7 +41,8 @@ export type InterruptionCause =
   | { readonly kind: "load"; readonly name: string }
   | { readonly kind: "busy" }
   | { readonly kind: "full" }
-  | { readonly kind: "damaged"; readonly damage: string };
+  | { readonly kind: "damaged"; readonly damage: string }
+  | { readonly kind: "failed"; readonly failure: string };
 
 /** Unwinds the run of an entry. Handled only at the level of the batch. */
 export class Interruption extends Error {

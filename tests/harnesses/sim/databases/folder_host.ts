@@ -15,7 +15,7 @@ import {
 import { StateMachine } from "../../../../src/state_machine/main/state_machine.ts";
 import * as folders from "../../../../src/state_machine/shared/files/state_folders.ts";
 import type { ModelState } from "../model_state.ts";
-import { CRASHES } from "../sim_host.ts";
+import { SimCrashes } from "../sim_crashes.ts";
 import { simThreads, STATS } from "../sim_threads.ts";
 import type { FolderOwner } from "./folder_calls.ts";
 import { OpenDatabases, rowsIn, type Surroundings } from "./open_databases.ts";
@@ -83,7 +83,7 @@ export class FolderHost implements FolderOwner {
       reseed: isRam ? reseed : undefined,
     };
     return await StateMachine.start(
-      { live, crashes: CRASHES, clock, onFatal },
+      { live, crashes: new SimCrashes(this.#around.host), clock, onFatal },
       {
         ...folders,
         copyOnThread,
