@@ -2,7 +2,6 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { TestWriter } from "../../testing/fixtures.ts";
 import { TestDatabase } from "../../testing/test_database.ts";
-import { applyRulesOf } from "../../shared/determinism/apply_rules.ts";
 
 const INSERT = "INSERT INTO t(a) VALUES(1)";
 
@@ -55,7 +54,8 @@ Deno.test("sqlite_version() in a write is that of the entry's apply version (F3)
   using database = new TestDatabase();
   database.write(["CREATE TABLE t(a, b DEFAULT (sqlite_version()))"]);
   const statements = [`${INSERT} RETURNING b`, "SELECT SQLITE_VERSION()"];
-  deepStrictEqual(database.write(statements), Array(2).fill([[applyRulesOf(2).sqliteVersion]]));
+  deepStrictEqual(database.write(statements), Array(2).fill([["3.55.0"]]));
+  deepStrictEqual(database.write(statements, { applyVersion: 8 }), Array(2).fill([["3.54.1"]]));
   for (const outcome of database.write(statements, { applyVersion: 1 })) {
     match(String(outcome), /^not authorized to use function: sqlite_version/i);
   }

@@ -42,7 +42,7 @@ export const LONG_WRITE_BUGS: readonly PlantedBug[] = [
   }),
   bug("version_before_its_level", "an old node can apply every entry until the level rises", {
     in: "src/command/feature_level.ts",
-    find: "return Math.min(level, 8);",
-    replace: "return 8;",
+    find: "return Math.min(level, 9);",
+    replace: "return 9;",
   }),
 ];

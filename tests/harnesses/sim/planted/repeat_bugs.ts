@@ -6,7 +6,7 @@ const CONTINUATION = "src/api/hrana/routing/continuation.ts";
 export const REPEAT_BUGS: readonly PlantedBug[] = [
   bug("replay_not_compared", "a transaction continues only with the same results (rule F7)", {
     in: "src/api/hrana/stream/transaction.ts",
-    find: "this.record?.digest === digest;",
+    find: "this.record.digest === digest;",
     replace: "digest !== undefined;",
   }),
   bug("commit_not_looked_up", "a repeated commit gets its first outcome (rule F7)", {
