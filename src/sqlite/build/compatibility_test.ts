@@ -146,3 +146,15 @@ testPinned("Patch text-defaults: existing rows read an added default as it was w
   db.exec("CREATE TABLE t(a); INSERT INTO t VALUES (1); ALTER TABLE t ADD price TEXT DEFAULT 1.50");
   deepStrictEqual(db.query("SELECT price FROM t"), [["1.50"]]);
 });
+
+testPinned("Patch fts5-tokenizer-error: a transaction commits without the row that failed", () => {
+  using db = openMemory();
+  setSwitches(db, { writableSchema: true });
+  db.exec(`CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, tokenize=porter);
+    UPDATE sqlite_schema SET sql = replace(sql, 'porter', 'missing');
+    PRAGMA writable_schema = RESET;
+    BEGIN; INSERT INTO t VALUES (1)`);
+  throws(() => db.exec("INSERT INTO f VALUES ('text')"), /no such tokenizer/);
+  db.exec("COMMIT");
+  deepStrictEqual(db.query("SELECT a FROM t UNION ALL SELECT id FROM f_content"), [[1]]);
+});

@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "7fd9fa9d0a0bf8fe",
+  id: "e67d82c641c51a7a",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "7fd9fa9d0a0bf8fe498541ee4bb0cbffc6cdb8b08921a0e6e02816b797fdeb29",
+  sha256: "e67d82c641c51a7a3c17c895565a92a6d0ff8ca30c56a8b94a3d9da978fe302c",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */
