@@ -2,8 +2,8 @@
  * The reader of all JSON settings files: users, backup, restore, CDC, discovery and peers.json.
  *
  * Like rqlite, it matches keys without regard to case, and expands `$NAME` and `${NAME}` to
- * environment variables, so that a file does not have to contain secrets. Unknown keys and unset
- * variables give warnings.
+ * environment variables, so that a file does not have to contain secrets. An unset variable gives a
+ * warning. An unknown key is an error, because it may be a protection that the operator relies on.
  *
  * Invariant: the reader's messages quote no value from the file, which may be a secret.
  */
@@ -33,8 +33,8 @@ export interface SettingsSource {
 export interface SettingsFile {
   readonly json: unknown;
   /**
-   * Returns an object of the file with its keys spelled as in `known`, and warns of other keys.
-   * @throws {InvalidSettingsError} that names `name` if `value` is not an object.
+   * Returns an object of the file with its keys spelled as in `known`.
+   * @throws {InvalidSettingsError} that names `name` if `value` is not an object, or has another key.
    */
   fields(value: unknown, name: string, known: readonly string[]): JsonFields;
   warn(reason: string): void;
@@ -51,24 +51,26 @@ export function parseSettings<Settings>(
   read: (file: SettingsFile) => Settings,
 ): Settings {
   const warn = (reason: string): void => report(`Check ${subject}: ${reason}`);
-  const fields: SettingsFile["fields"] = (value, name, known) => {
-    const found = withKnownKeys(asJsonFields(value, name), known);
-    for (const key of Object.keys(found).filter((each) => !known.includes(each))) {
-      const meant = closestWord(key.toLowerCase(), known);
-      const hint = meant === undefined ? "" : `; did you mean "${meant}"?`;
-      warn(`unknown key ${JSON.stringify(key)} in ${name} is ignored${hint}`);
-    }
-    return found;
-  };
   try {
     const { text, fault } = typeof content === "string" ? { text: content } : decodeText(content);
     if (fault !== undefined) warn(`it ${fault}`);
     const json = parseJson(environment === undefined ? text : expand(text, environment, warn));
-    return read({ json, fields, warn });
+    return read({ json, fields: knownFields, warn });
   } catch (error) {
     if (!(error instanceof InvalidSettingsError)) throw error;
     throw new FatalError(1, `Cannot use ${subject}: ${error.message}`);
   }
+}
+
+function knownFields(value: unknown, name: string, known: readonly string[]): JsonFields {
+  const found = withKnownKeys(asJsonFields(value, name), known);
+  const key = Object.keys(found).find((each) => !known.includes(each));
+  if (key === undefined) return found;
+  const meant = closestWord(key.toLowerCase(), known);
+  const hint = meant === undefined
+    ? `the keys are ${known.join(", ")}`
+    : `did you mean "${meant}"?`;
+  throw new InvalidSettingsError(`unknown key ${JSON.stringify(key)} in ${name}; ${hint}`);
 }
 
 /** Respells the keys that differ from one of `known` only in case. An exact match wins. */

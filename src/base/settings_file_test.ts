@@ -1,4 +1,4 @@
-import { deepStrictEqual, match, strictEqual, throws } from "node:assert/strict";
+import { deepStrictEqual, match, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import * as fc from "fast-check";
 import { describeJsonError } from "./json_syntax.ts";
@@ -19,17 +19,25 @@ Deno.test("parseSettings() reads UTF-8 and UTF-16 with a byte order mark, and ke
   for (const content of [Buffer.from(text), utf16(), utf16().swap16()]) {
     deepStrictEqual(read(content), { name: "Zoë", warnings: [] });
   }
-  strictEqual(read('{"name": 1, "Name": 2}').name, 1);
 });
 
-Deno.test("parseSettings() warns of unknown keys, unset variables and other encodings", () => {
-  deepStrictEqual(read(Buffer.from('{"name": "$SHOP/pa$sword",\n"names": "ë"}', "latin1")), {
-    name: "/pa",
+Deno.test("parseSettings() refuses an unknown key, and a second spelling of a known one", () => {
+  for (
+    const [text, reason] of [
+      ['{"names": 1}', 'unknown key "names" in the file; did you mean "name"?'],
+      ['{"name": 1, "Name": 2}', 'unknown key "Name" in the file; did you mean "name"?'],
+      ['{"comment": 1}', 'unknown key "comment" in the file; the keys are name'],
+    ] as const
+  ) throws(() => read(text), { message: `Cannot use a.json: ${reason}` });
+});
+
+Deno.test("parseSettings() warns of unset variables and other encodings", () => {
+  deepStrictEqual(read(Buffer.from('{"name": "$SHOP/pa$sword/ë"}', "latin1")), {
+    name: "/pa/\ufffd",
     warnings: [
-      "it is not UTF-8 text (line 2); save it as UTF-8",
+      "it is not UTF-8 text (line 1); save it as UTF-8",
       "the variable $SHOP at line 1, column 11 is not set, and expands to nothing",
       "the variable at line 1, column 19 is not set, and expands to nothing",
-      'unknown key "names" in the file is ignored; did you mean "name"?',
     ].map((reason) => `Check a.json: ${reason}`),
   });
 });

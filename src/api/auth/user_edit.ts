@@ -1,8 +1,8 @@
 /**
- * Adds, changes or removes one user in the text of an `--auth` file (user_file.ts). Other users, their order
- * and keys that Dust does not know are kept; the layout is not.
+ * Adds, changes or removes one user in the text of an `--auth` file (user_file.ts). Other users and
+ * their order are kept; the layout is not.
  */
-import { withKnownKeys } from "../../base/settings_file.ts";
+import { type JsonFields, withKnownKeys } from "../../base/settings_file.ts";
 import type { Permission } from "./permission.ts";
 import { parseUsers, type User, USER_KEYS } from "./user_file.ts";
 
@@ -18,15 +18,6 @@ export interface UserChange {
   readonly isRemoved?: boolean;
 }
 
-/** TypeScript does not declare these parts of `JSON` yet. */
-const EXACT_JSON = JSON as unknown as {
-  parse(
-    text: string,
-    reviver: (key: string, value: unknown, context: { readonly source: string }) => unknown,
-  ): Record<string, unknown>[];
-  rawJSON(text: string): unknown;
-};
-
 const NO_USERS = /^\s*(\[\s*\]\s*)?$/;
 
 /** Like `parseUsers`, but the file may be without users so far. @throws {FatalError} (1) */
@@ -40,11 +31,10 @@ export function usersBeforeEdit(text: string, path: string): readonly User[] {
  */
 export function editUser(text: string, path: string, change: UserChange): string {
   const { name, hash, permissions, databases, home } = change;
-  // Numbers keep their digits, which a double may not hold.
-  const entries = usersBeforeEdit(text, path).length === 0 ? [] : EXACT_JSON.parse(
-    text,
-    (_key, value, { source }) => typeof value === "number" ? EXACT_JSON.rawJSON(source) : value,
-  ).map((entry) => withKnownKeys(entry, USER_KEYS));
+  const given: readonly JsonFields[] = usersBeforeEdit(text, path).length === 0
+    ? []
+    : JSON.parse(text);
+  const entries = given.map((entry) => withKnownKeys(entry, USER_KEYS));
   const at = entries.findIndex(({ username }) => username === name);
   entries[at < 0 ? entries.length : at] = {
     ...entries[at] ?? { username: name },

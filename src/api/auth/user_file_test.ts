@@ -24,7 +24,7 @@ Deno.test("parseUsers() reads a file in rqlite's format", () => {
     `[
       {"username": "bob", "password": "secret1", "perms": ["all"]},
       {"username": "mary", "password": "secret2", "perms": ["query", "backup", "join-read-replica"]},
-      {"username": "eve", "password": "${HASH}", "perms": [], "comment": "away"},
+      {"username": "eve", "password": "${HASH}", "perms": []},
       {"username": "*", "perms": ["status", "ready"]}
     ]`,
     "users.json",
@@ -64,7 +64,7 @@ Deno.test("parseUsers() reports each error and its position, and never a passwor
     ],
     [`[\n${good},\n]`, /^invalid JSON at line 2, column 53: remove the trailing comma/],
     [`[${good},${good}]`, 'entry 2: "a" is defined twice'],
-    [entry('"perm":["all"]'), 'entry 1: user "a": "perms" is missing or not an array'],
+    [entry('"perm":["all"]'), 'unknown key "perm" in entry 1; did you mean "perms"?'],
     [entry('"perms":"all"'), 'entry 1: user "a": "perms" is missing or not an array'],
     [
       entry('"perms":["al"]'),

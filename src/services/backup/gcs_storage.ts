@@ -52,13 +52,14 @@ export class GcsStorage implements BackupStorage {
   readonly #tools: Omit<UploadOptions, "signal">;
 
   constructor(
-    { endpoint = ENDPOINT_DEFAULT, bucket, path }: GcsSettings,
+    { endpoint = ENDPOINT_DEFAULT, bucket, path, kmsKeyName }: GcsSettings,
     { account, clock, entropy, logger }: GcsStorageOptions,
   ) {
     this.place = `gs://${bucket}/${path}`;
     const objects = `storage/v1/b/${encodeURIComponent(bucket)}/o`;
     this.#objectsUrl = `${endpoint}/${objects}`;
-    this.#uploadsUrl = `${endpoint}/upload/${objects}`;
+    const key = kmsKeyName === undefined ? "" : `&kmsKeyName=${encodeURIComponent(kmsKeyName)}`;
+    this.#uploadsUrl = `${endpoint}/upload/${objects}?uploadType=resumable${key}`;
     this.#folder = path.slice(0, path.lastIndexOf("/") + 1);
     this.#tokens = account && new AccessTokens(account, clock);
     const onRetry = ({ message }: Error): void =>
@@ -111,7 +112,7 @@ export class GcsStorage implements BackupStorage {
   /** @returns the URL of the session. */
   async #startUpload({ name, signal, ifAbsent }: SaveOptions): Promise<string> {
     const condition = ifAbsent === true ? "&ifGenerationMatch=0" : "";
-    const url = `${this.#uploadsUrl}?uploadType=resumable&name=${this.#encode(name)}${condition}`;
+    const url = `${this.#uploadsUrl}&name=${this.#encode(name)}${condition}`;
     const response = await this.#send(url, {
       method: "POST",
       headers: { "content-type": "application/json" },

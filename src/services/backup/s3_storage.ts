@@ -25,6 +25,8 @@ const ABORT_MS_MAX = 10_000;
 /** S3 may take several minutes to join the parts of an upload. */
 const COMPLETE_MS = 300_000;
 
+const ENCRYPTION_HEADER = "x-amz-server-side-encryption";
+
 type Target = Pick<S3Request, "url" | "headers" | "signal">;
 
 interface Upload {
@@ -41,12 +43,15 @@ export class S3Storage implements BackupStorage {
   readonly #bucketUrl: string;
   /** The key up to and including its last slash. */
   readonly #prefix: string;
+  /** For the request that begins an object. S3 refuses them on the parts of an upload. */
+  readonly #encryptionHeaders: Readonly<Record<string, string>>;
+  #hasWarnedOfEncryption = false;
 
   constructor(
-    settings: Pick<S3Settings, "endpoint" | "bucket" | "path" | "forcePathStyle">,
+    settings: Pick<S3Settings, "endpoint" | "bucket" | "path" | "forcePathStyle" | "encryption">,
     options: S3ClientOptions,
   ) {
-    const { endpoint, bucket, path, forcePathStyle } = settings;
+    const { endpoint, bucket, path, forcePathStyle, encryption } = settings;
     const domain = options.region.startsWith("cn-") ? "amazonaws.com.cn" : "amazonaws.com";
     const url = new URL(endpoint ?? `https://s3.${options.region}.${domain}`);
     if (forcePathStyle || !supportsVirtualHost(url, bucket)) {
@@ -57,6 +62,10 @@ export class S3Storage implements BackupStorage {
       : `${endpoint}/${bucket}/${path}`;
     this.#bucketUrl = url.href;
     this.#prefix = path.slice(0, path.lastIndexOf("/") + 1);
+    this.#encryptionHeaders = {
+      ...encryption && { [ENCRYPTION_HEADER]: encryption.algorithm },
+      ...encryption?.keyId && { [`${ENCRYPTION_HEADER}-aws-kms-key-id`]: encryption.keyId },
+    };
     this.#client = new S3Client(options);
     this.#logger = options.logger;
   }
@@ -74,12 +83,13 @@ export class S3Storage implements BackupStorage {
       for await (const part of partsOf(content)) {
         sizeBytes += part.body.length;
         if (upload === undefined && part.isLast) {
-          await this.#put(object, part);
+          const whole = { ...object, headers: { ...headers, ...this.#encryptionHeaders } };
+          this.#checkEncryption((await this.#put(whole, part)).headers);
           return sizeBytes;
         }
         upload ??= await this.#createUpload(object);
         const url = `${upload.url}&partNumber=${upload.etags.length + 1}`;
-        upload.etags.push(await this.#put({ url, signal }, part));
+        upload.etags.push((await this.#put({ url, signal }, part)).etag);
       }
       if (upload !== undefined) await this.#complete(object, upload);
       return sizeBytes;
@@ -127,19 +137,36 @@ export class S3Storage implements BackupStorage {
   }
 
   async #createUpload({ url, signal }: Target): Promise<Upload> {
-    const { text } = await this.#client.call({ method: "POST", url: `${url}?uploads`, signal });
+    const request = { url: `${url}?uploads`, headers: this.#encryptionHeaders, signal };
+    const { text, headers } = await this.#client.call({ ...request, method: "POST" });
     const id = elementOf(text, "UploadId");
     if (!id) throw new Error(INVALID_RESPONSE);
+    this.#checkEncryption(headers);
     return { url: `${url}?uploadId=${encodeURIComponent(id)}`, etags: [] };
   }
 
-  /** @returns the ETag. A server that sends none may not be S3, and may have stored nothing. */
-  async #put(target: Target, { body, md5 }: Part): Promise<string> {
+  /** S3 repeats the algorithm in its response. A compatible service may ignore the request's. */
+  #checkEncryption(response: Headers): void {
+    const algorithm = this.#encryptionHeaders[ENCRYPTION_HEADER];
+    if (algorithm === undefined || response.get(ENCRYPTION_HEADER) === algorithm) return;
+    if (this.#hasWarnedOfEncryption) return;
+    this.#hasWarnedOfEncryption = true;
+    this.#logger.warn(
+      "The storage has not confirmed sub.server_side_encryption; check that it encrypts, or use recipients",
+      { place: this.place, algorithm },
+    );
+  }
+
+  /** A server that sends no ETag may not be S3, and may have stored nothing. */
+  async #put(
+    target: Target,
+    { body, md5 }: Part,
+  ): Promise<{ readonly etag: string; readonly headers: Headers }> {
     const headers = { ...target.headers, "content-md5": md5 };
     const response = await this.#client.call({ ...target, method: "PUT", headers, body });
     const etag = response.headers.get("etag");
     if (!etag) throw new Error(INVALID_RESPONSE);
-    return etag;
+    return { etag, headers: response.headers };
   }
 
   async #complete(object: Target, { url, etags }: Upload): Promise<void> {

@@ -221,3 +221,23 @@ Deno.test("partBytes() fits more than a terabyte into S3's 10,000 parts", () => 
   ok(sizes.filter((size) => size === 16 * MIB).length * 16 * MIB > 150e9);
   throws(() => partBytes(10_001), /exceeds 1.2 TB/);
 });
+
+Deno.test("S3Storage.save() asks for encryption when it begins a multipart upload, and not for the parts", async () => {
+  await using server = new FakeS3("backups");
+  const requests: string[] = [];
+  server.outage = ({ method, headers }) => {
+    const sent = [...headers].filter(([name]) => name.includes("encryption"));
+    ok(sent.every(([name]) => headers.get("authorization")?.includes(name)));
+    requests.push([method, ...sent.map(([, value]) => value)].join(" "));
+    return Promise.resolve(undefined);
+  };
+  const encryption = { algorithm: "aws:kms:dsse", keyId: "alias/a" } as const;
+  const storage = testS3Storage({
+    endpoint: server.endpoint,
+    bucket: "backups",
+    path: "db",
+    encryption,
+  });
+  await storage.save(ReadableStream.from(pieces(17 * MIB)), { name: "db", signal: SIGNAL });
+  deepStrictEqual(requests, ["POST aws:kms:dsse alias/a", "PUT", "PUT", "POST"]);
+});

@@ -5,7 +5,6 @@
 import { parseDuration } from "../../base/duration.ts";
 import { FatalError } from "../../base/errors.ts";
 import {
-  asJsonFields,
   booleanField,
   durationField,
   InvalidSettingsError,
@@ -14,9 +13,7 @@ import {
   type SettingsFile,
   type SettingsSource,
   stringField,
-  withKnownKeys,
 } from "../../base/settings_file.ts";
-import { closestWord } from "../../base/spelling.ts";
 import { schemeOf } from "../../base/url_scheme.ts";
 
 /** The contents of the `--auto-backup` file. */
@@ -88,6 +85,14 @@ export interface S3Settings {
   readonly path: string;
   /** Whether the bucket name goes in the URL's path instead of its host name. */
   readonly forcePathStyle: boolean;
+  /** How S3 encrypts each upload; absent for the bucket's default. */
+  readonly encryption?: S3Encryption;
+}
+
+export interface S3Encryption {
+  readonly algorithm: typeof S3_ALGORITHMS[number];
+  /** Only for KMS; undefined for the key that AWS manages. */
+  readonly keyId: string | undefined;
 }
 
 export interface AwsKeys {
@@ -106,6 +111,8 @@ export interface GcsSettings {
   readonly path: string;
   /** The key file of a service account. Only an emulator needs none. */
   readonly credentialsPath: string | undefined;
+  /** The Cloud KMS key that encrypts each upload; absent for the bucket's default. */
+  readonly kmsKeyName?: string;
 }
 
 /** A local or mounted directory. */
@@ -143,8 +150,14 @@ const S3_KEYS = [
   "bucket",
   "path",
   "force_path_style",
+  "server_side_encryption",
+  "sse_kms_key_id",
 ];
-const GCS_KEYS = ["endpoint", "project_id", "bucket", "name", "credentials_path"];
+const GCS_KEYS = ["endpoint", "project_id", "bucket", "name", "credentials_path", "kms_key_name"];
+
+const S3_ALGORITHMS = ["AES256", "aws:kms", "aws:kms:dsse"] as const;
+/** GCS refuses the name of a key's version. */
+const KMS_KEY_NAME = /^projects\/[^/]+\/locations\/[^/]+\/keyRings\/[^/]+\/cryptoKeys\/[^/]+$/;
 
 /** The default intervals of a history. A bucket charges for each request. */
 const FOLDER_INTERVAL_MS = 500;
@@ -169,7 +182,7 @@ export function parseBackupSettings(source: SettingsSource): BackupSettings {
     const storage = storageOf(file, parsed, source.environment ?? {});
     // With a timestamp prefix, even an empty name gives a valid object key.
     if (!timestamp) assertNamed(storage);
-    const retention = retentionOf(file);
+    const retention = retentionOf(file, parsed);
     if (retention !== undefined && !timestamp) {
       throw new InvalidSettingsError('retention needs "timestamp": true');
     }
@@ -296,17 +309,14 @@ function assertNamed(storage: StorageSettings): void {
   throw new InvalidSettingsError(`${field} must end with the backup's name, not with a slash`);
 }
 
-/** Unknown fields are rejected: ignoring a misspelled rule would delete what it is meant to keep. */
-function retentionOf(file: JsonFields): RetentionSettings | undefined {
+function retentionOf(file: JsonFields, { fields }: SettingsFile): RetentionSettings | undefined {
   if (file.retention === undefined || file.retention === null) return undefined;
-  const { keep_last: keepLast, keep_within: within, ...others } = withKnownKeys(
-    asJsonFields(file.retention, "retention"),
-    ["keep_last", "keep_within"],
-  );
-  const [unknown] = Object.keys(others);
-  if (unknown !== undefined || (keepLast === undefined && within === undefined)) {
-    const found = unknown === undefined ? "" : `, not ${JSON.stringify(unknown)}`;
-    throw new InvalidSettingsError(`retention must have keep_last, keep_within or both${found}`);
+  const { keep_last: keepLast, keep_within: within } = fields(file.retention, "retention", [
+    "keep_last",
+    "keep_within",
+  ]);
+  if (keepLast === undefined && within === undefined) {
+    throw new InvalidSettingsError("retention must have keep_last, keep_within or both");
   }
   const isCount = typeof keepLast === "number" && Number.isInteger(keepLast) && keepLast >= 1;
   if (keepLast !== undefined && !isCount) {
@@ -322,19 +332,11 @@ function retentionOf(file: JsonFields): RetentionSettings | undefined {
 }
 
 /**
- * Checks only the form of the list; `assertRecipients` checks the keys. An empty list, and a
- * misspelled or misplaced key, are rejected: ignoring them would store the data unencrypted.
+ * Checks only the form of the list; `assertRecipients` checks the keys. An empty list is rejected:
+ * ignoring it would store the data unencrypted.
  */
 function recipientsOf(file: JsonFields, { warn }: SettingsFile): readonly string[] {
-  const { recipients, ...others } = file;
-  const stray = [...Object.keys(others), ...Object.keys(asJsonFields(file.sub, "sub"))].find((
-    key,
-  ) => /recipient/i.test(key) || closestWord(key.toLowerCase(), ["recipients"]) !== undefined);
-  if (stray !== undefined) {
-    throw new InvalidSettingsError(
-      `unknown key ${JSON.stringify(stray)}; to encrypt, put "recipients" beside "type"`,
-    );
-  }
+  const { recipients } = file;
   if (recipients === undefined) {
     if (file.identity_file) warn("without recipients nothing is encrypted, despite identity_file");
     return [];
@@ -389,7 +391,28 @@ function s3Of(sub: JsonFields, environment: Environment): S3Settings {
     bucket: requiredText(sub, "bucket"),
     path: requiredText(sub, "path").replace(/^\/+/, ""),
     forcePathStyle: booleanField(sub, "force_path_style"),
+    ...s3EncryptionOf(sub),
   };
+}
+
+function s3EncryptionOf(sub: JsonFields): Pick<S3Settings, "encryption"> {
+  const given = stringField(sub, "server_side_encryption");
+  const algorithm = S3_ALGORITHMS.find((each) => each === given);
+  if (given !== "" && algorithm === undefined) {
+    throw new InvalidSettingsError(
+      `sub.server_side_encryption must be one of ${S3_ALGORITHMS.join(", ")}`,
+    );
+  }
+  const keyId = stringField(sub, "sse_kms_key_id") || undefined;
+  if (keyId !== undefined && !given.startsWith("aws:kms")) {
+    throw new InvalidSettingsError(
+      "sub.sse_kms_key_id needs a sub.server_side_encryption of aws:kms or aws:kms:dsse",
+    );
+  }
+  if (/[^!-~]/.test(keyId ?? "")) {
+    throw new InvalidSettingsError("sub.sse_kms_key_id must be the id, alias or ARN of a key");
+  }
+  return algorithm === undefined ? {} : { encryption: { algorithm, keyId } };
 }
 
 function s3EndpointOf(sub: JsonFields, environment: Environment): string | undefined {
@@ -427,8 +450,15 @@ function awsKeysOf(sub: JsonFields, environment: Environment): AwsKeys | undefin
 
 /** rqlite's `project_id` is ignored: only the creation of a bucket would need it. */
 function gcsOf(sub: JsonFields): GcsSettings {
+  const kmsKeyName = stringField(sub, "kms_key_name");
+  if (kmsKeyName !== "" && !KMS_KEY_NAME.test(kmsKeyName)) {
+    throw new InvalidSettingsError(
+      "sub.kms_key_name must be projects/PROJECT/locations/LOCATION/keyRings/RING/cryptoKeys/KEY",
+    );
+  }
   return {
     type: "gcs",
+    ...(kmsKeyName === "" ? {} : { kmsKeyName }),
     endpoint: gcsEndpointOf(stringField(sub, "endpoint"), { source: "sub.endpoint" }),
     bucket: requiredText(sub, "bucket"),
     path: requiredText(sub, "name"),

@@ -186,9 +186,9 @@ Deno.test("parseBackupSettings() rejects recipients that would leave backups une
     throws(() => read({ recipients }), /recipients must be a list/);
   }
   for (const key of ["recipient", "recepients", "recipents", "age_recipients", "recipients_file"]) {
-    throws(() => read({ [key]: list }), new RegExp(`unknown key "${key}"; to encrypt`));
+    throws(() => read({ [key]: list }), new RegExp(`unknown key "${key}" in the file`));
   }
-  throws(() => read({ sub: { ...sub, recipients: list } }), /put "recipients" beside "type"/);
+  throws(() => read({ sub: { ...sub, recipients: list } }), /unknown key "recipients" in sub/);
 });
 
 Deno.test("parseStorageUrl() tells buckets from paths, and names what is wrong with a URL", () => {
@@ -206,4 +206,34 @@ Deno.test("parseStorageUrl() tells buckets from paths, and names what is wrong w
   }
   for (const url of ["file:///p", "gcs://b", "s3a://b"]) throws(() => parse(url), /not supported/);
   throws(() => parse("gs://b/p"), /GOOGLE_APPLICATION_CREDENTIALS must name/);
+});
+
+Deno.test("parseBackupSettings() refuses encryption that the storage would not apply", () => {
+  const s3 = { bucket: "b", path: "p" };
+  const gcs = { bucket: "b", name: "n", credentials_path: "k" };
+  const version = "projects/p/locations/l/keyRings/r/cryptoKeys/k/cryptoKeyVersions/1";
+  for (
+    const [type, sub, reason] of [
+      ["s3", { ...s3, server_side_encryption: "aes256" }, /must be one of AES256, aws:kms, /],
+      ["s3", { ...s3, sse_kms_key_id: "k" }, /sse_kms_key_id needs/],
+      [
+        "s3",
+        { ...s3, server_side_encryption: "AES256", sse_kms_key_id: "k" },
+        /sse_kms_key_id needs/,
+      ],
+      [
+        "s3",
+        { ...s3, server_side_encryption: "aws:kms", sse_kms_key_id: "k\n" },
+        /id, alias or ARN/,
+      ],
+      ["s3", { ...s3, kms_key_name: "k" }, /unknown key "kms_key_name" in sub/],
+      ["gcs", { ...gcs, kms_key_name: version }, /kms_key_name must be projects/],
+      ["file", { dir: "/d", name: "n", server_side_encryption: "AES256" }, /unknown key/],
+    ] as const
+  ) {
+    throws(
+      () => parseBackupSettings(sourceOf(JSON.stringify({ type, interval: "1m", sub }))),
+      reason,
+    );
+  }
 });

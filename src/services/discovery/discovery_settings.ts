@@ -9,7 +9,7 @@ import { readSettingsSource } from "../../base/os/deno_settings_file.ts";
 /** The parsed JSON object, not yet validated. */
 export type DiscoverySettings = JsonFields;
 
-/** Receives the warnings about unknown keys and unset variables. */
+/** Receives the warnings about unset variables. */
 export interface SettingsLogger {
   warn(message: string): void;
 }

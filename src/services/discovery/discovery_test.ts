@@ -44,7 +44,7 @@ function byName(mode: "dns" | "dns-srv", settings: string): Promise<Discovery> {
 
 Deno.test("openDiscovery() finds a name's addresses except its own, with this node's port by default", async () => {
   deepStrictEqual(await (await byName("dns", "")).find(), ["10.0.0.1:5002", "10.0.0.2:5002"]);
-  const nodes = await byName("dns", '{"name": "nodes", "port": 4002, "more": 1}');
+  const nodes = await byName("dns", '{"name": "nodes", "port": 4002}');
   deepStrictEqual(await nodes.find(), ["[fd00::1]:4002"]);
   deepStrictEqual(nodes.status(), {
     mode: "dns",
@@ -110,11 +110,9 @@ Deno.test("RQLITE_DISCO_DNS_HOSTS replaces the lookup of dns, but not that of dn
   }
 });
 
-Deno.test("openDiscovery() warns of an unknown key, and ignores the case of known ones", async () => {
-  warnings.length = 0;
-  const nodes = await byName("dns", '{"Name": "nodes", "prot": 4002}');
-  deepStrictEqual(await nodes.find(), ["[fd00::1]:5002"]);
-  deepStrictEqual(warnings, [
-    'Check -disco-config: unknown key "prot" in the settings is ignored; did you mean "port"?',
-  ]);
+Deno.test("openDiscovery() refuses an unknown key, and ignores the case of known ones", async () => {
+  deepStrictEqual(await (await byName("dns", '{"Name": "nodes"}')).find(), ["[fd00::1]:5002"]);
+  await rejects(byName("dns", '{"name": "nodes", "prot": 4002}'), {
+    message: 'Cannot use -disco-config: unknown key "prot" in the settings; did you mean "port"?',
+  });
 });

@@ -84,7 +84,7 @@ Deno.test("a node warns of doubtful settings, and explains a malformed body", as
     { Username: "*", Perms: ["all"] },
   ];
   const sub = { dir: `${folder.path}/$UNSET_SHOP`, name: "db.gz" };
-  const backup = { type: "file", interval: "1h", timestamps: true, sub };
+  const backup = { type: "file", interval: "1h", sub };
   await using node = await startNode({
     flags: [
       ...["--auth", folder.save("users.json", JSON.stringify(users))],
@@ -93,7 +93,6 @@ Deno.test("a node warns of doubtful settings, and explains a malformed body", as
   });
   match(node.log(), /users.json: the password of "admin" .* remove the name and colon/);
   match(node.log(), /backup.json of -auto-backup: the variable \$UNSET_SHOP .* is not set/);
-  match(node.log(), /unknown key "timestamps" .* did you mean "timestamp"/);
   ok(!node.log().includes("$2b$"));
 
   const post = async (path: string, text: string, type = "application/json"): Promise<string> => {

@@ -62,13 +62,11 @@ Deno.test("dust user creates a private file, and changes a password or permissio
   ok(file.hasPassword("app", "second"));
 });
 
-Deno.test("dust user keeps other users, unknown keys, the cost, the owner, the mode and a link", async () => {
+Deno.test("dust user keeps other users, the cost, the owner, the mode and a link", async () => {
   using file = new UsersFile();
   const real = `${file.folder}/real.json`;
-  const other = `{"id":12345678901234567890,"username":"b","password":"${
-    hashSync("x", 5)
-  }","perms":[]}`;
-  const own = '{"username":"node","password":"plain","perms":["join"],"note":{"by":"ops"}}';
+  const other = `{"username":"b","password":"${hashSync("x", 5)}","perms":[]}`;
+  const own = '{"username":"node","password":"plain","perms":["join"]}';
   Deno.writeTextFileSync(real, `\ufeff[${own},\r\n${other}]`);
   Deno.chmodSync(real, 0o640);
   if (Deno.uid() === 0) Deno.chownSync(real, 1234, 4321);

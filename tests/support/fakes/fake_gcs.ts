@@ -35,6 +35,7 @@ export class FakeGcs implements AsyncDisposable {
   faults: { [Call in GcsCall]?: (GcsFault | undefined)[] } = {};
   /** All requests, in order. */
   readonly calls: GcsCall[] = [];
+  readonly urls: URL[] = [];
   readonly #sessions: Session[] = [];
   readonly #bucket: string;
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
@@ -47,6 +48,7 @@ export class FakeGcs implements AsyncDisposable {
         const body = await request.bytes();
         const call = callOf(request);
         this.calls.push(call);
+        this.urls.push(new URL(request.url));
         const serve = (served: Uint8Array = body): Response => this.#serve(request, served);
         return this.faults[call]?.shift()?.(serve, body) ?? serve();
       },

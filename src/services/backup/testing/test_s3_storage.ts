@@ -6,7 +6,7 @@ import { DenoClock } from "../../../base/os/deno_clock.ts";
 import { DenoEntropy } from "../../../base/os/deno_entropy.ts";
 import { Logger } from "../../../base/telemetry/logger.ts";
 import { S3Storage } from "../s3_storage.ts";
-import type { AwsKeys } from "../settings.ts";
+import type { AwsKeys, S3Encryption } from "../settings.ts";
 
 export class NoBackoffClock extends DenoClock {
   override sleep(): Promise<void> {
@@ -29,6 +29,7 @@ export function testS3Storage({
   readonly region?: string;
   readonly clock?: Clock;
   readonly forcePathStyle?: boolean;
+  readonly encryption?: S3Encryption;
 }): S3Storage {
   const logger = new Logger({
     level: "ERROR",
