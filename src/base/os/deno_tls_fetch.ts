@@ -21,7 +21,7 @@ export interface TlsFetchOptions {
 
 /**
  * Returns a `fetch` that uses `options`. With `serverName` or `isUnverified` it follows no
- * redirects, uses no proxy, and its responses carry only the status and the body.
+ * redirects, uses no proxy, and its responses carry only the status, `Location` and the body.
  */
 export async function tlsFetch(options: TlsFetchOptions): Promise<Fetch> {
   const { ca, cert, key, serverName, isUnverified } = options;
@@ -56,7 +56,8 @@ async function nodeJsFetch(
         const status = response.statusCode ?? 0;
         const isEmpty = BODILESS_STATUSES.has(status);
         const content = isEmpty ? null : Readable.toWeb(response) as ReadableStream<Uint8Array>;
-        resolve(new Response(content, { status }));
+        const { location } = response.headers;
+        resolve(new Response(content, { status, headers: location ? { location } : {} }));
         if (isEmpty) response.destroy();
       });
       sent.on("error", reject);

@@ -43,12 +43,15 @@ export async function openChangeFeed(
 }
 
 async function destinationOf({ endpoint, timeoutMs, tls }: FeedSettings): Promise<Destination> {
-  if (endpoint !== STDOUT) {
-    const isPlain = new URL(endpoint).protocol === "http:";
-    const fetch = isPlain ? globalThis.fetch : await fetchWith(tls);
-    return new HttpDestination(endpoint, { timeoutMs, fetch });
-  }
-  return { place: STDOUT, send: print };
+  if (endpoint === STDOUT) return { place: STDOUT, send: print };
+  const isPlain = new URL(endpoint).protocol === "http:";
+  // The client certificate and the exceptions to verification are for the endpoint alone.
+  const { ca } = await loadPem({ ...tls, certificatePath: undefined, keyPath: undefined });
+  return new HttpDestination(endpoint, {
+    timeoutMs,
+    fetch: isPlain ? globalThis.fetch : await fetchWith(tls),
+    foreignFetch: await tlsFetch(ca === undefined ? {} : { ca }),
+  });
 }
 
 /** Writes asynchronously, so that a slow consumer does not block the node. */
