@@ -30,6 +30,8 @@ const REASONS = {
   canceled_by_operator: ["internal", "canceled by an operator"],
   /** There is no other voter to take over as the leader. */
   no_peer: ["internal", "cannot find peer"],
+  /** No member has the name that an operator has given. */
+  unknown_member: ["internal", "node not found in cluster"],
   /** A drop has come first. It also takes the stored results of the database's writes (X1). */
   no_database: ["bad_request", "The database does not exist"],
   /** A request without a stream has begun a transaction, and not ended it. */

@@ -18,9 +18,10 @@
  *   8   Dust 0.8.0: apply version 8; leases (E3); strict quotes by default; text parameters that
  *       look like blobs; `case_sensitive_like`; a client's own wait for the write lock; paged results;
  *       stored results as records; request ids (X3)
- *   9   Dust 0.9.0: apply version 9
+ *   9   Dust 0.9.0: apply version 9; promotion and demotion by an operator
  */
 import { FatalError } from "../base/errors.ts";
+import { FORMAT, type ResultFormat } from "./request.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */
 export const FEATURE_LEVEL = 9;
@@ -36,6 +37,20 @@ export const FEATURE_LEVEL_FIRST = 1;
 
 /** In a cluster that was founded below this level, streams have another default for foreign keys. */
 export const FEATURE_LEVEL_CONNECTIONS = 2;
+
+/** The first level at which an operator can promote and demote members. Only for Dust 0.8. */
+export const FEATURE_LEVEL_ROLES = 9;
+
+/**
+ * Only for Dust 0.8, which would take a request with `FORMAT.bothErrors` for another than the same
+ * one without (X2).
+ */
+export function withKnownFormat<Request extends { readonly format: ResultFormat }>(
+  request: Request,
+  level: number,
+): Request {
+  return level >= 9 ? request : { ...request, format: request.format & ~FORMAT.bothErrors };
+}
 
 /** The apply version (F3) of new entries in a cluster at `level`. */
 export function applyVersionAt(level: number): number {

@@ -3,8 +3,8 @@
  * configuration change holds the rows that it adds or updates; the database holds the whole table.
  *
  *   u8 version = 1 | u64 next node id (0 in a context) | u16 count | per row, ids ascending:
- *   u64 node id | u8 flags (1: read only) | 16 bytes incarnation | name, Raft address, API URL,
- *   each u16 length and UTF-8
+ *   u64 node id | u8 flags (1: read only; 2: overrides its flag) | 16 bytes incarnation | name,
+ *   Raft address, API URL, each u16 length and UTF-8
  *
  * Little-endian. The format must not change: it is stored in logs and databases. Which members
  * vote is recorded in the Raft configuration (raft/membership/configuration.ts).
@@ -23,8 +23,21 @@ export interface MemberRow {
   readonly raftAddress: string;
   /** `http://host:port` for clients. */
   readonly apiUrl: string;
-  /** Whether it stays a learner (`--raft-non-voter`). */
+  /** Whether it stays a learner. */
   readonly isReadOnly: boolean;
+  /** Set if an operator has promoted or demoted it, so that `isReadOnly` contradicts its `--raft-non-voter`. */
+  readonly overridesFlag?: true;
+}
+
+/** Whether the member last announced `--raft-non-voter`. */
+export function hasReplicaFlag({ isReadOnly, overridesFlag }: MemberRow): boolean {
+  return overridesFlag ? !isReadOnly : isReadOnly;
+}
+
+/** The row with another role, which holds until the member's flag changes. */
+export function withRole(row: MemberRow, { isReadOnly }: Pick<MemberRow, "isReadOnly">): MemberRow {
+  const { overridesFlag: _, ...rest } = row;
+  return { ...rest, isReadOnly, ...isReadOnly !== hasReplicaFlag(row) && { overridesFlag: true } };
 }
 
 /** All members, ids ascending. */
@@ -46,6 +59,7 @@ const VERSION = 1;
 const HEAD_BYTES = 11;
 const ROW_BYTES_MIN = 8 + 1 + INCARNATION_BYTES + 3 * 2;
 const FLAG_READ_ONLY = 1;
+const FLAG_OVERRIDES = 2;
 const UTF8 = new TextEncoder();
 
 export function encodeMemberTable({ nextNodeId, members }: MemberTable): Uint8Array<ArrayBuffer> {
@@ -62,7 +76,8 @@ export function encodeMemberTable({ nextNodeId, members }: MemberTable): Uint8Ar
   members.forEach((row, place) => {
     assert(row.incarnation.length === INCARNATION_BYTES, "encodeMemberTable: incarnation");
     view.setBigUint64(at, BigInt(row.nodeId), LITTLE_ENDIAN);
-    bytes[at + 8] = row.isReadOnly ? FLAG_READ_ONLY : 0;
+    bytes[at + 8] = (row.isReadOnly ? FLAG_READ_ONLY : 0) |
+      (row.overridesFlag ? FLAG_OVERRIDES : 0);
     bytes.set(row.incarnation, at + 9);
     at += 9 + INCARNATION_BYTES;
     for (const text of texts[place] ?? []) {
@@ -99,11 +114,15 @@ export function decodeMemberTable(bytes: Uint8Array): MemberTable | undefined {
       if (!Number.isSafeInteger(nodeId) || nodeId <= (members.at(-1)?.nodeId ?? 0)) {
         return undefined;
       }
-      const isReadOnly = view.getUint8(at + 8) === FLAG_READ_ONLY;
+      const flags = view.getUint8(at + 8);
+      const role = {
+        isReadOnly: (flags & FLAG_READ_ONLY) !== 0,
+        ...(flags & FLAG_OVERRIDES) !== 0 && { overridesFlag: true as const },
+      };
       const incarnation = bytes.slice(at + 9, at + 9 + INCARNATION_BYTES);
       at += 9 + INCARNATION_BYTES;
       const [name, raftAddress, apiUrl] = [text(), text(), text()];
-      members.push({ nodeId, incarnation, name, raftAddress, apiUrl, isReadOnly });
+      members.push({ nodeId, incarnation, name, raftAddress, apiUrl, ...role });
     }
   } catch (error) {
     // Truncated, or invalid UTF-8.

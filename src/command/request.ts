@@ -87,6 +87,10 @@ export const FORMAT = {
   lossy: 512,
   /** With `records`, in a transaction: the client fetches pages, so the result may be larger. */
   paged: 1024,
+  /** Errors both as strings and as objects. A repeated request may differ in this bit alone. */
+  bothErrors: 2048,
+  /** Infinities as up to apply version 8: see `ApplyRules.namesInfinities`. Only the writer adds it. */
+  infiniteNumbers: 4096,
 } as const;
 
 /**

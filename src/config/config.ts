@@ -42,6 +42,8 @@ export interface Config {
     readonly hasStrictQuotes: boolean | undefined;
     /** SQL that takes this long is logged; 0 for none. */
     readonly slowQueryMs: number;
+    /** Replaces `slowQueryMs`: `stderr`, or the path of a settings file. */
+    readonly queryLog: string | undefined;
     /** The file of users and permissions; undefined if there are no users. */
     readonly usersPath: string | undefined;
     /** The file of public keys for tokens. Authentication is off if both files are undefined. */
@@ -134,6 +136,7 @@ export interface Config {
     readonly capacity: number;
     readonly batchSize: number;
     readonly timeoutMs: number;
+    readonly retriesMax: number;
     readonly transaction: boolean;
   };
   /** Intervals of the leader's automatic maintenance; 0 for never. */
@@ -349,6 +352,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       isConcurrentByDefault: values["concurrent-transactions"],
       streamIdleMsMax: values["transaction-idle-timeout"],
       slowQueryMs: values["slow-query-time"],
+      queryLog: values["query-log"] || undefined,
       usersPath: values.auth || undefined,
       waivesAccessControl: values["no-auth"],
       tokenKeysPath: values["auth-jwt-key-file"] || undefined,
@@ -381,6 +385,7 @@ function buildConfig({ values, given, addresses, dataDirectory }: Parts): Config
       capacity: values["write-queue-capacity"],
       batchSize: values["write-queue-batch-size"],
       timeoutMs: clampToTimerMax(values["write-queue-timeout"]),
+      retriesMax: values["write-queue-retry"],
       transaction: values["write-queue-tx"],
     },
     maintenance: { vacuumMs: values["auto-vacuum-int"], optimizeMs: values["auto-optimize-int"] },
@@ -519,6 +524,9 @@ function deepFreeze<Value extends object>(value: Value): Value {
  * listed here.
  */
 const IGNORED_FLAGS = [
+  "cdc-as",
+  "http-pprof",
+  "node-max-request-size",
   "raft-election-timeout",
   "raft-leader-lease-timeout",
   "trace-profile",

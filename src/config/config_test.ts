@@ -55,6 +55,7 @@ Deno.test("parseConfig() has rqlited's defaults, except for foreign keys", () =>
   ok(config.raft.stepsDownOnShutdown);
   deepStrictEqual(config.writeQueue, {
     capacity: 1024,
+    retriesMax: 59,
     batchSize: 128,
     timeoutMs: 50,
     transaction: false,

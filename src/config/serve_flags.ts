@@ -56,7 +56,8 @@ const NODE_FLAGS = {
   "http-allow-origin": textFlag({
     group: HTTP,
     placeholder: "ORIGIN",
-    description: "Value of the Access-Control-Allow-Origin header (CORS) in HTTP responses",
+    description: "Origin whose web pages may read and write (CORS), such as https://app.example. " +
+      "With *, every page may read, and a write needs a token",
   }),
   "http-allow-host": listFlag({
     group: HTTP,
@@ -80,6 +81,11 @@ const NODE_FLAGS = {
     group: HTTP,
     description: "Accept an HTTP/2 upgrade header with a body in any request of a connection, " +
       "not only if its first has one; halves the throughput",
+  }),
+  "http-pprof": switchFlag({
+    group: HTTP,
+    description: "Accepted for compatibility with rqlite: it serves Go's profiler, which Dust " +
+      "does not have, so use --cpu-profile instead",
   }),
   "http-max-body": sizeFlag({
     group: HTTP,
@@ -391,6 +397,16 @@ const CLUSTER_FLAGS = {
     initial: "30s",
     description: "Timeout of each request to another node while joining a cluster",
   }),
+  "node-max-request-size": {
+    ...textFlag({
+      group: CLUSTER,
+      placeholder: "BYTES",
+      description: "Accepted for compatibility with rqlite: a load of any size travels as a " +
+        "file, and --http-max-body limits other requests",
+    }),
+    expected: "an integer",
+    parse: (text: string): string | undefined => /^[+-]?\d+$/.test(text) ? text : undefined,
+  },
   "compress-snap-transport": switchFlag({
     group: CLUSTER,
     description: "Compress the snapshots that this node sends, with gzip. Helps on a slow network",
@@ -415,6 +431,12 @@ const QUEUE_FLAGS = {
     initial: "50ms",
     description:
       "Maximum time that queued requests wait for their batch to fill, while no client waits for them",
+  }),
+  "write-queue-retry": countFlag({
+    group: QUEUE,
+    initial: 59,
+    description: "Number of further attempts, one a second, for a batch that is known not to be " +
+      "written, as without a leader. The batch is then dropped",
   }),
   "write-queue-tx": switchFlag({
     group: QUEUE,
@@ -539,6 +561,13 @@ const OTHER_FLAGS = {
       "Destination of change data capture (CDC) events: a URL, stdout, or the path of a " +
       "JSON settings file",
   }),
+  "cdc-as": textFlag({
+    group: OTHER,
+    placeholder: "USER",
+    description:
+      "Accepted for compatibility with rqlite: the progress of CDC travels in the Raft " +
+      "log, which needs no user",
+  }),
   "changes-retention": durationFlag({
     group: OTHER,
     initial: "0s",
@@ -555,6 +584,12 @@ const OTHER_FLAGS = {
     initial: "0s",
     description: "Log SQL that takes at least this long, without its values; 0s logs none",
   }),
+  "query-log": textFlag({
+    group: OTHER,
+    placeholder: "stderr|FILE",
+    description: "Instead of --slow-query-time: stderr logs all SQL, without its values, and a " +
+      "JSON file sets min_duration in nanoseconds",
+  }),
   "otlp-endpoint": textFlag({
     group: OTHER,
     placeholder: "HOST:PORT",
@@ -563,6 +598,7 @@ const OTHER_FLAGS = {
   "otlp-interval": durationFlag({
     group: OTHER,
     initial: "30s",
+    aliases: ["otlp-metrics-interval"],
     description: "Interval between exports to --otlp-endpoint",
   }),
   "otlp-insecure": switchFlag({

@@ -60,6 +60,16 @@ const RULES: readonly Rule[] = [
     values["http-allow-host"].every((name) => /^(\*|(\*\.)?[\w-]+(\.[\w-]+)*)$/.test(name))
       ? undefined
       : "Flag -http-allow-host takes host names without a scheme or port, such as db.example.com",
+  ({ values }) =>
+    /^(|\*|[a-z][a-z\d+.-]*:\/\/([\w.-]+|\[[\da-f:.]+\])(:\d+)?)$/i.test(
+        values["http-allow-origin"],
+      )
+      ? undefined
+      : "Flag -http-allow-origin takes * or one origin without a path, such as https://app.example",
+  ({ values }) =>
+    values["query-log"] !== "" && values["slow-query-time"] > 0
+      ? "Flags -query-log and -slow-query-time cannot be used together"
+      : undefined,
   checkDiscovery,
   checkReaping,
   checkTimeouts,

@@ -12,6 +12,7 @@
 import type { AutoBackup } from "../services/backup/auto_backup.ts";
 import { FatalError } from "../base/errors.ts";
 import { readingSettings } from "../base/settings_file.ts";
+import { readSlowQueryMs } from "./process/slow_query_log.ts";
 import { shellWord } from "../base/shell_word.ts";
 import type { ChangeFeed } from "../services/cdc/change_feed.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
@@ -179,6 +180,7 @@ async function runUntilStopped(
     clock,
     entropy,
     logger,
+    slowQueryMs: await readingSettings(() => readSlowQueryMs(config.http, logger)),
   }, tls);
   if (port === undefined) return 1;
   manager.starting(`Not ready yet; see ${identity.apiUrl}/readyz`);

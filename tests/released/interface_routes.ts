@@ -14,7 +14,7 @@ const SELECT = '["SELECT 1"]';
 const PIPELINE = '{"requests":[{"type":"close"}]}';
 
 /**
- * The requests to /boot, /remove and POST /leader are invalid on purpose: they must change nothing.
+ * The requests to /boot, /remove, /promote, /demote and POST /leader are invalid on purpose: they must change nothing.
  */
 export const ROUTE_PROBES: readonly RouteProbe[] = [
   { request: "POST /db/execute", body: '["CREATE TABLE probe(x)"]' },
@@ -94,6 +94,9 @@ export const ROUTE_PROBES: readonly RouteProbe[] = [
   { request: "GET /activity" },
   { request: "GET /console-session" },
   { request: "GET /db/query?errors=v2&q=SELECT+x" },
+  { request: "POST /promote", body: "{" },
+  { request: "POST /demote", body: "{" },
+  { request: "POST /db/optimize" },
 ];
 
 /** Returns the status of the response; redirects are not followed. */

@@ -24,6 +24,9 @@ const PROJECT = dirname(mainPath());
 /** Some keys appear only after background work, such as the first automatic backup. */
 const NAMES_MS_MAX = 60_000;
 
+/** Names that are gone on purpose. The command line can hold secrets. */
+const WITHDRAWN = ["/debug/vars cmdline"];
+
 const release = LAST_RELEASE.commit;
 const path = `${releaseFolder(release)}/interface.json`;
 const released: ReleasedInterface = JSON.parse(Deno.readTextFileSync(path));
@@ -84,7 +87,7 @@ async function checkNames(node: TestNode, released: Names): Promise<void> {
     return {
       missing: Object.entries(released).flatMap(([path, names]) =>
         missing(names, found[path] ?? []).map((name) => `${path} ${name}`)
-      ),
+      ).filter((name) => !WITHDRAWN.includes(name)),
     };
   };
   await untilFacts(listMissing, (result) => result.missing.length === 0, NAMES_MS_MAX);

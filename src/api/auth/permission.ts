@@ -12,12 +12,17 @@ export const PERMISSIONS = [
   "status",
   "ready",
   "snapshot",
+  "optimize",
   "remove",
+  "promote",
+  "demote",
   "leader-ops",
   "ui",
   "join",
   "join-read-only",
   "join-read-replica",
+  // It grants nothing: the progress of CDC travels in the log.
+  "cdc-hwm-update",
   "databases",
 ] as const;
 

@@ -51,6 +51,7 @@ const HARMLESS: ReadonlySet<Permission> = new Set([
   "join",
   "join-read-only",
   "join-read-replica",
+  "cdc-hwm-update",
 ]);
 const GRANT: Decision = { kind: "grant", untilMs: Infinity };
 const DENIAL: Decision = { kind: "denial" };

@@ -106,6 +106,18 @@ export interface AdminPort {
   ): Promise<string | undefined>;
   /** Removes a member through the leader. An unknown id is no error. @throws {OperatingError} */
   remove(id: string, options: AdminRequestOptions): Promise<void>;
+  /** Makes member `id` a voter or a read replica, through the leader. @throws {OperatingError} */
+  setRole(kind: "promote" | "demote", id: string, options: AdminRequestOptions): Promise<void>;
+  /**
+   * Updates the planner's statistics where they are missing or stale.
+   * @returns the number of analyzed tables. @throws {OperatingError} `not_leader` on a follower.
+   */
+  optimize(options: {
+    readonly database: NamedDatabase | undefined;
+    /** About how many entries of each index are examined; 0 for all. */
+    readonly limit: number;
+    readonly signal: AbortSignal;
+  }): Promise<number>;
   /** Transfers leadership to member `id`, or to any voter if undefined. @throws {OperatingError} */
   stepDown(id: string | undefined, options: AdminRequestOptions): Promise<void>;
   /** Sets the replicated time to the voters' clocks, even backward. @throws {OperatingError} */

@@ -42,6 +42,10 @@ import { isCrossOrigin, isFromBrowser, isOwnName } from "./server/cross_origin_g
 const CROSS_ORIGIN_MESSAGE =
   "Cross-origin request rejected: -http-allow-origin does not allow this origin";
 
+const ANY_ORIGIN_MESSAGE =
+  "Cross-origin request rejected: with -http-allow-origin '*', a page can write only with a token; " +
+  "or name its origin in that flag, or this node's host name in -http-allow-host";
+
 const UNKNOWN_HOST_MESSAGE =
   "Browser request for an unknown host name rejected (possible DNS rebinding): use localhost or an IP address, " +
   "or allow the name with -http-allow-host";
@@ -163,7 +167,9 @@ export class Dispatcher {
         ? this.#responses.preflight()
         : this.#responses.empty({ status: 200 });
     }
-    if (this.#mayBeRebound(request)) {
+    const mayBeRebound = this.#mayBeRebound(request);
+    // With `*`, every page may read anyway.
+    if (mayBeRebound && this.#allowOrigin !== "*") {
       return this.#responses.error({ status: 403, message: UNKNOWN_HOST_MESSAGE });
     }
     const { path: whole, query } = splitUrl(request.url);
@@ -175,8 +181,10 @@ export class Dispatcher {
     const options = this.#queryStrings.parse(query ?? "");
     const route = this.#routes.find(path);
     if (route === undefined) return this.#responses.empty({ status: 404 });
-    if (isCrossOrigin(request, this.#allowOrigin)) {
-      return this.#responses.error({ status: 403, message: CROSS_ORIGIN_MESSAGE });
+    const isFromAnyPage = mayBeRebound || isCrossOrigin(request, this.#allowOrigin);
+    if (isFromAnyPage && !this.#admitsAnyPage(request, route)) {
+      const message = this.#allowOrigin === "*" ? ANY_ORIGIN_MESSAGE : CROSS_ORIGIN_MESSAGE;
+      return this.#responses.error({ status: 403, message });
     }
     const databaseName = route.endpoint.ignoresDatabase === true
       ? undefined
@@ -191,12 +199,25 @@ export class Dispatcher {
       query,
       options,
       startedMs,
+      isFromAnyPage,
       sender: undefined,
       grant: undefined,
     };
     return this.#users === undefined && databaseName === undefined
       ? this.#serve(route.endpoint, method, exchange)
       : this.#admit(route, exchange);
+  }
+
+  /**
+   * With `*`, a page may read, and may write with a token, which no browser adds by itself. The token
+   * is verified later, as a WebSocket's is in its `hello`; without keys, it would be ignored.
+   */
+  #admitsAnyPage({ method, headers }: ClientRequest, { endpoint }: Route): boolean {
+    if (this.#allowOrigin !== "*") return false;
+    const hasKeys = this.#users?.tokens !== undefined;
+    if (asksForWebSocket(method, headers.get("upgrade"))) return hasKeys;
+    return method === "GET" || method === "HEAD" || endpoint.isReadOnly === true ||
+      hasKeys && parseToken(headers.get("authorization") ?? undefined) !== undefined;
   }
 
   /** Whether an OPTIONS request comes from a load balancer, and is not a CORS preflight. */

@@ -57,6 +57,8 @@ export interface Exchange {
   readonly startedMs: number;
   /** The client's `Authorization`, for forwarding to the leader; undefined if auth is off. */
   readonly sender: { readonly credentials: string } | undefined;
+  /** Whether it comes from a web page that only `--http-allow-origin '*'` admits. */
+  readonly isFromAnyPage?: boolean;
   /** What the client's token allows, and until when; undefined without one. */
   readonly grant?: Partial<Grant> | undefined;
 }
@@ -69,6 +71,8 @@ export interface Endpoint {
   readonly isHealthCheck?: boolean;
   /** If the request names a database other than the default, it needs only the permissions for that one's data. */
   readonly isDataIfNamed?: boolean;
+  /** It changes nothing, even with POST. */
+  readonly isReadOnly?: boolean;
   /** It admits clients to a blocked database, and fails each of their statements. */
   readonly isHrana?: boolean;
   /** Its response is the same whichever database the request names, even an unknown one. */

@@ -25,6 +25,7 @@ import { addDataRoutes, DataEndpoints } from "./endpoints/data_endpoints.ts";
 import { addPipelineRoutes, HranaEndpoint } from "./endpoints/hrana_endpoint.ts";
 import { LoadEndpoint } from "./endpoints/load_endpoint.ts";
 import { NamespaceEndpoints } from "./endpoints/namespace_endpoints.ts";
+import { type OptimizeOptions, serveOptimize } from "./endpoints/optimize_endpoint.ts";
 import { QueueEndpoint } from "./endpoints/queue_endpoint.ts";
 import { refuseReplica } from "./endpoints/replica_refusal.ts";
 import { SubscriptionEndpoints } from "./endpoints/subscription_endpoints.ts";
@@ -75,8 +76,6 @@ export interface HttpApiOptions
   readonly bodyBytesMax: number;
   /** How long a libSQL stream with a transaction or stored SQL may be idle. */
   readonly streamIdleMsMax?: number;
-  /** The process's command line, for /debug/vars. */
-  readonly commandLine: readonly string[];
 }
 
 /** A node's HTTP API. */
@@ -146,6 +145,7 @@ export class HttpApi {
       responses,
       version,
       page: { admin, responses, users, version },
+      optimize: { admin, databases, responses },
       namespaces: new NamespaceEndpoints({
         admin,
         clock,
@@ -177,7 +177,6 @@ export class HttpApi {
         counters,
         queue,
         httpStatus: httpStatus(options),
-        commandLine: options.commandLine,
       }),
     });
     const inFlight = this.#inFlight;
@@ -250,6 +249,7 @@ function routeTable(endpoints: {
   readonly version: string;
   readonly namespaces: NamespaceEndpoints;
   readonly page: ConsoleOptions;
+  readonly optimize: OptimizeOptions;
   readonly sockets: SocketEndpoint;
   readonly guard: AccessGuard;
   readonly backup: BackupEndpoint;
@@ -314,6 +314,10 @@ function routeTable(endpoints: {
       handle: async (each) => guard.release(each, await backup.handle(each)),
     })
     .prefix("/db/load", { methods: post, contentType, handle: (each) => load.handle(each) })
+    .exact("/db/optimize", {
+      methods: post,
+      handle: (each) => serveOptimize(each, endpoints.optimize),
+    })
     .prefix("/db/sql", { methods: getAndPost, contentType, handle: (each) => data.sql(each) })
     .exact("/db/changes", {
       methods: get,
@@ -322,6 +326,7 @@ function routeTable(endpoints: {
     })
     .exact("/db/live", {
       methods: getAndPost,
+      isReadOnly: true,
       isEventSource: true,
       handle: (each) => endpoints.streams.live(each),
     })
@@ -375,6 +380,8 @@ function routeTable(endpoints: {
     .exact("/metrics", { methods: get, handle: () => admin.metrics() })
     .exact("/debug/vars", { methods: "any", handle: (each) => admin.variables(each) })
     .prefix("/remove", { methods: ["DELETE"], handle: (each) => cluster.remove(each) })
+    .exact("/promote", { methods: post, handle: (each) => cluster.setRole("promote", each) })
+    .exact("/demote", { methods: post, handle: (each) => cluster.setRole("demote", each) })
     .exact("/time", { methods: post, handle: (each) => cluster.setTime(each) })
     .exact("/activity", { methods: get, handle: (each) => endpoints.activity.list(each) })
     .prefix("/activity/", {

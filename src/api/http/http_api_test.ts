@@ -66,7 +66,7 @@ Deno.test("HttpApi.handle() sets the common headers on every response", async ()
   for (const path of ["/db/query", "/xxx", "/db/execute", "/readyz?timeout=x", "/"]) {
     const { headers } = await call(setup, path);
     strictEqual(headers.get("X-RQLITE-VERSION"), "v1.2.3", path);
-    strictEqual(headers.get("Access-Control-Allow-Methods"), "OPTIONS, GET, POST");
+    strictEqual(headers.get("Access-Control-Allow-Methods"), "OPTIONS, GET, POST, DELETE");
     strictEqual(headers.get("Access-Control-Allow-Headers"), "Content-Type");
     strictEqual(headers.get("Access-Control-Allow-Origin"), "https://example.org");
     strictEqual(headers.get("Access-Control-Allow-Credentials"), null);
@@ -114,6 +114,13 @@ Deno.test("HttpApi.handle() rejects DNS rebinding against a node without users",
   }
 });
 
+Deno.test("HttpApi.handle() lets a rebound page only read if any origin is allowed", async () => {
+  const setup = setUp({ allowOrigin: "*", ownHosts: [] });
+  const headers = { host: "rebound.example", "accept-language": "en" };
+  strictEqual((await call(setup, "/db/execute", post('["DROP TABLE t"]', headers))).status, 403);
+  strictEqual((await call(setup, "/db/query?q=x", { headers })).status, 200);
+});
+
 Deno.test("HttpApi.handle() rejects cross-origin requests that could write", async () => {
   const page = "https://page.example";
   const cases: readonly (readonly [HeadersInit, allowOrigin: string | undefined, number])[] = [
@@ -121,7 +128,7 @@ Deno.test("HttpApi.handle() rejects cross-origin requests that could write", asy
     [{ origin: "http://h:81", "sec-fetch-site": "same-site" }, undefined, 403],
     [{ origin: page, "sec-fetch-site": "cross-site" }, "https://other.example", 403],
     [{ origin: page, "sec-fetch-site": "cross-site" }, page, 200],
-    [{ origin: page, "sec-fetch-site": "cross-site" }, "*", 200],
+    [{ origin: page, "sec-fetch-site": "cross-site" }, "*", 403],
     // Behind a proxy with a different host name.
     [{ origin: page, "sec-fetch-site": "same-origin" }, undefined, 200],
     // Over plain HTTP, browsers do not send Sec-Fetch-Site.
@@ -263,7 +270,7 @@ Deno.test("POST /db/execute passes the body and options to the database", async 
     argument: {
       body: { kind: "json", text: '["x"]' },
       transaction: true,
-      format: FORMAT.associative | FORMAT.timings,
+      format: FORMAT.associative | FORMAT.timings | FORMAT.bothErrors,
       timeoutMs: 2000,
       idempotencyKey: undefined,
       idempotencyUser: undefined,
@@ -366,7 +373,13 @@ Deno.test("GET /db/query runs q and ignores the rest; a missing q is the empty s
   await call(setup, "/db/query?q=SELECT%201&level=none&freshness=1s&freshness_strict&transaction");
   await call(setup, "/db/query?q=x&linearizable_timeout=3s&level=Linearizable&blob_array");
   const common = {
-    ...{ transaction: false, format: 0, timeoutMs: 0, level: "default", minIndex: undefined },
+    ...{
+      transaction: false,
+      format: FORMAT.bothErrors,
+      timeoutMs: 0,
+      level: "default",
+      minIndex: undefined,
+    },
     ...NO_CREDENTIALS,
   };
   const fresh = { freshnessMs: 0, freshnessStrict: false, linearizableTimeoutMs: 10_000 };
@@ -386,7 +399,7 @@ Deno.test("GET /db/query runs q and ignores the rest; a missing q is the empty s
       id: 3,
       body: { kind: "sql", text: "x" },
       ...common,
-      format: FORMAT.blobArray,
+      format: FORMAT.blobArray | FORMAT.bothErrors,
       level: "linearizable",
       ...fresh,
       linearizableTimeoutMs: 3000,
@@ -473,7 +486,8 @@ Deno.test("a long response is pretty-printed as the client reads it, so unread o
 
 Deno.test("each error code maps to its response", async () => {
   const error = '"error":"the \\u003ccause\\u003e"';
-  const envelope = { status: 200, text: `{"results":[{${error}}],${error}}` };
+  const both = `${error},"error_v2":{"message":"the \\u003ccause\\u003e"}`;
+  const envelope = { status: 200, text: `{"results":[{${both}}],${error}}` };
   const text = (status: number): unknown => ({ status, text: "the <cause>\n" });
   const answers: { readonly [code in ErrorCode]: unknown } = {
     bad_request: text(400),

@@ -106,6 +106,5 @@ export const QUEUE_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 export const ALL_QUEUES_BYTES_MAX = 4 * QUEUE_BYTES_MAX;
 export const ALL_QUEUES_CAPACITIES = 16;
 
-/** How many times the queue attempts a rejected batch, and the delay between attempts. */
-export const QUEUE_ATTEMPTS_MAX = 60;
+/** The delay between the attempts to write a rejected batch. */
 export const QUEUE_RETRY_DELAY_MS = 1_000;

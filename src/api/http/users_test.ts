@@ -22,7 +22,7 @@ function setUp(perms: readonly Permission[] = []): Setup {
   const database = new FakeDatabase();
   const api = testApi(database, {
     users: new Users(parseUsers(JSON.stringify(entries), "users.json")),
-    writeQueue: { capacity: 4, batchSize: 4, timeoutMs: 50, transaction: false },
+    writeQueue: { capacity: 4, batchSize: 4, timeoutMs: 50, retriesMax: 59, transaction: false },
     bodyBytesMax: 1000,
     requestsInFlightMax: 10,
   });

@@ -6,7 +6,7 @@
  * Each database has a queue of its own (write_queues.ts).
  *
  * Invariants: sequence numbers increase with each request, and batches run one at a time, in
- * order. Every accepted request settles: it is written, or rejected QUEUE_ATTEMPTS_MAX times, or
+ * order. Every accepted request settles: it is written, or rejected in every attempt, or
  * its outcome is unknown, in which case a retry could write it twice. Every request that
  * fails, even by an SQL error, is reported and counted.
  */
@@ -24,7 +24,6 @@ import type { Clock, Timer } from "../../base/os/clock.ts";
 import type { CounterName, Counters } from "./counters.ts";
 import type { DatabasePort } from "./database_port.ts";
 import {
-  QUEUE_ATTEMPTS_MAX,
   QUEUE_BATCH_BYTES_MAX,
   QUEUE_BYTES_MAX,
   QUEUE_RETRY_DELAY_MS,
@@ -46,6 +45,8 @@ export interface WriteQueueSettings {
    * Milliseconds; 0 waits for a full batch.
    */
   readonly timeoutMs: number;
+  /** Further attempts for a batch that is known not to be written. */
+  readonly retriesMax: number;
   /** Whether a batch is one transaction. */
   readonly transaction: boolean;
 }
@@ -454,7 +455,7 @@ export class WriteQueue {
           return new BatchRefusal(error.code, error.message);
         }
         this.#shared.spaceRefusal = error.code === "disk_full" ? error : undefined;
-        if (!SAFE_TO_RETRY.has(error.code) || attempt === QUEUE_ATTEMPTS_MAX) return error;
+        if (!SAFE_TO_RETRY.has(error.code) || attempt > this.#settings.retriesMax) return error;
       }
       await this.#clock.sleep(QUEUE_RETRY_DELAY_MS);
     }

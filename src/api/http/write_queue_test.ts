@@ -7,7 +7,6 @@ import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { FakeDatabase } from "./testing/fake_database.ts";
 import {
   ALL_QUEUES_CAPACITIES,
-  QUEUE_ATTEMPTS_MAX,
   QUEUE_BATCH_BYTES_MAX,
   QUEUE_BYTES_MAX,
   QUEUE_RETRY_DELAY_MS,
@@ -16,6 +15,8 @@ import {
 import type { WriteQueueSettings } from "./write_queue.ts";
 import { WriteQueues } from "./write_queues.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
+
+const RETRIES = 20;
 
 interface Setup {
   readonly queue: WriteQueues;
@@ -36,7 +37,14 @@ function setUp(settings: Partial<WriteQueueSettings> = {}): Setup {
     clock,
     counters,
     onFailure: ({ database, count, error }) => failures.push(`${database} ${count} ${error}`),
-    settings: { capacity: 8, batchSize: 3, timeoutMs: 50, transaction: false, ...settings },
+    settings: {
+      capacity: 8,
+      batchSize: 3,
+      timeoutMs: 50,
+      retriesMax: RETRIES,
+      transaction: false,
+      ...settings,
+    },
   });
   return { queue, database, clock, counters, failures };
 }
@@ -296,12 +304,12 @@ Deno.test("WriteQueue fails a batch that is rejected repeatedly, and refuses req
   const outcome = rejects(queue.written(queued, { timeoutMs: 1e9 }), /no room/);
   await settle();
   await rejects(queue.submit({ text: '["b"]', ...now }), { code: "disk_full" });
-  for (let attempt = 0; attempt < QUEUE_ATTEMPTS_MAX; attempt++) {
+  for (let attempt = 0; attempt <= RETRIES; attempt++) {
     await settle();
     clock.advance(QUEUE_RETRY_DELAY_MS);
   }
   await outcome;
-  strictEqual(database.calls.length, QUEUE_ATTEMPTS_MAX);
+  strictEqual(database.calls.length, RETRIES + 1);
   strictEqual(counters.stats()["queued_executions_failed"], 1);
   deepStrictEqual(failures, ["default 1 no room"]);
   await queue.submit({ text: '["c"]', ...now });

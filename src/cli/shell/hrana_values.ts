@@ -40,6 +40,8 @@ function fromHranaValue(cell: Json, declaredType: string): Json {
       const time = TIME_TYPE.test(declaredType) ? integerAsTime(Number(text)) : undefined;
       return time ?? new JsonNumber(text);
     }
+    case "float":
+      return Math.abs(Number(text)) === Infinity ? String(Number(text)) : value;
     case "text":
       return TIME_TYPE.test(declaredType) ? textAsTime(text) ?? text : text;
     case "blob": {

@@ -45,6 +45,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     help: `Show or set the read consistency level: ${SHELL_LEVELS.join(", ")}`,
     run: setLevel,
   }],
+  ["demote", { usage: "NODEID", help: "Make a voter a read replica", run: setRole("demote") }],
   ["dump", {
     usage: "FILE [TABLE,...]",
     help: "Write the database as SQL text to FILE",
@@ -91,6 +92,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     help: "Send results to FILE, or back to the terminal",
     run: setOutput,
   }],
+  ["promote", { usage: "NODEID", help: "Make a read replica a voter", run: setRole("promote") }],
   ["quit", { usage: "", help: "Exit the shell", run: () => undefined }],
   ["read", { usage: "FILE", help: "Run the SQL and dot commands in FILE", run: readFile }],
   ["ready", { usage: "", help: "Show whether the node is ready", run: ready }],
@@ -318,6 +320,12 @@ async function reap(session: ShellSession): Promise<void> {
 
 async function remove(session: ShellSession, id: string): Promise<void> {
   await fetchOk(session.client, { method: "DELETE", path: "remove", body: JSON.stringify({ id }) });
+}
+
+function setRole(path: "promote" | "demote"): Run {
+  return async (session, id) => {
+    await fetchOk(session.client, { method: "POST", path, body: JSON.stringify({ id }) });
+  };
 }
 
 async function snapshot(session: ShellSession, trailing: string): Promise<void> {

@@ -438,7 +438,7 @@ export class ShellSession {
       if (seconds !== undefined) this.printResult(`Run Time: ${seconds.toFixed(6)} seconds\n`);
       return;
     }
-    // After other statements, SQLite repeats the count of the last one that changed rows.
+    // Only for Dust 0.8, which repeats the count of the last statement that changed rows.
     const hasCount = CHANGES_ROWS.test(mainKeyword(part?.sql ?? ""));
     const rows = (hasCount && plainText(memberOf(result, "rows_affected"))) || "0";
     const took = seconds === undefined ? "" : ` (${seconds.toFixed(6)} sec)`;

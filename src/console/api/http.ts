@@ -142,8 +142,9 @@ function failure(status: number, text: string): Error {
   if (status === 401) return new Error("Your user lacks the permission for this");
   // The idempotency key is that of another request.
   if (status === 422) return new Error("An earlier attempt has already run: check the data");
-  const message: unknown = /^\{("error":.*)?"message":/.test(text)
-    ? JSON.parse(text).message
-    : text.trim();
+  const body: { message?: unknown; error?: unknown } = /^\{"(error|message)":/.test(text)
+    ? JSON.parse(text)
+    : {};
+  const message = body.message ?? body.error ?? text.trim();
   return new Error(String(message) || `The node responded with status ${status}`);
 }

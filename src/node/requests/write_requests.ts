@@ -15,6 +15,7 @@ import { addToCounter } from "../../base/telemetry/statement_counters.ts";
 import type { Eventual } from "../../base/when_known.ts";
 import { changesCatalog, FLAG, KIND, kindByteOf, OFFSET } from "../../command/command_format.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
+import { withKnownFormat } from "../../command/feature_level.ts";
 import { RECORDS_FORMAT } from "../../command/hrana/result_records.ts";
 import { checkCommand, markAsScript, statementCountOf } from "../../command/command_reader.ts";
 import { databaseOf, DEFAULT_DATABASE, withDatabase } from "../../command/database_id.ts";
@@ -133,10 +134,11 @@ export class WriteRequests {
 
   /** Runs a write as one log entry. Resolves once the entry is committed and has a result. */
   async write(
-    request: ExecuteRequest,
+    given: ExecuteRequest,
     { rows }: { readonly rows: boolean },
   ): Promise<DatabaseResponse> {
     const { status, writes, stateMachine } = this.#opened();
+    const request = withKnownFormat(given, status.featureLevel);
     if (status.isLeader && request.requestId === undefined) writes.assertWritable();
     const { body, transaction, timeoutMs, format, idempotencyKey: key } = request;
     const { idempotencyUser: user = "" } = request;

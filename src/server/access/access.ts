@@ -7,7 +7,7 @@
 import { parseAuthorization } from "../../api/auth/credentials.ts";
 import type { Permission } from "../../api/auth/permission.ts";
 import type { Users } from "../../api/auth/users.ts";
-import type { MemberRow } from "../../command/member_table.ts";
+import { hasReplicaFlag, type MemberRow } from "../../command/member_table.ts";
 import type { Config } from "../../config/config.ts";
 import type { DatabasesPort } from "../../node/ports/clients.ts";
 import type { WriteAuthorizer } from "../../node/requests/write_requests.ts";
@@ -16,6 +16,8 @@ import type { ForwardRequest, JoinRequest, PeerRequest } from "../../transport/r
 /** The permissions that each administrative request needs, and the error without them. */
 const ADMIN_REQUESTS = {
   remove: { permissions: ["remove"], refusal: "remote remove node not authorized" },
+  promote: { permissions: ["promote"], refusal: "remote promote not authorized" },
+  demote: { permissions: ["demote"], refusal: "remote demote not authorized" },
   transfer_leader: { permissions: ["leader-ops"], refusal: "remote stepdown not authorized" },
   set_time: { permissions: ["leader-ops"], refusal: "remote time not authorized" },
   cancel_write: { permissions: ["leader-ops"], refusal: "remote cancel not authorized" },
@@ -110,7 +112,8 @@ export class Access {
    */
   async authorizeJoin(request: JoinRequest, known: MemberRow | undefined): Promise<void> {
     const { isReadOnly, credentials } = request;
-    if (known !== undefined && (isReadOnly || !known.isReadOnly)) return;
+    const becomesVoter = known?.isReadOnly === true && hasReplicaFlag(known) && !isReadOnly;
+    if (known !== undefined && !becomesVoter) return;
     const permission = isReadOnly ? "join-read-only" : "join";
     await this.#assertMember(credentials, permission);
   }

@@ -35,6 +35,8 @@ import { otherMembers } from "./operator_log.ts";
 import { crash } from "../process/crash.ts";
 import type { ProcessParts } from "./process_parts.ts";
 import { type BackgroundServices, CATCH_UP_MS_MAX } from "./background_services.ts";
+import { analyzeTables } from "../../services/maintenance/tasks.ts";
+import { MaintainedDatabase } from "../services/maintenance.ts";
 import { settingsStatus } from "./settings_status.ts";
 import { clusterMetricsText } from "./metrics/cluster_metrics.ts";
 import { NOT_OPEN_METRICS } from "./metrics/node_metrics.ts";
@@ -198,6 +200,22 @@ export class DatabaseService implements AdminPort {
     const isRemote = !status.isLeader;
     await view.remove(name, options);
     if (isRemote) EXPVAR.proxy.remote_remove_node += 1;
+  }
+
+  async setRole(
+    kind: "promote" | "demote",
+    name: string,
+    options: AdminRequestOptions,
+  ): Promise<void> {
+    await this.#require().view.setRole({ kind, name }, options);
+  }
+
+  async optimize(
+    { database, limit, signal }: Parameters<AdminPort["optimize"]>[0],
+  ): Promise<number> {
+    this.#require().node.writes.assertWritable();
+    const maintained = new MaintainedDatabase(this.#options.database, database?.id);
+    return await analyzeTables(maintained, { limit, countMsMax: 0, stop: signal });
   }
 
   async stepDown(

@@ -19,18 +19,16 @@ import { crash } from "../process/crash.ts";
 import type { ProcessParts } from "./process_parts.ts";
 import { logLockExpiry, withSlowQueryLog } from "../process/slow_query_log.ts";
 
-/** Flags whose value (a URL or inline settings) may contain a secret, and its replacement. */
-const SECRET_FLAG = /^--?(?:cdc|disco)-config$/;
-const SECRET_ARGUMENT = /^(--?(?:cdc|disco)-config=).*/s;
-const HIDDEN = "...";
-
 /** How long to wait for another node that is opening the same port. */
 const PORT_LOCK_MS_MAX = 30_000;
 
 interface ClientParts
   extends
     Pick<ProcessParts, "config" | "access" | "database" | "clock" | "entropy" | "logger">,
-    Pick<HttpApiOptions, "admin" | "subscriptions"> {}
+    Pick<HttpApiOptions, "admin" | "subscriptions"> {
+  /** SQL that takes at least this long is logged; undefined for none. */
+  readonly slowQueryMs: number | undefined;
+}
 
 export interface HttpPort {
   readonly api: HttpApi;
@@ -71,13 +69,6 @@ export async function listenForClients(
   }
 }
 
-/** Redacts the command line for API clients, which are trusted less than local users of `ps`. */
-export function withoutSecrets(args: readonly string[]): readonly string[] {
-  return args.map((each, at) =>
-    SECRET_FLAG.test(args[at - 1] ?? "") ? HIDDEN : each.replace(SECRET_ARGUMENT, `$1${HIDDEN}`)
-  );
-}
-
 async function startServer(
   parts: ClientParts,
   certificate: ServerCertificate | undefined,
@@ -86,7 +77,7 @@ async function startServer(
   const { http } = config;
   const apiOptions: HttpApiOptions = {
     database: withSlowQueryLog(database, {
-      ...http,
+      slowQueryMs: parts.slowQueryMs,
       nameOf: (id) => database.named.nameOf(id),
       clock,
       logger: logger.forComponent("sql"),
@@ -117,11 +108,12 @@ async function startServer(
     onLockExpired: (expiry, client) => logLockExpiry(logger.forComponent("sql"), expiry, client),
     streamIdleMsMax: http.streamIdleMsMax,
     requestsInFlightMax: http.requestsInFlightMax,
-    commandLine: withoutSecrets(Deno.args),
   };
   const { host: hostname, port } = http.listen;
   const api = new HttpApi(apiOptions);
-  const { count, warning } = httpThreadCount(http, {
+  // HTTP threads run short reads themselves, past the log.
+  const logsShortReads = (parts.slowQueryMs ?? Infinity) < 1;
+  const { count, warning } = httpThreadCount(logsShortReads ? { ...http, threads: 1 } : http, {
     os: Deno.build.os,
     cores: navigator.hardwareConcurrency,
     memoryBytes: memoryBytesMax(),
@@ -180,8 +172,7 @@ async function lockPort(port: number, clock: Clock): Promise<Disposable | undefi
 function ownHosts(
   { listen, advertised, allowOrigin, allowedHosts, databaseDomain }: Config["http"],
 ): string[] | undefined {
-  // With that origin, every page may read the responses anyway.
-  if (allowOrigin === "*" || allowedHosts.includes("*")) return undefined;
+  if (allowedHosts.includes("*")) return undefined;
   const originHost = URL.parse(allowOrigin ?? "")?.hostname;
   return [listen.host, advertised.host, originHost, databaseDomain, databaseDomain?.slice(1)]
     .concat(allowedHosts.map((name) => name.replace(/^\*/, "")))

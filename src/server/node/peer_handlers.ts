@@ -194,6 +194,13 @@ export class PeerHandlers implements PeerServices {
         if (!this.#isLeaving(caller, request)) await access.authorizeAdmin(request);
         await this.#require().membership.remove(request.name);
         return { kind: "done" };
+      case "promote":
+      case "demote":
+        await access.authorizeAdmin(request);
+        await this.#require().membership.setRole(request.name, {
+          isReadOnly: request.kind === "demote",
+        });
+        return { kind: "done" };
       case "transfer_leader":
         EXPVAR.cluster.num_stepdown_req += 1;
         await access.authorizeAdmin(request);

@@ -1,9 +1,17 @@
 /**
- * `--slow-query-time`: logs slow SQL on the node that has the client, which alone knows the user. The
+ * `--slow-query-time` and `--query-log`: logs slow SQL on the node that has the client, which alone knows the user. The
  * time is that of a whole request, including its waits for other writes and other nodes.
  */
 import { userNameOf } from "../../api/auth/credentials.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
+import { readSettingsSource } from "../../base/os/deno_settings_file.ts";
+import {
+  booleanField,
+  durationField,
+  InvalidSettingsError,
+  parseSettings,
+} from "../../base/settings_file.ts";
+import type { Config } from "../../config/config.ts";
 import { withMembers } from "../../base/with_members.ts";
 import { keepSql } from "../../command/parsing/short_sql.ts";
 import { bodyLength, type DatabaseResponse, type RequestBody } from "../../command/request.ts";
@@ -16,7 +24,7 @@ import type { Logger } from "../../base/telemetry/logger.ts";
 
 interface Options {
   readonly nameOf: DatabasesPort["nameOf"];
-  readonly slowQueryMs: number;
+  readonly slowQueryMs: number | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -27,8 +35,33 @@ interface Sql {
   readonly credentials?: string | undefined;
 }
 
+/** rqlite's default for `min_duration`. */
+const SLOW_MS_DEFAULT = 1_000;
+
+/**
+ * How long SQL must take to be logged; undefined if none is.
+ * @throws {FatalError} (1) if the file of `--query-log` is unreadable or invalid.
+ */
+export async function readSlowQueryMs(
+  { queryLog, slowQueryMs }: Config["http"],
+  logger: Logger,
+): Promise<number | undefined> {
+  if (queryLog === undefined) return slowQueryMs || undefined;
+  if (queryLog === "stderr") return 0;
+  const source = await readSettingsSource(queryLog, "-query-log", logger);
+  return parseSettings(source, ({ json, fields, warn }) => {
+    const file = fields(json, "the file", ["min_duration", "no_expanded_sql"]);
+    if (!booleanField(file, "no_expanded_sql") && file.no_expanded_sql !== undefined) {
+      warn("no_expanded_sql is false, but Dust never logs the values of SQL");
+    }
+    const durationMs = file.min_duration === 0 ? 0 : durationField(file, "min_duration");
+    if (durationMs === undefined || durationMs >= 0) return durationMs ?? SLOW_MS_DEFAULT;
+    throw new InvalidSettingsError('min_duration must be nanoseconds, or a duration such as "1s"');
+  });
+}
+
 export function withSlowQueryLog(database: DatabasePort, options: Options): DatabasePort {
-  if (options.slowQueryMs === 0) return database;
+  if (options.slowQueryMs === undefined) return database;
   const timed =
     <Request extends Sql>(run: (request: Request) => Promise<DatabaseResponse>) =>
     (request: Request): Promise<DatabaseResponse> => untilLastRow(request, run, options);
@@ -70,7 +103,7 @@ async function untilLastRow<Request extends Sql>(
 /** @returns the function to call at the end of the request. */
 function startTiming(
   { body, credentials, database: id }: Sql,
-  { slowQueryMs, clock, logger, nameOf }: Options,
+  { slowQueryMs = Infinity, clock, logger, nameOf }: Options,
 ): () => void {
   const [startedMs, database] = [clock.monotonicMs(), nameOf(id)];
   const [texts, isLarge] = [keepSql(body), bodyLength(body) > LARGE_BODY_CHARACTERS];
@@ -79,7 +112,12 @@ function startTiming(
     if (durationMs < slowQueryMs) return;
     const user = userNameOf(credentials);
     const sql = shapesOf(texts(), { isLarge });
-    logger.warn("Slow SQL", { duration_ms: Math.round(durationMs), user, database, sql });
+    logger.warn(slowQueryMs === 0 ? "SQL" : "Slow SQL", {
+      duration_ms: Math.round(durationMs),
+      user,
+      database,
+      sql,
+    });
   };
 }
 

@@ -61,7 +61,22 @@ export const vacuum: Task = async (database) => {
 };
 
 /** Updates the query planner's statistics on table sizes and index selectivity. */
-export const optimize: Task = async (database, stop) => {
+export const optimize: Task = async (database, stop) =>
+  await analyzeTables(database, { limit: ANALYSIS_LIMIT, countMsMax: COUNT_MS_MAX, stop }) > 0;
+
+/**
+ * Analyzes the tables whose statistics are missing or stale, and returns their number. `limit` is
+ * SQLite's `analysis_limit`. With a `countMsMax` of 0, no table is skipped for its size.
+ * @throws {OperatingError}
+ */
+export async function analyzeTables(
+  database: MaintainedDatabase,
+  { limit, countMsMax, stop }: {
+    readonly limit: number;
+    readonly countMsMax: number;
+    readonly stop: AbortSignal;
+  },
+): Promise<number> {
   const [tables = [], indexes = [], statistics = []] = await database.read(
     [TABLES, INDEXES, STATISTICS],
     { timeoutMs: READ_MS_MAX },
@@ -74,7 +89,7 @@ export const optimize: Task = async (database, stop) => {
   for (const [table, , count] of statistics) {
     counts.set(table, Math.max(Number(count), counts.get(table) ?? 0));
   }
-  let hasAnalyzed = false;
+  let analyzedCount = 0;
   let failure: OperatingError | undefined;
   for (const [, table, type] of tables) {
     if (stop.aborted) break;
@@ -82,14 +97,14 @@ export const optimize: Task = async (database, stop) => {
     if (type !== "table" || String(table).startsWith("sqlite_")) continue;
     const name = `main.${quoteName(String(table))}`;
     const [rows] = await database.read([`SELECT count(*) FROM ${name}`], {
-      timeoutMs: COUNT_MS_MAX,
+      timeoutMs: countMsMax,
     });
     if (rows === undefined) continue;
     const before = isIncomplete.has(table) ? 0 : counts.get(table) ?? 0;
     if (!isStale({ before, now: Number(rows[0]?.[0]) })) continue;
     try {
-      await database.write([`PRAGMA analysis_limit=${ANALYSIS_LIMIT}`, `ANALYZE ${name}`]);
-      hasAnalyzed = true;
+      await database.write([`PRAGMA analysis_limit=${limit}`, `ANALYZE ${name}`]);
+      analyzedCount += 1;
     } catch (error) {
       // Continue with the other tables, and report the first failure at the end.
       if (!isCode(error, "conflict")) throw error;
@@ -97,8 +112,8 @@ export const optimize: Task = async (database, stop) => {
     }
   }
   if (failure !== undefined) throw failure;
-  return hasAnalyzed;
-};
+  return analyzedCount;
+}
 
 function isStale({ before, now }: { readonly before: number; readonly now: number }): boolean {
   return before !== now && Math.max(before, now) >= GROWTH_MIN * Math.min(before, now);

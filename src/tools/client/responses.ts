@@ -1,4 +1,5 @@
 /** Turns a node's error statuses and malformed responses into errors for the user. */
+import { unlessInvalidJson } from "../../base/json_syntax.ts";
 import { suggestedCommand } from "../../base/suggested_command.ts";
 import { ClientError, PermissionError } from "./client_error.ts";
 import { type Json, parseExactJson } from "./exact_json.ts";
@@ -24,9 +25,15 @@ export async function fetchJson(client: NodeConnection, request: NodeRequest): P
 /** The error for a response with an unexpected status. */
 export function statusError(response: NodeResponse): ClientError {
   const reason = refusalIn(response.text);
-  const text = reason ?? response.text.trim();
+  const text = reason ?? errorIn(response.text) ?? response.text.trim();
   const message = `status ${response.status}${text === "" ? "" : `: ${text}`}`;
   return response.status === 401 ? new PermissionError(message, reason) : new ClientError(message);
+}
+
+/** The message of a body that is `{"error": ...}` and nothing else. */
+function errorIn(body: string): string | undefined {
+  const { error, ...others } = Object(unlessInvalidJson(body));
+  return typeof error === "string" && Object.keys(others).length === 0 ? error : undefined;
 }
 
 /** The message in a refusal that is about a token or a database. */

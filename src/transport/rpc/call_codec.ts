@@ -171,6 +171,8 @@ const REQUESTS: {
     credentials: optional(text),
   }),
   remove: object({ kind: oneOf("remove"), name: text, credentials: optional(text) }),
+  promote: object({ kind: oneOf("promote"), name: text, credentials: optional(text) }),
+  demote: object({ kind: oneOf("demote"), name: text, credentials: optional(text) }),
   pledge: object({
     kind: oneOf("pledge"),
     clusterId: identifier,
@@ -259,6 +261,8 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerResponses[
   }),
   join: object({ kind: oneOf("join"), clusterId: identifier, nodeId: node, genesis: bytes() }),
   remove: done,
+  promote: done,
+  demote: done,
   pledge: object({
     kind: oneOf("pledge"),
     outcome: tagged<PeerResponses["pledge"]["outcome"]>({

@@ -78,6 +78,12 @@ export interface RemoveRequest {
   readonly credentials: string | undefined;
 }
 
+/** Makes a member a voter or a read replica. Succeeds if it is one already. */
+export interface RoleRequest<Kind extends "promote" | "demote">
+  extends Omit<RemoveRequest, "kind"> {
+  readonly kind: Kind;
+}
+
 /** Bootstrap (M2): the proposer asks each initial member to promise to join its cluster. */
 export interface BootstrapPromiseRequest {
   readonly kind: "pledge";
@@ -249,6 +255,8 @@ export type PeerRequest =
   | IdentifyRequest
   | JoinRequest
   | RemoveRequest
+  | RoleRequest<"promote">
+  | RoleRequest<"demote">
   | BootstrapPromiseRequest
   | AbortBootstrapPromiseRequest
   | BootstrapRequest
@@ -269,6 +277,8 @@ export interface PeerResponses {
   readonly identify: IdentifyResponse;
   readonly join: JoinResponse;
   readonly remove: DoneResponse;
+  readonly promote: DoneResponse;
+  readonly demote: DoneResponse;
   readonly pledge: BootstrapPromiseResponse;
   readonly abort_pledge: DoneResponse;
   readonly form: DoneResponse;

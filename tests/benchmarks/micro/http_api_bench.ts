@@ -41,6 +41,8 @@ const database: DatabasePort & AdminPort = {
   leaderUrlFor: unused,
   remove: unused,
   stepDown: unused,
+  setRole: unused,
+  optimize: unused,
   setTime: unused,
   flushHistory: unused,
   runningWrite: unused,
@@ -77,10 +79,15 @@ if (import.meta.main) {
       bindAddress: `${hostname}:${port}`,
       allowOrigin: undefined,
       users: undefined,
-      writeQueue: { capacity: 1024, batchSize: 128, timeoutMs: 50, transaction: false },
+      writeQueue: {
+        capacity: 1024,
+        batchSize: 128,
+        timeoutMs: 50,
+        retriesMax: 59,
+        transaction: false,
+      },
       bodyBytesMax: BODY_BYTES_MAX,
       requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
-      commandLine: [],
     });
     startHttpServer({ ...serverOptions(api), port });
   }

@@ -39,6 +39,7 @@ const FILE_HEAD = `SQLite format 3\0${"\0".repeat(84)}`;
 const NO_TABLE = "Cannot back up: no such table: nope";
 const DUMP = "BEGIN TRANSACTION;\nINSERT INTO foo(name) VALUES('dump');\nCOMMIT;\n";
 const BAD_DUMP = "BEGIN; INSERT INTO foo(name) VALUES('no'); INSERT INTO nowhere VALUES(1); COMMIT";
+const INVALID_BODY = /^{"error":"invalid JSON: /;
 const JSON_ONLY = "application/json";
 
 const all = (each: Step): ClusterStep => ({ parts: ["leader", "follower", "reader"], step: each });
@@ -238,7 +239,7 @@ const ends = ({ leaderUrl, leaderRaft, leaderName }: Addresses): readonly Cluste
     all(step("POST /snapshot?trailing_logs=10", "", { status: 200 })),
     all(step("DELETE /remove", "", { body: NOBODY, headers: SERVED })),
     ...["", "junk", "{}", "null", '{"id":"a","b":1}', '{"id":1}'].map((body) =>
-      all(step("DELETE /remove", "", { body, status: 400 }))
+      all(step("DELETE /remove", INVALID_BODY, { body, status: 400 }))
     ),
     ...stepDowns(leaderName),
     all(step("POST /reap", '{"snapshots_reaped":0,"wals_checkpointed":0}\n')),
@@ -262,18 +263,18 @@ const ends = ({ leaderUrl, leaderRaft, leaderName }: Addresses): readonly Cluste
 /** Only step-down requests that are refused, because the leader must not change here. */
 function stepDowns(leaderName: string): readonly ClusterStep[] {
   return ["POST /leader", "POST /leader?wait"].flatMap((request) => [
-    all(stepDown(request, NOBODY, 500, "stepdown: node not found in cluster\n")),
-    all(stepDown(request, '{"id":"reader"}', 500, "stepdown: node not found in cluster\n")),
+    all(stepDown(request, NOBODY, 404, '{"error":"node not found in cluster"}\n')),
+    all(stepDown(request, '{"id":"reader"}', 500, /^{"error":".* not a voter"}/)),
     all(
       stepDown(
         request,
         `{"id":"${leaderName}"}`,
         500,
-        "stepdown: cannot step down to the current Leader\n",
+        '{"error":"cannot step down to the current Leader"}\n',
       ),
     ),
-    all(stepDown(request, "{", 400, /^invalid JSON: /)),
-    all(stepDown(request, "[]", 400, /^invalid JSON: /)),
+    all(stepDown(request, "{", 400, INVALID_BODY)),
+    all(stepDown(request, "[]", 400, INVALID_BODY)),
   ]);
 }
 
@@ -297,7 +298,11 @@ export function withoutLeader(): readonly ClusterStep[] {
   const parts = ["leader", "reader"] as const;
   const both = (each: Step): ClusterStep => ({ parts, step: each });
   const noLeader = (request: string, body?: string): ClusterStep =>
-    both(text(request, 503, "leader not found", body));
+    both(
+      request.includes("/db/")
+        ? text(request, 503, "leader not found", body)
+        : step(request, '{"error":"leader not found"}\n', { status: 503, ...body && { body } }),
+    );
   const write = JSON.stringify(INSERT);
   return [
     ...["/readyz", "/readyz?sync"].map((path) =>
@@ -320,7 +325,7 @@ export function withoutLeader(): readonly ClusterStep[] {
     noLeader("POST /db/load?timeout=1ms", DUMP),
     both(text("GET /db/backup?noleader&fmt=sql&tables=nope", 400, NO_TABLE)),
     noLeader("DELETE /remove?redirect&timeout=1ms", NOBODY),
-    both(step("DELETE /remove", "", { status: 400, body: "junk" })),
+    both(step("DELETE /remove", INVALID_BODY, { status: 400, body: "junk" })),
     noLeader("POST /db/execute?timeout=1ms", write),
     noLeader("POST /db/execute?redirect&timeout=1ms", write),
     noLeader("POST /db/execute?queue", write),

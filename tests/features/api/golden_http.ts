@@ -31,7 +31,7 @@ const METHODS: Block = {
       status: 404,
       headers: {
         "x-rqlite-version": /./,
-        "access-control-allow-methods": "OPTIONS, GET, POST",
+        "access-control-allow-methods": "OPTIONS, GET, POST, DELETE",
         "access-control-allow-headers": "Content-Type",
       },
     }),
@@ -47,7 +47,6 @@ const QUERY_STRINGS: Block = {
   steps: [
     refused("GET /db/query?q=", "query parameter not set"),
     refused("GET /xxx?q", "query parameter not set"),
-    refused("GET /db/query?errors=v3", "Unknown form of errors: it is one of v1, v2"),
     refused("GET /db/query?q=%ZZ", 'invalid URL escape "%ZZ"'),
     refused("GET /db/query?a;b", "invalid semicolon separator in query"),
     refused("GET /readyz?timeout=10", "timeout is not a valid duration"),
@@ -103,7 +102,7 @@ const ENDPOINTS: Block = {
     step("GET /licenses", /MIT License/, { headers: { "content-type": TEXT_TYPE } }),
     step("GET /status?key=store.raft.state", '"Leader"'),
     step("GET /status?key=store.nothing", "{}"),
-    step("GET /debug/vars", /^\{\n"cmdline": \[/),
+    step("GET /debug/vars", /^\{\n"http": \{/),
     step("GET /metrics", /^# /),
     step("POST /db/execute", /^\{"results":\[\{\}\]\}$/, {
       body: JSON.stringify([FOO]),

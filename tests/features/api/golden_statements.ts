@@ -24,7 +24,7 @@ function basics(endpoint: "execute" | "request"): Block {
       post(endpoint, ["INSERT blah blah"], '{"error":"near \\"blah\\": syntax error"}'),
       step("GET /db/query?level=weak&q=SELECT%20*%20FROM%20foo", `{"results":[${FIONA}]}`),
       post(endpoint, ["DROP TABLE bar"], '{"error":"no such table: bar"}'),
-      post(endpoint, ["DROP TABLE foo"], '{"last_insert_id":1,"rows_affected":1}'),
+      post(endpoint, ["DROP TABLE foo"], "{}"),
     ],
   };
 }
@@ -228,8 +228,8 @@ const TRANSACTION: Block = {
       '{"columns":["COUNT(*)"],"types":["integer"],"values":[[3]]},{"error":"no such table: bar"},' +
         '{"columns":["id"],"types":["integer"],"values":[[4]]}',
     ),
-    execute(["UPDATE foo SET name='x' WHERE id=1"], '{"last_insert_id":4,"rows_affected":1}'),
-    execute(["UPDATE foo SET name='x' WHERE id=77"], '{"last_insert_id":4}'),
+    execute(["UPDATE foo SET name='x' WHERE id=1"], '{"rows_affected":1}'),
+    execute(["UPDATE foo SET name='x' WHERE id=77"], "{}"),
   ],
 };
 
@@ -239,7 +239,7 @@ const USER_TRANSACTION: Block = {
     execute([FOO], "{}"),
     execute(
       ["BEGIN", 'INSERT INTO foo(name) VALUES("fiona")', "COMMIT"],
-      '{},{"last_insert_id":1,"rows_affected":1},{"last_insert_id":1,"rows_affected":1}',
+      '{},{"last_insert_id":1,"rows_affected":1},{}',
     ),
     query(["SELECT * FROM foo"], FIONA),
     execute(["COMMIT"], '{"error":"cannot commit - no transaction is active"}'),
@@ -391,6 +391,10 @@ const ERROR_CODES: Block = {
       ].join(),
     ),
     post("query?errors=v2", ["SELECT xxx"], coded("no such column: xxx", [1, 1])),
+    query(
+      ["SELECT xxx"],
+      `{"error":"no such column: xxx",${coded("no such column: xxx", [1, 1]).slice(1)}`,
+    ),
     post("query?errors=v1", ["SELECT xxx"], '{"error":"no such column: xxx"}'),
   ],
 };

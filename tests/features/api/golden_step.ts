@@ -23,7 +23,13 @@ async function send(node: TestNode, step: Step): Promise<RawAnswer> {
   });
 }
 
-function compare(answer: RawAnswer, step: Step): void {
+/** An `error`, and an `error_v2` with the same message. Most steps list only the first. */
+const BOTH_ERRORS =
+  /("error":("(?:[^"\\]|\\.)*")),"error_v2":\{"message":\2(?:,"sqlite":\{[^}]*\})?\}/g;
+
+function compare(given: RawAnswer, step: Step): void {
+  const isListed = String(step.answer).includes("error_v2") || step.path.includes("errors=");
+  const answer = isListed ? given : { ...given, body: given.body.replaceAll(BOTH_ERRORS, "$1") };
   if (typeof step.answer === "string") {
     deepStrictEqual(
       { status: answer.status, body: answer.body },

@@ -64,7 +64,7 @@ const BLOBS_STRICT: Block = {
     ),
     execute(
       ["DROP TABLE foo", "CREATE TABLE foo (name TEXT, data BLOB) STRICT"],
-      '{"last_insert_id":3,"rows_affected":1},{"last_insert_id":3,"rows_affected":1}',
+      "{},{}",
     ),
     execute(
       ['INSERT INTO foo(name, data) VALUES("fiona", "hello")'],

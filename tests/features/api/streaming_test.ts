@@ -48,7 +48,10 @@ Deno.test("a query that times out in mid-stream reports the error after its last
   const sql = encodeURIComponent(rowsSql(1e12));
   const response = await fetch(`${node.url}/db/query?db_timeout=1s&q=${sql}`);
   const text = await response.text();
-  strictEqual(text.slice(-64).replace(/^.*?\]\]/, "]]"), ']],"error":"query timeout"}]}');
+  strictEqual(
+    text.slice(-100).replace(/^.*?\]\]/, "]]"),
+    ']],"error":"query timeout","error_v2":{"message":"query timeout"}}]}',
+  );
 });
 
 Deno.test("a client that disconnects in mid-stream frees its reader", async () => {

@@ -39,8 +39,8 @@ const CASES: readonly ValueCase[] = [
   { ...same("5e-324"), kind: "real" },
   { ...same("1.7976931348623157e308"), kind: "real", wire: "1.7976931348623157e+308" },
   { ...same("9223372036854775808"), kind: "real", wire: "9223372036854776000" },
-  { literal: "9e999", parameter: undefined, kind: "real", wire: "9.0e+999" },
-  { literal: "-9e999", parameter: undefined, kind: "real", wire: "-9.0e+999" },
+  { literal: "9e999", parameter: undefined, kind: "real", wire: '"Infinity"' },
+  { literal: "-9e999", parameter: undefined, kind: "real", wire: '"-Infinity"' },
   { literal: "NULL", parameter: "null", kind: "null", wire: "null" },
   { literal: "''", parameter: '""', kind: "text", hex: "", wire: '""' },
   {
@@ -165,9 +165,8 @@ Deno.test("infinity, which JSON lacks, is refused as a parameter but is a valid 
   for (const path of ["/db/query", "/db/query?associative", "/db/query?pretty", "/db/request"]) {
     const { status, text } = await post(node.url, path, '["SELECT 1e308 * 10 AS x, -1e308 * 10"]');
     strictEqual(status, 200);
-    // Every JSON parser reads these back as infinities.
     const flat = text.replaceAll(/\s/g, "");
-    ok(flat.includes("9.0e+999") && flat.includes("-9.0e+999"), text);
+    ok(flat.includes('"Infinity"') && flat.includes('"-Infinity"'), text);
     JSON.parse(text);
   }
 });
@@ -194,7 +193,7 @@ Deno.test("32,000 parameters and named parameters are bound correctly; one more 
   for (const path of ["/db/query", "/db/execute"]) {
     const sql = `SELECT 1 WHERE 0 IN (${zeros.map(() => "?").join()})`;
     const tooMany = await post(node.url, path, JSON.stringify([[sql, ...zeros]]));
-    strictEqual(tooMany.text, '{"results":[{"error":"too many SQL variables"}]}');
+    strictEqual(JSON.parse(tooMany.text).results[0].error, "too many SQL variables");
   }
 });
 

@@ -126,7 +126,16 @@ Deno.test("dust shell prints what rqlite's end-to-end test expects", async () =>
   const { code, stdout, stderr } = await dust(["shell", "--port", port], lines.join("\n"));
   // rqlite's own shell exits with 0 after the failed query.
   deepStrictEqual([code, stderr.split("\n")[0]], [1, "  line 15: SELECT * FROM bar"]);
-  const wanted = ["Show", "ready", "weak", "api_addr", "build", "cmdline", "sql", "1 row affected"];
+  const wanted = [
+    "Show",
+    "ready",
+    "weak",
+    "api_addr",
+    "build",
+    "memstats",
+    "sql",
+    "1 row affected",
+  ];
   for (const word of [...wanted, "1899 rows affected", "names", "1900", "no such table"]) {
     ok(stdout.includes(word), `${word} is missing in:\n${stdout}`);
   }

@@ -122,7 +122,7 @@ test("a queued transaction is atomic beside other queued writes, and wait report
   ]);
   for (const [at, answer] of answers.entries()) {
     if (at === 0 || at === 4) match(answer, /^200 {"results":\[\],"sequence_number"/);
-    else match(answer, /^200 {"results":\[{"error":".*constraint failed.*"}\],"error":/);
+    else match(answer, /^200 {"results":\[{"error":".*constraint failed.*"}}\],"error":/);
   }
   strictEqual(await total(db), 10);
   deepStrictEqual(await db.rows("SELECT n FROM log ORDER BY n"), [[1], [2], [3]]);

@@ -131,7 +131,7 @@ Deno.test("libSQL's protocol through a follower", async (test) => {
     }
     await transaction.rollback();
     const [, rqlite] = await post(node, "/db/query", ["SELECT * FROM missing"], JSON_BODY);
-    strictEqual(rqlite, '{"results":[{"error":"no such table: missing"}]}');
+    strictEqual(JSON.parse(rqlite).results[0].error, "no such table: missing");
   });
 
   await test.step("only an INSERT has a rowid, and results have counts", async () => {

@@ -33,7 +33,10 @@ Deno.test("runaway queries stop at their timeout or when the client disconnects,
   await using node = await startNode();
   await execute(node.url, ["CREATE TABLE t(x)"]);
   const { text } = await post(node.url, "/db/query?db_timeout=300ms", JSON.stringify([ENDLESS]));
-  strictEqual(text, '{"results":[{"error":"query timeout"}]}');
+  strictEqual(
+    text,
+    '{"results":[{"error":"query timeout","error_v2":{"message":"query timeout"}}]}',
+  );
   await untilIdle(node);
   for (const path of ["/db/query", "/db/request", "/db/query?level=linearizable"]) {
     const leaving = AbortSignal.timeout(200);
@@ -67,7 +70,10 @@ Deno.test("a runaway write is aborted by a decision, and other writes continue, 
   const runaway = JSON.stringify([`INSERT INTO t ${ENDLESS}`]);
   await execute(url, ["CREATE TABLE t(x)"]);
   const { text } = await post(url, "/db/execute?db_timeout=300ms", runaway);
-  strictEqual(text, '{"results":[{"error":"execute timeout"}]}');
+  strictEqual(
+    text,
+    '{"results":[{"error":"execute timeout","error_v2":{"message":"execute timeout"}}]}',
+  );
   await execute(url, ["INSERT INTO t VALUES(1)"]);
   await untilIdle(node);
   const lost = post(url, "/db/execute?db_timeout=4s", runaway).then(() => "answered", () => "lost");

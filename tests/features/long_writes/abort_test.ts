@@ -14,8 +14,10 @@ import {
 import { newDustCommand, startNode, waitUntilReady } from "../../support/process.ts";
 import { assertReplicas, cancel, ENDLESS, Scene, shownOn, untilRunning } from "./scene.ts";
 
-const CANCELED = '{"results":[{"error":"statement aborted: an operator canceled it"}]}';
-const TIMED_OUT = '{"results":[{"error":"execute timeout"}]}';
+const CANCELED =
+  '{"results":[{"error":"statement aborted: an operator canceled it","error_v2":{"message":"statement aborted: an operator canceled it"}}]}';
+const TIMED_OUT =
+  '{"results":[{"error":"execute timeout","error_v2":{"message":"execute timeout"}}]}';
 const READY_MS_MAX = 120_000;
 
 /** Cancels the write, which on a busy machine may not be abortable at once. */

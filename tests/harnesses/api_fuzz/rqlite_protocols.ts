@@ -72,6 +72,7 @@ function valueOf(type: unknown, cell: unknown): Value {
   if (type === "null" && cell === null) return null;
   if (type === "integer" && number !== undefined) return BigInt(number);
   if (type === "real" && number !== undefined) return Number(number);
+  if (type === "real" && (cell === "Infinity" || cell === "-Infinity")) return Number(cell);
   if (type === "text" && typeof cell === "string") return cell;
   if (type === "blob" && typeof cell === "string") return Uint8Array.fromBase64(cell);
   if (type === "blob" && Array.isArray(cell)) return Uint8Array.from(cell);

@@ -115,7 +115,9 @@ export async function runCampaign(
       const isAlone = statements[0] === "VACUUM";
       if (isAlone) await mustExecute(member, [FILL_WAL]);
       const answer = await write(member, isAlone ? statements : [FILL_WAL, ...statements], timeout);
-      if (answer.includes('"error"')) match(answer, /^{"results":\[{"error":"execute timeout"}\]/);
+      if (answer.includes('"error"')) {
+        match(answer, /^{"results":\[{"error":"execute timeout","error_v2":{[^{}]*}}\]/);
+      }
       counts[answer.includes('"error"') ? "aborted" : "finished"] += 1;
       await assertAlive(cluster, "SELECT count(*), total(n), total(length(body)) FROM doc");
     } catch (cause) {

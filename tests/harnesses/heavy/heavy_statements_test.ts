@@ -21,7 +21,10 @@ for (const [nodes, flags] of [[1, []], [1, ["--on-disk"]], [3, []], [3, ["--on-d
       'INSERT INTO f VALUES(replace(hex(zeroblob(2000000)),"00","a "))',
     ], "?db_timeout=100ms");
     // On a fast machine it finishes within its timeout.
-    match(answer, /^{"results":\[({"error":"execute timeout"}|{"last_insert_id".*})\]/);
+    match(
+      answer,
+      /^{"results":\[({"error":"execute timeout","error_v2":{[^{}]*}}|{"last_insert_id".*})\]/,
+    );
     const rows = answer.includes("error") ? "[[0,0]]" : "[[1,1]]";
     const counts = "SELECT (SELECT count(*) FROM b), count(*) FROM f";
     await assertAlive(cluster, counts);

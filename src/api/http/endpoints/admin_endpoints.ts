@@ -32,7 +32,6 @@ export class AdminEndpoints {
   readonly #users: Users | undefined;
   readonly #queue: WriteQueues;
   readonly #httpStatus: { readonly [key: string]: StatusTree };
-  readonly #commandLine: readonly string[];
 
   constructor(options: {
     readonly admin: AdminPort;
@@ -44,8 +43,6 @@ export class AdminEndpoints {
     readonly queue: WriteQueues;
     /** The `http` section of /status, except for the queue. */
     readonly httpStatus: { readonly [key: string]: StatusTree };
-    /** What /debug/vars shows under `cmdline`. */
-    readonly commandLine: readonly string[];
   }) {
     this.#admin = options.admin;
     this.#responses = options.responses;
@@ -55,7 +52,6 @@ export class AdminEndpoints {
     this.#users = options.users;
     this.#queue = options.queue;
     this.#httpStatus = options.httpStatus;
-    this.#commandLine = options.commandLine;
   }
 
   /** GET /status. */
@@ -94,7 +90,7 @@ export class AdminEndpoints {
     const leader = await this.#admin.leader({ timeoutMs });
     if (leader === undefined) {
       this.#counters.add("leader_not_found");
-      return this.#responses.error({ status: 503, message: "leader not found" });
+      return this.#responses.jsonError({ status: 503, message: "leader not found" });
     }
     const text = nodeJson(leader);
     return this.#responses.json(pretty ? prettyJson(text) : text);
@@ -207,10 +203,9 @@ export class AdminEndpoints {
     return this.#responses.json('{"snapshots_reaped":0,"wals_checkpointed":0}\n');
   }
 
-  /** /debug/vars, with one line per variable. */
+  /** /debug/vars, with one line per variable. It omits Go's `cmdline`, which can hold secrets. */
   variables(exchange: Exchange): Response {
     const variables: [string, StatusTree][] = [
-      ["cmdline", this.#commandLine],
       ["http", this.#counters.variables()],
       ...Object.entries(this.#admin.variables()),
     ];

@@ -15,7 +15,13 @@ function setUp(): Setup {
   const database = new FakeDatabase();
   const api = testApi(database, {
     version: "v1",
-    writeQueue: { capacity: 1024, batchSize: 128, timeoutMs: 50, transaction: false },
+    writeQueue: {
+      capacity: 1024,
+      batchSize: 128,
+      timeoutMs: 50,
+      retriesMax: 59,
+      transaction: false,
+    },
   });
   return { api, database };
 }
@@ -131,8 +137,8 @@ Deno.test("GET /leader returns one node, or reports that there is no leader", as
     setup.database.members = members;
     deepStrictEqual(await call(setup, "/leader"), {
       status: 503,
-      type: TEXT_TYPE,
-      text: "leader not found\n",
+      type: JSON_TYPE,
+      text: '{"error":"leader not found"}\n',
     });
   }
 });
@@ -226,13 +232,11 @@ Deno.test("POST /snapshot returns a status by outcome, and is counted", async ()
 Deno.test("/debug/vars has one line per variable, and key selects one", async () => {
   const setup = setUp();
   const { text } = await call(setup, "/debug/vars", { method: "DELETE" });
-  ok(text.startsWith('{\n"cmdline": ["serve","data"],\n"http": {"'));
+  ok(text.startsWith('{\n"http": {"'));
   ok(text.endsWith("}\n}\n"));
   JSON.parse(text);
-  strictEqual(
-    (await call(setup, "/debug/vars?key=cmdline")).text,
-    '{\n"cmdline": ["serve","data"]\n}\n',
-  );
+  const selected = JSON.parse((await call(setup, "/debug/vars?key=http")).text);
+  deepStrictEqual(Object.keys(selected), ["http"]);
   strictEqual(
     (await call(setup, "/debug/vars?key=memstats")).text,
     '{\n"memstats": {"Sys":7}\n}\n',

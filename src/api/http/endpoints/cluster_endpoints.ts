@@ -11,8 +11,9 @@ import type { BodyReader } from "../request/request_body.ts";
 import { JSON_TYPE, type Responses } from "../response/responses.ts";
 
 /**
- * DELETE /remove, POST /leader, and the Dust extensions POST /time and DELETE /running-write. Any
- * node accepts these requests, and the leader executes them.
+ * DELETE /remove, POST /promote, /demote and /leader, and the Dust extensions POST /time and DELETE
+ * /running-write. Any node accepts these requests, and the leader executes them. A body is JSON,
+ * whatever its `Content-Type`.
  */
 export class ClusterEndpoints {
   readonly #admin: AdminPort;
@@ -34,42 +35,50 @@ export class ClusterEndpoints {
   }
 
   /** DELETE /remove. */
-  async remove(exchange: Exchange): Promise<Response> {
-    const id = idToRemove(await this.#text(exchange.request));
-    if (id === undefined) return this.#responses.empty({ status: 400 });
-    const redirected = await this.#redirectToLeader(exchange);
-    if (redirected !== undefined) return redirected;
-    await this.#admin.remove(id, adminOptions(exchange));
-    return this.#done();
+  remove(exchange: Exchange): Promise<Response> {
+    return this.#changeMember(exchange, requiredId, async (id) => {
+      await this.#admin.remove(id, adminOptions(exchange));
+      return this.#done();
+    });
+  }
+
+  /** POST /promote and POST /demote. */
+  setRole(kind: "promote" | "demote", exchange: Exchange): Promise<Response> {
+    return this.#changeMember(exchange, requiredId, async (id) => {
+      await this.#admin.setRole(kind, id, adminOptions(exchange));
+      return this.#done();
+    });
   }
 
   /** POST /leader. */
-  async stepDown(exchange: Exchange): Promise<Response> {
-    const { request, options } = exchange;
-    let id: string | undefined;
-    if (request.headers.get("content-type") === "application/json") {
-      const target = targetOf(await this.#text(request));
-      if (target.kind === "wrong") {
-        return this.#responses.error({ status: 400, message: `invalid JSON: ${target.reason}` });
-      }
-      id = target.id;
-    }
-    const redirected = await this.#redirectToLeader(exchange);
-    if (redirected !== undefined) return redirected;
-    try {
-      await this.#admin.stepDown(id, adminOptions(exchange));
-    } catch (error) {
-      if (!(error instanceof OperatingError)) throw error;
-      // A single node has no peer to transfer leadership to. That is an error only with `?wait`.
-      if (!options.wait && hasReason(error, "no_peer")) {
+  stepDown(exchange: Exchange): Promise<Response> {
+    return this.#changeMember(exchange, optionalId, async (id) => {
+      try {
+        await this.#admin.stepDown(id, adminOptions(exchange));
+        return this.#done();
+      } catch (error) {
+        // A single node has no peer to transfer leadership to. That is an error only with `?wait`.
+        if (exchange.options.wait || !hasReason(error, "no_peer")) throw error;
         return this.#responses.empty({ status: 200 });
       }
-      const { status, message } = adminErrorResponse(error);
-      const omitsPrefix = error.code === "not_leader" || error.code === "unauthorized";
-      const text = omitsPrefix ? message : `stepdown: ${message}`;
-      return this.#responses.error({ status, message: text });
+    });
+  }
+
+  /** Runs `change` for the member that the body names, and reports a failure as JSON. */
+  async #changeMember<Id>(
+    exchange: Exchange,
+    parse: (body: string) => Id,
+    change: (id: Id) => Promise<Response>,
+  ): Promise<Response> {
+    try {
+      const id = parse(await this.#text(exchange.request));
+      return await this.#redirectToLeader(exchange) ?? await change(id);
+    } catch (error) {
+      if (!(error instanceof OperatingError)) throw error;
+      const failure = adminErrorResponse(error);
+      const status = hasReason(error, "unknown_member") ? 404 : failure.status;
+      return this.#responses.jsonError({ ...failure, status });
     }
-    return this.#done();
   }
 
   /** POST /time. */
@@ -132,29 +141,29 @@ function indexToCancel(text: string | undefined): number | undefined {
   throw new OperatingError("bad_request", "index is not a valid log index");
 }
 
-/** Parses `{"id": string}`. Returns undefined for anything else, including extra members. */
-function idToRemove(text: string): string | undefined {
-  const value = unlessInvalidJson(text);
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return undefined;
-  const members = Object.entries(value);
-  const [[name, id] = []] = members;
-  return members.length === 1 && name === "id" && typeof id === "string" ? id : undefined;
+/** Parses `{"id": string}`. @throws {OperatingError} for anything else. */
+function requiredId(text: string): string {
+  const { id, ...others } = objectOf(text);
+  if (typeof id === "string" && Object.keys(others).length === 0) return id;
+  throw invalidBody();
 }
 
-/** Parses `{"id": string or null}` or an empty body. */
-function targetOf(
-  text: string,
-):
-  | { readonly kind: "target"; readonly id: string | undefined }
-  | { readonly kind: "wrong"; readonly reason: string } {
-  if (text === "") return { kind: "target", id: undefined };
+/**
+ * Parses `{"id": string or null}`, `{}` or an empty body. A misspelled key must not mean any voter.
+ * @throws {OperatingError}
+ */
+function optionalId(text: string): string | undefined {
+  const { id = null, ...others } = text.trim() === "" ? {} : objectOf(text);
+  if (Object.keys(others).length > 0 || id !== null && typeof id !== "string") throw invalidBody();
+  return id || undefined;
+}
+
+function objectOf(text: string): { readonly [name: string]: unknown } {
   const value = unlessInvalidJson(text);
-  if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    return { kind: "wrong", reason: "expected an object" };
-  }
-  const id = "id" in value ? value.id : undefined;
-  if (id === null || id === undefined || id === "") return { kind: "target", id: undefined };
-  return typeof id === "string"
-    ? { kind: "target", id }
-    : { kind: "wrong", reason: "id must be a string" };
+  if (typeof value === "object" && value !== null && !Array.isArray(value)) return value;
+  throw invalidBody();
+}
+
+function invalidBody(): OperatingError {
+  return new OperatingError("bad_request", 'invalid JSON: the body must be {"id": "NODE_ID"}');
 }

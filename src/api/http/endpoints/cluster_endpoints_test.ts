@@ -28,10 +28,16 @@ async function ask(
 
 const JSON_HEADERS = { "content-type": "application/json" };
 
+function failure(status: number, error: string): [number, string] {
+  return [status, `${JSON.stringify({ error })}\n`];
+}
+
+const INVALID = failure(400, 'invalid JSON: the body must be {"id": "NODE_ID"}');
+
 Deno.test("DELETE /remove requires exactly one id, and passes it on", async () => {
   for (const body of ["", "x", "[]", "{}", '{"id":1}', '{"id":"a","b":1}', '{"ID":"a"}', "null"]) {
     const setup = setUp();
-    deepStrictEqual(await ask(setup, "/remove", { method: "DELETE", body }), [400, ""], body);
+    deepStrictEqual(await ask(setup, "/remove", { method: "DELETE", body }), INVALID, body);
     deepStrictEqual(setup.database.calls, []);
   }
   const setup = setUp();
@@ -41,12 +47,15 @@ Deno.test("DELETE /remove requires exactly one id, and passes it on", async () =
     { name: "remove", argument: { id: "n2", options: { timeoutMs: 2000 } } },
   ]);
   setup.database.change = new OperatingError("not_leader", "leader not found");
-  deepStrictEqual(await ask(setup, "/remove", request), [503, "leader not found\n"]);
+  deepStrictEqual(await ask(setup, "/remove", request), failure(503, "leader not found"));
   setup.database.change = new OperatingError("internal", "Cannot remove the last voter");
-  deepStrictEqual(await ask(setup, "/remove", request), [500, "Cannot remove the last voter\n"]);
+  deepStrictEqual(
+    await ask(setup, "/remove", request),
+    failure(500, "Cannot remove the last voter"),
+  );
 });
 
-Deno.test("POST /leader transfers leadership to the node in the body, which is read only if it is typed as JSON", async () => {
+Deno.test("POST /leader transfers leadership to the node in the body, whatever its type", async () => {
   const setup = setUp();
   const calls: [body: string, id: string | undefined][] = [
     ['{"id":"n2"}', "n2"],
@@ -56,33 +65,31 @@ Deno.test("POST /leader transfers leadership to the node in the body, which is r
     ["", undefined],
   ];
   for (const [body, id] of calls) {
-    const init = { method: "POST", headers: JSON_HEADERS, body };
+    const init = { method: "POST", body };
     deepStrictEqual(await ask(setup, "/leader", init), [200, ""], body);
     deepStrictEqual(setup.database.calls.at(-1), {
       name: "stepDown",
       argument: { id, options: { timeoutMs: 30_000 } },
     });
   }
-  const wrong = await ask(setup, "/leader", { method: "POST", headers: JSON_HEADERS, body: "{" });
-  deepStrictEqual(wrong, [400, "invalid JSON: expected an object\n"]);
-  deepStrictEqual(await ask(setup, "/leader", { method: "POST", body: "{" }), [200, ""]);
+  for (const body of ["{", "n2", '{"id":2}', '{"ID":"n2"}']) {
+    deepStrictEqual(await ask(setup, "/leader", { method: "POST", body }), INVALID, body);
+  }
+  strictEqual(setup.database.calls.length, calls.length);
 });
 
 Deno.test("POST /leader reports why a transfer failed", async () => {
   const setup = setUp();
   const post = { method: "POST" };
-  setup.database.change = new OperatingError("internal", "node not found in cluster");
-  deepStrictEqual(await ask(setup, "/leader", post), [
-    500,
-    "stepdown: node not found in cluster\n",
-  ]);
+  setup.database.change = new ReasonError("unknown_member");
+  deepStrictEqual(await ask(setup, "/leader", post), failure(404, "node not found in cluster"));
   setup.database.change = new OperatingError("not_ready", "store not open");
-  deepStrictEqual(await ask(setup, "/leader", post), [503, "stepdown: store not open\n"]);
+  deepStrictEqual(await ask(setup, "/leader", post), failure(503, "store not open"));
   setup.database.change = new OperatingError("not_leader", "leader not found");
-  deepStrictEqual(await ask(setup, "/leader", post), [503, "leader not found\n"]);
+  deepStrictEqual(await ask(setup, "/leader", post), failure(503, "leader not found"));
   setup.database.change = new ReasonError("no_peer");
   deepStrictEqual(await ask(setup, "/leader", post), [200, ""]);
-  deepStrictEqual(await ask(setup, "/leader?wait", post), [500, "stepdown: cannot find peer\n"]);
+  deepStrictEqual(await ask(setup, "/leader?wait", post), failure(500, "cannot find peer"));
 });
 
 Deno.test("redirect applies only to requests that need the leader", async () => {

@@ -225,7 +225,12 @@ export function addDataRoutes(
   const getAndPost = ["GET", "POST"];
   return routes
     .prefix("/db/execute", { methods: post, contentType, handle: execute })
-    .prefix("/db/query", { methods: getAndPost, contentType, handle: (each) => data.query(each) })
+    .prefix("/db/query", {
+      methods: getAndPost,
+      contentType,
+      isReadOnly: true,
+      handle: (each) => data.query(each),
+    })
     .prefix("/db/request", { methods: post, contentType, handle: (each) => data.request(each) });
 }
 

@@ -11,7 +11,7 @@ import {
   fileContent,
   type LoadContent,
   sqlContent,
-  writesSchema,
+  writesInternals,
 } from "../request/load_content.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { UploadedLoad, Uploads } from "./uploads.ts";
@@ -82,7 +82,7 @@ export class LoadEndpoint {
       yield* content;
     }
     try {
-      if (excess !== undefined || writesSchema(bytes)) {
+      if (excess !== undefined || writesInternals(bytes)) {
         return await this.#load(exchange, { ...load, content: whole() });
       }
       const { format, dbTimeoutMs, timeoutMs } = exchange.options;

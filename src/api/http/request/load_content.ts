@@ -23,6 +23,8 @@ const BINARY_SHARE = 1 / 32;
 const FAILED_DUMP_END = "ROLLBACK; -- due to errors";
 const TAIL_BYTES = 128;
 
+const EMPTYING = '\nDELETE FROM "';
+
 export interface LoadContent {
   /** Throws an `OperatingError` if the content is incomplete or invalid. */
   readonly content: AsyncIterableIterator<Uint8Array>;
@@ -96,11 +98,18 @@ export function sqlContent(body: UnpackedStream, bodyBytes: number): LoadContent
 }
 
 /**
- * Whether a dump creates virtual tables by writing to the schema table. SQLite's shell produces
- * such dumps, and a log entry may not contain such writes.
+ * Whether a dump recreates virtual tables in a way that a log entry may not. SQLite's shell writes to
+ * the schema table, and rqlite empties and fills their shadow tables.
  */
-export function writesSchema(dump: Uint8Array): boolean {
-  return asBuffer(dump).includes("\nPRAGMA writable_schema=ON;");
+export function writesInternals(dump: Uint8Array): boolean {
+  const bytes = asBuffer(dump);
+  if (bytes.includes("\nPRAGMA writable_schema=ON;")) return true;
+  for (let at = bytes.indexOf("CREATE VIRTUAL TABLE "); at !== -1;) {
+    at = bytes.indexOf(EMPTYING, at + 1);
+    const name = at + EMPTYING.length;
+    if (at !== -1 && !bytes.toString("latin1", name, name + 7).startsWith("sqlite_")) return true;
+  }
+  return false;
 }
 
 /** Control characters alone are not enough, because a string literal may contain them. */

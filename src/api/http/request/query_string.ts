@@ -231,10 +231,7 @@ function resultFormat(values: Values): ResultFormat {
   if (values.has("timings")) format |= FORMAT.timings;
   if (values.has("blob_array")) format |= FORMAT.blobArray;
   if (values.has("qualify_columns")) format |= FORMAT.qualifyColumns;
-  const errors = values.get("errors") || "v1";
-  if (errors === "v2") format |= FORMAT.errorCodes;
-  else if (errors !== "v1") {
-    throw new OperatingError("bad_request", "Unknown form of errors: it is one of v1, v2");
-  }
+  const errors = values.get("errors")?.toLowerCase();
+  if (errors !== "v1") format |= errors === "v2" ? FORMAT.errorCodes : FORMAT.bothErrors;
   return format;
 }

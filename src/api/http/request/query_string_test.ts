@@ -21,7 +21,7 @@ Deno.test("parseQueryString() has rqlite's defaults", () => {
     transaction: false,
     raftIndex: false,
     stateIndex: false,
-    format: 0,
+    format: FORMAT.bothErrors,
     level: "default",
     freshnessMs: 0,
     freshnessStrict: false,
@@ -68,7 +68,8 @@ Deno.test("parseQueryString() recognizes every supported flag and value", () => 
     transaction: true,
     raftIndex: true,
     stateIndex: true,
-    format: FORMAT.associative | FORMAT.timings | FORMAT.blobArray | FORMAT.qualifyColumns,
+    format: FORMAT.associative | FORMAT.timings | FORMAT.blobArray | FORMAT.qualifyColumns |
+      FORMAT.bothErrors,
     level: "strong",
     freshnessMs: 1500,
     freshnessStrict: true,

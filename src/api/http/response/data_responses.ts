@@ -7,8 +7,10 @@ import {
   bodyLength,
   type BodyText,
   type DatabaseResponse,
+  FORMAT,
   type ReadLevel,
   type RequestBody,
+  type ResultFormat,
 } from "../../../command/request.ts";
 import { parseStatements } from "../../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../../base/os/clock.ts";
@@ -104,7 +106,7 @@ export class DataResponses {
     const result = dataErrorResponse(error);
     if (result.kind !== "text") {
       const { message, isInResults } = result;
-      const results = isInResults ? `[{"error":${goString(message)}}]` : "[]";
+      const results = isInResults ? `[{${errorMembers(message, exchange.options.format)}}]` : "[]";
       return this.envelope(exchange, { results, error: message });
     }
     const response = this.#responses.error(result);
@@ -142,6 +144,13 @@ export class DataResponses {
       resultStream({ head: ENVELOPE_HEAD, results: stream, tail, pretty, stalls }),
     );
   }
+}
+
+/** An error of the whole request, in the forms that `?errors=` selects for a result. */
+function errorMembers(message: string, format: ResultFormat): string {
+  const [v1, v2] = [`"error":${goString(message)}`, `"error_v2":{"message":${goString(message)}}`];
+  if ((format & FORMAT.bothErrors) !== 0) return `${v1},${v2}`;
+  return (format & FORMAT.errorCodes) !== 0 ? v2 : v1;
 }
 
 /**

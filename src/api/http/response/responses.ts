@@ -93,6 +93,11 @@ export class Responses {
     return response;
   }
 
+  /** An error of the routes that change the cluster. */
+  jsonError({ status, message }: { readonly status: number; readonly message: string }): Response {
+    return this.text(`${JSON.stringify({ error: message })}\n`, { status, contentType: JSON_TYPE });
+  }
+
   /**
    * An error that libSQL clients show: they need this exact content type, and read either `message`
    * or `error`.
@@ -149,7 +154,7 @@ export class Responses {
 
   #withHeaders(response: Response): Response {
     const { headers } = this.#withIdentity(response);
-    headers.append("Access-Control-Allow-Methods", "OPTIONS, GET, POST");
+    headers.append("Access-Control-Allow-Methods", "OPTIONS, GET, POST, DELETE");
     if (this.#hasUsers) {
       headers.append("Access-Control-Allow-Headers", "Content-Type, Authorization");
       headers.append("Access-Control-Allow-Credentials", "true");

@@ -38,12 +38,12 @@ export function isFromBrowser({ headers }: ClientRequest): boolean {
 
 /**
  * Whether a request that can write, which is a WebSocket handshake or any method but GET, comes
- * from a page whose origin is not this node or `allowOrigin`.
+ * from a page whose origin is not this node or `allowOrigin`. `*` is no origin.
  */
 export function isCrossOrigin(request: ClientRequest, allowOrigin: string | undefined): boolean {
   if (request.method === "GET" && !request.headers.has("upgrade")) return false;
   const origin = request.headers.get("origin");
-  if (origin === null || allowOrigin === "*" || origin === allowOrigin) return false;
+  if (origin === null || origin === allowOrigin) return false;
   // Behind a proxy, only the browser knows whether the origins match. It sends this header only
   // over HTTPS and to localhost.
   const site = request.headers.get("sec-fetch-site");

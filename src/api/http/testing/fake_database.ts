@@ -72,7 +72,7 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
   leaderKnown = true;
   /** The leader's API URL, if another node is the leader. */
   leaderUrl: string | undefined;
-  /** The error that `remove`, `stepDown` and `setTime` fail with. */
+  /** The error that `remove` and the other changes of the cluster fail with. */
   change: Error | undefined;
   sections: { readonly [section: string]: StatusTree } | Error = { store: { open: false } };
   members: readonly MemberReport[] | Error = [];
@@ -167,6 +167,14 @@ export class FakeDatabase implements DatabasePort, AdminPort, SubscriptionsPort 
 
   remove(id: string, options: unknown): Promise<void> {
     return this.#reply("remove", { argument: { id, options }, reply: this.change });
+  }
+
+  setRole(kind: string, id: string, options: unknown): Promise<void> {
+    return this.#reply(kind, { argument: { id, options }, reply: this.change });
+  }
+
+  optimize({ limit }: { readonly limit: number }): Promise<number> {
+    return this.#reply("optimize", { argument: { limit }, reply: this.change ?? 2 });
   }
 
   stepDown(id: string | undefined, options: unknown): Promise<void> {

@@ -18,10 +18,9 @@ export function testApi(database: FakeDatabase, options: Partial<HttpApiOptions>
     bindAddress: "127.0.0.1:4001",
     allowOrigin: undefined,
     users: undefined,
-    writeQueue: { capacity: 4, batchSize: 2, timeoutMs: 50, transaction: false },
+    writeQueue: { capacity: 4, batchSize: 2, timeoutMs: 50, retriesMax: 59, transaction: false },
     bodyBytesMax: BODY_BYTES_MAX,
     requestsInFlightMax: REQUESTS_IN_FLIGHT_MAX,
-    commandLine: ["serve", "data"],
     ...options,
   });
 }

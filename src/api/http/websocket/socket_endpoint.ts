@@ -29,7 +29,9 @@ export class SocketEndpoint {
   }
 
   /** GET / with `Upgrade: websocket`. A client that offers no subprotocol speaks hrana1. */
-  async upgrade({ request, client, databaseName, options }: Exchange): Promise<Response> {
+  async upgrade(
+    { request, client, databaseName, options, isFromAnyPage }: Exchange,
+  ): Promise<Response> {
     if (client?.upgrade === undefined) {
       throw new OperatingError("bad_request", "A WebSocket handshake needs Connection: Upgrade");
     }
@@ -51,6 +53,7 @@ export class SocketEndpoint {
       origin,
       databaseName,
       isBeforeHrana3,
+      needsToken: isFromAnyPage,
       level: hranaLevel(options.level),
     };
     return client.upgrade({

@@ -3,6 +3,7 @@
  * socket_requests.ts runs its requests.
  */
 import { Buffer } from "node:buffer";
+import { parseToken } from "../../auth/credentials.ts";
 import type { Permission } from "../../auth/permission.ts";
 import { EXPIRED } from "../../auth/tokens.ts";
 import { accessRemoved, type Origin } from "../../auth/users.ts";
@@ -55,6 +56,8 @@ export interface SocketPeer extends Pick<CallerOptions, "level"> {
   readonly encoding: SocketEncoding;
   readonly origin: Origin;
   readonly isBeforeHrana3: boolean;
+  /** Whether a `hello` without a token is refused, whatever the user `*` may do. */
+  readonly needsToken?: boolean | undefined;
   readonly databaseName?: string | undefined;
 }
 
@@ -168,9 +171,11 @@ export class SocketSession implements SocketListener {
       origin,
       isHrana: true,
     });
-    if (decision !== undefined && decision.kind !== "grant") {
+    const lacksToken = this.#peer.needsToken === true &&
+      (users?.tokens === undefined || parseToken(credentials) === undefined);
+    if (lacksToken || decision !== undefined && decision.kind !== "grant") {
       counters.add("auth_fail");
-      const { message, code } = decision.kind === "refusal" ? decision : DENIED;
+      const { message, code } = decision?.kind === "refusal" ? decision : DENIED;
       await this.#send({ type: "hello_error", error: { message, code } });
       throw new OperatingError("unauthorized", message);
     }

@@ -10,6 +10,7 @@ import { crc32c } from "../../../base/crc32c.ts";
 import { hasReason } from "../../../base/error_reasons.ts";
 import { isCode, OperatingError } from "../../../base/errors.ts";
 import { nodeId } from "../../../base/ids.ts";
+import { withKnownFormat } from "../../../command/feature_level.ts";
 import { parseStagedName } from "../../../command/load_name.ts";
 import type { DatabaseResponse, ForkRequest, LoadRequest } from "../../../command/request.ts";
 import { callLeader } from "../forwarding/leader_call.ts";
@@ -82,7 +83,7 @@ export class Loads implements NodeObserver {
       const idempotency = key === undefined
         ? undefined
         : { user, key, checksum: `${received.sizeBytes} ${checksum.value}` };
-      const { database, format, timeoutMs } = request;
+      const { database, format, timeoutMs } = withKnownFormat(request, status.featureLevel);
       const run = {
         source: status.id,
         uploadId: id,

@@ -5,7 +5,9 @@
  *
  * A member is identified by its node id and incarnation (unique node ids, M1). A node that joins
  * under a known name with another incarnation is a different member. It is rejected while the old
- * one is alive, and otherwise replaces it in one joint change (lost log, D5). The cluster's feature
+ * one is alive, and otherwise replaces it in one joint change (lost log, D5), if both are voters or
+ * both read replicas. A member's role follows the last change of its flag, or the last promotion or
+ * demotion by an operator, whichever is later. The cluster's feature
  * level (F1) rises to the lowest level that the members announce, and to `FEATURE_LEVEL_MIN` in any case.
  *
  * The joining node's side is in server/bootstrap/join.ts.
@@ -18,13 +20,16 @@ import { retainKeys } from "../../../base/retain_keys.ts";
 import {
   FEATURE_LEVEL,
   FEATURE_LEVEL_MIN,
+  FEATURE_LEVEL_ROLES,
   unsupportedLevelMessage,
 } from "../../../command/feature_level.ts";
 import {
   encodeMemberTable,
+  hasReplicaFlag,
   isSameIdentity,
   type MemberRow,
   type MemberTable,
+  withRole,
 } from "../../../command/member_table.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import type { ConfChange, ConfChangeSingle } from "../../../raft/membership/conf_change.ts";
@@ -66,6 +71,9 @@ const VOTER_WAIT_MS = 1_000;
  */
 const PROMOTION_LAG_ENTRIES_MAX = 1024;
 
+/** How long an operator's promotion waits for the member to catch up. */
+export const PROMOTION_WAIT_MS = 3_000;
+
 /** The timeout of a leadership transfer. The Raft core gives up after an election timeout. */
 const TRANSFER_MS_MAX = 1_500;
 
@@ -81,8 +89,8 @@ const EXTENSIONS_WAIT_MS = 2_000;
 /** Errors that may be permanent when a member asks to update its own row. */
 const OWN_REFUSALS: ReadonlySet<ErrorCode> = new Set(["conflict", "internal", "unauthorized"]);
 
-/** The row that a node asks to have in the member table. */
-export type JoinRequest = Omit<MemberRow, "nodeId">;
+/** The row that a node asks to have in the member table. `isReadOnly` is its flag. */
+export type JoinRequest = Omit<MemberRow, "nodeId" | "overridesFlag">;
 
 export interface MembershipOptions
   extends
@@ -175,8 +183,8 @@ export class Membership implements NodeObserver {
    * if a new node is incompatible with the cluster; it runs after all earlier changes have
    * finished.
    * @returns the member's node id.
-   * @throws {OperatingError} `not_leader`; `conflict` if the name or address belongs to a live
-   * member, or the node's build does not support the cluster's feature level.
+   * @throws {OperatingError} `not_leader`; `conflict` if the name or address belongs to a member
+   * that the node cannot replace, or its build does not support the cluster's feature level.
    */
   async join(
     request: JoinRequest,
@@ -219,6 +227,31 @@ export class Membership implements NodeObserver {
   }
 
   /**
+   * Makes the member with this name a voter or a read replica, if it is not one already. A leader
+   * that is asked to demote itself transfers leadership first.
+   * @throws {OperatingError} `not_leader`; `internal` for an unknown name, for a replica that is
+   * down or behind, and as in `remove`.
+   */
+  setRole(name: string, role: Pick<MemberRow, "isReadOnly">): Promise<void> {
+    return this.#serialize(async () => {
+      const { status, members } = this.#options;
+      if (!status.isLeader) throw notLeader();
+      // A new leader may not have applied its predecessor's last change.
+      await this.#untilSettled();
+      const row = this.#find((each) => each.name === name);
+      if (row === undefined) throw new ReasonError("unknown_member");
+      const id = nodeId(row.nodeId);
+      const votes = isVoter(members.configuration, id);
+      if (row.isReadOnly === role.isReadOnly && votes !== role.isReadOnly) return;
+      assertRolesCanChange(status.appliedLevel);
+      if (role.isReadOnly) await this.#untilDispensable(id);
+      else await this.#untilCaughtUp(row);
+      const type = role.isReadOnly ? "add_learner" : "add_voter";
+      await this.#change([{ type, nodeId: id }], [withRole(row, role)]);
+    });
+  }
+
+  /**
    * Transfers leadership to `to`, or else to the most up-to-date voter. Resolves once this node is
    * no longer the leader.
    * @param options.isChosen Whether an operator has asked for it, so that priorities (E9) must not undo it.
@@ -234,7 +267,8 @@ export class Membership implements NodeObserver {
     }
     const outcome = leadership.transferLeadership(target);
     if (outcome === "not_a_voter") {
-      throw new OperatingError("internal", "node not found in cluster");
+      if (this.#options.members.row(target) === undefined) throw new ReasonError("unknown_member");
+      throw new OperatingError("internal", "cannot step down to a node that is not a voter");
     }
     // The Raft core's messages leave in the next turn.
     if (isChosen) setChosenLeader(target);
@@ -332,19 +366,36 @@ export class Membership implements NodeObserver {
 
   /** Promotes learners that have caught up, one at a time. */
   async #promote(): Promise<void> {
-    const { status, leadership } = this.#options;
-    for (const member of leadership.progress()) {
-      if (!member.isLearner || !this.#mayVote(member.id)) continue;
-      const lag = status.commitIndex - member.match;
-      const isCaughtUp = member.isActive && member.state === "replicate" &&
-        lag <= PROMOTION_LAG_ENTRIES_MAX;
-      if (!isCaughtUp) continue;
+    for (const member of this.#options.leadership.progress()) {
+      if (!member.isLearner || !this.#mayVote(member.id) || !this.#isCaughtUp(member.id)) continue;
       await this.#serialize(async () => {
         // The preceding change may have removed it. It would become a voter without a row, which
         // could never be removed.
         if (!this.#mayVote(member.id)) return;
         await this.#change([{ type: "add_voter", nodeId: member.id }], []);
       });
+    }
+  }
+
+  #isCaughtUp(id: NodeId): boolean {
+    const { status, leadership } = this.#options;
+    return leadership.progress().some((member) =>
+      member.id === id && member.isActive && member.state === "replicate" &&
+      status.commitIndex - member.match <= PROMOTION_LAG_ENTRIES_MAX
+    );
+  }
+
+  /** A new voter that does not respond could leave the cluster without a quorum. */
+  async #untilCaughtUp({ nodeId: id, name }: MemberRow): Promise<void> {
+    const { status, clock, isAlive } = this.#options;
+    const untilMs = clock.monotonicMs() + PROMOTION_WAIT_MS;
+    while (!isAlive(nodeId(id)) || !this.#isCaughtUp(nodeId(id))) {
+      if (!status.isLeader) throw notLeader();
+      if (clock.monotonicMs() >= untilMs) {
+        const message = `Cannot promote ${name}: it is unreachable or has not caught up`;
+        throw new OperatingError("internal", message);
+      }
+      await clock.sleep(POLL_MS);
     }
   }
 
@@ -485,11 +536,12 @@ export class Membership implements NodeObserver {
     const { nextNodeId, members: rows } = this.table;
     const conflicts = this.#conflictsOf(request);
     for (const row of conflicts) {
-      if (row.nodeId !== status.id && !this.#isPresent(nodeId(row.nodeId))) continue;
+      const obstacle = this.#replacementObstacle(row, request, conflicts);
+      if (obstacle === undefined) continue;
       const label = row.name === request.name ? `name ${row.name}` : `address ${row.raftAddress}`;
       throw new OperatingError(
         "conflict",
-        `Cannot join: the ${label} belongs to member ${row.nodeId}, which is alive; ` +
+        `Cannot join: the ${label} belongs to member ${row.nodeId}, ${obstacle}; ` +
           "remove that member first, or choose a different one",
       );
     }
@@ -504,6 +556,26 @@ export class Membership implements NodeObserver {
     for (const row of conflicts) changes.push({ type: "remove", nodeId: nodeId(row.nodeId) });
     await this.#change(changes, [{ ...request, nodeId: id }]);
     return id;
+  }
+
+  /**
+   * Why a new node cannot take the place of `row`. The permission to join as a read replica must not
+   * remove a voter, and no join may shrink the cluster.
+   */
+  #replacementObstacle(
+    row: MemberRow,
+    request: JoinRequest,
+    conflicts: readonly MemberRow[],
+  ): string | undefined {
+    if (row.nodeId === this.#options.status.id || this.#isPresent(nodeId(row.nodeId))) {
+      return "which is alive";
+    }
+    const other = conflicts.find((each) => each !== row);
+    if (other !== undefined) return `and this node would also replace ${other.name}`;
+    if (row.isReadOnly === request.isReadOnly) return undefined;
+    return row.isReadOnly
+      ? "a read replica, which only a node with -raft-non-voter can replace"
+      : "a voter, which a node with -raft-non-voter cannot replace";
   }
 
   async #update(known: MemberRow, request: JoinRequest): Promise<NodeId> {
@@ -521,10 +593,12 @@ export class Membership implements NodeObserver {
       EXPVAR.store.num_ignored_joins += 1;
       return id;
     }
-    const isDemoted = request.isReadOnly && isVoter(members.configuration, id);
+    const flagged = { ...request, nodeId: id };
+    const row = hasReplicaFlag(known) === request.isReadOnly ? withRole(flagged, known) : flagged;
+    const isDemoted = row.isReadOnly && isVoter(members.configuration, id);
     if (isDemoted) await this.#untilQuorumWithout(id);
     const type = isDemoted ? "add_learner" : "update";
-    await this.#change([{ type, nodeId: id }], [{ ...request, nodeId: id }]);
+    await this.#change([{ type, nodeId: id }], [row]);
     EXPVAR.store.num_removed_before_joins += 1;
     EXPVAR.store.num_joins += 1;
     return id;
@@ -544,15 +618,21 @@ export class Membership implements NodeObserver {
   }
 
   async #removeMember(row: MemberRow): Promise<void> {
-    const { status } = this.#options;
-    if (!status.isLeader) throw notLeader();
+    if (!this.#options.status.isLeader) throw notLeader();
     const id = nodeId(row.nodeId);
-    await this.#untilQuorumWithout(id);
-    if (id === status.id) {
-      await this.transfer(undefined);
-      throw notLeader();
-    }
+    await this.#untilDispensable(id);
     await this.#change([{ type: "remove", nodeId: id }], []);
+  }
+
+  /**
+   * Prepares for a member to lose its vote.
+   * @throws {OperatingError} `not_leader` if it is this node, which has handed over.
+   */
+  async #untilDispensable(id: NodeId): Promise<void> {
+    await this.#untilQuorumWithout(id);
+    if (id !== this.#options.status.id) return;
+    await this.transfer(undefined);
+    throw notLeader();
   }
 
   /**
@@ -565,7 +645,7 @@ export class Membership implements NodeObserver {
     const { voters } = members.configuration;
     const others = voters.filter((each) => each !== id);
     if (others.length === 0) {
-      throw new OperatingError("internal", "Cannot remove the last voter of the cluster");
+      throw new OperatingError("internal", "Cannot remove or demote the last voter of the cluster");
     }
     const findGone = (): readonly NodeId[] =>
       others.filter((each) => each !== status.id && !isAlive(each));
@@ -641,5 +721,11 @@ export class Membership implements NodeObserver {
 
 function rowMatches(row: MemberRow, request: JoinRequest): boolean {
   return row.name === request.name && row.raftAddress === request.raftAddress &&
-    row.apiUrl === request.apiUrl && row.isReadOnly === request.isReadOnly;
+    row.apiUrl === request.apiUrl && hasReplicaFlag(row) === request.isReadOnly;
+}
+
+/** Only for Dust 0.8, which knows neither the peer call nor `overridesFlag`. @throws {OperatingError} */
+export function assertRolesCanChange(level: number): void {
+  if (level >= FEATURE_LEVEL_ROLES) return;
+  throw new OperatingError("internal", "Cannot promote or demote until all members run Dust 0.9");
 }

@@ -316,3 +316,60 @@ Deno.test("Membership raises an old level to 8 without an absent member, and fur
     strictEqual(leader.level, level);
   }
 });
+
+/** A leader whose members 2 and 3 have long been down. Member 3 is a read replica. */
+function leaderOfAbsent(): Leader {
+  const leader = new Leader();
+  const members = leader.table.members.map((each) => ({ ...each, isReadOnly: each.nodeId === 3 }));
+  leader.table = { ...leader.table, members };
+  leader.alive.clear();
+  return leader;
+}
+
+Deno.test("Membership lets a join replace at most one member, of its own kind", async () => {
+  const node = row(4, "new");
+  for (
+    const [request, reason] of [
+      [{ ...node, name: "n2", isReadOnly: true }, /name n2 belongs to member 2, a voter/],
+      [{ ...node, raftAddress: "n2:1", isReadOnly: true }, /address n2:1 belongs .* a voter/],
+      [{ ...node, name: "n3" }, /name n3 belongs to member 3, a read replica/],
+      [{ ...node, raftAddress: "n3:1" }, /address n3:1 belongs .* a read replica/],
+      [{ ...node, name: "n2", raftAddress: "n3:1" }, /would also replace n3/],
+    ] as const
+  ) {
+    const leader = leaderOfAbsent();
+    const refused = rejects(leader.membership.join(request, FEATURE_LEVEL), reason);
+    await settle();
+    await leader.pass();
+    await refused;
+    deepStrictEqual(leader.names, ["1 n1", "2 n2", "3 n3"]);
+  }
+  const leader = leaderOfAbsent();
+  const joined = leader.membership.join({ ...node, name: "n3", isReadOnly: true }, FEATURE_LEVEL);
+  await settle();
+  await leader.pass();
+  await joined;
+  deepStrictEqual(leader.names, ["1 n1", "2 n2", "4 n3"]);
+});
+
+Deno.test("Membership keeps an operator's role until the member's flag changes", async () => {
+  const leader = leaderOfAbsent();
+  leader.alive.add(2).add(3);
+  const { membership } = leader;
+  const votersAfter = async (change: Promise<unknown>): Promise<readonly number[]> => {
+    await settle();
+    await leader.pass();
+    await change;
+    await leader.tick(POLL_MS);
+    await leader.pass();
+    return leader.configuration.voters;
+  };
+  const announce = (fields: Partial<MemberRow>): Promise<unknown> =>
+    membership.join({ ...row(2, "n2"), ...fields }, FEATURE_LEVEL);
+  deepStrictEqual(await votersAfter(membership.setRole("n2", { isReadOnly: true })), [1]);
+  deepStrictEqual(await votersAfter(announce({ raftAddress: "moved:1" })), [1]);
+  deepStrictEqual(await votersAfter(announce({ isReadOnly: true })), [1]);
+  deepStrictEqual(await votersAfter(announce({})), [1, 2]);
+  leader.level = 8;
+  await rejects(membership.setRole("n3", { isReadOnly: false }), /all members run Dust 0.9/);
+});

@@ -3,6 +3,7 @@
  * Used for status endpoints and to route requests to the leader; it makes no decisions.
  */
 import { unreachable } from "../../../base/assert.ts";
+import { ReasonError } from "../../../base/error_reasons.ts";
 import { isCode, notLeader, OperatingError } from "../../../base/errors.ts";
 import { type NodeId, nodeId } from "../../../base/ids.ts";
 import type { MemberRow } from "../../../command/member_table.ts";
@@ -11,7 +12,7 @@ import type { Clock } from "../../../base/os/clock.ts";
 import { allVoters } from "../../../raft/membership/configuration.ts";
 import { callLeader } from "../../requests/forwarding/leader_call.ts";
 import type { Decisions } from "../runaway/decisions.ts";
-import type { Membership } from "../membership/membership.ts";
+import { assertRolesCanChange, type Membership } from "../membership/membership.ts";
 import type { Node } from "../../member/node.ts";
 import type { MemberHealth } from "./member_health.ts";
 
@@ -76,6 +77,8 @@ type LeaderCallOptions = AdminRequestOptions & { readonly signal: AbortSignal };
 /** A cluster operation that only the leader can perform. */
 export type LeaderOperation =
   | { readonly kind: "remove"; readonly name: string }
+  | { readonly kind: "promote"; readonly name: string }
+  | { readonly kind: "demote"; readonly name: string }
   | { readonly kind: "transfer_leader"; readonly to: NodeId | undefined }
   | { readonly kind: "set_time" };
 
@@ -166,11 +169,28 @@ export class ClusterView {
   /** Asks the leader to remove a member by name. @throws {OperatingError} */
   async remove(name: string, options: AdminRequestOptions): Promise<void> {
     await this.#order({ kind: "remove", name }, options);
-    // Wait until the removal is applied here, so that the client's next request sees it.
+    await this.#untilApplied(() => this.members.every((row) => row.name !== name), options);
+  }
+
+  /** Asks the leader to make a member a voter or a read replica. @throws {OperatingError} */
+  async setRole(
+    { kind, name }: { readonly kind: "promote" | "demote"; readonly name: string },
+    options: AdminRequestOptions,
+  ): Promise<void> {
+    assertRolesCanChange(this.#options.status.featureLevel);
+    await this.#order({ kind, name }, options);
+    const hasRole = (row: MemberRow): boolean => this.isVoter(row) === (kind === "promote");
+    await this.#untilApplied(
+      () => this.members.some((row) => row.name === name && hasRole(row)),
+      options,
+    );
+  }
+
+  /** Waits until a change of the members is applied here, so that the client's next request sees it. */
+  async #untilApplied(isApplied: () => boolean, { timeoutMs }: AdminRequestOptions): Promise<void> {
     const { clock } = this.#options;
-    const untilMs = clock.monotonicMs() + options.timeoutMs;
-    const isPresent = (): boolean => this.members.some((row) => row.name === name);
-    while (isPresent() && clock.monotonicMs() < untilMs) await clock.sleep(5);
+    const untilMs = clock.monotonicMs() + timeoutMs;
+    while (!isApplied() && clock.monotonicMs() < untilMs) await clock.sleep(5);
   }
 
   /**
@@ -179,9 +199,7 @@ export class ClusterView {
    */
   async transfer(name: string | undefined, options: AdminRequestOptions): Promise<void> {
     const row = this.members.find((each) => each.name === name);
-    if (name !== undefined && row === undefined) {
-      throw new OperatingError("internal", "node not found in cluster");
-    }
+    if (name !== undefined && row === undefined) throw new ReasonError("unknown_member");
     const to = row === undefined ? undefined : nodeId(row.nodeId);
     await this.#order({ kind: "transfer_leader", to }, options);
   }
@@ -240,6 +258,9 @@ export class ClusterView {
     switch (order.kind) {
       case "remove":
         return await membership.remove(order.name);
+      case "promote":
+      case "demote":
+        return await membership.setRole(order.name, { isReadOnly: order.kind === "demote" });
       case "transfer_leader":
         return await membership.transfer(order.to, { isChosen: true });
       case "set_time":

@@ -110,7 +110,7 @@ function assertLoadable(connection: Connection, tables: readonly Table[]): void 
   for (const { name, sql } of tables) {
     try {
       empty.prepare(sql).finalize();
-      if (moduleOf({ name, sql }) !== undefined) continue;
+      if (moduleOf({ sql }) !== undefined) continue;
       for (const [, index] of connection.query(`PRAGMA main.index_list(${quoteName(name)})`)) {
         connection.prepare(`REINDEX main.${quoteName(String(index))}`).finalize();
       }

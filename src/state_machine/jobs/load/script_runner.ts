@@ -3,7 +3,8 @@
  * functions and limits. Only this node runs it, and the replicas get the resulting file, so it need
  * not be deterministic. The first error ends it, and the copy is then discarded.
  *
- * Unlike a write, it may turn on `writable_schema`, with which dumps recreate virtual tables. The
+ * Unlike a write, it may turn on `writable_schema`, or fill the shadow tables of a virtual
+ * table that it has created: dumps recreate virtual tables in these two ways. The
  * result is therefore checked like any untrusted file (prepare_file.ts).
  */
 import { closeSync, openSync, readSync } from "node:fs";
@@ -33,7 +34,12 @@ import {
   VALUE_BYTES_MAX,
 } from "../../shared/determinism/replicated_limits.ts";
 import { WRITER_SLOT_BYTES, WRITER_SLOTS } from "../../shared/limits.ts";
-import { errorResult, executeResult } from "../../shared/results/result_encoder.ts";
+import {
+  type Counters,
+  errorResult,
+  executeResult,
+  NO_COUNTERS,
+} from "../../shared/results/result_encoder.ts";
 import {
   ConnectionSettings,
   defaultKeysRefusal,
@@ -52,6 +58,8 @@ import {
   Savepoints,
   UserTransaction,
 } from "../../writer/entries/savepoints.ts";
+import { isInsert } from "../../writer/entries/statement_runner.ts";
+import { moduleOf } from "../../shared/schema/table_schema.ts";
 import { ScriptReader } from "./script_reader.ts";
 import type { WorkFile } from "./work_file.ts";
 
@@ -62,6 +70,8 @@ const STATEMENT_BYTES_MAX = 2 * VALUE_BYTES_MAX + 1024 * 1024;
 const LITERAL_COPIES = 4;
 
 const MISSING_TABLE = /^no such table: (.*)$/s;
+
+const PROTECTED_TABLE = /^table (?!sqlite_).* may not be modified$/s;
 
 const STILL_OPEN_MESSAGE =
   "transaction was rolled back: it was still open at the end of the request";
@@ -124,6 +134,9 @@ class ScriptRunner {
   readonly #keys: ScriptKeys;
   #isSchemaWritable = false;
   #hasDeferredKeys = false;
+  /** Becomes `protected` once the script has created a virtual table. */
+  #shadowTables: "none" | "protected" | "writable" = "none";
+  #counters: Counters = NO_COUNTERS;
 
   constructor(
     file: WorkFile,
@@ -172,7 +185,7 @@ class ScriptRunner {
     this.#exec("COMMIT");
     if (seconds === undefined) return "{}";
     const hasTimings = (format & FORMAT.timings) !== 0;
-    return executeResult(this.#record, format, hasTimings ? seconds : undefined);
+    return executeResult(this.#counters, format, hasTimings ? seconds : undefined);
   }
 
   #runText(sql: string): void {
@@ -183,6 +196,7 @@ class ScriptRunner {
       try {
         prepared = this.#session.compileNext(text, from);
       } catch (error) {
+        if (this.#maybeOpenShadowTables(error)) continue;
         if (this.#setWritableSchema() || this.#isRedundantRow(sql, error)) return;
         throw error;
       }
@@ -195,7 +209,7 @@ class ScriptRunner {
   }
 
   #runStatement(statement: Statement, info: StatementInfo): void {
-    const [session, settings, record] = [this.#session, this.#settings, this.#record];
+    const [session, settings] = [this.#session, this.#settings];
     const { connection } = session;
     const { control, alterColumn, pragma } = info;
     if (control !== undefined) return this.#user.run(control);
@@ -208,10 +222,26 @@ class ScriptRunner {
     if (info.keyword === "DROP") settings.drop(() => statement.run());
     else statement.run();
     if (!this.#user.isOpen && hasDeferredForeignKeys(connection)) throw foreignKeyViolation();
+    if (info.keyword === "CREATE" && moduleOf({ sql: statement.sql }) !== undefined) {
+      this.#shadowTables = "protected";
+    }
     if (!info.isDml) return;
-    record.lastInsertId = connection.lastInsertRowid || record.lastInsertId;
-    record.rowsAffected = connection.changes;
-    settings.onChanges(record.rowsAffected);
+    const { lastInsertId: earlier } = this.#counters;
+    const lastInsertId = isInsert(info) ? connection.lastInsertRowid : earlier;
+    this.#counters = { lastInsertId, rowsAffected: connection.changes };
+    settings.onChanges(connection.changes);
+  }
+
+  /**
+   * rqlite's dumps create a virtual table, and then replace the rows of its shadow tables.
+   * @returns whether the statement that has failed with `error` should be compiled again.
+   */
+  #maybeOpenShadowTables(error: unknown): boolean {
+    const isProtected = error instanceof SqliteError && PROTECTED_TABLE.test(error.message);
+    if (!isProtected || this.#shadowTables !== "protected") return false;
+    this.#shadowTables = "writable";
+    setSwitches(this.#session.connection, { defensive: false });
+    return true;
   }
 
   /** @returns false if SQLite must run the pragma. */

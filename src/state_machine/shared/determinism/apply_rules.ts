@@ -83,6 +83,12 @@ export interface ApplyRules {
   readonly namesDeniedPragmas?: true;
   /** Whether results that are too large are dropped as a whole, instead of becoming a statement's error. */
   readonly dropsLargeResults?: true;
+  /** Whether a result has only the counters of its own SQL string, and none of an earlier one. */
+  readonly hasOwnCounters?: true;
+  /** Whether a result can have `error` and `error_v2` together. */
+  readonly hasBothErrors?: true;
+  /** Whether an infinite REAL is a string in the results of rqlite's API, instead of 9.0e+999. */
+  readonly namesInfinities?: true;
   /** Replaces `SQL_LIMITS.parameterCount`. */
   readonly parameterCount?: number;
   /**
@@ -194,6 +200,9 @@ const VERSION_9: ApplyRules = {
   ...VERSION_8,
   version: 9,
   sqliteVersion: "3.55.0",
+  hasOwnCounters: true,
+  hasBothErrors: true,
+  namesInfinities: true,
 };
 
 const RULES: readonly ApplyRules[] = [

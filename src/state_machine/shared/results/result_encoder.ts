@@ -86,6 +86,8 @@ export interface Counters {
   readonly rowsAffected: number;
 }
 
+export const NO_COUNTERS: Counters = { lastInsertId: 0, rowsAffected: 0 };
+
 /** An execute-type result. `seconds` is undefined without `FORMAT.timings`. */
 export function executeResult(
   counters: Counters,
@@ -93,7 +95,7 @@ export function executeResult(
   seconds?: number,
 ): string {
   const { lastInsertId, rowsAffected } = counters;
-  if (format === 0 && lastInsertId !== 0 && rowsAffected !== 0) {
+  if ((format & ~FORMAT.bothErrors) === 0 && lastInsertId !== 0 && rowsAffected !== 0) {
     return `{"last_insert_id":${lastInsertId},"rows_affected":${rowsAffected}}`;
   }
   const members: string[] = [];
@@ -120,11 +122,12 @@ export function errorResult(
 /** Truncates the message: escaping can make it six times as long, beyond V8's string size limit. */
 function errorMember(message: string, format: ResultFormat, code: number | undefined): string {
   const text = jsonString(message.substring(0, ERROR_LENGTH_MAX));
-  if ((format & FORMAT.errorCodes) === 0) return `"error":${text}`;
+  if ((format & (FORMAT.errorCodes | FORMAT.bothErrors)) === 0) return `"error":${text}`;
+  const first = (format & FORMAT.bothErrors) === 0 ? "" : `"error":${text},`;
   const codes = code === undefined
     ? ""
     : `,"sqlite":{"code":${code & 0xff},"extended_code":${code}}`;
-  return `${isRecords(format) ? RECORD.error : '"error_v2":'}{"message":${text}${codes}}`;
+  return `${first}${isRecords(format) ? RECORD.error : '"error_v2":'}{"message":${text}${codes}}`;
 }
 
 /** A query-type result without columns. */
@@ -268,7 +271,7 @@ function oneRow(
   const record = isProtobuf(plan.format) ? protobufRow(statement, columns.length) : undefined;
   if (record !== undefined) return writer.raw(record);
   const isAssociative = (plan.format & FORMAT.associative) !== 0;
-  const isBlobArray = (plan.format & FORMAT.blobArray) !== 0;
+  const { format } = plan;
   const isHrana = (plan.format & FORMAT.hrana) !== 0;
   const isLossy = (plan.format & FORMAT.lossy) !== 0;
   writer.byte(isAssociative ? OPEN_BRACE : OPEN_BRACKET);
@@ -278,7 +281,7 @@ function oneRow(
     else if (at > 0) writer.byte(COMMA);
     if (isHrana) writeHranaValue(writer, statement, { column: column.index, isLossy, onPiece });
     else if (isLossy && maybeWriteLossy(writer, statement, column)) continue;
-    else writeValue(writer, statement, { column, isBlobArray, onPiece });
+    else writeValue(writer, statement, { column, format, onPiece });
   }
   writer.byte(isAssociative ? CLOSE_BRACE : CLOSE_BRACKET);
 }
@@ -288,17 +291,20 @@ function writeValue(
   statement: Statement,
   options: {
     readonly column: PlannedColumn;
-    readonly isBlobArray: boolean;
+    readonly format: ResultFormat;
     /** Called after each chunk of a long value. It may send the output. */
     readonly onPiece: () => void;
   },
 ): void {
-  const { column: { index, kind, isTextLike }, isBlobArray, onPiece } = options;
+  const { column: { index, kind, isTextLike }, format, onPiece } = options;
   switch (statement.columnType(index)) {
     case ValueType.INTEGER:
       return writeInteger(writer, statement, options.column);
-    case ValueType.REAL:
-      return writer.real(statement.columnReal(index));
+    case ValueType.REAL: {
+      const value = statement.columnReal(index);
+      const isNumber = Number.isFinite(value) || (format & FORMAT.infiniteNumbers) !== 0;
+      return isNumber ? writer.real(value) : writer.raw(`"${value}"`);
+    }
     case ValueType.TEXT: {
       const time = kind === ColumnKind.time ? textAsTime(statement.columnText(index)) : undefined;
       if (time !== undefined) return writer.raw(`"${time}"`);
@@ -311,7 +317,7 @@ function writeValue(
     default:
       return writer.constant(NULL);
   }
-  if (isBlobArray) writer.columnByteList(statement, index, onPiece);
+  if ((format & FORMAT.blobArray) !== 0) writer.columnByteList(statement, index, onPiece);
   else writer.columnBase64(statement, index, onPiece);
 }
 

@@ -102,7 +102,7 @@ Deno.test("writeRows() writes numbers exactly, including 64-bit integers (fault 
   strictEqual(
     rows(connection, "SELECT 2.0 a, 9e999 b, -9e999 c, -0.0 d"),
     '{"columns":["a","b","c","d"],"types":["real","real","real","real"],' +
-      '"values":[[2,9.0e+999,-9.0e+999,-0]]}',
+      '"values":[[2,"Infinity","-Infinity",-0]]}',
   );
 });
 

@@ -105,7 +105,7 @@ export function extensionShadows(connection: Connection, { name, sql }: Table): 
 }
 
 /** The module of a virtual table in lower case; undefined for an ordinary table. */
-export function moduleOf({ sql }: Table): string | undefined {
+export function moduleOf({ sql }: Pick<Table, "sql">): string | undefined {
   const module = findModule(sql);
   return module && unquote(module.text).toLowerCase();
 }

@@ -16,6 +16,7 @@
 import { assert } from "../../../base/assert.ts";
 import { entryChainText, nextEntryChain } from "../../../base/entry_chain.ts";
 import { FLAG } from "../../../command/command_format.ts";
+import { FORMAT } from "../../../command/request.ts";
 import type { CommandReader } from "../../../command/command_reader.ts";
 import type { EntryResult } from "../../../node/ports/apply.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
@@ -451,7 +452,10 @@ export function nonceText(reader: CommandReader): string {
  * cryptographic.
  */
 function requestHash(reader: CommandReader): string {
-  const start = { high: reader.flags & REQUEST_FLAGS, low: reader.dedupFormat };
+  const start = {
+    high: reader.flags & REQUEST_FLAGS,
+    low: reader.dedupFormat & ~FORMAT.bothErrors,
+  };
   return entryChainText(nextEntryChain(start, {
     index: reader.lastWriteIndexMax ?? 0,
     term: reader.statementCount,

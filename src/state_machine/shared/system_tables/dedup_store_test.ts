@@ -338,7 +338,10 @@ Deno.test("deduplication does not affect the counters of later entries (Q6)", ()
   test.run(INSERT, keyed("k"));
   const shown = ["SELECT changes(), total_changes(), last_insert_rowid()"];
   match(test.run(shown, { rows: true, applyVersion: 7 }), /"values":\[\[0,0,1\]\]/);
-  strictEqual(test.run(["CREATE TABLE u(x)"]), '[{"last_insert_id":1,"rows_affected":1}]');
+  strictEqual(
+    test.run(["CREATE TABLE u(x)"], { applyVersion: 8 }),
+    '[{"last_insert_id":1,"rows_affected":1}]',
+  );
   const { lastWriteIndex } = test.writer.writer.record;
   test.run(INSERT, keyed("k"));
   test.run(["SELECT 1"], { rows: true, ...keyed("read") });

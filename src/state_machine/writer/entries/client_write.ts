@@ -278,7 +278,9 @@ export class ClientWrite {
    */
   formatOf(wanted: ResultFormat | undefined): ResultFormat | undefined {
     const reader = this.#reader;
-    return this.#dedup.isDeduplicated(reader) ? reader.dedupFormat & ~FORMAT.timings : wanted;
+    if (!this.#dedup.isDeduplicated(reader)) return wanted;
+    const unknown = applyRulesOf(reader.applyVersion).hasBothErrors ? 0 : FORMAT.bothErrors;
+    return reader.dedupFormat & ~(FORMAT.timings | unknown);
   }
 
   /** Resets the connection so that nothing leaks from earlier entries (entry isolation, Q6). */

@@ -32,10 +32,12 @@ import { defaultKeysRefusal, isTrue, substituteOf } from "../../shared/sql/conne
 import { bindFromCommand, bindValues, readValues } from "../../shared/sql/parameters.ts";
 import {
   connectionResult,
+  type Counters,
   emptyResult,
   errorResult,
   executeResult,
   joinResults,
+  NO_COUNTERS,
 } from "../../shared/results/result_encoder.ts";
 import { ResultList } from "./result_list.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
@@ -84,6 +86,8 @@ export class EntryRunner {
   #statementCount = 0;
   /** Where the running statement begins in its SQL string, in bytes. */
   #statementFrom = 0;
+  /** The rows that the running SQL string has changed last, and the rowid of its last INSERT. */
+  #own: Counters = NO_COUNTERS;
   readonly #user: UserTransaction;
   #options = NO_RESULTS;
   /** Positioned at the SQL string that is running. */
@@ -179,6 +183,7 @@ export class EntryRunner {
   /** The result of a VACUUM that ran outside the transaction. `failure` is its error message. */
   vacuumResult(failure: string | undefined, format: ResultFormat | undefined): EntryResult {
     this.#options = { ...NO_RESULTS, format };
+    this.#own = NO_COUNTERS;
     if (failure !== undefined) this.#context.digest.error(failure);
     const result = failure === undefined
       ? this.#counters({ isDml: false, keyword: "VACUUM" }, undefined)
@@ -305,6 +310,7 @@ export class EntryRunner {
     const number = this.#statementCount++;
     let isQuery = false;
     this.#statementFrom = 0;
+    this.#own = NO_COUNTERS;
     try {
       const { statement, tail, isCached } = session.compile(sql);
       if (statement === undefined) return { text: this.#empty(), error: undefined };
@@ -471,9 +477,19 @@ export class EntryRunner {
       info,
       info.keyword === "DROP" ? () => settings.drop(run) : run,
     );
+    if (info.isDml && format !== undefined && statement.explain === 0) this.#noteCounters(info);
     const isVerified = isReplay && info.isDml && this.#context.rules.verifiesCounters === true;
     if (isVerified && outcome.rows !== undefined) this.#counters(info, undefined);
     return outcome.rows ?? this.#counters(info, outcome.seconds);
+  }
+
+  #noteCounters(info: StatementInfo): void {
+    const { record: { rowsAffected }, session, settings } = this.#context;
+    let { lastInsertId } = this.#own;
+    if (isInsert(info)) {
+      lastInsertId = settings.rowid.hasAddedRow ? session.connection.lastInsertRowid : 0;
+    }
+    this.#own = { lastInsertId, rowsAffected };
   }
 
   #recorded<Result>(statement: Statement, info: StatementInfo, run: () => Result): Result {
@@ -566,6 +582,9 @@ export class EntryRunner {
     const isReplay = this.#command.replay !== undefined;
     if (!isReplay) digest.counters(record.lastInsertId, record.rowsAffected);
     if (!isReplay && this.#options.format === undefined) return "";
+    if (!isReplay && rules.hasOwnCounters && (this.#format & FORMAT.hrana) === 0) {
+      return executeResult(this.#own, this.#format, seconds);
+    }
     const { changes: rowsAffected, lastInsertRowid: lastInsertId } = session.connection;
     const changes = info.isDml ? { rowsAffected, lastInsertId } : NO_CHANGES;
     // An interactive transaction must not depend on counters left by earlier entries.

@@ -45,7 +45,7 @@ const ROWS: EntrySettings = { rows: true };
 const NO_WAITER: EntrySettings = { format: undefined };
 const TRANSACTION: EntrySettings = { transaction: true };
 
-Deno.test("An execute returns counters, and repeats stale ones", () => {
+Deno.test("Up to apply version 8, an execute repeats stale counters", () => {
   check([
     ["CREATE TABLE foo (id integer not null primary key, name text)", "[{}]"],
     ['INSERT INTO foo(name) VALUES("fiona")', '[{"last_insert_id":1,"rows_affected":1}]'],
@@ -56,6 +56,27 @@ Deno.test("An execute returns counters, and repeats stale ones", () => {
     ["EXPLAIN INSERT INTO foo(name) VALUES(1)", '[{"last_insert_id":1,"rows_affected":1}]'],
     ["UPDATE foo SET name=1 WHERE id=9", '[{"last_insert_id":1}]'],
     ["DROP TABLE foo", '[{"last_insert_id":1}]'],
+  ], { applyVersion: 8 });
+});
+
+Deno.test("A result has only the counters of its own string", () => {
+  check([
+    ["CREATE TABLE t(a); INSERT INTO t VALUES(1), (2)", '[{"last_insert_id":2,"rows_affected":2}]'],
+    [["SELECT 1", "EXPLAIN INSERT INTO t VALUES(1)", "UPDATE t SET a=1 WHERE 0"], "[{},{},{}]"],
+    ["DELETE FROM t WHERE a=2", '[{"rows_affected":1}]'],
+    [
+      "INSERT INTO t VALUES(3) RETURNING a; CREATE TABLE u(a)",
+      '[{"last_insert_id":2,"rows_affected":1}]',
+    ],
+  ]);
+});
+
+Deno.test("An infinity in a write's rows is a number up to apply version 8, and then a string (F3)", () => {
+  const rows = (value: string): string =>
+    `[{"columns":["a"],"types":["real"],"values":[[${value}]]}]`;
+  check([
+    ["SELECT -9e999 a", rows("-9.0e+999"), { ...ROWS, applyVersion: 8 }],
+    ["SELECT -9e999 a", rows('"-Infinity"'), ROWS],
   ]);
 });
 
@@ -67,7 +88,10 @@ Deno.test("Stale counters survive a restart, like everything else in results", (
     writer.run(["CREATE TABLE t(a)", "INSERT INTO t VALUES(1), (2)"]);
   }
   using writer = TestWriter.reopen(path);
-  strictEqual(writer.run(["CREATE TABLE u(a)"]), '[{"last_insert_id":2,"rows_affected":2}]');
+  strictEqual(
+    writer.run(["CREATE TABLE u(a)"], { applyVersion: 8 }),
+    '[{"last_insert_id":2,"rows_affected":2}]',
+  );
 });
 
 Deno.test("Empty statements return what rqlite's API specifies", () => {
@@ -417,11 +441,11 @@ Deno.test("VACUUM runs only when it is alone in its entry (A2)", () => {
   const crowded = "cannot VACUUM beside other statements: it must be alone in its request";
   check([
     [["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)", "DELETE FROM t"], "", NO_WAITER],
-    ["VACUUM", '[{"last_insert_id":1,"rows_affected":1}]'],
+    ["VACUUM", "[{}]"],
     [["VACUUM"], '[{"error":"cannot VACUUM from within a transaction"}]', TRANSACTION],
     [
       ["VACUUM", "SELECT 1"],
-      `[{"error":"${crowded}"},{"last_insert_id":1,"rows_affected":1}]`,
+      `[{"error":"${crowded}"},{}]`,
     ],
     ...[
       "VACUUM INTO '/tmp/dust-must-not-exist'",
@@ -430,9 +454,9 @@ Deno.test("VACUUM runs only when it is alone in its entry (A2)", () => {
       "VACUUM/**/main -- all\n INTO ''",
       "vacuum [main]into(WITH RECURSIVE n(x) AS (SELECT 1 UNION ALL SELECT x+1 FROM n) SELECT max(x) FROM n)",
     ].map((sql) => [sql, '[{"error":"cannot VACUUM INTO a file"}]'] as const),
-    ["VACUUM -- into\n main; -- INTO", '[{"last_insert_id":1,"rows_affected":1}]'],
-    [" ; /* all */ VACUUM ;", '[{"last_insert_id":1,"rows_affected":1}]'],
-    ["VACUUM; -- each night", '[{"last_insert_id":1,"rows_affected":1}]'],
+    ["VACUUM -- into\n main; -- INTO", "[{}]"],
+    [" ; /* all */ VACUUM ;", "[{}]"],
+    ["VACUUM; -- each night", "[{}]"],
     ["DELETE FROM sqlite_dust_state; VACUUM", '[{"error":"not authorized"}]'],
     [
       "INSERT INTO t VALUES(2); VACUUM",

@@ -174,7 +174,8 @@ export class StatementRunner {
     };
     let text: string;
     try {
-      const released = rules.keepsValues === true ? 0 : FORMAT.lossy;
+      const released = (rules.keepsValues ? 0 : FORMAT.lossy) |
+        (rules.namesInfinities ? 0 : FORMAT.infiniteNumbers);
       writeRows(json, statement, { format: format | released, sink });
       text = rules.dropsLargeResults && !hasRoomForResults(json.size) ? DROPPED : json.text();
     } catch (error) {
@@ -242,9 +243,7 @@ export class StatementRunner {
     throw error;
   }
 
-  /**
-   * Saves the counters that are reported for statements that set neither, as in rqlite's API.
-   */
+  /** Saves the counters in the state record. Up to apply version 8, later statements report them. */
   #remember(info: StatementInfo): void {
     if (!info.isDml) return;
     this.#context.rememberRowid();

@@ -24,22 +24,20 @@ Deno.test("VACUUM of a large database needs a decision, and runs on no replica i
     writer.setDecision({ index, decision: shortage ? "abort" : "run", reason: shortage ?? "" });
     return ["blocked", test.apply([item]).answers[0]];
   };
-  const counters = (id: number, count: number): string =>
-    `[{"last_insert_id":${id},"rows_affected":${count}}]`;
   test.run([megabytes(8)]);
-  strictEqual(vacuum(), counters(8, 8));
+  strictEqual(vacuum(), "[{}]");
   test.run([megabytes(12)]);
   freeBytes = 0;
-  deepStrictEqual(vacuum(), ["blocked", counters(20, 12)], "too small to be aborted");
+  deepStrictEqual(vacuum(), ["blocked", "[{}]"], "too small to be aborted");
   freeBytes = Infinity;
   test.run([megabytes(15)]);
-  deepStrictEqual(vacuum(), ["blocked", counters(35, 15)]);
+  deepStrictEqual(vacuum(), ["blocked", "[{}]"]);
   supervisor.memoryLimitBytes = VACUUM_BYTES;
   deepStrictEqual(vacuum(), ["blocked", '[{"error":"memory"}]']);
   supervisor.memoryLimitBytes = 1024 ** 3;
   freeBytes = VACUUM_BYTES;
   deepStrictEqual(vacuum(), ["blocked", '[{"error":"disk"}]']);
-  strictEqual(test.run(["INSERT INTO t VALUES(1)"]), counters(36, 1));
+  strictEqual(test.run(["INSERT INTO t VALUES(1)"]), '[{"last_insert_id":36,"rows_affected":1}]');
 });
 
 Deno.test("A decided VACUUM is reported as a long write, can be interrupted, and then runs again (A4)", () => {
