@@ -10,7 +10,9 @@ export function missingProxy(name: ProxyName): string | undefined {
 }
 
 /** @param nodes `host:port` of the three nodes. `ca` is a file, or undefined for nodes without TLS. */
-export function startProxy(name: ProxyName, { folder, nodes, ca, port = freePort() }: {
+export function startProxy(name: ProxyName, { folder, nodes, ca, port = freePort(), program }: {
+  /** Defaults to the installed one. */
+  program?: string | undefined;
   folder: string;
   nodes: readonly string[];
   ca?: string;
@@ -40,7 +42,7 @@ export function startProxy(name: ProxyName, { folder, nodes, ca, port = freePort
   const args = name === "nginx"
     ? ["-c", path, "-e", `${folder}/error.log`]
     : ["-q", "-db", "-f", path];
-  const child = new Deno.Command(`/usr/sbin/${name}`, { args }).spawn();
+  const child = new Deno.Command(program ?? `/usr/sbin/${name}`, { args }).spawn();
   return {
     url: `http://127.0.0.1:${port}`,
     pid: child.pid,

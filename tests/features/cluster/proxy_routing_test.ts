@@ -1,12 +1,14 @@
 /** Where the proxy configurations of docs/ send a request, and how often. The nodes are mocks. */
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { once } from "node:events";
+import { request as httpRequest } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../../support/cluster.ts";
+import { installNewestHaproxy, NEWEST_HAPROXY } from "../../support/newest_haproxy.ts";
 import { dust, isReady, sleep } from "../../support/process.ts";
 import { missingProxy, type ProxyName, startProxy } from "../../support/proxies.ts";
 import { findMissingProgram } from "../../support/toolchains.ts";
@@ -23,7 +25,26 @@ const CLIENTS = [
   ["sh", "-c", "curl -s -d x $URL/ $URL/ $URL/die"],
 ];
 
-async function startMocks(name: ProxyName, handshakeMs = 0) {
+interface Proxy {
+  readonly name: ProxyName;
+  readonly title: string;
+  readonly program?: string;
+  /** Why its tests are skipped. */
+  readonly reason: string | undefined;
+}
+
+const PROXIES: readonly Proxy[] = [
+  { name: "haproxy", title: "haproxy", reason: missingProxy("haproxy") },
+  {
+    name: "haproxy",
+    title: "the newest haproxy",
+    program: NEWEST_HAPROXY,
+    reason: await installNewestHaproxy(),
+  },
+  { name: "nginx", title: "nginx", reason: missingProxy("nginx") },
+];
+
+async function startMocks({ name, program }: Proxy, handshakeMs = 0) {
   await using stack = new AsyncDisposableStack();
   const folder = stack.use(new TemporaryFolder()).path;
   await dust("cert", `${folder}/certs`, "a.example,b.example,c.example");
@@ -82,7 +103,9 @@ async function startMocks(name: ProxyName, handshakeMs = 0) {
     }))}`);
   }
   stack.defer(() => sockets.forEach((socket) => socket.destroy()));
-  const { url } = stack.use(startProxy(name, { folder, nodes, ca: `${folder}/certs/ca.pem` }));
+  const { url } = stack.use(
+    startProxy(name, { folder, nodes, ca: `${folder}/certs/ca.pem`, program }),
+  );
   await eventually(() => isReady(url), name);
   const write = async () => await (await fetch(url, { method: "POST", body: "x" })).text();
   return Object.assign(stack.move(), { url, state, received, firsts, write });
@@ -96,13 +119,33 @@ async function assertSettlesOn(write: () => Promise<string>, letter: string): Pr
   strictEqual(answers.slice(-6), letter.repeat(6));
 }
 
-for (const name of ["haproxy", "nginx"] as const) {
-  const reason = missingProxy(name);
+for (const proxy of PROXIES) {
+  const { name, title, reason } = proxy;
 
   Deno.test(
-    testUnless(reason, `${name} prefers the leader, then a node that is open`),
+    testUnless(reason, `${title} serves a request to a name that no node has`),
     async () => {
-      await using mocks = await startMocks(name, 250);
+      await using mocks = await startMocks(proxy);
+      mocks.state.time = "1800000000000";
+      await assertSettlesOn(mocks.write, "c");
+      // These take each of the ways to a node.
+      for (
+        const [path, agent] of [["/db/execute", "curl"], ["/status", "curl"], ["/status", "node"]]
+      ) {
+        const headers = { host: "db.internal:4000", "user-agent": agent };
+        const sent = httpRequest(mocks.url + path, { method: "POST", headers, agent: false }).end(
+          "x",
+        );
+        const [response] = await once(sent, "response");
+        deepStrictEqual([response.statusCode, String(await buffer(response))], [200, "c"]);
+      }
+    },
+  );
+
+  Deno.test(
+    testUnless(reason, `${title} prefers the leader, then a node that is open`),
+    async () => {
+      await using mocks = await startMocks(proxy, 250);
       await assertSettlesOn(mocks.write, "c");
       Object.assign(mocks.state, { leader: "", open: "b" });
       await assertSettlesOn(mocks.write, "b");
@@ -111,15 +154,15 @@ for (const name of ["haproxy", "nginx"] as const) {
     },
   );
 
-  Deno.test(testUnless(reason, `${name} has a node even if its checks are late`), async () => {
-    await using mocks = await startMocks(name, 800);
+  Deno.test(testUnless(reason, `${title} has a node even if its checks are late`), async () => {
+    await using mocks = await startMocks(proxy, 800);
     await sleep(1_000);
     const answers = [await mocks.write(), await mocks.write(), await mocks.write()];
     deepStrictEqual(answers.filter((text) => !/^[abc]$/.test(text)), []);
   });
 
-  Deno.test(testUnless(reason, `${name} repeats only what the nodes apply once`), async () => {
-    await using mocks = await startMocks(name);
+  Deno.test(testUnless(reason, `${title} repeats only what the nodes apply once`), async () => {
+    await using mocks = await startMocks(proxy);
     await assertSettlesOn(mocks.write, "c");
     const send = async (path: string, { size = 1, headers = {} } = {}) => {
       [mocks.state.loses, mocks.received.length, mocks.firsts.length] = [1, 0, 0];
@@ -173,8 +216,8 @@ for (const name of ["haproxy", "nginx"] as const) {
     }
   });
 
-  Deno.test(testUnless(reason, `${name} reports no refusal after a lost response`), async () => {
-    await using mocks = await startMocks(name);
+  Deno.test(testUnless(reason, `${title} reports no refusal after a lost response`), async () => {
+    await using mocks = await startMocks(proxy);
     Object.assign(mocks.state, { time: "1800000000000", status: 503 });
     await assertSettlesOn(mocks.write, "c");
     await sleep(1_000);
@@ -188,9 +231,9 @@ for (const name of ["haproxy", "nginx"] as const) {
 
   const missing = reason ?? findMissingProgram("node -v") ?? findMissingProgram("curl -V");
   Deno.test(
-    testUnless(missing, `Behind ${name}, a write whose node dies is sent once`),
+    testUnless(missing, `Behind ${title}, a write whose node dies is sent once`),
     async () => {
-      await using mocks = await startMocks(name);
+      await using mocks = await startMocks(proxy);
       await assertSettlesOn(mocks.write, "c");
       for (const [program = "", ...args] of CLIENTS) {
         mocks.state.lostWrites = 0;
