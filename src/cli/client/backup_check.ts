@@ -57,5 +57,7 @@ export function checkFile(path: string): void {
   checkDatabase(findLibrary().library, {
     path: Deno.realPathSync(path),
     skipsIndexes: true,
+    // A load rebuilds them.
+    allowsWrongIndexes: true,
   });
 }

@@ -279,8 +279,13 @@ class Inspection {
     const damages = [...found.damages];
     if (problem !== undefined) damages.push({ file: path, offset: undefined, reason: problem });
     const label = database === undefined ? "" : `database ${database}: `;
-    for (const { file, offset = null, reason } of damages) {
-      const where = { file, offset, ...database !== undefined && { database } };
+    for (const { file, offset = null, reason, isIndexOnly } of damages) {
+      const where = {
+        file,
+        offset,
+        ...database !== undefined && { database },
+        ...isIndexOnly && { isIndexOnly },
+      };
       this.#parts.push({ part: "state", status: "damaged", text: label + reason, ...where });
     }
     if (damages.length === 0 && database === undefined) {

@@ -9,6 +9,10 @@ import { canStart, damagedDatabases, type InspectionReport } from "./inspection_
 /** The steps to take, in order. Empty if the node is intact. */
 export function adviceFor(report: Omit<InspectionReport, "advice">): readonly string[] {
   if (report.verdict === "whole") return [];
+  const damages = report.parts.filter(({ status }) => status === "damaged");
+  if (report.verdict === "damaged" && damages.every(({ isIndexOnly }) => isIndexOnly)) {
+    return reindexAdvice(report);
+  }
   if (canStart(report)) return healingAdvice(report);
   const { directory, state } = report;
   const keep = `Move ${directory} aside, and delete it once the node is healthy again.`;
@@ -44,6 +48,21 @@ export function adviceFor(report: Omit<InspectionReport, "advice">): readonly st
     ];
   }
   return voters > 1 ? [...never, keep, joinAgain, majority] : [...never, alone, ...cut];
+}
+
+function reindexAdvice(report: Omit<InspectionReport, "advice">): readonly string[] {
+  const commands = report.parts.filter(({ isIndexOnly }) => isIndexOnly).map(({ database }) =>
+    `dust shell ${database === undefined ? "" : `--db ${shellWord(database)} `}REINDEX`
+  );
+  const compare = report.state?.members.length === 1 ? [] : [
+    "Check another member too. If it is intact, this node's disk is at fault: " +
+    "start this node with an empty directory, its old name and -join instead.",
+  ];
+  return [
+    "All tables can be read, but an index does not match its table.",
+    `Start the node as it is, and rebuild the indexes from the rows: ${commands.join("; ")}`,
+    ...compare,
+  ];
 }
 
 function healingAdvice(report: Omit<InspectionReport, "advice">): readonly string[] {

@@ -20,6 +20,8 @@ export interface PartReport {
   readonly offset: number | null;
   /** Set if the damage is confined to one named database: its name, or else that of its file. */
   readonly database?: string;
+  /** Set if the file is sound, except for indexes that do not match their tables. */
+  readonly isIndexOnly?: true;
 }
 
 export interface ReportedLog {

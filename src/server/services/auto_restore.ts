@@ -115,7 +115,7 @@ export async function restoreBackup(
       ? await onStartupThread("prepareArchive", { path: here.place, earlier })
       : [];
     checkLoss([...new Set([...lost, ...missing])], diverged, source);
-    const snapshotPoint = await fillState({ ...target, from: here.place });
+    const snapshotPoint = await fillState({ ...target, from: here.place, logger });
     EXPVAR.store.num_auto_restores += 1;
     logger.warn("Cluster initialized from a backup", { place, name, bytes });
     return { snapshotPoint, predecessor: clusterId };

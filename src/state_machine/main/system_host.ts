@@ -53,7 +53,7 @@ export function startStateMachine(options: SystemOptions): Promise<StateMachine>
   return StateMachine.start(options, {
     startThreads: (live, pending, onDamage) =>
       startThreads({ ...options, live, copies, writer: unusedWriters.pop() }, pending, onDamage),
-    openLoads: (parts) => new LoadFiles(parts),
+    openLoads: (parts) => new LoadFiles({ ...parts, logger: options.logger }),
     copyOnThread: (request) => copies.run(request),
     liveFileBytes,
     requireFile,

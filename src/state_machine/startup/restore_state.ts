@@ -15,12 +15,13 @@ import { stagedName } from "../../command/load_name.ts";
 import type { ApplyEntry } from "../../node/ports/apply.ts";
 import type { SnapshotPoint } from "../../node/ports/log.ts";
 import { parentPath } from "../../base/os/files/file_system.ts";
+import type { Logger } from "../../base/telemetry/logger.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { isArchive } from "../jobs/cut/archive.ts";
 import { loadExtensionList } from "../main/writes/extensions.ts";
-import { installOnThread, prepareOnThread } from "../main/load/load_threads.ts";
+import { installOnThread, logWrongIndexes, prepareOnThread } from "../main/load/load_threads.ts";
 import { JobControl } from "../shared/channels/prepare_messages.ts";
 import type { RecoveredStateOptions } from "../jobs/copy/recovered_state.ts";
 import { onStartupThread } from "./startup_thread.ts";
@@ -44,6 +45,7 @@ export interface FillOptions {
    * The cluster's initial SQLite extensions (command/extension_list.ts), which the data may need.
    */
   readonly extensions: string;
+  readonly logger?: Logger;
 }
 
 /**
@@ -53,7 +55,7 @@ export interface FillOptions {
  * the state.
  */
 export async function fillState(
-  { dataDirectory, sqliteLibrary, snapshotPoint, from, extensions }: FillOptions,
+  { dataDirectory, sqliteLibrary, snapshotPoint, from, extensions, logger }: FillOptions,
 ): Promise<SnapshotPoint> {
   const { library: opened, location: library } = findLibrary({ path: sqliteLibrary });
   loadExtensionList(opened, { dataDirectory, list: extensions });
@@ -72,7 +74,10 @@ export async function fillState(
     return { ...snapshotPoint, index, term, entryChain };
   }
   const control = new JobControl().memory;
-  await prepareOnThread({ library, path: from, script: undefined, control });
+  logWrongIndexes(
+    logger,
+    await prepareOnThread({ library, path: from, script: undefined, control }),
+  );
   const { state } = await installOnThread({
     ...{ ...place, library, statePath, path: from, name: NAME },
     entry: loadEntry(snapshotPoint),

@@ -72,6 +72,8 @@ export interface StateDamage {
   readonly file: string;
   readonly offset: number | undefined;
   readonly reason: string;
+  /** Set if the file is sound, except for indexes that do not match their tables. */
+  readonly isIndexOnly?: boolean;
 }
 
 const GENERATION_PATTERN = /^[1-9]\d{0,15}$/;
@@ -295,7 +297,8 @@ function checkFile(
     const { appliedIndex, lastWriteIndex } = state.record;
     if (lastWriteIndex > appliedIndex) damaged("the last write index exceeds the applied index");
     const content = checkStateFile(connection);
-    if (content.damage !== undefined) damaged(content.damage);
+    const { damage: reason, isIndexOnly = false } = content;
+    if (reason !== undefined) damages.push({ file: shown, offset: undefined, reason, isIndexOnly });
     notes = content.notes;
   } catch (error) {
     damaged(reasonOf(error).replaceAll(path, shown));

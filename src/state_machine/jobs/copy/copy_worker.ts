@@ -132,7 +132,14 @@ function checkReceived(
   // Other extensions give other index keys. In a large file, the scan compares them later.
   const skipsIndexes = state.record.extensions !== request.extensions ||
     fileBytes(path) > SCAN_LARGE_BYTES;
-  checkDatabase(library, { path, skipsIndexes });
+  // A bug of SQLite leaves an index wrong on all replicas. A refusal would then stop each node that
+  // is re-seeded, so it is left to the scan wherever checksums vouch for the pages.
+  const allowsWrongIndexes = fileHasChecksums(library, path);
+  checkDatabase(library, {
+    path,
+    skipsIndexes: skipsIndexes || allowsWrongIndexes,
+    allowsWrongIndexes,
+  });
   return state;
 }
 

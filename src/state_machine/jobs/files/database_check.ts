@@ -26,6 +26,12 @@ import { SQL_LIMITS } from "../../shared/determinism/replicated_limits.ts";
 import { RandomSource } from "../../shared/determinism/random_source.ts";
 import { SYSTEM_TABLE_PREFIX } from "../../shared/sql/sql_authorizer.ts";
 import { SqlSession } from "../../shared/sql/sql_session.ts";
+import {
+  allTables,
+  contentOption,
+  moduleOf,
+  type Table,
+} from "../../shared/schema/table_schema.ts";
 import { quoteName } from "../../../base/quote_name.ts";
 import { cacheBytesFor } from "../../shared/connections/cache_size.ts";
 
@@ -33,10 +39,25 @@ import { cacheBytesFor } from "../../shared/connections/cache_size.ts";
 type Check = "integrity_check" | "quick_check";
 
 /**
- * Findings of integrity_check that are not corruption, because client statements can cause them: a
- * full-text index that is out of sync with its external content.
+ * Findings about the content of a full-text index. They do not count as corruption: client statements
+ * and bugs of SQLite cause them on all replicas alike, and they fail only the statements on that index.
+ * Its shadow tables are checked and compared like any others.
  */
-const HARMLESS_FINDING = /^(?:malformed|unable to validate the) inverted index for FTS\d /;
+const FULL_TEXT_FINDING =
+  /^(?:(?:malformed|unable to validate the) inverted index for FTS\d |fts5: )/;
+
+/** Findings that an index does not match its table, which REINDEX repairs. */
+const INDEX_FINDING =
+  /^(?:wrong # of entries in index |row \d+ (?:missing|values differ) from index |index .+ stores an imprecise )/;
+
+const REINDEX_ADVICE = "if every replica has this fault, run REINDEX";
+
+/** How a check treats the findings about indexes. */
+interface IndexFindings {
+  /** Passes over an index that does not match its table. */
+  readonly allowsWrongIndexes?: boolean;
+  readonly onWrongFullText?: () => void;
+}
 
 const KEY_ORDER_FINDING = "row not in PRIMARY KEY order";
 
@@ -77,6 +98,8 @@ export function checkDatabase(
     readonly path: string;
     /** Checks all pages, but compares no index with its table. */
     readonly skipsIndexes?: boolean;
+    /** Even then, SQLite compares their numbers of entries. This accepts a difference. */
+    readonly allowsWrongIndexes?: boolean;
     /** `--cache-size`; 0 or absent for the default. */
     readonly cacheBytes?: number | undefined;
   },
@@ -86,8 +109,10 @@ export function checkDatabase(
   configureForChecks(connection);
   limitCheck(connection, fileBytes(path));
   const check = skipsIndexes ? "quick_check" : "integrity_check";
-  const finding = findDamage(connection, check, skipsIndexes ? undefined : { path, cacheBytes });
-  if (finding !== "ok") throw refusal(`it is corrupt or not a database: ${finding}`);
+  const cache = skipsIndexes ? undefined : { path, cacheBytes };
+  const finding = findDamage(connection, { ...options, check, cache });
+  if (isIndexFinding(finding)) throw corruptionRefusal(`${finding}; ${REINDEX_ADVICE}`);
+  if (finding !== "ok") throw corruptionRefusal(finding);
   assertUtf8(connection);
 }
 
@@ -138,6 +163,8 @@ function assertUtf8(connection: Connection): void {
 export interface StateFindings {
   /** SQLite's description of the corruption; undefined if there is none. */
   readonly damage: string | undefined;
+  /** Set if all that is wrong are indexes which do not match their tables. */
+  readonly isIndexOnly?: boolean;
   /** Harmless findings that are worth reporting. */
   readonly notes: readonly string[];
 }
@@ -150,9 +177,14 @@ export interface StateFindings {
  */
 export function checkStateFile(connection: Connection): StateFindings {
   configureForChecks(connection);
-  const finding = findDamage(connection);
-  if (finding !== "ok") return { damage: finding, notes: [] };
-  const notes: string[] = [];
+  let hasWrongFullText = false;
+  const finding = findDamage(connection, { onWrongFullText: () => hasWrongFullText = true });
+  if (finding !== "ok") {
+    const isIndexOnly = isIndexFinding(finding) &&
+      findDamage(connection, { allowsWrongIndexes: true }) === "ok";
+    return { damage: finding, isIndexOnly, notes: [] };
+  }
+  const notes = hasWrongFullText ? wrongFullTextIndexes(connection).map(fullTextAdvice) : [];
   const keys = problemWithKeys(connection);
   if (keys !== undefined) notes.push(keys);
   const objects = schemaOf(connection).filter(({ name }) => !name.startsWith(SYSTEM_TABLE_PREFIX));
@@ -168,6 +200,30 @@ export function checkStateFile(connection: Connection): StateFindings {
     if (problem !== undefined) notes.push(problem);
   }
   return { damage: undefined, notes };
+}
+
+export function isIndexFinding(finding: string): boolean {
+  return INDEX_FINDING.test(finding);
+}
+
+/** The FTS5 indexes that fail their own check. It does not read external content. */
+export function wrongFullTextIndexes(connection: Connection): readonly Table[] {
+  return allTables(connection).filter((table) => {
+    if (moduleOf(table) !== "fts5") return false;
+    let isWrong = false;
+    const sql = `PRAGMA quick_check(${quoteName(table.name)})`;
+    firstDamage(connection, sql, { onWrongFullText: () => isWrong = true });
+    return isWrong;
+  });
+}
+
+/** Says that a full-text index is wrong, and how to repair it. */
+export function fullTextAdvice(table: Table): string {
+  const name = quoteName(table.name);
+  const repair = contentOption(table) === ""
+    ? `run INSERT INTO ${name}(${name}) VALUES('delete-all'), and insert its texts again`
+    : `run INSERT INTO ${name}(${name}) VALUES('rebuild')`;
+  return `the full-text index ${table.name} is wrong, but no table is affected; ${repair}`;
 }
 
 function problemWithKeys(connection: Connection): string | undefined {
@@ -249,8 +305,9 @@ export function scanTable(
   connection: Connection,
   table: string,
   check: Check = "integrity_check",
+  findings: IndexFindings = {},
 ): string | undefined {
-  const finding = firstDamage(connection, `PRAGMA ${check}(${quoteName(table)})`);
+  const finding = firstDamage(connection, `PRAGMA ${check}(${quoteName(table)})`, findings);
   return finding === "ok" ? undefined : finding;
 }
 
@@ -260,19 +317,21 @@ export function scanTable(
  */
 function findDamage(
   connection: Connection,
-  check: Check = "integrity_check",
-  cache?: Parameters<typeof setCheckCache>[1],
+  { check = "integrity_check", cache, ...findings }: IndexFindings & {
+    readonly check?: Check;
+    readonly cache?: Parameters<typeof setCheckCache>[1] | undefined;
+  },
 ): string {
   try {
     // This reads the schema, which may be what is damaged.
     if (cache !== undefined) setCheckCache(connection, cache);
-    const finding = firstDamage(connection, `PRAGMA ${check}(${FINDINGS_MAX})`);
+    const finding = firstDamage(connection, `PRAGMA ${check}(${FINDINGS_MAX})`, findings);
     if (finding !== undefined) return finding;
     for (const table of tablesToScan(connection)) {
-      const damage = scanTable(connection, table, check);
+      const damage = scanTable(connection, table, check, findings);
       if (damage !== undefined) return damage;
     }
-    return findPageDamage(connection) ?? "ok";
+    return findPageDamage(connection, findings) ?? "ok";
   } catch (error) {
     if (!(error instanceof SqliteError)) throw error;
     if (error.class === "interrupted") return "ok";
@@ -286,9 +345,12 @@ function findDamage(
  * collations that the schema names. Afterward the connection is unfit for other checks.
  * @returns as `firstDamage`.
  */
-export function findPageDamage(connection: Connection): string | undefined {
+export function findPageDamage(
+  connection: Connection,
+  findings: IndexFindings = {},
+): string | undefined {
   const hasStubs = stubMissingCollations(connection);
-  const finding = firstDamage(connection, `PRAGMA quick_check(${FINDINGS_MAX})`);
+  const finding = firstDamage(connection, `PRAGMA quick_check(${FINDINGS_MAX})`, findings);
   return hasStubs && finding?.startsWith(KEY_ORDER_FINDING) === true ? "ok" : finding;
 }
 
@@ -315,13 +377,15 @@ function limitCheck(connection: Connection, fileSizeBytes: number): void {
 export function firstDamage(
   connection: Connection,
   sql: string,
+  { allowsWrongIndexes = false, onWrongFullText }: IndexFindings = {},
 ): string | undefined {
   return unlessSqlFails(() => {
     using statement = connection.prepare(sql);
     while (statement.step()) {
       const text = statement.columnText(0);
-      if (text === "ok" || HARMLESS_FINDING.test(text)) continue;
-      return PAGE_FINDINGS.exec(text)?.[1] ?? text;
+      if (text === "ok" || allowsWrongIndexes && isIndexFinding(text)) continue;
+      if (!FULL_TEXT_FINDING.test(text)) return PAGE_FINDINGS.exec(text)?.[1] ?? text;
+      onWrongFullText?.();
     }
     return "ok";
   });
@@ -402,6 +466,10 @@ function checkProbe(
   throw refusal(
     `its ${object.type} ${object.name} uses an operation that is not allowed: ${error.message}`,
   );
+}
+
+export function corruptionRefusal(finding: string): OperatingError {
+  return refusal(`it is corrupt or not a database: ${finding}`);
 }
 
 export function refusal(reason: string): OperatingError {

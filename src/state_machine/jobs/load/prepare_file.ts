@@ -7,27 +7,15 @@
  * need those fail with an ordinary error.
  */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
-import { quoteName } from "../../../base/quote_name.ts";
 import { isDatabaseFile } from "../../../command/parsing/file_head.ts";
-import type { Connection } from "../../../sqlite/connection.ts";
-import { ResultCode, sqlFailureOf, SqliteError, unlessSqlFails } from "../../../sqlite/errors.ts";
+import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import { HEADER_BYTES, supportsChecksums } from "../../../sqlite/page_checksums.ts";
-import { dropAllModules } from "../../../sqlite/settings.ts";
 import { removeSystemTables } from "../files/user_copy.ts";
 import { adoptVectorIndexes } from "../files/vector_indexes.ts";
-import {
-  checkForeignSchema,
-  configureForChecks,
-  dependentIndexes,
-  FINDINGS_MAX,
-  findPageDamage,
-  firstDamage,
-  refusal,
-  tablesToScan,
-} from "../files/database_check.ts";
+import { checkForeignSchema, corruptionRefusal, refusal } from "../files/database_check.ts";
 import { adoptChecksums, dropChecksums, fileHasChecksums } from "../files/file_checksums.ts";
 import { rewriteFile } from "./file_rewrite.ts";
-import { areIndexesProven } from "./index_comparison.ts";
+import { checkAndRepair, checkPages } from "./index_repair.ts";
 import { convertToUtf8 } from "./utf8_conversion.ts";
 import type { WorkFile } from "./work_file.ts";
 
@@ -38,37 +26,46 @@ const WRITE_VERSION_MAX = 2;
 const CHANGED_FILE_ADVICE =
   "use another copy, or if the file was changed on purpose, run VACUUM on it in sqlite3 first";
 
-/** @throws {OperatingError} `bad_request` with the cause, `disk_full` or `canceled`. */
+/**
+ * @returns what the operator should know about indexes that were wrong.
+ * @throws {OperatingError} `bad_request` with the cause, `disk_full` or `canceled`.
+ */
 export function prepareFile(
   file: WorkFile,
   { origin }: { readonly origin: "upload" | "script" | "fork" },
-): void {
+): readonly string[] {
   const { library, path } = file;
   const needsChecksums = supportsChecksums(library);
   checkHeader(path);
   try {
     if (origin === "upload") adoptChecksums(library, path);
     if (!needsChecksums) dropChecksums(library, path);
-    file.run(() => {
+    // A copy of the live database is left out: its index may be the only sign of an outdated page.
+    const trustsTables = origin === "upload" && fileHasChecksums(library, path);
+    const notes = file.run(() => {
       const encoding = leaveWalMode(file);
       if (encoding !== "UTF-8") {
         checkPages(file);
         convertToUtf8(file);
       }
-      if (!isSound(file)) checkAndReindex(file);
+      const repairs = checkAndRepair(file, { trustsTables });
       removeSystemTables(file.library, file.path);
       using connection = file.open();
       checkForeignSchema(connection);
       connection.exec("PRAGMA temp_store=FILE");
       adoptVectorIndexes(connection);
+      return repairs;
     });
     if (origin === "fork" || needsChecksums && !fileHasChecksums(library, path)) {
       rewriteFile(file, { hasChecksums: needsChecksums, isFork: origin === "fork" });
     }
+    return notes;
   } catch (error) {
     if (!(error instanceof SqliteError && error.isCorruption)) throw error;
     const isMismatch = origin === "upload" && error.extendedCode === ResultCode.IOERR_DATA;
-    throw corrupt(isMismatch ? `${error.message}; ${CHANGED_FILE_ADVICE}` : error.message);
+    throw corruptionRefusal(
+      isMismatch ? `${error.message}; ${CHANGED_FILE_ADVICE}` : error.message,
+    );
   }
 }
 
@@ -89,7 +86,7 @@ function checkHeader(path: string): void {
   // The value 1 stands for 64 KiB.
   const pageSize = view.getUint16(HEADER.pageSize) === 1 ? 65_536 : view.getUint16(HEADER.pageSize);
   if (pageSize < 512 || !Number.isInteger(Math.log2(pageSize))) {
-    throw corrupt("its header has an invalid page size");
+    throw corruptionRefusal("its header has an invalid page size");
   }
   const hasCount = view.getUint32(HEADER.changes) === view.getUint32(HEADER.validFor);
   const pageCount = hasCount ? view.getUint32(HEADER.pageCount) : 0;
@@ -107,72 +104,4 @@ function leaveWalMode(file: WorkFile): unknown {
   using connection = file.open();
   connection.exec("PRAGMA journal_mode=DELETE");
   return connection.query("PRAGMA encoding")[0]?.[0];
-}
-
-function checkPages(file: WorkFile): void {
-  using connection = file.open();
-  dropAllModules(connection);
-  connection.exec("PRAGMA ignore_check_constraints=ON");
-  assertSound(findPageDamage(connection) ?? "its pages cannot be checked");
-}
-
-/** Whether the file would pass `integrity_check`, which takes longer to find that out. */
-function isSound(file: WorkFile): boolean {
-  using connection = file.open();
-  configureForChecks(connection);
-  connection.exec("PRAGMA temp_store=FILE");
-  if (firstDamage(connection, `PRAGMA quick_check(${FINDINGS_MAX})`) !== "ok") return false;
-  const isIntact = (table: string): boolean =>
-    areIndexesProven(connection, table) ||
-    firstDamage(connection, `PRAGMA integrity_check(${quoteName(table)})`) === "ok";
-  return unlessSqlFails(() => tablesToScan(connection).every(isIntact)) ?? false;
-}
-
-/**
- * Names the damage, or rebuilds the indexes that may have been built with another sin() or another
- * version of an extension.
- */
-function checkAndReindex(file: WorkFile): void {
-  using connection = file.open();
-  configureForChecks(connection);
-  const checkAll = `PRAGMA integrity_check(${FINDINGS_MAX})`;
-  const finding = firstDamage(connection, checkAll);
-  if (finding === "ok") return;
-  if (finding !== undefined && dependentIndexes(connection).length === 0) throw corrupt(finding);
-  checkPages(file);
-  connection.exec("PRAGMA query_only=OFF; PRAGMA temp_store=FILE");
-  for (const table of tablesToScan(connection)) {
-    const check = (): string | undefined =>
-      firstDamage(connection, `PRAGMA integrity_check(${quoteName(table)})`);
-    const found = check();
-    if (found === "ok") continue;
-    // SQLite compares all indexes of a table or none, so the others are rebuilt in place of a check.
-    const indexes = found === undefined
-      ? indexesOf(connection, table)
-      : dependentIndexes(connection, [table]);
-    for (const index of indexes) reindex(connection, index);
-    assertSound(check() ?? "ok");
-  }
-  // The finding may have been about a virtual table.
-  if (finding !== undefined) assertSound(firstDamage(connection, checkAll) ?? "ok");
-}
-
-function indexesOf(connection: Connection, table: string): readonly string[] {
-  return connection.query(`PRAGMA main.index_list(${quoteName(table)})`)
-    .map(([, name]) => String(name));
-}
-
-/** Leaves an index unchanged if Dust cannot compute it. Writes that affect it then fail too. */
-function reindex(connection: Connection, index: string): void {
-  const error = sqlFailureOf(() => connection.exec(`REINDEX main.${quoteName(index)}`));
-  if (error === undefined || (error.extendedCode & 0xff) !== ResultCode.CONSTRAINT) return;
-  throw refusal(`its index ${index} cannot be rebuilt: ${error.message}`);
-}
-
-function assertSound(finding: string): void {
-  if (finding !== "ok") throw corrupt(finding);
-}
-
-function corrupt(finding: string): Error {
-  return refusal(`it is corrupt or not a database: ${finding}`);
 }

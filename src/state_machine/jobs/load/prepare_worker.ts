@@ -33,13 +33,14 @@ export function prepare(
   const { isFailed, ...outcome } = script === undefined
     ? { isFailed: false, results: "[]", lastWriteIndex: 0 }
     : runScript(file, { ...script, random: newRandomSource() });
-  if (isFailed) return { kind: "script_failed", ...outcome, freeBytes: 0 };
-  prepareFile(file, { origin: isFork ? "fork" : script ? "script" : "upload" });
+  if (isFailed) return { kind: "script_failed", ...outcome, freeBytes: 0, notes: [] };
+  const notes = prepareFile(file, { origin: isFork ? "fork" : script ? "script" : "upload" });
   using connection = file.open();
   const numberOf = (pragma: string): number => Number(connection.query(`PRAGMA ${pragma}`)[0]?.[0]);
   return {
     kind: "prepared",
     ...outcome,
+    notes,
     freeBytes: numberOf("freelist_count") * numberOf("page_size"),
   };
 }

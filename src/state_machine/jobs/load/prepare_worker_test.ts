@@ -2,6 +2,7 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { FORMAT } from "../../../command/request.ts";
 import { Connection } from "../../../sqlite/connection.ts";
+import { letVacuumAddChecksums } from "../../../sqlite/page_checksums.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";
 import { TemporaryFolder, testLibrary } from "../../../sqlite/testing/fixtures.ts";
 import { removeSystemTables } from "../files/user_copy.ts";
@@ -138,6 +139,79 @@ Deno.test("An index that was built with other functions is rebuilt", async () =>
   const path = await restore(folder, made(""));
   deepStrictEqual(rowsOf(path, "SELECT count(*) FROM t INDEXED BY i WHERE lower(a)='a'"), [[2]]);
   await rejects(prepare(made("UNIQUE")), /its index i cannot be rebuilt: UNIQUE constraint failed/);
+});
+
+/** A file as Dust's backups are, whose page checksums show that its rows are as they were written. */
+function makeBackup(folder: TemporaryFolder, sql: string): string {
+  const path = makeFile(folder, sql);
+  using connection = Connection.open(testLibrary(), { path, mode: "readwrite" });
+  letVacuumAddChecksums(connection);
+  connection.exec("VACUUM");
+  return path;
+}
+
+/** Each leaves the index `i` of the table `t` wrong, because it was built under another definition. */
+const WRONG_INDEXES = [
+  ["i ON t(b)", "i ON t(a)"],
+  ["i ON t(a) WHERE b > 1", "i ON t(a)"],
+  ["i ON t(a)", "i ON t(a) WHERE b > 1"],
+  ["i ON t(a) WHERE b > 1", "i ON t(a) WHERE b > 0"],
+  ["i ON t(-a)", "i ON t(+a)"],
+].map((
+  [built, declared],
+) => `CREATE TABLE t(a, b); INSERT INTO t VALUES(7, 1), (8, 2); CREATE INDEX ${built};
+  UPDATE sqlite_schema SET sql='CREATE INDEX ${declared}' WHERE name='i'`);
+
+Deno.test("Any wrong index of a file with checksums is rebuilt, with a note", async () => {
+  using folder = new TemporaryFolder();
+  for (const sql of WRONG_INDEXES) {
+    const path = makeBackup(folder, sql);
+    checkDatabase(testLibrary(), { path, skipsIndexes: true, allowsWrongIndexes: true });
+    const { notes } = await prepare(path);
+    match(notes.join(), /^the indexes of t were rebuilt: .* index i$/, sql);
+    deepStrictEqual(rowsOf(path, "PRAGMA integrity_check"), [["ok"]]);
+    deepStrictEqual(rowsOf(path, "SELECT * FROM t"), [[7, 1], [8, 2]]);
+  }
+});
+
+Deno.test("A wrong index is no excuse for a damaged table", async () => {
+  using folder = new TemporaryFolder();
+  const [wrong = ""] = WRONG_INDEXES;
+  await rejects(prepare(makeFile(folder, wrong)), /missing from index i; .* run REINDEX/);
+  const changed = makeBackup(folder, `${wrong}; CREATE TABLE u AS SELECT 'here' AS a`);
+  await changeBytes(changed, "here", "else");
+  await rejects(prepare(changed), /corrupt.*checksum/);
+  const nulls = `${wrong}; CREATE TABLE u(a); INSERT INTO u VALUES(NULL);
+    UPDATE sqlite_schema SET sql='CREATE TABLE u(a NOT NULL)' WHERE name='u'`;
+  await rejects(prepare(makeBackup(folder, nulls)), /NULL value in u.a/);
+});
+
+Deno.test("A wrong full-text index loads, and FTS5 is rebuilt if it has its own texts", async () => {
+  using folder = new TemporaryFolder();
+  const loseLeaves = "DELETE FROM f_data WHERE id > 10";
+  for (
+    const [module, damage, note] of [
+      ["fts5(a)", loseLeaves, /f was wrong, and was rebuilt/],
+      ["fts5(a)", "UPDATE f_docsize SET sz=x'09'", /f was wrong, and was rebuilt/],
+      ["fts5(a, content=t)", loseLeaves, /f is wrong.*'rebuild'/],
+      ["fts5(a, content='')", loseLeaves, /f is wrong.*'delete-all'/],
+      ["fts4(a)", "UPDATE f_segdir SET root=x'00ff'", /^$/],
+    ] as const
+  ) {
+    const path = makeFile(
+      folder,
+      `CREATE TABLE t(a); INSERT INTO t VALUES('pear'); CREATE VIRTUAL TABLE f USING ${module};
+      INSERT INTO f(rowid, a) VALUES(1, 'pear'); ${damage}`,
+    );
+    const notes = (await prepare(path)).notes.join();
+    match(notes, note, module);
+    if (notes.includes("delete-all")) {
+      rowsOf(path, "INSERT INTO f(f) VALUES('delete-all')");
+      rowsOf(path, "INSERT INTO f(rowid, a) SELECT rowid, a FROM t");
+    } else if (!notes.includes("was rebuilt")) rowsOf(path, "INSERT INTO f(f) VALUES('rebuild')");
+    deepStrictEqual(rowsOf(path, "SELECT rowid FROM f WHERE f MATCH 'pear'"), [[1]], module);
+    deepStrictEqual(rowsOf(path, "PRAGMA integrity_check"), [["ok"]], module);
+  }
 });
 
 Deno.test("The system tables of a loaded file are replaced by the cluster's", async () => {

@@ -38,13 +38,14 @@ import {
 } from "../../shared/files/state_folders.ts";
 import { EarlySync } from "./early_sync.ts";
 import type { install, InstallJob } from "../../jobs/load/install_worker.ts";
-import { INSTALL_WORKER, PREPARE_WORKER } from "./load_threads.ts";
+import { INSTALL_WORKER, logWrongIndexes, PREPARE_WORKER } from "./load_threads.ts";
 import {
   JobControl,
   type PrepareJob,
   type PrepareReply,
   rewrittenPath,
 } from "../../shared/channels/prepare_messages.ts";
+import type { Logger } from "../../../base/telemetry/logger.ts";
 import type { PrepareService } from "../../jobs/load/prepare_worker.ts";
 import { assertLoadSpace, writeUpload } from "./upload_file.ts";
 
@@ -55,6 +56,7 @@ const PROGRESS_POLL_MS = 200;
 
 export interface LoadFilesOptions {
   readonly clock: Clock;
+  readonly logger?: Logger | undefined;
   readonly live: () => LiveState;
   /** @see OpenDatabase.whileCopying */
   readonly whileCopying: <Result extends { readonly index: number }>(
@@ -183,7 +185,7 @@ export class LoadFiles implements LoadPort {
     job: Pick<PrepareJob, "path" | "script" | "isFork">,
     { signal, onProgress }: LoadControl,
   ): Promise<PrepareReply> {
-    const { clock, live } = this.#options;
+    const { clock, live, logger } = this.#options;
     signal.throwIfAborted();
     const control = new JobControl();
     const rewrite = new EarlySync(rewrittenPath(job.path));
@@ -203,6 +205,7 @@ export class LoadFiles implements LoadPort {
       const reply = await this.#threads.use((thread) => thread.call("run", whole));
       await rewrite.end();
       this.#prepared.add(job.path);
+      logWrongIndexes(logger, reply);
       return reply;
     } catch (error) {
       signal.throwIfAborted();

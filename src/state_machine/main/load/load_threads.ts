@@ -2,6 +2,7 @@
 import { runOnThread } from "../../../base/os/deno_worker_thread.ts";
 import type { install, InstallJob, InstallReply } from "../../jobs/load/install_worker.ts";
 import type { PrepareJob, PrepareReply } from "../../shared/channels/prepare_messages.ts";
+import type { Logger } from "../../../base/telemetry/logger.ts";
 import type { prepare } from "../../jobs/load/prepare_worker.ts";
 
 export const PREPARE_WORKER: URL = new URL("../../jobs/load/prepare_worker.ts", import.meta.url);
@@ -15,4 +16,8 @@ export function prepareOnThread(job: PrepareJob): Promise<PrepareReply> {
 /** @throws {OperatingError} no generation is left then. */
 export function installOnThread(job: InstallJob): Promise<InstallReply> {
   return runOnThread<typeof install>(INSTALL_WORKER, job);
+}
+
+export function logWrongIndexes(logger: Logger | undefined, { notes }: PrepareReply): void {
+  for (const note of notes) logger?.warn("A loaded database had a wrong index", { note });
 }

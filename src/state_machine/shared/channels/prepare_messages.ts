@@ -20,6 +20,8 @@ export interface PrepareReply {
   readonly lastWriteIndex: number;
   /** The size of the prepared file's free pages. */
   readonly freeBytes: number;
+  /** For the log: the indexes that were wrong, and whether they were rebuilt. */
+  readonly notes: readonly string[];
 }
 
 /** Each thread creates its own view. */
