@@ -266,6 +266,7 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/features/api/rqlite_settings_test.ts": "a web page reads",
   "tests/features/api/own_results_test.ts": "",
   "tests/features/loads/rqlite_dump_test.ts": "",
+  "tests/features/cluster/second_cluster_test.ts": "(M7)",
   "tests/features/cluster/store_discovery_test.ts": "",
   "tests/features/integrity/divergence_test.ts": "a diverged leader",
   "tests/features/api/foreign_data_test.ts": "",

@@ -12,6 +12,7 @@
  *     DATA_DIR/state/    GENERATION/db.sqlite (src/state_machine); sqlite (build_record.ts)
  *     DATA_DIR/REMOVED   this member was removed; rejoining moves its data to removed-TIME/
  *     DATA_DIR/REJOIN    from then until it has joined: it must not create a cluster
+ *     DATA_DIR/CALLED    another cluster has a member at this address (server/bootstrap/second_cluster.ts)
  *     DATA_DIR/ANCESTRY  the clusters that this one continues (ancestry.ts)
  *     DATA_DIR/OLDER_COPY  the log lacks entries that the cluster has had (older_copy.ts)
  *     DATA_DIR/ACCESS_CONTROL  the node has had users or token keys (server/access/access_control.ts)
@@ -127,6 +128,9 @@ const REMOVED_FILE = "REMOVED";
 /** Exists from when a removed member's data is archived until it is a member again. */
 const REJOIN_FILE = "REJOIN";
 
+/** Exists from when another cluster has called this node as its member until the node has joined one. */
+export const CALLED_FILE = "CALLED";
+
 const NO_HEALTHY_REPLICA =
   "The database on disk is corrupt and the other replicas are quarantined; the next start will use what is still readable";
 
@@ -172,7 +176,8 @@ async function openLocked(
   const log = isInitialized
     ? await openLog(options, () => SegmentedLog.open(logOptions))
     : await createLog(options, logOptions);
-  await endInitialization(fileSystem, path);
+  // After this, a missing log means data loss.
+  await removeRecords(fileSystem, path, [INITIALIZING_FILE, REJOIN_FILE]);
   for (const finding of log.findings) {
     options.logger.warn("Log recovered after a crash", { finding: JSON.stringify(finding) });
   }
@@ -271,6 +276,14 @@ export async function archiveData(
   await archiveRemovedData({ ...options, mayRejoin: true });
 }
 
+/** Like `archiveData`, for a cluster that was never used. The node is then like a new one, and may found another. */
+export async function archiveUnusedData(
+  options: Pick<OpenDataOptions, "fileSystem" | "path" | "clock" | "logger">,
+): Promise<void> {
+  await archiveData(options);
+  await removeRecords(options.fileSystem, options.path, [REJOIN_FILE]);
+}
+
 /** Archives a removed member's data. After a crash REMOVED remains, and the next start resumes. */
 async function archiveRemovedData(
   { fileSystem, path, clock, logger, mayRejoin }: Pick<
@@ -347,9 +360,12 @@ async function beginInitialization(fileSystem: FileSystem, path: string): Promis
   await fileSystem.syncDirectory(path);
 }
 
-/** After this, a missing log means data loss. */
-async function endInitialization(fileSystem: FileSystem, path: string): Promise<void> {
-  for (const record of [INITIALIZING_FILE, REJOIN_FILE].map((name) => joinPath(path, name))) {
+async function removeRecords(
+  fileSystem: FileSystem,
+  path: string,
+  names: readonly string[],
+): Promise<void> {
+  for (const record of names.map((name) => joinPath(path, name))) {
     if (!(await fileSystem.exists(record))) continue;
     await fileSystem.remove(record);
     await fileSystem.syncDirectory(path);
@@ -377,6 +393,7 @@ async function createLog(
   const { path } = options;
   const incarnation = await storedIncarnation(options);
   const { clusterId, nodeId, genesis, isAlone } = await options.initialization(incarnation);
+  if (!isAlone) await removeRecords(options.fileSystem, path, [CALLED_FILE]);
   const begin = (): Promise<SnapshotPoint> =>
     createInitialState({
       dataDirectory: path,

@@ -87,6 +87,9 @@ export const TLS_RELOAD_INTERVAL_MS = 10_000;
 export const PROBE_GAP_MS = 20;
 export const PROBE_PAUSE_MS = 50;
 
+/** How often a peer on loopback is probed while nothing listens at its address (M7). */
+export const LOOPBACK_PROBE_MS = 25;
+
 /** Probe rounds before the election timeout is left to decide, and the timeout of one probe. */
 export const PROBE_ROUNDS_MAX = 20;
 export const PROBE_TIMEOUT_MS = 500;

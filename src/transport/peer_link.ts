@@ -6,6 +6,7 @@
  * Invariant: messages are accepted from at most one process of the peer at a time, so two processes
  * with the same identity are never counted twice.
  */
+import { runInBackground } from "../base/background.ts";
 import type { NodeId } from "../base/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
 import type { ProgressReport } from "../node/ports/peers.ts";
@@ -26,6 +27,7 @@ import {
   CONTROL_QUEUE_BYTES_MAX,
   DUPLICATE_ALARM_INTERVAL_MS,
   type LinkTimeouts,
+  LOOPBACK_PROBE_MS,
   PING_INTERVAL_MS,
 } from "./limits.ts";
 import { OutboundStream } from "./raft_stream/outbound_stream.ts";
@@ -44,6 +46,7 @@ export interface PeerLinkOptions {
   readonly onClusterLevel?: (level: number) => void;
   readonly dial: (address: string, events: StreamEvents) => DialedStream;
   readonly probe: Probe;
+  readonly isLoopback?: ((address: string) => boolean) | undefined;
   readonly timeouts: LinkTimeouts;
 }
 
@@ -76,6 +79,7 @@ export class PeerLink implements StreamReceiver {
   #goneNonce: string | undefined;
   #isUnreachableScheduled = false;
   #isClosed = false;
+  #isAwaitingListener = false;
   /** Set until the outbound streams are dialed again. They take no more calls meanwhile. */
   #isRenewing = false;
   /** When they were dialed again, unless the control stream has failed since. */
@@ -365,6 +369,9 @@ export class PeerLink implements StreamReceiver {
     if (this.#isClosed) return;
     this.#lastError = end.text;
     if (end.kind === "refused") this.#options.services.onRefused(this.nodeId, end.text);
+    if (!this.#isAwaitingListener && this.#options.isLoopback?.(this.#address) === true) {
+      runInBackground(this.#awaitListener(), this.#options.services.onBug);
+    }
     if (!up) return;
     this.#failCalls(end.text);
     this.#scheduleUnreachable();
@@ -454,6 +461,23 @@ export class PeerLink implements StreamReceiver {
     if (nowMs < this.#duplicateReportedMs + DUPLICATE_ALARM_INTERVAL_MS) return;
     this.#duplicateReportedMs = nowMs;
     this.#options.services.onDuplicate(this.nodeId);
+  }
+
+  /**
+   * Dials as soon as a process listens at the peer's address again. An empty node there then hears of
+   * this cluster before it serves one of its own (M7). A refused connection on loopback costs little.
+   */
+  async #awaitListener(): Promise<void> {
+    const { clock, probe } = this.#options;
+    const address = this.#address;
+    const isWanted = (): boolean => !this.#isClosed && address === this.#address;
+    this.#isAwaitingListener = true;
+    let refusedCount = 0;
+    for (; isWanted() && await probe(address) === "refused"; refusedCount++) {
+      await clock.sleep(LOOPBACK_PROBE_MS);
+    }
+    this.#isAwaitingListener = false;
+    if (refusedCount > 0 && isWanted()) this.#outbound.control.dialNow();
   }
 
   /** Starts probing the peer if all its streams have ended, to find out whether it has exited. */

@@ -94,6 +94,8 @@ export interface PeerServices {
   onDuplicate(nodeId: NodeId): void;
   /** This node or the member refused a stream. `reason` gives the cause and the remedy. */
   onRefused(nodeId: NodeId, reason: string): void;
+  /** A member of another cluster, or of any if this node has none, takes this node for one of its members. */
+  onForeignCall(caller: RemoteIdentity): void;
   /** A snapshot from this member was refused, for example for lack of space. Repeats on retries. */
   onSnapshotRefused(nodeId: NodeId, reason: string): void;
   /** A snapshot is offered to this node. Returns a sink, or undefined to decline it for now. */

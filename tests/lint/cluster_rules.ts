@@ -83,6 +83,12 @@ export const CLUSTER_RULES: Readonly<Record<string, ClusterRule>> = {
       "three nodes form one cluster through an etcd key, which tracks the leader and lets them reconnect (M6)",
     ],
   },
+  M7: {
+    what: "A node that runs alone does not become a second database",
+    tests: [
+      "the first node, without its data and without --join, acknowledges no write and says how to rejoin (M7)",
+    ],
+  },
   E1: {
     what: "Timers: a loop iteration steps all messages before it ticks, and ticks at most once",
     tests: [

@@ -40,7 +40,7 @@ export async function admitToDatabase(
     return { decision: await users?.decide(credentials, permissions, origin) };
   }
   const database = await databases.find(name);
-  const decision = databases.isInUse
+  const decision = database !== undefined || databases.isInUse
     ? await users?.decide(credentials, permissions, origin, database ?? { name })
     : undefined;
   if (decision !== undefined && decision.kind !== "grant") return { decision };

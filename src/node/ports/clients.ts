@@ -43,7 +43,7 @@ export interface DatabasesPort {
   readonly count: number;
   /**
    * Finds a database by name or by id. Asks the leader only if this node does not know the
-   * database.
+   * database. If this node is behind, the result may be one that it does not have yet.
    */
   find(key: string | number): Eventual<NamedDatabase | undefined>;
   /** Like `find`, but the result reflects every acknowledged change. */

@@ -181,7 +181,9 @@ export class ReadRequests {
 
   #hasFault({ database }: Pick<QueryRequest, "database">): boolean {
     const { named } = this.#opened().stateMachine;
-    return database ? named.hasFault(database) : named.defaultDamage.isHealing;
+    if (!database) return named.defaultDamage.isHealing;
+    // A node that is behind may know of a database only from the leader.
+    return named.hasFault(database) || named.find(database) === undefined;
   }
 
   /** A read of a damaged database (V3) is tried again: through the leader, or when the leader has healed it. */

@@ -141,6 +141,11 @@ export class RequestRouter {
       const results = await this.streams.serve(call, from);
       return { results, raftIndex: 0, stateIndex: reads.shownIndex };
     }
+    if (work.kind === "find_database") {
+      if (!status.isLeader) throw notLeader();
+      const database = await this.named.latest(JSON.parse(UTF8.decode(body)));
+      return { results: JSON.stringify(database ?? null), raftIndex: 0 };
+    }
     if (work.kind === "executes") {
       return await answerWrite(
         work.writes,

@@ -12,7 +12,7 @@ import type { NodeStatus } from "../../node/member/status/node_status.ts";
 import type { SnapshotPoint } from "../../node/ports/log.ts";
 import { memoryBytesMax } from "../../base/os/deno_memory.ts";
 import { NO_NODE } from "../../raft/types.ts";
-import type { LocalIdentity } from "../../transport/peer_identity.ts";
+import type { LocalIdentity, RemoteIdentity } from "../../transport/peer_identity.ts";
 import {
   isOpenByDefault,
   MemberAccessCheck,
@@ -25,19 +25,23 @@ import {
 } from "../node/cluster_node.ts";
 import { crash } from "../process/crash.ts";
 import {
+  archiveUnusedData,
   type Initialization,
   markRemoved,
   openDataDirectory,
   type OpenedData,
   rejoinReason,
   singleNodeInitialization,
+  withDirectoryLock,
 } from "../../data_directory/data_directory.ts";
 import { recordPredecessor } from "../../data_directory/ancestry.ts";
+import { isOnlyMemberEver } from "../../data_directory/lone_member.ts";
 import { pruneArchives } from "../../data_directory/archives.ts";
 import type { HttpThreads } from "../../api/http_threads/http_threads.ts";
 import { fixedAddresses } from "../../services/discovery/discovery.ts";
 import { ClusterBootstrap, deletePromise, hasProposed } from "../bootstrap/cluster_bootstrap.ts";
 import { joinCluster } from "../bootstrap/join.ts";
+import { SecondClusterGuard } from "../bootstrap/second_cluster.ts";
 import { PeerHandlers } from "../node/peer_handlers.ts";
 import { assertPeerPortAllowed, PeerPort } from "../network/peer_port.ts";
 import { type ProcessParts, untilStopped } from "../node/process_parts.ts";
@@ -96,8 +100,11 @@ export interface RunningNode {
 export class NodeStart {
   #parts: NodeStartOptions;
   readonly #removal = Promise.withResolvers<void>();
-  /** A node without data needs its peer port early, to join or to bootstrap a cluster. */
+  readonly #guard: SecondClusterGuard;
+  /** The peer port, if it was needed before the node: to join or found a cluster, or to look for one. */
   #earlyPort: PeerPort | undefined;
+  /** Whether this start founds a cluster without looking for other nodes. */
+  #isFoundingAlone = false;
   /** What the peer port serves, as far as startup has come. */
   #bootstrap: ClusterBootstrap | undefined;
   #cluster: ClusterNode | undefined;
@@ -106,13 +113,16 @@ export class NodeStart {
 
   constructor(parts: NodeStartOptions) {
     this.#parts = parts;
+    this.#guard = new SecondClusterGuard(parts);
   }
 
   /** @returns the node, which is ready unless stopped; undefined if stopped before it was open. */
   async run(): Promise<RunningNode | undefined> {
     const { config, fileSystem, clock, entropy, logger, stop } = this.#parts;
     const path = config.dataDirectory;
-    const opening = this.#recover().then((winner) => stop.aborted ? undefined : this.#open(winner));
+    const opening = this.#recover().then((winner) =>
+      stop.aborted ? undefined : this.#openOwn(winner)
+    );
     const data = await Promise.race([opening, untilStopped(stop)]);
     if (data === undefined) return undefined;
     if (config.autoRestorePath !== undefined && !this.#hasTriedRestore) {
@@ -189,6 +199,31 @@ export class NodeStart {
     return winner;
   }
 
+  /** Opens the data directory, and begins again if it holds an unused cluster that must make way (M7). */
+  async #openOwn(winner: Winner | undefined): Promise<OpenedData> {
+    const { config, fileSystem, clock, logger } = this.#parts;
+    const data = await this.#open(winner);
+    const openPort = (): PeerPort => {
+      assertPeerPortAllowed(config);
+      return this.#earlyPort = this.#makePort(data.log.identity);
+    };
+    // A directory that this start has initialized has its port.
+    if (this.#earlyPort !== undefined || await this.#guard.mayServe(data, openPort)) return data;
+    await this.#closeEarlyPort();
+    await data.stateMachine.close();
+    await data.log.close();
+    data.lock.release();
+    logger.warn("This node has run alone and has no data; it joins the other nodes instead");
+    const directory = { fileSystem, clock, logger, path: config.dataDirectory };
+    await withDirectoryLock(directory, () => archiveUnusedData(directory));
+    return await this.#open(winner);
+  }
+
+  async #closeEarlyPort(): Promise<void> {
+    await this.#earlyPort?.close();
+    this.#earlyPort = undefined;
+  }
+
   #open(winner: Winner | undefined, { isForRecovery = false } = {}): Promise<OpenedData> {
     const { config, discovery, fileSystem, clock, entropy, logger, sqliteLibrary } = this.#parts;
     return openDataDirectory({
@@ -221,7 +256,7 @@ export class NodeStart {
       }
       if (bootstrapExpect > 1) throw new FatalError(2, BOOTSTRAP_NEEDS_PEERS);
       if (isReadOnly) throw new FatalError(2, NON_VOTER_NEEDS_JOIN);
-      return this.#createCluster({ clusterId: entropy.bytes(INCARNATION_BYTES), incarnation });
+      return await this.#foundAlone(incarnation);
     }
     assertPeerPortAllowed(config);
     const port = this.#makePort({ clusterId: undefined, nodeId: NO_NODE, incarnation });
@@ -239,6 +274,32 @@ export class NodeStart {
       : await (this.#bootstrap?.form() ?? joinCluster(tools));
     port.setMember(initialization);
     return initialization;
+  }
+
+  /** @throws {FatalError} if this node was a member, and has lost its data (M7). */
+  async #foundAlone(incarnation: Uint8Array): Promise<Initialization> {
+    const port = this.#makePort({ clusterId: undefined, nodeId: NO_NODE, incarnation });
+    this.#earlyPort = port;
+    this.#isFoundingAlone = true;
+    await this.#guard.listen(port);
+    const clusterId = this.#parts.entropy.bytes(INCARNATION_BYTES);
+    const initialization = this.#createCluster({ clusterId, incarnation });
+    port.setMember(initialization);
+    return initialization;
+  }
+
+  /** @throws {FatalError} if the call shows that this node is a second database (M7). */
+  async #onForeignCall(
+    caller: RemoteIdentity,
+    { clusterId, nodeId }: LocalIdentity,
+  ): Promise<void> {
+    const cluster = this.#cluster;
+    // The log may have members that are not applied yet.
+    await cluster?.node.status.untilReady();
+    const isAlone = cluster === undefined
+      ? this.#isFoundingAlone
+      : isOnlyMemberEver(cluster.membership.table, nodeId);
+    if (isAlone) await this.#guard.onCalled(caller, clusterId);
   }
 
   /** Creates a cluster with this node as its only member. */
@@ -316,6 +377,7 @@ export class NodeStart {
       : undefined;
     await foreignKeys?.check();
     const accessCheck = await this.#checkMembersAccess(cluster);
+    await this.#guard.untilUncalled();
     this.#cluster = cluster;
     this.#parts.onOpen(cluster);
     const readPermit = httpThreads?.permitReads();
@@ -323,7 +385,7 @@ export class NodeStart {
     if (cluster.hasPeers || discovery.isConfigured) {
       assertPeerPortAllowed(config);
       await port.open();
-    } else port.openOnFirstConnection();
+    } else if (!this.#isFoundingAlone) port.openOnFirstConnection();
     const observers = [...cluster.observers, readPermit, foreignKeys, accessCheck];
     node.start(cluster.decisions, observers.filter((observer) => observer !== undefined));
     runInBackground(this.#findMembers(status, port), crash);
@@ -412,6 +474,8 @@ export class NodeStart {
         bootstrap: () => this.#bootstrap,
         cluster: () => this.#cluster,
         onRemoved: () => this.#removal.resolve(),
+        onForeignCall: (caller) =>
+          runInBackground(this.#onForeignCall(caller, port.identity), crash),
       });
     const { credentials } = access;
     return new PeerPort({ config, identity, makeServices, credentials, clock, entropy, logger });

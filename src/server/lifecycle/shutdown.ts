@@ -8,7 +8,9 @@ import type { Config } from "../../config/config.ts";
 import type { Node } from "../../node/member/node.ts";
 import type { DenoClock } from "../../base/os/deno_clock.ts";
 import type { ServiceManager } from "../../base/os/deno_service_manager.ts";
+import { removeRamFolder } from "../../state_machine/main/live/ram_folders.ts";
 import { removeGeneration } from "../../state_machine/shared/files/state_folders.ts";
+import { RAM_DIRECTORY } from "../../state_machine/startup/open_state.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import type { HttpPort } from "../node/http_port.ts";
 import type { RunningNode } from "./node_start.ts";
@@ -161,12 +163,14 @@ async function stopCleanly(
     logger.info("Taking a snapshot before stopping", { index: stateMachine.applied.index });
     await warnWithoutSnapshot(compaction.finish(), logger);
   }
-  if (isIdle) await waitForWriter(stateMachine.close(), options);
+  const isClosed = isIdle && await waitForWriter(stateMachine.close(), options);
   if (await replay.onStopped(log, stateMachine.applied.index)) {
     logger.warn(
       "Stopping with writes that no snapshot covers; the next start may replay the log, " +
         "and must then use the same build of SQLite or a successor",
     );
+  } else if (isClosed && storage.mode === "ram") {
+    await removeRamFolder({ dataDirectory, ramDirectory: storage.ramDirectory ?? RAM_DIRECTORY });
   }
   await log.close();
   // The next start removes any other unused generation.

@@ -10,7 +10,7 @@ import { runInBackground } from "../../base/background.ts";
 import { asError, FatalError, OperatingError } from "../../base/errors.ts";
 import type { MemberRow, MemberTable } from "../../command/member_table.ts";
 import type { Config, PeerTlsConfig } from "../../config/config.ts";
-import { isLoopback } from "../../config/address.ts";
+import { isLoopback, parseAddress } from "../../config/address.ts";
 import type { ForwardedWrite } from "../../node/requests/forwarding/forwarded_writes.ts";
 import type { PeerTransport } from "../../node/member/peers.ts";
 import type { ProgressReport } from "../../node/ports/peers.ts";
@@ -87,14 +87,17 @@ export class PeerPort implements PeerTransport {
     return this.#opening;
   }
 
-  /** Opens the port on the first connection. If the address is in use, only logs a warning. */
-  openOnFirstConnection(): void {
+  /**
+   * Opens the port on the first connection. If the address is in use, only logs a warning.
+   * @returns whether other nodes can connect.
+   */
+  openOnFirstConnection(): boolean {
     const { config, logger } = this.#options;
     const { listen } = config.raft;
     const refusal = insecureReason(config);
     if (refusal !== undefined) {
       logger.warn("Other nodes cannot join this node", { reason: refusal });
-      return;
+      return false;
     }
     try {
       this.#placeholder = Deno.listen({ hostname: listen.host, port: listen.port });
@@ -103,11 +106,19 @@ export class PeerPort implements PeerTransport {
         address: listen.text,
         error: asError(error),
       });
-      return;
+      return false;
     }
     const { onBug } = this.#services;
     runInBackground(this.#waitForFirstConnection(this.#placeholder), onBug);
     if (!this.#hasValidatedTlsFiles) runInBackground(this.#validateTlsFiles(), onBug);
+    return true;
+  }
+
+  /** @returns whether the real port is open, after waiting for an attempt that has begun. */
+  async untilOpened(): Promise<boolean> {
+    // The caller of `open` reports a failure.
+    await Promise.allSettled([this.#opening]);
+    return this.#network !== undefined;
   }
 
   /** Called once, when this node becomes a member. */
@@ -261,6 +272,10 @@ export class PeerPort implements PeerTransport {
       compressesSnapshots: config.cluster.compressesSnapshots,
       electionTimeoutMs: config.raft.electionTimeoutMs,
       listen: config.raft.listen,
+      isLoopback: (text) => {
+        const parsed = parseAddress(text);
+        return parsed.kind === "address" && isLoopback(parsed.address);
+      },
       tls,
       clock,
       entropy,

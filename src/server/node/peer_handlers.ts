@@ -68,6 +68,7 @@ export interface PeerHandlersOptions
   readonly cluster: () => ClusterNode | undefined;
   /** Called when a peer reports that this node was removed. */
   readonly onRemoved: () => void;
+  readonly onForeignCall: PeerServices["onForeignCall"];
 }
 
 /** One per port. */
@@ -137,6 +138,10 @@ export class PeerHandlers implements PeerServices {
     if (kind === "removed") this.#options.onRemoved();
     else if (kind === "cluster") this.#cluster?.node.reads.onOtherCluster();
     this.#warnOnce("Peer connection refused", { member, reason });
+  }
+
+  onForeignCall(caller: CallContext["caller"]): void {
+    this.#options.onForeignCall(caller);
   }
 
   onSnapshotRefused(member: NodeId, reason: string): void {

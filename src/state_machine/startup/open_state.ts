@@ -81,7 +81,7 @@ import {
 import { EXPVAR } from "../../base/telemetry/expvar.ts";
 
 /** A tmpfs on every Linux system. */
-const RAM_DIRECTORY = "/dev/shm";
+export const RAM_DIRECTORY = "/dev/shm";
 
 /** A larger copy is read on another thread, whose start takes longer than reading this much. */
 export const MAIN_THREAD_BYTES_MAX = 16 * 1024 * 1024;

@@ -149,6 +149,7 @@ const work = tagged<ForwardedWork>({
     kind: oneOf("load"),
     call: loadCall,
   }),
+  find_database: object({ kind: oneOf("find_database") }),
   query: queryWork("query"),
   request: queryWork("request"),
 });

@@ -66,6 +66,7 @@ export function recordingServices(
     onLeaderBack: (id, nonce) => note(`back ${id} ${nonce}`),
     onDuplicate: (id) => note(`duplicate ${id}`),
     onRefused: (id, reason) => note(`refused ${id}: ${reason}`),
+    onForeignCall: () => {},
     onSnapshotRefused: (id, reason) => note(`refused snapshot of ${id}: ${reason}`),
     receiveSnapshot: () => Promise.resolve(undefined),
     answer: () => Promise.reject(new Error("No call handler")),

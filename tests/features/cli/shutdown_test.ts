@@ -5,7 +5,13 @@
  * restart.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { type Member, mustExecute, TestCluster, values } from "../../support/cluster.ts";
+import {
+  type Member,
+  mustExecute,
+  ramDirectoryOf,
+  TestCluster,
+  values,
+} from "../../support/cluster.ts";
 import { freePort, newDustCommand, startNode, type TestNode } from "../../support/process.ts";
 
 /** Runs until it is interrupted. */
@@ -255,4 +261,19 @@ Deno.test("a request whose body is still arriving at SIGTERM is refused as retry
   connection.close();
   deepStrictEqual(new TextDecoder().decode(answer), "HTTP/1.1 503 Se");
   strictEqual((await ended).code, 0);
+});
+
+Deno.test("a clean stop leaves nothing in memory, and the next start has all rows", async () => {
+  await using cluster = await TestCluster.start(1);
+  const member = cluster.members[0] as Member;
+  const inMemory = () => [...Deno.readDirSync(ramDirectoryOf(member))].length;
+  await mustExecute(member, ["CREATE TABLE t(a)", "INSERT INTO t VALUES(1)"]);
+  // The second stop has no new write to save.
+  for (let stops = 0; stops < 2; stops++) {
+    strictEqual(inMemory(), 1);
+    ok((await member.node.stop("SIGTERM")).success);
+    strictEqual(inMemory(), 0);
+    await cluster.restart(member);
+    strictEqual(await values(member, "SELECT a FROM t", "strong"), "[[1]]");
+  }
 });

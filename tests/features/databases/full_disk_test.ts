@@ -4,9 +4,9 @@ import { globSync, truncateSync } from "node:fs";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { LoopDisk, reasonAgainstLoopDisk } from "../../harnesses/crash/loop_disk.ts";
-import { eventually, STEADY_LEADER } from "../../support/cluster.ts";
+import { eventually, type Member, STEADY_LEADER } from "../../support/cluster.ts";
 import { sleep, startNode } from "../../support/process.ts";
-import { Tenants } from "./tenants.ts";
+import { startTenants, Tenants } from "./tenants.ts";
 
 const reason = await reasonAgainstLoopDisk();
 const GROW = "INSERT INTO t VALUES(zeroblob(1000000))";
@@ -100,6 +100,49 @@ for (const flags of [[], ["--on-disk"]]) {
       for (const each of CASES) {
         if (!await t.step(`after ${each.cause}`, () => dropsWhenFull(apis, disks, each))) return;
       }
+    },
+  );
+}
+
+for (const isNoticed of [true, false]) {
+  const when = isNoticed ? "has noticed its full disk" : "notices its full disk meanwhile";
+  Deno.test(
+    testUnless(reason, `a replica that ${when} forwards the requests for a new database`),
+    async () => {
+      await using disk = await LoopDisk.make(256);
+      using folder = new TemporaryFolder();
+      await using cluster = await startTenants(folder);
+      const { node, flags: all } = cluster.members[0] as Member;
+      const shared = all.slice(0, all.indexOf("--history"));
+      const flags = [...shared, "--raft-non-voter", "--join-as=admin", "--join", node.raftAddress];
+      await using replica = await startNode({
+        nodeId: "r",
+        dataDirectory: `${disk.path}/data`,
+        flags,
+      });
+      const [leader, api] = [new Tenants(node), new Tenants(replica)];
+      disk.fill();
+      await leader.json("POST /db/execute", [`SELECT '${"x".repeat(20_000_000)}'`]);
+      const isFull = () => /Out of disk space/.test(replica.log());
+      if (isNoticed) {
+        await eventually(isFull, "the full disk");
+      }
+      await api.manage("new/create");
+      const expect = async (line: string, body: unknown, answer: RegExp, client = api) =>
+        match(await send(client, line, body), answer);
+      await expect("POST /d/new/db/execute", ["CREATE TABLE t(a)"], /^200 {"results":\[{}\]}/);
+      await expect(
+        "POST /d/new/db/request",
+        ["INSERT INTO t VALUES(1)"],
+        /^200 .*"rows_affected":1/,
+      );
+      const sqls = ["INSERT INTO t VALUES(2)", "BEGIN", "INSERT INTO t VALUES(3)", "COMMIT"];
+      const requests = sqls.map((sql) => ({ type: "execute", stmt: { sql } }));
+      await expect("POST /d/new/v2/pipeline", { requests }, /^200 (?!.*"error")/);
+      await expect("POST /d/new/db/query", ["SELECT sum(a) FROM t"], /^200 .*\[\[6\]\]/);
+      await expect("POST /d/new/db/query", ["SELECT 1"], /^401/, api.as({}));
+      await expect("POST /d/other/db/query", ["SELECT 1"], /^404/);
+      ok(isFull());
     },
   );
 }

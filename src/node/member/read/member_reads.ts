@@ -307,7 +307,7 @@ export class MemberReadGate implements MemberReads {
   onTick(nowMs: number): void {
     this.#waits.expire(nowMs);
     this.#confirmedWaits.expire(nowMs);
-    if (this.isApplyStalled) this.stalled.wake();
+    if (this.isBehind) this.stalled.wake();
     this.confirmations.tick(nowMs);
     this.local?.onTick(nowMs);
     if (this.#isSuperseded && this.#status.leaderId !== NO_NODE) {

@@ -1,5 +1,5 @@
 /**
- * Wakes the reads that wait for entries to be applied when a long write holds up apply (A4), so that
+ * Wakes the reads that wait for entries to be applied when a long write (A4) or an impairment (E7) holds up apply, so that
  * they can be served in another way.
  */
 

@@ -23,6 +23,7 @@ import type { Forwarding } from "../forwarding/forwarding.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT } from "../../limits.ts";
 import type { Loads } from "../load/loads.ts";
 import type { Node } from "../../member/node.ts";
+import { STALLED } from "../../member/read/stalled_reads.ts";
 import type { NamedDatabase, NamedList } from "../../ports/named_databases.ts";
 import type { QueryPort } from "../../ports/queries.ts";
 import { DatabaseSizes } from "./database_sizes.ts";
@@ -76,7 +77,18 @@ export class DatabaseAdmin implements DatabasesPort {
   }
 
   find(key: string | number): Eventual<NamedDatabase | undefined> {
-    return this.#list.find(key) ?? this.latest(key);
+    return this.#list.find(key) ?? this.#findNew(key);
+  }
+
+  /** A follower that cannot catch up, as with a full disk, asks the leader, which then serves the request. */
+  async #findNew(key: string | number): Promise<NamedDatabase | undefined> {
+    const { status, reads, forwarding } = this.#options.opened();
+    // Only for Dust 0.8, which does not know the question.
+    if (status.isLeader || status.featureLevel < 9) return await this.latest(key);
+    const found = reads.isBehind ? STALLED : await reads.stalled.unlessStalled(this.latest(key));
+    if (found !== STALLED) return found;
+    const remote = await forwarding.findDatabase(key);
+    return remote === undefined ? await this.latest(key) : remote ?? undefined;
   }
 
   async latest(key: string | number): Promise<NamedDatabase | undefined> {
@@ -107,8 +119,10 @@ export class DatabaseAdmin implements DatabasesPort {
       : database && writeRefusal(database, writes);
   }
 
-  assertAdmitted({ id, settings: before }: NamedDatabase): void {
+  assertAdmitted({ id, fileIndex, settings: before }: NamedDatabase): void {
     const settings = this.#list.find(id)?.settings;
+    // The leader checks the requests for a database that this node does not have yet.
+    if (settings === undefined && fileIndex > this.#options.opened().status.appliedIndex) return;
     if (settings === undefined) throw unknownDatabase();
     if (
       settings.epoch !== before.epoch || before.acceptsNameTokens && !settings.acceptsNameTokens

@@ -29,6 +29,7 @@ import { type ForwardedWrite, resultOfWrite, type WriteInCall } from "./forwarde
 import { ForwardingSession } from "./forwarding_session.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../../limits.ts";
 import type { LoadCall } from "../../ports/load_calls.ts";
+import type { NamedDatabase } from "../../ports/named_databases.ts";
 import { callLeader, callWatched, deadlineError, LOST_GRACE_MS } from "./leader_call.ts";
 
 /**
@@ -44,6 +45,8 @@ export type ForwardedWork =
   /** `body` is a pipeline for a libSQL stream. */
   | { readonly kind: "stream"; readonly hops: number; readonly database?: number | undefined }
   | { readonly kind: "load"; readonly call: LoadCall }
+  /** `body` is the name or the id of a database, in JSON. The result is its `NamedDatabase`, or null. */
+  | { readonly kind: "find_database" }
   /** `body` is the client's request body, in UTF-8. */
   | {
     readonly kind: "query" | "request";
@@ -247,6 +250,21 @@ export class Forwarding {
           work.request.database,
           this.#calls.forward(leader, { work, body, credentials }, attempt),
         ),
+    });
+  }
+
+  /** Asks the leader for a database. @returns null if it has none; undefined if this node has become the leader. */
+  findDatabase(key: string | number): Promise<NamedDatabase | null | undefined> {
+    const body = new TextEncoder().encode(JSON.stringify(key));
+    return callLeader(this.#status, {
+      deadlineMs: this.#deadline(undefined),
+      isRepeatable: true,
+      local: () => Promise.resolve(undefined),
+      remote: async (leader, attempt) => {
+        const call = { work: { kind: "find_database" }, body, credentials: undefined } as const;
+        return await new Response((await this.#calls.forward(leader, call, attempt)).results)
+          .json();
+      },
     });
   }
 

@@ -7,7 +7,7 @@
  *   RAM_DIR/dust-HASH/identity   written once db.sqlite is complete: the same lines and the
  *                                machine's boot id (hash chains, S3; node-local identity, S4)
  *
- * A missing live file is rebuilt from the durable copy and the log. Removing one therefore never
+ * A clean stop removes the folder. A missing live file is rebuilt from the durable copy and the log. Removing one therefore never
  * loses data, even if its data directory is only temporarily unmounted, but it must not be removed
  * under a running node. So a node locks its folder for its lifetime, and removal takes the same
  * lock. The lock is exclusive because containers that share RAM_DIR may have data directories with
@@ -120,6 +120,12 @@ export async function sweepRamFolders(options: {
     if (await maybeRemove(folder)) removed.push(folder);
   }
   return removed;
+}
+
+/** Removes the folder of a node that has closed its database, unless another process uses it. */
+export async function removeRamFolder(place: Parameters<typeof ramFolder>[0]): Promise<void> {
+  const folder = ramFolder(place);
+  if (await ownerOf(folder) !== undefined) await maybeRemove(folder);
 }
 
 /** The data directory recorded in a folder of this user, if any. */
