@@ -5,7 +5,7 @@ import { deepStrictEqual, ok } from "node:assert/strict";
 import { CLUSTER_RULES } from "./cluster_rules.ts";
 
 const RULES =
-  "S6 S7 M1 M2 M3 M4 M5 M6 E1 E2 E3 E4 E5 E6 E7 E8 E9 V1 V2 V3 V4 X1 X2 X3 T1 N1 N2 N3 N4 N5 F1 F2 F3 F4 F5 F6 F7";
+  "S6 S7 M1 M2 M3 M4 M5 M6 M7 E1 E2 E3 E4 E5 E6 E7 E8 E9 V1 V2 V3 V4 X1 X2 X3 T1 N1 N2 N3 N4 N5 F1 F2 F3 F4 F5 F6 F7";
 const ROOT = new URL("../../", import.meta.url);
 
 /** Matches test registrations whose name is a string or a template without substitutions. */

@@ -16,11 +16,11 @@ import { isLoopback } from "../../config/address.ts";
 import { readAncestors } from "../../data_directory/ancestry.ts";
 import { CALLED_FILE, type OpenedData } from "../../data_directory/data_directory.ts";
 import { inspectLoneMember } from "../../data_directory/lone_member.ts";
+import type { Discovery } from "../../services/discovery/discovery.ts";
 import { HANDSHAKE_TIMEOUT_MS, LOOPBACK_PROBE_MS, REDIAL_MS_MAX } from "../../transport/limits.ts";
 import type { RemoteIdentity } from "../../transport/peer_identity.ts";
 import type { PeerPort } from "../network/peer_port.ts";
-import type { ProcessParts } from "../node/process_parts.ts";
-import { hasProposed } from "./cluster_bootstrap.ts";
+import { type ClusterBootstrapOptions, hasProposed } from "./cluster_bootstrap.ts";
 
 /**
  * How long a former peer takes to connect. The time for loopback passes while the node starts.
@@ -36,10 +36,10 @@ const REDIAL_WAIT_MS = 1.25 * REDIAL_MS_MAX;
 
 const PROBE_TIMEOUT_MS = 2_000;
 
-type Parts = Pick<
-  ProcessParts,
-  "config" | "discovery" | "fileSystem" | "clock" | "logger" | "stop" | "sqliteLibrary"
->;
+interface Parts extends Pick<ClusterBootstrapOptions, "config" | "fileSystem" | "clock" | "stop"> {
+  readonly discovery: Discovery;
+  readonly sqliteLibrary: string | undefined;
+}
 
 /** One per start of a node. */
 export class SecondClusterGuard {
