@@ -25,7 +25,7 @@ export interface RuntimeInfo {
   readonly sqlite: string;
 }
 
-/** Follows rqlited's format: `dust 0.9.0 linux x86_64 deno2.9.11 sqlite3.55.0 (v8 15.0)`. */
+/** Follows rqlited's format: `dust 0.9.0 linux x86_64 deno2.9.11 sqlite3.55.0 (v8 15.8)`. */
 export function versionLine(facts: RuntimeInfo): string {
   const { os, arch, deno, sqlite, v8 } = facts;
   return `dust ${DUST_VERSION} ${os} ${arch} deno${deno} sqlite${sqlite} (v8 ${v8})`;

@@ -2,7 +2,7 @@
  * Closes the TLS connections whose peer's certificate is no longer trusted after a change of the CAs.
  * TLS itself checks it only in the handshake.
  *
- * Defect (Deno 2.9.6): Deno also resumes a client's TLS session without that check, for the lifetime of
+ * Defect (Deno 2.9.11): Deno also resumes a client's TLS session without that check, for the lifetime of
  * the process and regardless of options. Such connections are therefore checked here too.
  */
 import { type KeyObject, X509Certificate } from "node:crypto";

@@ -2,12 +2,12 @@
  * Closes gRPC connections without the HTTP/2 GOAWAY frame that gRPC would send from either side.
  *
  * Defect (Deno 2.9.6, denoland/deno#36788): once a connection has carried calls, a GOAWAY can crash
- * the process that sends or receives it.
+ * the process that receives it. Deno 2.9.11 has the fix.
  *
  * Workaround: destroy the sockets first. To the peer this looks like a process exit, which it
  * already handles.
  *
- * Remove this file when every Deno version that a cluster member may run has the fix.
+ * This is only for Dust 0.8, whose members run Deno 2.9.6.
  */
 import type * as Grpc from "@grpc/grpc-js";
 import type { Server as NetServer, Socket } from "node:net";

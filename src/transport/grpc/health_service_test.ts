@@ -3,13 +3,10 @@
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import type { Socket } from "node:net";
 import * as grpc from "@grpc/grpc-js";
 import { HealthCheckResponse } from "../generated/health.ts";
 import { HEALTH_DEFINITION, HealthService } from "./health_service.ts";
 import { HEALTH_WATCHERS_MAX } from "../limits.ts";
-import { channelCredentials } from "../tls/peer_credentials.ts";
-import { OpenSockets, ShutdownWithoutGoaway } from "./close_without_goaway.ts";
 
 interface Served extends Disposable {
   readonly health: HealthService;
@@ -27,11 +24,8 @@ async function serve(): Promise<Served> {
       (error, bound) => error === null ? resolve(bound) : reject(error),
     )
   );
-  const quietEnd = new ShutdownWithoutGoaway(server);
   const address = `127.0.0.1:${port}`;
-  const sockets = new OpenSockets();
-  const onSocket = (socket: Socket): void => sockets.add(socket);
-  const credentials = channelCredentials(grpc, { tls: undefined, address, onSocket });
+  const credentials = grpc.credentials.createInsecure();
   const client = new grpc.Client(address, credentials, {
     "grpc.use_local_subchannel_pool": 1,
   });
@@ -39,9 +33,8 @@ async function serve(): Promise<Served> {
     health,
     client,
     [Symbol.dispose]: () => {
-      sockets.destroy();
       client.close();
-      quietEnd.end();
+      server.forceShutdown();
     },
   };
 }
@@ -70,6 +63,13 @@ Deno.test("HealthService reports the node's status in the standard encoding", as
   deepStrictEqual(await check(served.client, ""), SERVING);
   deepStrictEqual(await check(served.client, "dust.v1.Peer"), SERVING);
   strictEqual(await check(served.client, "dust.v2.Peer"), grpc.status.NOT_FOUND);
+});
+
+Deno.test("The process survives clients and servers that end with a GOAWAY", async () => {
+  for (let count = 0; count < 200; count++) {
+    using served = await serve();
+    deepStrictEqual(await check(served.client, ""), NOT_SERVING);
+  }
 });
 
 interface Watching {

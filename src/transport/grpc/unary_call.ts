@@ -2,13 +2,11 @@
  * Calls one method of a gRPC service outside the cluster, such as etcd. Importing this file loads
  * grpc-js.
  *
- * Each call has its own connection. An idle one would receive a GOAWAY when the service stops,
- * which can crash this process (close_without_goaway.ts).
+ * Each call has its own connection, so the caller has nothing to close.
  */
 import { Buffer } from "node:buffer";
 import * as grpc from "@grpc/grpc-js";
 import { channelCredentials, type ChannelTls } from "../tls/peer_credentials.ts";
-import { OpenSockets } from "./close_without_goaway.ts";
 
 const OPTIONS: grpc.ChannelOptions = {
   "grpc.use_local_subchannel_pool": 1,
@@ -51,9 +49,7 @@ export async function callUnary(
   { address, isSocket = false, tls }: GrpcServer,
   { path, request, metadata, timeoutMs }: UnaryCall,
 ): Promise<Uint8Array> {
-  const sockets = new OpenSockets();
-  const onSocket = sockets.add.bind(sockets);
-  const credentials = channelCredentials(grpc, { tls, address, onSocket });
+  const credentials = channelCredentials(grpc, { tls, address });
   const client = new grpc.Client(`${isSocket ? "unix" : "dns"}:${address}`, credentials, OPTIONS);
   const headers = new grpc.Metadata();
   for (const [name, value] of Object.entries(metadata)) headers.set(name, value);
@@ -71,7 +67,6 @@ export async function callUnary(
       );
     });
   } finally {
-    sockets.destroy();
     client.close();
   }
 }

@@ -3,7 +3,7 @@
  * require TLS 1.2 or later, and check the names of both sides. The gRPC module is passed in as a
  * parameter, because a single node never loads it.
  *
- * Workaround (Deno 2.9.6): Deno rejects an IP address as the TLS server name (SNI), which is what
+ * Workaround (Deno 2.9.11): Deno rejects an IP address as the TLS server name (SNI), which is what
  * gRPC would send for such a target. A placeholder name is sent instead, and the certificate is
  * checked against the address. The placeholder can be removed when Deno accepts an IP address
  * there, or gRPC omits it.

@@ -3,20 +3,14 @@
  */
 import { ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import type { Socket } from "node:net";
 import * as grpc from "@grpc/grpc-js";
-import { channelCredentials } from "../../../src/transport/tls/peer_credentials.ts";
-import { OpenSockets } from "../../../src/transport/grpc/close_without_goaway.ts";
 import { eventually, TestCluster } from "../../support/cluster.ts";
 
 const [SERVING, NOT_SERVING] = ["0801", "0802"];
 
 /** Returns the response bytes in hex, or the reason for the failure. */
 function healthAt(address: string): Promise<string> {
-  // Close the sockets abruptly: a graceful close can crash Deno on either side, including this one.
-  const sockets = new OpenSockets();
-  const onSocket = (socket: Socket): void => sockets.add(socket);
-  const credentials = channelCredentials(grpc, { tls: undefined, address, onSocket });
+  const credentials = grpc.credentials.createInsecure();
   const client = new grpc.Client(address, credentials, { "grpc.use_local_subchannel_pool": 1 });
   const same = (bytes: Buffer): Buffer => bytes;
   const { promise, resolve } = Promise.withResolvers<string>();
@@ -27,10 +21,7 @@ function healthAt(address: string): Promise<string> {
     Buffer.alloc(0),
     (error, bytes) => resolve(bytes?.toString("hex") ?? String(error)),
   );
-  return promise.finally(() => {
-    sockets.destroy();
-    client.close();
-  });
+  return promise.finally(() => client.close());
 }
 
 Deno.test("a node's gRPC health is SERVING while /readyz reports ready, and not without a quorum", async () => {

@@ -102,7 +102,7 @@ export class BodyReader {
 
   /**
    * Like `read`, but also detects truncation; for bodies that are not JSON. Works around a defect
-   * of Deno 2.9.6: over HTTP/2, a body that the client aborts looks complete. Truncated JSON
+   * of Deno 2.9.11: over HTTP/2, a body that the client resets with NO_ERROR looks complete. Truncated JSON
    * fails to parse anyway, but a truncated `DELETE FROM t WHERE id = 1` can delete every row.
    */
   readComplete(request: ClientRequest): Promise<ReadBody> {

@@ -1,7 +1,7 @@
 /**
  * Detects that the client of a running query has disconnected, so that the query can be canceled.
  *
- * Works around a performance defect of Deno 2.9.6: accessing `request.signal` doubles the cost of a
+ * Works around a performance defect of Deno 2.9.11: accessing `request.signal` doubles the cost of a
  * short request (9 µs measured). Watching therefore starts only after DISCONNECT_WATCH_DELAY_MS. Nothing
  * is missed, because the signal also reports an earlier disconnect. hangup_poller.ts covers the
  * disconnects that Deno's signal does not report at all.

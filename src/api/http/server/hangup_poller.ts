@@ -1,7 +1,7 @@
 /**
  * Detects clients that disconnect during a request, by polling the state of their TCP connections.
  *
- * Works around a defect of Deno 2.9.6: `Deno.serve` aborts `request.signal` on a disconnect only if
+ * Works around a defect of Deno 2.9.11: `Deno.serve` aborts `request.signal` on a disconnect only if
  * the whole request arrived in its first read, of 512 bytes. For other requests the signal stays
  * silent until the response is sent, so long queries would keep running without a client.
  */

@@ -208,7 +208,7 @@ class AcceptingServer implements HttpServer {
     let unread: number | undefined;
     const discardBody = (): void => void (unread ??= tcp.duplicate());
     const upgradeOf = (request: Request) => (upgrade: SocketUpgrade): Response => {
-      // Defect (Deno 2.9.6): it never closes the descriptor of an upgrade whose response it cannot
+      // Defect (Deno 2.9.11): it never closes the descriptor of an upgrade whose response it cannot
       // send. That still happens if the client leaves between this check and the response.
       if (isFinished || this.#hasLeft(tcp)) {
         throw new OperatingError("canceled", "The client has disconnected");

@@ -1,7 +1,7 @@
 /**
  * A `fetch` whose signal also aborts the reading of the body.
  *
- * Defect (Deno 2.9.6): it links the signal to the body only through the `Response`, so once that is
+ * Defect (Deno 2.9.11): it links the signal to the body only through the `Response`, so once that is
  * garbage collected, a stalled download never ends.
  */
 

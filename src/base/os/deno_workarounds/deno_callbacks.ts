@@ -2,7 +2,7 @@
  * Keeps a list of this thread's open FFI callbacks, so that they can be closed before it ends
  * (deno_thread_life.ts). Every callback must be made here.
  *
- * Defect (Deno 2.9.6): a Worker that ends with an open `Deno.UnsafeCallback` keeps the epoll
+ * Defect (Deno 2.9.11): a Worker that ends with an open `Deno.UnsafeCallback` keeps the epoll
  * descriptor and the eventfd of its event loop until the process exits. Deno panics once it has no
  * descriptors for a new Worker.
  *

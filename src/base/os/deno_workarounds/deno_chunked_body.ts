@@ -1,7 +1,7 @@
 /**
  * Reads a chunked request body in bursts.
  *
- * Defect (Deno 2.9.6): each read takes up to 64 KiB from the socket, returns one chunk, and moves the
+ * Defect (Deno 2.9.11): each read takes up to 64 KiB from the socket, returns one chunk, and moves the
  * rest within a buffer without a limit. A client that is ahead therefore costs quadratic time. Deno
  * leaves a socket that it has found empty alone until the next turn of the event loop. So after a few
  * reads the socket is made to look empty, and reading on until that turn empties the buffer.

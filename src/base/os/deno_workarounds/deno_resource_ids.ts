@@ -2,7 +2,7 @@
  * Tells how many ids Deno has given to this thread's resources. A connection takes about three, and a
  * streamed response or a request body of some kilobytes takes one.
  *
- * Defect (Deno 2.9.6): ids are never reused, and the process panics when their 32 bits wrap around. Only a
+ * Defect (Deno 2.9.11): ids are never reused, and the process panics when their 32 bits wrap around. Only a
  * restart resets them, so a metric lets the operator plan one.
  *
  * Remove the metric's alert when Deno reuses ids.

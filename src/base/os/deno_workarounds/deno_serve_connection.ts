@@ -1,7 +1,7 @@
 /**
  * Serves HTTP on a connection that the caller has accepted.
  *
- * Limitation (Deno 2.9.6): `Deno.serve` accepts connections itself, until the process is out of file
+ * Limitation (Deno 2.9.11): `Deno.serve` accepts connections itself, until the process is out of file
  * descriptors, and cannot leave a connection to another server. This uses the internal function
  * behind it. Remove this file when Deno can limit connections, or offers that function.
  */
@@ -112,5 +112,5 @@ export function missingInternals(found: unknown = internals()): string | undefin
   ].find((each) => typeof functions[each] !== "function");
   return name &&
     `Deno ${Deno.version.deno} lacks the internal function ${name}, which Dust needs; ` +
-      "use Deno 2.9.6, as in npx -y deno@2.9.6 task start, or Dust's executable";
+      "use Deno 2.9.11, as in npx -y deno@2.9.11 task start, or Dust's executable";
 }

@@ -1,7 +1,7 @@
 /**
  * Makes a WebSocket of Deno's server send what it still holds.
  *
- * Bug (Deno 2.9.6): Deno never flushes a WebSocket's TLS stream. If the kernel's buffer is full at the
+ * Bug (Deno 2.9.11): Deno never flushes a WebSocket's TLS stream. If the kernel's buffer is full at the
  * end of a message, up to 64 KiB wait for the next write, although `bufferedAmount` is 0. The only
  * write that a client ignores is a ping, and only Deno's idle timer can send one. Remove this file when
  * Deno flushes.
