@@ -23,7 +23,7 @@ jobs:
     env:
       ARCH: ${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that package.json and the changelog have the tag's version
         run: |
           test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
@@ -43,7 +43,7 @@ jobs:
           cd dist
           docker save "dust:$version" | gzip > "$file"
           sha256sum "$file" > "$file.sha256"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.arch }}
           path: dist/
@@ -55,7 +55,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - run: sha256sum --check ./*.sha256

@@ -3,7 +3,7 @@
  * on demand. A build tool's success does not show that they are in the file, or that they run there.
  * tests/features/install/executable/embedded_files_test.ts fails if one is left out here.
  */
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { zipSync } from "fflate";
 import { createTarGzip } from "nanotar";
 import { messageOf } from "../../src/base/errors.ts";
@@ -52,7 +52,7 @@ export async function smokeRun(executable: string, target = ownTarget()): Promis
 }
 
 async function writeFiles({ folder, serviceAddress }: SmokeSite): Promise<void> {
-  const identity = await generateIdentity();
+  const identity = await generateX25519Identity();
   const history = { version: 1, type: "file", sub: { dir: folder, name: "history" } };
   const keys = { recipients: [await identityToRecipient(identity)], identity_file: "key.txt" };
   const files = {

@@ -5,7 +5,7 @@
 import { match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { gzipSync } from "node:zlib";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { createTar } from "nanotar";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { Tenants } from "../features/databases/tenants.ts";
@@ -43,7 +43,7 @@ export async function makeHistory(
 ): Promise<{ readonly archive: Uint8Array; readonly fixture: HistoryFixture }> {
   using folder = new TemporaryFolder();
   const [dir, settings] = [folder.file("history"), folder.file("settings.json")];
-  const [identity, identity_file] = [await generateIdentity(), folder.file("key")];
+  const [identity, identity_file] = [await generateX25519Identity(), folder.file("key")];
   const keys = { recipients: [await identityToRecipient(identity)], identity_file };
   Deno.writeTextFileSync(identity_file, identity);
   Deno.writeTextFileSync(

@@ -5,10 +5,10 @@
  */
 import { Decrypter, Encrypter } from "age-encryption";
 
-/** Encrypts once, because some keys with a valid checksum fail only when they are used. */
-export async function isRecipient(recipient: string): Promise<boolean> {
+/** Encrypts once, because some keys with a valid checksum, and some mixes, fail only when they are used. */
+export async function canEncryptTo(recipients: readonly string[]): Promise<boolean> {
   try {
-    await encrypterFor([recipient]).encrypt("");
+    await encrypterFor(recipients).encrypt("");
     return true;
   } catch (error) {
     if (!(error instanceof Error)) throw error;
@@ -16,7 +16,7 @@ export async function isRecipient(recipient: string): Promise<boolean> {
   }
 }
 
-/** @throws {Error} that may quote a recipient, unless all pass `isRecipient`. */
+/** @throws {Error} that may quote a recipient, unless they pass `canEncryptTo`. */
 export function encrypterFor(recipients: readonly string[]): Encrypter {
   const encrypter = new Encrypter();
   for (const recipient of recipients) encrypter.addRecipient(recipient);

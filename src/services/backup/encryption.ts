@@ -67,10 +67,13 @@ export async function decrypt(
   }
 }
 
-/** @throws {Error} that names the first recipient that is not an age public key. */
+/** @throws {Error} that names the first recipient that is not an age public key, or if their kinds cannot be mixed. */
 export async function assertRecipients(recipients: readonly string[]): Promise<void> {
+  if (recipients.length === 0) return;
+  const { canEncryptTo } = await loadCipher();
+  if (await canEncryptTo(recipients)) return;
   for (const [at, recipient] of recipients.entries()) {
-    if (await (await loadCipher()).isRecipient(recipient)) continue;
+    if (await canEncryptTo([recipient])) continue;
     const name = `recipient ${at + 1}`;
     if (/AGE-SECRET-KEY-/i.test(recipient)) {
       throw new Error(`${name} is a secret key; give its public key (age-keygen -y FILE)`);
@@ -79,6 +82,9 @@ export async function assertRecipients(recipients: readonly string[]): Promise<v
     const shown = /^age1[a-z\d]{0,80}$/.test(recipient) ? ` (${recipient})` : "";
     throw new Error(`${name}${shown} is not a valid age public key; age-keygen -y FILE prints one`);
   }
+  throw new Error(
+    "recipients mixes post-quantum keys (age1pq1...) with others, which would undo their protection; list only one kind",
+  );
 }
 
 /**

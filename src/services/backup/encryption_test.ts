@@ -1,5 +1,9 @@
 /** Tests the streams' contract and the errors. tests/features has the tests with the `age` tool. */
-import { generateHybridIdentity, generateIdentity, identityToRecipient } from "age-encryption";
+import {
+  generateHybridIdentity,
+  generateX25519Identity,
+  identityToRecipient,
+} from "age-encryption";
 import {
   deepStrictEqual,
   doesNotMatch,
@@ -18,7 +22,7 @@ import {
   parseIdentities,
 } from "./encryption.ts";
 
-const [KEY, OTHER_KEY] = [await generateIdentity(), await generateHybridIdentity()];
+const [KEY, OTHER_KEY] = [await generateX25519Identity(), await generateHybridIdentity()];
 const RECIPIENT = await identityToRecipient(KEY);
 const CHUNK_BYTES = 65_536;
 
@@ -56,12 +60,15 @@ function endless(first: Uint8Array, error?: Error) {
 const SEALED = await bytesOf(encrypt(streamOf(patterned(20 * CHUNK_BYTES)), [RECIPIENT]));
 
 Deno.test("decrypt() returns what encrypt() got, with the key of any recipient", async () => {
-  const recipients = [RECIPIENT, await identityToRecipient(OTHER_KEY)];
-  for (const size of [0, 1, CHUNK_BYTES, CHUNK_BYTES + 1, 300_000]) {
-    const sealed = await bytesOf(encrypt(streamOf(patterned(size)), recipients));
-    deepStrictEqual(await bytesOf(decrypt(streamOf(sealed), [KEY])), patterned(size));
-    const pieces = streamOf(sealed, size < 2 ? 1 : 5000);
-    deepStrictEqual(await bytesOf(decrypt(pieces, [OTHER_KEY])), patterned(size));
+  for (const generate of [generateX25519Identity, generateHybridIdentity]) {
+    const keys = [await generate(), await generate()] as const;
+    const recipients = await Promise.all(keys.map(identityToRecipient));
+    for (const size of [0, 1, CHUNK_BYTES, CHUNK_BYTES + 1, 300_000]) {
+      const sealed = await bytesOf(encrypt(streamOf(patterned(size)), recipients));
+      deepStrictEqual(await bytesOf(decrypt(streamOf(sealed), [keys[0]])), patterned(size));
+      const pieces = streamOf(sealed, size < 2 ? 1 : 5000);
+      deepStrictEqual(await bytesOf(decrypt(pieces, [keys[1]])), patterned(size));
+    }
   }
 });
 
@@ -157,6 +164,12 @@ Deno.test("assertRecipients() and encrypt() name the bad recipient, but no secre
     await rejects(encrypt(stream, [RECIPIENT, bad]), isExpected);
     ok(seen.isCanceled);
   }
+});
+
+Deno.test("assertRecipients() refuses a mix of post-quantum and other keys", async () => {
+  const quantum = await identityToRecipient(OTHER_KEY);
+  await assertRecipients([quantum]);
+  await rejects(assertRecipients([quantum, RECIPIENT]), /mixes post-quantum keys/);
 });
 
 Deno.test("parseIdentities() reads key files as editors save them, and explains others", () => {

@@ -3,7 +3,7 @@ import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "
 import { Buffer } from "node:buffer";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { Encrypter, generateIdentity, identityToRecipient } from "age-encryption";
+import { Encrypter, generateX25519Identity, identityToRecipient } from "age-encryption";
 import { shellWord } from "../../../src/base/shell_word.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { dust, dustCommand, startNode } from "../../support/process.ts";
@@ -106,7 +106,7 @@ Deno.test("a tar file of all databases", async (t) => {
       /settings are not restored/,
     );
     await api.json("DELETE /v1/namespaces/b");
-    const [identity, encrypter] = [await generateIdentity(), new Encrypter()];
+    const [identity, encrypter] = [await generateX25519Identity(), new Encrypter()];
     encrypter.addRecipient(await identityToRecipient(identity));
     Deno.writeTextFileSync(folder.file("key"), identity);
     Deno.writeFileSync(folder.file("sealed"), await encrypter.encrypt(Deno.readFileSync(packed)));

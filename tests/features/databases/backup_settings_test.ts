@@ -1,7 +1,7 @@
 /** The settings of automatic backups and restores, in a cluster with named databases. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { gunzipSync } from "node:zlib";
-import { Decrypter, generateIdentity, identityToRecipient } from "age-encryption";
+import { Decrypter, generateX25519Identity, identityToRecipient } from "age-encryption";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { eventually } from "../../support/cluster.ts";
 import { FakeGcs } from "../../support/fakes/fake_gcs.ts";
@@ -40,7 +40,7 @@ for (const chosen of CASES) {
         name,
         JSON.stringify({ version: 1, type: chosen.type, timestamp: true, sub, ...fields }),
       );
-    const [identity, decrypter] = [await generateIdentity(), new Decrypter()];
+    const [identity, decrypter] = [await generateX25519Identity(), new Decrypter()];
     decrypter.addIdentity(identity);
     const recipients = [await identityToRecipient(identity)];
     const backup = { ...chosen, interval: "1s", retention: { keep_last: 1 }, recipients };

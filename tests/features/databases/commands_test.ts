@@ -2,7 +2,7 @@
 import { deepStrictEqual, doesNotMatch, match, rejects, strictEqual } from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { rowsOf } from "../../../src/state_machine/testing/loads.ts";
 import { eventually } from "../../support/cluster.ts";
@@ -127,7 +127,7 @@ Deno.test("commands for named databases", async (t) => {
 Deno.test("an encrypted history covers named databases and forks", async () => {
   using folder = new TemporaryFolder();
   const [dir, settings, key] = [folder.file("history"), folder.file("h.json"), folder.file("key")];
-  const identity = await generateIdentity();
+  const identity = await generateX25519Identity();
   const recipients = [await identityToRecipient(identity)];
   Deno.mkdirSync(dir);
   Deno.writeTextFileSync(key, identity);

@@ -3,7 +3,7 @@
  * node and database. The steps share the cluster.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { Encrypter, generateIdentity, identityToRecipient } from "age-encryption";
+import { Encrypter, generateX25519Identity, identityToRecipient } from "age-encryption";
 import { shellWord } from "../../../src/base/shell_word.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { rowsOf } from "../../../src/state_machine/testing/loads.ts";
@@ -126,7 +126,7 @@ Deno.test("suggested commands keep their target", async (t) => {
   });
 
   await t.step("an encrypted file", async () => {
-    const [identity, encrypter] = [await generateIdentity(), new Encrypter()];
+    const [identity, encrypter] = [await generateX25519Identity(), new Encrypter()];
     encrypter.addRecipient(await identityToRecipient(identity));
     Deno.writeTextFileSync(folder.file("KEY_FILE"), identity);
     Deno.writeFileSync(folder.file("my.sql age"), await encrypter.encrypt("UPDATE t SET a = 'a';"));

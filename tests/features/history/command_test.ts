@@ -6,7 +6,7 @@ import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:asse
 import { Buffer } from "node:buffer";
 import { cpSync } from "node:fs";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { shellWord } from "../../../src/base/shell_word.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
@@ -303,12 +303,12 @@ Deno.test("dust history and dust restore --from undo a mistake", async (t) => {
 
 Deno.test("an encrypted history needs its key, and a restore the cluster's extensions", async () => {
   using folder = new TemporaryFolder();
-  const key = await generateIdentity();
+  const key = await generateX25519Identity();
   const settings = {
     ...{ version: 1, type: "file", recipients: [await identityToRecipient(key)] },
     sub: { dir: folder.file("history") },
   };
-  const files = { "h.json": JSON.stringify(settings), key, wrong: await generateIdentity() };
+  const files = { "h.json": JSON.stringify(settings), key, wrong: await generateX25519Identity() };
   for (const [name, text] of Object.entries(files)) Deno.writeTextFileSync(folder.file(name), text);
   const extension = compileExtension(folder.path, "!");
   await using node = await startNode({

@@ -1,6 +1,6 @@
 /** The history when a cluster ends: all nodes are lost or stopped, or a quorum is recovered (M3). */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { eventually, TestCluster, values } from "../../support/cluster.ts";
 import { FakeS3 } from "../../support/fakes/fake_s3.ts";
@@ -83,7 +83,7 @@ Deno.test("a new cluster continues the history in a folder after all disks are l
 Deno.test("a new cluster continues an encrypted history in S3 after all disks are lost", async () => {
   using folder = new TemporaryFolder();
   await using storage = new FakeS3("backups");
-  const [key, identity_file] = [await generateIdentity(), folder.file("key")];
+  const [key, identity_file] = [await generateX25519Identity(), folder.file("key")];
   await Deno.writeTextFile(identity_file, key);
   const members = { interval: "1s", recipients: [await identityToRecipient(key)], identity_file };
   const source = bucketSettings(

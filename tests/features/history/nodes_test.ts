@@ -3,7 +3,7 @@ import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:asse
 import { cpSync, existsSync, readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { timeOfName } from "../../../src/services/backup/timestamped_name.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
@@ -274,7 +274,7 @@ Deno.test("a node with a history in a folder", async (t) => {
 
   await t.step("stores a base for each new key, without a write", async () => {
     for (const count of [5, 6]) {
-      const [key, identity_file] = [await generateIdentity(), folder.file("key")];
+      const [key, identity_file] = [await generateX25519Identity(), folder.file("key")];
       Deno.writeTextFileSync(identity_file, key);
       const settings = folderSettings(source, {
         recipients: [await identityToRecipient(key)],

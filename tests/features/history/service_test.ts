@@ -1,7 +1,7 @@
 /** Faults of the history that would take a real node minutes or exact timing, on the fake clock. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
-import { generateIdentity, identityToRecipient } from "age-encryption";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { DAY_MS, ModelCluster } from "./model_cluster.ts";
 
 function countOf({ storage }: ModelCluster, part: string): number {
@@ -9,7 +9,7 @@ function countOf({ storage }: ModelCluster, part: string): number {
 }
 
 Deno.test("other recipients get a base, even after a leader that failed to store its own", async () => {
-  const [first, second] = [await generateIdentity(), await generateIdentity()];
+  const [first, second] = [await generateX25519Identity(), await generateX25519Identity()];
   const cluster = new ModelCluster();
   const leadWith = async (...keys: string[]): Promise<void> => {
     await cluster.start(0, { recipients: await Promise.all(keys.map(identityToRecipient)) });

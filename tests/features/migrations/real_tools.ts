@@ -72,7 +72,7 @@ export const REAL_TOOLS = {
     script: PRISMA,
   },
   "d1": {
-    install: fromNpm("wrangler@4.178.0"),
+    install: fromNpm("wrangler@4.180.0"),
     script: WRANGLER,
   },
   "golang-migrate": {
@@ -97,7 +97,7 @@ export const REAL_TOOLS = {
     script: 'sqlx migrate run --database-url "sqlite:db?mode=rwc" --source "$DIR"',
   },
   "flyway": {
-    install: fromMaven("org.flywaydb:flyway-core:13.13.0", "org.xerial:sqlite-jdbc:3.50.3.0"),
+    install: fromMaven("org.flywaydb:flyway-core:13.15.0", "org.xerial:sqlite-jdbc:3.55.0.0"),
     script: FLYWAY,
   },
 } as const satisfies Record<string, RealTool>;

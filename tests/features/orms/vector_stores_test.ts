@@ -5,7 +5,7 @@ import { needingNode, NodeProject, withDatabase } from "./node_project.ts";
 const PACKAGES = [
   "--legacy-peer-deps",
   "@libsql/client@0.18.0 drizzle-orm@0.45.4",
-  "@mastra/libsql@1.31.1 @mastra/core@1.85.0 zod@4.7.3",
+  "@mastra/libsql@1.31.1 @mastra/core@1.90.0 zod@4.7.4",
   "@langchain/community@1.1.29 @langchain/core@1.5.7",
 ];
 
