@@ -91,7 +91,7 @@ Deno.test("An entry that nests too deeply for the stack needs a decision instead
   const outcomes = [
     `INSERT INTO t ${nestedQuery(450)}`,
     `INSERT INTO t ${nestedQuery(990)}`,
-    `INSERT INTO t${count - 500} VALUES(1)`,
+    `INSERT INTO t${count - 380} VALUES(1)`,
     "INSERT INTO t0 VALUES(1)",
   ].map((sql) => outcomeOf(test, [sql]));
   deepStrictEqual(outcomes, [LONG, "memory", LONG, "memory"]);
