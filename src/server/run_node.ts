@@ -48,7 +48,7 @@ import { NodeLog } from "./process/node_log.ts";
 import { NodeStart, type NodeStartOptions, type RunningNode } from "./lifecycle/node_start.ts";
 import { type ProcessParts, untilStopped } from "./node/process_parts.ts";
 import { BackgroundServices } from "./node/background_services.ts";
-import type { OtlpOptions } from "./process/otlp_export.ts";
+import type { OtlpExport, OtlpOptions } from "./process/otlp_export.ts";
 import { closeData, leaveService, shutDown } from "./lifecycle/shutdown.ts";
 import { handleSignals } from "./process/signals.ts";
 import { describeBuild } from "./network/sqlite_fingerprint.ts";
@@ -155,6 +155,7 @@ async function runUntilStopped(
   const { database, identity, entropy } = parts;
   // A scrape can come before all threads listen.
   let port: HttpPort | undefined = undefined;
+  let otlp: OtlpExport | undefined = undefined;
   const admin = new DatabaseService({
     config,
     database,
@@ -169,6 +170,7 @@ async function runUntilStopped(
     httpTls: tls,
     failingReloads,
     httpThreads: () => port?.threads,
+    otlpStatus: () => otlp?.status(),
     fingerprint: parts.build.fingerprint,
   });
   port = await listenForClients({
@@ -184,7 +186,7 @@ async function runUntilStopped(
   }, tls);
   if (port === undefined) return 1;
   manager.starting(`Not ready yet; see ${identity.apiUrl}/readyz`);
-  const stopExport = await readingSettings(() =>
+  otlp = await readingSettings(() =>
     openOtlp(parts, { environment, variables: () => port.api.variables() })
   );
 
@@ -226,7 +228,7 @@ async function runUntilStopped(
   await untilStopped(stop);
   manager.stopping();
   tls?.close();
-  const lastExport = stopExport?.();
+  const lastExport = otlp?.stop();
   await shutDown({ config, running, port, subscriptions, background, manager, logger, clock });
   await lastExport;
   await writeProfiles?.();
@@ -286,11 +288,10 @@ async function openProfiles(
   return await startProfiles(profiles, logger);
 }
 
-/** @returns the function that stops the export of metrics, if there is one. */
 async function openOtlp(
   { config: { otlp, nodeId }, clock, logger }: ProcessParts,
   sources: Pick<OtlpOptions, "environment" | "variables">,
-): Promise<(() => Promise<void>) | undefined> {
+): Promise<OtlpExport | undefined> {
   if (otlp === undefined) return undefined;
   // Imported lazily: the SDK is large, and most nodes do not use it.
   const embedded = embeddedPath("otlp_export.ts");

@@ -36,6 +36,10 @@ export class AllDatabases implements NodeConnection {
     return this.#client.address;
   }
 
+  get baseUrl(): string {
+    return this.#client.baseUrl;
+  }
+
   get target(): NodeConnection["target"] {
     return this.#client.target;
   }

@@ -147,6 +147,7 @@ const COMMANDS: ReadonlyMap<string, DotCommand> = new Map<string, DotCommand>([
     help: "Show the result of a query whenever it changes, until Ctrl-C",
     run: watch,
   }],
+  ["web", { usage: "", help: "Open the node's console in a browser", run: openConsole }],
 ]);
 
 /**
@@ -353,6 +354,25 @@ async function cancelWrite(session: ShellSession, index: string): Promise<void> 
 async function stepDown(session: ShellSession, id: string): Promise<void> {
   const body = id === "" ? {} : { body: JSON.stringify({ id }) };
   await fetchOk(session.client, { method: "POST", path: "leader?wait=true", ...body });
+}
+
+function openConsole(session: ShellSession): void {
+  const url = `${session.client.baseUrl}console/`;
+  session.print(`${url}\n`);
+  const program = Deno.build.os === "darwin" ? "open" : "xdg-open";
+  const options: Deno.CommandOptions = {
+    args: [url],
+    stdin: "null",
+    stdout: "null",
+    stderr: "null",
+  };
+  try {
+    // It may run for as long as the browser does.
+    new Deno.Command(program, options).spawn().unref();
+  } catch (cause) {
+    if (!(cause instanceof Deno.errors.NotFound)) throw cause;
+    throw new ClientError(`cannot start a browser: ${program} is not installed`, { cause });
+  }
 }
 
 async function backup(session: ShellSession, file: string): Promise<void> {

@@ -33,7 +33,7 @@ function script(...responses: (string | readonly [number, string] | Error)[]): S
     return { status, text, bytes, headers: new Headers() };
   };
   const session = new ShellSession({
-    client: { address: "node:4001", target: {}, send },
+    client: { address: "node:4001", baseUrl: "http://node:4001/", target: {}, send },
     runDotCommand,
     bails: false,
     isInteractive: false,

@@ -66,6 +66,8 @@ export interface DatabaseServiceOptions
   /** For the files of users and token keys, whether the last reload has failed. */
   readonly failingReloads: ReadonlyMap<string, boolean>;
   readonly httpThreads?: () => Pick<HttpThreads, "countResourceIds"> | undefined;
+  /** Returns undefined without `--otlp-endpoint`. */
+  readonly otlpStatus: () => StatusTree | undefined;
   /** The build fingerprint (Q16). */
   readonly fingerprint: string;
   readonly clock: Clock;
@@ -123,6 +125,7 @@ export class DatabaseService implements AdminPort {
     const api = apiUrl.replace(/^https?:\/\//, "");
     const discovery = this.#options.discovery.status();
     const history = cluster?.parts.history?.health();
+    const otlp = this.#options.otlpStatus();
     return {
       ...(backups === undefined ? {} : { auto_backups: backups.status() }),
       build: {
@@ -156,6 +159,7 @@ export class DatabaseService implements AdminPort {
       network: { interfaces: networkInterfaces() },
       node: this.#processStatus(),
       os: osStatus(),
+      ...(otlp === undefined ? {} : { otlp_metrics: otlp }),
       runtime: runtimeStatus(),
       store,
     };

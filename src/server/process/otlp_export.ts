@@ -20,6 +20,7 @@ import {
 } from "@opentelemetry/sdk-metrics";
 import { createSecureContext } from "node:tls";
 import { assertDefined } from "../../base/assert.ts";
+import { formatDuration } from "../../base/duration.ts";
 import { parseAddress } from "../../config/address.ts";
 import type { OtlpConfig } from "../../config/config.ts";
 import { DUST_VERSION } from "../../config/version.ts";
@@ -55,20 +56,36 @@ export interface OtlpOptions {
   readonly logger: Logger;
 }
 
-/**
- * Starts the periodic export. Unusable settings are logged and do not stop the node.
- * @returns a function that exports once more and stops, or undefined if nothing is exported.
- */
+export interface OtlpExport {
+  /** The section `otlp_metrics` of /status. */
+  status(): StatusTree;
+  /** Exports once more, and stops. */
+  stop(): Promise<void>;
+}
+
+/** What has become of the exports so far, under the names of /status. */
+type Outcomes = {
+  exports: number;
+  export_errors: number;
+  last_success?: string;
+  last_error?: string;
+  last_error_time?: string;
+};
+
+/** Starts the periodic export. Unusable settings are logged and do not stop the node. */
 export function startOtlpExport(
   config: OtlpConfig,
   { nodeId, environment, variables, clock, logger }: OtlpOptions,
-): (() => Promise<void>) | undefined {
+): OtlpExport {
   const { endpoint, intervalMs } = config;
   const collector = settingsProblem(config) ?? collectorOf(config);
   if (typeof collector === "string") {
     logger.error("Cannot export metrics to the OpenTelemetry collector", { reason: collector });
-    return undefined;
+    // The endpoint is left out, because a URL may have a password.
+    const status = { running: false, last_error: collector };
+    return { status: () => status, stop: () => Promise.resolve() };
   }
+  const outcomes: Outcomes = { exports: 0, export_errors: 0 };
   const { headers, invalid } = otlpHeaders(environment);
   for (const entry of invalid) {
     logger.warn("Ignoring an invalid header for the OpenTelemetry collector", entry);
@@ -83,7 +100,7 @@ export function startOtlpExport(
   const startTime = timeOf(clock.wallMs());
   let final: Variables | undefined;
   const reader = new PeriodicExportingMetricReader({
-    exporter: grpcExporter(collector, headers, logger),
+    exporter: grpcExporter(collector, headers, { outcomes, clock, logger }),
     exportIntervalMillis: intervalMs,
     exportTimeoutMillis: Math.min(intervalMs, EXPORT_TIMEOUT_MS),
     metricProducers: [{
@@ -97,10 +114,20 @@ export function startOtlpExport(
   });
   const provider = new MeterProvider({ resource, readers: [reader] });
   logger.info("Exporting metrics to the OpenTelemetry collector", { endpoint, intervalMs });
-  return async () => {
-    // Read now: the node may be closed by the time of the last export.
-    final = variables();
-    await provider.shutdown();
+  return {
+    status: () => ({
+      endpoint,
+      interval: formatDuration(intervalMs),
+      insecure: config.isPlaintext,
+      no_verify: config.isUnverified,
+      running: final === undefined,
+      ...outcomes,
+    }),
+    stop: async () => {
+      // Read now: the node may be closed by the time of the last export.
+      final = variables();
+      await provider.shutdown();
+    },
   };
 }
 
@@ -142,7 +169,9 @@ function collectorOf(config: OtlpConfig): GrpcServer | string {
 function grpcExporter(
   collector: GrpcServer,
   metadata: OtlpHeaders["headers"],
-  logger: Logger,
+  { outcomes, clock, logger }: Pick<OtlpOptions, "clock" | "logger"> & {
+    readonly outcomes: Outcomes;
+  },
 ): PushMetricExporter {
   const endpoint = collector.address;
   let isFailing = false;
@@ -158,11 +187,16 @@ function grpcExporter(
           logger.warn("The OpenTelemetry collector accepts metrics again", { endpoint });
         }
         isFailing = false;
+        outcomes.exports += 1;
+        outcomes.last_success = new Date(clock.wallMs()).toISOString();
         done({ code: SUCCESS });
       }, (error: Error) => {
         const fields = { endpoint, reason: error.message };
         if (!isFailing) logger.warn("Cannot export metrics to the OpenTelemetry collector", fields);
         isFailing = true;
+        outcomes.export_errors += 1;
+        outcomes.last_error = error.message;
+        outcomes.last_error_time = new Date(clock.wallMs()).toISOString();
         done({ code: FAILED, error });
       });
     },

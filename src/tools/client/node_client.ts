@@ -104,6 +104,11 @@ export class NodeClient {
     return new URL(this.#origin()).host;
   }
 
+  /** The URL that the paths of requests are relative to, on the same node. */
+  get baseUrl(): string {
+    return this.#origin() + this.#options.prefix;
+  }
+
   get database(): string {
     return databaseIn(this.#options.prefix) ?? DEFAULT_NAME;
   }

@@ -5,7 +5,7 @@ import { ClientError, PermissionError } from "./client_error.ts";
 import { type Json, parseExactJson } from "./exact_json.ts";
 import type { NodeClient, NodeRequest, NodeResponse } from "./node_client.ts";
 
-export type NodeConnection = Pick<NodeClient, "address" | "send" | "target">;
+export type NodeConnection = Pick<NodeClient, "address" | "baseUrl" | "send" | "target">;
 
 /** Maximum length of a response that is quoted in an error message. */
 const QUOTED_CHARACTERS_MAX = 200;

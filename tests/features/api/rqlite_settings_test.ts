@@ -11,7 +11,7 @@ import {
   TestCluster,
   values,
 } from "../../support/cluster.ts";
-import { dust, freePort, startNode, type TestNode } from "../../support/process.ts";
+import { dust, dustWith, freePort, startNode, type TestNode } from "../../support/process.ts";
 
 const PAGE = "https://page.example";
 const INSERT = "INSERT INTO t VALUES(1)";
@@ -165,4 +165,20 @@ Deno.test("/db/optimize analyzes the tables that need it, through the log", asyn
     `${follower.node.url}/db/optimize?redirect`,
   ].map(async (url) => parseInt(await send(url)));
   deepStrictEqual(await Promise.all(statuses), [400, 400, 400, 404, 503, 301]);
+});
+
+Deno.test(".web gives the URL of the console to the desktop", async () => {
+  using folder = new TemporaryFolder();
+  await using node = await startNode();
+  const opened = folder.file("opened");
+  Deno.writeTextFileSync(opened, "");
+  for (const program of ["xdg-open", "open"]) {
+    Deno.writeTextFileSync(folder.file(program), `#!/bin/sh\necho "$1" >${opened}\n`, {
+      mode: 0o755,
+    });
+  }
+  const path = { PATH: `${folder.path}:${Deno.env.get("PATH")}` };
+  const { stdout } = await dustWith(path, "shell", "-H", node.url, ".web");
+  strictEqual(stdout, `${node.url}/console/\n`);
+  await eventually(() => Deno.readTextFileSync(opened) === stdout, "the browser");
 });

@@ -150,10 +150,13 @@ Deno.test("any node accepts a user's requests, and the node that executes them a
     "401 remote Request not authorized",
   );
   const remove = { method: "DELETE", path: "/remove", body: { id: "n2" } };
-  strictEqual(await ask(open.node, WRITER, remove), "401 remote remove node not authorized");
+  strictEqual(
+    await ask(open.node, WRITER, remove),
+    '401 {"error":"remote remove node not authorized"}',
+  );
   strictEqual(
     await ask(open.node, WRITER, { path: "/leader" }),
-    "401 remote stepdown not authorized",
+    '401 {"error":"remote stepdown not authorized"}',
   );
   strictEqual(await ask(open.node, WRITER, { path: "/time" }), "401 remote time not authorized");
   match(await ask(open.node, ADMIN, { ...insert, path: "/db/request" }), /^200 .*rows_affected":1/);

@@ -4,7 +4,7 @@ import * as grpc from "@grpc/grpc-js";
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { makeTestCertificate } from "../../../src/base/os/testing/test_certificate.ts";
-import { eventually, mustExecute } from "../../support/cluster.ts";
+import { eventually, get, mustExecute } from "../../support/cluster.ts";
 import { dust, freePort, startNode, type TestNode } from "../../support/process.ts";
 
 const AUTHORITY = makeTestCertificate({ commonName: "CA", isAuthority: true });
@@ -120,10 +120,14 @@ Deno.test("metrics are exported with mutual TLS, only to a trusted collector", a
           ...["-otlp-cert", `${folder.path}/cert.pem`, "-otlp-key", `${folder.path}/key.pem`],
         ],
       });
+      const health = async () => JSON.parse(await get({ node }, "/status?key=otlp_metrics"));
       if (trust.length > 0) {
-        return await eventually(() => Promise.resolve(receiver.requests.length > 1), node.log());
+        await eventually(() => Promise.resolve(receiver.requests.length > 1), node.log());
+        return await eventually(async () => (await health()).exports > 1, "the count in /status");
       }
       await logged(node, "Cannot export metrics");
+      const { running, exports, export_errors: errors, last_error: error } = await health();
+      deepStrictEqual([running, exports, errors > 0, typeof error], [true, 0, true, "string"]);
       strictEqual(receiver.requests.length, 0);
       strictEqual((await node.stop("SIGTERM")).code, 0);
     });
