@@ -61,13 +61,18 @@ const OUT = allocate(4);
 const OUT_VIEW = new DataView(OUT.buffer);
 const HIGHEST = allocate(4);
 
-// Kept referenced because SQLite reads the name through the address in KEPT_MODULES.
-const FTS5 = allocate(5);
-new TextEncoder().encodeInto("fts5", FTS5);
-const KEPT_MODULES = new BigUint64Array([
-  Deno.UnsafePointer.value(Deno.UnsafePointer.of(FTS5)),
-  0n,
-]);
+/**
+ * A list of one name: its address, a null pointer, and then the name itself. In a buffer of its own,
+ * to which no function refers, the name would be garbage collected.
+ */
+const KEPT_MODULES = allocate(24);
+const KEPT_NAME = KEPT_MODULES.subarray(16);
+new TextEncoder().encodeInto("fts5", KEPT_NAME);
+new DataView(KEPT_MODULES.buffer).setBigUint64(
+  0,
+  Deno.UnsafePointer.value(Deno.UnsafePointer.of(KEPT_NAME)),
+  LITTLE_ENDIAN,
+);
 
 /** Lowers or raises limits. SQLite silently caps them at its compile-time maximums. */
 export function setLimits(

@@ -158,3 +158,9 @@ testPinned("Patch fts5-tokenizer-error: a transaction commits without the row th
   db.exec("COMMIT");
   deepStrictEqual(db.query("SELECT a FROM t UNION ALL SELECT id FROM f_content"), [[1]]);
 });
+
+testPinned("Patch text-infinity: the text 'inf' is no number", () => {
+  using db = openMemory();
+  deepStrictEqual(db.query("SELECT CAST('inf' AS REAL), 'Inf' + 1"), [[0, 1]]);
+  throws(() => db.query("SELECT vector32('[inf]')"), /invalid float at position 0/);
+});

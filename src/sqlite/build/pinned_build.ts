@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "e67d82c641c51a7a",
+  id: "a6ad22599fe40469",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "e67d82c641c51a7a3c17c895565a92a6d0ff8ca30c56a8b94a3d9da978fe302c",
+  sha256: "a6ad22599fe40469663377d08ca3cfb99addae528830595a212c1d321a9413ce",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */
