@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "a6ad22599fe40469",
+  id: "5ad4dfd3749e5910",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "a6ad22599fe40469663377d08ca3cfb99addae528830595a212c1d321a9413ce",
+  sha256: "5ad4dfd3749e5910dfde142e75c2ca1fd08e52b18c9c3bc6b7467aabdbf5a39c",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

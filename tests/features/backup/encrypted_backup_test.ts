@@ -37,7 +37,7 @@ Deno.test(
   async (t) => {
     using folder = new TemporaryFolder();
     const [key, spare] = [
-      await newKey(folder.file("key")),
+      await newKey(folder.file("key"), "-pq"),
       await newKey(folder.file("spare"), "-pq"),
     ];
     const wrong = await newKey(folder.file("wrong"));

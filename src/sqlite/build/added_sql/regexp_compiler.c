@@ -314,7 +314,7 @@ static void dustRepeat(DustRegexp *p, int iFirst, int min, int max, int isLazy){
   if( nCopy==0 ) p->n = iFirst;
   for(i=0; i<nCopy; i++){
     int iCopy = i==0 ? iFirst : p->n;
-    if( i>0 ){
+    if( i>0 && n>0 ){
       if( !dustReserve(p, n) ) return;
       memcpy(p->a+p->n, p->a+iSource, n*sizeof(*p->a));
       p->n += n;

@@ -130,3 +130,7 @@ testInMemory(
     ok(calls < 5);
   },
 );
+
+testInMemory("An empty group can be repeated", (_, query) => {
+  strictEqual(value(query, "regexp_replace('ab', ?, '-')", "(?:){2}b"), "a-");
+});
