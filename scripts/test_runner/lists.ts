@@ -35,6 +35,7 @@ export const TEST_LISTS: TestLists = {
     "tests/features/history/faults_test.ts",
     "tests/features/history/shipping_test.ts",
     "tests/harnesses/damage/trials_test.ts",
+    "tests/harnesses/sanitizers/sanitizers_test.ts",
     "tests/features/cluster/impairment_test.ts",
     "tests/features/cluster/one_address_test.ts",
     "tests/features/regions",
