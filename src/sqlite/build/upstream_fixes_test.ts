@@ -211,15 +211,14 @@ const QUERIES: Readonly<Record<string, readonly [string, string, readonly unknow
     // Three integers for each of four phrases and two columns.
     [4 * 3 * 4 * 2],
   ],
-  // Only AddressSanitizer notices the read of freed memory.
-  "fts3-snippet: snippet() of a search with NEAR and OR": [
+  "fts3-snippet: snippet() marks no word of a NEAR that has not matched": [
     `CREATE VIRTUAL TABLE f USING fts4(a);
       INSERT INTO f VALUES ('milk'), ('${"q".repeat(10_000)}');
       INSERT INTO f(f) VALUES ('optimize');
       INSERT INTO f VALUES ('hot green tea')`,
-    `SELECT snippet(f, '', '') FROM f
+    `SELECT snippet(f, '[', ']') FROM f
       WHERE f MATCH '((green NEAR cup) AND (hot NEAR tea)) OR tea'`,
-    ["hot green tea"],
+    ["hot green [tea]"],
   ],
 };
 
