@@ -151,6 +151,7 @@ export const EXECUTABLE_TESTS: readonly string[] = [
   "tests/features/integrity/state_scrubbing_test.ts",
   "tests/features/undo/command_test.ts",
   "tests/features/limits/small_node_test.ts",
+  "tests/features/limits/memory_budget_test.ts",
 ];
 
 /** What `deno task test:long` runs once more, against the executable with two HTTP threads. */

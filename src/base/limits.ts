@@ -6,10 +6,7 @@
 /** Bytes of SQL, parameters and overhead in one log entry; below gRPC's and V8's own limits. */
 export const ENTRY_SIZE_BYTES_MAX = 128 * 1024 * 1024;
 
-/**
- * Default maximum size of a request body. Processing a body takes up to five times its size in
- * memory.
- */
+/** Default maximum size of a request body. A node of 512 MiB has room for its copies. */
 export const BODY_BYTES_DEFAULT = 32 * 1024 * 1024;
 
 /** Concurrent HTTP requests, unless configured lower. Further requests get status 503. */
@@ -30,9 +27,6 @@ export const APPLY_BATCH_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Batches in flight to the writer thread: one runs while the next waits. */
 export const APPLY_BATCHES_IN_FLIGHT_MAX = 2;
-
-/** Bytes of unapplied entries kept in memory. Entries beyond that are read back from the log. */
-export const APPLY_BACKLOG_BYTES_MAX = 64 * 1024 * 1024;
 
 /**
  * Entries of at least this size are checked, written and copied in chunks, so that they do not

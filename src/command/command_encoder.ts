@@ -52,6 +52,7 @@ import { isHexText, type Value } from "./value.ts";
 /** Up to this length, a loop over the characters is faster than calling TextEncoder. */
 const LOOP_LENGTH_MAX = 24;
 
+const NO_COMMAND: Command = { kind: "barrier" };
 const UTF8 = new TextEncoder();
 const TWO_TO_32 = 2 ** 32;
 
@@ -64,7 +65,7 @@ export class CommandEncoder {
   /** The offset at which the current command starts. */
   #from = 0;
   /** The current command, kept to estimate its size if it outgrows the slab. */
-  #command: Command = { kind: "barrier" };
+  #command = NO_COMMAND;
 
   /**
    * Encodes `command`. The caller may patch the bytes with `stampCommand`. A small command shares
@@ -141,6 +142,7 @@ export class CommandEncoder {
   }
 
   #finish(): Uint8Array<ArrayBuffer> {
+    this.#command = NO_COMMAND;
     const size = this.#at - this.#from;
     assert(size >= HEADER_BYTES, "CommandEncoder: no header");
     if (size > ENTRY_SIZE_BYTES_MAX) throw entryTooLarge();

@@ -40,6 +40,8 @@ import { FLAG_REQUEST_ID } from "./deduplication.ts";
 const TWO_TO_32 = 2 ** 32;
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });
 
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+const NO_VIEW: DataView = new DataView(NO_BYTES.buffer);
 const NO_SQL = { sql: "", from: 0, size: 0 };
 
 /**
@@ -49,8 +51,8 @@ const NO_SQL = { sql: "", from: 0, size: 0 };
  * All offsets index `bytes`.
  */
 export class CommandReader {
-  #bytes: Uint8Array = new Uint8Array(0);
-  #view: DataView = new DataView(new ArrayBuffer(0));
+  #bytes = NO_BYTES;
+  #view = NO_VIEW;
   #at = 0;
   #to = 0;
   #statementsLeft = 0;
@@ -157,6 +159,13 @@ export class CommandReader {
   /** The buffer that contains the command. */
   get bytes(): Uint8Array {
     return this.#bytes;
+  }
+
+  /** Lets go of the command, for a reader that outlives it. The header's fields stay. */
+  close(): void {
+    this.#bytes = NO_BYTES;
+    this.#view = NO_VIEW;
+    this.#decoded = NO_SQL;
   }
 
   /**

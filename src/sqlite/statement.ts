@@ -29,6 +29,8 @@ export const StatementStatus = {
   MEMORY_USED: 99,
 } as const;
 
+const KEPT_VALUE_BYTES_MAX = 16 * 1024;
+
 /** Source of a result column. Undefined for expressions, or if the library lacks the metadata. */
 export interface ColumnOrigin {
   readonly database: string | undefined;
@@ -62,6 +64,7 @@ export class Statement implements Disposable {
   #pointer: Deno.PointerValue;
   #columnNames: readonly string[] | undefined;
   #columnNamesReprepares = 0;
+  #hasLargeValue = false;
 
   constructor(connection: StatementOwner, library: Library, pointer: Deno.PointerValue) {
     assert(pointer !== null, "Statement: null pointer");
@@ -115,6 +118,7 @@ export class Statement implements Disposable {
   /** Binds text that is already UTF-8. SQLite stores the bytes unchanged, valid or not. */
   bindTextBytes(index: number, bytes: Uint8Array): void {
     const source = toSource(bytes);
+    this.#hasLargeValue ||= bytes.length > KEPT_VALUE_BYTES_MAX;
     this.#check(
       this.#symbols.sqlite3_bind_text(this.#pointer, index, source, bytes.length, TRANSIENT),
     );
@@ -123,6 +127,7 @@ export class Statement implements Disposable {
   /** An empty array becomes an empty blob, not NULL. */
   bindBlob(index: number, bytes: Uint8Array): void {
     const source = toSource(bytes);
+    this.#hasLargeValue ||= bytes.length > KEPT_VALUE_BYTES_MAX;
     this.#check(
       this.#symbols.sqlite3_bind_blob(this.#pointer, index, source, bytes.length, TRANSIENT),
     );
@@ -147,6 +152,12 @@ export class Statement implements Disposable {
   /** Sets all parameters to NULL. */
   clearBindings(): void {
     this.#symbols.sqlite3_clear_bindings(this.#pointer);
+    this.#hasLargeValue = false;
+  }
+
+  /** Call before a cached statement rests: SQLite keeps its own copy of each bound value. */
+  dropLargeValues(): void {
+    if (this.#hasLargeValue) this.clearBindings();
   }
 
   // --- running -----------------------------------------------------------------------------------

@@ -11,14 +11,11 @@ export const BODY_BYTES_MAX = ENTRY_SIZE_BYTES_MAX;
 /** A body whose Content-Length is at most this is "small" and read in one call, not in chunks. */
 export const SMALL_BODY_BYTES_MAX = 65_536;
 
-/**
- * Total bytes of all request bodies in flight; beyond it, 503. A small body counts in full from the
- * start, a large one as it arrives.
- */
-export const BODIES_IN_FLIGHT_BYTES_MAX = 4 * BODY_BYTES_MAX;
+/** Total bytes of the small bodies in flight, which count in full from the start; beyond it, 503. */
+export const SMALL_BODIES_BYTES_MAX = 4 * BODY_BYTES_MAX;
 
-/** The share of that total that large bodies may use, so that small ones still get through. */
-export const LARGE_BODIES_IN_FLIGHT_BYTES_MAX = 3 * BODY_BYTES_MAX;
+/** The same for large bodies, which count as they arrive. It protects V8's heap on a node with ample memory. */
+export const LARGE_BODIES_BYTES_MAX = 3 * BODY_BYTES_MAX;
 
 /** How long a client may take to send a small body, or each BODY_PACE_BYTES of a large one. */
 export const BODY_IDLE_MS_MAX = 30_000;

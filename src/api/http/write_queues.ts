@@ -3,6 +3,7 @@
  * writes wait or are retried delays no other. Together they may hold a few times as much as one.
  */
 import { formatDuration } from "../../base/duration.ts";
+import { scaledLimit } from "../../base/os/deno_memory_budget.ts";
 import { OperatingError } from "../../base/errors.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
 import { ALL_QUEUES_BYTES_MAX, ALL_QUEUES_CAPACITIES } from "./limits.ts";
@@ -36,7 +37,7 @@ export class WriteQueues {
   async submit(request: QueueRequest): Promise<QueuedWrite> {
     const [id, { length }] = [request.database?.id, request.text];
     const countMax = ALL_QUEUES_CAPACITIES * this.#options.settings.capacity;
-    if (this.#count >= countMax || this.#characters >= ALL_QUEUES_BYTES_MAX) {
+    if (this.#count >= countMax || this.#characters >= scaledLimit(ALL_QUEUES_BYTES_MAX)) {
       throw new OperatingError(
         "overloaded",
         `Write queue is full: ${this.#count} requests are waiting`,

@@ -63,6 +63,12 @@ export function memoryBytesMax(): number {
   return Math.min(Deno.systemMemoryInfo().total, groupBytesMax(readText));
 }
 
+/** The resident size without the pages of files, which the kernel can take back. */
+export function residentBytes(): number {
+  const fileKib = /^RssFile:\s*(\d+)/m.exec(readText("/proc/self/status"))?.[1] ?? 0;
+  return Deno.memoryUsage().rss - Number(fileKib) * 1024;
+}
+
 /** Returns a function that computes the limit when it is first needed. */
 function limitOf({ reserved, share, least, most }: MemoryShare): () => number {
   let bytesMax: number | undefined;

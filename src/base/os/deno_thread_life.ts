@@ -4,6 +4,7 @@
  * running on it: it closes its native resources, and then the callbacks that those could call.
  */
 import { requestFailure } from "../internal_errors.ts";
+import { adoptBudget, sharedBudget } from "./deno_memory_budget.ts";
 import { embeddedPath } from "./deno_embedded_files.ts";
 import { closeCallbacks } from "./deno_workarounds/deno_callbacks.ts";
 import type { MessageEnd } from "./thread_channel.ts";
@@ -22,7 +23,10 @@ export function startWorker(source: URL): Worker {
   // In the launcher, the bootstrap module finds the bundle by the name of the Worker.
   const path = embeddedPath("bootstrap.js");
   const name = `dust-${threadName(source)}`;
-  return new Worker(path === undefined ? source : `file://${path}`, { type: "module", name });
+  const url = path === undefined ? source : `file://${path}`;
+  const worker = new Worker(url, { type: "module", name });
+  worker.postMessage(sharedBudget());
+  return worker;
 }
 
 export function threadName(source: URL): string | undefined {
@@ -48,6 +52,7 @@ export function openParentPort(): MessageEnd {
   // The simulator imports entry points on its main thread.
   if (!("WorkerGlobalScope" in globalThis)) return port;
   self.onmessage = (event) => {
+    if (event.data instanceof SharedArrayBuffer) return adoptBudget(event.data);
     if (event.data !== END) return void port.onmessage?.(event);
     closeResources();
     self.close();

@@ -16,7 +16,7 @@ import { assert, assertDefined } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { notLeader, OperatingError } from "../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/ids.ts";
-import { APPEND_BATCH_BYTES_MAX, APPLY_BACKLOG_BYTES_MAX } from "../../base/limits.ts";
+import { APPEND_BATCH_BYTES_MAX } from "../../base/limits.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import type { Entropy } from "../../base/os/entropy.ts";
 import { allMembers, allVoters } from "../../raft/membership/configuration.ts";
@@ -193,7 +193,7 @@ export class EventLoop {
     this.members = new AppliedMembers(options.config.id, stateMachine.applied);
     const tail = new EntryTail({
       from: logIndex(log.lastIndex + 1),
-      sizeBytesMax: APPLY_BACKLOG_BYTES_MAX,
+      sizeBytesMax: options.config.applySizeBytesMax,
     });
     this.#view = new LogView({
       log,

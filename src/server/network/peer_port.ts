@@ -6,6 +6,7 @@
  * the real port at startup. Messages sent before that are dropped, as on a broken connection.
  */
 import { type NodeId, nodeId } from "../../base/ids.ts";
+import { keepRoomForReplication } from "../../base/os/deno_memory_budget.ts";
 import { runInBackground } from "../../base/background.ts";
 import { asError, FatalError, OperatingError } from "../../base/errors.ts";
 import type { MemberRow, MemberTable } from "../../command/member_table.ts";
@@ -130,6 +131,9 @@ export class PeerPort implements PeerTransport {
   /** Updates the set of peers from the member table. */
   setMembers(table: MemberTable): void {
     this.#table = table;
+    if (table.members.some(({ nodeId }) => nodeId !== this.#identity.nodeId)) {
+      keepRoomForReplication();
+    }
     const { nodeId: self } = this.#identity;
     this.#network?.setPeers({
       nextNodeId: table.nextNodeId,

@@ -45,7 +45,8 @@ import type { LongWrites } from "../../node/upkeep/status/long_writes.ts";
 import type { MemberHealth, Traffic } from "../../node/upkeep/status/member_health.ts";
 import { NodeReport } from "../../node/upkeep/status/node_report.ts";
 import { StreamStatus } from "../../node/upkeep/status/stream_status.ts";
-import { productionConfig } from "../../raft/config.ts";
+import { scaledLimit } from "../../base/os/deno_memory_budget.ts";
+import { productionConfig, type RaftConfig } from "../../raft/config.ts";
 import { removeOldExtensions } from "../../state_machine/main/writes/extensions.ts";
 import { LocalDatabase } from "../../api/subscriptions/local_database.ts";
 import type { SubscribedNode } from "../../api/subscriptions/subscriptions.ts";
@@ -128,7 +129,7 @@ export async function openClusterNode(options: ClusterNodeOptions): Promise<Clus
     entropy,
     onFatal,
     peers,
-    config: productionConfig(nodeId(log.identity.nodeId), electionTicks),
+    config: withinMemory(productionConfig(nodeId(log.identity.nodeId), electionTicks)),
     clusterId: log.identity.clusterId,
     applyTimeoutMs: raft.applyTimeoutMs,
     maxWriteMs: raft.maxWriteMs,
@@ -598,5 +599,14 @@ function leaderCalls(port: PeerPort): LeaderCalls {
         throw notLeader({ cause: error });
       }
     },
+  };
+}
+
+/** A follower holds the entries that are in flight to it, and those that it has yet to apply. */
+function withinMemory(config: RaftConfig): RaftConfig {
+  return {
+    ...config,
+    inflightBytesMax: scaledLimit(config.inflightBytesMax),
+    applySizeBytesMax: scaledLimit(config.applySizeBytesMax),
   };
 }

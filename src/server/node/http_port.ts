@@ -11,6 +11,7 @@ import { startHttpServer } from "../../api/http/server/server.ts";
 import type { HttpThreads } from "../../api/http_threads/http_threads.ts";
 import { httpThreadCount } from "../../api/http_threads/thread_count.ts";
 import type { Clock } from "../../base/os/clock.ts";
+import { bodyBytesAffordable } from "../../base/os/deno_memory_budget.ts";
 import { connectionLimits, DESCRIPTORS_IN_USE } from "../../base/os/deno_connection_limits.ts";
 import { memoryBytesMax } from "../../base/os/deno_memory.ts";
 import { refusalWarning } from "../../base/telemetry/refusal_warning.ts";
@@ -102,7 +103,7 @@ async function startServer(
         sequence_number: sequenceNumber,
         error,
       }),
-    bodyBytesMax: http.bodyBytesMax,
+    bodyBytesMax: Math.min(http.bodyBytesMax, bodyBytesAffordable()),
     isConcurrentByDefault: http.isConcurrentByDefault,
     hasStrictQuotes: http.hasStrictQuotes,
     onLockExpired: (expiry, client) => logLockExpiry(logger.forComponent("sql"), expiry, client),

@@ -2,7 +2,9 @@
  * Handles RPCs from other nodes and dispatches transport events to this node's components. Until
  * the node is open, only requests that do not need the database are served.
  */
+import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import { refusalReason } from "../../base/error_reasons.ts";
+import { COPIES, countLarge, release, reserve } from "../../base/os/deno_memory_budget.ts";
 import { isCode, notLeader, OperatingError, unlessFailed } from "../../base/errors.ts";
 import { logIndex, type NodeId, nodeId } from "../../base/ids.ts";
 import { requestFailure } from "../../base/internal_errors.ts";
@@ -388,6 +390,12 @@ export class PeerHandlers implements PeerServices {
     const { work, body } = request;
     await this.#options.access.authorizeRead(request, database.named);
     const authorize = this.#options.access.authorizeWrite;
+    using held = new DisposableStack();
+    if (body.length > LARGE_BODY_CHARACTERS) {
+      const bytes = body.length * COPIES[work.kind === "executes" ? "entry" : "body"];
+      await reserve(bytes, this.#options.clock);
+      held.defer(() => (release(bytes), countLarge(body.length)));
+    }
     const answer = await database.executeForwarded(work, body as Uint8Array<ArrayBuffer>, {
       from: caller.nodeId,
       signal,

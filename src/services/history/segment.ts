@@ -76,8 +76,7 @@ export function isWrite({ kind, payload }: LogEntry): boolean {
 /** Only that of the default database, which ends a range. */
 export function isLoad(entry: LogEntry): boolean {
   if (!isWrite(entry) || isForNamedDatabase(entry.payload)) return false;
-  READER.open(entry.payload);
-  return READER.loadedFile !== undefined;
+  return headerOf(entry).loadedFile !== undefined;
 }
 
 /** Whether the entry is a write, or changes the list of databases. */
@@ -89,8 +88,14 @@ export function isTimed({ kind, payload }: LogEntry): boolean {
 export function timeAfter(beforeMs: number, entry: LogEntry): number {
   const isReset = entry.kind === "normal" && kindByteOf(entry.payload) === KIND.setTime;
   if (!isReset && !isTimed(entry)) return beforeMs;
-  READER.open(entry.payload);
-  return isReset ? READER.nowMs : Math.max(beforeMs, READER.nowMs);
+  const { nowMs } = headerOf(entry);
+  return isReset ? nowMs : Math.max(beforeMs, nowMs);
+}
+
+function headerOf({ payload }: LogEntry): CommandReader {
+  READER.open(payload);
+  READER.close();
+  return READER;
 }
 
 export function encodeHead(head: SegmentHead): Uint8Array {

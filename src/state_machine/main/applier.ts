@@ -1,5 +1,5 @@
 /** Gives entries, decisions and the steps of transactions to the writer, and follows its replies. */
-import { countResults } from "../../base/os/deno_result_memory.ts";
+import { countLarge } from "../../base/os/deno_memory_budget.ts";
 import { assert } from "../../base/assert.ts";
 import { runInBackground } from "../../base/background.ts";
 import { type LogIndex, logIndex, term } from "../../base/ids.ts";
@@ -102,6 +102,7 @@ export class Applier {
       this.#recording = undefined;
     }
     this.#batchesInFlight -= 1;
+    countLarge(entries.reduce((sum, { payload }) => sum + payload.length, 0));
     const blocked = outcome.blocked &&
       entries.find(({ index }) => index === outcome.blocked?.index);
     if (blocked !== undefined) {
@@ -158,7 +159,7 @@ export class Applier {
     else this.written.add(reply.written);
     this.#onSpaceReport(reply);
     this.#options.pending.onReply(reply);
-    countResults(largeLength(reply.answers));
+    countLarge(largeLength(reply.answers));
     // A long write that has filled memory gets another attempt on disk.
     const spills = blocked?.shortage === "disk" &&
       this.#current.spill.request(this.#current.live, "full");

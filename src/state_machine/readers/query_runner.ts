@@ -404,7 +404,8 @@ export class QueryRunner {
       if (info.isOnlyStatement) this.#one(statement, info, { values, format });
       else this.#last(sql, { statement, tail, values, format });
     } finally {
-      if (isCached) statement.reset();
+      statement.reset();
+      if (isCached) statement.dropLargeValues();
       else statement.finalize();
     }
   }

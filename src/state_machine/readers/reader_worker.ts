@@ -8,6 +8,7 @@
  * calling `sqlite3_interrupt`, so that stale interrupts (Q12) can be recognized.
  */
 import { AssertionError } from "../../base/assert.ts";
+import { countLarge } from "../../base/os/deno_memory_budget.ts";
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { packError } from "../../base/packed_error.ts";
@@ -389,6 +390,7 @@ function takeBody(body: BodyText | ParsedRequest, flags: number): RequestBody {
   if (typeof body === "object" && "statements" in body) return body;
   const text = decodeBody(body);
   if (typeof body !== "string") body.buffer.transfer(0);
+  countLarge(text.length);
   return { kind: (flags & QUERY_FLAG.isSql) === 0 ? "json" : "sql", text };
 }
 

@@ -347,7 +347,8 @@ export class OpenTransaction {
       try {
         return work(statement);
       } finally {
-        if (isCached) statement.reset();
+        statement.reset();
+        if (isCached) statement.dropLargeValues();
         else statement.finalize();
       }
     } finally {

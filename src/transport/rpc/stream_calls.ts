@@ -17,7 +17,7 @@ import type { ForwardedWrite } from "../../node/requests/forwarding/forwarded_wr
 import type { WriteOutcome } from "../../node/loop/write/proposals.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { Entropy } from "../../base/os/entropy.ts";
-import { countResults, hasRoomForResults } from "../../base/os/deno_result_memory.ts";
+import { countLarge, hasRoomForResults } from "../../base/os/deno_memory_budget.ts";
 import type { Head, SmallCall } from "../generated/dust.ts";
 import { PIECE_BYTES, STREAM_CALL_BYTES_MAX, STREAM_CALLS_MAX } from "../limits.ts";
 import type { PeerServices } from "../peer_services.ts";
@@ -238,7 +238,7 @@ export class StreamCalls {
     if (!last.isLast) return void (pending.earlier ??= []).push(last);
     const { head } = pending.earlier?.[0] ?? last;
     const size = pending.earlier?.reduce((sum, { body }) => sum + body.length, 0) ?? 0;
-    countResults(size);
+    countLarge(size);
     if (pending.isWrite && !hasRoomForResults(size)) {
       this.#pending.delete(last.number);
       return pending.reject(resultsDropped());

@@ -31,7 +31,7 @@ import type { Clock } from "../../../base/os/clock.ts";
 import { PIECE_CHARACTERS } from "../../../base/os/deno_large_json.ts";
 import { inSlice, mapInSlices } from "../../../base/os/deno_time_slices.ts";
 import type { Entropy } from "../../../base/os/entropy.ts";
-import { HeldResults } from "../../../base/os/deno_result_memory.ts";
+import { HeldResults } from "../../../base/os/deno_memory_budget.ts";
 import { isStatementFailure, requestError } from "../protocol/errors.ts";
 import { assertBatchSize, type Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult } from "../protocol/response.ts";

@@ -1,24 +1,34 @@
 /**
  * Reads request bodies, with limits on size, on time, and on the total size of all bodies.
  *
- * Invariant: `#heldBytes` is the sum over all unreleased bodies of the Content-Length (small
- * bodies) or the bytes received so far (others).
+ * Invariant: `#held` has the sums over all unreleased bodies of the Content-Length (small bodies) or the
+ * bytes received so far (others). A large body that is complete also has a reservation for its copies in the
+ * node's memory budget. While that has no room for them, the body is not read further.
  *
  * A text body that is not UTF-8 is rejected: decoding it would store U+FFFD in place of the data.
  */
 import { isUtf8 } from "node:buffer";
 import { assert } from "../../../base/assert.ts";
+import {
+  bodyBytesAffordable,
+  COPIES,
+  countLarge,
+  release,
+  reserve,
+  scaledLimit,
+  untilRoom,
+} from "../../../base/os/deno_memory_budget.ts";
 import { OperatingError } from "../../../base/errors.ts";
 import type { BodyText } from "../../../command/request.ts";
 import { DelayedCalls } from "../server/delayed_calls.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import type { ClientRequest } from "../exchange.ts";
 import {
-  BODIES_IN_FLIGHT_BYTES_MAX,
   BODY_BYTES_MAX,
   BODY_IDLE_MS_MAX,
   BODY_PACE_BYTES,
-  LARGE_BODIES_IN_FLIGHT_BYTES_MAX,
+  LARGE_BODIES_BYTES_MAX,
+  SMALL_BODIES_BYTES_MAX,
   SMALL_BODY_BYTES_MAX,
 } from "../limits.ts";
 import { BodyStream, stalled, stopping, unreadable } from "./body_stream.ts";
@@ -45,7 +55,8 @@ export class BodyReader {
   readonly #clock: Clock;
   readonly #stalls: DelayedCalls;
   readonly #bodyBytesMax: number;
-  #heldBytes = 0;
+  readonly #held = { small: 0, large: 0 };
+  readonly #heldMax = { small: scaledLimit(SMALL_BODIES_BYTES_MAX), large: LARGE_BODIES_BYTES_MAX };
   #isStopping = false;
 
   constructor(options: {
@@ -69,7 +80,7 @@ export class BodyReader {
 
   /** Total bytes of the unreleased bodies. */
   get heldBytes(): number {
-    return this.#heldBytes;
+    return this.#held.small + this.#held.large;
   }
 
   /** During shutdown Deno cuts off bodies in transit. Makes those fail with 503 instead of 400. */
@@ -144,44 +155,65 @@ export class BodyReader {
     const bytesMax = Math.min(expectedBytes || Infinity, this.#bodyBytesMax);
     const buffer = new ChunkBuffer(bytesMax);
     let sizeBytes = 0;
+    let excess: Uint8Array | undefined;
     try {
-      for (;;) {
-        const { done, value: chunk } = await chunks.next();
-        if (done === true) return { bytes: buffer.take(), excess: undefined };
-        if (sizeBytes + chunk.length > bytesMax) return { bytes: buffer.take(), excess: chunk };
-        this.#hold(chunk.length, { bodyBytes: sizeBytes + chunk.length });
-        sizeBytes += chunk.length;
-        buffer.add(chunk);
+      for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) {
+        const grownBytes = sizeBytes + next.value.length;
+        excess = grownBytes > bytesMax ? next.value : undefined;
+        if (excess !== undefined) break;
+        this.#remove(sizeBytes);
+        sizeBytes = 0;
+        this.#add(grownBytes);
+        sizeBytes = grownBytes;
+        buffer.add(next.value);
+        if (kindOf(sizeBytes) === "large") await untilRoom(sizeBytes * COPIES.body, this.#clock);
       }
+    } finally {
+      this.#remove(sizeBytes);
+    }
+    await this.hold(sizeBytes);
+    return { bytes: buffer.take(), excess };
+  }
+
+  /**
+   * Counts a body or a WebSocket message that has arrived, and waits for the memory that it will need.
+   * @throws {OperatingError} `overloaded`
+   */
+  async hold(sizeBytes: number): Promise<void> {
+    this.#add(sizeBytes);
+    if (kindOf(sizeBytes) === "small") return;
+    try {
+      await reserve(sizeBytes * COPIES.body, this.#clock);
     } catch (error) {
-      this.release(sizeBytes);
+      this.#remove(sizeBytes);
+      countLarge(sizeBytes);
       throw error;
     }
   }
 
-  /** Reserves the shared budget for a WebSocket message. @throws {OperatingError} `overloaded` */
-  hold(sizeBytes: number): void {
-    this.#hold(sizeBytes, { bodyBytes: sizeBytes });
-  }
-
-  /** Returns a body's bytes to the shared budget. */
+  /** Call when the request of a held body is finished. */
   release(sizeBytes: number): void {
-    assert(sizeBytes <= this.#heldBytes, "BodyReader.release: more than is held");
-    this.#heldBytes -= sizeBytes;
+    this.#remove(sizeBytes);
+    if (kindOf(sizeBytes) === "small") return;
+    release(sizeBytes * COPIES.body);
+    countLarge(sizeBytes);
   }
 
-  /** Reserves bytes for a body of `bodyBytes` so far. Large bodies leave space for small ones. */
-  #hold(sizeBytes: number, options: { readonly bodyBytes: number }): void {
-    const heldBytesMax = options.bodyBytes <= SMALL_BODY_BYTES_MAX
-      ? BODIES_IN_FLIGHT_BYTES_MAX
-      : LARGE_BODIES_IN_FLIGHT_BYTES_MAX;
-    if (this.#heldBytes + sizeBytes > heldBytesMax) {
+  #add(sizeBytes: number): void {
+    const kind = kindOf(sizeBytes);
+    if (this.#held[kind] + sizeBytes > this.#heldMax[kind]) {
       throw new OperatingError(
         "overloaded",
-        `Too many requests: ${this.#heldBytes} bytes of request bodies are in flight`,
+        `Too many requests: ${this.heldBytes} bytes of request bodies are in flight`,
       );
     }
-    this.#heldBytes += sizeBytes;
+    this.#held[kind] += sizeBytes;
+  }
+
+  #remove(sizeBytes: number): void {
+    const kind = kindOf(sizeBytes);
+    assert(sizeBytes <= this.#held[kind], "BodyReader: more is released than is held");
+    this.#held[kind] -= sizeBytes;
   }
 
   /**
@@ -195,7 +227,7 @@ export class BodyReader {
     { needsEnd }: ReadOptions,
   ): Promise<ReadBody> {
     return new Promise((resolve, reject) => {
-      this.#hold(sizeBytes, { bodyBytes: sizeBytes });
+      this.#add(sizeBytes);
       const fail = (error: OperatingError): void => {
         this.release(sizeBytes);
         reject(this.#isStopping ? stopping(error) : error);
@@ -229,6 +261,10 @@ export class BodyReader {
       await body.close();
     }
   }
+}
+
+function kindOf(sizeBytes: number): "small" | "large" {
+  return sizeBytes <= SMALL_BODY_BYTES_MAX ? "small" : "large";
 }
 
 /** Collects chunks in one growing buffer, which ends up exactly sized if the length is known. */
@@ -291,9 +327,12 @@ function validBytes(bytes: Uint8Array): number {
   return offset;
 }
 
-function tooLarge(bodyBytesMax: number): OperatingError {
+export function tooLarge(bodyBytesMax: number, what: "body" | "message" = "body"): OperatingError {
+  const cause = bodyBytesMax < bodyBytesAffordable()
+    ? "--http-max-body"
+    : "the most that this node's memory allows";
   return new OperatingError(
     "too_large",
-    `Request too large: its body is over ${bodyBytesMax} bytes (--http-max-body)`,
+    `Request too large: its ${what} is over ${bodyBytesMax} bytes (${cause})`,
   );
 }

@@ -1,13 +1,14 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { OperatingError } from "../../../base/errors.ts";
 import { DenoClock } from "../../../base/os/deno_clock.ts";
+import { scaledLimit } from "../../../base/os/deno_memory_budget.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import {
-  BODIES_IN_FLIGHT_BYTES_MAX,
   BODY_BYTES_MAX,
   BODY_IDLE_MS_MAX,
   BODY_PACE_BYTES,
-  LARGE_BODIES_IN_FLIGHT_BYTES_MAX,
+  LARGE_BODIES_BYTES_MAX,
+  SMALL_BODIES_BYTES_MAX,
   SMALL_BODY_BYTES_MAX,
 } from "../limits.ts";
 import { BodyReader } from "./request_body.ts";
@@ -97,27 +98,28 @@ Deno.test("BodyReader.read() stops a body without a length at the limit, and rel
   strictEqual(bodies.heldBytes, 0);
 });
 
-Deno.test("BodyReader.read() limits the total of all bodies, and large ones leave headroom for small ones", async () => {
+Deno.test("BodyReader.read() limits the totals of large and of small bodies separately", async () => {
   const bodies = reader();
   const never = (sizeBytes: number): Request =>
     request(new ReadableStream(), { "content-length": String(sizeBytes) });
-  const large: unknown[] = [];
+  const large = [];
   const size = 16 * 1024 * 1024;
-  while (bodies.heldBytes < LARGE_BODIES_IN_FLIGHT_BYTES_MAX) {
+  while (bodies.heldBytes < LARGE_BODIES_BYTES_MAX) {
     large.push(await bodies.read(request(chunks(BODY_BYTES_MAX / size, size))));
   }
   await rejects(bodies.read(request(chunks(2, 40_000))), withCode("overloaded"));
-  strictEqual(bodies.heldBytes, LARGE_BODIES_IN_FLIGHT_BYTES_MAX);
+  strictEqual(bodies.heldBytes, LARGE_BODIES_BYTES_MAX);
   bodies.release((await bodies.read(request(chunks(1, 1)))).sizeBytes);
-  const left = BODIES_IN_FLIGHT_BYTES_MAX - LARGE_BODIES_IN_FLIGHT_BYTES_MAX;
+  const left = scaledLimit(SMALL_BODIES_BYTES_MAX);
   const small = Array.from(
     { length: left / SMALL_BODY_BYTES_MAX },
     () => bodies.read(never(SMALL_BODY_BYTES_MAX)),
   );
-  strictEqual(bodies.heldBytes, BODIES_IN_FLIGHT_BYTES_MAX);
-  await rejects(bodies.read(never(1)), withCode("overloaded"));
-  await rejects(bodies.read(request(chunks(1, 1))), withCode("overloaded"));
-  deepStrictEqual([large.length, small.length], [3, 2048]);
+  strictEqual(bodies.heldBytes, LARGE_BODIES_BYTES_MAX + small.length * SMALL_BODY_BYTES_MAX);
+  await rejects(bodies.read(never(SMALL_BODY_BYTES_MAX)), withCode("overloaded"));
+  await rejects(bodies.read(request(chunks(1, SMALL_BODY_BYTES_MAX))), withCode("overloaded"));
+  strictEqual(large.length, 3);
+  for (const { sizeBytes } of large) bodies.release(sizeBytes);
 });
 
 Deno.test("BodyReader.read() counts only received bytes, so announced large bodies do not lock out others", async () => {

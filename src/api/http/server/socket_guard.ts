@@ -6,9 +6,10 @@
  */
 import { Buffer } from "node:buffer";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
+import { scaledLimit } from "../../../base/os/deno_memory_budget.ts";
 import type { TcpSocket } from "../../../base/os/deno_sockets.ts";
 import {
-  LARGE_BODIES_IN_FLIGHT_BYTES_MAX,
+  LARGE_BODIES_BYTES_MAX,
   RESPONSE_STALL_MS_MAX,
   SOCKET_HELLO_BYTES_MAX,
   UNREAD_BYTES_MAX,
@@ -129,7 +130,7 @@ export class SocketGuard {
     const sockets = [...this.#sockets].filter(({ partialBytes }) => partialBytes > 0);
     let heldBytes = sockets.reduce((sum, { partialBytes }) => sum + partialBytes, 0);
     for (const guarded of sockets.sort((left, right) => right.partialBytes - left.partialBytes)) {
-      if (heldBytes <= LARGE_BODIES_IN_FLIGHT_BYTES_MAX) return;
+      if (heldBytes <= scaledLimit(LARGE_BODIES_BYTES_MAX)) return;
       heldBytes -= guarded.partialBytes;
       this.#cut(guarded);
     }

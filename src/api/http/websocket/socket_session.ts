@@ -8,17 +8,17 @@ import type { Permission } from "../../auth/permission.ts";
 import { EXPIRED } from "../../auth/tokens.ts";
 import { accessRemoved, type Origin } from "../../auth/users.ts";
 import { runInBackground } from "../../../base/background.ts";
-import { type ErrorCode, OperatingError } from "../../../base/errors.ts";
+import { type ErrorCode, failureOf, OperatingError } from "../../../base/errors.ts";
 import { requestFailure } from "../../../base/internal_errors.ts";
 import { protocolErrorOf, requestError } from "../../hrana/protocol/errors.ts";
 import { integerOf, protocolError, type Unchecked } from "../../hrana/protocol/request.ts";
 import type { ServerMessage, SocketEncoding } from "../../hrana/protocol/socket_messages.ts";
 import type { CallerOptions } from "../../hrana/stream/caller.ts";
 import type { Timer } from "../../../base/os/clock.ts";
-import { countResults } from "../../../base/os/deno_result_memory.ts";
+import { countLarge } from "../../../base/os/deno_memory_budget.ts";
 import { admitToDatabase, type DatabaseAccessOptions } from "../database_access.ts";
 import { BODY_IDLE_MS_MAX, SOCKET_REQUESTS_MAX, UNREAD_BYTES_MAX } from "../limits.ts";
-import type { BodyReader } from "../request/request_body.ts";
+import { type BodyReader, tooLarge } from "../request/request_body.ts";
 import type { UnreadResponses } from "../response/result_stream.ts";
 import type { ServerSocket, SocketListener, SocketMessage } from "../server/websocket.ts";
 import { SocketRequests, type SocketRequestsOptions } from "./socket_requests.ts";
@@ -130,19 +130,16 @@ export class SocketSession implements SocketListener {
   async #serve(message: SocketMessage): Promise<void> {
     const { bodies, bodyBytesMax } = this.#options;
     const sizeBytes = Buffer.byteLength(message);
-    if (sizeBytes > bodyBytesMax) {
-      const limit = `${bodyBytesMax} bytes (--http-max-body)`;
-      throw new OperatingError("too_large", `Request too large: its message is over ${limit}`);
-    }
+    if (sizeBytes > bodyBytesMax) throw tooLarge(bodyBytesMax, "message");
     if (this.#inFlight >= SOCKET_REQUESTS_MAX) {
       const text = `Too many requests: ${SOCKET_REQUESTS_MAX} are in flight on this WebSocket`;
       throw new OperatingError("overloaded", text);
     }
-    bodies.hold(sizeBytes);
+    const held = bodies.hold(sizeBytes);
     this.#inFlight++;
     try {
       let response: Promise<void> | undefined;
-      this.#started = this.#started.then(async () => {
+      this.#started = Promise.all([this.#started, held]).then(async () => {
         // The timer may be late.
         if (this.#options.clock.wallMs() >= this.#untilMs) this.#watchExpiry();
         if (this.#state !== "open") return;
@@ -155,7 +152,7 @@ export class SocketSession implements SocketListener {
       await response;
     } finally {
       this.#inFlight--;
-      bodies.release(sizeBytes);
+      if (await failureOf(held) === undefined) bodies.release(sizeBytes);
     }
   }
 
@@ -230,7 +227,7 @@ export class SocketSession implements SocketListener {
 
   #write(reply: ServerMessage, encoded: string | Uint8Array): void {
     if (this.#state === "closed") return;
-    countResults(encoded.length);
+    countLarge(encoded.length);
     const { socket } = this.#peer;
     const { unfetchedCharacters } = this.#requests;
     const isFetch = reply.type === "response" && reply.result.kind === "fetch_cursor";

@@ -20,5 +20,7 @@ export function countGarbage(sizeBytes: number): void {
 
 /** For a thread that has released many old buffers and may now be idle, so that V8 would never collect them. */
 export function collectAllGarbage(): void {
+  // `RegExp.input` holds the subject of the last match, which may be a whole request.
+  /./.test(".");
   gc?.();
 }

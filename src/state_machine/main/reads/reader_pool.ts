@@ -16,6 +16,7 @@
  * The queries of a read transaction cannot move, so the threads that hold snapshots run nothing else.
  */
 import { assert } from "../../../base/assert.ts";
+import { hasRoom, scaledLimit } from "../../../base/os/deno_memory_budget.ts";
 import { OperatingError } from "../../../base/errors.ts";
 import { InFlightMap } from "../../../base/in_flight_map.ts";
 import { requestFailure } from "../../../base/internal_errors.ts";
@@ -327,7 +328,7 @@ export class ReaderPool {
   #flush(): void {
     if (this.#isClosed) return;
     // Backpressure: more results would use more memory, and nothing else limits slow clients.
-    if (this.#queuedBytes < STREAM_QUEUED_BYTES_MAX) this.#dispatchAll();
+    if (!this.#isBufferFull()) this.#dispatchAll();
     if (this.#byTicket.size > 0) this.#startTimer();
   }
 
@@ -367,7 +368,7 @@ export class ReaderPool {
    */
   #useReserved(): void {
     const blocking = this.#hasNamed && !this.#isClosed ? this.#blocking : [];
-    if (blocking.length === 0 || this.#queuedBytes >= STREAM_QUEUED_BYTES_MAX) return;
+    if (blocking.length === 0 || this.#isBufferFull()) return;
     const thread = this.#reserved[0] ?? this.#startThread(this.#reserved);
     const [long, nowMs] = [
       countByDatabase([...blocking, ...this.#long]),
@@ -650,12 +651,18 @@ export class ReaderPool {
    */
   #sendAhead(): void {
     for (const thread of this.#pooled) {
-      if (this.#queuedBytes >= STREAM_AHEAD_BYTES_MAX) return;
+      if (this.#queuedBytes >= scaledLimit(STREAM_AHEAD_BYTES_MAX)) return;
       const pieceBytes = this.#byTicket.get(thread.currentTicket)?.pieceBytes ?? 0;
       if (pieceBytes === 0 || !thread.isOutOfCredit) continue;
       const pieces = Math.ceil(STREAM_AHEAD_AT_ONCE_BYTES / pieceBytes);
       thread.addCredits(pieces * creditsOf(pieceBytes));
     }
+  }
+
+  /** Whether unread results keep further queries waiting. A small node goes on while it has room for as much again. */
+  #isBufferFull(): boolean {
+    if (this.#queuedBytes < scaledLimit(STREAM_QUEUED_BYTES_MAX)) return false;
+    return this.#queuedBytes >= STREAM_QUEUED_BYTES_MAX || !hasRoom(this.#queuedBytes);
   }
 
   /**
@@ -665,7 +672,7 @@ export class ReaderPool {
   #abortLargestStream(nowMs: number): void {
     const first = this.#waiting[0] ?? this.#long[0];
     if (first === undefined || nowMs - first.addedMs < STREAM_YIELD_MS) return;
-    if (this.#queuedBytes < STREAM_QUEUED_BYTES_MAX) return;
+    if (!this.#isBufferFull()) return;
     let largest: PendingQuery | undefined;
     for (const query of this.#bufferedStreams.items()) {
       if (query.bufferedBytes > (largest?.bufferedBytes ?? 0)) largest = query;

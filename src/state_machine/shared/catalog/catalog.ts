@@ -162,6 +162,7 @@ export class Catalog {
     };
     if (!batch.isCommand(at)) return next;
     const { kind, elapsedMs, nowMs, featureLevel } = batch.open(at, this.#reader);
+    this.#reader.close();
     const timeMs = Math.min(nowMs, UNIX_MS_MAX);
     next.logClockMs += Math.min(elapsedMs, ELAPSED_MS_MAX);
     if (advancesTime(kind)) next.lastTimeMs = Math.max(next.lastTimeMs, timeMs);

@@ -1,5 +1,6 @@
 /** Opens the default database for the writer thread, and sets up how it opens the named ones. */
 import { DEFAULT_NAME } from "../../../base/named_database.ts";
+import { setDatabaseBytes } from "../../../base/os/deno_memory_budget.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { joinPath, parentPath } from "../../../base/os/files/file_system.ts";
@@ -67,7 +68,11 @@ function openDefault(place: Place, parts: ThreadParts): OpenFile {
       isRam,
       nowMs: parts.nowMs,
       walBytes,
-      stateBytes: () => fileBytes(path) + walBytes(),
+      stateBytes: () => {
+        const bytes = fileBytes(path) + walBytes();
+        setDatabaseBytes(isRam ? bytes : 0);
+        return bytes;
+      },
       stateBytesMax: isRam ? ramStateBytesMax() : Infinity,
     }),
     gate: new ReadGate(place.gate),

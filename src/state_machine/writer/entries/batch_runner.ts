@@ -236,6 +236,7 @@ export class BatchRunner {
       const { at, cause } = this.#transaction(batch, { from: committed, to: target, answers });
       this.#dropTemporaryObjects();
       if (cause === undefined) {
+        this.#reader.close();
         committed = at;
         target = end;
         continue;

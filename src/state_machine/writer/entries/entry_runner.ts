@@ -208,6 +208,7 @@ export class EntryRunner {
       else if (this.#nextString() !== "") blocks.next(this.#sql);
     }
     blocks?.end();
+    this.#sql = "";
     if (this.#user.isOpen) this.#rollbackOpen();
     return this.#text();
   }
@@ -324,7 +325,8 @@ export class EntryRunner {
           : this.#keepingForeignKeys(() => this.#runScript(sql, { statement, tail, number, kept }));
         return { text, error: undefined };
       } finally {
-        if (!isCached) statement.finalize();
+        if (isCached) statement.dropLargeValues();
+        else statement.finalize();
       }
     } catch (error) {
       const message = this.#withLine(resultMessage(error));

@@ -4,7 +4,7 @@
  * the entry's result, and savepoints.ts emulates client transactions.
  */
 import { FatalError } from "../../../base/errors.ts";
-import { countResults, hasRoomForResults } from "../../../base/os/deno_result_memory.ts";
+import { countLarge, hasRoomForResults } from "../../../base/os/deno_memory_budget.ts";
 import { FORMAT, type ResultFormat } from "../../../command/request.ts";
 import { DROPPED } from "../../../command/results_budget.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
@@ -188,7 +188,7 @@ export class StatementRunner {
         : errorResult(error.message, format, { isQuery: true });
     }
     json.clear();
-    countResults(text === DROPPED ? sizeMax : text.length);
+    countLarge(text === DROPPED ? sizeMax : text.length);
     digest.end();
     return text;
   }

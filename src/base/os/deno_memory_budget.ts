@@ -1,0 +1,176 @@
+/**
+ * The node's one budget for large bodies, their decoded copies, entries and results. V8 does not know at
+ * which size the kernel kills the process, so each of those asks here before it is copied.
+ *
+ * The free memory is measured, not summed up: whatever waits in a queue or a cache is part of the resident
+ * size. Only copies that are yet to be made need a reservation. A share stays free for the entries of
+ * other members, which this node cannot refuse.
+ */
+import { OperatingError } from "../errors.ts";
+import type { Clock } from "./clock.ts";
+import { memoryBytesMax, residentBytes } from "./deno_memory.ts";
+import { collectAllGarbage } from "./deno_workarounds/deno_buffer_garbage.ts";
+
+type WaitClock = Pick<Clock, "monotonicMs" | "sleep">;
+
+const MIB = 2 ** 20;
+
+/** The copies of a byte that has arrived until SQLite has stored it, and of a character of a result until it is sent. */
+export const COPIES = { body: 7, entry: 5, result: 6 } as const;
+
+/** Results up to this length always have room. */
+const UNCHECKED_LENGTH_MAX = MIB;
+
+/** V8 collects smaller items in time by itself. */
+const UNCOUNTED_BYTES_MAX = 64 * 1024;
+
+/** A node with less memory has shorter queues. */
+const FULL_SIZE_BYTES = 4096 * MIB;
+
+/** What a node needs without any work. */
+const IDLE_BYTES = 256 * MIB;
+
+/** The pages of the executable that are in use. */
+const CODE_BYTES = 32 * MIB;
+
+const REPLICATION = { share: 3 / 16, bytesMax: 512 * MIB } as const;
+
+/** A thread collects its garbage after it has handled this share of the memory. */
+const GARBAGE_SHARE = 1 / 64;
+
+/** The wait for memory. It is short if no work is running that would free some. */
+const WAIT_MS = { poll: 20, idle: 2_000, max: 15_000 } as const;
+
+/** In KiB, shared by all threads. */
+const CELL = { reserved: 0, database: 1, replication: 2 } as const;
+let cells = new Int32Array(new SharedArrayBuffer(4 * Object.keys(CELL).length));
+
+let limitBytes: number | undefined;
+let countedBytes = 0;
+let collectedMs = -Infinity;
+let isCollectionDue = false;
+
+function memoryBytes(): number {
+  return limitBytes ??= memoryBytesMax();
+}
+
+function toKib(bytes: number): number {
+  return Math.ceil(bytes / 1024);
+}
+
+/** For a new thread. */
+export function sharedBudget(): SharedArrayBuffer {
+  return cells.buffer;
+}
+
+export function adoptBudget(shared: SharedArrayBuffer): void {
+  cells = new Int32Array(shared);
+}
+
+/** A database on tmpfs takes memory that is not part of the resident size. */
+export function setDatabaseBytes(bytes: number): void {
+  Atomics.store(cells, CELL.database, toKib(bytes));
+}
+
+/** Call once the node has other members. */
+export function keepRoomForReplication(): void {
+  const bytes = Math.min(memoryBytes() * REPLICATION.share, REPLICATION.bytesMax);
+  Atomics.store(cells, CELL.replication, toKib(bytes));
+}
+
+/** The limit of a queue on this node, which is `bytes` on one with 4 GiB or more. */
+export function scaledLimit(bytes: number): number {
+  return Math.floor(bytes * Math.min(1, memoryBytes() / FULL_SIZE_BYTES));
+}
+
+/** No larger body could ever get its memory. */
+export function bodyBytesAffordable(): number {
+  return Math.floor(Math.max(memoryBytes() - IDLE_BYTES, IDLE_BYTES / 4) / (COPIES.body + 1));
+}
+
+/** Reports a large item that this thread has handled. Its copies survive minor collections, and the thread may now be idle. */
+export function countLarge(bytes: number): void {
+  if (bytes <= UNCOUNTED_BYTES_MAX) return;
+  countedBytes += bytes;
+  const limit = memoryBytes() * GARBAGE_SHARE;
+  if (countedBytes < limit) return;
+  // The thread has not been idle since the last item.
+  if (isCollectionDue) return collect();
+  isCollectionDue = true;
+  countedBytes = 0;
+  // The caller still holds the item.
+  Deno.unrefTimer(setTimeout(() => {
+    isCollectionDue = false;
+    collect();
+  }));
+}
+
+function collect(): void {
+  countedBytes = 0;
+  collectAllGarbage();
+  collectedMs = performance.now();
+}
+
+function freeBytes(): number {
+  const kib = cells.reduce((sum, _, at) => sum + Atomics.load(cells, at), 0);
+  return memoryBytes() - CODE_BYTES - residentBytes() - kib * 1024;
+}
+
+/** Whether this much is free now. */
+export function hasRoom(bytes: number): boolean {
+  if (freeBytes() >= bytes) return true;
+  if (performance.now() - collectedMs < 10 * WAIT_MS.poll) return false;
+  collect();
+  return freeBytes() >= bytes;
+}
+
+export function hasRoomForResults(length: number): boolean {
+  return length <= UNCHECKED_LENGTH_MAX || hasRoom(length * COPIES.result);
+}
+
+/** Waits until this much is free. @throws {OperatingError} `overloaded` */
+export async function untilRoom(bytes: number, clock: WaitClock): Promise<void> {
+  const startedMs = clock.monotonicMs();
+  for (let busyMs = startedMs; !hasRoom(bytes); await clock.sleep(WAIT_MS.poll)) {
+    const nowMs = clock.monotonicMs();
+    if (Atomics.load(cells, CELL.reserved) > 0) busyMs = nowMs;
+    if (nowMs - busyMs < WAIT_MS.idle && nowMs - startedMs < WAIT_MS.max) continue;
+    const [needed, free] = [bytes, Math.max(0, freeBytes())].map((each) => Math.ceil(each / MIB));
+    throw new OperatingError(
+      "overloaded",
+      `Not enough memory: this request needs ${needed} MiB, and the node has ${free} MiB free; ` +
+        "send less at a time, or give the node more memory",
+    );
+  }
+}
+
+/** Like `untilRoom`, and reserves the memory until `release`. */
+export async function reserve(bytes: number, clock: WaitClock): Promise<void> {
+  // Another request may take it between the wait and this function.
+  while (!hasRoom(bytes)) await untilRoom(bytes, clock);
+  Atomics.add(cells, CELL.reserved, toKib(bytes));
+}
+
+/** Ends one reservation of this size. */
+export function release(bytes: number): void {
+  Atomics.sub(cells, CELL.reserved, toKib(bytes));
+}
+
+/** Results that are being decoded. They will need more memory before they are sent. */
+export class HeldResults implements Disposable {
+  #length = 0;
+
+  /** @returns false if there is no room for them. */
+  growTo(length: number): boolean {
+    if (length <= this.#length + UNCHECKED_LENGTH_MAX) return true;
+    this[Symbol.dispose]();
+    if (!hasRoomForResults(length)) return false;
+    Atomics.add(cells, CELL.reserved, toKib((this.#length = length) * COPIES.result));
+    return true;
+  }
+
+  [Symbol.dispose](): void {
+    release(this.#length * COPIES.result);
+    this.#length = 0;
+  }
+}
