@@ -170,8 +170,7 @@ export class ClientWrite {
       this.#close(index);
       return answer;
     } catch (error) {
-      const isResult = error instanceof SqliteError && error.class === "result";
-      if (!isResult || this.#wholeFailure(index) !== undefined) throw error;
+      if (!isResultError(error) || this.#wholeFailure(index) !== undefined) throw error;
       const { message } = error;
       const code = codeOf(error);
       const failure = { statement: WHOLE_ENTRY, message, code, lastInsertRowid: 0, changes: 0 };
@@ -228,8 +227,12 @@ export class ClientWrite {
       monitor.onError();
       // SQLite also reports NOMEM for its own internal limits. If only this node is short of
       // memory, the decision will be to run the entry.
-      const isOversized = decision === undefined && isOutOfMemory(error);
-      throw isOversized ? new Interruption({ kind: "oversized" }) : error;
+      if (decision === undefined && isOutOfMemory(error)) {
+        throw new Interruption({ kind: "oversized" });
+      }
+      // The next attempt records such a failure without running, so it needs the decision now.
+      if (failsWholeEntry(error)) monitor.finish();
+      throw error;
     } finally {
       if (monitor.isLong) this.#longIndex = index;
       monitor.end();
@@ -331,4 +334,13 @@ export class ClientWrite {
       this.#host.reloadSchema();
     }
   }
+}
+
+function isResultError(error: unknown): error is SqliteError {
+  return error instanceof SqliteError && error.class === "result";
+}
+
+function failsWholeEntry(error: unknown): boolean {
+  if (!(error instanceof Interruption)) return isResultError(error);
+  return error.reason.kind === "rolled_back" && error.reason.failure.statement === WHOLE_ENTRY;
 }

@@ -130,6 +130,7 @@ const FAILURES: Readonly<Record<string, readonly string[]>> = {
   "OR ROLLBACK in a slow step": [
     "INSERT OR ROLLBACK INTO t(rowid) VALUES(1), (1 + spend(101, 0))",
   ],
+  "an error of the whole entry": ["CREATE TEMP TABLE t(x)", LONG],
 };
 
 for (const [name, statements] of Object.entries(FAILURES)) {
@@ -142,7 +143,8 @@ for (const [name, statements] of Object.entries(FAILURES)) {
       waiting.push(test.nextIndex);
       return "run";
     };
-    match(String(test.apply(entries).answers[1]), /integer overflow|UNIQUE constraint failed/);
+    const errors = /integer overflow|UNIQUE constraint failed|cannot commit: the temporary/;
+    match(String(test.apply(entries).answers[1]), errors);
     deepStrictEqual(waiting, [entries[1]?.index]);
   });
 }
