@@ -219,8 +219,8 @@ Deno.test("a single node configured as read-only remains a voter until there is 
   const [first] = cluster.members;
   ok(first !== undefined);
   await first.node.stop("SIGTERM");
-  const elsewhere = `127.0.0.1:${freePort()}`;
-  await cluster.restart(first, ["--raft-non-voter", "--join", elsewhere]);
+  await cluster.restart(first, ["--raft-non-voter"]);
+  strictEqual(await get(first, "/status?key=store.raft.voter"), "true");
   const second = await cluster.add("n2");
   await eventually(async () => {
     return await get(first, "/status?key=store.raft.voter") === "false";
@@ -282,18 +282,20 @@ Deno.test("a node of another cluster is refused because of its cluster id (M3)",
   match(await execute(second, ["INSERT INTO t VALUES(1)"]), /"rows_affected":1/);
 });
 
-Deno.test("a node that has bootstrapped its own cluster logs that when told to join another", async () => {
+Deno.test("a member of a cluster of two that is told to join another cluster stays, and logs an error", async () => {
   await using cluster = await TestCluster.start(1);
-  await using other = await TestCluster.start(1);
+  await using other = await TestCluster.start(2);
   const [home] = cluster.members;
-  const [alone] = other.members;
-  ok(home !== undefined && alone !== undefined);
-  await alone.node.stop("SIGTERM");
-  await other.restart(alone, ["--join", home.node.raftAddress]);
+  const [member] = other.members;
+  ok(home !== undefined && member !== undefined);
+  await member.node.stop("SIGTERM");
+  await other.restart(member, ["--join", home.node.raftAddress]);
+  strictEqual((await names(member)).join(), "n1,n2");
+  strictEqual((await names(home)).join(), "n1");
   await eventually(
     () =>
       Promise.resolve(
-        /A discovered node belongs to a different cluster.*name=n1/.test(alone.node.log()),
+        /A discovered node belongs to a different cluster.*name=n1/.test(member.node.log()),
       ),
     "the log message",
   );

@@ -100,9 +100,10 @@ Deno.test("a replica that is reaped again and again keeps one archive", async ()
 });
 
 Deno.test("/status shows that -join names a node of another cluster", async () => {
-  await using cluster = await TestCluster.start(1);
+  // A node that has always run alone would join the other cluster, or refuse to start (M7).
+  await using cluster = await TestCluster.start(2);
   await using other = await startNode({ nodeId: "other" });
-  const own = await cluster.leader();
+  const own = cluster.members[0] as Member;
   await own.node.stop("SIGTERM");
   await cluster.restart(own, ["-join", other.raftAddress]);
   const expected = JSON.stringify({ [other.raftAddress]: "other" });
