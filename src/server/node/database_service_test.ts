@@ -13,7 +13,7 @@ const IDENTITY = { name: "a", raftAddress: "a:4002", apiUrl: "http://a:4001" };
 function serviceOf(clock: FakeClock, node?: object): DatabaseService {
   return new DatabaseService({
     ...{ clock, identity: IDENTITY, discovery: fixedAddresses([]) },
-    ...{ foreignNodes: new Map(), background: { services: {} } },
+    ...{ foreignNodes: new Map(), background: { services: {} }, otlpStatus: () => undefined },
     cluster: () => node && { node: asNodeParts(node) },
   } as unknown as DatabaseServiceOptions);
 }

@@ -280,7 +280,7 @@ Deno.test("parseBackupSettings() rejects invalid retention", () => {
     [{ retention: { keep_last: 3 }, timestamp: false }, /retention needs "timestamp": true$/],
     [{ retention: 3 }, /retention must be a JSON object$/],
     [{ retention: {} }, /retention must have keep_last, keep_within or both$/],
-    [{ retention: { keep_last: 1, keep_witin: "9h" } }, /or both, not "keep_witin"$/],
+    [{ retention: { keep_last: 1, keep_witin: "9h" } }, /unknown key "keep_witin" in retention/],
     ...[0, -1, 1.5, "3", null].map((count) =>
       [{ retention: { keep_last: count } }, /keep_last must be a whole number/] as const
     ),

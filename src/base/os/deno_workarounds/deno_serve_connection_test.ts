@@ -4,5 +4,8 @@ import { missingInternals } from "./deno_serve_connection.ts";
 
 Deno.test("A Deno without an internal function is refused, with a version that works", () => {
   strictEqual(missingInternals(), undefined);
-  match(String(missingInternals({})), /lacks the internal function serveHttpOnConnection.*2\.9\.6/);
+  match(
+    String(missingInternals({})),
+    /lacks the internal function serveHttpOnConnection.*2\.9\.11/,
+  );
 });
