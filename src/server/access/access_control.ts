@@ -124,7 +124,7 @@ function isConnected({ control }: PeerStatus): boolean {
 }
 
 /**
- * Whether the member has access control; undefined if another node has its address.
+ * Whether the member has access control; undefined if it does not say, or another node has its address.
  * @throws {OperatingError} if nothing responds there.
  */
 async function ask(port: Port, { address, nodeId }: PeerStatus): Promise<boolean | undefined> {

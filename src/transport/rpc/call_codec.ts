@@ -45,6 +45,8 @@ const label: Reader<string> = (value) => {
 };
 const knownBuild = object({ fingerprint: text, predecessors: list(text) });
 const build: Reader<Build> = (value) => value === undefined ? UNKNOWN_BUILD : knownBuild(value);
+/** A release before 0.8 omits the flag. Its request is decoded, so that the refusal names the release (F1). */
+const isOpenByDefault: Reader<boolean> = (value) => value !== undefined && flag(value);
 const identity: Reader<PeerResponses["identify"]["identity"]> = object({
   clusterId: optional(identifier),
   nodeId: node,
@@ -168,7 +170,7 @@ const REQUESTS: {
     build,
     featureLevel: count,
     extensions: text,
-    isOpenByDefault: flag,
+    isOpenByDefault,
     credentials: optional(text),
   }),
   remove: object({ kind: oneOf("remove"), name: text, credentials: optional(text) }),
@@ -238,7 +240,7 @@ const RESPONSES: { readonly [Kind in PeerRequest["kind"]]: Reader<PeerResponses[
     leader: optional(object({ nodeId: node, raftAddress: text, apiUrl: text })),
     hasData: flag,
     isQuarantined: optional(flag),
-    hasAccessControl: flag,
+    hasAccessControl: optional(flag),
     health: optional(object({
       appliedIndex: count,
       commitIndex: count,

@@ -28,6 +28,12 @@ Deno.test("decodeRequest() rejects a member name or address that is too long", (
   }
 });
 
+Deno.test("decodeRequest() accepts the join request of a release that will be refused (F1)", () => {
+  const { isOpenByDefault: _, ...old } = JOIN;
+  const request = decodeRequest({ kind: "join", ...encodeRequest(old as JoinRequest) });
+  strictEqual((request as JoinRequest).featureLevel, JOIN.featureLevel);
+});
+
 Deno.test("decodeRequest() rejects a duration outside the range of a timer", () => {
   const forward = (timeoutMs: number): unknown => {
     const request = {

@@ -27,8 +27,8 @@ export interface IdentifyResponse {
   readonly hasData: boolean;
   /** Whether the node is in quarantine (V2). */
   readonly isQuarantined?: boolean | undefined;
-  /** Whether the node has users or token keys. */
-  readonly hasAccessControl: boolean;
+  /** Whether the node has users or token keys. A release before 0.8 omits it, and is then refused by name (F1). */
+  readonly hasAccessControl?: boolean | undefined;
   /** Only for members of the cluster. */
   readonly health?: MemberHealth | undefined;
 }

@@ -344,15 +344,9 @@ Deno.test("PeerNetwork.call() with a body that is too large is refused", async (
   match(error.message, /Request of \d+ bytes is too large/);
 });
 
-Deno.test("decodeResponse() accepts an identify response from a build without quarantine (F1)", () => {
+Deno.test("decodeResponse() accepts an identify response without quarantine and access control (F1)", () => {
   const { allowsOtherSqlite: _, ...identity } = identityOf(1);
-  const answer = {
-    kind: "identify",
-    identity,
-    leader: undefined,
-    hasData: true,
-    hasAccessControl: false,
-  } as const;
+  const answer = { kind: "identify", identity, leader: undefined, hasData: true } as const;
   const { document, body } = encodeResponse(answer);
   ok(decodeResponse("identify", { document, body }).hasData);
   const { isQuarantined } = decodeResponse(
