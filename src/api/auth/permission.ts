@@ -33,6 +33,7 @@ export const DATA_PERMISSIONS: readonly Permission[] = [
   "load",
   "backup",
   "dump",
+  "optimize",
 ];
 
 /** `dump` is the part of `backup` that tokens have too. The `--auth` file cannot name it. */

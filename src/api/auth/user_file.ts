@@ -166,7 +166,7 @@ function permissionsOf(perms: unknown, refuse: Refuse): ReadonlySet<Permission> 
 function databasesOf(databases: unknown, refuse: Refuse): Required<User>["databases"] {
   const wrong = (): InvalidSettingsError =>
     refuse(
-      '"databases" must be like {"acme": ["query"]}, with all, query, execute, load or backup',
+      '"databases" must be like {"acme": ["query"]}, with all, query, execute, load, backup or optimize',
     );
   if (typeof databases !== "object" || databases === null || Array.isArray(databases)) {
     throw wrong();

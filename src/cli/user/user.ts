@@ -45,7 +45,7 @@ const FLAGS = {
     repeat: "is refused",
     placeholder: "PERMISSION,...",
     description:
-      "What the user may do in those databases: all, query, execute, load, backup; empty for nothing",
+      "What the user may do in those databases: all, query, execute, load, backup, optimize; empty for nothing",
   }),
   "home": textFlag({
     group: "User",

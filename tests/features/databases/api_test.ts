@@ -10,7 +10,7 @@ import { Subscriber } from "../../support/subscriber.ts";
 import { ENDLESS, limitsQueue, limitsStatements } from "./limit_steps.ts";
 import { KEY, startTenants, Tenants, token, user } from "./tenants.ts";
 
-const DATA = ["query", "execute", "load", "backup", "dump"];
+const DATA = ["query", "execute", "load", "backup", "dump", "optimize"];
 const WRITER = ["query", "execute", "dump"];
 
 function connect(
@@ -100,7 +100,7 @@ async function addressesInBase64(api: Tenants): Promise<void> {
 
 /** A method that no route takes shows the decision without its effect, since that comes first. */
 async function decidesEveryRoute(api: Tenants, epoch: string): Promise<void> {
-  const cluster = ["status", "snapshot", "remove", "leader-ops", "ui"];
+  const cluster = ["status", "snapshot", "remove", "promote", "demote", "leader-ops", "ui"];
   const senders: [Record<string, string>, Record<string, string[]>][] = [
     [{}, {}],
     [user("released"), { default: [...DATA, ...cluster] }],
