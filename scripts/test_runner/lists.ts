@@ -210,7 +210,7 @@ const LAST_RELEASE = "c351110b";
  * that has found faults, or else the cheapest that covers its main use.
  */
 export const LANDING_TESTS: Readonly<Record<string, string>> = {
-  "tests/harnesses/sim/sim_seeds_test.ts": "",
+  "tests/harnesses/sim/sim_seeds_test.ts": "lost and repeated",
   "tests/harnesses/log/log_crash_test.ts": "",
   "tests/harnesses/log/log_damage_test.ts": "",
   "tests/features/history/model_test.ts": "",
@@ -223,7 +223,6 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/features/console/console_test.ts": "",
   "tests/features/limits/thread_jobs_test.ts": "",
   "tests/features/undo/command_test.ts": "",
-  "tests/harnesses/local_reads/campaign_test.ts": "under every fault",
   "tests/features/regions/local_reads_test.ts": "with 2 HTTP threads",
   "tests/features/regions/priority_test.ts": "the leadership leaves",
   "tests/features/databases/commands_test.ts": "commands for named databases",
@@ -249,10 +248,8 @@ export const LANDING_TESTS: Readonly<Record<string, string>> = {
   "tests/features/databases/cut_test.ts": "keep their order",
   "tests/features/databases/healing_test.ts": "members heal single databases",
   "tests/features/databases/other_programs_test.ts": "set back",
-  "tests/features/integrity/damaged_single_node_test.ts": "",
   "tests/features/integrity/sqlite_errors_test.ts": "all of 3",
   "tests/features/integrity/damaged_member_test.ts": "heals without an exit",
-  "tests/features/databases/archive_test.ts": "a tar file of all databases",
   "tests/features/cli/production_test.ts": "",
   "tests/features/orms/rollback_test.ts": "",
   "tests/features/libsql/transports_test.ts": "",
