@@ -61,18 +61,8 @@ const OUT = allocate(4);
 const OUT_VIEW = new DataView(OUT.buffer);
 const HIGHEST = allocate(4);
 
-/**
- * A list of one name: its address, a null pointer, and then the name itself. In a buffer of its own,
- * to which no function refers, the name would be garbage collected.
- */
-const KEPT_MODULES = allocate(24);
-const KEPT_NAME = KEPT_MODULES.subarray(16);
-new TextEncoder().encodeInto("fts5", KEPT_NAME);
-new DataView(KEPT_MODULES.buffer).setBigUint64(
-  0,
-  Deno.UnsafePointer.value(Deno.UnsafePointer.of(KEPT_NAME)),
-  LITTLE_ENDIAN,
-);
+/** The modules whose integrity check reads only their own shadow tables. */
+const SELF_CHECKING_MODULES = ["fts5", "rtree", "rtree_i32"];
 
 /** Lowers or raises limits. SQLite silently caps them at its compile-time maximums. */
 export function setLimits(
@@ -192,11 +182,19 @@ export function showAddedSql(
 }
 
 /**
- * Drops all virtual table modules except FTS5, so that integrity_check skips the others' tables.
- * Call it before the connection has used any virtual table.
+ * Drops the virtual table modules whose check could read a user's view, so that integrity_check skips
+ * their tables. Call it before the connection has used any virtual table.
  */
-export function dropModulesExceptFts5(connection: Connection): void {
-  connection.library.symbols.sqlite3_drop_modules?.(connection.pointer, KEPT_MODULES);
+export function dropModulesUnfitForChecks(connection: Connection): void {
+  // The addresses, a null pointer, and then the names. In a buffer of its own, a name could be collected.
+  let at = 8 * (SELF_CHECKING_MODULES.length + 1);
+  const list = allocate(at + SELF_CHECKING_MODULES.join().length + 1);
+  const address = Deno.UnsafePointer.value(Deno.UnsafePointer.of(list));
+  for (const [number, name] of SELF_CHECKING_MODULES.entries()) {
+    new DataView(list.buffer).setBigUint64(8 * number, address + BigInt(at), LITTLE_ENDIAN);
+    at += new TextEncoder().encodeInto(name, list.subarray(at)).written + 1;
+  }
+  connection.library.symbols.sqlite3_drop_modules?.(connection.pointer, list);
 }
 
 /** Drops all modules. The connection must not evaluate FTS5's functions afterward. */

@@ -15,7 +15,7 @@ import { ResultCode, sqlFailureOf, SqliteError, unlessSqlFails } from "../../../
 import type { Library } from "../../../sqlite/library.ts";
 import { stubMissingCollations } from "../../../sqlite/hooks/collations.ts";
 import { setProgressHandler } from "../../../sqlite/hooks/progress_handler.ts";
-import { dropModulesExceptFts5, setLimits, setSwitches } from "../../../sqlite/settings.ts";
+import { dropModulesUnfitForChecks, setLimits, setSwitches } from "../../../sqlite/settings.ts";
 import {
   installDeterministicMath,
   installWriterFunctions,
@@ -39,12 +39,12 @@ import { cacheBytesFor } from "../../shared/connections/cache_size.ts";
 type Check = "integrity_check" | "quick_check";
 
 /**
- * Findings about the content of a full-text index. They do not count as corruption: client statements
- * and bugs of SQLite cause them on all replicas alike, and they fail only the statements on that index.
+ * Findings about the content of a full-text index or an R-Tree. They do not count as corruption: client
+ * statements and bugs of SQLite cause them on all replicas alike, and they affect only that virtual table.
  * Its shadow tables are checked and compared like any others.
  */
-const FULL_TEXT_FINDING =
-  /^(?:(?:malformed|unable to validate the) inverted index for FTS\d |fts5: )/;
+const VIRTUAL_TABLE_FINDING =
+  /^(?:(?:malformed|unable to validate the) inverted index for FTS\d |fts5: |In RTree )/;
 
 /** Findings that an index does not match its table, which REINDEX repairs. */
 const INDEX_FINDING =
@@ -56,7 +56,7 @@ const REINDEX_ADVICE = "if every replica has this fault, run REINDEX";
 interface IndexFindings {
   /** Passes over an index that does not match its table. */
   readonly allowsWrongIndexes?: boolean;
-  readonly onWrongFullText?: () => void;
+  readonly onWrongVirtualTable?: () => void;
 }
 
 const KEY_ORDER_FINDING = "row not in PRIMARY KEY order";
@@ -177,14 +177,16 @@ export interface StateFindings {
  */
 export function checkStateFile(connection: Connection): StateFindings {
   configureForChecks(connection);
-  let hasWrongFullText = false;
-  const finding = findDamage(connection, { onWrongFullText: () => hasWrongFullText = true });
+  let hasWrongVirtualTable = false;
+  const finding = findDamage(connection, {
+    onWrongVirtualTable: () => hasWrongVirtualTable = true,
+  });
   if (finding !== "ok") {
     const isIndexOnly = isIndexFinding(finding) &&
       findDamage(connection, { allowsWrongIndexes: true }) === "ok";
     return { damage: finding, isIndexOnly, notes: [] };
   }
-  const notes = hasWrongFullText ? wrongFullTextIndexes(connection).map(fullTextAdvice) : [];
+  const notes = hasWrongVirtualTable ? wrongVirtualTables(connection).map(repairAdvice) : [];
   const keys = problemWithKeys(connection);
   if (keys !== undefined) notes.push(keys);
   const objects = schemaOf(connection).filter(({ name }) => !name.startsWith(SYSTEM_TABLE_PREFIX));
@@ -206,19 +208,23 @@ export function isIndexFinding(finding: string): boolean {
   return INDEX_FINDING.test(finding);
 }
 
-/** The FTS5 indexes that fail their own check. It does not read external content. */
-export function wrongFullTextIndexes(connection: Connection): readonly Table[] {
+/** The FTS5 indexes and R-Trees that fail their own check. It does not read external content. */
+export function wrongVirtualTables(connection: Connection): readonly Table[] {
   return allTables(connection).filter((table) => {
-    if (moduleOf(table) !== "fts5") return false;
+    if (moduleOf(table) === undefined) return false;
     let isWrong = false;
     const sql = `PRAGMA quick_check(${quoteName(table.name)})`;
-    firstDamage(connection, sql, { onWrongFullText: () => isWrong = true });
+    firstDamage(connection, sql, { onWrongVirtualTable: () => isWrong = true });
     return isWrong;
   });
 }
 
-/** Says that a full-text index is wrong, and how to repair it. */
-export function fullTextAdvice(table: Table): string {
+/** Says that one of `wrongVirtualTables` is wrong, and how to repair it. */
+export function repairAdvice(table: Table): string {
+  if (moduleOf(table) !== "fts5") {
+    return `the R-Tree ${table.name} is wrong, so a search or a write may miss its rows; ` +
+      "drop it, create it again and insert its rows";
+  }
   const name = quoteName(table.name);
   const repair = contentOption(table) === ""
     ? `run INSERT INTO ${name}(${name}) VALUES('delete-all'), and insert its texts again`
@@ -253,12 +259,12 @@ function problemWithProbes(session: SqlSession, object: SchemaObject): string | 
  * It gets Dust's deterministic functions, because an index on sin(x) holds the results of Dust's
  * sin(), and the SQL limits, so that a generated column takes no more memory than a client query
  * may. FTS4 indexes are not compared with their content, which may be a user view that is infinite
- * or nested deeply enough to overflow the stack. FTS5 does not read external content in a check,
- * and its functions need its module, so that module stays. CHECK constraints and virtual generated
+ * or nested deeply enough to overflow the stack. FTS5 and R-Tree read only their shadow tables in a
+ * check, so their modules stay. CHECK constraints and virtual generated
  * columns are irrelevant to the integrity of the file.
  */
 export function configureForChecks(connection: Connection): void {
-  dropModulesExceptFts5(connection);
+  dropModulesUnfitForChecks(connection);
   connection.exec(
     "PRAGMA temp_store=MEMORY; PRAGMA query_only=ON; PRAGMA ignore_check_constraints=ON",
   );
@@ -377,15 +383,15 @@ function limitCheck(connection: Connection, fileSizeBytes: number): void {
 export function firstDamage(
   connection: Connection,
   sql: string,
-  { allowsWrongIndexes = false, onWrongFullText }: IndexFindings = {},
+  { allowsWrongIndexes = false, onWrongVirtualTable }: IndexFindings = {},
 ): string | undefined {
   return unlessSqlFails(() => {
     using statement = connection.prepare(sql);
     while (statement.step()) {
       const text = statement.columnText(0);
       if (text === "ok" || allowsWrongIndexes && isIndexFinding(text)) continue;
-      if (!FULL_TEXT_FINDING.test(text)) return PAGE_FINDINGS.exec(text)?.[1] ?? text;
-      onWrongFullText?.();
+      if (!VIRTUAL_TABLE_FINDING.test(text)) return PAGE_FINDINGS.exec(text)?.[1] ?? text;
+      onWrongVirtualTable?.();
     }
     return "ok";
   });

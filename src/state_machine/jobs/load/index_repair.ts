@@ -7,7 +7,7 @@ import { quoteName } from "../../../base/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { ResultCode, sqlFailureOf, unlessSqlFails } from "../../../sqlite/errors.ts";
 import { dropAllModules } from "../../../sqlite/settings.ts";
-import { contentOption } from "../../shared/schema/table_schema.ts";
+import { contentOption, moduleOf } from "../../shared/schema/table_schema.ts";
 import {
   configureForChecks,
   corruptionRefusal,
@@ -15,11 +15,11 @@ import {
   FINDINGS_MAX,
   findPageDamage,
   firstDamage,
-  fullTextAdvice,
   isIndexFinding,
   refusal,
+  repairAdvice,
   tablesToScan,
-  wrongFullTextIndexes,
+  wrongVirtualTables,
 } from "../files/database_check.ts";
 import { areIndexesProven } from "./index_comparison.ts";
 import type { WorkFile } from "./work_file.ts";
@@ -39,12 +39,12 @@ export function checkAndRepair(
   file: WorkFile,
   { trustsTables }: { readonly trustsTables: boolean },
 ): readonly string[] {
-  let hasWrongFullText = false;
-  const onWrongFullText = (): void => void (hasWrongFullText = true);
-  const notes = isSound(file, onWrongFullText)
+  let hasWrongVirtualTable = false;
+  const onWrongVirtualTable = (): void => void (hasWrongVirtualTable = true);
+  const notes = isSound(file, onWrongVirtualTable)
     ? []
-    : rebuildIndexes(file, { trustsTables, onWrongFullText });
-  return hasWrongFullText ? [...notes, ...rebuildFullText(file)] : notes;
+    : rebuildIndexes(file, { trustsTables, onWrongVirtualTable });
+  return hasWrongVirtualTable ? [...notes, ...rebuildFullText(file)] : notes;
 }
 
 /** Compares no index with its table. @throws {OperatingError} `bad_request` with the damage. */
@@ -57,12 +57,12 @@ export function checkPages(file: WorkFile): void {
 }
 
 /** Whether the file would pass `integrity_check`, which takes longer to find that out. */
-function isSound(file: WorkFile, onWrongFullText: () => void): boolean {
+function isSound(file: WorkFile, onWrongVirtualTable: () => void): boolean {
   using connection = file.open();
   configureForChecks(connection);
   connection.exec("PRAGMA temp_store=FILE");
   const checkAll = `PRAGMA quick_check(${FINDINGS_MAX})`;
-  if (firstDamage(connection, checkAll, { onWrongFullText }) !== "ok") return false;
+  if (firstDamage(connection, checkAll, { onWrongVirtualTable }) !== "ok") return false;
   const isIntact = (table: string): boolean =>
     areIndexesProven(connection, table) ||
     firstDamage(connection, `PRAGMA integrity_check(${quoteName(table)})`) === "ok";
@@ -71,15 +71,15 @@ function isSound(file: WorkFile, onWrongFullText: () => void): boolean {
 
 function rebuildIndexes(
   file: WorkFile,
-  { trustsTables, onWrongFullText }: {
+  { trustsTables, onWrongVirtualTable }: {
     readonly trustsTables: boolean;
-    readonly onWrongFullText: () => void;
+    readonly onWrongVirtualTable: () => void;
   },
 ): readonly string[] {
   using connection = file.open();
   configureForChecks(connection);
   const checkAll = (): string | undefined =>
-    firstDamage(connection, `PRAGMA integrity_check(${FINDINGS_MAX})`, { onWrongFullText });
+    firstDamage(connection, `PRAGMA integrity_check(${FINDINGS_MAX})`, { onWrongVirtualTable });
   const finding = checkAll();
   if (finding === "ok") return [];
   checkPages(file);
@@ -117,14 +117,15 @@ function reindex(connection: Connection, index: string): void {
 
 /**
  * Rebuilds the FTS5 indexes that store their own texts. Any other stays as it is: it has no texts, or
- * may leave out some rows of its external content on purpose.
+ * may leave out some rows of its external content on purpose. An R-Tree has no source but itself.
  */
 function rebuildFullText(file: WorkFile): readonly string[] {
   using connection = file.open();
   configureForChecks(connection);
   connection.exec("PRAGMA query_only=OFF");
-  return wrongFullTextIndexes(connection).map((table) => {
-    if (contentOption(table) !== undefined) return fullTextAdvice(table);
+  return wrongVirtualTables(connection).map((table) => {
+    const hasOwnTexts = moduleOf(table) === "fts5" && contentOption(table) === undefined;
+    if (!hasOwnTexts) return repairAdvice(table);
     const name = quoteName(table.name);
     connection.exec(`INSERT INTO main.${name}(${name}) VALUES('rebuild')`);
     return `the full-text index ${table.name} was wrong, and was rebuilt`;

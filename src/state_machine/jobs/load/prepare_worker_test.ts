@@ -214,6 +214,19 @@ Deno.test("A wrong full-text index loads, and FTS5 is rebuilt if it has its own 
   }
 });
 
+Deno.test("A wrong R-Tree loads with its rows, and with a note", async () => {
+  using folder = new TemporaryFolder();
+  for (const module of ["rtree", "rtree_i32"]) {
+    const sound =
+      `CREATE VIRTUAL TABLE r USING ${module}(id, x0, x1); INSERT INTO r VALUES(2, 5, 6)`;
+    deepStrictEqual((await prepare(makeFile(folder, sound))).notes, [], module);
+    const path = makeFile(folder, `${sound}; DELETE FROM r_rowid`);
+    checkDatabase(testLibrary(), { path });
+    match((await prepare(path)).notes.join(), /^the R-Tree r is wrong/, module);
+    deepStrictEqual(rowsOf(path, "SELECT rowid FROM r"), [[2]], module);
+  }
+});
+
 Deno.test("The system tables of a loaded file are replaced by the cluster's", async () => {
   using folder = new TemporaryFolder();
   const from = folder.file("state");
