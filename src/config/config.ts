@@ -450,7 +450,9 @@ function buildCluster(values: Values, { raftAdvertised }: Addresses): Config["cl
     values.join.every((address) => address === raftAdvertised.text);
   const mode = DISCOVERY_MODES.find((each) => each === values["disco-mode"]);
   return {
-    join: isAlone ? [] : values.join,
+    join: isAlone || values["bootstrap-expect"] === 0
+      ? values.join.filter((address) => address !== raftAdvertised.text)
+      : values.join,
     discovery: mode === undefined
       ? undefined
       : { mode, key: values["disco-key"], settings: values["disco-config"] },

@@ -293,9 +293,10 @@ Deno.test("parseConfig() keeps -scrub-int between 100ms and 12h", () => {
   ok(refusalOf("-scrub-int 0s").includes("a duration of at least 100ms"));
 });
 
-Deno.test("parseConfig() drops the join list of a one-node cluster that lists only itself", () => {
+Deno.test("parseConfig() drops a node's own address from its join list, unless it bootstraps with others", () => {
   const join = (flags: string): readonly string[] =>
     configOf(`-raft-addr a:1 ${flags} data`).cluster.join;
+  deepStrictEqual(join("-join b:1,a:1,c:1"), ["b:1", "c:1"]);
   deepStrictEqual(join("-bootstrap-expect 1 -join a:1"), []);
   deepStrictEqual(join("-bootstrap-expect 1 -join a:1,b:1"), ["a:1", "b:1"]);
   deepStrictEqual(join("-bootstrap-expect 2 -join a:1"), ["a:1"]);

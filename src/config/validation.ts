@@ -139,19 +139,18 @@ function checkPeerTls({ values }: RuleInput): string | undefined {
   return flag === undefined ? undefined : `Flag -${flag} needs -node-cert`;
 }
 
-/** Join addresses are split at the last colon only, as rqlited does: `http://nonsense` passes. */
+/** A join address needs only a colon, as in rqlited: `http://nonsense` passes. */
 function checkJoin({ values, addresses }: RuleInput): string | undefined {
   const join = values.join;
   const expect = values["bootstrap-expect"];
   if (values["raft-non-voter"] && expect > 0) {
     return "Flag -bootstrap-expect cannot be used with -raft-non-voter";
   }
-  for (const address of join) {
-    const colon = address.lastIndexOf(":");
-    if (colon < 0) return `Join address ${address} must be host:port`;
-    if (expect === 0 && address === addresses.raftAdvertised.text) {
-      return `Node cannot join itself: ${address} is its own Raft address`;
-    }
+  const malformed = join.find((address) => !address.includes(":"));
+  if (malformed !== undefined) return `Join address ${malformed} must be host:port`;
+  const own = addresses.raftAdvertised.text;
+  if (expect === 0 && join.length > 0 && join.every((address) => address === own)) {
+    return `Node cannot join itself: ${own} is its own Raft address`;
   }
   if (join.length > 0 && expect === 0 && values["auto-restore"] !== "") {
     return "Flags -join and -auto-restore cannot be used together";

@@ -99,6 +99,14 @@ export class SecondClusterGuard {
     const isToldToJoin = isFounder &&
       (config.cluster.join.length > 0 || await fileSystem.exists(this.#path));
     if (isToldToJoin && !lone.mayHaveUserData) return false;
+    if (isToldToJoin && config.cluster.join.length > 0 && await fileSystem.exists(this.#path)) {
+      throw new FatalError(
+        2,
+        "Cannot join: this node has stored data while it ran alone, which the cluster does not have. " +
+          `To save it, delete ${this.#path}, start without -join and with another -raft-addr, and run dust backup. ` +
+          `To join, move ${config.dataDirectory} aside`,
+      );
+    }
     await this.#assertNotCalled();
     if (lone === undefined) return true;
     const conflict = await this.#findConflict(openPort(), { clusterId, needsAnswer: isToldToJoin });
@@ -153,8 +161,7 @@ export class SecondClusterGuard {
     return new FatalError(
       2,
       `Cannot run alone: the cluster of the node at ${address} has a member at this node's address, ` +
-        `so this node would be a second database. To take that member's place, add -join ${address}; ` +
-        "if this node has stored data meanwhile, move its data directory aside first. " +
+        `so this node would be a second database. To take that member's place, add -join ${address}. ` +
         `To run alone, stop that cluster or choose another -raft-addr, and delete ${this.#path}`,
     );
   }

@@ -60,7 +60,8 @@ Deno.test("the first node, without its data and without --join, acknowledges no 
   await Promise.all([second, third].map(({ node }) => node.stop("SIGKILL")));
   await rejects(cluster.restart(first), CALLED);
   await Promise.all([second, third].map((member) => cluster.restart(member)));
-  await cluster.restart(first, ["--join", second.node.raftAddress]);
+  const everyNode = cluster.members.map(({ node }) => node.raftAddress).join();
+  await cluster.restart(first, ["--join", everyNode]);
   strictEqual(await rowsOf(first.node), '[["cluster"]]');
   await first.node.stop("SIGTERM");
   await cluster.restart(first);
@@ -77,7 +78,10 @@ Deno.test("a node that has founded a cluster while its former peers were down st
   const { name: nodeId, dataDirectory, flags, node: at } = second;
   second.node = await startNode({ nodeId, dataDirectory, flags, at, isNotAwaited: true });
   await eventually(() => first.node.ended()?.code === 2, "the exit");
-  await rejects(cluster.restart(first, ["--join", at.raftAddress]), CALLED);
+  await rejects(
+    cluster.restart(first, ["--join", at.raftAddress]),
+    /status 2\n[^]*Cannot join: this node has stored data while it ran alone.*dust backup/,
+  );
   await second.node.stop("SIGKILL");
   Deno.removeSync(`${first.dataDirectory}/CALLED`);
   await cluster.restart(first);
