@@ -15,15 +15,14 @@ import {
 import { NotifySocket, reasonAgainstListener } from "../../support/fakes/notify_socket.ts";
 import { freePort, startNode } from "../../support/process.ts";
 
-Deno.test("a node that lost its directory and bootstrapped its own cluster is not shown as the former member", async () => {
+Deno.test("a node that lost its directory and joined another cluster is not shown as the former member", async () => {
   await using cluster = await TestCluster.start(3);
   const [first, second] = cluster.members;
   ok(first !== undefined && second !== undefined);
   await first.node.stop("SIGKILL");
   await Deno.remove(first.dataDirectory, { recursive: true });
-  // Restart with the flags that it bootstrapped the cluster with, that is, without -join.
-  await cluster.restart(first);
-  // The node starts serving its peer port only after a peer has tried to connect.
+  await using stranger = await startNode({ nodeId: "stranger" });
+  await cluster.restart(first, ["--join", stranger.raftAddress]);
   await eventually(async () => {
     const { n1 } = JSON.parse(await get(second, "/nodes"));
     ok(!n1.reachable && !n1.leader);
