@@ -36,7 +36,7 @@ const hasDpkg = await works("dpkg-deb", "--version");
 const scratch = scratchFolder();
 addEventListener("unload", () => scratch[Symbol.dispose]());
 const dist = `${scratch.path}/dist`;
-const given = Deno.env.get("TEST_EXECUTABLE");
+const given = Deno.env.get("TEST_EXECUTABLE") || undefined;
 const executable = given ? resolve(given) : `${scratch.path}/dust`;
 // With a base runtime that cannot serve, so that this build also tests the way to the launcher.
 const build = given ? undefined : await run([
