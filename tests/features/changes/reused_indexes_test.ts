@@ -107,7 +107,8 @@ for (const evidence of ["history", "memory"]) {
     cpSync(dataDirectory, copy, { recursive: true });
     await using second = await start();
     const old = await writeLost(second);
-    await second.stop("SIGTERM");
+    // A clean stop leaves nothing in memory.
+    await second.stop(evidence === "memory" ? "SIGKILL" : "SIGTERM");
     Deno.removeSync(dataDirectory, { recursive: true });
     Deno.renameSync(copy, dataDirectory);
     if (evidence === "memory") {
