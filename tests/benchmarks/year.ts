@@ -1,9 +1,10 @@
 /**
- * A year in an hour: three nodes in the set-up of docs/production.md, with short intervals and retentions,
- * go through the events of year_events.ts under steady requests. The data keeps its size. It fails if
- * anything that the two lasting nodes hold has grown between the second and the last quarter.
+ * Four years in a few hours: three nodes in the set-up of docs/production.md, with short intervals and
+ * retentions, go through the events of year_events.ts under steady requests. 200 rounds of them stand for
+ * a year. The data keeps its size. It fails if anything that the two lasting nodes hold has grown between
+ * the second and the last quarter.
  *
- *   TEST_EXECUTABLE=./dust deno run -A tests/benchmarks/year.ts [--minutes 60] [--memory]
+ *   TEST_EXECUTABLE=./dust deno run -A tests/benchmarks/year.ts [--rounds 800] [--memory]
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -27,10 +28,10 @@ import { ROWS, TENANTS, UPDATE, YearEvents } from "./year_events.ts";
 const GROWTH_MAX = 0.05;
 /** Descriptors and threads must be level. Their means vary by a few, with the jobs that are running. */
 const COUNT_GROWTH_MAX = 4;
-const SAMPLE_MS = 500;
+const SAMPLE_MS = 2_000;
 
-const { minutes = 60, memory } = readCampaignOptions(Deno.args, {
-  amounts: ["minutes"],
+const { rounds = 800, memory } = readCampaignOptions(Deno.args, {
+  amounts: ["rounds"],
   switches: ["memory"],
 });
 
@@ -120,12 +121,12 @@ function takeSample(): Record<string, number> {
 
 const events = new YearEvents(cluster, production);
 const clients = [sendRequests(first, ""), sendRequests(second, "/d/busy")];
-const startMs = performance.now();
-const quarterNow = () => Math.floor((performance.now() - startMs) / (minutes * 15_000));
+let round = 0;
+const quarterNow = () => Math.floor(4 * round / rounds);
 const sampler = new Sampler(() => ({ quarter: quarterNow(), figures: takeSample() }), SAMPLE_MS);
 let samples: ReturnType<typeof sampler.stop>;
 try {
-  while (quarterNow() < 4) await events.runRound();
+  for (; round < rounds; round++) await events.runRound();
 } finally {
   samples = sampler.stop();
   isOver = true;
@@ -163,5 +164,5 @@ for (const name of Object.keys(takeSample())) {
   const percent = after === before ? 0 : 100 * (after / before - 1);
   printRow(name, ...means.map((mean) => mean.toFixed(1)), `${percent.toFixed(1)}%`);
 }
-for (const [name, count] of Object.entries(counts)) ok(count >= minutes, `Too few: ${name}`);
+for (const [name, count] of Object.entries(counts)) ok(count >= rounds / 2, `Too few: ${name}`);
 deepStrictEqual(grown, []);
