@@ -17,21 +17,19 @@ const COMPARE = {
 /**
  * A stub does not know the real order, so the connection may then only read whole b-trees. It must
  * not search them or write to them.
- * @returns whether any collation was missing.
  */
-export function stubMissingCollations(connection: Connection): boolean {
+export function stubMissingCollations(connection: Connection): void {
   // Loading the schema adds the names in its indexes to the list.
   connection.query("SELECT 1 FROM sqlite_schema LIMIT 0");
   const missing = connection.query("PRAGMA collation_list").map(([, name]) => String(name))
     .filter((name) => !isDefined(connection, name));
-  if (missing.length === 0) return false;
+  if (missing.length === 0) return;
   const compare = newCallback(COMPARE, () => 1);
   connection.onClose(() => compare.close());
   const { sqlite3_create_collation: create } = connection.library.symbols;
   for (const name of missing) {
     connection.check(create(connection.pointer, cString(name), UTF8, null, compare.pointer));
   }
-  return true;
 }
 
 function isDefined(connection: Connection, name: string): boolean {

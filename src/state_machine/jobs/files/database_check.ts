@@ -59,6 +59,7 @@ interface IndexFindings {
   readonly onWrongVirtualTable?: () => void;
 }
 
+/** `quick_check` has it too, but serves where the collations may differ from those that sorted the keys. */
 const KEY_ORDER_FINDING = "row not in PRIMARY KEY order";
 
 /** Maximum number of findings examined. Findings about pages precede those about rows. */
@@ -355,9 +356,8 @@ export function findPageDamage(
   connection: Connection,
   findings: IndexFindings = {},
 ): string | undefined {
-  const hasStubs = stubMissingCollations(connection);
-  const finding = firstDamage(connection, `PRAGMA quick_check(${FINDINGS_MAX})`, findings);
-  return hasStubs && finding?.startsWith(KEY_ORDER_FINDING) === true ? "ok" : finding;
+  stubMissingCollations(connection);
+  return firstDamage(connection, `PRAGMA quick_check(${FINDINGS_MAX})`, findings);
 }
 
 /**
@@ -390,6 +390,7 @@ export function firstDamage(
     while (statement.step()) {
       const text = statement.columnText(0);
       if (text === "ok" || allowsWrongIndexes && isIndexFinding(text)) continue;
+      if (text.startsWith(KEY_ORDER_FINDING) && sql.startsWith("PRAGMA quick_check")) continue;
       if (!VIRTUAL_TABLE_FINDING.test(text)) return PAGE_FINDINGS.exec(text)?.[1] ?? text;
       onWrongVirtualTable?.();
     }

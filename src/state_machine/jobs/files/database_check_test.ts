@@ -257,3 +257,15 @@ Deno.test("checkStateFile() reports a foreign key without a parent key as a note
   strictEqual(damage, undefined);
   strictEqual(notes[0], 'foreign key mismatch - "c" referencing "p"');
 });
+
+Deno.test("a check that skips indexes passes a table that another collation has sorted", () => {
+  using folder = new TemporaryFolder();
+  const path = folder.file("sorted");
+  makeFile(
+    path,
+    `CREATE TABLE k(a PRIMARY KEY) WITHOUT ROWID; INSERT INTO k VALUES('B'), ('a');
+    UPDATE sqlite_schema SET sql=replace(sql, 'KEY', 'KEY COLLATE NOCASE')`,
+  );
+  doesNotThrow(() => checkDatabase(testLibrary(), { path, skipsIndexes: true }));
+  throws(() => checkDatabase(testLibrary(), { path }), /row not in PRIMARY KEY order for k/);
+});
