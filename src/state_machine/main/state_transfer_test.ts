@@ -4,6 +4,7 @@
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
+import fs from "node:fs/promises";
 import type { QueryRequest } from "../../command/request.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import type { StateMachine } from "./state_machine.ts";
@@ -87,15 +88,17 @@ Deno.test("Unused files are removed off the main thread, because deleting large 
   const { path } = await machine.exportState();
   const isHere = (): readonly boolean[] =>
     [path, path.replace(/outgoing.*/, "1")].map((each) => existsSync(each));
-  deepStrictEqual(isHere(), [true, true]);
-  let isEnded = false;
-  const removals = [machine.dropExport(path), machine.releaseGenerations(generation)];
-  const removed = Promise.all(removals).then(() => {
-    isEnded = true;
-  });
-  for (let turn = 0; turn < 100; turn++) await Promise.resolve();
-  ok(!isEnded, "done within this turn of the event loop");
-  await removed;
+  const removeAll = () =>
+    Promise.all([machine.dropExport(path), machine.releaseGenerations(generation)]);
+  {
+    // Timing cannot tell: on a busy machine, Deno's thread pool may be done before the call returns.
+    using stack = new DisposableStack();
+    stack.adopt(fs.rm, (rm) => fs.rm = rm);
+    fs.rm = () => Promise.resolve();
+    await removeAll();
+    deepStrictEqual(isHere(), [true, true], "removed without the thread pool");
+  }
+  await removeAll();
   deepStrictEqual(isHere(), [false, false]);
   await machine.close();
 });
