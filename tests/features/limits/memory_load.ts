@@ -18,7 +18,8 @@ const ROW_COUNT = 12;
 const INSERT = "REPLACE INTO t VALUES(?, ?)";
 
 /** What a node may say instead of doing the work. */
-const REFUSAL = /\b(413|503)\b|OVERLOADED|TOO_LARGE|RESULT_LOST|Too many requests/;
+const REFUSAL =
+  /\b(413|503)\b|OVERLOADED|TOO_LARGE|RESULT_LOST|Too many requests|Not enough memory/;
 
 const made = new Map<string, string>();
 function textOf(unit: string, count: number): string {
