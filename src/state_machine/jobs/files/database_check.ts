@@ -224,7 +224,7 @@ export function wrongVirtualTables(connection: Connection): readonly Table[] {
 export function repairAdvice(table: Table): string {
   if (moduleOf(table) !== "fts5") {
     return `the R-Tree ${table.name} is wrong, so a search or a write may miss its rows; ` +
-      "drop it, create it again and insert its rows";
+      "copy its rows to a table, then drop it, create it again and insert them";
   }
   const name = quoteName(table.name);
   const repair = contentOption(table) === ""
