@@ -327,13 +327,14 @@ export class Forwarding {
       leaderWaitMs: write.isAcknowledged === true ? Infinity : LEADER_WAIT_MS_MAX,
       local: (leftMs) =>
         this.#writes.write(write.payload(), format, write.isPatient === true ? undefined : leftMs),
-      remote: (leader, { timeoutMs }) => {
+      remote: (leader, attempt) => {
+        const { timeoutMs } = attempt;
         const payload = write.payload();
         const sent = this.#calls.write(leader, { payload, format, credentials }, timeoutMs);
         if (sent !== undefined) return this.#noteIndex(databaseOf(payload), sent);
         const writes = [{ format, sizeBytes: payload.length, credentials }];
         const request = { work: { kind: "executes", writes }, body: payload } as const;
-        const response = this.#calls.forward(leader, request, { timeoutMs, signal: undefined });
+        const response = this.#calls.forward(leader, request, attempt);
         return this.#noteIndex(databaseOf(payload), response.then(resultOfWrite));
       },
     });

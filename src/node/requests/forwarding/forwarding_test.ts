@@ -234,6 +234,25 @@ Deno.test("Forwarding.write() renews the default deadline during a long write, b
   strictEqual(await failsAfterMs(10_000), 10_000);
 });
 
+Deno.test("Forwarding.write() sends a long write once, and returns its results (A4)", async () => {
+  const clock = new FakeClock();
+  let attempts = 0;
+  const { forwarding, node } = follower(clock, async (_leader, _request, { timeoutMs }) => {
+    attempts += 1;
+    await clock.sleep(Math.min(timeoutMs, 100_000 - clock.monotonicMs()));
+    if (clock.monotonicMs() < 100_000) throw new OperatingError("outcome_unknown", "no response");
+    return { results: '[{"results":"[{}]","index":10}]', raftIndex: 0 };
+  });
+  node.wasStalled = true;
+  const write = { payload: writePayload(), format: 0, hasIdempotencyKey: true };
+  const response = forwarding.write({ ...write, timeoutMs: undefined });
+  while (clock.monotonicMs() < 101_000) {
+    await settle();
+    clock.advance(500);
+  }
+  deepStrictEqual([(await response).results, attempts], ["[{}]", 1]);
+});
+
 Deno.test("Forwarding.write() keeps the client's timeout when this node has become the leader (A4)", async () => {
   const clock = new FakeClock();
   const timeouts: (number | undefined)[] = [];

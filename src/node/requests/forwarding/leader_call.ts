@@ -19,6 +19,9 @@ export const FORWARD_RETRY_MS = 20;
  */
 export const LOST_GRACE_MS = 250;
 
+/** The transport's timeout for a call whose deadline may be renewed. `callWatched` ends it. */
+const PATIENT_CALL_MS_MAX = 24 * 60 * 60 * 1000;
+
 const LATE = "timeout waiting for the leader to respond";
 
 /** Errors that mean an attempt had no effect, and that another attempt would not help. */
@@ -97,6 +100,11 @@ export async function callLeader<Result>(
   /** The error of an earlier attempt whose outcome is unknown. */
   let unknown: OperatingError | undefined;
   let { deadlineMs } = call;
+  const renew = call.isPatient !== true ? undefined : (): number => {
+    const nowMs = clock.monotonicMs();
+    if (nowMs >= deadlineMs && node.wasStalled) deadlineMs = nowMs + FORWARD_TIMEOUT_MS_DEFAULT;
+    return deadlineMs;
+  };
   for (;;) {
     const leftMs = deadlineMs - clock.monotonicMs();
     if (leftMs <= 0) throw unknown ?? (remote === undefined ? notLeader() : deadlineError(node));
@@ -112,16 +120,13 @@ export async function callLeader<Result>(
         if (node.leaderId === leader) return undefined;
         return isRepeatable && node.leaderId !== NO_NODE ? 0 : LOST_GRACE_MS;
       };
-      const watch = { deadlineMs, signal, lostInMs };
+      const watch = { deadlineMs, renew, signal, lostInMs };
       return await callWatched(node, watch, (attempt) => remote(leader, attempt));
     } catch (error) {
       const isUnknown = isCode(error, "outcome_unknown");
       const isLate = (isUnknown || isCode(error, "timeout")) && clock.monotonicMs() >= deadlineMs;
       if (isUnknown && isRepeatable) unknown = error;
-      if (isLate && call.isPatient === true && node.wasStalled) {
-        deadlineMs = clock.monotonicMs() + FORWARD_TIMEOUT_MS_DEFAULT;
-        continue;
-      }
+      if (isLate && (renew?.() ?? 0) > clock.monotonicMs()) continue;
       // This attempt had no effect, but an earlier one may have.
       if (unknown !== undefined && isRefusal(error)) throw unknown;
       if (error !== unknown && !isCode(error, "not_leader")) throw error;
@@ -138,18 +143,23 @@ export async function callLeader<Result>(
  * or cut-off node never responds, and the transport would wait for it much longer.
  * @param watch.lostInMs is polled. It returns undefined while the node is fine, and otherwise how
  * long it may still take.
+ * @param watch.renew may return a later deadline. The call then goes on: a second one would send the
+ * request again, and get its results only if they are small enough to have been stored.
  */
 export function callWatched<Result>(
   node: Pick<CallingNode, "clock" | "leaderWaiters" | "stall">,
   watch: {
     readonly deadlineMs: number;
+    readonly renew?: (() => number) | undefined;
     readonly signal: AbortSignal | undefined;
     readonly lostInMs: () => number | undefined;
   },
   send: (attempt: Attempt) => Promise<Result>,
 ): Promise<Result> {
   const { clock, leaderWaiters } = node;
-  const attempt = new Attempt(watch.deadlineMs - clock.monotonicMs(), watch.signal);
+  const { deadlineMs, renew } = watch;
+  const timeoutMs = renew === undefined ? deadlineMs - clock.monotonicMs() : PATIENT_CALL_MS_MAX;
+  const attempt = new Attempt(timeoutMs, watch.signal);
   return new Promise((resolve, reject) => {
     const response = send(attempt);
     let lostMs: number | undefined;
@@ -159,7 +169,7 @@ export function callWatched<Result>(
       lostMs = graceMs === undefined ? undefined : lostMs ?? nowMs;
       // After a stop, no tick polls again.
       const isLost = isStopping || nowMs >= (lostMs ?? Infinity) + (graceMs ?? 0);
-      if (!isLost && nowMs < watch.deadlineMs) return;
+      if (!isLost && nowMs < (renew?.() ?? deadlineMs)) return;
       endWatch();
       const text = isLost ? "leadership lost while committing log" : LATE;
       reject(new OperatingError("outcome_unknown", text));
