@@ -55,7 +55,7 @@ const SYMBOLS = {
   dust_digest_end: { parameters: [BUF], result: "void", optional: true },
   dust_digest_rows: { parameters: [PTR, BUF, I32, BUF], result: "void", optional: true },
   dust_memory_fence: { parameters: [I32, I32], result: "void", optional: true },
-  dust_memory_share: { parameters: [I32], result: "void", optional: true },
+  dust_memory_share: { parameters: [I32, "function"], result: "void", optional: true },
   dust_memory_refused: { parameters: [], result: I32, optional: true },
   dust_prepare: {
     parameters: [PTR, PTR, I32, "u32", BUF, BUF, BUF],

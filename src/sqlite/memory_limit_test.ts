@@ -27,7 +27,7 @@ Deno.test("setMemoryLimit() fails a sort over the limit, and the connection stay
 Deno.test("shareMemoryBudget() enforces the shared budget, and resetting a limit returns its share", () => {
   using connection = openMemory();
   const library = testLibrary();
-  shareMemoryBudget(library, 32 * MIB);
+  using _shared = shareMemoryBudget(library, 32 * MIB, () => true);
   try {
     for (let query = 0; query < 4; query++) {
       setMemoryLimit(library, 1000 * MIB);
@@ -37,7 +37,24 @@ Deno.test("shareMemoryBudget() enforces the shared budget, and resetting a limit
     setMemoryLimit(library, Infinity);
     strictEqual(connection.query(SORT, 100)[0]?.[0], 99);
   } finally {
-    shareMemoryBudget(library, Infinity);
+    setMemoryLimit(library, Infinity);
+  }
+});
+
+Deno.test("shareMemoryBudget() asks before a query grows, but not for a small one", () => {
+  using connection = openMemory();
+  const library = testLibrary();
+  let askedBytes = 0;
+  const grant = (bytes: number) => (askedBytes += bytes) < 50 * MIB;
+  using _shared = shareMemoryBudget(library, 1000 * MIB, grant);
+  try {
+    setMemoryLimit(library, 1000 * MIB);
+    strictEqual(connection.query(SORT, 2)[0]?.[0], 1);
+    strictEqual(askedBytes, 0);
+    strictEqual(connection.query(SORT, 30)[0]?.[0], 29);
+    ok(askedBytes > 20 * MIB);
+    throws(() => connection.query(SORT, 100), /out of memory/);
+  } finally {
     setMemoryLimit(library, Infinity);
   }
 });

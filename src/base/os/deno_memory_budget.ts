@@ -1,10 +1,10 @@
 /**
- * The node's one budget for large bodies, their decoded copies, entries and results. V8 does not know at
+ * The node's one budget for large bodies, their decoded copies, entries, queries and results. V8 does not know at
  * which size the kernel kills the process, so each of those asks here before it is copied.
  *
  * The free memory is measured, not summed up: whatever waits in a queue or a cache is part of the resident
- * size. Only copies that are yet to be made need a reservation. A share stays free for the entries of
- * other members, which this node cannot refuse.
+ * size. Only copies that are yet to be made need a reservation. A share stays free to receive the entries
+ * of other members, which this node cannot refuse.
  */
 import { OperatingError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
@@ -88,6 +88,11 @@ export function bodyBytesAffordable(): number {
   return Math.floor(Math.max(memoryBytes() - IDLE_BYTES, IDLE_BYTES / 4) / (COPIES.body + 1));
 }
 
+/** How many threads a node may start beyond those that it always needs. They ask for no memory. */
+export function threadsAffordable(): number {
+  return Math.max(Math.floor((memoryBytes() - IDLE_BYTES) / (128 * MIB)), 2);
+}
+
 /** Reports a large item that this thread has handled. Its copies survive minor collections, and the thread may now be idle. */
 export function countLarge(bytes: number): void {
   if (bytes <= UNCOUNTED_BYTES_MAX) return;
@@ -128,27 +133,55 @@ export function hasRoomForResults(length: number): boolean {
   return length <= UNCHECKED_LENGTH_MAX || hasRoom(length * COPIES.result);
 }
 
+/** Yields while it is worth waiting for this much. @throws {OperatingError} `overloaded` */
+function* waitsFor(bytes: number, nowMs: () => number, startedMs: number): Generator<void> {
+  for (let busyMs = nowMs(); !hasRoom(bytes); yield) {
+    if (Atomics.load(cells, CELL.reserved) > 0) busyMs = nowMs();
+    if (nowMs() - busyMs >= WAIT_MS.idle || nowMs() - startedMs >= WAIT_MS.max) {
+      throw shortage(bytes);
+    }
+  }
+}
+
+function shortage(bytes: number): OperatingError {
+  const missing = Math.ceil(Math.max(bytes - freeBytes(), 1) / MIB);
+  return new OperatingError(
+    "overloaded",
+    `Not enough memory: this request needs ${missing} MiB more than the node has free; ` +
+      "send less at a time, or give the node more memory",
+  );
+}
+
 /** Waits until this much is free. @throws {OperatingError} `overloaded` */
-export async function untilRoom(bytes: number, clock: WaitClock): Promise<void> {
-  const startedMs = clock.monotonicMs();
-  for (let busyMs = startedMs; !hasRoom(bytes); await clock.sleep(WAIT_MS.poll)) {
-    const nowMs = clock.monotonicMs();
-    if (Atomics.load(cells, CELL.reserved) > 0) busyMs = nowMs;
-    if (nowMs - busyMs < WAIT_MS.idle && nowMs - startedMs < WAIT_MS.max) continue;
-    const [needed, free] = [bytes, Math.max(0, freeBytes())].map((each) => Math.ceil(each / MIB));
-    throw new OperatingError(
-      "overloaded",
-      `Not enough memory: this request needs ${needed} MiB, and the node has ${free} MiB free; ` +
-        "send less at a time, or give the node more memory",
-    );
+export async function untilRoom(
+  bytes: number,
+  clock: WaitClock,
+  startedMs = clock.monotonicMs(),
+): Promise<void> {
+  for (const _ of waitsFor(bytes, () => clock.monotonicMs(), startedMs)) {
+    await clock.sleep(WAIT_MS.poll);
   }
 }
 
 /** Like `untilRoom`, and reserves the memory until `release`. */
 export async function reserve(bytes: number, clock: WaitClock): Promise<void> {
+  const startedMs = clock.monotonicMs();
   // Another request may take it between the wait and this function.
-  while (!hasRoom(bytes)) await untilRoom(bytes, clock);
+  while (!hasRoom(bytes)) await untilRoom(bytes, clock, startedMs);
   Atomics.add(cells, CELL.reserved, toKib(bytes));
+}
+
+/**
+ * Like `reserve`, for work that cannot be refused. It goes before all requests that are waiting, and
+ * waits only for those that already have their memory.
+ */
+export async function claim(bytes: number, clock: WaitClock): Promise<void> {
+  const untilMs = clock.monotonicMs() + WAIT_MS.max;
+  Atomics.add(cells, CELL.reserved, toKib(bytes));
+  const hasOthers = (): boolean => Atomics.load(cells, CELL.reserved) > toKib(bytes);
+  while (!hasRoom(0) && hasOthers() && clock.monotonicMs() < untilMs) {
+    await clock.sleep(WAIT_MS.poll);
+  }
 }
 
 /** Ends one reservation of this size. */
@@ -172,5 +205,66 @@ export class HeldResults implements Disposable {
   [Symbol.dispose](): void {
     release(this.#length * COPIES.result);
     this.#length = 0;
+  }
+}
+
+/**
+ * What SQLite takes for the current query of a thread, which blocks while it waits. A query may use half
+ * of the share for replication, so that a node that its database has filled can still sort.
+ */
+export class QueryMemory {
+  readonly #isWanted: () => boolean;
+  readonly #sleeper = new Int32Array(new SharedArrayBuffer(4));
+  #reservedBytes = 0;
+  #refusal: { readonly error: unknown } | undefined;
+
+  constructor(isWanted: () => boolean) {
+    this.#isWanted = isWanted;
+  }
+
+  /** Waits for more memory. What was granted before is in use by now. Never throws. */
+  grant(bytes: number): boolean {
+    this.#setReserved(0);
+    try {
+      if (this.#refusal === undefined) this.#reserve(bytes);
+    } catch (error) {
+      this.#refusal = { error };
+    }
+    return this.#refusal === undefined;
+  }
+
+  /** The granted memory is resident. A KiB stays reserved, which tells others that a wait is worthwhile. */
+  onUsed(): void {
+    this.#setReserved(Math.min(this.#reservedBytes, 1));
+  }
+
+  /** @throws {OperatingError} `overloaded` if the query was refused memory. */
+  assertGranted(): void {
+    if (this.#refusal !== undefined) throw this.#refusal.error;
+  }
+
+  end(): void {
+    this.#setReserved(0);
+    this.#refusal = undefined;
+  }
+
+  #reserve(bytes: number): void {
+    const needed = bytes - Atomics.load(cells, CELL.replication) * 1024 / 2;
+    for (const startedMs = performance.now();;) {
+      // Reserves first, so that two threads cannot both count on the same room.
+      this.#setReserved(bytes);
+      if (hasRoom(needed - bytes)) return;
+      this.#setReserved(0);
+      for (const _ of waitsFor(needed, () => performance.now(), startedMs)) {
+        if (!this.#isWanted()) throw shortage(needed);
+        Atomics.wait(this.#sleeper, 0, 0, WAIT_MS.poll);
+      }
+    }
+  }
+
+  #setReserved(bytes: number): void {
+    if (bytes === this.#reservedBytes) return;
+    Atomics.add(cells, CELL.reserved, toKib(bytes) - toKib(this.#reservedBytes));
+    this.#reservedBytes = bytes;
   }
 }

@@ -9,7 +9,8 @@
 ** limit was set matters.
 **
 ** Threads can also share a common budget. Each borrows from it many MiB at a time and returns the
-** loan when its limit is reset, so small queries do not contend on one counter.
+** loan when its limit is reset, so small queries do not contend on one counter. A callback must
+** grant each loan too. It may wait, and must not call SQLite.
 **
 ** The stack is limited by refusing allocations too. SQLite compiles nested views, common table
 ** expressions and triggers to any depth and allocates at each level; a stack overflow would kill
@@ -30,6 +31,7 @@ static __thread struct DustMemory {
   size_t stackEnd;
   int isRefused;
   sqlite3_int64 sharedMax;   /* The common budget; 0 if this thread does not share it */
+  int (*xGrant)(int nKib);
   sqlite3_int64 borrowed;
   sqlite3_int64 borrowedEnd; /* What "used" may reach without another loan */
   Pager *pExempt;            /* Its cache may grow beyond "max"; see page_cache.c */
@@ -47,7 +49,7 @@ static int dustIsStackFull(void){
 
 static int dustBorrow(struct DustMemory *p, sqlite3_int64 nUsed){
   sqlite3_int64 n = nUsed - p->borrowedEnd + DUST_LOAN;
-  if( __sync_add_and_fetch(&dustBorrowed, n)>p->sharedMax ){
+  if( __sync_add_and_fetch(&dustBorrowed, n)>p->sharedMax || !p->xGrant((int)(n>>10)) ){
     __sync_sub_and_fetch(&dustBorrowed, n);
     return 0;
   }
@@ -126,8 +128,10 @@ void dust_memory_fence(int nMib, int nStackKib){
   p->borrowedEnd = nMib==0 ? LARGEST_INT64 : p->used + DUST_LOAN;
 }
 
-void dust_memory_share(int nMib){
+void dust_memory_share(int nMib, int (*xGrant)(int nKib)){
   dustMemory.sharedMax = (sqlite3_int64)nMib<<20;
+  dustMemory.xGrant = xGrant;
+  dustMemory.borrowedEnd = LARGEST_INT64;
 }
 
 int dust_memory_refused(void){

@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "5ad4dfd3749e5910",
+  id: "5276a2694f30704f",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "5ad4dfd3749e5910dfde142e75c2ca1fd08e52b18c9c3bc6b7467aabdbf5a39c",
+  sha256: "5276a2694f30704fe40b267e94879cdfd9a9050a409af890dc97d47eee67aea7",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

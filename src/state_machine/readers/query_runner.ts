@@ -80,8 +80,9 @@ export interface QueryHost {
    */
   stopMessage(): string | undefined;
   /**
-   * Called when SQLite needed more than `memoryBytes`.
+   * Called when SQLite was refused memory.
    * @throws {QueryStopped} if the request can get more memory on another thread.
+   * @throws {OperatingError} `overloaded` if it may get it later.
    */
   onMemoryLimit?(): void;
   /**

@@ -5,6 +5,7 @@
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { memoryBytesMax } from "../../base/os/deno_memory.ts";
+import { NATIVE_RESOURCES } from "../../base/os/deno_thread_life.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { type ProgressHandler, setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { SharedClock } from "../../sqlite/hooks/shared_clock.ts";
@@ -91,12 +92,12 @@ export function readerBytes(connection: Connection): number {
 }
 
 /**
- * Counts this thread's queries against the memory budget that all threads share.
+ * Counts this thread's queries against the memory budget that all threads share, until the thread ends.
  * @returns the limit for one request.
  */
-export function limitQueryMemory(library: Library): number {
+export function limitQueryMemory(library: Library, grant: (bytes: number) => boolean): number {
   const allBytes = memoryBytesMax();
-  shareMemoryBudget(library, allBytes * QUERIES_MEMORY_SHARE);
+  NATIVE_RESOURCES.add(shareMemoryBudget(library, allBytes * QUERIES_MEMORY_SHARE, grant));
   return Math.max(allBytes * QUERY_MEMORY_SHARE, QUERY_MEMORY_BYTES_MIN);
 }
 

@@ -8,7 +8,7 @@
  * calling `sqlite3_interrupt`, so that stale interrupts (Q12) can be recognized.
  */
 import { AssertionError } from "../../base/assert.ts";
-import { countLarge } from "../../base/os/deno_memory_budget.ts";
+import { countLarge, QueryMemory } from "../../base/os/deno_memory_budget.ts";
 import { runInBackground } from "../../base/background.ts";
 import { OperatingError } from "../../base/errors.ts";
 import { packError } from "../../base/packed_error.ts";
@@ -110,6 +110,7 @@ class ResultBatch {
 }
 
 const json = new JsonWriter();
+const memory = new QueryMemory(() => Atomics.load(require().cells, CELL.stopped) !== ticket);
 const results = new ResultBatch();
 let opened: Opened | undefined;
 /** The connections of read transactions, by snapshot. */
@@ -139,6 +140,7 @@ const host: QueryHost = {
     return sentCount;
   },
   stopMessage,
+  onMemoryLimit: () => memory.assertGranted(),
   onInternalInterrupted: () => {
     // A progress handler would interrupt every retry too.
     if (current !== opened?.reader && stopMessage() !== undefined) throw deadlineExceeded();
@@ -175,6 +177,7 @@ function sendPiece(options: { readonly isLast: boolean }): void {
   const { runner } = current ?? defaultReader();
   if (sentCount === 0) results.flush();
   sentCount++;
+  memory.onUsed();
   let credits = Atomics.load(cells, CELL.credits);
   for (let waitedMs = 0; credits <= 0;) {
     if (Atomics.load(cells, CELL.stopped) === ticket) throw new QueryStopped("stopped");
@@ -209,7 +212,7 @@ function open(request: Parameters<ReaderService["open"]>[0]): bigint {
     close: ({ session }) => session.connection.close(),
   });
   const connection = connectReader(library, { path: request.path, gate });
-  const memoryBytes = limitQueryMemory(library);
+  const memoryBytes = limitQueryMemory(library, (bytes) => memory.grant(bytes));
   const pageCache = new ReaderCache(connection);
   opened = { connection, pageCache, reader: undefined, connect, cached, cells, gate, memoryBytes };
   return connection.address;
@@ -312,6 +315,7 @@ function run(list: readonly QueryFields[number][]): void {
       fail(error);
     } finally {
       Atomics.store(cells, CELL.current, 0);
+      memory.end();
     }
   }
   results.flush(performance.now() - startedMs);

@@ -39,6 +39,9 @@ export const STREAM_QUEUED_BYTES_MAX = 2 * STREAM_AHEAD_BYTES_MAX;
 /** How long they wait before the stream with the most unread bytes is aborted. */
 export const STREAM_YIELD_MS = 1_000;
 
+/** The same if its client has read within that time. On a small node, one row can fill the buffer. */
+export const STREAM_YIELD_READING_MS = 10_000;
+
 /** A stream is aborted if its client reads nothing for this long. */
 export const STREAM_STALL_MS_MAX = 30_000;
 

@@ -3,6 +3,7 @@
  * exceeds PIECE_BYTES, so other traffic never waits long behind one, and neither side allocates a
  * single buffer for all payloads.
  */
+import { countGarbage } from "../../base/os/deno_workarounds/deno_buffer_garbage.ts";
 import { PIECE_BYTES } from "../limits.ts";
 import type { TalkMessage } from "./packet_writer.ts";
 import { WireError } from "./wire_error.ts";
@@ -71,6 +72,7 @@ export class DetachedPayloads {
       at = end;
       this.#skipFull();
     }
+    countGarbage(piece.length);
   }
 
   #skipFull(): void {

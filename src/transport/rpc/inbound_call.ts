@@ -6,6 +6,7 @@
 import { type ErrorCode, messageOf, OperatingError } from "../../base/errors.ts";
 import { runInBackground } from "../../base/background.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
+import { countGarbage } from "../../base/os/deno_workarounds/deno_buffer_garbage.ts";
 import type { ByteStream, StreamEvents } from "../grpc/byte_stream.ts";
 import { WireError } from "../raft_stream/wire_error.ts";
 import { decodeRequest, encodeResponse } from "./call_codec.ts";
@@ -94,6 +95,7 @@ export class InboundCall {
     }
     this.#body.set(body, this.#filled);
     this.#filled += body.length;
+    countGarbage(body.length);
     if (!isLast) return;
     if (this.#filled < this.#body.length) throw new WireError("Request body is too short");
     this.#isComplete = true;

@@ -26,6 +26,13 @@ for (const { mode, flags, role } of CASES) {
       strictEqual(await values(member, sql, "strong"), stored);
     });
 
+    await test.step("24 clients that read those blobs, and 8 that sort 100 MB", async () => {
+      for (const [name, length, bytes] of [["stored", 24, 0], ["sort", 8, 100e6]] as const) {
+        const runs = Array.from({ length }, () => small.run(name, member, bytes));
+        ok((await Promise.all(runs)).includes(true), `${name}: all were refused`);
+      }
+    });
+
     await test.step("32 clients with 2 MB each", async () => {
       const runs = Array.from({ length: 32 }, () => small.run("blob", member, 2.1e6));
       ok((await Promise.all(runs)).includes(true), "all were refused");

@@ -83,6 +83,13 @@ export const RESULTS = {
   pipeline: (url, _, bytes) =>
     post(`${url}/v2/pipeline`, pipeline(`{"sql":"${blobs(bytes / 3)}"}`)),
   "socket result": (url, _, bytes) => overSocket(url, blobs(bytes / 3), []),
+  sort: (url, _, bytes) =>
+    post(
+      `${url}/db/query`,
+      `["SELECT count(*) FROM (${
+        blobs(bytes).replace("(100000)", "(100000) || value")
+      } ORDER BY 1 LIMIT -1 OFFSET 1)"]`,
+    ),
   stored: (url, id) => post(`${url}/db/query`, `["SELECT a FROM t WHERE id = ${id}"]`),
 } satisfies Record<string, Job>;
 

@@ -12,6 +12,7 @@ import type { ApplyEntry, ApplyOutcome } from "../../../node/ports/apply.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 import type { SkipPoint } from "../../../node/ports/snapshots.ts";
 import type { Clock } from "../../../base/os/clock.ts";
+import { claim, COPIES, release } from "../../../base/os/deno_memory_budget.ts";
 import type { CatalogRecord } from "../../shared/catalog/catalog.ts";
 import type { NamedDatabases } from "../catalog/named_databases.ts";
 import type { CutTarget, ExportedCut } from "../../shared/catalog/cut_target.ts";
@@ -102,6 +103,13 @@ export class OpenDatabase {
     const { promise: outcome, resolve } = Promise.withResolvers<ApplyOutcome>();
     const send = async (batch: ArrayBuffer) => outcomeOf(await this.threads.writer.apply(batch));
     const sent = this.#batchGate.closeFor(async () => {
+      const [first] = entries;
+      // A request that waits on this node has reserved the memory of its entry.
+      if (first !== undefined && isLarge(entries) && first.format === undefined) {
+        const bytes = first.payload.length * COPIES.entry;
+        await claim(bytes, this.#options.clock);
+        runInBackground(outcome.finally(() => release(bytes)), this.#options.onFatal);
+      }
       const { comparisons } = this.threads;
       const compare = comparisons && entries.findLast(isCompareEntry);
       let results: ApplyOutcome["results"] = [];

@@ -36,6 +36,8 @@ export class PendingQuery {
   readonly addedMs: number;
   readonly body: RequestBody;
   readonly outcome: Promise<QueryOutcome>;
+  /** When the client last read from a streamed result. */
+  consumedMs = -Infinity;
   #settle: {
     readonly resolve: (outcome: QueryOutcome) => void;
     readonly reject: (error: Error) => void;

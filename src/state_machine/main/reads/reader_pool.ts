@@ -16,7 +16,12 @@
  * The queries of a read transaction cannot move, so the threads that hold snapshots run nothing else.
  */
 import { assert } from "../../../base/assert.ts";
-import { hasRoom, scaledLimit } from "../../../base/os/deno_memory_budget.ts";
+import {
+  countLarge,
+  hasRoom,
+  scaledLimit,
+  threadsAffordable,
+} from "../../../base/os/deno_memory_budget.ts";
 import { OperatingError } from "../../../base/errors.ts";
 import { InFlightMap } from "../../../base/in_flight_map.ts";
 import { requestFailure } from "../../../base/internal_errors.ts";
@@ -52,6 +57,7 @@ import {
   STREAM_AHEAD_BYTES_MAX,
   STREAM_QUEUED_BYTES_MAX,
   STREAM_YIELD_MS,
+  STREAM_YIELD_READING_MS,
   WAL_GATE_MS_MAX,
 } from "../../shared/limits.ts";
 import { countByDatabase, preferLeastServed } from "./fair_share.ts";
@@ -353,7 +359,7 @@ export class ReaderPool {
     for (let query = this.#long[0]; query !== undefined; query = this.#long[0]) {
       const thread =
         this.#threads.find((each) => each.batches.length === 0 && !this.#isExpress(each)) ??
-          (this.#threads.length < this.#options.readers + READERS_EXTRA_MAX - 1
+          (this.#threads.length < this.#threadsMax - 1
             ? this.#startThread(this.#threads)
             : undefined);
       if (thread === undefined) return;
@@ -395,8 +401,12 @@ export class ReaderPool {
     thread.post(batch);
   }
 
+  get #threadsMax(): number {
+    return this.#options.readers + Math.min(threadsAffordable(), READERS_EXTRA_MAX);
+  }
+
   #isExpress(thread: ReaderThread): boolean {
-    const isFull = this.#threads.length === this.#options.readers + READERS_EXTRA_MAX;
+    const isFull = this.#threads.length === this.#threadsMax;
     return isFull && this.#threads.at(-1) === thread;
   }
 
@@ -404,6 +414,8 @@ export class ReaderPool {
   #preempt(thread: ReaderThread, query: PendingQuery): void {
     const { ticket } = query;
     this.#owners.delete(ticket);
+    // It may have been requeued before this thread reached it.
+    this.#leaveQueue(query);
     this.#preemptedOn.set(ticket, thread);
     this.#long.push(query);
     thread.stop(ticket, STOP.canceled);
@@ -417,8 +429,7 @@ export class ReaderPool {
       if (best === undefined || thread.batches.length < best.batches.length) best = thread;
     }
     if (best !== undefined && best.batches.length === 0) return best;
-    const { readers } = this.#options;
-    const countMax = best === undefined ? readers + READERS_EXTRA_MAX : readers;
+    const countMax = best === undefined ? this.#threadsMax : this.#options.readers;
     if (this.#threads.length < countMax) return this.#startThread(this.#threads);
     const isEnough = !query.needsIdleReader &&
       this.#waiting.length >= this.#batchSizer.batchSizeMin;
@@ -480,6 +491,8 @@ export class ReaderPool {
 
   #onPiece(thread: ReaderThread, reply: ResultPiece): void {
     countGarbage(reply.bytes.length);
+    // A piece that waits for its client survives minor collections.
+    countLarge(reply.bytes.length);
     const { ticket, bytes, index, isLast } = reply;
     const query = this.#byTicket.get(ticket);
     // Two threads may be running the query. Only the one whose chunk arrived first continues.
@@ -501,6 +514,7 @@ export class ReaderPool {
           else this.#bufferedStreams.delete(ticket);
         },
         onConsumed: (credits) => {
+          query.consumedMs = this.#options.clock.monotonicMs();
           // After the last chunk the thread runs another query, which has its own credits.
           if (this.#byTicket.has(ticket)) thread.addCredits(credits);
         },
@@ -678,6 +692,8 @@ export class ReaderPool {
       if (query.bufferedBytes > (largest?.bufferedBytes ?? 0)) largest = query;
     }
     if (largest === undefined) return;
+    const isReading = nowMs - largest.consumedMs < STREAM_YIELD_MS;
+    if (isReading && nowMs - first.addedMs < STREAM_YIELD_READING_MS) return;
     const message =
       "Response aborted: the client is reading too slowly and other queries are waiting";
     largest.fail(new OperatingError("overloaded", message));

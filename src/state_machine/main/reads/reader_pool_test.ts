@@ -15,12 +15,14 @@ import {
 } from "../../../sqlite/testing/fixtures.ts";
 import { SMALLEST_BUDGET } from "../../shared/connections/connection_budget.ts";
 import {
+  EXPRESS_MS_MAX,
   QUERY_WAIT_MS_MAX,
   READ_GATE_MS_MAX,
   READER_BLOCKED_MS,
   READERS_EXTRA_MAX,
   STREAM_QUEUED_BYTES_MAX,
   STREAM_YIELD_MS,
+  STREAM_YIELD_READING_MS,
 } from "../../shared/limits.ts";
 import { createTestState, keepChangesEntry, TestWriter } from "../../testing/fixtures.ts";
 import { ReadGate } from "../../shared/connections/read_gate.ts";
@@ -210,6 +212,53 @@ Deno.test("ReaderPool.query() waits while too many result bytes are buffered, un
   await last;
   await rejects(new Response(bufferedStreams[0]).bytes(), /other queries are waiting/);
   ok((await new Response(bufferedStreams[1]).bytes()).length > rowBytes);
+});
+
+Deno.test("ReaderPool.query() waits longer for a client that is reading the largest stream", async () => {
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
+  const largest = streamOf(await test.query(1, ENDLESS));
+  await test.untilBlocked(pollClock, 1);
+  const sql = "SELECT printf('%0300000d', 1)";
+  const count = Math.floor(STREAM_QUEUED_BYTES_MAX / 300_000) - 5;
+  for (let id = 2; id < 2 + count; id++) await test.query(id, sql);
+  // One batch takes the buffer well past its limit.
+  await Promise.all(Array.from({ length: 12 }, (_, at) => test.query(2000 + at, sql)));
+  const startedMs = pollClock.monotonicMs();
+  const last = test.query(3000, "SELECT 1").then(() => pollClock.monotonicMs() - startedMs);
+  await rejects(async () => {
+    for await (const _ of largest) {
+      await test.clock.sleep(20);
+      pollClock.advance(STREAM_YIELD_MS / 2);
+      ok(pollClock.monotonicMs() - startedMs < 2 * STREAM_YIELD_READING_MS);
+    }
+  }, /other queries are waiting/);
+  ok(pollClock.monotonicMs() - startedMs >= STREAM_YIELD_READING_MS);
+  test.keepPolling(pollClock);
+  await last;
+});
+
+Deno.test("ReaderPool.query() streams a result once if its query was requeued and then preempted", async () => {
+  const pollClock = new FakeClock();
+  await using test = new TestPool(pollClock);
+  await test.holdThreads(pollClock, THREADS - 1);
+  await test.query(100, "SELECT 1");
+  // Both go to the express thread, which reaches the second when the first is preempted.
+  const slow = rejects(test.query(101, SLOW), { code: "canceled" });
+  const large = test.query(102, LARGE);
+  await test.clock.sleep(200);
+  for (let ms = 0; ms <= EXPRESS_MS_MAX + 2 * READER_BLOCKED_MS; ms += READER_BLOCKED_MS) {
+    pollClock.advance(READER_BLOCKED_MS);
+  }
+  await test.clock.sleep(200);
+  for (const id of [101, 1]) test.pool.cancel(id);
+  await test.clock.sleep(200);
+  test.pool.cancel(2);
+  await test.untilBlocked(pollClock, THREADS);
+  test.keepPolling(pollClock);
+  await slow;
+  const [{ values }] = await new Response(streamOf(await large)).json();
+  deepStrictEqual(values.map(Number), Array.from({ length: LARGE_ROWS }, (_, at) => at + 1));
 });
 
 Deno.test("ReaderPool.query() serves short queries while long ones occupy all other threads, then the long ones", async () => {

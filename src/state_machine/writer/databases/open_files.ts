@@ -6,7 +6,12 @@ import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { joinPath, parentPath } from "../../../base/os/files/file_system.ts";
 import { type DatabaseFile, databasesFolder } from "../../shared/files/catalog_paths.ts";
 import type { ConnectionBudget } from "../../shared/connections/connection_budget.ts";
-import { LOOKASIDE_FILES_MAX, NAMED_WAL_PAGES, WAL_CHECKPOINT_PAGES } from "../../shared/limits.ts";
+import {
+  BALLAST_BYTES,
+  LOOKASIDE_FILES_MAX,
+  NAMED_WAL_PAGES,
+  WAL_CHECKPOINT_PAGES,
+} from "../../shared/limits.ts";
 import { ReadGate } from "../../shared/connections/read_gate.ts";
 import { cacheBudgetBytes, cacheBytesFor } from "../../shared/connections/cache_size.ts";
 import { FreeSpaceGuard, ramStateBytesMax } from "../../shared/files/free_space_guard.ts";
@@ -70,7 +75,7 @@ function openDefault(place: Place, parts: ThreadParts): OpenFile {
       walBytes,
       stateBytes: () => {
         const bytes = fileBytes(path) + walBytes();
-        setDatabaseBytes(isRam ? bytes : 0);
+        setDatabaseBytes(isRam ? bytes + BALLAST_BYTES : 0);
         return bytes;
       },
       stateBytesMax: isRam ? ramStateBytesMax() : Infinity,
