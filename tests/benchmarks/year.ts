@@ -2,9 +2,9 @@
  * Four years in a few hours: three nodes in the set-up of docs/production.md, with short intervals and
  * retentions, go through the events of year_events.ts under steady requests. 200 rounds of them stand for
  * a year. The data keeps its size. It fails if anything that the two lasting nodes hold has grown between
- * the second and the last quarter.
+ * the second and the last quarter. One of them has its database on disk, and the other in memory.
  *
- *   TEST_EXECUTABLE=./dust deno run -A tests/benchmarks/year.ts [--rounds 800] [--memory]
+ *   TEST_EXECUTABLE=./dust deno run -A tests/benchmarks/year.ts [--rounds 800]
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
@@ -30,10 +30,7 @@ const GROWTH_MAX = 0.05;
 const COUNT_GROWTH_MAX = 4;
 const SAMPLE_MS = 2_000;
 
-const { rounds = 800, memory } = readCampaignOptions(Deno.args, {
-  amounts: ["rounds"],
-  switches: ["memory"],
-});
+const { rounds = 800 } = readCampaignOptions(Deno.args, { amounts: ["rounds"] });
 
 using folder = new TemporaryFolder();
 using production = await prepareProduction(folder.path);
@@ -41,15 +38,14 @@ for (const name of ["backups", "tmp"]) Deno.mkdirSync(folder.file(name));
 Deno.writeTextFileSync(
   folder.file("backup.json"),
   JSON.stringify({
-    ...{ version: 1, type: "file", interval: "2s", timestamp: true, retention: { keep_last: 5 } },
+    ...{ version: 1, type: "file", interval: "5s", timestamp: true, retention: { keep_last: 5 } },
     sub: { dir: folder.file("backups"), name: "db.gz" },
   }),
 );
 await using cluster = await TestCluster.start(0, {
   flags: [
     ...production.flags,
-    ...[`--on-disk=${memory !== true}`, "--raft-log-level=INFO"],
-    ...["--history-retention=7s", "--changes-retention=2s"],
+    ...["--raft-log-level=INFO", "--history-retention=20s", "--changes-retention=2s"],
     ...["--raft-snap=500", "--raft-snap-int=1s", "--auto-backup", folder.file("backup.json")],
     // The events keep both cores of a small machine busy.
     "--raft-heartbeat-timeout=3s",
@@ -59,7 +55,7 @@ const environment = { TMPDIR: folder.file("tmp") };
 const lastingFlags = ["--http-threads=2", "--scrub-int=100ms"];
 const lasting = [
   await cluster.add("n1", lastingFlags, environment),
-  await cluster.add("n2", lastingFlags, environment),
+  await cluster.add("n2", [...lastingFlags, "--on-disk=false"], environment),
 ];
 const [first, second] = lasting as [Member, Member];
 const passing = await cluster.add("n3", ["--raft-cluster-remove-shutdown"], environment);
@@ -109,7 +105,7 @@ function takeSample(): Record<string, number> {
     sample[`${name}: mappings`] = Deno.readTextFileSync(`/proc/${pid}/maps`).split("\n").length;
     folders[`${name}: data directory`] = dataDirectory;
     folders[`${name}: state/`] = `${dataDirectory}/state`;
-    if (memory) folders[`${name}: RAM folder`] = ramDirectoryOf(member);
+    if (member === second) folders[`${name}: RAM folder`] = ramDirectoryOf(member);
   }
   for (const [name, path] of Object.entries(folders)) {
     const { bytes, entryCount } = folderUsage(path);
