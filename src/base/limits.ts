@@ -43,6 +43,9 @@ export const LARGE_PIECE_BYTES = 1024 * 1024;
  */
 export const LARGE_BODY_CHARACTERS = 64 * 1024;
 
+/** How long such a body waits for free memory, on each node that it passes. */
+export const MEMORY_WAIT_MS_MAX = 15_000;
+
 /** The JSON result of one statement of an interactive transaction. It is built in memory. */
 export const TRANSACTION_RESULT_BYTES_MAX = 16 * 1024 * 1024;
 

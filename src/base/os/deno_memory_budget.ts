@@ -7,6 +7,7 @@
  * of other members, which this node cannot refuse.
  */
 import { OperatingError } from "../errors.ts";
+import { MEMORY_WAIT_MS_MAX } from "../limits.ts";
 import type { Clock } from "./clock.ts";
 import { memoryBytesMax, residentBytes } from "./deno_memory.ts";
 import { collectAllGarbage } from "./deno_workarounds/deno_buffer_garbage.ts";
@@ -39,7 +40,10 @@ const REPLICATION = { share: 3 / 16, bytesMax: 512 * MIB } as const;
 const GARBAGE_SHARE = 1 / 64;
 
 /** The wait for memory. It is short if no work is running that would free some. */
-const WAIT_MS = { poll: 20, idle: 2_000, max: 15_000 } as const;
+const WAIT_MS = { poll: 20, idle: 2_000 } as const;
+
+/** After this time, a request has made the copies for which it has reserved memory. */
+const COPIED_MS = 1_000;
 
 /** In KiB, shared by all threads. */
 const CELL = { reserved: 0, database: 1, replication: 2 } as const;
@@ -134,13 +138,22 @@ export function hasRoomForResults(length: number): boolean {
 }
 
 /** Yields while it is worth waiting for this much. @throws {OperatingError} `overloaded` */
-function* waitsFor(bytes: number, nowMs: () => number, startedMs: number): Generator<void> {
-  for (let busyMs = nowMs(); !hasRoom(bytes); yield) {
-    if (Atomics.load(cells, CELL.reserved) > 0) busyMs = nowMs();
-    if (nowMs() - busyMs >= WAIT_MS.idle || nowMs() - startedMs >= WAIT_MS.max) {
-      throw shortage(bytes);
+function* waitsFor(bytes: () => number, nowMs: () => number, startedMs: number): Generator<void> {
+  for (let busyMs = nowMs(); !hasRoom(bytes()); yield) {
+    if (reservedBytes() > 0) busyMs = nowMs();
+    if (nowMs() - busyMs >= WAIT_MS.idle || nowMs() - startedMs >= MEMORY_WAIT_MS_MAX) {
+      throw shortage(bytes());
     }
   }
+}
+
+function reservedBytes(): number {
+  return Atomics.load(cells, CELL.reserved) * 1024;
+}
+
+/** The half of the share for replication that an entry, or a query that runs alone, may use. */
+function spareBytes(): number {
+  return Atomics.load(cells, CELL.replication) * 1024 / 2;
 }
 
 function shortage(bytes: number): OperatingError {
@@ -158,7 +171,7 @@ export async function untilRoom(
   clock: WaitClock,
   startedMs = clock.monotonicMs(),
 ): Promise<void> {
-  for (const _ of waitsFor(bytes, () => clock.monotonicMs(), startedMs)) {
+  for (const _ of waitsFor(() => bytes, () => clock.monotonicMs(), startedMs)) {
     await clock.sleep(WAIT_MS.poll);
   }
 }
@@ -176,11 +189,14 @@ export async function reserve(bytes: number, clock: WaitClock): Promise<void> {
  * waits only for those that already have their memory.
  */
 export async function claim(bytes: number, clock: WaitClock): Promise<void> {
-  const untilMs = clock.monotonicMs() + WAIT_MS.max;
+  const startedMs = clock.monotonicMs();
   Atomics.add(cells, CELL.reserved, toKib(bytes));
-  const hasOthers = (): boolean => Atomics.load(cells, CELL.reserved) > toKib(bytes);
-  while (!hasRoom(0) && hasOthers() && clock.monotonicMs() < untilMs) {
-    await clock.sleep(WAIT_MS.poll);
+  for (;; await clock.sleep(WAIT_MS.poll)) {
+    const waitedMs = clock.monotonicMs() - startedMs;
+    const othersBytes = reservedBytes() - toKib(bytes) * 1024;
+    const countedTwice = waitedMs < COPIED_MS ? 0 : othersBytes;
+    if (hasRoom(-spareBytes() - countedTwice)) return;
+    if (othersBytes === 0 || waitedMs >= MEMORY_WAIT_MS_MAX) return;
   }
 }
 
@@ -208,10 +224,7 @@ export class HeldResults implements Disposable {
   }
 }
 
-/**
- * What SQLite takes for the current query of a thread, which blocks while it waits. A query may use half
- * of the share for replication, so that a node that its database has filled can still sort.
- */
+/** What SQLite takes for the current query of a thread, which blocks while it waits. */
 export class QueryMemory {
   readonly #isWanted: () => boolean;
   readonly #sleeper = new Int32Array(new SharedArrayBuffer(4));
@@ -249,14 +262,16 @@ export class QueryMemory {
   }
 
   #reserve(bytes: number): void {
-    const needed = bytes - Atomics.load(cells, CELL.replication) * 1024 / 2;
+    // A node that its database has filled can still sort.
+    const needed = (): number => bytes - (reservedBytes() === 0 ? spareBytes() : 0);
     for (const startedMs = performance.now();;) {
+      const roomBytes = needed();
       // Reserves first, so that two threads cannot both count on the same room.
       this.#setReserved(bytes);
-      if (hasRoom(needed - bytes)) return;
+      if (hasRoom(roomBytes - bytes)) return;
       this.#setReserved(0);
       for (const _ of waitsFor(needed, () => performance.now(), startedMs)) {
-        if (!this.#isWanted()) throw shortage(needed);
+        if (!this.#isWanted()) throw shortage(bytes);
         Atomics.wait(this.#sleeper, 0, 0, WAIT_MS.poll);
       }
     }

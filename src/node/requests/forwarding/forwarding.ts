@@ -8,6 +8,7 @@
  */
 import { isCode } from "../../../base/errors.ts";
 import { type LogIndex, logIndex, type NodeId } from "../../../base/ids.ts";
+import { LARGE_BODY_CHARACTERS, MEMORY_WAIT_MS_MAX } from "../../../base/limits.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { lockWaitMsOf } from "../../../command/command_reader.ts";
 import { databaseOf } from "../../../command/database_id.ts";
@@ -145,8 +146,11 @@ export class Forwarding {
     const format = write.format & ~FORMAT.protobuf;
     const { payload, credentials, isAcknowledged } = write;
     const longerLockWaitMs = Math.max((lockWaitMsOf(payload) ?? 0) - LOCK_WAIT_MS_MAX, 0);
-    let deadlineMs = this.#deadline(write.timeoutMs) + longerLockWaitMs;
     const isPatient = write.timeoutMs === undefined;
+    const memoryWaitMs = isPatient && payload.length > LARGE_BODY_CHARACTERS
+      ? MEMORY_WAIT_MS_MAX
+      : 0;
+    let deadlineMs = this.#deadline(write.timeoutMs) + longerLockWaitMs + memoryWaitMs;
     const options = { format, credentials, isAcknowledged, isPatient };
     const sending = (command: Uint8Array): Uint8Array => {
       write.onSent?.(command);
