@@ -7,7 +7,7 @@
  * names a local copy. If that gives no working file, or with `--launcher`, executable/launcher.ts is used.
  */
 import { dirname, resolve } from "node:path";
-import { FatalError } from "../src/base/errors.ts";
+import { FatalError } from "../src/base/errors/errors.ts";
 import { platformRefusal } from "../src/base/os/deno_platform.ts";
 import { buildWithLauncher } from "./executable/launcher.ts";
 import { BuildError, findParts, type Parts, PROJECT } from "./executable/parts.ts";

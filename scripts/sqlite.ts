@@ -7,7 +7,7 @@
  * src/sqlite/build/ defines what is built; see docs/contributing/sqlite.md.
  */
 import { fileURLToPath } from "node:url";
-import { FatalError } from "../src/base/errors.ts";
+import { FatalError } from "../src/base/errors/errors.ts";
 import { patchNames, pinnedSource } from "../src/sqlite/build/patched_source.ts";
 import {
   BUILD,

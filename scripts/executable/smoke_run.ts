@@ -6,7 +6,7 @@
 import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { zipSync } from "fflate";
 import { createTarGzip } from "nanotar";
-import { messageOf } from "../../src/base/errors.ts";
+import { messageOf } from "../../src/base/errors/errors.ts";
 import { bypassProxyForLoopback } from "../../src/base/os/deno_proxy.ts";
 import { BuildError } from "./parts.ts";
 import { type SmokeNode, SmokeSite } from "./smoke_site.ts";

@@ -3,7 +3,7 @@
  * that stands in for every other service. Nothing reaches beyond this machine.
  */
 import { dirname } from "node:path";
-import { messageOf } from "../../src/base/errors.ts";
+import { messageOf } from "../../src/base/errors/errors.ts";
 import type { Target } from "./target.ts";
 
 const RUN_MS_MAX = 300_000;

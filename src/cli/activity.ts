@@ -1,6 +1,6 @@
 /** `dust activity`: shows what is running or waiting in a cluster, and cancels one of those. */
-import { alignColumns } from "../base/align_columns.ts";
-import { plural } from "../base/plural.ts";
+import { alignColumns } from "../base/messages/align_columns.ts";
+import { plural } from "../base/messages/plural.ts";
 import { switchFlag, textFlag } from "../config/flag.ts";
 import { ClientError } from "../tools/client/client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "../tools/client/exact_json.ts";

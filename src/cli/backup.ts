@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { timestampedName } from "../services/backup/timestamped_name.ts";
-import { databasesText, DEFAULT_NAME } from "../base/named_database.ts";
-import { sizeText } from "../base/size_text.ts";
+import { databasesText, DEFAULT_NAME } from "../base/names/named_database.ts";
+import { sizeText } from "../base/messages/size_text.ts";
 import { switchFlag } from "../config/flag.ts";
 import { readArchive, unavailableIn } from "./client/archive_content.ts";
 import { checkBackup } from "./client/backup_check.ts";

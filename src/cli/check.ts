@@ -6,7 +6,7 @@
  * directory, 74 I/O error, 75 the node is running or has an unfinished recovery, 77 the files
  * belong to another user.
  */
-import { FatalError } from "../base/errors.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import { switchFlag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";

@@ -2,7 +2,7 @@
  * The table of commands, and the rule that tells a command from a data directory. Commands are
  * imported lazily, so that a client does not load the database.
  */
-import { closestWord } from "../base/spelling.ts";
+import { closestWord } from "../base/messages/spelling.ts";
 
 /** Runs a command with the arguments that follow its name. @returns the exit status. */
 type Run = (

@@ -1,7 +1,11 @@
 /** `dust db`: creates, forks, lists, configures and drops databases. */
-import { alignColumns } from "../base/align_columns.ts";
-import { DATABASE_ORDERS, type DatabaseOrder, DATABASES_MAX } from "../base/named_database.ts";
-import { sizeText } from "../base/size_text.ts";
+import { alignColumns } from "../base/messages/align_columns.ts";
+import {
+  DATABASE_ORDERS,
+  type DatabaseOrder,
+  DATABASES_MAX,
+} from "../base/names/named_database.ts";
+import { sizeText } from "../base/messages/size_text.ts";
 import { ClientError } from "../tools/client/client_error.ts";
 import {
   elementsOf,

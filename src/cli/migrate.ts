@@ -1,5 +1,5 @@
 /** `dust migrate DIR`: compares a folder of migrations with the database's records, and applies the rest. */
-import { DEFAULT_NAME } from "../base/named_database.ts";
+import { DEFAULT_NAME } from "../base/names/named_database.ts";
 import { ClientError } from "../tools/client/client_error.ts";
 import {
   checkSelection,

@@ -10,7 +10,7 @@
  *
  * Exit statuses are those of `dust check`; a refused request also exits with 1.
  */
-import { FatalError } from "../base/errors.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import { listFlag, switchFlag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";

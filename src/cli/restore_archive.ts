@@ -1,6 +1,10 @@
 /** `dust restore` of a tar file: loads all its databases, or one, with their settings. */
-import { type DatabaseSettings, databasesText, DEFAULT_NAME } from "../base/named_database.ts";
-import { suggestedCommand } from "../base/suggested_command.ts";
+import {
+  type DatabaseSettings,
+  databasesText,
+  DEFAULT_NAME,
+} from "../base/names/named_database.ts";
+import { suggestedCommand } from "../base/messages/suggested_command.ts";
 import type { FlagTable } from "../config/flag_parser.ts";
 import { type ArchivedDatabase, readArchive, unavailableIn } from "./client/archive_content.ts";
 import type { ClientRun } from "./client/client_command.ts";

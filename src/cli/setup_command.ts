@@ -2,7 +2,7 @@
  * What `dust cert`, `dust user` and `dust token` have in common: files that hold secrets are replaced
  * atomically, by one command at a time.
  */
-import { FatalError } from "../base/errors.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import { tryLockFolder } from "../base/os/files/deno_folder_lock.ts";
 import { unlessMissing } from "../base/os/files/deno_plain_file.ts";
 import { syncPath } from "../base/os/files/deno_published_file.ts";

@@ -1,6 +1,6 @@
 /** `dust status`: a summary of /readyz, /status and /nodes, for people or as JSON. */
-import { alignColumns } from "../base/align_columns.ts";
-import { sizeText } from "../base/size_text.ts";
+import { alignColumns } from "../base/messages/align_columns.ts";
+import { sizeText } from "../base/messages/size_text.ts";
 import { ClientError } from "../tools/client/client_error.ts";
 import {
   elementsOf,

@@ -1,5 +1,5 @@
 /** `dust status --wait`: waits until the next node of a rolling restart may be stopped. */
-import { formatDuration } from "../base/duration.ts";
+import { formatDuration } from "../base/formats/duration.ts";
 import { ClientError, PermissionError } from "../tools/client/client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "../tools/client/exact_json.ts";
 import type { NodeClient } from "../tools/client/node_client.ts";

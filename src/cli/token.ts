@@ -3,11 +3,11 @@
  * the key pair if there is none. Only the token goes to standard output.
  */
 import * as jose from "jose";
-import { parseDuration } from "../base/duration.ts";
-import { FatalError } from "../base/errors.ts";
-import { nameProblem } from "../base/named_database.ts";
-import { extractPem, InvalidPemError } from "../base/pem.ts";
-import { shellWord } from "../base/shell_word.ts";
+import { parseDuration } from "../base/formats/duration.ts";
+import { FatalError } from "../base/errors/errors.ts";
+import { nameProblem } from "../base/names/named_database.ts";
+import { extractPem, InvalidPemError } from "../base/formats/pem.ts";
+import { shellWord } from "../base/messages/shell_word.ts";
 import { choiceFlag, type Flag, textFlag } from "../config/flag.ts";
 import { formatFlags } from "../config/flag_help.ts";
 import { parseFlags } from "../config/flag_parser.ts";

@@ -7,9 +7,9 @@
  * same new state. A command therefore carries the proposer's time and a random seed. Both are at
  * fixed offsets, because the leader sets them at the moment it proposes: replicated time (T1).
  */
-import type { EntryChain } from "../base/entry_chain.ts";
-import { reasonText } from "../base/error_reasons.ts";
-import type { DatabaseSettings } from "../base/named_database.ts";
+import type { EntryChain } from "../base/checksums/entry_chain.ts";
+import { reasonText } from "../base/errors/error_reasons.ts";
+import type { DatabaseSettings } from "../base/names/named_database.ts";
 import type { CheckPlan } from "./check_plan.ts";
 import type { ConnectionState } from "./connection_state.ts";
 import type { DedupId } from "./deduplication.ts";

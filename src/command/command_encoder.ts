@@ -5,8 +5,8 @@
  * Invariant: slab bytes below `#at` belong to commands already returned, and the encoder never
  * writes them again.
  */
-import { assert, unreachable } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { assert, unreachable } from "../base/errors/assert.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 import type {
   CheckResultCommand,

@@ -1,7 +1,7 @@
 import { deepStrictEqual, notStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import * as fc from "fast-check";
-import { AssertionError } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { AssertionError } from "../base/errors/assert.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 import { assertProperty } from "../base/testing/property.ts";
 import type { Command, ExecuteCommand } from "./command.ts";

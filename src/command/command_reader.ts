@@ -8,8 +8,8 @@
  *
  * The error texts can become the result of a replicated write, so they must not change.
  */
-import { assert } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { assert } from "../base/errors/assert.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import type { Replay } from "./command.ts";
 import {
   APPLY_VERSION,

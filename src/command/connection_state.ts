@@ -8,7 +8,7 @@
  *
  * From feature level 8 on, the upper 20 bits of the switches are `lockWaitMs` plus 1, or else 0.
  */
-import { OperatingError } from "../base/errors.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import { LITTLE_ENDIAN } from "./command_format.ts";
 
 /** Bits of `ConnectionState.switches`, by the name of their pragma. */

@@ -1,7 +1,7 @@
 /** Which database a command is for. Commands of the default database and of the cluster name none. */
-import { assert } from "../base/assert.ts";
-import { ReasonError } from "../base/error_reasons.ts";
-import type { OperatingError } from "../base/errors.ts";
+import { assert } from "../base/errors/assert.ts";
+import { ReasonError } from "../base/errors/error_reasons.ts";
+import type { OperatingError } from "../base/errors/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 import { entryTooLarge } from "./command_encoder.ts";
 import {

@@ -8,11 +8,11 @@
  *   request   u32 format | u64 since | u32 length, id | u32 length, note
  *
  * The id includes the result format, because every replica stores the result in that format.
- * See state_machine/shared/system_tables/dedup_store.ts for what the database stores.
+ * See state_machine/system_tables/dedup_store.ts for what the database stores.
  */
-import { utf8Length } from "../base/text_encoding.ts";
-import { assert } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { utf8Length } from "../base/formats/text_encoding.ts";
+import { assert } from "../base/errors/assert.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../base/limits.ts";
 import {
   FLAG,

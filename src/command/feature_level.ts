@@ -20,7 +20,7 @@
  *       stored results as records; request ids (X3)
  *   9   Dust 0.9.0: apply version 9; promotion and demotion by an operator
  */
-import { FatalError } from "../base/errors.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import { FORMAT, type ResultFormat } from "./request.ts";
 
 /** This build's level. Increment it for any entry, flag or semantics that the last build lacks. */

@@ -9,7 +9,7 @@
  * Little-endian. The format must not change: it is stored in logs and databases. Which members
  * vote is recorded in the Raft configuration (raft/membership/configuration.ts).
  */
-import { assert } from "../base/assert.ts";
+import { assert } from "../base/errors/assert.ts";
 import { LITTLE_ENDIAN } from "./command_format.ts";
 
 export interface MemberRow {

@@ -2,7 +2,7 @@
  * Database requests and responses, as plain data that can be posted between threads: from src/api/http
  * to the node, and from the node to the threads that run SQL.
  */
-import type { DatabaseSettings } from "../base/named_database.ts";
+import type { DatabaseSettings } from "../base/names/named_database.ts";
 import type { CatalogKey, Statement } from "./command.ts";
 import type { ConnectionState } from "./connection_state.ts";
 import type { Value } from "./value.ts";

@@ -1,5 +1,5 @@
 /** What the HTTP API and src/api/subscriptions exchange. */
-import { OperatingError } from "../base/errors.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import type { ExecuteRequest, ResultFormat, TextBody } from "./request.ts";
 
 /** Ends the first line of a read of stored events if the cluster began with another's data. */

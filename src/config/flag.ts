@@ -4,7 +4,7 @@
  * Invariant: `parse` accepts every documented form and nothing else. An octal-looking number, a
  * duration without a unit and an empty number are all rejected.
  */
-import { parseDays, parseDuration } from "../base/duration.ts";
+import { parseDays, parseDuration } from "../base/formats/duration.ts";
 
 /** One flag of a command; `Value` is the type of its parsed value. */
 export interface Flag<Value> {

@@ -8,7 +8,7 @@
  * lets an optional value consume the data directory, and reads `DUST_FK=false` as true. An adapter
  * that hid these differences would need each flag's type, and so would be a full parser itself.
  */
-import { closestWord } from "../base/spelling.ts";
+import { closestWord } from "../base/messages/spelling.ts";
 import type { Flag } from "./flag.ts";
 
 /** A command's flags by name, without dashes. */

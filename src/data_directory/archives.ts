@@ -4,7 +4,7 @@
  * node has applied its commit index. The archive with the newest log always stays: the
  * time in a name may come from a wrong clock.
  */
-import { FatalError } from "../base/errors.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import { isSameIdentity } from "../command/member_table.ts";
 import { SegmentedLog } from "../log/segmented_log.ts";
 import { type FileSystem, joinPath } from "../base/os/files/file_system.ts";

@@ -6,8 +6,8 @@
  * run. The record therefore counts only together with an empty marker file in `state/incoming/`, a
  * folder that 0.1.0 deletes at every start.
  */
-import { isCode } from "../base/errors.ts";
-import { crc32c } from "../base/crc32c.ts";
+import { isCode } from "../base/errors/errors.ts";
+import { crc32c } from "../base/checksums/crc32c.ts";
 import { checkedJson, readCheckedJson } from "../base/os/files/checked_json.ts";
 import { type FileSystem, joinPath, parentPath } from "../base/os/files/file_system.ts";
 import { replaceSmallFile, TEMPORARY_SUFFIX } from "../base/os/files/small_file.ts";

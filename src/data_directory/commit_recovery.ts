@@ -3,7 +3,7 @@
  * catalog the node starts before those entries (D9), and can make no cut (D10) until it has passed them.
  * That must not wait for a majority, which may need a snapshot from this node first.
  */
-import { logIndex } from "../base/ids.ts";
+import { logIndex } from "../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { databaseOf } from "../command/database_id.ts";
 import { recordSnapshot } from "../node/loop/log/database_switch.ts";

@@ -3,15 +3,15 @@
  * a named database (V3), and gets a copy. The log's own damage is in src/log.
  */
 import { readFileSync } from "node:fs";
-import { FatalError, isDiskFailure } from "../base/errors.ts";
-import { NEW_DIRECTORY_ADVICE } from "../base/named_database.ts";
+import { FatalError, isDiskFailure } from "../base/errors/errors.ts";
+import { NEW_DIRECTORY_ADVICE } from "../base/names/named_database.ts";
 import { NO_MEMBERS } from "../command/member_table.ts";
 import type { SegmentedLog } from "../log/segmented_log.ts";
 import type { HealthFile } from "../node/upkeep/integrity/health_file.ts";
 import { fileBytes } from "../base/os/files/deno_disk_space.ts";
 import { fileExists, namesIn, removeFile } from "../base/os/files/deno_plain_file.ts";
 import { type FileSystem, joinPath } from "../base/os/files/file_system.ts";
-import { setAside } from "../state_machine/shared/catalog/absent_files.ts";
+import { setAside } from "../state_machine/catalog/absent_files.ts";
 import { databasesFolder } from "../state_machine/shared/files/catalog_paths.ts";
 import { DamagedFile, openChecked } from "../state_machine/shared/files/file_damage.ts";
 import { POISON_FILE_NAME } from "../state_machine/main/writes/poison_file.ts";

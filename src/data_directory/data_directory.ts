@@ -19,9 +19,9 @@
  *     DATA_DIR/raft/     the operator's peers.json, for quorum recovery
  */
 import { existsSync } from "node:fs";
-import { runInBackground } from "../base/background.ts";
-import { FatalError } from "../base/errors.ts";
-import { logIndex, type NodeId, nodeId, term } from "../base/ids.ts";
+import { runInBackground } from "../base/async/background.ts";
+import { FatalError } from "../base/errors/errors.ts";
+import { logIndex, type NodeId, nodeId, term } from "../base/names/ids.ts";
 import type { Genesis } from "../command/genesis.ts";
 import { INCARNATION_BYTES, type MemberRow } from "../command/member_table.ts";
 import { LogDamageError } from "../log/damage.ts";

@@ -5,7 +5,7 @@
  * database still needs the old ones.
  */
 import { createHash } from "node:crypto";
-import { FatalError, OperatingError } from "../base/errors.ts";
+import { FatalError, OperatingError } from "../base/errors/errors.ts";
 import {
   type Extension,
   EXTENSIONS_MAX,

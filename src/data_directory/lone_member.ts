@@ -1,5 +1,5 @@
 /** What a stopped node's data says of a cluster in which the node is the only member. */
-import { logIndex } from "../base/ids.ts";
+import { logIndex } from "../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { changesCatalog, KIND, kindByteOf } from "../command/command_format.ts";
 import { decodeMemberTable, type MemberTable } from "../command/member_table.ts";

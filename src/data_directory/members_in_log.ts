@@ -3,7 +3,7 @@
  * database alone is not enough, because a snapshot may predate most members. A change past the
  * local commit index may be committed on other nodes, so every configuration from there on counts.
  */
-import { logIndex } from "../base/ids.ts";
+import { logIndex } from "../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../base/limits.ts";
 import { changeMembers, decodeMemberTable, NO_MEMBERS } from "../command/member_table.ts";
 import type { SegmentedLog } from "../log/segmented_log.ts";
@@ -16,7 +16,7 @@ import {
 } from "../raft/membership/configuration.ts";
 import { changeConfiguration } from "../raft/membership/configuration_changer.ts";
 import type { ConfState } from "../raft/types.ts";
-import type { StateIdentity } from "../state_machine/shared/system_tables/state_record.ts";
+import type { StateIdentity } from "../state_machine/system_tables/state_record.ts";
 
 /** A member of the cluster, as of the last log entry. */
 export interface ReportedMember {

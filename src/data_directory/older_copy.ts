@@ -6,7 +6,7 @@
  * Its one line has the cluster's id, the entry's index and its hash chain (S3), if that is known. It is
  * void in another cluster, and once the log has that entry after all.
  */
-import { logIndex } from "../base/ids.ts";
+import { logIndex } from "../base/names/ids.ts";
 import { type FileSystem, joinPath } from "../base/os/files/file_system.ts";
 import { readSmallFile, replaceSmallFile } from "../base/os/files/small_file.ts";
 import type { Logger } from "../base/telemetry/logger.ts";

@@ -5,7 +5,7 @@
  * Invariant: every write after the log's snapshot record that this node has applied, and that its
  * durable database may lack, was applied by the recorded build (build_record.ts) or a predecessor.
  */
-import { FatalError, isCode } from "../base/errors.ts";
+import { FatalError, isCode } from "../base/errors/errors.ts";
 import { recordSnapshot } from "../node/loop/log/database_switch.ts";
 import { hasSqlEntry } from "../node/upkeep/log/sql_entries.ts";
 import type { LogPort } from "../node/ports/log.ts";

@@ -3,8 +3,8 @@
  * Invariant: the indexes `[from, to)` are contiguous and reach down to the commit index. The entry
  * after the commit index may be replaced at any time, and its replacement's chain continues there.
  */
-import { assert } from "../base/assert.ts";
-import type { EntryChain } from "../base/entry_chain.ts";
+import { assert } from "../base/errors/assert.ts";
+import type { EntryChain } from "../base/checksums/entry_chain.ts";
 
 const CAPACITY_INITIAL = 1024;
 

@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
 import { SimFileSystem } from "../../tests/harnesses/sim/sim_file_system.ts";
-import { logIndex, nodeId, term } from "../base/ids.ts";
+import { logIndex, nodeId, term } from "../base/names/ids.ts";
 import type { HardState, LogEntry } from "../node/ports/log.ts";
 import { type LogOptions, SegmentedLog } from "./segmented_log.ts";
 

@@ -17,9 +17,9 @@
  * from what was published, and on a sealed last segment. Failures are `LogDamageError`s and change
  * no segment. Recovery is idempotent: running it again after a crash midway gives the same log.
  */
-import { assertDefined } from "../base/assert.ts";
-import { FatalError } from "../base/errors.ts";
-import { isSameEntryChain } from "../base/entry_chain.ts";
+import { assertDefined } from "../base/errors/assert.ts";
+import { FatalError } from "../base/errors/errors.ts";
+import { isSameEntryChain } from "../base/checksums/entry_chain.ts";
 import { type File, type FileSystem, joinPath } from "../base/os/files/file_system.ts";
 import { ByteView } from "./format/byte_view.ts";
 import { LogDamageError, type LogDamageKind } from "./damage.ts";

@@ -3,7 +3,7 @@
  * such a log: lost log (D5). It is never repaired automatically, because it may hold the only copy
  * of acknowledged entries.
  */
-import { FatalError } from "../base/errors.ts";
+import { FatalError } from "../base/errors/errors.ts";
 
 /** A byte position in a log file. */
 export interface LogPosition {

@@ -4,7 +4,7 @@
  * Invariant: indexes and (sequence, offset) are strictly increasing. From a position, entries are
  * consecutive up to the next position's index. Any further entries in between are stale.
  */
-import { assert } from "../base/assert.ts";
+import { assert } from "../base/errors/assert.ts";
 import { POSITION_SPACING_BYTES } from "./limits.ts";
 
 /** A frame whose first entry is `index`. */

@@ -4,10 +4,10 @@
  * Appends may replace entries while a read awaits I/O, and the replaced bytes stay in the file. A
  * read that detects this restarts, so it never mixes entries of two histories.
  */
-import { assertDefined } from "../base/assert.ts";
-import type { EntryChain } from "../base/entry_chain.ts";
-import type { LogIndex } from "../base/ids.ts";
-import { TaskQueue } from "../base/task_queue.ts";
+import { assertDefined } from "../base/errors/assert.ts";
+import type { EntryChain } from "../base/checksums/entry_chain.ts";
+import type { LogIndex } from "../base/names/ids.ts";
+import { TaskQueue } from "../base/async/task_queue.ts";
 import type { LogEntry } from "../node/ports/log.ts";
 import { LogDamageError } from "./damage.ts";
 import type { EntryPosition } from "./entry_positions.ts";

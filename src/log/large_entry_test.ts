@@ -3,9 +3,9 @@
  * full disk or a crash midway leaves no trace.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { entryChainText, nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
+import { entryChainText, nextEntryChain, startEntryChain } from "../base/checksums/entry_chain.ts";
 import { LARGE_PIECE_BYTES } from "../base/limits.ts";
-import { logIndex, nodeId, term } from "../base/ids.ts";
+import { logIndex, nodeId, term } from "../base/names/ids.ts";
 import type { HardState, LogEntry } from "../node/ports/log.ts";
 import { SimFileSystem } from "../../tests/harnesses/sim/sim_file_system.ts";
 import { SegmentedLog } from "./segmented_log.ts";

@@ -9,9 +9,13 @@
  * Memory is bounded: there are no payloads, terms are stored as runs, chain values reach back to
  * around the commit index, and there is one position per 64 KiB.
  */
-import { assert, assertDefined, unreachable } from "../base/assert.ts";
-import { type EntryChain, isSameEntryChain, nextEntryChain } from "../base/entry_chain.ts";
-import type { LogIndex, Term } from "../base/ids.ts";
+import { assert, assertDefined, unreachable } from "../base/errors/assert.ts";
+import {
+  type EntryChain,
+  isSameEntryChain,
+  nextEntryChain,
+} from "../base/checksums/entry_chain.ts";
+import type { LogIndex, Term } from "../base/names/ids.ts";
 import type { HardState } from "../node/ports/log.ts";
 import { ChainWindow } from "./chain_window.ts";
 import { EntryPositions } from "./entry_positions.ts";

@@ -3,8 +3,8 @@
  * this order. Each case is what the log would contain if a bug violated an invariant.
  */
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
-import { nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
-import { logIndex, nodeId, term } from "../base/ids.ts";
+import { nextEntryChain, startEntryChain } from "../base/checksums/entry_chain.ts";
+import { logIndex, nodeId, term } from "../base/names/ids.ts";
 import { CHAINS_KEPT_COUNT } from "./limits.ts";
 import { LogContents } from "./log_contents.ts";
 import type { EntryRecord, LogPoint, LogRecord, SnapshotRecord } from "./format/record.ts";

@@ -4,7 +4,7 @@
  * a segment also requires hiding the seal at the end of the previous one. The files on disk are not
  * changed; the prefix can be copied to another directory.
  */
-import { FatalError } from "../base/errors.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import { type FileSystem, joinPath } from "../base/os/files/file_system.ts";
 import { OverlayFileSystem } from "../base/os/files/overlay_file_system.ts";
 import { LogDamageError, type LogPosition } from "./damage.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../base/ids.ts";
+import { logIndex, nodeId, term } from "../base/names/ids.ts";
 import type { LogEntry } from "../node/ports/log.ts";
 import { SimFileSystem } from "../../tests/harnesses/sim/sim_file_system.ts";
 import { readLogPrefix } from "./log_prefix.ts";

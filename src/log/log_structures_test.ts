@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import * as fc from "fast-check";
-import { logIndex, term } from "../base/ids.ts";
+import { logIndex, term } from "../base/names/ids.ts";
 import { assertProperty } from "../base/testing/property.ts";
 import { ChainWindow } from "./chain_window.ts";
 import { EntryPositions } from "./entry_positions.ts";

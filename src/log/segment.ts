@@ -9,8 +9,8 @@
  *
  * Invariant: `[0, durableOffset)` survives a crash; `[endOffset, sizeBytes)` is zero.
  */
-import { assert, assertDefined } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { assert, assertDefined } from "../base/errors/assert.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import {
   type File,
   type FileSystem,

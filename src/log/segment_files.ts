@@ -5,8 +5,8 @@
  * Pending segments follow the published ones and hold only unacknowledged data.
  * This module sees only the sizes of records, not their meaning.
  */
-import { assert } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { assert } from "../base/errors/assert.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import {
   type File,
   type FileSystem,

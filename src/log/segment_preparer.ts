@@ -7,8 +7,8 @@
  * Invariant: at most one file is ready or in progress. A full disk is not an error here: nothing is
  * preallocated, and a write that needs a segment creates a small one or fails with `disk_full`.
  */
-import { runInBackground } from "../base/background.ts";
-import { OperatingError } from "../base/errors.ts";
+import { runInBackground } from "../base/async/background.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import { type File, type FileSystem, joinPath } from "../base/os/files/file_system.ts";
 import { PREPARE_CHUNK_BYTES } from "./limits.ts";
 

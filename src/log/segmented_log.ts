@@ -11,7 +11,7 @@
  * See segment_files.ts for rotation, crash_recovery.ts for startup, entry_reader.ts for reads and
  * log_contents.ts for the in-memory state.
  */
-import { assert } from "../base/assert.ts";
+import { assert } from "../base/errors/assert.ts";
 import {
   type EntryChain,
   entryChainText,
@@ -20,10 +20,10 @@ import {
   nextEntryChainInPieces,
   parseEntryChain,
   startEntryChain,
-} from "../base/entry_chain.ts";
-import { runInBackground } from "../base/background.ts";
-import { FatalError, OperatingError } from "../base/errors.ts";
-import { type LogIndex, logIndex, nodeId, type Term, term } from "../base/ids.ts";
+} from "../base/checksums/entry_chain.ts";
+import { runInBackground } from "../base/async/background.ts";
+import { FatalError, OperatingError } from "../base/errors/errors.ts";
+import { type LogIndex, logIndex, nodeId, type Term, term } from "../base/names/ids.ts";
 import { LARGE_ENTRY_BYTES, LARGE_PIECE_BYTES } from "../base/limits.ts";
 import type { LogCheck, VerifiableLog } from "../node/upkeep/integrity/log_scrubber.ts";
 import type { HardState, LogEntry, LogPort, SnapshotPoint } from "../node/ports/log.ts";

@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { entryChainText, nextEntryChain, startEntryChain } from "../base/entry_chain.ts";
-import { OperatingError } from "../base/errors.ts";
-import { logIndex, nodeId, term } from "../base/ids.ts";
+import { entryChainText, nextEntryChain, startEntryChain } from "../base/checksums/entry_chain.ts";
+import { OperatingError } from "../base/errors/errors.ts";
+import { logIndex, nodeId, term } from "../base/names/ids.ts";
 import type { HardState, LogEntry, SnapshotPoint } from "../node/ports/log.ts";
 import { SimFileSystem } from "../../tests/harnesses/sim/sim_file_system.ts";
 import { FRAME_BODY_BYTES_MAX } from "./limits.ts";

@@ -5,7 +5,7 @@
  * also makes the intact part of the tail durable.
  * Idempotent: a crash during the repair leaves a tail that is classified and repaired the same way.
  */
-import { FatalError, OperatingError } from "../base/errors.ts";
+import { FatalError, OperatingError } from "../base/errors/errors.ts";
 import { type File, type FileSystem, joinPath } from "../base/os/files/file_system.ts";
 import { ByteView } from "./format/byte_view.ts";
 import { TEMPORARY_SUFFIX } from "./segment_preparer.ts";

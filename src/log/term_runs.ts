@@ -3,8 +3,8 @@
  * Invariant: runs are strictly increasing in first index and in term. The first run starts at the
  * point before the first entry, so that its term is known too.
  */
-import { assert, assertDefined } from "../base/assert.ts";
-import type { LogIndex, Term } from "../base/ids.ts";
+import { assert, assertDefined } from "../base/errors/assert.ts";
+import type { LogIndex, Term } from "../base/names/ids.ts";
 
 interface TermRun {
   readonly firstIndex: number;

@@ -3,8 +3,8 @@
  * after every step in tests and simulation. Invariants across nodes (one leader per term, matching
  * logs) are checked by the harnesses that see all nodes.
  */
-import { assert } from "../base/assert.ts";
-import type { NodeId } from "../base/ids.ts";
+import { assert } from "../base/errors/assert.ts";
+import type { NodeId } from "../base/names/ids.ts";
 import { assertConfiguration } from "./membership/configuration.ts";
 import type { Progress } from "./replication/progress.ts";
 import type { Raft } from "./raft.ts";

@@ -4,8 +4,8 @@
  * after fsync (D1) and peer connections (N1). Other values exist for the scenario files (etcd's
  * test data), which pin the behavior of a simpler configuration.
  */
-import { assert } from "../base/assert.ts";
-import type { NodeId } from "../base/ids.ts";
+import { assert } from "../base/errors/assert.ts";
+import type { NodeId } from "../base/names/ids.ts";
 import { NO_NODE } from "./types.ts";
 
 /** The settings of one Raft node. They cannot be changed after construction. */

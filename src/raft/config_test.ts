@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { nodeId } from "../base/ids.ts";
+import { nodeId } from "../base/names/ids.ts";
 import { assertConfig, productionConfig } from "./config.ts";
 
 Deno.test("productionConfig() uses the election timeout as the check-quorum interval (E1)", () => {

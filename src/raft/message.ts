@@ -7,7 +7,7 @@
  *
  * Any message may be lost, duplicated or reordered.
  */
-import type { LogIndex, NodeId, Term } from "../base/ids.ts";
+import type { LogIndex, NodeId, Term } from "../base/names/ids.ts";
 import type { Entry, ProposedEntry, SnapshotMetadata } from "./types.ts";
 
 interface Envelope {

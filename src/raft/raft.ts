@@ -9,8 +9,8 @@
  *
  * ready.ts describes what the driver must do and in which order. This file only delegates.
  */
-import { assert, assertDefined } from "../base/assert.ts";
-import type { LogIndex, NodeId, Term } from "../base/ids.ts";
+import { assert, assertDefined } from "../base/errors/assert.ts";
+import type { LogIndex, NodeId, Term } from "../base/names/ids.ts";
 import type { ConfChange } from "./membership/conf_change.ts";
 import { assertConfig, type RaftConfig } from "./config.ts";
 import { campaign } from "./election/election.ts";

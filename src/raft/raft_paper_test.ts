@@ -4,7 +4,7 @@
  * to the source files.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId, term } from "../base/ids.ts";
+import { nodeId, term } from "../base/names/ids.ts";
 import type { AppendMessage, Message } from "./message.ts";
 import { at, entry, normal, TestCluster, TestNode } from "./testing/test_cluster.ts";
 

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId } from "../base/ids.ts";
+import { nodeId } from "../base/names/ids.ts";
 import { productionConfig } from "./config.ts";
 import { EMPTY_CONFIGURATION } from "./membership/configuration.ts";
 import { MemoryStorage } from "./testing/memory_storage.ts";

@@ -15,7 +15,7 @@
  * the `append.responses` addressed to other nodes, apply `apply.entries`, then call
  * `raft.advance()`.
  */
-import type { LogIndex, Term } from "../base/ids.ts";
+import type { LogIndex, Term } from "../base/names/ids.ts";
 import type { Message } from "./message.ts";
 import type {
   Entry,

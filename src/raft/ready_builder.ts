@@ -5,7 +5,7 @@
  * for earlier writes. While any entry is unstable, every append acknowledges the whole log: earlier
  * acknowledgements may have been discarded after a term change, and the next one must cover them.
  */
-import { assert } from "../base/assert.ts";
+import { assert } from "../base/errors/assert.ts";
 import type { AppendAcknowledgement, Ready, StorageAppend } from "./ready.ts";
 import { sendDueAppends } from "./replication/replication.ts";
 import type { RaftState } from "./state.ts";

@@ -2,8 +2,8 @@
  * Role transitions (Raft figure 4). Becoming leader also appends an entry, and is in
  * election/election.ts.
  */
-import { assert } from "../base/assert.ts";
-import { type NodeId, type Term, term as toTerm } from "../base/ids.ts";
+import { assert } from "../base/errors/assert.ts";
+import { type NodeId, type Term, term as toTerm } from "../base/names/ids.ts";
 import type { RaftState } from "./state.ts";
 import { NO_NODE } from "./types.ts";
 

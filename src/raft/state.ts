@@ -9,8 +9,8 @@
  * It holds vote requests and all append and vote responses, including rejections and self-addressed
  * ones. A leader counts its own log toward a quorum only through this queue.
  */
-import { assert } from "../base/assert.ts";
-import type { LogIndex, NodeId, Term } from "../base/ids.ts";
+import { assert } from "../base/errors/assert.ts";
+import type { LogIndex, NodeId, Term } from "../base/names/ids.ts";
 import type { RaftConfig } from "./config.ts";
 import { Members } from "./membership/members.ts";
 import type { AppendResponse, Message, VoteRequest, VoteResponse } from "./message.ts";

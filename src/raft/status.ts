@@ -1,7 +1,7 @@
 /**
  * A point-in-time copy of a Raft node's status, for operators and tests.
  */
-import type { LogIndex, NodeId } from "../base/ids.ts";
+import type { LogIndex, NodeId } from "../base/names/ids.ts";
 import type { ProgressState } from "./replication/progress.ts";
 import type { RaftState } from "./state.ts";
 import type { ConfState, HardState, SoftState } from "./types.ts";

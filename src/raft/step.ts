@@ -2,7 +2,7 @@
  * The entry point for every message. It applies the term rules that all messages share (Raft
  * section 5.1), then dispatches to the handler for the message's kind.
  */
-import { unreachable } from "../base/assert.ts";
+import { unreachable } from "../base/errors/assert.ts";
 import { handleAppend } from "./replication/append.ts";
 import { handleAppendResponse } from "./replication/append_response.ts";
 import { handleHeartbeat, handleHeartbeatResponse } from "./replication/heartbeat.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { nodeId, term } from "../base/ids.ts";
-import { FatalError } from "../base/errors.ts";
+import { nodeId, term } from "../base/names/ids.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import type { AppendMessage, Message } from "./message.ts";
 import { at, entry, normal, TestCluster, TestNode } from "./testing/test_cluster.ts";
 

@@ -3,7 +3,7 @@
  * `trace?.({...})`, so that nothing is allocated when there is no sink. testing/trace_text.ts
  * formats them.
  */
-import type { LogIndex, NodeId, Term } from "../base/ids.ts";
+import type { LogIndex, NodeId, Term } from "../base/names/ids.ts";
 import type { ConfChange } from "./membership/conf_change.ts";
 import type { Ballot, Message } from "./message.ts";
 import type { ConfState, Role } from "./types.ts";

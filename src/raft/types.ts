@@ -7,7 +7,14 @@
  * never reads a normal payload. Payloads pass through by reference and may be absent once the entry
  * is in storage.
  */
-import { type LogIndex, logIndex, type NodeId, nodeId, type Term, term } from "../base/ids.ts";
+import {
+  type LogIndex,
+  logIndex,
+  type NodeId,
+  nodeId,
+  type Term,
+  term,
+} from "../base/names/ids.ts";
 
 /** The id that means "no node": no vote cast, or no leader known. */
 export const NO_NODE: NodeId = nodeId(0);

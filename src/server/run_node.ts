@@ -10,10 +10,10 @@
  * request has been acknowledged.
  */
 import type { AutoBackup } from "../services/backup/auto_backup.ts";
-import { FatalError } from "../base/errors.ts";
-import { readingSettings } from "../base/settings_file.ts";
+import { FatalError } from "../base/errors/errors.ts";
+import { readingSettings } from "../base/formats/settings_file.ts";
 import { readSlowQueryMs } from "./process/slow_query_log.ts";
-import { shellWord } from "../base/shell_word.ts";
+import { shellWord } from "../base/messages/shell_word.ts";
 import type { ChangeFeed } from "../services/cdc/change_feed.ts";
 import { NO_EXTENSIONS } from "../command/extension_list.ts";
 import type { Config } from "../config/config.ts";

@@ -3,7 +3,7 @@
  * A point-in-time copy needs a dedicated source connection inside a read transaction. Without one,
  * every concurrent write restarts the copy.
  */
-import { assert } from "../base/assert.ts";
+import { assert } from "../base/errors/assert.ts";
 import type { Connection } from "./connection.ts";
 import { ResultCode } from "./errors.ts";
 import { MAIN_SCHEMA, type Symbols } from "./library.ts";

@@ -6,8 +6,8 @@
  * Closing finalizes all remaining statements. src/state_machine/ decides which SQL, functions and
  * pragmas are allowed.
  */
-import { assert } from "../base/assert.ts";
-import { isOutOfSpaceErrno, messageOf } from "../base/errors.ts";
+import { assert } from "../base/errors/assert.ts";
+import { isOutOfSpaceErrno, messageOf } from "../base/errors/errors.ts";
 import { NATIVE_RESOURCES } from "../base/os/deno_thread_life.ts";
 import { CallbackError, ResultCode, SqliteError } from "./errors.ts";
 import { allocate, cString, type Library, readCString, type Symbols } from "./library.ts";

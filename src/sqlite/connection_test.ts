@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { AssertionError } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { AssertionError } from "../base/errors/assert.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import { Connection } from "./connection.ts";
 import { SqliteError } from "./errors.ts";
 import { SqlText } from "./sql_text.ts";

@@ -3,7 +3,7 @@
  * results of a statement, the same on every replica; others are conditions local to this node.
  * The extended code decides: CORRUPT_VTAB is a misuse of FTS5, whereas CORRUPT is never a result.
  */
-import { OperatingError } from "../base/errors.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import { type Library, readCString } from "./library.ts";
 
 /** The result codes that Dust uses by name. sqlite.org/rescode.html lists the rest. */

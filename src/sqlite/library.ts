@@ -5,9 +5,9 @@
  * arguments are bigints (a number takes a path ten times slower), sizes are i32, and bytes are
  * buffers. sqlite.org/c3ref documents the functions. loader.ts finds the library.
  */
-import { assert } from "../base/assert.ts";
-import { FatalError, messageOf } from "../base/errors.ts";
-import { useNativeCrc } from "../base/crc32c.ts";
+import { assert } from "../base/errors/assert.ts";
+import { FatalError, messageOf } from "../base/errors/errors.ts";
+import { useNativeCrc } from "../base/checksums/crc32c.ts";
 import { Scratch } from "./scratch.ts";
 
 const I32 = "i32";

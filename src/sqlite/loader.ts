@@ -11,8 +11,8 @@
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { assert } from "../base/assert.ts";
-import { FatalError } from "../base/errors.ts";
+import { assert } from "../base/errors/assert.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import { embeddedPath, IS_LAUNCHED } from "../base/os/deno_embedded_files.ts";
 import { unlessMissing } from "../base/os/files/deno_plain_file.ts";
 import { Library } from "./library.ts";

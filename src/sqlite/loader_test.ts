@@ -6,7 +6,7 @@ import {
   strictEqual,
   throws,
 } from "node:assert/strict";
-import { FatalError } from "../base/errors.ts";
+import { FatalError } from "../base/errors/errors.ts";
 import { Library } from "./library.ts";
 import { openLibrary } from "./library_location.ts";
 import { findLibrary, unpackLibrary } from "./loader.ts";

@@ -3,7 +3,7 @@
  * SQLite reports NOMEM, or carries on silently where it can do with less. Only the pinned library
  * enforces these limits.
  */
-import { assert } from "../base/assert.ts";
+import { assert } from "../base/errors/assert.ts";
 import { newCallback } from "../base/os/deno_workarounds/deno_callbacks.ts";
 import type { Library } from "./library.ts";
 

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import * as fc from "fast-check";
-import { crc32c } from "../base/crc32c.ts";
+import { crc32c } from "../base/checksums/crc32c.ts";
 import { assertProperty } from "../base/testing/property.ts";
 import { Backup } from "./backup.ts";
 import { Connection } from "./connection.ts";

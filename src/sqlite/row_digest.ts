@@ -3,7 +3,7 @@
  * types and bit patterns of the values. It depends on byte order, which is the same on all
  * processors that Dust runs on.
  */
-import { assert } from "../base/assert.ts";
+import { assert } from "../base/errors/assert.ts";
 import { allocate, type Library } from "./library.ts";
 import type { Statement } from "./statement.ts";
 

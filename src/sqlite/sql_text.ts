@@ -4,8 +4,8 @@
  * and is never modified.
  */
 import { Buffer } from "node:buffer";
-import { assert } from "../base/assert.ts";
-import { OperatingError } from "../base/errors.ts";
+import { assert } from "../base/errors/assert.ts";
+import { OperatingError } from "../base/errors/errors.ts";
 import { allocate } from "./library.ts";
 
 /** Short texts share buffers, because allocating one takes longer than SQLite needs to parse them. */

@@ -5,7 +5,7 @@
  * both directions, so nothing returned points into SQLite's memory. A finalized statement throws on
  * use. connection.ts prepares statements and statement_cache.ts caches them.
  */
-import { assert } from "../base/assert.ts";
+import { assert } from "../base/errors/assert.ts";
 import { ResultCode, SqliteError } from "./errors.ts";
 import { allocate, type Library, readCString, type Symbols, TRANSIENT } from "./library.ts";
 import { SCRATCH_TEXT_LENGTH_MAX } from "./limits.ts";

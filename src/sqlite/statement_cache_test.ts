@@ -1,5 +1,5 @@
 import { deepStrictEqual, notStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { AssertionError } from "../base/assert.ts";
+import { AssertionError } from "../base/errors/assert.ts";
 import { CACHED_SQL_LENGTH_MAX, CACHED_STATEMENTS_BYTES_MAX } from "./limits.ts";
 import { readCounter } from "./settings.ts";
 import { StatementStatus } from "./statement.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { AssertionError } from "../base/assert.ts";
+import { AssertionError } from "../base/errors/assert.ts";
 import { SqliteError } from "./errors.ts";
 import { openMemory } from "./testing/fixtures.ts";
 import type { BindValue } from "./values.ts";

@@ -1,5 +1,5 @@
 /** Copies a database tree by tree, through build/tree_copy.c of the pinned library. */
-import { assertDefined } from "../base/assert.ts";
+import { assertDefined } from "../base/errors/assert.ts";
 import type { Connection } from "./connection.ts";
 import { ResultCode, SqliteError } from "./errors.ts";
 import { allocate, type Symbols } from "./library.ts";

@@ -6,7 +6,7 @@
  * Other differences, such as in the Dust version or in V8's mathematics, only make the builds mixed
  * (node/upkeep/integrity/mixed_builds.ts).
  */
-import { REFUSALS } from "../base/error_reasons.ts";
+import { REFUSALS } from "../base/errors/error_reasons.ts";
 import { FEATURE_LEVEL_MIN } from "../command/feature_level.ts";
 
 /** What a build announces about itself. */

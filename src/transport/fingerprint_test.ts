@@ -1,5 +1,5 @@
 import { deepStrictEqual, match } from "node:assert/strict";
-import { refusalReason } from "../base/error_reasons.ts";
+import { refusalReason } from "../base/errors/error_reasons.ts";
 import { type BuildClaim, buildRefusal } from "./fingerprint.ts";
 
 function build(sqlite: string, predecessors: readonly string[] = [], math = "01"): BuildClaim {

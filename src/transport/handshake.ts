@@ -4,8 +4,8 @@
  * intended recipient, or passes between unrelated builds (build
  * fingerprint, Q16).
  */
-import { REFUSALS } from "../base/error_reasons.ts";
-import { nodeId } from "../base/ids.ts";
+import { REFUSALS } from "../base/errors/error_reasons.ts";
+import { nodeId } from "../base/names/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
 import { buildRefusal, UNKNOWN_BUILD } from "./fingerprint.ts";
 import { type Hello, Lane } from "./generated/dust.ts";

@@ -7,7 +7,7 @@ import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
 import * as grpc from "@grpc/grpc-js";
-import { logIndex, nodeId, term } from "../base/ids.ts";
+import { logIndex, nodeId, term } from "../base/names/ids.ts";
 import type { Message } from "../raft/message.ts";
 import { encodeChecked } from "./raft_stream/checked_codec.ts";
 import { Packet } from "./generated/dust.ts";

@@ -8,7 +8,7 @@
  * the first probe may still connect. Probing is therefore repeated for up to PROBE_ROUNDS_MAX
  * rounds.
  */
-import { runInBackground } from "../base/background.ts";
+import { runInBackground } from "../base/async/background.ts";
 import type { Clock } from "../base/os/clock.ts";
 import { PROBE_GAP_MS, PROBE_PAUSE_MS, PROBE_ROUNDS_MAX, PROBE_TIMEOUT_MS } from "./limits.ts";
 

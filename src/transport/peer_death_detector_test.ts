@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { nodeId, term } from "../base/ids.ts";
+import { nodeId, term } from "../base/names/ids.ts";
 import { DenoClock } from "../base/os/deno_clock.ts";
 import { PROBE_GAP_MS } from "./limits.ts";
 import { PeerDeathDetector, probeByTcp, type ProbeResult } from "./peer_death_detector.ts";

@@ -3,7 +3,7 @@
  * stream, so that no entry, vote or snapshot crosses between clusters, between a node and its
  * replacement, or between unrelated builds (build fingerprint, Q16).
  */
-import type { NodeId } from "../base/ids.ts";
+import type { NodeId } from "../base/names/ids.ts";
 import type { Build } from "./fingerprint.ts";
 
 /** This node's identity. Byte strings are never modified. */

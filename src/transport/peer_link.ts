@@ -6,8 +6,8 @@
  * Invariant: messages are accepted from at most one process of the peer at a time, so two processes
  * with the same identity are never counted twice.
  */
-import { runInBackground } from "../base/background.ts";
-import type { NodeId } from "../base/ids.ts";
+import { runInBackground } from "../base/async/background.ts";
+import type { NodeId } from "../base/names/ids.ts";
 import { isSameIdentity } from "../command/member_table.ts";
 import type { ProgressReport } from "../node/ports/peers.ts";
 import type { Clock } from "../base/os/clock.ts";

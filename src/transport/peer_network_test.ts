@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { refusalReason } from "../base/error_reasons.ts";
-import { logIndex, nodeId, term } from "../base/ids.ts";
+import { refusalReason } from "../base/errors/error_reasons.ts";
+import { logIndex, nodeId, term } from "../base/names/ids.ts";
 import type { Message } from "../raft/message.ts";
 import { GRPC_MESSAGE_BYTES_MAX } from "./limits.ts";
 import type { LocalIdentity } from "./peer_identity.ts";

@@ -4,7 +4,7 @@
  * throws an `OperatingError`, its code and message are sent as the response. Any other error is a
  * bug and goes to `onBug`.
  */
-import type { NodeId } from "../base/ids.ts";
+import type { NodeId } from "../base/names/ids.ts";
 import type { ForwardedWrite } from "../node/requests/forwarding/forwarded_writes.ts";
 import type { ProgressReport } from "../node/ports/peers.ts";
 import type { SkipPoint } from "../node/ports/snapshots.ts";

@@ -2,7 +2,7 @@
  * Per-peer transport statistics for /status and /metrics. Counters start with the process, and are
  * discarded when the peer leaves the cluster.
  */
-import type { NodeId } from "../base/ids.ts";
+import type { NodeId } from "../base/names/ids.ts";
 import type { Outgoing } from "./raft_stream/outbound_queue.ts";
 
 /** One of the two streams to a peer (separate control and bulk connections, N1). */

@@ -3,7 +3,7 @@
  * and restarted.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../base/ids.ts";
+import { logIndex, nodeId, term } from "../base/names/ids.ts";
 import { DenoClock } from "../base/os/deno_clock.ts";
 import type { Message } from "../raft/message.ts";
 import { startTalkingProcess, type TalkingProcess } from "./testing/talking_process.ts";

@@ -5,7 +5,7 @@
  * `deno run -A tests/lint/readme_examples.ts` writes the actual outputs into the pages, and
  * readme_test.ts compares them.
  */
-import { shellWord } from "../../src/base/shell_word.ts";
+import { shellWord } from "../../src/base/messages/shell_word.ts";
 import { TemporaryFolder } from "../../src/sqlite/testing/fixtures.ts";
 import { dustCommand, startNode } from "../support/process.ts";
 import { untilRestorable } from "../support/stored_history.ts";

@@ -17,7 +17,7 @@ export interface Exception {
 export const EXCEPTIONS: readonly Exception[] = [
   {
     rule: "package",
-    path: "src/base/text_encoding.ts",
+    path: "src/base/formats/text_encoding.ts",
     count: 1,
     reason: "Buffer.byteLength does no I/O, and every node loads node:buffer anyway",
   },

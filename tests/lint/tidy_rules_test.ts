@@ -105,6 +105,9 @@ Deno.test("checkLayers() finds imports that go up, to another thread's code, or 
   deepStrictEqual(judge(checkLayers, "src/server/new/a.ts", "1;"), [
     "1 new is no layer of src/server",
   ]);
+  deepStrictEqual(judge(checkLayers, "src/api/http/request/a.ts", to("endpoints")), [
+    "1 src/api/http/request may not import src/api/http/endpoints",
+  ]);
   const main = "src/state_machine/main/a.ts";
   deepStrictEqual(judge(checkLayers, main, to("jobs").replace("import", "import type")), []);
   deepStrictEqual(judge(checkLayers, main, to("jobs")), [

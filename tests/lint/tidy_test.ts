@@ -102,7 +102,7 @@ Deno.test("tidy: the whole project is checked", () => {
   for (
     const path of [
       "main.ts",
-      "src/base/assert.ts",
+      "src/base/errors/assert.ts",
       "tests/lint/tidy_test.ts",
       "scripts/test_runner/main.ts",
     ]

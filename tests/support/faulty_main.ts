@@ -11,7 +11,7 @@
  *                    a relayed call is canceled just as its first request, or its pipeline, has ended
  */
 import { existsSync } from "node:fs";
-import { OperatingError } from "../../src/base/errors.ts";
+import { OperatingError } from "../../src/base/errors/errors.ts";
 import { serve } from "../../src/cli/serve.ts";
 import { Pipelines } from "../../src/api/hrana/routing/pipelines.ts";
 import { HranaStream } from "../../src/api/hrana/stream/stream.ts";

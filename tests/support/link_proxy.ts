@@ -4,7 +4,7 @@
  * stream travels behind its data, so what a sender wrote before it closed its end still arrives.
  * test_network.ts decides the state of each link.
  */
-import { runInBackground } from "../../src/base/background.ts";
+import { runInBackground } from "../../src/base/async/background.ts";
 import { sleep } from "./process.ts";
 
 /** The faults on one direction of a link. */

@@ -4,7 +4,7 @@
  */
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { messageOf } from "../../src/base/errors.ts";
+import { messageOf } from "../../src/base/errors/errors.ts";
 import { runScript } from "./toolchains.ts";
 
 const FOLDER = fileURLToPath(new URL("../../.cache/haproxy-newest", import.meta.url));

@@ -4,8 +4,8 @@
  */
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { messageOf } from "../../src/base/errors.ts";
-import { shellWord } from "../../src/base/shell_word.ts";
+import { messageOf } from "../../src/base/errors/errors.ts";
+import { shellWord } from "../../src/base/messages/shell_word.ts";
 import { findMissingProgram, runScript } from "./toolchains.ts";
 
 const FOLDER = fileURLToPath(new URL("../../.cache/promtool", import.meta.url));

@@ -1,5 +1,5 @@
 /** A client of /db/changes and /db/live. */
-import { linesOf } from "../../src/base/text_lines.ts";
+import { linesOf } from "../../src/base/formats/text_lines.ts";
 import { abortableFetch } from "../../src/base/os/deno_workarounds/deno_abortable_fetch.ts";
 
 /** A line of either route. */

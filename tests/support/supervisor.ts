@@ -1,7 +1,7 @@
 /**
  * Restarts the members of a test cluster whenever their processes exit, as systemd or a container runtime does.
  */
-import { runInBackground } from "../../src/base/background.ts";
+import { runInBackground } from "../../src/base/async/background.ts";
 import { type Member, ramDirectoryOf } from "./cluster.ts";
 import { sleep, startNode } from "./process.ts";
 

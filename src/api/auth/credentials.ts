@@ -3,7 +3,7 @@
  * libSQL clients send the same text as a `Bearer` token, or else a JWT. Nodes forward the header value
  * to each other unchanged.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 
 /** The user name and password that a client sent, not yet verified. */
 export interface Credentials {

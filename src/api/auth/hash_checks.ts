@@ -3,7 +3,7 @@
  * Each comparison takes 10 ms or more and must not delay other requests. Identical concurrent
  * checks share one result.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import { WorkerThread } from "../../base/os/deno_worker_thread.ts";
 import type { HashCheck, matches } from "./bcrypt_worker.ts";
 

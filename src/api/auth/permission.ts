@@ -1,5 +1,5 @@
 /**
- * The permissions that a user can have, under rqlite's names. http/permissions.ts defines which
+ * The permissions that a user can have, under rqlite's names. http/shared/permissions.ts defines which
  * ones each endpoint requires.
  */
 

@@ -5,7 +5,7 @@
  * A named database also needs its `epoch`. Otherwise a token could not be revoked, and would work for a
  * later database of that name.
  */
-import { type DatabaseSettings, DEFAULT_NAME } from "../../base/named_database.ts";
+import { type DatabaseSettings, DEFAULT_NAME } from "../../base/names/named_database.ts";
 import type { Permission } from "./permission.ts";
 
 /** In place of a name or an epoch: all named databases. */

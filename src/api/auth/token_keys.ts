@@ -2,9 +2,9 @@
  * The file of `--auth-jwt-key-file`: Ed25519 public keys, as PEM blocks or as 32 bytes in base64,
  * one on each line. Errors quote no content, because it may be a private key.
  */
-import { FatalError } from "../../base/errors.ts";
-import { pemBlocks } from "../../base/pem.ts";
-import { decodeText } from "../../base/file_text.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { pemBlocks } from "../../base/formats/pem.ts";
+import { decodeText } from "../../base/formats/file_text.ts";
 
 /** A forged token costs one signature check for each key. */
 export const TOKEN_KEYS_MAX = 32;

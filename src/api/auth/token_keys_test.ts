@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { SigningKey } from "./testing/signing_key.ts";
 import { parseTokenKeys, TOKEN_KEYS_MAX } from "./token_keys.ts";
 

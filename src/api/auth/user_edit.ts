@@ -2,7 +2,7 @@
  * Adds, changes or removes one user in the text of an `--auth` file (user_file.ts). Other users and
  * their order are kept; the layout is not.
  */
-import { type JsonFields, withKnownKeys } from "../../base/settings_file.ts";
+import { type JsonFields, withKnownKeys } from "../../base/formats/settings_file.ts";
 import type { Permission } from "./permission.ts";
 import { parseUsers, type User, USER_KEYS } from "./user_file.ts";
 

@@ -10,15 +10,15 @@
  *
  * Invariant: no error message quotes the file, which contains passwords.
  */
-import { FatalError } from "../../base/errors.ts";
-import { nameProblem } from "../../base/named_database.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { nameProblem } from "../../base/names/named_database.ts";
 import {
   InvalidSettingsError,
   type JsonFields,
   parseSettings,
   type SettingsFile,
-} from "../../base/settings_file.ts";
-import { decodeText } from "../../base/file_text.ts";
+} from "../../base/formats/settings_file.ts";
+import { decodeText } from "../../base/formats/file_text.ts";
 import {
   DATA_PERMISSIONS,
   impliedBy,

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { PERMISSIONS } from "./permission.ts";
 import { parseUsers } from "./user_file.ts";
 

@@ -6,8 +6,8 @@
  * and if the file contains hashes, every failed authentication computes one. A password that
  * matched its hash is cached, one per user, so that only the first request pays for bcrypt.
  */
-import { FatalError, OperatingError } from "../../base/errors.ts";
-import { whenKnown } from "../../base/when_known.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
+import { whenKnown } from "../../base/async/when_known.ts";
 import {
   type Credentials,
   formatAuthorization,

@@ -3,25 +3,25 @@
  * headers, OPTIONS, query string, route, namespace, permissions, method, endpoint.
  *
  * Expected failures become responses, here or in the endpoints. Any other exception fails the
- * request with status 500 (base/internal_errors.ts).
+ * request with status 500 (base/errors/internal_errors.ts).
  */
 import { parseToken } from "../auth/credentials.ts";
 import type { Users } from "../auth/users.ts";
-import { assert } from "../../base/assert.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
 import { REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import type { DatabasesPort } from "../../node/ports/clients.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { Clock } from "../../base/os/clock.ts";
-import type { Counters } from "./counters.ts";
+import type { Counters } from "./shared/counters.ts";
 import {
   admitToDatabase,
   type DatabaseAccessOptions,
   type DatabaseAdmission,
   isOpenlyUnknown,
-} from "./database_access.ts";
+} from "./access/database_access.ts";
 import {
   asksForWebSocket,
   type Client,
@@ -31,10 +31,10 @@ import {
   type Route,
   type Routes,
   splitUrl,
-} from "./exchange.ts";
-import { isAboutData } from "./permissions.ts";
+} from "./shared/exchange.ts";
+import { isAboutData } from "./shared/permissions.ts";
 import { databasePrefix, namedIn, slashRefusal, unknownNamespace } from "./request/namespace.ts";
-import { QueryStrings } from "./request/query_string.ts";
+import { QueryStrings } from "./shared/query_string.ts";
 import { adminErrorResponse } from "./response/error_response.ts";
 import type { Responses } from "./response/responses.ts";
 import { isCrossOrigin, isFromBrowser, isOwnName } from "./server/cross_origin_guard.ts";

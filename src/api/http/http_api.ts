@@ -6,9 +6,9 @@ import type { Traffic } from "../../node/upkeep/status/member_health.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { Entropy } from "../../base/os/entropy.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
-import { AccessGuard } from "./access_guard.ts";
-import { Counters } from "./counters.ts";
-import type { AdminPort, DatabasePort, SubscriptionsPort } from "./database_port.ts";
+import { AccessGuard } from "./access/access_guard.ts";
+import { Counters } from "./shared/counters.ts";
+import type { AdminPort, DatabasePort, SubscriptionsPort } from "./shared/database_port.ts";
 import { Dispatcher, type DispatcherSettings } from "./dispatcher.ts";
 import { ActivityEndpoints } from "./endpoints/activity_endpoints.ts";
 import { AdminEndpoints } from "./endpoints/admin_endpoints.ts";
@@ -36,14 +36,14 @@ import {
   type ClientRequest,
   type Endpoint,
   Routes,
-} from "./exchange.ts";
+} from "./shared/exchange.ts";
 import { STREAM_IDLE_MS_DEFAULT } from "./limits.ts";
 import { BodyReader } from "./request/request_body.ts";
 import { DataResponses } from "./response/data_responses.ts";
 import { JSON_TYPE, Responses } from "./response/responses.ts";
 import { SocketEndpoint } from "./websocket/socket_endpoint.ts";
-import type { QueueFailure, WriteQueueSettings } from "./write_queue.ts";
-import { WriteQueues } from "./write_queues.ts";
+import type { QueueFailure, WriteQueueSettings } from "./queue/write_queue.ts";
+import { WriteQueues } from "./queue/write_queues.ts";
 
 /** The API's dependencies and settings. */
 export interface HttpApiOptions

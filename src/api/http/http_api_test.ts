@@ -1,7 +1,7 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { AssertionError } from "../../base/assert.ts";
-import { ReasonError } from "../../base/error_reasons.ts";
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { ReasonError } from "../../base/errors/error_reasons.ts";
+import { type ErrorCode, OperatingError } from "../../base/errors/errors.ts";
 import { LARGE_BODY_CHARACTERS, REQUESTS_IN_FLIGHT_MAX } from "../../base/limits.ts";
 import { expectInternalErrors } from "../../base/testing/internal_errors.ts";
 import { FORMAT } from "../../command/request.ts";

@@ -3,9 +3,9 @@
  * it. Each thread listens on the same port, and the kernel spreads connections over them. The main
  * thread accepts none.
  */
-import { assertDefined } from "../../base/assert.ts";
-import { messageOf, OperatingError } from "../../base/errors.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { messageOf, OperatingError } from "../../base/errors/errors.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
 import type { DatabaseResponse } from "../../command/request.ts";
 import { catchProtocolError } from "../hrana/protocol/errors.ts";
 import { readPipeline } from "../hrana/protocol/request.ts";

@@ -1,10 +1,10 @@
 /** Entry point of an HTTP thread. It listens on the client port together with its siblings. */
 import { Tokens } from "../auth/tokens.ts";
 import { Users } from "../auth/users.ts";
-import { assertDefined } from "../../base/assert.ts";
-import { messageOf, OperatingError } from "../../base/errors.ts";
-import { handleInternalErrors } from "../../base/internal_errors.ts";
-import { Counters } from "../http/counters.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { messageOf, OperatingError } from "../../base/errors/errors.ts";
+import { handleInternalErrors } from "../../base/errors/internal_errors.ts";
+import { Counters } from "../http/shared/counters.ts";
 import { ConnectionCount } from "../http/server/connection_count.ts";
 import type { HttpServer } from "../http/server/http_server.ts";
 import { startHttpServer } from "../http/server/server.ts";

@@ -3,17 +3,17 @@
  * the state that all clients share, such as libSQL streams and the write queue. The connection
  * stays here.
  */
-import { assertDefined } from "../../base/assert.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
-import type { Client, ClientRequest } from "../http/exchange.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
+import type { Client, ClientRequest } from "../http/shared/exchange.ts";
 import { DISCONNECT_WATCH_DELAY_MS } from "../http/limits.ts";
 import { unreadable } from "../http/request/body_stream.ts";
 import { adminErrorResponse } from "../http/response/error_response.ts";
 import { type Responses, StreamedResponse } from "../http/response/responses.ts";
-import { DelayedCalls } from "../http/server/delayed_calls.ts";
+import { DelayedCalls } from "../http/shared/delayed_calls.ts";
 import { DisconnectWatch } from "../http/server/disconnect_watch.ts";
-import type { ServerSocket, SocketMessage, SocketUpgrade } from "../http/server/websocket.ts";
+import type { ServerSocket, SocketMessage, SocketUpgrade } from "../http/shared/websocket.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { forSending } from "../../base/os/thread_channel.ts";
 import type { ChannelToMain, RelayedResponse } from "./services.ts";

@@ -1,6 +1,6 @@
 /** The main thread's end of the relay: passes the requests of one HTTP thread to `HttpApi`. */
-import { runInBackground } from "../../base/background.ts";
-import type { Client, ClientRequest } from "../http/exchange.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import type { Client, ClientRequest } from "../http/shared/exchange.ts";
 import type { HttpApi } from "../http/http_api.ts";
 import { StreamedResponse } from "../http/response/responses.ts";
 import type {
@@ -8,7 +8,7 @@ import type {
   SocketListener,
   SocketMessage,
   SocketUpgrade,
-} from "../http/server/websocket.ts";
+} from "../http/shared/websocket.ts";
 import { forSending } from "../../base/os/thread_channel.ts";
 import type { ChannelToThread, RelayedResponse, RequestHead } from "./services.ts";
 import { type OfferedStreams, remoteStream } from "./streams.ts";

@@ -12,7 +12,7 @@ import type { CallerOptions } from "../hrana/stream/caller.ts";
 import type { DispatcherSettings } from "../http/dispatcher.ts";
 import type { ConnectionCountSettings } from "../http/server/connection_count.ts";
 import type { ServerCertificate } from "../http/server/http_server.ts";
-import type { SocketMessage, SocketUpgrade } from "../http/server/websocket.ts";
+import type { SocketMessage, SocketUpgrade } from "../http/shared/websocket.ts";
 import type { StreamsPort } from "../../node/ports/clients.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { ConfirmedLevel } from "../../node/member/read/read_confirmations.ts";

@@ -2,10 +2,10 @@
  * Streams across threads. The receiver asks for each chunk, so a slow client slows the source
  * instead of filling memory.
  */
-import { assertDefined } from "../../base/assert.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
 import { countGarbage } from "../../base/os/deno_workarounds/deno_buffer_garbage.ts";
 import { forSending } from "../../base/os/thread_channel.ts";
-import { pulledStream } from "../../base/pulled_stream.ts";
+import { pulledStream } from "../../base/async/pulled_stream.ts";
 import type { ChannelToMain, Content } from "./services.ts";
 
 /** The main thread's streams that one HTTP thread reads. */

@@ -3,12 +3,12 @@
  * endpoints as the main thread, and relays the rest.
  */
 import type { Users } from "../auth/users.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
-import type { Counters } from "../http/counters.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
+import type { Counters } from "../http/shared/counters.ts";
 import { Dispatcher } from "../http/dispatcher.ts";
 import { addDataRoutes, DataEndpoints } from "../http/endpoints/data_endpoints.ts";
 import { addPipelineRoutes, HranaEndpoint } from "../http/endpoints/hrana_endpoint.ts";
-import { type Client, type ClientRequest, Routes, splitUrl } from "../http/exchange.ts";
+import { type Client, type ClientRequest, Routes, splitUrl } from "../http/shared/exchange.ts";
 import { SMALL_BODY_BYTES_MAX } from "../http/limits.ts";
 import { databasePrefix } from "../http/request/namespace.ts";
 import { BodyReader } from "../http/request/request_body.ts";

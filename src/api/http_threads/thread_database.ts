@@ -3,8 +3,8 @@
  * of one turn share a confirmation from the main thread. Everything else goes there.
  */
 import type { Users } from "../auth/users.ts";
-import { failureOf } from "../../base/errors.ts";
-import { logIndex } from "../../base/ids.ts";
+import { failureOf } from "../../base/errors/errors.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import {
   bodyLength,
   type DatabaseResponse,
@@ -12,8 +12,8 @@ import {
   type MixedRequest,
   type QueryRequest,
 } from "../../command/request.ts";
-import { assertTokenHolds } from "../http/access_guard.ts";
-import type { Counters } from "../http/counters.ts";
+import { assertTokenHolds } from "../http/access/access_guard.ts";
+import type { Counters } from "../http/shared/counters.ts";
 import type { DataPort } from "../../node/ports/clients.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT } from "../../node/limits.ts";
 import type { QueryOutcome, ShortReadOutcome } from "../../node/ports/queries.ts";
@@ -148,7 +148,7 @@ export class ThreadDatabase implements DataPort {
 
   /**
    * The result counts only if the file was at the last entry that the main thread knows. An earlier one
-   * may be outdated, and a later one may follow the end of the client's access (http/access_guard.ts).
+   * may be outdated, and a later one may follow the end of the client's access (http/access/access_guard.ts).
    */
   async #runNamed(
     request: QueryRequest,

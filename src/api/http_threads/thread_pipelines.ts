@@ -1,5 +1,5 @@
 /** Runs stateless Hrana pipelines on an HTTP thread, and passes the others to the main thread. */
-import { AssertionError } from "../../base/assert.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
 import { throwIfError } from "../hrana/protocol/errors.ts";
 import { type Pipeline, pipelineText } from "../hrana/protocol/request.ts";
 import type { PipelineResponse } from "../hrana/protocol/response.ts";

@@ -2,9 +2,9 @@
  * Streams the change events of some tables. The subscribers that are up to date share each read. One
  * that is behind reads the stored events by itself, at its own pace, until it has caught up.
  */
-import { runInBackground } from "../../base/background.ts";
-import { isCode, OperatingError } from "../../base/errors.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { isCode, OperatingError } from "../../base/errors/errors.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
 import { ExpiredIndexError, type Message, SUCCESSOR_MARK } from "../../command/subscription.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { RETRY_MS } from "./limits.ts";

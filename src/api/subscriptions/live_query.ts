@@ -2,8 +2,8 @@
  * One live query, shared by all its subscribers. It runs again after writes to the tables it reads,
  * and as time passes if it may read the clock.
  */
-import { isCode, OperatingError } from "../../base/errors.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
+import { isCode, OperatingError } from "../../base/errors/errors.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
 import type { Statement } from "../../command/command.ts";
 import type { LiveSubscription, Message } from "../../command/subscription.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";

@@ -1,6 +1,6 @@
 /** This node's database, as subscriptions read it. */
-import { assert } from "../../base/assert.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Statement } from "../../command/command.ts";
 import {
   OWN_READ,

@@ -5,8 +5,8 @@
  * Quick queries run in groups, and slow ones one at a time beside them. Each lane then pauses in
  * proportion to the time that it took.
  */
-import { runInBackground } from "../../base/background.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { RETRY_MS } from "./limits.ts";
 

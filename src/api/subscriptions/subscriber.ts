@@ -1,5 +1,5 @@
 /** The part that all subscriptions share: waiting, heartbeats and the end. */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Message } from "../../command/subscription.ts";
 import type { Subscription } from "../../node/ports/subscription.ts";
 import { HEARTBEAT_MS } from "./limits.ts";

@@ -7,7 +7,7 @@
  * indexes of its predecessor again, so it takes an index only together with its id. A cluster on an older
  * copy of its disk has even kept its id, so it takes none.
  */
-import { isCode, OperatingError } from "../../base/errors.ts";
+import { isCode, OperatingError } from "../../base/errors/errors.ts";
 import type { Statement } from "../../command/command.ts";
 import { parseStatements } from "../../command/parsing/statement_parser.ts";
 import { FORMAT } from "../../command/request.ts";

@@ -3,7 +3,7 @@
  * the range of setTimeout (2^31 ms) fails an assertion instead of being truncated silently.
  */
 import { clearImmediate, setImmediate } from "node:timers";
-import { assert } from "../assert.ts";
+import { assert } from "../errors/assert.ts";
 import type { Clock, Timer } from "./clock.ts";
 
 const DELAY_MS_MAX = 0x7fff_ffff;

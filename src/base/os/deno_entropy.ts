@@ -2,7 +2,7 @@
  * The operating system's random source. Cryptographically secure, so it is suitable for identities,
  * nonces and secrets.
  */
-import { assert } from "../assert.ts";
+import { assert } from "../errors/assert.ts";
 import type { Entropy } from "./entropy.ts";
 
 const COUNT_MAX = 65_536;

@@ -2,7 +2,7 @@
  * The memory available to this process: the machine's total, or the cgroup limit of its service or
  * container if that is lower. Beyond it, the kernel kills the process.
  */
-import { runInBackground } from "../background.ts";
+import { runInBackground } from "../async/background.ts";
 import { type MemoryShare, PAGED_RESULT_BYTES, WRITE_RESULT_BYTES } from "../limits.ts";
 import { openCLibrary } from "./deno_c_library.ts";
 import { readText } from "./files/deno_plain_file.ts";

@@ -6,7 +6,7 @@
  * size. Only copies that are yet to be made need a reservation. A share stays free to receive the entries
  * of other members, which this node cannot refuse.
  */
-import { OperatingError } from "../errors.ts";
+import { OperatingError } from "../errors/errors.ts";
 import { MEMORY_WAIT_MS_MAX } from "../limits.ts";
 import type { Clock } from "./clock.ts";
 import { memoryBytesMax, residentBytes } from "./deno_memory.ts";

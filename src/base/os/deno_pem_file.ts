@@ -1,5 +1,5 @@
 /** Reads a PEM file for a command-line client. */
-import { extractPem, InvalidPemError, type PemKind } from "../pem.ts";
+import { extractPem, InvalidPemError, type PemKind } from "../formats/pem.ts";
 
 /** @throws {InvalidPemError} that names the file; or Deno's error if it cannot be read. */
 export function readPemSync(path: string, kind: PemKind): string {

@@ -1,8 +1,8 @@
 /**
  * Reads a text file that is named by a command-line flag.
  */
-import { FatalError } from "../errors.ts";
-import type { SettingsSource } from "../settings_file.ts";
+import { FatalError } from "../errors/errors.ts";
+import type { SettingsSource } from "../formats/settings_file.ts";
 
 /** @throws {FatalError} (1) if the file cannot be read. */
 export async function readSettings(path: string, flag: string): Promise<string> {

@@ -2,7 +2,7 @@
 import type { Clock } from "./clock.ts";
 import { ReusedThread } from "./deno_reused_thread.ts";
 import type { ArgumentOf, ResultOf } from "./thread_channel.ts";
-import { TaskQueue } from "../task_queue.ts";
+import { TaskQueue } from "../async/task_queue.ts";
 
 export class SharedThread<Run extends (job: never) => unknown> {
   readonly #thread: ReusedThread<{ readonly run: Run }>;

@@ -2,7 +2,7 @@
  * What Deno does not tell about this process's TCP sockets, through the C library. Linux only:
  * elsewhere no socket is found, and callers do without.
  */
-import { assert } from "../assert.ts";
+import { assert } from "../errors/assert.ts";
 import { openCLibrary } from "./deno_c_library.ts";
 
 const SYMBOLS = {

@@ -3,7 +3,7 @@
  * holds for it nor its callbacks. A thread therefore ends itself, between two tasks, when SQLite is not
  * running on it: it closes its native resources, and then the callbacks that those could call.
  */
-import { requestFailure } from "../internal_errors.ts";
+import { requestFailure } from "../errors/internal_errors.ts";
 import { adoptBudget, sharedBudget } from "./deno_memory_budget.ts";
 import { embeddedPath } from "./deno_embedded_files.ts";
 import { closeCallbacks } from "./deno_workarounds/deno_callbacks.ts";

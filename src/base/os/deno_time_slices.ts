@@ -4,7 +4,7 @@
  */
 import { setImmediate } from "node:timers";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
-import { type Eventual, whenKnown } from "../when_known.ts";
+import { type Eventual, whenKnown } from "../async/when_known.ts";
 
 const SLICE_MS = 10;
 

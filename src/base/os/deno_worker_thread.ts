@@ -5,7 +5,7 @@
  * A thread that runs SQLite cannot take messages meanwhile, and terminating it does not stop a
  * statement. Such work is canceled through shared memory, as with `JobControl`.
  */
-import { FatalError } from "../errors.ts";
+import { FatalError } from "../errors/errors.ts";
 import { endWorker, openParentPort, startWorker, threadName } from "./deno_thread_life.ts";
 import {
   type ArgumentOf,

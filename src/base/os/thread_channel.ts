@@ -3,10 +3,10 @@
  * and an exception reaches the caller as the same kind of error. deno_worker_thread.ts makes the two
  * ends.
  */
-import { assertDefined } from "../assert.ts";
-import { asError, FatalError } from "../errors.ts";
-import { InFlightMap } from "../in_flight_map.ts";
-import { packError, unpackError } from "../packed_error.ts";
+import { assertDefined } from "../errors/assert.ts";
+import { asError, FatalError } from "../errors/errors.ts";
+import { InFlightMap } from "../collections/in_flight_map.ts";
+import { packError, unpackError } from "../errors/packed_error.ts";
 import type { Clock } from "./clock.ts";
 
 /** What one thread offers the other. Arguments and results must survive a structured clone. */

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { FatalError, OperatingError } from "../errors.ts";
+import { FatalError, OperatingError } from "../errors/errors.ts";
 import { DenoClock } from "./deno_clock.ts";
 import { forSending, type MessageEnd, ThreadChannel } from "./thread_channel.ts";
 

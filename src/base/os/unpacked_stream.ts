@@ -1,5 +1,5 @@
 /** Reads the first bytes of a stream, to detect its type, and removes gzip compression. */
-import { OperatingError } from "../errors.ts";
+import { OperatingError } from "../errors/errors.ts";
 
 /** Enough for SQLite's header, and to tell text from random bytes. */
 const HEAD_BYTES = 512;

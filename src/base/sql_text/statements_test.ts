@@ -1,4 +1,4 @@
-/** state_machine/shared/sql/statement_boundaries_test.ts compares the boundaries with SQLite's own. */
+/** state_machine/sql/statement_boundaries_test.ts compares the boundaries with SQLite's own. */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import {
   findStatement,

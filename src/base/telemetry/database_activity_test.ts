@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { DATABASES_MAX } from "../named_database.ts";
+import { DATABASES_MAX } from "../names/named_database.ts";
 import { ACTIVITY_BYTES, ACTIVITY_PERIOD_MS, DatabaseActivity } from "./database_activity.ts";
 
 Deno.test("DatabaseActivity counts every database, for one to two periods", () => {

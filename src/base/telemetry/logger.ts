@@ -7,7 +7,7 @@
  * Invariant: one call writes at most one line, whatever its arguments contain (log_text.ts). The
  * caller provides the sink and the clock.
  */
-import { messageOf } from "../errors.ts";
+import { messageOf } from "../errors/errors.ts";
 import { quoteValue, sanitizeText } from "./log_text.ts";
 
 /** From most to least severe. */

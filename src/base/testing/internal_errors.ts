@@ -1,5 +1,5 @@
 /** Lets a test plant a bug without failing on it. */
-import { handleInternalErrors } from "../internal_errors.ts";
+import { handleInternalErrors } from "../errors/internal_errors.ts";
 
 /** Collects the internal errors of this thread until it is disposed. */
 export function expectInternalErrors(): Disposable & { readonly errors: readonly unknown[] } {

@@ -2,8 +2,8 @@
  * `dust bench`: creates a table on a running node, generates load and prints the results, as a
  * table or (with --json) as one line of JSON. The exit status is 1 if no request succeeded.
  */
-import { assert } from "../../base/assert.ts";
-import { InvalidPemError } from "../../base/pem.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { InvalidPemError } from "../../base/formats/pem.ts";
 import { readPemSync } from "../../base/os/deno_pem_file.ts";
 import { choiceFlag, countFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { formatFlags } from "../../config/flag_help.ts";

@@ -4,8 +4,8 @@
  * be run again after an interruption or with one more name.
  */
 import { X509Certificate } from "node:crypto";
-import { FatalError } from "../../base/errors.ts";
-import { shellWord } from "../../base/shell_word.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { shellWord } from "../../base/messages/shell_word.ts";
 import { CERTIFICATE_FILES } from "../../config/certificate_folder.ts";
 import { countFlag, switchFlag } from "../../config/flag.ts";
 import { formatFlags } from "../../config/flag_help.ts";

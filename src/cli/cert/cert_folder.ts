@@ -11,8 +11,8 @@
  * The caller holds the lock of DIR.
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { extractPem, InvalidPemError, type PemKind } from "../../base/pem.ts";
-import { FatalError } from "../../base/errors.ts";
+import { extractPem, InvalidPemError, type PemKind } from "../../base/formats/pem.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { CERTIFICATE_FILES } from "../../config/certificate_folder.ts";
 import { syncPath } from "../../base/os/files/deno_published_file.ts";
 import { parentPath } from "../../base/os/files/file_system.ts";

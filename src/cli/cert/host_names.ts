@@ -2,7 +2,7 @@
  * The names in a node's certificate: host names, wildcards and IP addresses.
  */
 import { isIP } from "node:net";
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 
 const LABEL = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
 const NAME_LENGTH_MAX = 253;

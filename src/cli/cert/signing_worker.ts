@@ -7,7 +7,7 @@ import "reflect-metadata";
 import * as x509 from "@peculiar/x509";
 import { createPrivateKey, createPublicKey } from "node:crypto";
 import { isIP } from "node:net";
-import { FatalError, messageOf } from "../../base/errors.ts";
+import { FatalError, messageOf } from "../../base/errors/errors.ts";
 import { serveThread } from "../../base/os/deno_worker_thread.ts";
 import type { Names } from "./host_names.ts";
 

@@ -1,7 +1,7 @@
 /**
  * The commands that `dust cert` prints, which start the nodes that it made certificates for.
  */
-import { shellWord } from "../../base/shell_word.ts";
+import { shellWord } from "../../base/messages/shell_word.ts";
 import { addressText } from "../../config/address.ts";
 import { isWildcard, type Names } from "./host_names.ts";
 

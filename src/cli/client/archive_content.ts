@@ -1,14 +1,14 @@
 /** Reads and verifies the tar file of all databases. */
 import { rmSync } from "node:fs";
-import { messageOf } from "../../base/errors.ts";
-import { type DatabaseSettings, DEFAULT_NAME } from "../../base/named_database.ts";
+import { messageOf } from "../../base/errors/errors.ts";
+import { type DatabaseSettings, DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { isArchiveHead } from "../../command/parsing/file_head.ts";
 import { unpack } from "../../base/os/unpacked_stream.ts";
-import type { CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
-import { decodeCatalog } from "../../state_machine/shared/catalog/catalog_format.ts";
+import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
+import { decodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
 import { fileNameOf } from "../../state_machine/shared/files/catalog_paths.ts";
 import { streamParts } from "../../state_machine/jobs/cut/archive.ts";
-import { DEFAULT_FILE } from "../../state_machine/shared/catalog/cut_target.ts";
+import { DEFAULT_FILE } from "../../state_machine/catalog/cut_target.ts";
 import { CATALOG_PART } from "../../state_machine/jobs/cut/tar_header.ts";
 import { checkFile } from "./backup_check.ts";
 

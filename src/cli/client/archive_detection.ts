@@ -1,5 +1,5 @@
 /** Tells the tar file of all databases from the files that a node loads itself. */
-import { isCode } from "../../base/errors.ts";
+import { isCode } from "../../base/errors/errors.ts";
 import { ARCHIVE_FOLDER, isArchiveHead } from "../../command/parsing/file_head.ts";
 import { isCompressed, unpack } from "../../base/os/unpacked_stream.ts";
 import { fileError, withFile } from "../../tools/client/client_error.ts";

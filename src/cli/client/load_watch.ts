@@ -1,5 +1,5 @@
 /** Shows a load's progress at a terminal: the upload, and then the stage from the node's /status. */
-import { sizeText } from "../../base/size_text.ts";
+import { sizeText } from "../../base/messages/size_text.ts";
 import { ClientError } from "../../tools/client/client_error.ts";
 import { type Json, memberOf, plainText } from "../../tools/client/exact_json.ts";
 import type { ProgressLine } from "./progress_line.ts";

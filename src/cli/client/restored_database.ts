@@ -1,5 +1,5 @@
 /** Gives a named database the data and the settings of a backup, and creates it if necessary. */
-import type { DatabaseSettings } from "../../base/named_database.ts";
+import type { DatabaseSettings } from "../../base/names/named_database.ts";
 import { settingsJson } from "../../api/http/request/database_settings.ts";
 import { ClientError } from "../../tools/client/client_error.ts";
 import { formatExactJson, type Json } from "../../tools/client/exact_json.ts";

@@ -4,7 +4,7 @@
  */
 import { decrypt, parseIdentities } from "../../services/backup/encryption.ts";
 import { ageFormatOf, FILE_HEAD_BYTES, isDatabaseFile } from "../../command/parsing/file_head.ts";
-import { suggestedCommand } from "../../base/suggested_command.ts";
+import { suggestedCommand } from "../../base/messages/suggested_command.ts";
 import { textFlag } from "../../config/flag.ts";
 import { incompleteReason } from "../../base/os/files/deno_journals.ts";
 import { isCompressed } from "../../base/os/unpacked_stream.ts";

@@ -1,5 +1,5 @@
 /** Reads the bases, catalogs and copies of named databases that restores from one cluster's history need. */
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { ClusterHistory } from "../../services/history/cluster_history.ts";
 import type { BaseFile, CatalogFile, DatabaseCopy } from "../../services/history/history_file.ts";

@@ -1,8 +1,8 @@
 /** `dust history SOURCE`: lists the ranges that can be restored, and the writes. */
 import { IdentityError } from "../../services/backup/encryption.ts";
 import { TransientStorageError } from "../../services/backup/storage.ts";
-import { escapeLineBreaks } from "../../base/json_lines.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { escapeLineBreaks } from "../../base/formats/json_lines.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { ClientError, withFile } from "../../tools/client/client_error.ts";
 import { CONNECTION_FLAGS } from "../../tools/client/connection_options.ts";
 import { formatFlags } from "../../config/flag_help.ts";

@@ -1,8 +1,8 @@
 /** What the commands that read a history share: opening it, moments, errors and confirmation. */
 import { IdentityError } from "../../services/backup/encryption.ts";
-import { assertDefined, AssertionError } from "../../base/assert.ts";
-import { FatalError } from "../../base/errors.ts";
-import { type CommandTarget, suggestedCommand } from "../../base/suggested_command.ts";
+import { assertDefined, AssertionError } from "../../base/errors/assert.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { type CommandTarget, suggestedCommand } from "../../base/messages/suggested_command.ts";
 import { ClientError } from "../../tools/client/client_error.ts";
 import type { NodeClient } from "../../tools/client/node_client.ts";
 import { momentText, parseMoment } from "../../services/history/moment.ts";

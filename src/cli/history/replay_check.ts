@@ -1,5 +1,5 @@
 /** `dust history --replay`: rebuilds the latest state of all databases as `--auto-restore` does, and discards it. */
-import { databasesText } from "../../base/named_database.ts";
+import { databasesText } from "../../base/names/named_database.ts";
 import {
   type HistoryReplayOptions,
   replayHistory,

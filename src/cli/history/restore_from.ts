@@ -1,10 +1,10 @@
 /** `dust restore --from`: rebuilds a past state from a history, and saves or loads it. */
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
-import { assertDefined, AssertionError } from "../../base/assert.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { type CommandTarget, suggestedCommand } from "../../base/suggested_command.ts";
+import { assertDefined, AssertionError } from "../../base/errors/assert.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
+import { type CommandTarget, suggestedCommand } from "../../base/messages/suggested_command.ts";
 import {
   ClientError,
   fileError,
@@ -43,7 +43,7 @@ import {
 } from "../../data_directory/recovery/history_replay.ts";
 import { prepareLibrary } from "../../sqlite/loader.ts";
 import { rewriteFile } from "../../state_machine/jobs/load/file_rewrite.ts";
-import { JobControl } from "../../state_machine/shared/channels/prepare_messages.ts";
+import { JobControl } from "../../state_machine/channels/prepare_messages.ts";
 import { WorkFile } from "../../state_machine/jobs/load/work_file.ts";
 import type { ClientRun } from "../client/client_command.ts";
 import {

@@ -1,6 +1,6 @@
 /** `dust shell --all`: runs each query in many databases, and joins the results into one. */
-import { assert } from "../../base/assert.ts";
-import { hasReason, receivedError } from "../../base/error_reasons.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { hasReason, receivedError } from "../../base/errors/error_reasons.ts";
 import { ClientError, PermissionError } from "../../tools/client/client_error.ts";
 import { elementsOf, formatExactJson, type Json, memberOf } from "../../tools/client/exact_json.ts";
 import { checkSelection, isMatch, listDatabases } from "../../tools/client/namespaces.ts";

@@ -1,8 +1,8 @@
 /** `.export FILE TABLE|QUERY`: streams the rows from a Hrana cursor into a file. */
-import { quoteName } from "../../base/quote_name.ts";
-import { linesOf } from "../../base/text_lines.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
+import { linesOf } from "../../base/formats/text_lines.ts";
 import type { SqlValue } from "../../tools/import/sql_value.ts";
-import { plural } from "../../base/plural.ts";
+import { plural } from "../../base/messages/plural.ts";
 import type { TableWriter } from "../../tools/import/table_reader.ts";
 import { EXPORT_FORMATS, type ExportFormat, tableWriter } from "../../tools/import/table_writer.ts";
 import { CanceledError, ClientError } from "../../tools/client/client_error.ts";

@@ -1,9 +1,9 @@
 /**
  * Converts a Hrana result to the form of /db/request, so that a row prints the same inside and
- * outside a transaction. The rules for declared types are those of shared/results/column_plan.ts.
+ * outside a transaction. The rules for declared types are those of state_machine/results/column_plan.ts.
  */
 import { Buffer, isUtf8 } from "node:buffer";
-import { integerAsTime, textAsTime } from "../../state_machine/shared/results/wire_time.ts";
+import { integerAsTime, textAsTime } from "../../state_machine/results/wire_time.ts";
 import {
   elementsOf,
   type Json,

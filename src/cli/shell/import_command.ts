@@ -3,8 +3,8 @@
  * sent, and the script is one request, so an import takes effect completely or not at all.
  */
 import process from "node:process";
-import { sizeText } from "../../base/size_text.ts";
-import { PATTERNS } from "../../base/error_reasons.ts";
+import { sizeText } from "../../base/messages/size_text.ts";
+import { PATTERNS } from "../../base/errors/error_reasons.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import {
   droppingRuleQuery,
@@ -14,7 +14,7 @@ import {
   MAY_KEEP_FEWER,
 } from "../../tools/import/import_script.ts";
 import { ImportError, scanTableFile, type TableFile } from "../../tools/import/table_file.ts";
-import { plural } from "../../base/plural.ts";
+import { plural } from "../../base/messages/plural.ts";
 import { textLiteral } from "../../state_machine/shared/schema/sql_literal.ts";
 import { escapeControls } from "../../base/telemetry/log_text.ts";
 import { ClientError, fileError, PermissionError } from "../../tools/client/client_error.ts";

@@ -4,7 +4,7 @@
  * cannot control the terminal. `csv`, `line` and `json` are for programs; `json` is lossless.
  */
 import stringWidth from "string-width";
-import { escapeLineBreaks } from "../../base/json_lines.ts";
+import { escapeLineBreaks } from "../../base/formats/json_lines.ts";
 import { escapeControls } from "../../base/telemetry/log_text.ts";
 import {
   elementsOf,

@@ -4,7 +4,7 @@
  * (sql_runner.ts). A failure stops a script, whose later lines may rely on the failed one. At a
  * terminal it affects only that line.
  */
-import { quoteText } from "../../base/sql_literals.ts";
+import { quoteText } from "../../base/formats/sql_literals.ts";
 import type { ExistingColumn } from "../../tools/import/import_script.ts";
 import { mainKeyword } from "../../base/sql_text/statements.ts";
 import { controlOf } from "../../base/sql_text/transaction_scope.ts";

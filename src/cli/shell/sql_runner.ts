@@ -2,7 +2,7 @@
  * Sends the shell's SQL to the node: to /db/request outside a transaction, and to the transaction's
  * stream inside one. It prints nothing.
  */
-import { hasReason, receivedError } from "../../base/error_reasons.ts";
+import { hasReason, receivedError } from "../../base/errors/error_reasons.ts";
 import { findStatement, firstKeyword } from "../../base/sql_text/statements.ts";
 import { tokensOf, unquote } from "../../base/sql_text/tokenizer.ts";
 import { controlOf, type Scope, scopeAfter } from "../../base/sql_text/transaction_scope.ts";

@@ -1,5 +1,5 @@
 /** `.watch`: prints the result of a live query whenever it changes. */
-import { linesOf } from "../../base/text_lines.ts";
+import { linesOf } from "../../base/formats/text_lines.ts";
 import { CanceledError, ClientError } from "../../tools/client/client_error.ts";
 import { elementsOf, memberOf, plainText } from "../../tools/client/exact_json.ts";
 import { fetchOk, parseResponse } from "../../tools/client/responses.ts";

@@ -1,5 +1,5 @@
 /** What an undo would change, for its user. */
-import { plural } from "../../base/plural.ts";
+import { plural } from "../../base/messages/plural.ts";
 import { type ListedWrite, statementTexts } from "../../services/history/listed_write.ts";
 import { escapeControls, sanitizeText } from "../../base/telemetry/log_text.ts";
 import { ACTIONS } from "../../tools/undo/plan/table_change.ts";

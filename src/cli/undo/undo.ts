@@ -1,9 +1,9 @@
 /** `dust undo`: reverses writes of a history in the running cluster, and keeps the later writes. */
 import { existsSync } from "node:fs";
-import { plural } from "../../base/plural.ts";
-import { sizeText } from "../../base/size_text.ts";
+import { plural } from "../../base/messages/plural.ts";
+import { sizeText } from "../../base/messages/size_text.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
-import { suggestedCommand } from "../../base/suggested_command.ts";
+import { suggestedCommand } from "../../base/messages/suggested_command.ts";
 import { ClientError, fileError, withFile } from "../../tools/client/client_error.ts";
 import { escapeControls } from "../../base/telemetry/log_text.ts";
 import type { UndoPlan } from "../../tools/undo/plan/undo_plan.ts";

@@ -2,7 +2,7 @@
  * Reads a new password: twice and without echo at a terminal, otherwise as one line of standard
  * input. No error message quotes it.
  */
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { print } from "../print.ts";
 
 /** bcrypt ignores the bytes after these. */

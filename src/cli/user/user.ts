@@ -6,7 +6,7 @@ import { getRounds, hashSync } from "bcryptjs";
 import { isPermission, PERMISSIONS } from "../../api/auth/permission.ts";
 import { editUser, type UserChange, usersBeforeEdit } from "../../api/auth/user_edit.ts";
 import { ALL_USERS, decodeUsers, isUserName, type User } from "../../api/auth/user_file.ts";
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { formatFlags } from "../../config/flag_help.ts";
 import { parseFlags } from "../../config/flag_parser.ts";

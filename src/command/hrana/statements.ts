@@ -2,7 +2,7 @@
  * Parses statements in libSQL's Hrana protocol (/v2/pipeline): an array of objects with SQL and
  * typed values. The client's types are final: text that looks like a number or a blob stays text.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Statement } from "../command.ts";
 import { BLOB_PARAMETERS, PARAMETERS_MAX, STATEMENTS_MAX } from "../limits.ts";
 import { type NamedValue, Real, type Value } from "../value.ts";

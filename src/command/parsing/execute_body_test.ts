@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import { decodeCommand } from "../command_decoder.ts";
 import { encodeExecuteBody } from "./execute_body.ts";
 

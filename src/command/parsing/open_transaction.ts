@@ -1,5 +1,5 @@
 /** Finds the transaction control that would fail as a write, in a request that only reads. */
-import { reasonText } from "../../base/error_reasons.ts";
+import { reasonText } from "../../base/errors/error_reasons.ts";
 import { controlOf, type Scope, scopeAfterScript } from "../../base/sql_text/transaction_scope.ts";
 import type { Statement } from "../command.ts";
 

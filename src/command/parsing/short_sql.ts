@@ -1,5 +1,5 @@
 /** The start of a request's SQL, without the values of its parameters, for operators to read. */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import { SHAPE_CHARACTERS_MAX } from "../../base/sql_text/shape.ts";
 import { KIND, kindByteOf } from "../command_format.ts";

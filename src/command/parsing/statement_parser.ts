@@ -10,9 +10,9 @@
  * A lone surrogate in JSON (`"\ud800"`) becomes U+FFFD, as in Go. Placeholder names and counts are
  * checked later, at binding. See state_machine/shared/determinism/sql_policy.ts for which statements are allowed.
  */
-import { ReasonError } from "../../base/error_reasons.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { unlessInvalidJson } from "../../base/json_syntax.ts";
+import { ReasonError } from "../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { unlessInvalidJson } from "../../base/formats/json_syntax.ts";
 import type { Statement } from "../command.ts";
 import { parseHexLiteral } from "./hex_literal.ts";
 import {

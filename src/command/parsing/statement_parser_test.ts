@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import * as fc from "fast-check";
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { type ErrorCode, OperatingError } from "../../base/errors/errors.ts";
 import { assertProperty } from "../../base/testing/property.ts";
 import {
   BLOB_PARAMETERS,

@@ -4,8 +4,8 @@
  * If a transaction ends without the user's COMMIT or ROLLBACK, nothing runs until they have ended it
  * too. Its remaining statements would otherwise commit one by one.
  */
-import { hasReason, receivedError } from "../../base/error_reasons.ts";
-import { messageOf } from "../../base/errors.ts";
+import { hasReason, receivedError } from "../../base/errors/error_reasons.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import {
   HranaClient,
   type Outcome,

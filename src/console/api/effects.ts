@@ -1,5 +1,5 @@
 /** Says what else deleting a row or editing a cell does, through foreign keys and triggers. */
-import { isSameName } from "../../base/same_name.ts";
+import { isSameName } from "../../base/names/same_name.ts";
 import { tokensOf } from "../../base/sql_text/tokenizer.ts";
 import { counted } from "../parts/notices.tsx";
 import { textOf } from "../sql/values.ts";

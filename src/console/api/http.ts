@@ -1,5 +1,5 @@
 /** Requests to the node that served the page, with the browser's credentials. */
-import { linesOf } from "../../base/text_lines.ts";
+import { linesOf } from "../../base/formats/text_lines.ts";
 
 /** The node did not respond, so the request may or may not have taken effect. */
 export class NoResponse extends Error {}

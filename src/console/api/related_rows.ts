@@ -1,6 +1,6 @@
 /** Counts the rows that a change reaches through foreign keys, level by level. It only reads. */
-import { messageOf } from "../../base/errors.ts";
-import { quoteName } from "../../base/quote_name.ts";
+import { messageOf } from "../../base/errors/errors.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 import { type Column, type ForeignKey, keysOf, type Table } from "../sql/table_sql.ts";
 import { literalOf, type Value } from "../sql/values.ts";
 import { query } from "./connection.ts";

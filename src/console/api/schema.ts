@@ -1,7 +1,7 @@
 /** Reads the database's tables and views. */
-import { quoteText } from "../../base/sql_literals.ts";
-import { isSameName } from "../../base/same_name.ts";
-import { messageOf } from "../../base/errors.ts";
+import { quoteText } from "../../base/formats/sql_literals.ts";
+import { isSameName } from "../../base/names/same_name.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import type { Column, ForeignKey, Table } from "../sql/table_sql.ts";
 import { textOf, type Value } from "../sql/values.ts";
 import { query } from "./connection.ts";

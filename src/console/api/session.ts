@@ -4,7 +4,7 @@
  * browser sends to the whole API what it has sent to them.
  */
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- XMLHttpRequest has no options object.
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { getJson } from "./cluster.ts";
 import { NoResponse, request, urlOf } from "./http.ts";
 

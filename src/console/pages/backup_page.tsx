@@ -2,9 +2,9 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { messageOf } from "../../base/errors.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { suggestedCommand } from "../../base/suggested_command.ts";
+import { messageOf } from "../../base/errors/errors.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
+import { suggestedCommand } from "../../base/messages/suggested_command.ts";
 import { getJson, type Member, readMembers } from "../api/cluster.ts";
 import { saveFile, transfer } from "../api/http.ts";
 import { Write } from "../api/write.ts";

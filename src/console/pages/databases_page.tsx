@@ -1,8 +1,8 @@
 /** The Databases page: lists, creates and forks databases, and links to the console of each. */
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { sizeText } from "../../base/size_text.ts";
-import type { DatabaseOrder } from "../../base/named_database.ts";
+import { sizeText } from "../../base/messages/size_text.ts";
+import type { DatabaseOrder } from "../../base/names/named_database.ts";
 import { newIdempotencyKey, proxyPrefix, request } from "../api/http.ts";
 import { Confirm } from "../parts/confirm.tsx";
 import { useLoaded } from "../parts/hooks.ts";

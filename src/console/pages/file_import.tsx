@@ -1,8 +1,8 @@
 /** Imports CSV, TSV or JSON into a table, after a preview. It reads files as the shell does. */
 import type { VNode } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { foldName } from "../../base/same_name.ts";
-import { messageOf } from "../../base/errors.ts";
+import { foldName } from "../../base/names/same_name.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import {
   droppingRuleQuery,
   importNotes,

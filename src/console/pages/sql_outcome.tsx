@@ -2,7 +2,7 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import { liveResults, type Result } from "../api/connection.ts";
 import { ExportButtons } from "../parts/export_buttons.tsx";
 import { Grid, type Place } from "../parts/grid.tsx";

@@ -3,7 +3,7 @@
 import type { EditorView } from "@codemirror/view";
 import type { VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import type { Connection } from "../api/connection.ts";
 import { ignoreSecondClick } from "../parts/double_click.ts";
 import { appendSql, Editor, textToRun } from "../parts/editor.tsx";

@@ -2,7 +2,7 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { CUT, UNCOUNTED } from "../../base/sql_text/shape.ts";
 import { tokensOf } from "../../base/sql_text/tokenizer.ts";
 import { getJson } from "../api/cluster.ts";

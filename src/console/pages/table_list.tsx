@@ -2,7 +2,7 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { sizeText } from "../../base/size_text.ts";
+import { sizeText } from "../../base/messages/size_text.ts";
 import { readDatabaseSize, readTableSizes } from "../api/sizes.ts";
 import { useLoaded } from "../parts/hooks.ts";
 import { ErrorText } from "../parts/notices.tsx";

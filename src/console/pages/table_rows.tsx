@@ -1,7 +1,7 @@
 /** The rows of one table, with paging, sorting, filters, links and a preview of the selected cell. */
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import { UNCOUNTED } from "../../base/sql_text/shape.ts";
 import { query, readOnlyQuery } from "../api/connection.ts";
 import { ExportButtons } from "../parts/export_buttons.tsx";

@@ -1,9 +1,9 @@
 /** The Tables page: the list of tables and views, the rows and structure of one, and the import. */
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { quoteText } from "../../base/sql_literals.ts";
+import { quoteText } from "../../base/formats/sql_literals.ts";
 import { MAY_KEEP_FEWER } from "../../tools/import/import_script.ts";
-import { isSameName } from "../../base/same_name.ts";
+import { isSameName } from "../../base/names/same_name.ts";
 import { query } from "../api/connection.ts";
 import type { SchemaEntry } from "../api/schema.ts";
 import { useLoaded } from "../parts/hooks.ts";

@@ -1,7 +1,7 @@
 /** The user's name in the header, with the button that signs in or out. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import type { Connection } from "../api/connection.ts";
 import { type Session, signIn, signOut } from "../api/session.ts";
 

@@ -2,7 +2,7 @@
 // deno-lint-ignore-file no-boolean-literal-for-arguments -- hooks take their state as an argument.
 import type { ComponentChildren, VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import { ignoreSecondClick } from "./double_click.ts";
 import { ErrorText } from "./notices.tsx";
 

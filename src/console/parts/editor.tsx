@@ -8,7 +8,7 @@ import { EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { classHighlighter } from "@lezer/highlight";
 import type { RefObject, VNode } from "preact";
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
-import { quoteName } from "../../base/quote_name.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 import type { Table } from "../sql/table_sql.ts";
 import { readStored, store } from "./hooks.ts";
 

@@ -1,7 +1,7 @@
 /** State that comes from requests, or that outlasts the page. */
 import { useEffect, useState } from "preact/hooks";
-import { messageOf } from "../../base/errors.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { messageOf } from "../../base/errors/errors.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { proxyPrefix } from "../api/http.ts";
 import type { Session } from "../api/session.ts";
 

@@ -1,7 +1,7 @@
 /** A long action with a progress bar and an outcome. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import { ErrorText } from "./notices.tsx";
 
 /** `share` is from 0 to 1, or undefined if unknown. */

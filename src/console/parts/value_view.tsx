@@ -1,6 +1,6 @@
 /** One value in full: an image, indented JSON, or text. No value ever becomes markup. */
 import type { VNode } from "preact";
-import { sizeText } from "../../base/size_text.ts";
+import { sizeText } from "../../base/messages/size_text.ts";
 import { query } from "../api/connection.ts";
 import { blobBytes, imageOf, mayBeJson } from "../sql/value_kinds.ts";
 import { textOf, type Value } from "../sql/values.ts";

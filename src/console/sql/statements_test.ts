@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { quoteText } from "../../base/sql_literals.ts";
-import { quoteName } from "../../base/quote_name.ts";
+import { quoteText } from "../../base/formats/sql_literals.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 import { splitStatements } from "./statements.ts";
 
 function split(text: string): string[] {

@@ -1,6 +1,6 @@
 /** The SQL with which the Tables page reads and changes rows. */
-import { blobText, quoteText } from "../../base/sql_literals.ts";
-import { quoteName } from "../../base/quote_name.ts";
+import { blobText, quoteText } from "../../base/formats/sql_literals.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 import { blobBytes } from "./value_kinds.ts";
 import { literalOf, NULL, type Value } from "./values.ts";
 

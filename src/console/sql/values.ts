@@ -1,5 +1,5 @@
 /** SQL values in libSQL's JSON form, which keeps their types and all 64 bits, and their texts. */
-import { quoteText } from "../../base/sql_literals.ts";
+import { quoteText } from "../../base/formats/sql_literals.ts";
 import { type SqlValue, valueText } from "../../tools/import/sql_value.ts";
 
 export type Value = SqlValue;

@@ -1,6 +1,6 @@
 /** Finds the database of each entry in a history. An entry has its id, which follows from all earlier creates. */
-import { assertDefined } from "../../base/assert.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { changesCatalog, kindByteOf } from "../../command/command_format.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { ClusterHistory } from "../../services/history/cluster_history.ts";
@@ -8,8 +8,8 @@ import type { CatalogFile } from "../../services/history/history_file.ts";
 import type { HistoryStore } from "../../services/history/history_store.ts";
 import { isWrite, type TimedEntry } from "../../services/history/segment.ts";
 import { DatabaseNames } from "./database_names.ts";
-import type { CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
-import { decodeCatalog } from "../../state_machine/shared/catalog/catalog_format.ts";
+import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
+import { decodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
 
 /** A write or a load, or the entry that has created or dropped a database. */
 export interface DatabaseEntry {

@@ -1,12 +1,12 @@
 /** Follows the ids and names of databases through log entries, by the rules of `CatalogEditor`, without any file. */
-import { assert } from "../../base/assert.ts";
-import { DATABASES_MAX } from "../../base/named_database.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { DATABASES_MAX } from "../../base/names/named_database.ts";
 import type { CatalogCommand } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import type { LogEntry } from "../../node/ports/log.ts";
-import type { CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
-import { CatalogRequests } from "../../state_machine/shared/catalog/catalog_requests.ts";
+import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
+import { CatalogRequests } from "../../state_machine/catalog/catalog_requests.ts";
 
 export interface NameChange {
   readonly kind: "create" | "replace" | "drop";

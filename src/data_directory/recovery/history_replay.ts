@@ -4,11 +4,11 @@
  * chains (S3) must be those that the cluster computed. They cover every entry and result before it.
  */
 import { NotFoundError } from "../../services/backup/storage.ts";
-import { assert, AssertionError } from "../../base/assert.ts";
-import { FatalError, isCode, OperatingError } from "../../base/errors.ts";
-import type { LogIndex } from "../../base/ids.ts";
+import { assert, AssertionError } from "../../base/errors/assert.ts";
+import { FatalError, isCode, OperatingError } from "../../base/errors/errors.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import { APPLY_BATCH_ENTRIES_MAX } from "../../base/limits.ts";
-import { type DatabaseSettings, DEFAULT_NAME } from "../../base/named_database.ts";
+import { type DatabaseSettings, DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { databaseOf, DEFAULT_DATABASE, isForNamedDatabase } from "../../command/database_id.ts";
 import { buildOf, buildText, mayReplay } from "../build_record.ts";
@@ -36,11 +36,11 @@ import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import type { EarlierFile } from "../../state_machine/jobs/copy/restored_archive.ts";
-import type { Recording } from "../../state_machine/shared/catalog/catalog.ts";
+import type { Recording } from "../../state_machine/catalog/catalog.ts";
 import type { StateMachine } from "../../state_machine/main/state_machine.ts";
 import { openStateMachine } from "../../state_machine/startup/open_state.ts";
 import { prepareGeneration } from "../../state_machine/shared/files/state_folders.ts";
-import { WrittenTableSet } from "../../state_machine/shared/channels/written_tables.ts";
+import { WrittenTableSet } from "../../state_machine/channels/written_tables.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { replayBatch } from "./replay.ts";
 import { type Divergence, divergenceText, ReplayedDatabases } from "./replayed_databases.ts";

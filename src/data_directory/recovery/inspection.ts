@@ -6,8 +6,8 @@
  * state_machine/startup/state_inspection.ts checks the database file, and inspection_report.ts
  * formats the report.
  */
-import { FatalError } from "../../base/errors.ts";
-import { sizeText } from "../../base/size_text.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { sizeText } from "../../base/messages/size_text.ts";
 import { LogDamageError } from "../../log/damage.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
 import { HEALTH_NAMES, HealthFile } from "../../node/upkeep/integrity/health_file.ts";
@@ -18,7 +18,7 @@ import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import { type FileSystem, joinPath } from "../../base/os/files/file_system.ts";
 import { OverlayFileSystem } from "../../base/os/files/overlay_file_system.ts";
 import type { Library } from "../../sqlite/library.ts";
-import { appliedState } from "../../state_machine/shared/system_tables/state_record.ts";
+import { appliedState } from "../../state_machine/system_tables/state_record.ts";
 import {
   findRamState,
   type InspectedPlace,
@@ -26,7 +26,7 @@ import {
   listStates,
   type StateInspection,
 } from "../../state_machine/startup/state_inspection.ts";
-import { PROGRESS_FILE_NAME } from "../../state_machine/shared/channels/progress_file.ts";
+import { PROGRESS_FILE_NAME } from "../../state_machine/channels/progress_file.ts";
 import { generationPath, holdsOnlyMarker } from "../../state_machine/shared/files/state_folders.ts";
 import { BUILD_RECORD_NAMES, buildText, readBuildRecord } from "../build_record.ts";
 import { earlierAppliedMax } from "../replay_guard.ts";

@@ -3,7 +3,7 @@
  * write, so a damaged member is replaced, never repaired. A single node has the only copy, so the
  * advice never removes anything before the data is safe. Damage to a named database does not stop a node.
  */
-import { shellWord } from "../../base/shell_word.ts";
+import { shellWord } from "../../base/messages/shell_word.ts";
 import { canStart, damagedDatabases, type InspectionReport } from "./inspection_report.ts";
 
 /** The steps to take, in order. Empty if the node is intact. */

@@ -3,7 +3,7 @@
  * JSON object (format 1), and `dust recover` reads it for nodes on other machines. A null stands
  * for something that could not be read.
  */
-import { unlessInvalidJson } from "../../base/json_syntax.ts";
+import { unlessInvalidJson } from "../../base/formats/json_syntax.ts";
 import type { ReportedMember } from "../members_in_log.ts";
 
 /** A `note` is informational and requires no action. */

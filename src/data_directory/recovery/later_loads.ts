@@ -1,11 +1,11 @@
 /** Finds the loads and forks that follow a saved catalog (D9). A replay cannot recreate their files. */
-import { logIndex } from "../../base/ids.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { changesCatalog, kindByteOf } from "../../command/command_format.ts";
 import { databaseOf } from "../../command/database_id.ts";
 import type { LogEntry, LogPort } from "../../node/ports/log.ts";
-import type { CatalogDatabase, CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
+import type { CatalogDatabase, CatalogRecord } from "../../state_machine/catalog/catalog.ts";
 import { DatabaseNames } from "./database_names.ts";
 
 export interface LaterLoad {

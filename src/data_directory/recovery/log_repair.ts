@@ -14,8 +14,8 @@
  * With named databases, named_repair.ts applies the prefix at once, and no log is kept.
  */
 import { existsSync } from "node:fs";
-import { FatalError, isCode, isOutOfSpace } from "../../base/errors.ts";
-import { nodeId } from "../../base/ids.ts";
+import { FatalError, isCode, isOutOfSpace } from "../../base/errors/errors.ts";
+import { nodeId } from "../../base/names/ids.ts";
 import { type LogPrefix, readLogPrefix } from "../../log/log_prefix.ts";
 import type { LogIdentity } from "../../log/format/record.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
@@ -36,7 +36,7 @@ import {
   type StateInspection,
   syncState,
 } from "../../state_machine/startup/state_inspection.ts";
-import { appliedState } from "../../state_machine/shared/system_tables/state_record.ts";
+import { appliedState } from "../../state_machine/system_tables/state_record.ts";
 import { rewriteWal } from "../wal_rewrite.ts";
 import { membersByLog } from "../members_in_log.ts";
 import { completeIndex, repairNamed } from "./named_repair.ts";

@@ -1,12 +1,12 @@
 /** Checks the catalog (D9) for `dust check`, and lists the files of the named databases. It changes nothing. */
 import { existsSync, readdirSync } from "node:fs";
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { matchesLog } from "../../node/upkeep/log/history_check.ts";
 import type { AppliedState } from "../../node/ports/apply.ts";
 import type { LogPort } from "../../node/ports/log.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
-import { laterEnds } from "../../state_machine/shared/catalog/absent_files.ts";
-import type { CatalogRecord } from "../../state_machine/shared/catalog/catalog.ts";
+import { laterEnds } from "../../state_machine/catalog/absent_files.ts";
+import type { CatalogRecord } from "../../state_machine/catalog/catalog.ts";
 import {
   catalogPath,
   databasesFolder,
@@ -16,11 +16,8 @@ import {
   isCatalogName,
 } from "../../state_machine/shared/files/catalog_paths.ts";
 import { appliedStateOf } from "../../state_machine/main/catalog/named_databases.ts";
-import {
-  newestCatalogIndex,
-  readCatalog,
-} from "../../state_machine/shared/catalog/saved_catalogs.ts";
-import { stagedFolder, stagedNames } from "../../state_machine/shared/catalog/staged_catalog.ts";
+import { newestCatalogIndex, readCatalog } from "../../state_machine/catalog/saved_catalogs.ts";
+import { stagedFolder, stagedNames } from "../../state_machine/catalog/staged_catalog.ts";
 import type { StateDamage, StateInspection } from "../../state_machine/startup/state_inspection.ts";
 import { findAppliedMax } from "../../state_machine/main/writes/crash_records.ts";
 import {
@@ -28,7 +25,7 @@ import {
   livePath,
   loadsFolder,
 } from "../../state_machine/shared/files/state_folders.ts";
-import { appliedState } from "../../state_machine/shared/system_tables/state_record.ts";
+import { appliedState } from "../../state_machine/system_tables/state_record.ts";
 import { type LaterLoad, laterLoads } from "./later_loads.ts";
 
 export type FileState = NonNullable<StateInspection["state"]>;

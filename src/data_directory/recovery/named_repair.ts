@@ -5,7 +5,7 @@
  * one that is furthest. Names and settings are only in the log and in the saved catalog.
  */
 import { cpSync, existsSync, readdirSync, rmSync } from "node:fs";
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { buildText, mayReplay, readBuildRecord } from "../build_record.ts";
 import type { LogIdentity } from "../../log/format/record.ts";
 import type { LogPrefix } from "../../log/log_prefix.ts";
@@ -18,12 +18,12 @@ import { syncPath } from "../../base/os/files/deno_published_file.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { databasesFolder } from "../../state_machine/shared/files/catalog_paths.ts";
-import { newestCatalogIndex } from "../../state_machine/shared/catalog/saved_catalogs.ts";
-import { moveStaged } from "../../state_machine/shared/catalog/staged_catalog.ts";
+import { newestCatalogIndex } from "../../state_machine/catalog/saved_catalogs.ts";
+import { moveStaged } from "../../state_machine/catalog/staged_catalog.ts";
 import { listStates } from "../../state_machine/startup/state_inspection.ts";
 import { rescueMemoryState } from "../../state_machine/startup/memory_rescue.ts";
 import { openStateMachine } from "../../state_machine/startup/open_state.ts";
-import type { StateRecord } from "../../state_machine/shared/system_tables/state_record.ts";
+import type { StateRecord } from "../../state_machine/system_tables/state_record.ts";
 import { Logger } from "../../base/telemetry/logger.ts";
 import { rebuildCatalog, type Replayed } from "./rebuilt_catalog.ts";
 import { replayLog } from "./replay.ts";

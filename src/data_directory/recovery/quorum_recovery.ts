@@ -14,15 +14,15 @@
  * cluster of their own. Once used, peers.json is renamed to peers.info.
  */
 import { rm } from "node:fs/promises";
-import { assert } from "../../base/assert.ts";
-import { FatalError, OperatingError } from "../../base/errors.ts";
-import { nodeId } from "../../base/ids.ts";
-import { unlessInvalidJson } from "../../base/json_syntax.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
+import { nodeId } from "../../base/names/ids.ts";
+import { unlessInvalidJson } from "../../base/formats/json_syntax.ts";
 import {
   InvalidSettingsError,
   parseSettings,
   type SettingsFile,
-} from "../../base/settings_file.ts";
+} from "../../base/formats/settings_file.ts";
 import { INCARNATION_BYTES } from "../../command/member_table.ts";
 import { SegmentedLog } from "../../log/segmented_log.ts";
 import type { Clock } from "../../base/os/clock.ts";

@@ -2,7 +2,7 @@
  * How a node picks the winner of quorum recovery (M3). It archives its own data on that basis.
  */
 import { deepStrictEqual, rejects, strictEqual, throws } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import type { FileSystem } from "../../base/os/files/file_system.ts";

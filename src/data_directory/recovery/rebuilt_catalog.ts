@@ -1,7 +1,7 @@
 /** Makes a catalog (D9) from the files of the databases, where the log that they have applied is lost. */
 import { readdirSync, rmSync } from "node:fs";
-import { entryChainText, parseEntryChain } from "../../base/entry_chain.ts";
-import { INITIAL_SETTINGS } from "../../base/named_database.ts";
+import { entryChainText, parseEntryChain } from "../../base/checksums/entry_chain.ts";
+import { INITIAL_SETTINGS } from "../../base/names/named_database.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
 import type { AppliedState } from "../../node/ports/apply.ts";
 import { DenoEntropy } from "../../base/os/deno_entropy.ts";
@@ -9,7 +9,7 @@ import { joinPath } from "../../base/os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";
 import type { Library } from "../../sqlite/library.ts";
-import type { CatalogDatabase } from "../../state_machine/shared/catalog/catalog.ts";
+import type { CatalogDatabase } from "../../state_machine/catalog/catalog.ts";
 import {
   catalogPath,
   databasesFolder,
@@ -17,7 +17,7 @@ import {
   indexInName,
   isCatalogName,
 } from "../../state_machine/shared/files/catalog_paths.ts";
-import { readCatalog, writeCatalog } from "../../state_machine/shared/catalog/saved_catalogs.ts";
+import { readCatalog, writeCatalog } from "../../state_machine/catalog/saved_catalogs.ts";
 import {
   generationPath,
   type GenerationPlace,
@@ -27,7 +27,7 @@ import {
   type Position,
   positionOf,
   readState,
-} from "../../state_machine/shared/system_tables/state_record.ts";
+} from "../../state_machine/system_tables/state_record.ts";
 
 /** What is known from the saved catalog and the intact entries after it. */
 export interface Replayed {

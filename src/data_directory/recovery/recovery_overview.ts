@@ -1,7 +1,7 @@
 /**
  * The text that `dust recover` prints: a table of the surviving nodes and the recovery options.
  */
-import { alignColumns } from "../../base/align_columns.ts";
+import { alignColumns } from "../../base/messages/align_columns.ts";
 import { adviceFor } from "./inspection_advice.ts";
 import {
   canStart,

@@ -1,6 +1,6 @@
 /** The steps of quorum recovery (M3) before a node opens. quorum_recovery.ts has the protocol. */
-import { FatalError } from "../../base/errors.ts";
-import { readingSettings } from "../../base/settings_file.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { readingSettings } from "../../base/formats/settings_file.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import { EXPVAR } from "../../base/telemetry/expvar.ts";
 import {

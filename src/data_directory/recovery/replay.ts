@@ -3,9 +3,9 @@
  * needs a decision (long writes, A4), a recorded one holds, because clients may have seen its outcome.
  * Without one, this node decides as a leader would.
  */
-import { assert } from "../../base/assert.ts";
-import { FatalError, OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../base/limits.ts";
 import { CRASH_REASON } from "../../command/command.ts";
 import { switchDatabase } from "../../node/loop/log/database_switch.ts";

@@ -9,8 +9,8 @@ import type { Check } from "../../services/history/segment.ts";
 import type { LogEntry } from "../../node/ports/log.ts";
 import type { DatabaseWrite, NamedDatabase, NamedList } from "../../node/ports/named_databases.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
-import type { CatalogDatabase } from "../../state_machine/shared/catalog/catalog.ts";
-import { decodeCatalog, encodeCatalog } from "../../state_machine/shared/catalog/catalog_format.ts";
+import type { CatalogDatabase } from "../../state_machine/catalog/catalog.ts";
+import { decodeCatalog, encodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
 import {
   catalogPath,
   databasesFolder,

@@ -1,5 +1,5 @@
 /** Lists the writes of one database in a history, without a replay. */
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import type { ClusterHistory } from "../../services/history/cluster_history.ts";
 import type { HistoryStore } from "../../services/history/history_store.ts";
 import {

@@ -2,7 +2,7 @@
  * Reads and writes the two number types of the log format: unsigned 32-bit integers and 8-byte safe
  * integers, both little-endian. The latter avoid bitwise operators, which truncate to 32 bits.
  */
-import { assert } from "../../base/assert.ts";
+import { assert } from "../../base/errors/assert.ts";
 
 const LITTLE_ENDIAN = true;
 const TWO_32 = 0x1_0000_0000;

@@ -19,8 +19,8 @@
  *
  * See record.ts for the body, and crash_recovery.ts for how invalid frames are handled.
  */
-import { assert } from "../../base/assert.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
 import type { ByteView } from "./byte_view.ts";
 
 /** Bytes before a frame's body. */

@@ -3,7 +3,7 @@
  * Invariant: the bytes depend only on the records and their position. Gaps and padding are zero
  * even though the buffer is reused. segment_files.ts chooses the position.
  */
-import { assert } from "../../base/assert.ts";
+import { assert } from "../../base/errors/assert.ts";
 import { ByteView } from "./byte_view.ts";
 import {
   FRAME_HEADER_BYTES,

@@ -4,8 +4,8 @@
  * Invariant: the bytes are the same as `FrameWriter` would produce. The header is written last, so
  * an unfinished frame is never valid. Use only on a pending segment, which has no readers yet.
  */
-import { assert, assertDefined } from "../../base/assert.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { assert, assertDefined } from "../../base/errors/assert.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
 import { LARGE_ENTRY_BYTES, LARGE_PIECE_BYTES } from "../../base/limits.ts";
 import type { File } from "../../base/os/files/file_system.ts";
 import { ByteView } from "./byte_view.ts";

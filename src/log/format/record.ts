@@ -15,9 +15,9 @@
  * A segment's first frame holds a head, a hard state and a snapshot record. `sealed` is the last
  * record of a segment. log_contents.ts checks that a record is consistent with earlier ones.
  */
-import { unreachable } from "../../base/assert.ts";
-import type { EntryChain } from "../../base/entry_chain.ts";
-import { type LogIndex, logIndex, nodeId, type Term, term } from "../../base/ids.ts";
+import { unreachable } from "../../base/errors/assert.ts";
+import type { EntryChain } from "../../base/checksums/entry_chain.ts";
+import { type LogIndex, logIndex, nodeId, type Term, term } from "../../base/names/ids.ts";
 import type { EntryKind, HardState } from "../../node/ports/log.ts";
 import type { ByteView } from "./byte_view.ts";
 import { LogDamageError, type LogPosition } from "../damage.ts";

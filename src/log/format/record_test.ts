@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { ByteView } from "./byte_view.ts";
 import { LogDamageError } from "../damage.ts";
 import { decodeRecords, encodeRecord, type LogRecord, recordBytes } from "./record.ts";

@@ -12,10 +12,10 @@
  * it to the followers and appends it locally in parallel; `#acknowledge` tells the core that it is
  * durable. Once it is committed, the apply queue runs it and `#onApplied` returns the result.
  */
-import { assert, assertDefined } from "../../base/assert.ts";
-import { runInBackground } from "../../base/background.ts";
-import { notLeader, OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/ids.ts";
+import { assert, assertDefined } from "../../base/errors/assert.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { notLeader, OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/names/ids.ts";
 import { APPEND_BATCH_BYTES_MAX } from "../../base/limits.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import type { Entropy } from "../../base/os/entropy.ts";

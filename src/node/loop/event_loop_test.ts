@@ -3,7 +3,7 @@
  * response to a leader's messages, and in which order.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { type ConfChangeSingle, encodeConfChange } from "../../raft/membership/conf_change.ts";

@@ -1,6 +1,6 @@
 /** Tests a node as a follower, where only local reads wait for apply. */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import { APPLY_DELAY_MS } from "../loop/apply/apply_delay.ts";

@@ -2,9 +2,9 @@
  * One member of the cluster. Builds the event loop and the parts around it, and passes the loop's
  * events to them and to the observers. A collaborator takes only the parts that it needs.
  */
-import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import { allMembers } from "../../raft/membership/configuration.ts";
 import type { ApplyControl } from "../loop/apply/apply_queue.ts";
 import type { DecisionSource } from "../loop/apply/pending_decision.ts";

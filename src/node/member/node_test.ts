@@ -2,10 +2,10 @@
  * Tests a whole node with the real Raft core and in-memory ports: which results clients get, and
  * when.
  */
-import { runInBackground } from "../../base/background.ts";
+import { runInBackground } from "../../base/async/background.ts";
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX } from "../../base/limits.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";

@@ -9,10 +9,10 @@
  * entries that follow it, up to HELD_LOG_BYTES_MAX. If the log outruns a receiver anyway, more is
  * kept for the next export, and writes are throttled.
  */
-import { assert } from "../../base/assert.ts";
-import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/names/ids.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { decodeConfiguration } from "../../raft/membership/configuration.ts";
 import type { Message, SnapshotMessage } from "../../raft/message.ts";

@@ -3,8 +3,8 @@
  * receivers, and is kept, with the log that follows it, exactly as long as it is needed.
  */
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex, nodeId, term } from "../../base/ids.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { votersOnly } from "../../raft/membership/configuration.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";

@@ -1,6 +1,6 @@
 /** The state machine's port for committed entries, and for decisions on long writes (A4). */
-import type { ErrorCode } from "../../base/errors.ts";
-import type { LogIndex, Term } from "../../base/ids.ts";
+import type { ErrorCode } from "../../base/errors/errors.ts";
+import type { LogIndex, Term } from "../../base/names/ids.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { CrashRecordsPort } from "./crash_records.ts";
 import type { LogEntry } from "./log.ts";

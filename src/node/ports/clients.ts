@@ -1,7 +1,7 @@
 /** The interfaces through which both protocols run SQL. Expected failures are `OperatingError`s. */
-import type { OperatingError } from "../../base/errors.ts";
-import type { DatabaseSettings } from "../../base/named_database.ts";
-import type { Eventual } from "../../base/when_known.ts";
+import type { OperatingError } from "../../base/errors/errors.ts";
+import type { DatabaseSettings } from "../../base/names/named_database.ts";
+import type { Eventual } from "../../base/async/when_known.ts";
 import type { ConfigureDatabaseCommand, DropDatabaseCommand } from "../../command/command.ts";
 import type { Results } from "../../command/hrana/result_records.ts";
 import type {

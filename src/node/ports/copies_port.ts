@@ -1,5 +1,5 @@
 /** What healing (V3) needs from the state machine. */
-import type { LogIndex } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import type { NamedDatabase } from "./named_databases.ts";
 
 /** A checked and synced copy of a named database, as of the entry at `index`. It does not outlive the process. */

@@ -1,5 +1,5 @@
 /** The port of the crash-loop breaker (A4b), and what members tell each other about an entry. */
-import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
+import type { LogIndex, NodeId, Term } from "../../base/names/ids.ts";
 
 /**
  * What a node knows of a poison entry, one that crashed or hung it, or in which SQLite has

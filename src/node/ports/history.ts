@@ -1,5 +1,5 @@
 /** What the node needs of the history, which src/services/history implements. */
-import type { LogIndex } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 
 /** The history (history/history_service.ts), which needs applied entries until it has stored them. */
 export interface HistoryPort {

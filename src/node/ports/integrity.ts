@@ -1,5 +1,5 @@
 /** The state machine's port for digests and scans. */
-import type { LogIndex } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import type { RowCursor } from "../../command/check_plan.ts";
 import type { WrittenTables } from "./named_databases.ts";
 

@@ -1,5 +1,5 @@
 /** The calls between nodes during a load (S6). */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import type { CatalogKey, CreateDatabaseCommand } from "../../command/command.ts";
 import type { DatabaseResponse, ResultFormat } from "../../command/request.ts";
 

@@ -1,5 +1,5 @@
 /** The port of the durable Raft log, which src/log implements. */
-import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
+import type { LogIndex, NodeId, Term } from "../../base/names/ids.ts";
 import type { SyncOptions } from "../../base/os/files/file_system.ts";
 
 /** A log entry with its payload. */

@@ -1,6 +1,6 @@
 /** What the state machine tells the node about its databases: the catalog, writes and damage. */
-import type { OperatingError } from "../../base/errors.ts";
-import type { DatabaseSettings } from "../../base/named_database.ts";
+import type { OperatingError } from "../../base/errors/errors.ts";
+import type { DatabaseSettings } from "../../base/names/named_database.ts";
 
 /**
  * The tables that applied entries may have written, in lower case. `schema` stands for all of them:

@@ -1,5 +1,5 @@
 /** The port to the other members, which src/transport implements. */
-import type { LogIndex, NodeId } from "../../base/ids.ts";
+import type { LogIndex, NodeId } from "../../base/names/ids.ts";
 import type { Message, SnapshotMessage } from "../../raft/message.ts";
 import type { MemberStatus } from "../../raft/status.ts";
 import type { SnapshotMetadata } from "../../raft/types.ts";

@@ -1,6 +1,6 @@
 /** The state machine's port for reads, backups and the steps of transactions. */
-import type { OperatingError } from "../../base/errors.ts";
-import type { LogIndex } from "../../base/ids.ts";
+import type { OperatingError } from "../../base/errors/errors.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import type {
   Backup,
   BackupRequest,

@@ -1,5 +1,5 @@
 /** The state machine's port for snapshots. */
-import type { LogIndex } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import type { AppliedState } from "./apply.ts";
 import type { NamedList } from "./named_databases.ts";
 

@@ -1,5 +1,5 @@
 /** What an interactive transaction (F2) and the writer tell each other. */
-import type { EntryChain } from "../../base/entry_chain.ts";
+import type { EntryChain } from "../../base/checksums/entry_chain.ts";
 import type { ResultFormat } from "../../command/request.ts";
 import type { RowidRun } from "../../command/rowid_runs.ts";
 import type { Records } from "../../command/hrana/result_records.ts";

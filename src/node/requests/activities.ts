@@ -2,9 +2,9 @@
  * The queries, writes and transactions that are in progress on this node, for an operator to see and to
  * cancel. A query or a write is listed on the node that got it, even while the leader works on it.
  */
-import { ReasonError } from "../../base/error_reasons.ts";
-import { isCode } from "../../base/errors.ts";
-import { InFlightMap } from "../../base/in_flight_map.ts";
+import { ReasonError } from "../../base/errors/error_reasons.ts";
+import { isCode } from "../../base/errors/errors.ts";
+import { InFlightMap } from "../../base/collections/in_flight_map.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { firstKeyword, isScript } from "../../base/sql_text/statements.ts";

@@ -2,12 +2,12 @@
  * Serves a client's read at its consistency level, here or through the leader. A mixed request that
  * turns out to write goes on to requests/write_requests.ts.
  */
-import { assert } from "../../base/assert.ts";
-import { failureOf, isCode, notLeader, OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../base/ids.ts";
-import { InFlightMap } from "../../base/in_flight_map.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { failureOf, isCode, notLeader, OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../base/names/ids.ts";
+import { InFlightMap } from "../../base/collections/in_flight_map.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
-import { HealingError } from "../../base/named_database.ts";
+import { HealingError } from "../../base/names/named_database.ts";
 import { addToCounter } from "../../base/telemetry/statement_counters.ts";
 import { statementCountOf } from "../../command/command_reader.ts";
 import { encodeForwardedRead } from "../../command/hrana/peer_json.ts";

@@ -3,11 +3,11 @@
  * a transaction or a load. It exists before the node is open, so that the HTTP port can respond from the
  * start. The content of /status, /nodes and /readyz is in upkeep/status/node_report.ts.
  */
-import { isCode, notLeader, OperatingError } from "../../base/errors.ts";
-import type { LogIndex, NodeId } from "../../base/ids.ts";
+import { isCode, notLeader, OperatingError } from "../../base/errors/errors.ts";
+import type { LogIndex, NodeId } from "../../base/names/ids.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import { EXPVAR } from "../../base/telemetry/expvar.ts";
-import type { Eventual } from "../../base/when_known.ts";
+import type { Eventual } from "../../base/async/when_known.ts";
 import { decodeForwardedRead } from "../../command/hrana/peer_json.ts";
 import {
   type Backup,

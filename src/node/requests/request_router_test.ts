@@ -1,8 +1,8 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId } from "../../base/ids.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { InFlightMap } from "../../base/in_flight_map.ts";
-import { HealingError } from "../../base/named_database.ts";
+import { logIndex, nodeId } from "../../base/names/ids.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { InFlightMap } from "../../base/collections/in_flight_map.ts";
+import { HealingError } from "../../base/names/named_database.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import type { QueryRequest, TextBody } from "../../command/request.ts";

@@ -1,6 +1,6 @@
 /** Turns a client's write into a command, and proposes it here or through the leader. */
-import { assertDefined } from "../../base/assert.ts";
-import { hasReason, PATTERNS } from "../../base/error_reasons.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { hasReason, PATTERNS } from "../../base/errors/error_reasons.ts";
 import {
   type ErrorCode,
   failureOf,
@@ -8,11 +8,11 @@ import {
   notLeader,
   OperatingError,
   unlessFailed,
-} from "../../base/errors.ts";
+} from "../../base/errors/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
 import { EXPVAR } from "../../base/telemetry/expvar.ts";
 import { addToCounter } from "../../base/telemetry/statement_counters.ts";
-import type { Eventual } from "../../base/when_known.ts";
+import type { Eventual } from "../../base/async/when_known.ts";
 import { changesCatalog, FLAG, KIND, kindByteOf, OFFSET } from "../../command/command_format.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { withKnownFormat } from "../../command/feature_level.ts";

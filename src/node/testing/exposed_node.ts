@@ -1,6 +1,6 @@
 /** A node for tests and the simulator, with the components that it needs, and its event loop in reach. */
-import { assert } from "../../base/assert.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import { EventLoop } from "../loop/event_loop.ts";
 import type { ReplicaHealth } from "../member/health/replica_health.ts";
 import {

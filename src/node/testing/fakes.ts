@@ -3,9 +3,9 @@
  * that can run a long write, block on an entry, report a full disk or delay its results. Both assert
  * the node's obligations: ordering, apply after fsync (D1) and no writes during fsync (D6).
  */
-import { assert } from "../../base/assert.ts";
-import { FatalError, OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex, nodeId, type Term, term } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex, nodeId, type Term, term } from "../../base/names/ids.ts";
 import { APPLY_BATCHES_IN_FLIGHT_MAX } from "../../base/limits.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";

@@ -14,8 +14,8 @@
  * configuration change is not yet applied locally (durable commit index, D2). It would count votes
  * under a configuration that other nodes have already left.
  */
-import { assert } from "../../base/assert.ts";
-import { type LogIndex, type NodeId, type Term, term as toTerm } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { type LogIndex, type NodeId, type Term, term as toTerm } from "../../base/names/ids.ts";
 import type { Ballot } from "../message.ts";
 import { appendEmptyEntry } from "../replication/proposal.ts";
 import { jointVote } from "../membership/quorum.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
 import { encodeConfChange } from "../membership/conf_change.ts";
 import { votersOnly } from "../membership/configuration.ts";
 import { at, change, entry, TestCluster, TestNode } from "../testing/test_cluster.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
 import { at, TestCluster, TestNode } from "../testing/test_cluster.ts";
 
 Deno.test("tick() of a leader sends heartbeats every heartbeatTicks", () => {

@@ -4,7 +4,7 @@
  * transfer is aborted after an election timeout (tick.ts), or when the transferee is removed or
  * demoted (membership/membership.ts). Voters accept this election although they know a leader.
  */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import { becomeFollower } from "../roles.ts";
 import { campaign } from "./election.ts";
 import type { TimeoutNowMessage, TransferLeaderMessage } from "../message.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId } from "../../base/ids.ts";
+import { nodeId } from "../../base/names/ids.ts";
 import { votersOnly } from "../membership/configuration.ts";
 import { change, normal, TestCluster } from "../testing/test_cluster.ts";
 

@@ -4,7 +4,7 @@
  * in the unstable log. Calls are served from memory: the driver keeps (index, term, kind, size)
  * there and leaves payloads on disk.
  */
-import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
+import type { LogIndex, NodeId, Term } from "../../base/names/ids.ts";
 import type { Entry, SnapshotMetadata } from "../types.ts";
 
 /** `[from, to)`, not empty, within the log; entries are added while they fit `sizeBytesMax`. */

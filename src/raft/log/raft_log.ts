@@ -11,9 +11,9 @@
  * is passed to the state machine before storage has acknowledged it, so the state machine is never
  * ahead of the durable log.
  */
-import { assert, assertDefined } from "../../base/assert.ts";
-import { FatalError } from "../../base/errors.ts";
-import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/ids.ts";
+import { assert, assertDefined } from "../../base/errors/assert.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type NodeId, type Term } from "../../base/names/ids.ts";
 import {
   type EntriesRange,
   type EntriesResult,

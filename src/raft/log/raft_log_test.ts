@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { term } from "../../base/ids.ts";
-import { FatalError } from "../../base/errors.ts";
+import { term } from "../../base/names/ids.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { MemoryStorage } from "../testing/memory_storage.ts";
 import { RaftLog } from "./raft_log.ts";
 import { votersOnly } from "../membership/configuration.ts";

@@ -8,7 +8,7 @@
  * present. Every later append acknowledges the whole log again. A snapshot's acknowledgement counts
  * in any term.
  */
-import type { LogIndex } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import { proposeAutoLeave, releaseUncommitted } from "../replication/proposal.ts";
 import type { AppendAcknowledgement } from "../ready.ts";
 import type { RaftState } from "../state.ts";

@@ -1,10 +1,10 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
 import type { Message } from "../message.ts";
 import type { Ready, StorageAppend } from "../ready.ts";
 import { votersOnly } from "../membership/configuration.ts";
 import { at, entry, normal, TestNode } from "../testing/test_cluster.ts";
-import { assertDefined } from "../../base/assert.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
 
 /** An append from `from` in `ofTerm`, following the entry (1, 1). */
 function append(from: number, ofTerm: number, indexes: readonly number[], commit = 0): Message {

@@ -8,8 +8,8 @@
  * names an entry that is still present with the same term, because the log may have been
  * overwritten in the meantime, even twice.
  */
-import { assert } from "../../base/assert.ts";
-import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { type LogIndex, logIndex, type Term } from "../../base/names/ids.ts";
 import { type EntriesRange, entrySizeBytes } from "./log_storage.ts";
 import type { LogPosition, TraceSink } from "../trace.ts";
 import type { Entry, SnapshotMetadata } from "../types.ts";

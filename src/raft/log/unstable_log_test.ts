@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { term } from "../../base/ids.ts";
+import { term } from "../../base/names/ids.ts";
 import { votersOnly } from "../membership/configuration.ts";
 import { at, entry } from "../testing/test_cluster.ts";
 import type { TraceEvent } from "../trace.ts";

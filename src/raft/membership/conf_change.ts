@@ -5,8 +5,8 @@
  *   version u8 = 1 | form u8 | transition u8 | count u16 LE | count x (type u8, node id u64 LE) |
  *   context (the remaining bytes)
  */
-import { assert } from "../../base/assert.ts";
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { type NodeId, nodeId } from "../../base/names/ids.ts";
 
 /** `update` changes nothing in the Raft core; it only carries a context through the log. */
 export type ConfChangeType = "add_voter" | "add_learner" | "remove" | "update";

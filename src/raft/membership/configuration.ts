@@ -8,8 +8,8 @@
  * Invariants: lists are sorted and have no duplicates; no learner is an incoming voter; every
  * member of learners-next is an outgoing voter.
  */
-import { assert } from "../../base/assert.ts";
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { type NodeId, nodeId } from "../../base/names/ids.ts";
 import type { ConfState } from "../types.ts";
 
 /** A configuration with no members. */

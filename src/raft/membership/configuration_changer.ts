@@ -6,7 +6,7 @@
  * An outgoing voter that is demoted to learner stays in `learnersNext` until the joint
  * configuration is left, because its vote counts until then.
  */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import {
   type ConfChange,
   type ConfChangeSingle,

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import * as fc from "fast-check";
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import { type NodeId, nodeId } from "../../base/names/ids.ts";
 import { assertProperty } from "../../base/testing/property.ts";
 import type { ConfChangeSingle } from "./conf_change.ts";
 import { assertConfiguration, EMPTY_CONFIGURATION, votersOnly } from "./configuration.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
 import * as fc from "fast-check";
-import { nodeId } from "../../base/ids.ts";
+import { nodeId } from "../../base/names/ids.ts";
 import { assertProperty } from "../../base/testing/property.ts";
 import { configurationText } from "../testing/trace_text.ts";
 import {

@@ -3,7 +3,7 @@
  * member. Invariant: there is a `Progress` for exactly the members of the configuration. Members
  * are iterated in ascending id order, so that the output is deterministic.
  */
-import { type LogIndex, logIndex, type NodeId } from "../../base/ids.ts";
+import { type LogIndex, logIndex, type NodeId } from "../../base/names/ids.ts";
 import {
   allMembers,
   allVoters,

@@ -4,8 +4,8 @@
  * campaign while such an entry is committed but not applied (durable commit index, D2; see
  * election/election.ts).
  */
-import { AssertionError } from "../../base/assert.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import { maybeCommit } from "../replication/commit.ts";
 import type { ConfChange } from "./conf_change.ts";
 import { changeConfiguration } from "./configuration_changer.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
 import { votersOnly } from "./configuration.ts";
 import { at, change, entry, normal, TestCluster, TestNode } from "../testing/test_cluster.ts";
 

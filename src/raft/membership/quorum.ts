@@ -2,7 +2,7 @@
  * Quorum arithmetic for a single majority and for the two majorities of a joint configuration (Raft
  * section 6). These are pure functions over voter lists without duplicates.
  */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 
 /** `won` and `lost` are final: no further vote can change them. */
 export type VoteResult = "won" | "lost" | "pending";

@@ -1,6 +1,6 @@
 import { strictEqual } from "node:assert/strict";
 import * as fc from "fast-check";
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import { type NodeId, nodeId } from "../../base/names/ids.ts";
 import { assertProperty } from "../../base/testing/property.ts";
 import { jointIndex, jointVote, majorityIndex, majorityVote, UNBOUNDED_INDEX } from "./quorum.ts";
 

@@ -6,7 +6,7 @@
  * Entries appended since startup are recorded as they arrive. Entries that were in storage at
  * startup, `[unreadFrom, unreadTo)`, are scanned lazily, page by page and at most once.
  */
-import { type LogIndex, logIndex } from "../../base/ids.ts";
+import { type LogIndex, logIndex } from "../../base/names/ids.ts";
 import { CONF_CHANGE_SCAN_BYTES } from "../limits.ts";
 import type { EntriesRange, EntriesResult } from "../log/log_storage.ts";
 import type { Entry } from "../types.ts";

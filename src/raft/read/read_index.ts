@@ -15,8 +15,8 @@
  *
  * No clock is involved. The leases (E3) of weak reads are kept by the driver.
  */
-import { assert } from "../../base/assert.ts";
-import type { LogIndex, NodeId } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import type { LogIndex, NodeId } from "../../base/names/ids.ts";
 import { allVoters } from "../membership/configuration.ts";
 import { jointVote } from "../membership/quorum.ts";
 import type { ReadIndexRequest, ReadIndexResponse } from "../message.ts";

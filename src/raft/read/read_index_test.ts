@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
 import type { HeartbeatMessage, Message } from "../message.ts";
 import { READS_PENDING_MAX } from "../limits.ts";
 import { votersOnly } from "../membership/configuration.ts";

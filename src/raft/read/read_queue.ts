@@ -7,8 +7,8 @@
  * Caller-supplied ids are never used for this: late responses to an earlier attempt could confirm a
  * retry on a deposed leader (etcd issue 20418).
  */
-import type { LogIndex, NodeId } from "../../base/ids.ts";
-import { retainKeys } from "../../base/retain_keys.ts";
+import type { LogIndex, NodeId } from "../../base/names/ids.ts";
+import { retainKeys } from "../../base/collections/retain_keys.ts";
 import { READS_PENDING_MAX } from "../limits.ts";
 import { jointIndex, type JointVoters } from "../membership/quorum.ts";
 import type { ReadContext, ReadState } from "../types.ts";

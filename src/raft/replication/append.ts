@@ -2,8 +2,8 @@
  * Handles AppendEntries on a follower (Raft figure 2). The follower either appends the entries or
  * rejects them with a hint of where the leader should retry.
  */
-import { FatalError } from "../../base/errors.ts";
-import { logIndex } from "../../base/ids.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import type { AppendMessage } from "../message.ts";
 import type { RaftState } from "../state.ts";
 

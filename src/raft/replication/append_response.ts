@@ -3,8 +3,8 @@
  * leader's responses to itself. Stale or duplicate responses never move a peer's progress below its
  * match index.
  */
-import { assertDefined } from "../../base/assert.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import { NO_INDEX } from "../types.ts";
 import { maybeCommit } from "./commit.ts";
 import type { AppendResponse } from "../message.ts";

@@ -2,7 +2,7 @@
  * The leader commits entries that a quorum has stored (Raft section 5.3) and broadcasts the new
  * commit index. Only entries of its own term are committed by counting replicas (section 5.4.2).
  */
-import { logIndex } from "../../base/ids.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import { startPostponedReads } from "../read/read_index.ts";
 import { broadcastAppend } from "./replication.ts";
 import type { RaftState } from "../state.ts";

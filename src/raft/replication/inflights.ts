@@ -3,8 +3,8 @@
  * is a ring buffer that grows on demand, so a large limit costs nothing while it is unused.
  * Invariants: `last` indexes increase from the oldest append to the newest; `#count <= countMax`.
  */
-import { assert } from "../../base/assert.ts";
-import type { LogIndex } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import { NO_INDEX } from "../types.ts";
 
 const CAPACITY_MIN = 8;

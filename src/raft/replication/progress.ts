@@ -4,8 +4,8 @@
  * Invariants: match < next; `match` never decreases within a term; `sentCommit` is the commit index
  * in the last message sent.
  */
-import { assert } from "../../base/assert.ts";
-import { type LogIndex, logIndex } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { type LogIndex, logIndex } from "../../base/names/ids.ts";
 import { Inflights } from "./inflights.ts";
 import { NO_INDEX } from "../types.ts";
 

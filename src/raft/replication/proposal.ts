@@ -5,7 +5,7 @@
  * replaced by an empty entry and still reported as rejected. At most one configuration change is
  * pending at a time, because overlapping changes could create two disjoint majorities.
  */
-import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
+import { type LogIndex, logIndex, type Term } from "../../base/names/ids.ts";
 import {
   type ConfChange,
   decodeConfChange,

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
 import type { ProposeOutcome } from "./proposal.ts";
 import { change, normal, TestCluster, TestNode } from "../testing/test_cluster.ts";
 

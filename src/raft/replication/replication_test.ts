@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
 import type { EntriesRange, EntriesResult } from "../log/log_storage.ts";
 import { MemoryStorage } from "../testing/memory_storage.ts";
 import type { AppendMessage, Message } from "../message.ts";

@@ -3,8 +3,8 @@
  * reports to the leader, and snapshot requests from followers. The snapshot data is transferred and
  * installed outside the Raft core.
  */
-import { assert } from "../../base/assert.ts";
-import { type NodeId, term as toTerm } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { type NodeId, term as toTerm } from "../../base/names/ids.ts";
 import { allMembers } from "../membership/configuration.ts";
 import { switchConfiguration } from "../membership/membership.ts";
 import type { SnapshotMessage, SnapshotRequest } from "../message.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
-import { FatalError } from "../../base/errors.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { encodeConfChange } from "../membership/conf_change.ts";
 import type { Message } from "../message.ts";
 import { votersOnly } from "../membership/configuration.ts";

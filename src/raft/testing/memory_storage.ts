@@ -2,8 +2,8 @@
  * An in-memory `LogStorage` for tests, scenarios and benchmarks. Invariant: `#entries` is
  * contiguous after `#dummy`, the position of the last compacted entry.
  */
-import { assert } from "../../base/assert.ts";
-import { type LogIndex, logIndex, type Term } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { type LogIndex, logIndex, type Term } from "../../base/names/ids.ts";
 import {
   type EntriesRange,
   type EntriesResult,

@@ -3,8 +3,14 @@
  * network is reliable unless links are cut, and disk writes are instant.
  * tests/harnesses/raft_chaos/raft_chaos_test.ts covers combinations of faults.
  */
-import { assert, assertDefined } from "../../base/assert.ts";
-import { type LogIndex, logIndex, type NodeId, nodeId, term as toTerm } from "../../base/ids.ts";
+import { assert, assertDefined } from "../../base/errors/assert.ts";
+import {
+  type LogIndex,
+  logIndex,
+  type NodeId,
+  nodeId,
+  term as toTerm,
+} from "../../base/names/ids.ts";
 import { assertRaft } from "../assert_raft.ts";
 import { type ConfChange, decodeConfChange } from "../membership/conf_change.ts";
 import { productionConfig, type RaftConfig } from "../config.ts";

@@ -3,8 +3,8 @@
  * the scenario files expect (see section 8 of their README). Node ids are hexadecimal; terms and
  * indexes are decimal.
  */
-import { unreachable } from "../../base/assert.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { unreachable } from "../../base/errors/assert.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import type {
   ConfChange,
   ConfChangeTransition,

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { nodeId, term } from "../../base/ids.ts";
+import { nodeId, term } from "../../base/names/ids.ts";
 import { votersOnly } from "../membership/configuration.ts";
 import { at, change } from "./test_cluster.ts";
 import type { TraceEvent } from "../trace.ts";

@@ -6,8 +6,8 @@
  * A node without that record asks the other members when it starts. A node that is already serving is left
  * alone, so that a rolling restart can turn access control on. `--no-auth` waives all of this.
  */
-import { runInBackground } from "../../base/background.ts";
-import { FatalError, unlessFailed } from "../../base/errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { FatalError, unlessFailed } from "../../base/errors/errors.ts";
 import { type FileSystem, joinPath } from "../../base/os/files/file_system.ts";
 import { replaceSmallFile } from "../../base/os/files/small_file.ts";
 import type { Config } from "../../config/config.ts";

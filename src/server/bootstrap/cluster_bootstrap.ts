@@ -13,8 +13,8 @@
  * when a backup is restored, until the other nodes have replicated it:
  * {"clusterId": hex, "proposer": name, "isOwn": boolean, "isJoin": boolean}
  */
-import { failureOf, FatalError, OperatingError } from "../../base/errors.ts";
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import { failureOf, FatalError, OperatingError } from "../../base/errors/errors.ts";
+import { type NodeId, nodeId } from "../../base/names/ids.ts";
 import { INCARNATION_BYTES, isSameIdentity } from "../../command/member_table.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../base/os/clock.ts";
@@ -24,7 +24,7 @@ import { readSmallFile, replaceSmallFile } from "../../base/os/files/small_file.
 import { encodeConfiguration, votersOnly } from "../../raft/membership/configuration.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../state_machine/shared/determinism/replicated_limits.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
-import { TaskQueue } from "../../base/task_queue.ts";
+import { TaskQueue } from "../../base/async/task_queue.ts";
 import { buildRefusal } from "../../transport/fingerprint.ts";
 import type {
   BootstrapPromiseRequest,

@@ -3,8 +3,8 @@
  * only by the proposer. Without any one of these, the same nodes could bootstrap two clusters.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { FatalError, OperatingError } from "../../base/errors.ts";
-import { nodeId } from "../../base/ids.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
+import { nodeId } from "../../base/names/ids.ts";
 import { encodeGenesis } from "../../command/genesis.ts";
 import type { MemberRow } from "../../command/member_table.ts";
 import { parseConfig } from "../../config/config.ts";

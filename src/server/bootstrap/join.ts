@@ -4,7 +4,7 @@
  * harmless, because the node's incarnation is stored before the first one
  * (data_directory/data_directory.ts). The leader's side is in node/upkeep/membership/membership.ts.
  */
-import { FatalError, OperatingError } from "../../base/errors.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { decodeGenesis } from "../../command/genesis.ts";
 import type { Config } from "../../config/config.ts";

@@ -3,7 +3,7 @@
  * no alternative, as in quorum recovery (M3).
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import { parseConfig } from "../../config/config.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { Logger } from "../../base/telemetry/logger.ts";

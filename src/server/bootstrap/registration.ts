@@ -8,8 +8,8 @@
  * node that crashes in between recognizes its own registration and still creates the cluster. The
  * leader keeps the key up to date. No node overwrites the key of another cluster.
  */
-import { OperatingError, unlessFailed } from "../../base/errors.ts";
-import { unlessInvalidJson } from "../../base/json_syntax.ts";
+import { OperatingError, unlessFailed } from "../../base/errors/errors.ts";
+import { unlessInvalidJson } from "../../base/formats/json_syntax.ts";
 import type { NodeStatus } from "../../node/member/status/node_status.ts";
 import type { NodeIdentity } from "../../node/upkeep/status/store_status.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";

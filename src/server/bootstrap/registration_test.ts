@@ -2,8 +2,8 @@
  * Key-based discovery (M6): which node creates the cluster, and which node maintains the key.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
-import { nodeId } from "../../base/ids.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { nodeId } from "../../base/names/ids.ts";
 import type { MemberRow } from "../../command/member_table.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import type { SharedKey, SharedValue } from "../../services/discovery/shared_key.ts";

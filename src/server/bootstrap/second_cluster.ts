@@ -8,7 +8,7 @@
  * DATA_DIR/CALLED records the first kind, with the caller's address, because the callers may be down at
  * the next start.
  */
-import { FatalError, unlessFailed } from "../../base/errors.ts";
+import { FatalError, unlessFailed } from "../../base/errors/errors.ts";
 import { isSameIdentity } from "../../command/member_table.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import { readSmallFile, replaceSmallFile } from "../../base/os/files/small_file.ts";

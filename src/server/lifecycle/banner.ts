@@ -1,5 +1,5 @@
 /** What a node prints once it is ready. */
-import { shellWord } from "../../base/shell_word.ts";
+import { shellWord } from "../../base/messages/shell_word.ts";
 import { CERTIFICATE_FILES, isFromCertificateFolder } from "../../config/certificate_folder.ts";
 import type { Config } from "../../config/config.ts";
 import { DUST_VERSION } from "../../config/version.ts";

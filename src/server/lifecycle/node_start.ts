@@ -2,9 +2,9 @@
  * Node startup: opens the data directory or initializes it (as a single node, by joining a cluster,
  * or by bootstrapping one), builds the node (cluster_node.ts) and starts it. shutdown.ts stops it.
  */
-import { runInBackground } from "../../base/background.ts";
-import { FatalError, unlessFailed } from "../../base/errors.ts";
-import { nodeId } from "../../base/ids.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { FatalError, unlessFailed } from "../../base/errors/errors.ts";
+import { nodeId } from "../../base/names/ids.ts";
 import { FEATURE_LEVEL } from "../../command/feature_level.ts";
 import { INCARNATION_BYTES, isSameIdentity } from "../../command/member_table.ts";
 import { DUST_VERSION } from "../../config/version.ts";

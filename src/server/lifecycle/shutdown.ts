@@ -3,7 +3,7 @@
  * snapshot, so that no write is replayed later (clean stop, D7), within a limit that grows with the
  * database. A kill at any point is an ordinary crash.
  */
-import { isCode, OperatingError } from "../../base/errors.ts";
+import { isCode, OperatingError } from "../../base/errors/errors.ts";
 import type { Config } from "../../config/config.ts";
 import type { Node } from "../../node/member/node.ts";
 import type { DenoClock } from "../../base/os/deno_clock.ts";

@@ -9,8 +9,8 @@
  */
 import { X509Certificate } from "node:crypto";
 import { checkServerIdentity } from "node:tls";
-import { FatalError } from "../../base/errors.ts";
-import { shellWord } from "../../base/shell_word.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { shellWord } from "../../base/messages/shell_word.ts";
 import { isFromCertificateFolder } from "../../config/certificate_folder.ts";
 import type { Config, PeerTlsConfig } from "../../config/config.ts";
 import { certificatesIn, namesOf } from "../../transport/tls/certificate_content.ts";

@@ -5,10 +5,10 @@
  * first incoming connection is closed and triggers opening the real port. A node with peers opens
  * the real port at startup. Messages sent before that are dropped, as on a broken connection.
  */
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import { type NodeId, nodeId } from "../../base/names/ids.ts";
 import { keepRoomForReplication } from "../../base/os/deno_memory_budget.ts";
-import { runInBackground } from "../../base/background.ts";
-import { asError, FatalError, OperatingError } from "../../base/errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { asError, FatalError, OperatingError } from "../../base/errors/errors.ts";
 import type { MemberRow, MemberTable } from "../../command/member_table.ts";
 import type { Config, PeerTlsConfig } from "../../config/config.ts";
 import { isLoopback, parseAddress } from "../../config/address.ts";

@@ -3,7 +3,7 @@
  * can affect SQL results: SQLite, the math functions and the Dust version. transport/fingerprint.ts
  * decides which builds may share a cluster.
  */
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
 import { DUST_VERSION } from "../../config/version.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { PREDECESSORS } from "../../sqlite/build/lineage.ts";

@@ -4,9 +4,9 @@
  */
 import { userNameOf } from "../../api/auth/credentials.ts";
 import type { Users } from "../../api/auth/users.ts";
-import { crc32c } from "../../base/crc32c.ts";
-import { OperatingError, unlessFailed } from "../../base/errors.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
+import { OperatingError, unlessFailed } from "../../base/errors/errors.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import type { Activity, ClusterActivity, NodeActivity } from "../../command/activity.ts";
 import { databaseOf } from "../../command/database_id.ts";
 import type { MemberRow } from "../../command/member_table.ts";

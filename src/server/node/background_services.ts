@@ -3,11 +3,11 @@
  * runs until the stop signal, and is restarted after a bug.
  */
 import type { AutoBackup } from "../../services/backup/auto_backup.ts";
-import { assert } from "../../base/assert.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
 import type { OlderCopy } from "../../data_directory/older_copy.ts";
 import type { ChangeFeed } from "../../services/cdc/change_feed.ts";
-import type { AdminPort } from "../../api/http/database_port.ts";
+import type { AdminPort } from "../../api/http/shared/database_port.ts";
 import { MaintenanceScheduler } from "../../services/maintenance/scheduler.ts";
 import { type ProcessParts, untilStopped } from "./process_parts.ts";
 import { MaintainedDatabase } from "../services/maintenance.ts";

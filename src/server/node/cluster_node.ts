@@ -2,8 +2,8 @@
  * Builds a node on an open data directory, with the components that make it part of a cluster. Each
  * is built from those before it. Events flow the other way, to `observers`, once the node starts.
  */
-import { notLeader, OperatingError } from "../../base/errors.ts";
-import { type LogIndex, type NodeId, nodeId } from "../../base/ids.ts";
+import { notLeader, OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, type NodeId, nodeId } from "../../base/names/ids.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import { isSameIdentity } from "../../command/member_table.ts";
 import type { DatabaseResponse } from "../../command/request.ts";

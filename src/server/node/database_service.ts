@@ -3,7 +3,7 @@
  * node is open, it reports the store as closed and not ready. Reads and writes do not pass through
  * this class: the HTTP API calls `RequestRouter` directly.
  */
-import { formatDuration } from "../../base/duration.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
 import type { ClusterActivity } from "../../command/activity.ts";
 import { extensionNames } from "../../command/extension_list.ts";
 import { FEATURE_LEVEL } from "../../command/feature_level.ts";
@@ -16,13 +16,13 @@ import type {
   ReadLevel,
   RunningWrite,
 } from "../../command/request.ts";
-import type { AdminPort, HistoryFlush } from "../../api/http/database_port.ts";
+import type { AdminPort, HistoryFlush } from "../../api/http/shared/database_port.ts";
 import { historyStatus } from "../../api/http/response/history_status.ts";
 import type { HttpThreads } from "../../api/http_threads/http_threads.ts";
 import { allFaults, faultsStatus } from "../../node/upkeep/healing/healing_status.ts";
 import type { Subscriptions } from "../../api/subscriptions/subscriptions.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
-import { notLeader, OperatingError } from "../../base/errors.ts";
+import { notLeader, OperatingError } from "../../base/errors/errors.ts";
 import { NO_NODE } from "../../raft/types.ts";
 import { LEADER_WAIT_MS_MAX } from "../../node/limits.ts";
 import type { Readiness } from "../../node/upkeep/status/node_report.ts";

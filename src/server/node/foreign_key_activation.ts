@@ -6,9 +6,9 @@
  * Once the process has seen the setting on, it never touches it again: an operator may have turned it
  * off for a migration, in which a `DROP TABLE` would otherwise cascade after an election.
  */
-import { assertDefined } from "../../base/assert.ts";
-import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import type { NodeObserver } from "../../node/member/node.ts";
 import type { StateMachineStats } from "../../node/ports/queries.ts";

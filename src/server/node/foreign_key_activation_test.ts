@@ -1,6 +1,6 @@
 import { deepStrictEqual, fail, match, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../base/ids.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../base/names/ids.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { ForeignKeyActivation, RETRY_MS } from "./foreign_key_activation.ts";
 

@@ -1,5 +1,5 @@
 /** Wires up loads (S6) and healing (V3): the calls between nodes, and the switch to a loaded file. */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import type { LeaderCalls } from "../../node/requests/forwarding/forwarding.ts";
 import { serveHealing } from "../../node/upkeep/healing/copy_source.ts";
 import { Healer, type HealerOptions } from "../../node/upkeep/healing/healer.ts";

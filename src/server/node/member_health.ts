@@ -1,5 +1,5 @@
 /** Builds this node's `MemberHealth` from the status of its parts. */
-import { databasesText, DEFAULT_NAME } from "../../base/named_database.ts";
+import { databasesText, DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { IMPAIRMENTS } from "../../node/member/health/impairment.ts";
 import type { QuarantineCause } from "../../node/member/health/replica_health.ts";
 import type {

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { logIndex } from "../../base/ids.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import { type HealthSources, memberHealth } from "./member_health.ts";
 
 const WELL: HealthSources = {

@@ -1,7 +1,7 @@
 /** The observers that tell the operator, in the log, what happens to a node and its cluster. */
-import { formatDuration } from "../../base/duration.ts";
-import { isPoisonAbort, refusalReason } from "../../base/error_reasons.ts";
-import { nodeId } from "../../base/ids.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
+import { isPoisonAbort, refusalReason } from "../../base/errors/error_reasons.ts";
+import { nodeId } from "../../base/names/ids.ts";
 import { type Impairment, IMPAIRMENTS } from "../../node/member/health/impairment.ts";
 import type { Members } from "../../node/loop/membership/applied_members.ts";
 import type { Node, NodeObserver } from "../../node/member/node.ts";

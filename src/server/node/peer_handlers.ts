@@ -3,14 +3,14 @@
  * the node is open, only requests that do not need the database are served.
  */
 import { LARGE_BODY_CHARACTERS } from "../../base/limits.ts";
-import { refusalReason } from "../../base/error_reasons.ts";
+import { refusalReason } from "../../base/errors/error_reasons.ts";
 import { COPIES, countLarge, release, reserve } from "../../base/os/deno_memory_budget.ts";
-import { isCode, notLeader, OperatingError, unlessFailed } from "../../base/errors.ts";
-import { logIndex, type NodeId, nodeId } from "../../base/ids.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
+import { isCode, notLeader, OperatingError, unlessFailed } from "../../base/errors/errors.ts";
+import { logIndex, type NodeId, nodeId } from "../../base/names/ids.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
 import { decodeGenesis } from "../../command/genesis.ts";
 import { isSameIdentity } from "../../command/member_table.ts";
-import { AccessGuard } from "../../api/http/access_guard.ts";
+import { AccessGuard } from "../../api/http/access/access_guard.ts";
 import type { ForwardedWrite } from "../../node/requests/forwarding/forwarded_writes.ts";
 import type { ProgressReport } from "../../node/ports/peers.ts";
 import type { NodeStatus } from "../../node/member/status/node_status.ts";

@@ -2,8 +2,8 @@
  * Wires up the consistency check (V1), which compares this node's database with the other replicas,
  * and quarantine (V2), which replaces a diverged one. Also holds their log messages and status.
  */
-import { FatalError, notLeader, OperatingError } from "../../base/errors.ts";
-import { logIndex, type NodeId } from "../../base/ids.ts";
+import { FatalError, notLeader, OperatingError } from "../../base/errors/errors.ts";
+import { logIndex, type NodeId } from "../../base/names/ids.ts";
 import { ageSeconds } from "../../node/upkeep/integrity/state_scrubber.ts";
 import type { MemberWrites } from "../../node/member/write/member_writes.ts";
 import { counter, gauge } from "../../base/telemetry/prometheus.ts";

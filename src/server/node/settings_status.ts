@@ -1,5 +1,5 @@
 /** The settings that the `store` section of /status shows, under rqlite's names. */
-import { formatDuration } from "../../base/duration.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
 import type { Config } from "../../config/config.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";
 

@@ -1,9 +1,9 @@
 /**
  * Exits the process after an unrecoverable error: prints the error with its cause and picks the
  * exit status from its kind. A bug in code that serves one request fails only that request
- * (base/internal_errors.ts).
+ * (base/errors/internal_errors.ts).
  */
-import { AssertionError } from "../../base/assert.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
 import {
   EXIT_BUG,
   FatalError,
@@ -12,7 +12,7 @@ import {
   messageOf,
   OperatingError,
   withReadOnlyAdvice,
-} from "../../base/errors.ts";
+} from "../../base/errors/errors.ts";
 import { asFatal } from "../../state_machine/shared/files/thread_errors.ts";
 import { tryWrite } from "./output.ts";
 

@@ -1,6 +1,6 @@
 import { ok, strictEqual } from "node:assert/strict";
-import { AssertionError } from "../../base/assert.ts";
-import { FatalError, OperatingError } from "../../base/errors.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { describeError, exitStatusOf } from "./crash.ts";
 

@@ -1,6 +1,6 @@
 /** Connects a node's logger, and its fatal and internal errors, to standard error. */
-import { messageOf } from "../../base/errors.ts";
-import { handleInternalErrors } from "../../base/internal_errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
+import { handleInternalErrors } from "../../base/errors/internal_errors.ts";
 import type { Config } from "../../config/config.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { openOutputDescriptor } from "../../base/os/deno_output_descriptor.ts";

@@ -19,8 +19,8 @@ import {
   type PushMetricExporter,
 } from "@opentelemetry/sdk-metrics";
 import { createSecureContext } from "node:tls";
-import { assertDefined } from "../../base/assert.ts";
-import { formatDuration } from "../../base/duration.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
 import { parseAddress } from "../../config/address.ts";
 import type { OtlpConfig } from "../../config/config.ts";
 import { DUST_VERSION } from "../../config/version.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { assertDefined } from "../../base/assert.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
 import { openCLibrary } from "../../base/os/deno_c_library.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { openOutputDescriptor } from "../../base/os/deno_output_descriptor.ts";

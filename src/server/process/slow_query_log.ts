@@ -10,13 +10,13 @@ import {
   durationField,
   InvalidSettingsError,
   parseSettings,
-} from "../../base/settings_file.ts";
+} from "../../base/formats/settings_file.ts";
 import type { Config } from "../../config/config.ts";
-import { withMembers } from "../../base/with_members.ts";
+import { withMembers } from "../../base/collections/with_members.ts";
 import { keepSql } from "../../command/parsing/short_sql.ts";
 import { bodyLength, type DatabaseResponse, type RequestBody } from "../../command/request.ts";
 import type { CallerOptions } from "../../api/hrana/stream/caller.ts";
-import type { DatabasePort } from "../../api/http/database_port.ts";
+import type { DatabasePort } from "../../api/http/shared/database_port.ts";
 import type { DatabasesPort, LockExpiry, StreamsPort } from "../../node/ports/clients.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { CUT, SHAPE_CHARACTERS_MAX, shapeOf } from "../../base/sql_text/shape.ts";

@@ -18,11 +18,11 @@ import {
   NotFoundError,
   TransientStorageError,
 } from "../../services/backup/storage.ts";
-import { AssertionError } from "../../base/assert.ts";
-import { formatDuration } from "../../base/duration.ts";
-import { FatalError, isCode } from "../../base/errors.ts";
-import { databasesText } from "../../base/named_database.ts";
-import { readingSettings } from "../../base/settings_file.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
+import { FatalError, isCode } from "../../base/errors/errors.ts";
+import { databasesText } from "../../base/names/named_database.ts";
+import { readingSettings } from "../../base/formats/settings_file.ts";
 import type { SnapshotPoint } from "../../node/ports/log.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";

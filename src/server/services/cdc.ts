@@ -1,7 +1,7 @@
 /**
  * Builds the change data capture (CDC) feed from the `-cdc-config` flag.
  */
-import { escapeLineBreaks } from "../../base/json_lines.ts";
+import { escapeLineBreaks } from "../../base/formats/json_lines.ts";
 import { ChangeFeed, type Destination } from "../../services/cdc/change_feed.ts";
 import { HttpDestination } from "../../services/cdc/http_destination.ts";
 import {

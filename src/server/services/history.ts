@@ -1,6 +1,6 @@
 /** Builds the history service from the `-history` flags. */
 import { storageInside } from "../../services/backup/settings.ts";
-import { notLeader } from "../../base/errors.ts";
+import { notLeader } from "../../base/errors/errors.ts";
 import type { Config } from "../../config/config.ts";
 import { readAncestors } from "../../data_directory/ancestry.ts";
 import { buildOf } from "../../data_directory/build_record.ts";
@@ -15,8 +15,8 @@ import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import { DenoMount } from "../../base/os/files/deno_mount.ts";
 import type { Library } from "../../sqlite/library.ts";
 import { assertBackupSpace } from "../../state_machine/shared/files/backup_space.ts";
-import { encodeCatalog } from "../../state_machine/shared/catalog/catalog_format.ts";
-import type { CutChoice } from "../../state_machine/shared/catalog/cut_target.ts";
+import { encodeCatalog } from "../../state_machine/catalog/catalog_format.ts";
+import type { CutChoice } from "../../state_machine/catalog/cut_target.ts";
 import type { StateMachine } from "../../state_machine/main/state_machine.ts";
 import type { CopiedState } from "../../state_machine/jobs/copy/copied_state.ts";
 import { liveFileBytes } from "../../state_machine/shared/files/state_folders.ts";

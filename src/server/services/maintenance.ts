@@ -2,7 +2,7 @@
  * Adapts this node's database for the maintenance scheduler (src/services/maintenance), which runs on the
  * leader. Reads are local; writes are replicated like a client's.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../command/hrana/own_statements.ts";
 import type { RequestRouter } from "../../node/requests/request_router.ts";
 import type { MaintenanceSource } from "../../services/maintenance/scheduler.ts";

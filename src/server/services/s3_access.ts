@@ -1,7 +1,7 @@
 /**
  * Builds the S3 storage for automatic backups and restore: its credentials, region and trusted CAs.
  */
-import { extractPem } from "../../base/pem.ts";
+import { extractPem } from "../../base/formats/pem.ts";
 import type { S3ClientOptions } from "../../services/backup/s3_client.ts";
 import { S3Storage } from "../../services/backup/s3_storage.ts";
 import type { S3Settings } from "../../services/backup/settings.ts";

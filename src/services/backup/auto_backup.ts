@@ -5,10 +5,10 @@
  * A backup that lacks an unavailable database is stored, but counts as failed. It expires no other
  * backup, and overwrites none that may have that database.
  */
-import { AssertionError } from "../../base/assert.ts";
-import { formatDuration } from "../../base/duration.ts";
-import { isCode, notLeader } from "../../base/errors.ts";
-import { databasesText } from "../../base/named_database.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
+import { isCode, notLeader } from "../../base/errors/errors.ts";
+import { databasesText } from "../../base/names/named_database.ts";
 import type { Backup, BackupRequest } from "../../command/request.ts";
 import { type Clock, sleepOrStop } from "../../base/os/clock.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";

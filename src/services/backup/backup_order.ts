@@ -6,7 +6,7 @@
  *
  * Only the name of a note matters.
  */
-import { AssertionError } from "../../base/assert.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { type BackupStorage, TransientStorageError } from "./storage.ts";
 import { timeOfName, timestampedName, timestampOf } from "./timestamped_name.ts";

@@ -5,10 +5,10 @@
  * Invariant: no error quotes a secret key. Messages are clauses, to follow "Cannot restore X: ".
  */
 import { setImmediate } from "node:timers/promises";
-import { decodeText } from "../../base/file_text.ts";
+import { decodeText } from "../../base/formats/file_text.ts";
 import { ageFormatOf, FILE_HEAD_BYTES } from "../../command/parsing/file_head.ts";
 import { embeddedPath } from "../../base/os/deno_embedded_files.ts";
-import { pulledStream } from "../../base/pulled_stream.ts";
+import { pulledStream } from "../../base/async/pulled_stream.ts";
 
 /** The content is encrypted, and the secret key is missing, invalid or wrong. No retry can help. */
 export class IdentityError extends Error {}

@@ -2,8 +2,8 @@
  * Stores backups as files in a directory. A backup is written to a temporary file, and renamed into
  * place once all of it is on disk.
  */
-import { withReadOnlyAdvice } from "../../base/errors.ts";
-import { journalPaths, staleJournalText } from "../../base/journal_files.ts";
+import { withReadOnlyAdvice } from "../../base/errors/errors.ts";
+import { journalPaths, staleJournalText } from "../../base/names/journal_files.ts";
 import { joinPath, type Mount } from "../../base/os/files/file_system.ts";
 import type { FolderSettings } from "./settings.ts";
 import {

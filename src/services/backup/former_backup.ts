@@ -5,7 +5,7 @@
  *
  * The owner mark, NAME.cluster, holds the id of the cluster that may overwrite NAME.
  */
-import { AssertionError } from "../../base/assert.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
 import {
   AccessDeniedError,
   AlreadyExistsError,

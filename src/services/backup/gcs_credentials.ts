@@ -10,7 +10,7 @@ import {
   parseSettings,
   type SettingsSource,
   stringField,
-} from "../../base/settings_file.ts";
+} from "../../base/formats/settings_file.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { errorOf, INVALID_RESPONSE, jsonOf, send } from "./gcs_http.ts";
 import { RequestTimeouts } from "./request_timeouts.ts";

@@ -2,10 +2,10 @@
  * HTTP requests to Google Cloud Storage and to its token endpoint. Classifies failures as Google's
  * retry strategy does: 408, 429, 5xx, timeouts and lost connections are transient.
  */
-import { unlessInvalidJson } from "../../base/json_syntax.ts";
-import type { JsonFields } from "../../base/settings_file.ts";
+import { unlessInvalidJson } from "../../base/formats/json_syntax.ts";
+import type { JsonFields } from "../../base/formats/settings_file.ts";
 import { abortableFetch } from "../../base/os/deno_workarounds/deno_abortable_fetch.ts";
-import { pulledStream } from "../../base/pulled_stream.ts";
+import { pulledStream } from "../../base/async/pulled_stream.ts";
 import type { RequestTimeouts } from "./request_timeouts.ts";
 import { AlreadyExistsError, TransientStorageError } from "./storage.ts";
 

@@ -3,7 +3,7 @@
  * starting an upload creates no object, a session completes only once, and a deleted backup's name
  * is not used again.
  */
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { Entropy } from "../../base/os/entropy.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";

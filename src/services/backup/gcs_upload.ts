@@ -3,7 +3,7 @@
  * object appears only with the last chunk. An abandoned session leaves no object and expires after
  * a week, so it needs no cleanup.
  */
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
 import { checksumText, errorOf, INVALID_RESPONSE, jsonOf, send } from "./gcs_http.ts";
 import type { RequestTimeouts } from "./request_timeouts.ts";
 import { type RetryOptions, withRetries } from "./retry.ts";

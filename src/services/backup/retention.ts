@@ -6,8 +6,8 @@
  * A mark is written before its backup and deleted after it. A crash therefore leaves at most a mark
  * without a backup, which the next run deletes.
  */
-import { assert, AssertionError } from "../../base/assert.ts";
-import { formatDuration } from "../../base/duration.ts";
+import { assert, AssertionError } from "../../base/errors/assert.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { counter } from "../../base/telemetry/prometheus.ts";
 import { inOrder, type OrderedBackup } from "./backup_order.ts";

@@ -5,7 +5,7 @@
 import type { OpenResponse, S3Client } from "./s3_client.ts";
 import { INVALID_RESPONSE } from "./s3_responses.ts";
 import { AlreadyExistsError, NotFoundError, TransientStorageError } from "./storage.ts";
-import { pulledStream } from "../../base/pulled_stream.ts";
+import { pulledStream } from "../../base/async/pulled_stream.ts";
 
 interface Source {
   readonly client: S3Client;

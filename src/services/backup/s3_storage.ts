@@ -4,7 +4,7 @@
  * when all parts have been uploaded.
  */
 import { createHash } from "node:crypto";
-import { AssertionError } from "../../base/assert.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { S3Client, type S3ClientOptions, type S3Request } from "./s3_client.ts";
 import { download } from "./s3_download.ts";

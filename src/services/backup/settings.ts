@@ -2,8 +2,8 @@
  * Parses the configuration files of `--auto-backup` (what to back up, how often, and where to) and
  * `--auto-restore` (where a new cluster gets its initial data). The formats are rqlite's.
  */
-import { parseDuration } from "../../base/duration.ts";
-import { FatalError } from "../../base/errors.ts";
+import { parseDuration } from "../../base/formats/duration.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import {
   booleanField,
   durationField,
@@ -13,8 +13,8 @@ import {
   type SettingsFile,
   type SettingsSource,
   stringField,
-} from "../../base/settings_file.ts";
-import { schemeOf } from "../../base/url_scheme.ts";
+} from "../../base/formats/settings_file.ts";
+import { schemeOf } from "../../base/formats/url_scheme.ts";
 
 /** The contents of the `--auto-backup` file. */
 export interface BackupSettings {

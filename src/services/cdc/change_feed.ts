@@ -6,8 +6,8 @@
  * endpoint is down, the feed waits and retries; writes are never blocked.
  */
 import { Buffer } from "node:buffer";
-import { AssertionError } from "../../base/assert.ts";
-import { failureOf } from "../../base/errors.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { failureOf } from "../../base/errors/errors.ts";
 import type { DeliveryRequest } from "../../command/request.ts";
 import { type Clock, sleepOrStop } from "../../base/os/clock.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";

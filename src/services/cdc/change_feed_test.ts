@@ -2,7 +2,7 @@
  * Tests the change feed against a fake source and destination.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { DeliveryRequest } from "../../command/request.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { Logger } from "../../base/telemetry/logger.ts";

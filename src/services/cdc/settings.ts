@@ -2,8 +2,8 @@
  * Parses the `--cdc-config` file, in rqlite's format: the endpoint, the filter and the retry policy
  * for change events.
  */
-import { AssertionError } from "../../base/assert.ts";
-import { formatDuration } from "../../base/duration.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
 import {
   booleanField,
   durationField,
@@ -13,7 +13,7 @@ import {
   type SettingsFile,
   type SettingsSource,
   stringField,
-} from "../../base/settings_file.ts";
+} from "../../base/formats/settings_file.ts";
 import { tableFilterError } from "../../command/table_filter.ts";
 
 /** The endpoint value that writes events to standard output. */

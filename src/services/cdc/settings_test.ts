@@ -1,5 +1,5 @@
 import { deepStrictEqual, fail, throws } from "node:assert/strict";
-import type { SettingsSource } from "../../base/settings_file.ts";
+import type { SettingsSource } from "../../base/formats/settings_file.ts";
 import { isEndpoint, parseFeedSettings } from "./settings.ts";
 
 function sourceOf(content: string, environment: Record<string, string>): SettingsSource {

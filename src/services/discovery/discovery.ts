@@ -4,7 +4,7 @@
  * name again, since nodes come and go. Discovery through a key in etcd or Consul is in
  * server/bootstrap/registration.ts.
  */
-import { FatalError, OperatingError } from "../../base/errors.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
 import { addressText } from "../../config/address.ts";
 import type { Config } from "../../config/config.ts";
 import type { StatusTree } from "../../base/telemetry/status_tree.ts";

@@ -1,8 +1,8 @@
 /**
  * Reads -disco-config: inline JSON or the path of a JSON file. Environment variables are expanded.
  */
-import { FatalError } from "../../base/errors.ts";
-import { type JsonFields, parseSettings } from "../../base/settings_file.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import { type JsonFields, parseSettings } from "../../base/formats/settings_file.ts";
 import type { DiscoveryConfig } from "../../config/config.ts";
 import { readSettingsSource } from "../../base/os/deno_settings_file.ts";
 

@@ -1,7 +1,7 @@
 /**
  * A `SharedKey` in etcd, over its v3 gRPC API (proto/etcd.proto).
  */
-import { assert } from "../../base/assert.ts";
+import { assert } from "../../base/errors/assert.ts";
 import { callUnary, GrpcCallError, type GrpcServer } from "../../transport/grpc/unary_call.ts";
 import {
   AuthenticateRequest,

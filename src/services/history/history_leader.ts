@@ -5,7 +5,7 @@
  * A deposed leader does no harm. It stores only committed entries, under names that depend on their
  * content, and deletes only files that others make unnecessary. A follower may therefore `ship` too.
  */
-import { logIndex } from "../../base/ids.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import type { BaseCopies } from "./base_copies.ts";

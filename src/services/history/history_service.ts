@@ -7,13 +7,13 @@
  * No write waits for the storage; only loads and forks do, while it works and is behind with their
  * copies. A failure is reported and retried, and never stops the node.
  */
-import { AssertionError } from "../../base/assert.ts";
-import { runInBackground } from "../../base/background.ts";
-import { formatDuration } from "../../base/duration.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../base/ids.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
-import { databasesText } from "../../base/named_database.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../base/names/ids.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
+import { databasesText } from "../../base/names/named_database.ts";
 import type { HistoryPort } from "../../node/ports/history.ts";
 import type { DatabaseWrite, NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { HistoryHealth } from "../../node/upkeep/status/member_health.ts";

@@ -1,5 +1,5 @@
 /** What the history needs from the node whose entries it stores. */
-import { logIndex } from "../../base/ids.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import type { AppliedState } from "../../node/ports/apply.ts";
 import type { LogPort } from "../../node/ports/log.ts";
 import type { NamedDatabase, NamedList } from "../../node/ports/named_databases.ts";

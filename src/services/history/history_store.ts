@@ -3,11 +3,11 @@ import { createHash } from "node:crypto";
 import { decrypt, encrypt, IdentityError } from "../backup/encryption.ts";
 import { type BackupStorage, NotFoundError, TransientStorageError } from "../backup/storage.ts";
 import { extractDatabase } from "../backup/unpacking.ts";
-import { AssertionError } from "../../base/assert.ts";
-import { isCode, isOutOfSpace } from "../../base/errors.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { isCode, isOutOfSpace } from "../../base/errors/errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { unpack } from "../../base/os/unpacked_stream.ts";
-import { pulledStream } from "../../base/pulled_stream.ts";
+import { pulledStream } from "../../base/async/pulled_stream.ts";
 import { ClusterHistory } from "./cluster_history.ts";
 import {
   type BaseFile,

@@ -1,5 +1,5 @@
 /** A write in a history, as text and as JSON. Neither contains a control character. */
-import { floatText } from "../../base/sql_literals.ts";
+import { floatText } from "../../base/formats/sql_literals.ts";
 import type { Statement } from "../../command/command.ts";
 import { decodeCommand } from "../../command/command_decoder.ts";
 import { isHexText, Real, textOfHex, type Value } from "../../command/value.ts";

@@ -1,5 +1,5 @@
 /** Moments as users type them: an RFC 3339 time, or an age such as `10m`. */
-import { parseDays } from "../../base/duration.ts";
+import { parseDays } from "../../base/formats/duration.ts";
 
 export interface Moment {
   readonly timeMs: number;

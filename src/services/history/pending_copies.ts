@@ -5,7 +5,7 @@
  *
  * Small and large databases have a queue each, so that neither waits for the other. No copy waits for a base.
  */
-import { assertDefined } from "../../base/assert.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { COPY_WAIT_MS_MAX } from "./base_copies.ts";

@@ -2,7 +2,7 @@
  * Chooses the cluster, base and segments for a restore. A target that cannot be restored gets an
  * error that names the nearest ones that can.
  */
-import { assertDefined } from "../../base/assert.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
 import { type ClusterHistory, gapReason, lastMs, type Range } from "./cluster_history.ts";
 import type { BaseFile, SegmentFile } from "./history_file.ts";
 import { momentText } from "./moment.ts";

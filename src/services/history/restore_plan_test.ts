@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import { clusterHistories } from "./cluster_history.ts";
 import type { HistoryFile } from "./history_file.ts";
 import { planRestore, type Target, withoutCopies } from "./restore_plan.ts";

@@ -7,9 +7,13 @@
  *
  * Little-endian. gzip's checksum detects damage, and the checks detect wrong entries or results.
  */
-import { entryChainText, nextEntryChain, parseEntryChain } from "../../base/entry_chain.ts";
-import { logIndex, term } from "../../base/ids.ts";
-import { unlessInvalidJson } from "../../base/json_syntax.ts";
+import {
+  entryChainText,
+  nextEntryChain,
+  parseEntryChain,
+} from "../../base/checksums/entry_chain.ts";
+import { logIndex, term } from "../../base/names/ids.ts";
+import { unlessInvalidJson } from "../../base/formats/json_syntax.ts";
 import { advancesTime, KIND, kindByteOf, LITTLE_ENDIAN } from "../../command/command_format.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import { isForNamedDatabase } from "../../command/database_id.ts";

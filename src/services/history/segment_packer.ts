@@ -1,5 +1,5 @@
 /** Packs a node's applied entries into segments, from a given position on. */
-import { logIndex } from "../../base/ids.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import { KIND, kindByteOf } from "../../command/command_format.ts";
 import type { LogEntry } from "../../node/ports/log.ts";
 import type { DecisionScan } from "../../node/loop/apply/decision_scan.ts";

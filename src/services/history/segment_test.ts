@@ -1,6 +1,10 @@
 import { deepStrictEqual, throws } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { entryChainText, nextEntryChain, parseEntryChain } from "../../base/entry_chain.ts";
+import {
+  entryChainText,
+  nextEntryChain,
+  parseEntryChain,
+} from "../../base/checksums/entry_chain.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import type { LogEntry } from "../../node/ports/log.ts";
 import { assertChained, decodeSegment, encodeEntries, encodeHead } from "./segment.ts";

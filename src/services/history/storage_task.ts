@@ -1,9 +1,9 @@
 /** One kind of background work on the history's storage: one run at a time, and its last error. */
-import { AssertionError } from "../../base/assert.ts";
-import { runInBackground } from "../../base/background.ts";
-import { formatDuration } from "../../base/duration.ts";
-import { messageOf } from "../../base/errors.ts";
-import { requestFailure } from "../../base/internal_errors.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { formatDuration } from "../../base/formats/duration.ts";
+import { messageOf } from "../../base/errors/errors.ts";
+import { requestFailure } from "../../base/errors/internal_errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
 
 /** The pause after a failure. */

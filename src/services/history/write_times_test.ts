@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { assertDefined } from "../../base/assert.ts";
-import { logIndex, term } from "../../base/ids.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { logIndex, term } from "../../base/names/ids.ts";
 import type { SegmentFile } from "./history_file.ts";
 import type { Segment } from "./segment.ts";
 import { segment } from "./testing/named_files.ts";

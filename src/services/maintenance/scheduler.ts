@@ -7,7 +7,7 @@
  * period, and restarts do not postpone it. A job can become due twice if leadership changes at that
  * moment, or if old entries are reapplied after a reboot; the second run then finds little to do.
  */
-import { failureOf, OperatingError } from "../../base/errors.ts";
+import { failureOf, OperatingError } from "../../base/errors/errors.ts";
 import { type Clock, sleepOrStop } from "../../base/os/clock.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { type MaintainedDatabase, optimize, type Task, vacuum } from "./tasks.ts";

@@ -3,7 +3,7 @@
  * when the node started.
  */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
+import { type ErrorCode, OperatingError } from "../../base/errors/errors.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import { Logger } from "../../base/telemetry/logger.ts";
 import { optimize } from "./tasks.ts";

@@ -4,8 +4,8 @@
  * history, which differs between replicas. These tasks issue ordinary replicated writes instead.
  * Both block all other writes, so each is skipped if it would gain little.
  */
-import { isCode, type OperatingError } from "../../base/errors.ts";
-import { quoteName } from "../../base/quote_name.ts";
+import { isCode, type OperatingError } from "../../base/errors/errors.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 
 type Row = readonly unknown[];
 

@@ -99,7 +99,7 @@ __attribute__((constructor)) static void dustMakeCrcTables(void){
   dust_choose_crc_code(0);
 }
 
-/* For the log, peer messages and files: crc32c() of base/crc32c.ts. */
+/* For the log, peer messages and files: crc32c() of base/checksums/crc32c.ts. */
 u32 dust_crc32c(const u8 *a, u32 seed, u32 iFrom, int n){
   return ~dustCrc(~seed, a+iFrom, n);
 }

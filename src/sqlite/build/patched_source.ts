@@ -7,7 +7,7 @@
  */
 import { createHash } from "node:crypto";
 import { applyPatch, parsePatch, type StructuredPatchHunk } from "diff";
-import { FatalError, messageOf } from "../../base/errors.ts";
+import { FatalError, messageOf } from "../../base/errors/errors.ts";
 import { BUILD, COMPILER_OPTIONS, SOURCE, SQLITE_OPTIONS } from "./pinned_build.ts";
 
 const PATCH_FOLDER = new URL("patches/", import.meta.url);

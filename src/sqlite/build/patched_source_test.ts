@@ -1,6 +1,6 @@
 /** Applying the patch files, and the declared build id. Nothing here compiles C. */
 import { notStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import {
   applyPatchFile,
   buildSha256,

@@ -25,9 +25,9 @@ export const BUILD = {
    * different ids share a cluster only if lineage.ts relates them. It does not depend on the compiler
    * or the processor.
    */
-  id: "5276a2694f30704f",
+  id: "fafd9e7f7986ab8c",
   /** SHA-256 of the patched source and the options that `id` stands for; see `buildSha256`. */
-  sha256: "5276a2694f30704fe40b267e94879cdfd9a9050a409af890dc97d47eee67aea7",
+  sha256: "fafd9e7f7986ab8ce16186b350660a4ce62291816b2f117f04ed15fb083d1693",
 } as const;
 
 /** Compiler options that can change results. scripts/sqlite.ts adds the platform's own. */

@@ -2,7 +2,7 @@
  * Records which rows a connection changes (build/change_capture.c) and decodes the record. Only one
  * connection per thread can capture at a time.
  */
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import type { Connection } from "../connection.ts";
 import { allocate, type Symbols } from "../library.ts";
 import { ValueType } from "../values.ts";

@@ -1,5 +1,5 @@
 /** Writes the rows that a connection changes to a file (build/change_file.c). A thread can have one open. */
-import { FatalError, isOutOfSpaceErrno } from "../../base/errors.ts";
+import { FatalError, isOutOfSpaceErrno } from "../../base/errors/errors.ts";
 import type { Connection } from "../connection.ts";
 import { allocate, cString, type Symbols } from "../library.ts";
 

@@ -1,6 +1,6 @@
 /** Reads a change file, whose layout is described in build/change_file.c. */
 import { Buffer } from "node:buffer";
-import { assert } from "../../base/assert.ts";
+import { assert } from "../../base/errors/assert.ts";
 import type { Statement } from "../statement.ts";
 import { ValueType } from "../values.ts";
 

@@ -6,7 +6,7 @@
  * The VFS struct is allocated by SQLite, which keeps pointers to it. The two callbacks belong to
  * the thread that created the VFS, so only that thread's connections may use it.
  */
-import { assert } from "../../base/assert.ts";
+import { assert } from "../../base/errors/assert.ts";
 import { type Callback, newCallback } from "../../base/os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 import { ResultCode } from "../errors.ts";

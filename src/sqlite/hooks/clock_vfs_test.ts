@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, throws } from "node:assert/strict";
-import { AssertionError } from "../../base/assert.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
 import { ClockVfs } from "./clock_vfs.ts";
 import { Connection } from "../connection.ts";
 import { CallbackError } from "../errors.ts";

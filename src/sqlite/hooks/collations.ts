@@ -3,7 +3,7 @@
  * cannot even open an index or a WITHOUT ROWID table that uses one.
  */
 import { newCallback } from "../../base/os/deno_workarounds/deno_callbacks.ts";
-import { quoteName } from "../../base/quote_name.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 import type { Connection } from "../connection.ts";
 import { sqlFailureOf } from "../errors.ts";
 import { cString } from "../library.ts";

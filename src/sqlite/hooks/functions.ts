@@ -6,8 +6,8 @@
  * connection stores it, and the call that ran the statement rethrows it.
  * src/state_machine/ decides which functions Dust replaces.
  */
-import { assert } from "../../base/assert.ts";
-import { messageOf } from "../../base/errors.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import { newCallback } from "../../base/os/deno_workarounds/deno_callbacks.ts";
 import type { Connection } from "../connection.ts";
 import { SqlFunctionError } from "../errors.ts";

@@ -3,7 +3,7 @@
  * statement, and reports how that statement ended and whether the next one works.
  */
 /// <reference lib="deno.worker" />
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import { Connection } from "../connection.ts";
 import { type LibraryLocation, openLibrary } from "../library_location.ts";
 

@@ -5,7 +5,7 @@
  * Indexes on plain columns with BINARY collation are skipped, since the node can neither read nor
  * write during the rebuild.
  */
-import { quoteName } from "../../base/quote_name.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 import { serveJob } from "../../base/os/deno_worker_thread.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { SqliteError } from "../../sqlite/errors.ts";

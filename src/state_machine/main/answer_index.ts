@@ -1,5 +1,5 @@
 /** The log index that an answer reports. */
-import type { LogIndex } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import type { QueryOutcome } from "../../node/ports/queries.ts";
 
 /** A file's own index stands still while other databases are written, so an answer gets the node's. */

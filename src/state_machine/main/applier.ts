@@ -1,8 +1,8 @@
 /** Gives entries, decisions and the steps of transactions to the writer, and follows its replies. */
 import { countLarge } from "../../base/os/deno_memory_budget.ts";
-import { assert } from "../../base/assert.ts";
-import { runInBackground } from "../../base/background.ts";
-import { type LogIndex, logIndex, term } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { type LogIndex, logIndex, term } from "../../base/names/ids.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { Repair } from "../../node/ports/copies_port.ts";
 import type { AppliedState, ApplyEntry, ApplyOutcome, Decision } from "../../node/ports/apply.ts";
@@ -19,13 +19,13 @@ import { LOW_SPACE_POLL_MS, SPILL_POLL_MS } from "../shared/limits.ts";
 import type { LoadFiles } from "./load/load_files.ts";
 import type { CrashRecords } from "./writes/crash_records.ts";
 import type { PendingWrite } from "./writes/pending_write.ts";
-import { WrittenTableSet } from "../shared/channels/written_tables.ts";
+import { WrittenTableSet } from "../channels/written_tables.ts";
 import {
   type AppliedReply,
   largeLength,
   unpackResults,
   type WriterState,
-} from "../shared/channels/writer_messages.ts";
+} from "../channels/writer_messages.ts";
 import type { WriterPort } from "./writes/writer_thread.ts";
 
 export interface ApplierOptions {

@@ -3,9 +3,9 @@
  * its client may pause for many minutes (proxies do) or disappear without closing the connection. A
  * stalled download is therefore canceled when another backup needs its slot.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
-import { pulledStream } from "../../base/pulled_stream.ts";
+import { pulledStream } from "../../base/async/pulled_stream.ts";
 import { BACKUP_IDLE_EVICTION_MS } from "../shared/limits.ts";
 
 export class BackupDownloads {

@@ -8,7 +8,7 @@
  *
  * The history makes its copies here too. It limits their number itself, so they take none of the slots.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Backup, BackupRequest } from "../../command/request.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import type { Clock } from "../../base/os/clock.ts";
@@ -21,7 +21,7 @@ import {
   type CutTarget,
   DEFAULT_FILE,
   type ExportedCut,
-} from "../shared/catalog/cut_target.ts";
+} from "../catalog/cut_target.ts";
 import { SHARED_BYTES_MAX } from "./storage/copy_thread.ts";
 import type { CopyTarget } from "../jobs/copy/copy_worker.ts";
 import { BackupDownloads } from "./backup_downloads.ts";

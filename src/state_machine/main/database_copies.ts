@@ -1,5 +1,5 @@
 /** Copies one named database for another member, and puts such a copy in place (healing, V3). */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { DatabaseCopiesPort, ReceivedCopy, Repair } from "../../node/ports/copies_port.ts";
 import type { NamedDatabase } from "../../node/ports/named_databases.ts";
 import { joinPath, parentPath } from "../../base/os/files/file_system.ts";

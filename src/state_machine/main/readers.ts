@@ -1,7 +1,7 @@
 /** Sends each read to the threads of the current database. During a switch, reads wait. */
-import { isCode, OperatingError } from "../../base/errors.ts";
-import type { LogIndex } from "../../base/ids.ts";
-import { HealingError } from "../../base/named_database.ts";
+import { isCode, OperatingError } from "../../base/errors/errors.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
+import { HealingError } from "../../base/names/named_database.ts";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import {
   type ChangesRequest,

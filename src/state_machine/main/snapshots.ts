@@ -2,18 +2,18 @@
  * The durable generations of the state: takes snapshots, exports them, stages those of peers and the
  * files of loads, and scans what is on disk.
  */
-import { OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../base/ids.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../base/names/ids.ts";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import type { Installed } from "../../node/ports/load_port.ts";
 import type { StateScan } from "../../node/ports/integrity.ts";
 import type { SnapshotOutcome, StageOptions, StateExport } from "../../node/ports/snapshots.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { Applier } from "./applier.ts";
-import { Catalog } from "../shared/catalog/catalog.ts";
+import { Catalog } from "../catalog/catalog.ts";
 import { appliedStateOf, type NamedDatabases } from "./catalog/named_databases.ts";
 import type { CurrentDatabase } from "./live/current_database.ts";
-import type { CutTarget, ExportedCut } from "../shared/catalog/cut_target.ts";
+import type { CutTarget, ExportedCut } from "../catalog/cut_target.ts";
 import type { Host } from "./live/host.ts";
 import type { LoadFilesOptions } from "./load/load_files.ts";
 import type { OpenDatabase } from "./live/open_database.ts";
@@ -21,7 +21,7 @@ import type { PendingWrite } from "./writes/pending_write.ts";
 import type { CopiedState } from "../jobs/copy/copied_state.ts";
 import { generationPath, type GenerationPlace } from "../shared/files/state_folders.ts";
 import { ApplyBatch, packBatch } from "../shared/apply_batch.ts";
-import type { Synced } from "../shared/channels/writer_messages.ts";
+import type { Synced } from "../channels/writer_messages.ts";
 
 export interface SnapshotsOptions {
   readonly current: CurrentDatabase;

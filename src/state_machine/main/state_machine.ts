@@ -3,8 +3,8 @@
  * snapshots.ts keeps the durable generations, and current_database.ts switches between databases.
  * startup/open_state.ts finds or rebuilds the first one.
  */
-import { FatalError } from "../../base/errors.ts";
-import type { LogIndex } from "../../base/ids.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import type { Backup, BackupRequest } from "../../command/request.ts";
 import type {
   AppliedState,
@@ -27,7 +27,7 @@ import { ApplyCosts } from "./apply_costs.ts";
 import { Backups, type BaseBackup, type CopyListener } from "./backups.ts";
 import { NamedDatabases } from "./catalog/named_databases.ts";
 import { CurrentDatabase } from "./live/current_database.ts";
-import type { CutChoice } from "../shared/catalog/cut_target.ts";
+import type { CutChoice } from "../catalog/cut_target.ts";
 import { DatabaseCopies } from "./database_copies.ts";
 import { PendingWrite } from "./writes/pending_write.ts";
 import { Snapshots } from "./snapshots.ts";

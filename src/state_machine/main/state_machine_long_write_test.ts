@@ -1,6 +1,6 @@
 /** Long writes (A4) through the state machine's port, with the real writer thread. */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex } from "../../base/ids.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import type { Decision, LongWrite } from "../../node/ports/apply.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";

@@ -1,5 +1,5 @@
 /** Starts a state machine on real threads and files. */
-import { FatalError, OperatingError } from "../../base/errors.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
 import { unknownDatabase } from "../../command/database_id.ts";
 import type { CostlyWork } from "../../node/ports/apply.ts";
 import { hasRowDigest } from "../../sqlite/row_digest.ts";
@@ -20,8 +20,8 @@ import type { OutsideReaders } from "./reads/shared_file.ts";
 import { allowsShortReads, ShortReads } from "./reads/short_reads.ts";
 import type { CrashRecords } from "./writes/crash_records.ts";
 import type { PendingWrite } from "./writes/pending_write.ts";
-import type { LongWriteReport } from "../shared/channels/supervisor.ts";
-import { NO_ENTRY, Watchdog, WriterHeartbeat } from "../shared/channels/watchdog.ts";
+import type { LongWriteReport } from "../channels/supervisor.ts";
+import { NO_ENTRY, Watchdog, WriterHeartbeat } from "../channels/watchdog.ts";
 import { StateMachine, type StateMachineOptions } from "./state_machine.ts";
 import { CopyThreads } from "./storage/copy_thread.ts";
 import {
@@ -32,10 +32,10 @@ import {
   removeUnused,
   requireFile,
 } from "../shared/files/state_folders.ts";
-import { WriterMailbox } from "../shared/channels/writer_mailbox.ts";
-import type { WriterState } from "../shared/channels/writer_messages.ts";
+import { WriterMailbox } from "../channels/writer_mailbox.ts";
+import type { WriterState } from "../channels/writer_messages.ts";
 import { startWriterWorker, WriterThread } from "./writes/writer_thread.ts";
-import { logNotice, type WriterNotice } from "../shared/channels/writer_notice.ts";
+import { logNotice, type WriterNotice } from "../channels/writer_notice.ts";
 
 export interface SystemOptions extends StateMachineOptions {
   readonly crashes: CrashRecords;

@@ -9,16 +9,16 @@ import {
   readChanges,
   type RowChange,
 } from "../../sqlite/hooks/change_capture.ts";
-import { RetentionRow } from "../shared/system_tables/cdc_retention.ts";
-import { CHANGE_KIND, SUCCESSOR_ROW } from "../shared/system_tables/cdc_store.ts";
-import { decodeReshaped } from "../shared/system_tables/reshaped_tables.ts";
-import type { JsonWriter } from "../shared/results/json_writer.ts";
+import { RetentionRow } from "../system_tables/cdc_retention.ts";
+import { CHANGE_KIND, SUCCESSOR_ROW } from "../system_tables/cdc_store.ts";
+import { decodeReshaped } from "../system_tables/reshaped_tables.ts";
+import type { JsonWriter } from "../results/json_writer.ts";
 import { CHANGES_READ_BYTES } from "../shared/limits.ts";
 import {
   CHANGES_BYTES_MAX,
   ENTRY_CHANGES_BYTES_MAX,
 } from "../shared/determinism/replicated_limits.ts";
-import type { InternalStatement, SqlSession } from "../shared/sql/sql_session.ts";
+import type { InternalStatement, SqlSession } from "../sql/sql_session.ts";
 
 const LINE_FEED = 0x0a;
 const COMMA = 0x2c;

@@ -1,5 +1,5 @@
 /** The connections that a reader thread keeps for later read transactions. */
-import type { SqlSession } from "../shared/sql/sql_session.ts";
+import type { SqlSession } from "../sql/sql_session.ts";
 import type { QueryRunner } from "./query_runner.ts";
 
 export interface Reader {

@@ -7,8 +7,8 @@
  * write are not started but get the error that rqlite's API specifies. Messages, streaming and flow
  * control are in reader_worker.ts.
  */
-import { reasonText } from "../../base/error_reasons.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { reasonText } from "../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Statement as RequestStatement } from "../../command/command.ts";
 import {
   type ChangesRequest,
@@ -31,8 +31,8 @@ import {
 } from "../../base/telemetry/statement_counters.ts";
 import { ENTRY_STACK_BYTES, ENTRY_STACK_FACTOR } from "../shared/determinism/replicated_limits.ts";
 import { STREAM_CHUNK_BYTES } from "../shared/limits.ts";
-import { hranaDescription } from "../shared/results/hrana_result.ts";
-import type { JsonWriter } from "../shared/results/json_writer.ts";
+import { hranaDescription } from "../results/hrana_result.ts";
+import type { JsonWriter } from "../results/json_writer.ts";
 import {
   connectionResult,
   emptyResult,
@@ -41,26 +41,26 @@ import {
   framingOf,
   type RowSink,
   writeRows,
-} from "../shared/results/result_encoder.ts";
+} from "../results/result_encoder.ts";
 import {
   ConnectionSettings,
   type ForeignKeyDefaults,
   substituteOf,
-} from "../shared/sql/connection_settings.ts";
-import { bindValues, type ValueList } from "../shared/sql/parameters.ts";
-import { DML_KEYWORDS } from "../shared/sql/sql_keyword.ts";
+} from "../sql/connection_settings.ts";
+import { bindValues, type ValueList } from "../sql/parameters.ts";
+import { DML_KEYWORDS } from "../sql/sql_keyword.ts";
 import {
   type InternalStatement,
   shapeOfStatement,
   type SqlSession,
   type StatementInfo,
-} from "../shared/sql/sql_session.ts";
-import { codeOf, StatementError } from "../shared/sql/statement_error.ts";
+} from "../sql/sql_session.ts";
+import { codeOf, StatementError } from "../sql/statement_error.ts";
 import { CdcReader } from "./cdc_reader.ts";
-import { readQuotaBytes } from "../shared/system_tables/cdc_store.ts";
-import { foreignKeyDefaults } from "../shared/system_tables/state_record.ts";
+import { readQuotaBytes } from "../system_tables/cdc_store.ts";
+import { foreignKeyDefaults } from "../system_tables/state_record.ts";
 import { sqliteFailed } from "../shared/files/thread_errors.ts";
-import { deadlineExceeded } from "../shared/channels/reader_messages.ts";
+import { deadlineExceeded } from "../channels/reader_messages.ts";
 
 const READ_KEYWORDS = new Set(["SELECT", "VALUES", "WITH", "EXPLAIN", "PRAGMA", ""]);
 const NO_VALUES: ValueList = { positional: [], named: [], taken: 0 };

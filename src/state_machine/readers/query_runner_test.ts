@@ -3,13 +3,13 @@
  * refused, and what counts as a write on `/db/request`.
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
-import { reasonText } from "../../base/error_reasons.ts";
+import { reasonText } from "../../base/errors/error_reasons.ts";
 import { FORMAT } from "../../command/request.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { pinnedOnly, TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
-import { JsonWriter } from "../shared/results/json_writer.ts";
+import { JsonWriter } from "../results/json_writer.ts";
 import { QueryRunner } from "./query_runner.ts";
 import { openReader } from "./reader.ts";
 import { nestedQuery, TestWriter } from "../testing/fixtures.ts";

@@ -24,7 +24,7 @@ import {
   READER_CACHE_KIB,
   SHORT_READ_STEPS,
 } from "../shared/limits.ts";
-import { SqlSession } from "../shared/sql/sql_session.ts";
+import { SqlSession } from "../sql/sql_session.ts";
 import type { ReadGate } from "../shared/connections/read_gate.ts";
 
 type TimeSource = Pick<ReadGate, "timeMs">;

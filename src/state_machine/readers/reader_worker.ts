@@ -7,11 +7,11 @@
  * query alone. The main thread stops a query by writing its ticket to shared memory and then
  * calling `sqlite3_interrupt`, so that stale interrupts (Q12) can be recognized.
  */
-import { AssertionError } from "../../base/assert.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
 import { countLarge, QueryMemory } from "../../base/os/deno_memory_budget.ts";
-import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { packError } from "../../base/packed_error.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { packError } from "../../base/errors/packed_error.ts";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { encodeExecuteBody } from "../../command/parsing/execute_body.ts";
 import { parseRequest } from "../../command/parsing/statement_parser.ts";
@@ -40,8 +40,8 @@ import {
   STREAM_STALL_MS_MAX,
   TRANSFERRED_BYTES_MIN,
 } from "../shared/limits.ts";
-import { JsonWriter } from "../shared/results/json_writer.ts";
-import { excessMessage, takeRecords } from "../shared/results/transaction_result.ts";
+import { JsonWriter } from "../results/json_writer.ts";
+import { excessMessage, takeRecords } from "../results/transaction_result.ts";
 import { asFatal, readFailure } from "../shared/files/thread_errors.ts";
 import { IdleReaders, type Reader } from "./idle_readers.ts";
 import { ReaderCache } from "./reader_cache.ts";
@@ -59,7 +59,7 @@ import {
   type ReaderListener,
   type ReaderService,
   STOP,
-} from "../shared/channels/reader_messages.ts";
+} from "../channels/reader_messages.ts";
 
 const CREDIT_POLL_MS = 1000;
 

@@ -10,9 +10,9 @@
  * The buffer never leaves the process, so it uses native byte order and is checked only by
  * assertions.
  */
-import { assert } from "../../base/assert.ts";
-import { type EntryChain, nextEntryChain } from "../../base/entry_chain.ts";
-import { FatalError, messageOf } from "../../base/errors.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { type EntryChain, nextEntryChain } from "../../base/checksums/entry_chain.ts";
+import { FatalError, messageOf } from "../../base/errors/errors.ts";
 import { APPLY_BATCH_BYTES_MAX, LARGE_PIECE_BYTES } from "../../base/limits.ts";
 import { KIND, OFFSET } from "../../command/command_format.ts";
 import type { CommandReader } from "../../command/command_reader.ts";

@@ -1,5 +1,5 @@
 /** Digests that stand for several databases, or for one that cannot be read. */
-import { entryChainText, nextEntryChain } from "../../base/entry_chain.ts";
+import { entryChainText, nextEntryChain } from "../../base/checksums/entry_chain.ts";
 import type { StateDigest } from "../../node/ports/integrity.ts";
 import { DenoEntropy } from "../../base/os/deno_entropy.ts";
 

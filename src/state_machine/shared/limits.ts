@@ -245,7 +245,7 @@ export const LOCK_PAUSE_MS = 20;
 
 /**
  * After several consecutive small batches, the writer briefly waits for the next one in shared
- * memory (shared/channels/writer_mailbox.ts), but periodically returns to its event loop. Large batches are
+ * memory (channels/writer_mailbox.ts), but periodically returns to its event loop. Large batches are
  * sent as messages, whose overhead is small compared with their content.
  */
 export const MAILBOX_BATCH_BYTES_MAX = 64 * 1024;

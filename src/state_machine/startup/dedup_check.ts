@@ -4,7 +4,7 @@
  * applied index.
  */
 import type { Connection } from "../../sqlite/connection.ts";
-import { IS_RECENT_ID } from "../shared/system_tables/recent_ids.ts";
+import { IS_RECENT_ID } from "../system_tables/recent_ids.ts";
 
 /** Each query counts the rows that violate one invariant. */
 const CHECKS: readonly (readonly [string, string])[] = [

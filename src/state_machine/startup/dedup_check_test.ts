@@ -5,7 +5,7 @@ import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { Connection } from "../../sqlite/connection.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { checkDedupTables } from "./dedup_check.ts";
-import { createState } from "../shared/system_tables/state_record.ts";
+import { createState } from "../system_tables/state_record.ts";
 
 const CHAIN = { high: 1, low: 2 };
 

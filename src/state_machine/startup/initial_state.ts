@@ -3,10 +3,10 @@
  * 1, term 1). It is made durable before the log that refers to it is created. All members of a
  * cluster create the same initial state.
  */
-import { assert } from "../../base/assert.ts";
-import { entryChainText } from "../../base/entry_chain.ts";
-import { FatalError } from "../../base/errors.ts";
-import type { LogIndex, Term } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { entryChainText } from "../../base/checksums/entry_chain.ts";
+import { FatalError } from "../../base/errors/errors.ts";
+import type { LogIndex, Term } from "../../base/names/ids.ts";
 import { encodeGenesis, type Genesis } from "../../command/genesis.ts";
 import type { SnapshotPoint } from "../../node/ports/log.ts";
 import { SqliteError } from "../../sqlite/errors.ts";

@@ -21,11 +21,7 @@ import {
   syncGeneration,
 } from "../shared/files/state_folders.ts";
 import { copyState } from "../jobs/files/state_file.ts";
-import {
-  readState,
-  type StateIdentity,
-  type StateRecord,
-} from "../shared/system_tables/state_record.ts";
+import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
 
 /** A live file in the RAM directory. */
 export interface MemoryState {

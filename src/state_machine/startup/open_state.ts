@@ -7,8 +7,8 @@
  * is brought up to date by replaying the log.
  */
 import { dirname } from "node:path";
-import { runInBackground } from "../../base/background.ts";
-import { asError, FatalError, isCode, OperatingError } from "../../base/errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { asError, FatalError, isCode, OperatingError } from "../../base/errors/errors.ts";
 import { assertLevelIsKnown } from "../../command/feature_level.ts";
 import type { AppliedState } from "../../node/ports/apply.ts";
 import type { SnapshotPoint } from "../../node/ports/log.ts";
@@ -22,10 +22,10 @@ import type { LibraryLocation } from "../../sqlite/library_location.ts";
 import { findLibrary } from "../../sqlite/loader.ts";
 import { setSwitches } from "../../sqlite/settings.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
-import type { ReplayScope } from "../shared/catalog/catalog.ts";
+import type { ReplayScope } from "../catalog/catalog.ts";
 import { databasesFolder } from "../shared/files/catalog_paths.ts";
-import { findCatalog } from "../shared/catalog/saved_catalogs.ts";
-import { moveStaged } from "../shared/catalog/staged_catalog.ts";
+import { findCatalog } from "../catalog/saved_catalogs.ts";
+import { moveStaged } from "../catalog/staged_catalog.ts";
 import { isDiskFull } from "../shared/files/disk_full.ts";
 import {
   BALLAST_BYTES,
@@ -73,11 +73,7 @@ import {
 import type { LiveState } from "../main/storage/live_state.ts";
 import type { StateMachine } from "../main/state_machine.ts";
 import { startStateMachine } from "../main/system_host.ts";
-import {
-  appliedState,
-  readState,
-  type StateIdentity,
-} from "../shared/system_tables/state_record.ts";
+import { appliedState, readState, type StateIdentity } from "../system_tables/state_record.ts";
 import { EXPVAR } from "../../base/telemetry/expvar.ts";
 
 /** A tmpfs on every Linux system. */

@@ -7,13 +7,13 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { FatalError } from "../../base/errors.ts";
+import { FatalError } from "../../base/errors/errors.ts";
 import { NO_MEMBERS } from "../../command/member_table.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
 import { Logger } from "../../base/telemetry/logger.ts";
 import { lockRamFolder } from "../main/live/ram_folders.ts";
-import { NO_RUN, ProgressFile, ProgressWriter } from "../shared/channels/progress_file.ts";
+import { NO_RUN, ProgressFile, ProgressWriter } from "../channels/progress_file.ts";
 import { openStateMachine } from "./open_state.ts";
 import { createRecoveredState } from "../jobs/copy/recovered_state.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../shared/determinism/replicated_limits.ts";

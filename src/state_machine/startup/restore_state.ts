@@ -7,8 +7,8 @@
  * entry never appears in a log, so a joining node receives a snapshot instead. An archive of several
  * databases keeps its position in the log, as in a quorum recovery.
  */
-import { assertDefined } from "../../base/assert.ts";
-import { logIndex } from "../../base/ids.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { decodeGenesis } from "../../command/genesis.ts";
 import { stagedName } from "../../command/load_name.ts";
@@ -22,12 +22,12 @@ import { findLibrary } from "../../sqlite/loader.ts";
 import { isArchive } from "../jobs/cut/archive.ts";
 import { loadExtensionList } from "../main/writes/extensions.ts";
 import { installOnThread, logWrongIndexes, prepareOnThread } from "../main/load/load_threads.ts";
-import { JobControl } from "../shared/channels/prepare_messages.ts";
+import { JobControl } from "../channels/prepare_messages.ts";
 import type { RecoveredStateOptions } from "../jobs/copy/recovered_state.ts";
 import { onStartupThread } from "./startup_thread.ts";
 import { generationFolder, generationPath } from "../shared/files/state_folders.ts";
-import { recordNewCluster } from "../shared/system_tables/cdc_store.ts";
-import { readState } from "../shared/system_tables/state_record.ts";
+import { recordNewCluster } from "../system_tables/cdc_store.ts";
+import { readState } from "../system_tables/state_record.ts";
 import { textLiteral } from "../shared/schema/sql_literal.ts";
 
 /** The made-up entry's name for the file. */

@@ -21,10 +21,10 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename } from "node:path";
-import { sizeText } from "../../base/size_text.ts";
-import { AssertionError } from "../../base/assert.ts";
-import { FatalError, OperatingError } from "../../base/errors.ts";
-import { logIndex, term } from "../../base/ids.ts";
+import { sizeText } from "../../base/messages/size_text.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
+import { logIndex, term } from "../../base/names/ids.ts";
 import { freeBytesOf } from "../../base/os/files/deno_disk_space.ts";
 import { joinPath } from "../../base/os/files/file_system.ts";
 import { Connection } from "../../sqlite/connection.ts";
@@ -46,11 +46,7 @@ import {
   inspectFolder,
   livePath,
 } from "../shared/files/state_folders.ts";
-import {
-  readState,
-  type StateIdentity,
-  type StateRecord,
-} from "../shared/system_tables/state_record.ts";
+import { readState, type StateIdentity, type StateRecord } from "../system_tables/state_record.ts";
 
 /** The result of inspecting one generation. */
 export interface StateInspection {

@@ -4,7 +4,7 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { logIndex, term } from "../../base/ids.ts";
+import { logIndex, term } from "../../base/names/ids.ts";
 import { CommandEncoder, encodeCommand } from "../../command/command_encoder.ts";
 import { APPLY_VERSION, OFFSET } from "../../command/command_format.ts";
 import { NO_MEMBERS } from "../../command/member_table.ts";

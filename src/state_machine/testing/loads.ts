@@ -1,5 +1,5 @@
 /** Runs the threads of a load on files, without a node. */
-import { logIndex, term } from "../../base/ids.ts";
+import { logIndex, term } from "../../base/names/ids.ts";
 import { FEATURE_LEVEL } from "../../command/feature_level.ts";
 import { NO_MEMBERS } from "../../command/member_table.ts";
 import type { ResultFormat } from "../../command/request.ts";
@@ -12,11 +12,7 @@ import {
 import type { ReadValue } from "../../sqlite/values.ts";
 import { fillState } from "../startup/restore_state.ts";
 import { prepareOnThread } from "../main/load/load_threads.ts";
-import {
-  JobControl,
-  type PrepareJob,
-  type PrepareReply,
-} from "../shared/channels/prepare_messages.ts";
+import { JobControl, type PrepareJob, type PrepareReply } from "../channels/prepare_messages.ts";
 import { createInitialState } from "../startup/initial_state.ts";
 import { generationPath } from "../shared/files/state_folders.ts";
 import { CLUSTER_ID, CONFIGURATION, createTestState, TestWriter } from "./fixtures.ts";

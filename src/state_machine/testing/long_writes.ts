@@ -2,10 +2,10 @@
  * Fixtures for tests of long writes (A4): a writer whose clocks and decisions the test controls.
  * Product code does not import this file.
  */
-import { entryChainText } from "../../base/entry_chain.ts";
+import { entryChainText } from "../../base/checksums/entry_chain.ts";
 import { createFunction } from "../../sqlite/hooks/functions.ts";
 import { TemporaryFolder } from "../../sqlite/testing/fixtures.ts";
-import type { LongWriteReport, Signal, Supervisor } from "../shared/channels/supervisor.ts";
+import type { LongWriteReport, Signal, Supervisor } from "../channels/supervisor.ts";
 import { contentOf, TestWriter, type TestWriterOptions } from "./fixtures.ts";
 
 /** VM steps per row of `counting`. A test in write_monitor_test.ts checks it. */

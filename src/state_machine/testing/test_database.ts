@@ -7,8 +7,8 @@ import { WriteTransaction } from "../../node/requests/transaction/write_transact
 import { TemporaryFolder, testLibrary } from "../../sqlite/testing/fixtures.ts";
 import { QueryRunner } from "../readers/query_runner.ts";
 import { openReader } from "../readers/reader.ts";
-import { JsonWriter } from "../shared/results/json_writer.ts";
-import type { SqlSession } from "../shared/sql/sql_session.ts";
+import { JsonWriter } from "../results/json_writer.ts";
+import type { SqlSession } from "../sql/sql_session.ts";
 import { createStateFile } from "../jobs/files/state_file.ts";
 import {
   CLUSTER_ID,

@@ -3,8 +3,8 @@
  * entry long, so a busy machine does not end a batch early, and a write that is long for another
  * reason runs. Product code does not import this file.
  */
-import { SharedSignal, UNSUPERVISED } from "../shared/channels/supervisor.ts";
-import { NO_ENTRY } from "../shared/channels/watchdog.ts";
+import { SharedSignal, UNSUPERVISED } from "../channels/supervisor.ts";
+import { NO_ENTRY } from "../channels/watchdog.ts";
 import { WriteMonitor } from "../writer/entries/write_monitor.ts";
 import "../writer/writer_worker.ts";
 

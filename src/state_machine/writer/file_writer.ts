@@ -6,7 +6,7 @@
  * where the file is and when it is copied. All file access goes through SQLite (SQLite owns its
  * files, S1).
  */
-import { assert } from "../../base/assert.ts";
+import { assert } from "../../base/errors/assert.ts";
 import { NO_EXTENSIONS } from "../../command/extension_list.ts";
 import { encodeMemberTable } from "../../command/member_table.ts";
 import type { Decision } from "../../node/ports/apply.ts";
@@ -37,16 +37,16 @@ import {
   WRITER_SLOT_BYTES,
   WRITER_SLOTS,
 } from "../shared/limits.ts";
-import type { Recording } from "../shared/catalog/catalog.ts";
+import type { Recording } from "../catalog/catalog.ts";
 import { ChangeRecorder } from "./entries/change_recorder.ts";
-import { type Supervisor, UNSUPERVISED } from "../shared/channels/supervisor.ts";
-import type { WriterHeartbeat } from "../shared/channels/watchdog.ts";
+import { type Supervisor, UNSUPERVISED } from "../channels/supervisor.ts";
+import type { WriterHeartbeat } from "../channels/watchdog.ts";
 import { WriteMonitor } from "./entries/write_monitor.ts";
 import { installLocalFunctions } from "./entries/local_functions.ts";
-import { SqlSession } from "../shared/sql/sql_session.ts";
-import { CdcStore } from "../shared/system_tables/cdc_store.ts";
-import { DedupStore } from "../shared/system_tables/dedup_store.ts";
-import { readState, type StateRecord, StateWriter } from "../shared/system_tables/state_record.ts";
+import { SqlSession } from "../sql/sql_session.ts";
+import { CdcStore } from "../system_tables/cdc_store.ts";
+import { DedupStore } from "../system_tables/dedup_store.ts";
+import { readState, type StateRecord, StateWriter } from "../system_tables/state_record.ts";
 import {
   type BatchHost,
   type BatchOutcome,
@@ -64,8 +64,8 @@ import type { ApplyBatch } from "../shared/apply_batch.ts";
 import { OpenTransaction } from "./open_transaction.ts";
 import { SerialOrder } from "./entries/serial_order.ts";
 import { WriterContext } from "./entries/writer_context.ts";
-import type { WriterNotice } from "../shared/channels/writer_notice.ts";
-import type { Synchronous } from "../shared/channels/writer_messages.ts";
+import type { WriterNotice } from "../channels/writer_notice.ts";
+import type { Synchronous } from "../channels/writer_messages.ts";
 
 export interface FileWriterOptions {
   readonly library: Library;

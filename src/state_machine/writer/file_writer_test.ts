@@ -11,7 +11,11 @@ import {
   strictEqual,
   throws,
 } from "node:assert/strict";
-import { entryChainText, nextEntryChain, startEntryChain } from "../../base/entry_chain.ts";
+import {
+  entryChainText,
+  nextEntryChain,
+  startEntryChain,
+} from "../../base/checksums/entry_chain.ts";
 import type { Command } from "../../command/command.ts";
 import { encodeCommand } from "../../command/command_encoder.ts";
 import { NOW_MS_END } from "../../command/command_format.ts";

@@ -9,7 +9,7 @@
  * time and new rowids, unless its client has seen the old ones. It is then overtaken, and needs an
  * earlier place in the serial order (serial_order.ts).
  */
-import { assertDefined } from "../../base/assert.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
 import { CommandReader } from "../../command/command_reader.ts";
 import { connectionText } from "../../command/connection_state.ts";
 import { TRANSACTION_BUDGET } from "../../command/limits.ts";
@@ -19,11 +19,11 @@ import type { Records } from "../../command/hrana/result_records.ts";
 import type { RanStep, StepOutcome, TransactionStep } from "../../node/ports/step.ts";
 import { hasDeferredForeignKeys } from "../../sqlite/settings.ts";
 import type { Statement } from "../../sqlite/statement.ts";
-import { hranaDescription } from "../shared/results/hrana_result.ts";
-import { emptyResult, errorResult, writeRows } from "../shared/results/result_encoder.ts";
-import { excessMessage, takeRecords } from "../shared/results/transaction_result.ts";
-import { bindFromCommand } from "../shared/sql/parameters.ts";
-import { codeOf, StatementError } from "../shared/sql/statement_error.ts";
+import { hranaDescription } from "../results/hrana_result.ts";
+import { emptyResult, errorResult, writeRows } from "../results/result_encoder.ts";
+import { excessMessage, takeRecords } from "../results/transaction_result.ts";
+import { bindFromCommand } from "../sql/parameters.ts";
+import { codeOf, StatementError } from "../sql/statement_error.ts";
 import { temporaryNameError } from "./entries/temporary_names.ts";
 import type { BatchRunner } from "./entries/batch_runner.ts";
 import type { EntryRunner } from "./entries/entry_runner.ts";

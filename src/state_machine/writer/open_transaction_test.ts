@@ -1,6 +1,6 @@
 /** An interactive transaction (F2) on a real writer, driven as the node drives it. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { reasonText } from "../../base/error_reasons.ts";
+import { reasonText } from "../../base/errors/error_reasons.ts";
 import type { Value } from "../../command/value.ts";
 import { FORMAT } from "../../command/request.ts";
 import {

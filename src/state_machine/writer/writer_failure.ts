@@ -2,14 +2,14 @@
  * Decides whether a fatal error in the writer was caused by the running entries or by the machine
  * (crash-loop breaker, A4b). Only the first kind counts toward aborting an entry.
  */
-import { FatalError, isDiskFailure, isOutOfSpace } from "../../base/errors.ts";
-import { packError } from "../../base/packed_error.ts";
+import { FatalError, isDiskFailure, isOutOfSpace } from "../../base/errors/errors.ts";
+import { packError } from "../../base/errors/packed_error.ts";
 import { ResultCode, SqliteError } from "../../sqlite/errors.ts";
 import { setProgressHandler } from "../../sqlite/hooks/progress_handler.ts";
 import { PROGRESS_STEPS } from "../shared/limits.ts";
 import { asFatal } from "../shared/files/thread_errors.ts";
 import type { FileWriter } from "./file_writer.ts";
-import type { WriterFailure } from "../shared/channels/writer_messages.ts";
+import type { WriterFailure } from "../channels/writer_messages.ts";
 
 /** How long the integrity check may delay the exit. A timeout counts as corruption. */
 const CHECK_MS_MAX = 20_000;

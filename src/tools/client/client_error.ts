@@ -1,5 +1,5 @@
 /** The expected failures of the shell and the other clients. */
-import { schemeOf } from "../../base/url_scheme.ts";
+import { schemeOf } from "../../base/formats/url_scheme.ts";
 
 /** A request, a file operation or a line of input failed. The message is shown to the user. */
 export class ClientError extends Error {

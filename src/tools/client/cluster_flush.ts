@@ -1,5 +1,5 @@
 /** Has a running cluster store all its writes in its history, and learns whether it did. */
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { ClientError } from "./client_error.ts";
 import { type Json, memberOf, plainText } from "./exact_json.ts";
 import type { NodeClient } from "./node_client.ts";

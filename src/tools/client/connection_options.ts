@@ -3,8 +3,8 @@
  * shell, and each flag has a variable. `RQLITE_HOST` is supported too, but `DUST_HOST` takes precedence.
  */
 import { formatAuthorization } from "../../api/auth/credentials.ts";
-import { DEFAULT_NAME, nameProblem } from "../../base/named_database.ts";
-import type { CommandTarget } from "../../base/suggested_command.ts";
+import { DEFAULT_NAME, nameProblem } from "../../base/names/named_database.ts";
+import type { CommandTarget } from "../../base/messages/suggested_command.ts";
 import { durationFlag, listFlag, switchFlag, textFlag } from "../../config/flag.ts";
 import { type FlagValues, parseFlags } from "../../config/flag_parser.ts";
 

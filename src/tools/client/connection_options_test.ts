@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { suggestedCommand } from "../../base/suggested_command.ts";
+import { suggestedCommand } from "../../base/messages/suggested_command.ts";
 import { parseConfig } from "../../config/config.ts";
 import { environmentName, parseFlags } from "../../config/flag_parser.ts";
 import { commandTarget, CONNECTION_FLAGS, connectionOptions } from "./connection_options.ts";

@@ -1,5 +1,5 @@
 /** Calls the routes that manage databases. */
-import { DEFAULT_NAME, nameProblem } from "../../base/named_database.ts";
+import { DEFAULT_NAME, nameProblem } from "../../base/names/named_database.ts";
 import { type Flag, listFlag } from "../../config/flag.ts";
 import { ClientError } from "./client_error.ts";
 import { elementsOf, type Json, memberOf, plainText } from "./exact_json.ts";

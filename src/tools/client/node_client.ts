@@ -5,9 +5,9 @@
  * Invariant: a request is retried on another node only if connecting failed, so a write is never
  * executed twice. If a response is lost, the error says that the write may still take effect.
  */
-import { DEFAULT_NAME } from "../../base/named_database.ts";
-import { InvalidPemError } from "../../base/pem.ts";
-import type { CommandTarget } from "../../base/suggested_command.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
+import { InvalidPemError } from "../../base/formats/pem.ts";
+import type { CommandTarget } from "../../base/messages/suggested_command.ts";
 import { readPemSync } from "../../base/os/deno_pem_file.ts";
 import { abortableFetch } from "../../base/os/deno_workarounds/deno_abortable_fetch.ts";
 import { CanceledError, ClientError } from "./client_error.ts";

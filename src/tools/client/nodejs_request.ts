@@ -9,7 +9,7 @@ import { Buffer } from "node:buffer";
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import type { PemKind } from "../../base/pem.ts";
+import type { PemKind } from "../../base/formats/pem.ts";
 import { readPemSync } from "../../base/os/deno_pem_file.ts";
 import type { ConnectionOptions } from "./connection_options.ts";
 

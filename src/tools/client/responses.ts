@@ -1,6 +1,6 @@
 /** Turns a node's error statuses and malformed responses into errors for the user. */
-import { unlessInvalidJson } from "../../base/json_syntax.ts";
-import { suggestedCommand } from "../../base/suggested_command.ts";
+import { unlessInvalidJson } from "../../base/formats/json_syntax.ts";
+import { suggestedCommand } from "../../base/messages/suggested_command.ts";
 import { ClientError, PermissionError } from "./client_error.ts";
 import { type Json, parseExactJson } from "./exact_json.ts";
 import type { NodeClient, NodeRequest, NodeResponse } from "./node_client.ts";

@@ -1,5 +1,5 @@
 /** Decodes a file of SQL. */
-import { decodeText } from "../../base/file_text.ts";
+import { decodeText } from "../../base/formats/file_text.ts";
 import { ClientError } from "./client_error.ts";
 
 /** @throws {ClientError} for invalid bytes, which would be stored in the database as U+FFFD. */

@@ -4,7 +4,7 @@
  *
  * Invariant: after a request has failed, no statement is sent. It might run outside its transaction.
  */
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 
 /** With a level, a node with `--local-reads` does not answer from an old copy. */
 export const PIPELINE_PATH = "v3/pipeline?infinity&level=weak";

@@ -7,7 +7,7 @@ import {
   quotedFields,
   quoteError,
 } from "./csv_records.ts";
-import { plural } from "../../base/plural.ts";
+import { plural } from "../../base/messages/plural.ts";
 import { addName, type ImportOptions, type Row, type TableReader } from "./table_reader.ts";
 import { countOf, FormatError } from "./text_chunks.ts";
 

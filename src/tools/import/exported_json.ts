@@ -5,8 +5,8 @@
  * In other programs' files `1.0` is just a number, so an export must be recognized. Its signature
  * is whitespace, which other readers ignore: an object has one space, after its opening brace.
  */
-import { escapeLineBreaks } from "../../base/json_lines.ts";
-import { unlessInvalidJson } from "../../base/json_syntax.ts";
+import { escapeLineBreaks } from "../../base/formats/json_lines.ts";
+import { unlessInvalidJson } from "../../base/formats/json_syntax.ts";
 import { type Literal, parseLiteral, type SqlValue, valueText } from "./sql_value.ts";
 import { type Cell, type TableWriter, uniqueNames } from "./table_reader.ts";
 

@@ -1,11 +1,11 @@
 /** The second pass of an import: turns a scanned file into SQL. */
-import { foldName } from "../../base/same_name.ts";
+import { foldName } from "../../base/names/same_name.ts";
 import { booleanText, numberText, storedNumber } from "./column_type.ts";
-import { quoteText } from "../../base/sql_literals.ts";
+import { quoteText } from "../../base/formats/sql_literals.ts";
 import { changedError, type Column, ImportError, type TableFile } from "./table_file.ts";
-import { plural } from "../../base/plural.ts";
+import { plural } from "../../base/messages/plural.ts";
 import { type Blank, type Cell, cellText, type Row } from "./table_reader.ts";
-import { quoteName } from "../../base/quote_name.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 
 export interface ExistingColumn {
   readonly name: string;

@@ -1,5 +1,5 @@
 /** SQL values as an export receives them, and as an import reads them back. */
-import { blobText, floatText } from "../../base/sql_literals.ts";
+import { blobText, floatText } from "../../base/formats/sql_literals.ts";
 
 /** libSQL's JSON form, which keeps a value's type and all 64 bits. */
 export type SqlValue =

@@ -2,14 +2,14 @@
  * The first pass of an import: detects the format of a CSV, TSV or JSON file, validates it, and
  * infers its columns. This folder uses only web APIs, because the console runs it in a browser.
  */
-import { type Encoding, encodingTitle } from "../../base/file_text.ts";
-import { foldName } from "../../base/same_name.ts";
+import { type Encoding, encodingTitle } from "../../base/formats/file_text.ts";
+import { foldName } from "../../base/names/same_name.ts";
 import { type ColumnType, numberText, TypeInference } from "./column_type.ts";
 import { csvReader } from "./csv_reader.ts";
 import { exportedCsvReader, NotExportedError } from "./exported_csv.ts";
 import { jsonReader } from "./json_reader.ts";
 import { chooseArray, readWrapper, textOfArray, type WrappedArray } from "./json_wrapper.ts";
-import { plural } from "../../base/plural.ts";
+import { plural } from "../../base/messages/plural.ts";
 import {
   type Cell,
   cellText,

@@ -1,5 +1,5 @@
 /** The interfaces between a file format and an import or export, and the rules for column names. */
-import { foldName } from "../../base/same_name.ts";
+import { foldName } from "../../base/names/same_name.ts";
 import type { Literal, SqlValue } from "./sql_value.ts";
 import { FormatError } from "./text_chunks.ts";
 

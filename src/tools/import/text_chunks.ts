@@ -1,5 +1,5 @@
 /** Decodes a file as a stream. */
-import { type Encoding, encodingOf, encodingTitle } from "../../base/file_text.ts";
+import { type Encoding, encodingOf, encodingTitle } from "../../base/formats/file_text.ts";
 
 export interface Source {
   readonly name: string;

@@ -1,5 +1,5 @@
 /** Advice to pass `--baseline`, which records every pending file up to the one that it names. */
-import { shellWord } from "../../base/shell_word.ts";
+import { shellWord } from "../../base/messages/shell_word.ts";
 import { ClientError } from "../client/client_error.ts";
 import type { Migration } from "./migration_folder.ts";
 

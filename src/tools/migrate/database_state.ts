@@ -1,5 +1,5 @@
 /** What `dust migrate` reads from the database before it changes anything, from one snapshot. */
-import { quoteName } from "../../base/quote_name.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 import { textLiteral } from "../../state_machine/shared/schema/sql_literal.ts";
 import type { NodeConnection } from "../client/responses.ts";
 import { LAYOUTS } from "./layouts/layouts.ts";

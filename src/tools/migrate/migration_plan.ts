@@ -1,5 +1,5 @@
 /** Decides what a run records and applies. Every refusal happens here, before anything changes. */
-import { plural } from "../../base/plural.ts";
+import { plural } from "../../base/messages/plural.ts";
 import { ClientError } from "../client/client_error.ts";
 import { findAdopted } from "./adoption.ts";
 import { BaselineError, skipRefusal } from "./baseline_advice.ts";

@@ -2,8 +2,8 @@
  * Applies one migration in a transaction that also records it. The write lock (F2) orders two runs, and
  * the second finds the record. So does a new attempt after a commit whose outcome was unknown.
  */
-import { shellWord } from "../../base/shell_word.ts";
-import { suggestedCommand } from "../../base/suggested_command.ts";
+import { shellWord } from "../../base/messages/shell_word.ts";
+import { suggestedCommand } from "../../base/messages/suggested_command.ts";
 import { COMMIT_WITH_INDEX } from "../../api/hrana/stream/control.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { firstKeyword, firstTokens } from "../../base/sql_text/statements.ts";

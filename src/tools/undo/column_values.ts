@@ -1,6 +1,6 @@
 /** The values of `--set 'TABLE.COLUMN=EXPR'`, for rows that have none in today's schema. */
-import { quoteName } from "../../base/quote_name.ts";
-import { shellWord } from "../../base/shell_word.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
+import { shellWord } from "../../base/messages/shell_word.ts";
 import { tokensOf, unquote } from "../../base/sql_text/tokenizer.ts";
 import type { Connection } from "../../sqlite/connection.ts";
 import { sqlFailureOf } from "../../sqlite/errors.ts";

@@ -1,6 +1,6 @@
 /** The changes of all recorded writes, in order. A large undo ran as a load, so its changes come from comparing two files. */
 import { existsSync } from "node:fs";
-import { quoteName } from "../../base/quote_name.ts";
+import { quoteName } from "../../base/names/quote_name.ts";
 import { Connection } from "../../sqlite/connection.ts";
 import { ChangeFile, RECORD_KIND } from "../../sqlite/hooks/change_file.ts";
 import { type ChangeRecord, readRecords } from "../../sqlite/hooks/change_records.ts";

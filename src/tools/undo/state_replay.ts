@@ -2,8 +2,8 @@
  * Replays the history from the first bad write to its end, and records what each write changes. The current
  * state comes from the history too, so that planning an undo costs the cluster nothing.
  */
-import { assertDefined } from "../../base/assert.ts";
-import { DEFAULT_NAME } from "../../base/named_database.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { DEFAULT_NAME } from "../../base/names/named_database.ts";
 import { DEFAULT_DATABASE } from "../../command/database_id.ts";
 import { type ClusterHistory, gapReason } from "../../services/history/cluster_history.ts";
 import type { HistoryStore } from "../../services/history/history_store.ts";
@@ -16,7 +16,7 @@ import {
 import type { TimedEntry } from "../../services/history/segment.ts";
 import type { UndoneRange } from "../../services/history/undo_mark.ts";
 import type { HistoryReplay } from "../../data_directory/recovery/history_replay.ts";
-import type { Recording } from "../../state_machine/shared/catalog/catalog.ts";
+import type { Recording } from "../../state_machine/catalog/catalog.ts";
 import type { UndoJob } from "./plan/undo_plan.ts";
 import type { RecordedLoad } from "./recorded_changes.ts";
 import { rangeOf, refusal } from "./undone_writes.ts";

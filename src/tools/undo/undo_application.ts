@@ -2,8 +2,8 @@
  * Applies an undo while clients go on writing. No lock is held between its plan and its write, so a script
  * that fails its checks gets a new plan, and one that passes is reviewed against the writes before it.
  */
-import { AssertionError } from "../../base/assert.ts";
-import { messageOf } from "../../base/errors.ts";
+import { AssertionError } from "../../base/errors/assert.ts";
+import { messageOf } from "../../base/errors/errors.ts";
 import { BODY_BYTES_DEFAULT } from "../../base/limits.ts";
 import { ClientError } from "../client/client_error.ts";
 import { undoKey } from "../../services/history/undo_mark.ts";

@@ -1,7 +1,7 @@
 /** Checks that a history is the cluster's and is complete, replays it, and keeps the replay open for plans. */
-import { assertDefined } from "../../base/assert.ts";
-import { isCode } from "../../base/errors.ts";
-import type { CommandTarget } from "../../base/suggested_command.ts";
+import { assertDefined } from "../../base/errors/assert.ts";
+import { isCode } from "../../base/errors/errors.ts";
+import type { CommandTarget } from "../../base/messages/suggested_command.ts";
 import { ClientError } from "../client/client_error.ts";
 import { type ClusterFlush, flushCluster, tryFlushCluster } from "../client/cluster_flush.ts";
 import type { NodeClient } from "../client/node_client.ts";

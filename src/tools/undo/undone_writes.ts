@@ -1,5 +1,5 @@
 /** Which of the recorded writes an undo reverses. In this folder they are called bad, and all others good. */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { UndoneRange } from "../../services/history/undo_mark.ts";
 
 export interface UndoneWrites {

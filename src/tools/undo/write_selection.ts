@@ -20,7 +20,7 @@ import {
   writesOf,
 } from "../../data_directory/recovery/write_listing.ts";
 import { firstKeyword } from "../../base/sql_text/statements.ts";
-import { DML_KEYWORDS } from "../../state_machine/shared/sql/sql_keyword.ts";
+import { DML_KEYWORDS } from "../../state_machine/sql/sql_keyword.ts";
 
 /** The separate writes of one migration follow each other within this time. */
 const MIGRATION_MS_MAX = 3_600_000;

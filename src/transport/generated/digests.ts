@@ -1,8 +1,8 @@
 // Written by scripts/proto.ts. DO NOT EDIT.
 // SHA-256 of what it was made of and of what was made with it.
 export const DIGESTS: Readonly<Record<string, string>> = {
-  "proto/dust.proto": "a8fe47600a985af9871ddfe185873e7484a3ae5313e00a8a39c002fe6f1fa16d",
-  "src/transport/generated/dust.ts": "c107da5c5081469334016f7e1027ea10c90788f9eb04c73e460ca7d0b6763373",
+  "proto/dust.proto": "e2bf4ef98745ca75109ec3bf1ce6a28b0659e241b58ea77825cded6912d73820",
+  "src/transport/generated/dust.ts": "3e2c9e443c9e4fbb6fd73f98658b3b0bf330c4cac8af3cd0d4116ebbfa00af8f",
   "proto/health.proto": "d71c36d8def3b7e85b436e626270b72f4bd9142d715a82accb048cff184063cd",
   "src/transport/generated/health.ts": "12c292fda2fa9b6de1868dc1bee033cafaa9379cc2d3f7523586c12d76d9744d",
   "proto/hrana.proto": "52a3fc72882c7c055e56b0fb1acf361e13a6de567f19175166e98c627d08af6a",

@@ -313,7 +313,7 @@ export interface Head {
   kind: string;
   /** The fields of the request or response as JSON, with byte strings in hexadecimal. */
   document: string;
-  /** For an error response: an ErrorCode (src/base/errors.ts) and the message. */
+  /** For an error response: an ErrorCode (src/base/errors/errors.ts) and the message. */
   errorCode: string;
   errorText: string;
   /** The size of the body, so that an oversized one is refused up front; 0 if unknown. */

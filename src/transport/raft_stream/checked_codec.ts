@@ -4,7 +4,7 @@
  * misses one error in some tens of thousands. Corrupt bytes are rejected before they are decoded.
  */
 import { BinaryReader } from "@bufbuild/protobuf/wire";
-import { crc32c } from "../../base/crc32c.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
 import { LITTLE_ENDIAN } from "../../command/command_format.ts";
 import type { MessageFns } from "../generated/dust.ts";
 import { WireError } from "./wire_error.ts";

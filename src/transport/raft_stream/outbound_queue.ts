@@ -14,7 +14,7 @@
  * entry, it resends everything after it, so the superseded appends are dropped. Otherwise a slow
  * peer would receive everything many times and never catch up.
  */
-import type { LogIndex } from "../../base/ids.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
 import type { Message } from "../../raft/message.ts";
 import type { SmallCall } from "../generated/dust.ts";
 import {

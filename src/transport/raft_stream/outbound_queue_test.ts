@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { productionConfig } from "../../raft/config.ts";
 import {
   BULK_QUEUE_BYTES_MAX,

@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import type { StreamEnd, StreamEvents } from "../grpc/byte_stream.ts";
 import { emptyPacket } from "../testing/packets.ts";

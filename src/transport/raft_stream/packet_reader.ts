@@ -2,7 +2,7 @@
  * Decodes a `Packet` straight into Raft messages and calls; the counterpart of packet_writer.ts.
  * Input is validated, and unknown fields are skipped. Payloads are views of the received bytes.
  */
-import type { LogIndex, NodeId, Term } from "../../base/ids.ts";
+import type { LogIndex, NodeId, Term } from "../../base/names/ids.ts";
 import type { AppendResponse } from "../../raft/message.ts";
 import type { Entry } from "../../raft/types.ts";
 import { Head, Report, type SmallCall } from "../generated/dust.ts";

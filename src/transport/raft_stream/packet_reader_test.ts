@@ -1,8 +1,8 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
 import * as fc from "fast-check";
 import { Buffer } from "node:buffer";
-import { crc32c } from "../../base/crc32c.ts";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { assertProperty } from "../../base/testing/property.ts";
 import type { AppendMessage, Message } from "../../raft/message.ts";
 import type { ConfState, ProposedEntry } from "../../raft/types.ts";

@@ -5,7 +5,7 @@
  *
  * Invariant: no message is delivered whose sender or recipient differs from the handshake's.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import { type Hello, Packet, Report, type SmallCall } from "../generated/dust.ts";
 import type { ByteStream } from "../grpc/byte_stream.ts";

@@ -4,8 +4,8 @@
  * numbers are those of that file; the tests compare with the generated code.
  */
 import { Buffer } from "node:buffer";
-import { unreachable } from "../../base/assert.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { unreachable } from "../../base/errors/assert.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
 import type { Message, SnapshotMessage } from "../../raft/message.ts";
 import { Head, type SmallCall } from "../generated/dust.ts";
 import { DETACH_BYTES } from "../limits.ts";

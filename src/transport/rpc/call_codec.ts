@@ -3,10 +3,10 @@
  * Forwarded work also has a body of arbitrary size, which is sent in pieces. A new kind of request
  * does not compile until it has a reader here.
  */
-import { receivedError } from "../../base/error_reasons.ts";
-import type { ErrorCode, OperatingError } from "../../base/errors.ts";
-import { nodeId } from "../../base/ids.ts";
-import type { DatabaseSettings } from "../../base/named_database.ts";
+import { receivedError } from "../../base/errors/error_reasons.ts";
+import type { ErrorCode, OperatingError } from "../../base/errors/errors.ts";
+import { nodeId } from "../../base/names/ids.ts";
+import type { DatabaseSettings } from "../../base/names/named_database.ts";
 import { parseStagedName } from "../../command/load_name.ts";
 import { LABEL_BYTES_MAX } from "../../command/member_table.ts";
 import type { DatabaseResponse } from "../../command/request.ts";

@@ -3,7 +3,7 @@
  * from the Raft connections, so that a large request never delays a heartbeat. Inbound calls are
  * limited in number and total size.
  */
-import { OperatingError } from "../../base/errors.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Clock } from "../../base/os/clock.ts";
 import type { ByteStream, StreamEvents } from "../grpc/byte_stream.ts";
 import { GrpcChannel } from "../grpc/grpc_endpoint.ts";

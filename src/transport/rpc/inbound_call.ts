@@ -3,8 +3,8 @@
  * Calls from another cluster are refused, except for `identify`. An `OperatingError` from the
  * handler is sent as the response; any other error is a bug.
  */
-import { type ErrorCode, messageOf, OperatingError } from "../../base/errors.ts";
-import { runInBackground } from "../../base/background.ts";
+import { type ErrorCode, messageOf, OperatingError } from "../../base/errors/errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import { countGarbage } from "../../base/os/deno_workarounds/deno_buffer_garbage.ts";
 import type { ByteStream, StreamEvents } from "../grpc/byte_stream.ts";

@@ -5,8 +5,8 @@
  * request was not delivered. `outcome_unknown` means that it may have been, and the caller must
  * decide whether a retry is safe. Any other code is the peer's own error.
  */
-import { OperatingError } from "../../base/errors.ts";
-import { runInBackground } from "../../base/background.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import type { ByteStream, StreamEnd, StreamEvents } from "../grpc/byte_stream.ts";
 import { WireError } from "../raft_stream/wire_error.ts";

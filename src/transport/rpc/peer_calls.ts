@@ -3,7 +3,7 @@
  * Requests are sent to an address rather than to a member, because a joining node is not a member
  * yet. call_codec.ts encodes them, and server/node/peer_handlers.ts handles them.
  */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import type { Cancellation, DatabaseResponse } from "../../command/request.ts";
 import type { ForwardedWork } from "../../node/requests/forwarding/forwarding.ts";
 import type { EntryStatus } from "../../node/ports/crash_records.ts";

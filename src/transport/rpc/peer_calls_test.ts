@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { type ErrorCode, OperatingError } from "../../base/errors.ts";
-import { nodeId } from "../../base/ids.ts";
+import { type ErrorCode, OperatingError } from "../../base/errors/errors.ts";
+import { nodeId } from "../../base/names/ids.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { decodeResponse, encodeResponse } from "./call_codec.ts";
 import type { ForwardRequest, PeerRequest, PeerResponses } from "./peer_calls.ts";

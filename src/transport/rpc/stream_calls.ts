@@ -8,10 +8,10 @@
  * that is safe.
  */
 import { Buffer } from "node:buffer";
-import { runInBackground } from "../../base/background.ts";
-import { messageOf, OperatingError } from "../../base/errors.ts";
-import type { LogIndex } from "../../base/ids.ts";
-import { InFlightMap } from "../../base/in_flight_map.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { messageOf, OperatingError } from "../../base/errors/errors.ts";
+import type { LogIndex } from "../../base/names/ids.ts";
+import { InFlightMap } from "../../base/collections/in_flight_map.ts";
 import { RESULTS_DROPPED_MESSAGE } from "../../command/results_budget.ts";
 import type { ForwardedWrite } from "../../node/requests/forwarding/forwarded_writes.ts";
 import type { WriteOutcome } from "../../node/loop/write/proposals.ts";

@@ -3,9 +3,9 @@
  * in isolation.
  */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
-import { ReasonError } from "../../base/error_reasons.ts";
-import { OperatingError } from "../../base/errors.ts";
-import { logIndex } from "../../base/ids.ts";
+import { ReasonError } from "../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { logIndex } from "../../base/names/ids.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import type { SmallCall } from "../generated/dust.ts";
 import type { PeerStatus } from "../peer_status.ts";

@@ -8,8 +8,8 @@
  *
  * Invariant: a file without `.part` is complete, matches its checksum, and is durable.
  */
-import { crc32c } from "../../base/crc32c.ts";
-import { failureOf, OperatingError } from "../../base/errors.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
+import { failureOf, OperatingError } from "../../base/errors/errors.ts";
 import { type File, type FileSystem, joinPath } from "../../base/os/files/file_system.ts";
 import { SNAPSHOT_SYNC_BYTES } from "../limits.ts";
 import type { SnapshotOffer, SnapshotSink } from "../peer_services.ts";

@@ -1,5 +1,5 @@
 /** Converts the Raft message of a snapshot offer to and from protobuf. */
-import { logIndex, type NodeId, nodeId, term } from "../../base/ids.ts";
+import { logIndex, type NodeId, nodeId, term } from "../../base/names/ids.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { Message as WireMessage } from "../generated/dust.ts";
 import { WireError } from "../raft_stream/wire_error.ts";

@@ -7,8 +7,8 @@
  *
  * snapshot_file.ts stores the bytes, and the node decides whether it wants the snapshot.
  */
-import { runInBackground } from "../../base/background.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";
 import type { ByteStream, StreamEvents } from "../grpc/byte_stream.ts";

@@ -8,9 +8,9 @@
  *
  * The Raft core and the node decide what to send and when to retry.
  */
-import { runInBackground } from "../../base/background.ts";
-import { crc32c } from "../../base/crc32c.ts";
-import { OperatingError } from "../../base/errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import type { File } from "../../base/os/files/file_system.ts";
 import type { DialedStream, StreamEnd, StreamEvents } from "../grpc/byte_stream.ts";

@@ -7,9 +7,9 @@
  * offer is itself refused as busy and accepted on its next attempt, because the aborted transfer
  * may still be writing.
  */
-import { assert } from "../../base/assert.ts";
-import { runInBackground } from "../../base/background.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { assert } from "../../base/errors/assert.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import type { NodeId } from "../../base/names/ids.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import type { FileSystem } from "../../base/os/files/file_system.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";

@@ -3,8 +3,8 @@
  * time in each direction, are accepted only from members, and are reported once.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
-import { type LogIndex, logIndex, nodeId, term } from "../../base/ids.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { type LogIndex, logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import type { File, FileAccess } from "../../base/os/files/file_system.ts";
 import type { SnapshotMessage } from "../../raft/message.ts";

@@ -3,9 +3,9 @@
  * corrupted, declined, and invalid. The stream is in memory; snapshot_traffic_test.ts uses sockets.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
-import { crc32c } from "../../base/crc32c.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
+import { crc32c } from "../../base/checksums/crc32c.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";

@@ -2,7 +2,7 @@
  * Test fixtures for peer networks: real gRPC on loopback, services that record their callbacks, and
  * polling with a deadline. Every network is closed at the end of its test.
  */
-import { type NodeId, nodeId } from "../../base/ids.ts";
+import { type NodeId, nodeId } from "../../base/names/ids.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { DenoEntropy } from "../../base/os/deno_entropy.ts";
 import type { Message } from "../../raft/message.ts";

@@ -6,7 +6,7 @@
  *
  * Run: deno run -A src/transport/testing/talking_process.ts PORT FOLDER [TLS_FOLDER]
  */
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import { DenoFileSystem } from "../../base/os/files/deno_file_system.ts";
 import type { Message } from "../../raft/message.ts";
 import type { PeerServices } from "../peer_services.ts";

@@ -3,8 +3,8 @@
  * refused, and open streams survive a certificate renewal.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../base/errors.ts";
-import { logIndex, nodeId, term } from "../../base/ids.ts";
+import { OperatingError } from "../../base/errors/errors.ts";
+import { logIndex, nodeId, term } from "../../base/names/ids.ts";
 import {
   makeTestCertificate,
   type TestCertificate,

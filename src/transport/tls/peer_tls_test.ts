@@ -7,7 +7,7 @@ import type { Socket } from "node:net";
 import { connect } from "node:tls";
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
 import * as grpc from "@grpc/grpc-js";
-import { FatalError, OperatingError } from "../../base/errors.ts";
+import { FatalError, OperatingError } from "../../base/errors/errors.ts";
 import { DenoClock } from "../../base/os/deno_clock.ts";
 import { FakeClock } from "../../base/os/testing/fake_clock.ts";
 import {

@@ -7,9 +7,9 @@
  */
 import { Buffer } from "node:buffer";
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { FatalError, messageOf, OperatingError } from "../../base/errors.ts";
-import { runInBackground } from "../../base/background.ts";
-import { extractPem, InvalidPemError, type PemKind } from "../../base/pem.ts";
+import { FatalError, messageOf, OperatingError } from "../../base/errors/errors.ts";
+import { runInBackground } from "../../base/async/background.ts";
+import { extractPem, InvalidPemError, type PemKind } from "../../base/formats/pem.ts";
 import type { Clock, Timer } from "../../base/os/clock.ts";
 import type { Logger } from "../../base/telemetry/logger.ts";
 import { TLS_RELOAD_INTERVAL_MS } from "../limits.ts";

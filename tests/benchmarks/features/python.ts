@@ -4,7 +4,7 @@
  */
 import { ok } from "node:assert/strict";
 import { fileURLToPath } from "node:url";
-import { linesOf } from "../../../src/base/text_lines.ts";
+import { linesOf } from "../../../src/base/formats/text_lines.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { runScript } from "../../support/toolchains.ts";
 import type { Postgres } from "../postgres.ts";

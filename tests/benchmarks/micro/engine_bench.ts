@@ -5,8 +5,8 @@
  * immediately, so it excludes encoding and disk I/O.
  * Target: at least 200,000 proposals per second, or under 320 us per iteration.
  */
-import { assert } from "../../../src/base/assert.ts";
-import { nodeId } from "../../../src/base/ids.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { nodeId } from "../../../src/base/names/ids.ts";
 import { productionConfig } from "../../../src/raft/config.ts";
 import { votersOnly } from "../../../src/raft/membership/configuration.ts";
 import { MemoryStorage } from "../../../src/raft/testing/memory_storage.ts";

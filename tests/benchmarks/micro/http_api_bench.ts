@@ -8,7 +8,7 @@ import { REQUESTS_IN_FLIGHT_MAX } from "../../../src/base/limits.ts";
 import { serverOptions } from "../../../src/api/http/testing/server_options.ts";
 import { DenoClock } from "../../../src/base/os/deno_clock.ts";
 import { DenoEntropy } from "../../../src/base/os/deno_entropy.ts";
-import type { AdminPort, DatabasePort } from "../../../src/api/http/database_port.ts";
+import type { AdminPort, DatabasePort } from "../../../src/api/http/shared/database_port.ts";
 import { FakeDatabase } from "../../../src/api/http/testing/fake_database.ts";
 import { HttpApi } from "../../../src/api/http/http_api.ts";
 import { BODY_BYTES_MAX } from "../../../src/api/http/limits.ts";

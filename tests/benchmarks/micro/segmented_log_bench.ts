@@ -3,7 +3,7 @@
  * Measures the CPU time to append 64 entries of 150 bytes, sequential durable appends, recovery,
  * and reads.
  */
-import { logIndex, nodeId, term } from "../../../src/base/ids.ts";
+import { logIndex, nodeId, term } from "../../../src/base/names/ids.ts";
 import type { LogEntry } from "../../../src/node/ports/log.ts";
 import { DenoFileSystem } from "../../../src/base/os/files/deno_file_system.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";

@@ -3,7 +3,7 @@
  * Measures the digest's MB/s for several row sizes. Then, alongside writes in batches of 64,
  * measures its duration and the entries applied per second before and during it.
  */
-import { type LogIndex, logIndex, term } from "../../../src/base/ids.ts";
+import { type LogIndex, logIndex, term } from "../../../src/base/names/ids.ts";
 import { encodeCommand } from "../../../src/command/command_encoder.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import { DenoClock } from "../../../src/base/os/deno_clock.ts";

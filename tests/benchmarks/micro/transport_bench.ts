@@ -4,7 +4,7 @@
  * Prints latencies, rates, and the CPU time of both sides, which is the least sensitive to other
  * load. The peer process is transport/testing/talking_process.ts.
  */
-import { type LogIndex, logIndex, nodeId, term } from "../../../src/base/ids.ts";
+import { type LogIndex, logIndex, nodeId, term } from "../../../src/base/names/ids.ts";
 import { makeTestCertificate } from "../../../src/base/os/testing/test_certificate.ts";
 import type { Message } from "../../../src/raft/message.ts";
 import type { Peer } from "../../../src/transport/peer_identity.ts";

@@ -9,8 +9,8 @@ import { encodeCursorEntries } from "../../../src/api/hrana/protocol/protobuf.ts
 import { decodeRecords } from "../../../src/command/hrana/result_records.ts";
 import { FORMAT } from "../../../src/command/request.ts";
 import { openMemory } from "../../../src/sqlite/testing/fixtures.ts";
-import { JsonWriter } from "../../../src/state_machine/shared/results/json_writer.ts";
-import { writeRows } from "../../../src/state_machine/shared/results/result_encoder.ts";
+import { JsonWriter } from "../../../src/state_machine/results/json_writer.ts";
+import { writeRows } from "../../../src/state_machine/results/result_encoder.ts";
 
 const RECORDS = FORMAT.hrana | FORMAT.records;
 const FORMATS = {

@@ -1,7 +1,7 @@
 /** Subscribers on three nodes, and through TLS and nginx. */
 import { deepStrictEqual, match, rejects, strictEqual } from "node:assert/strict";
 import { testUnless } from "../../../src/base/testing/skip.ts";
-import { linesOf } from "../../../src/base/text_lines.ts";
+import { linesOf } from "../../../src/base/formats/text_lines.ts";
 import { makeTestCertificate } from "../../../src/base/os/testing/test_certificate.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { readPage } from "../../lint/readme_examples.ts";

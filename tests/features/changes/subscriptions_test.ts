@@ -1,6 +1,6 @@
 /** /db/changes and /db/live on one node. */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { linesOf } from "../../../src/base/text_lines.ts";
+import { linesOf } from "../../../src/base/formats/text_lines.ts";
 import { eventually, get, metric, mustExecute } from "../../support/cluster.ts";
 import { startNode } from "../../support/process.ts";
 import { Subscriber } from "../../support/subscriber.ts";

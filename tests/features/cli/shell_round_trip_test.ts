@@ -2,8 +2,8 @@
 import { deepStrictEqual, doesNotMatch, match, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import * as fc from "fast-check";
-import { foldName } from "../../../src/base/same_name.ts";
-import { quoteName } from "../../../src/base/quote_name.ts";
+import { foldName } from "../../../src/base/names/same_name.ts";
+import { quoteName } from "../../../src/base/names/quote_name.ts";
 import { assertProperty } from "../../../src/base/testing/property.ts";
 import { createClient } from "../../../src/tools/client/node_client.ts";
 import { runDotCommand } from "../../../src/cli/shell/shell_commands.ts";

@@ -1,7 +1,7 @@
 /** Runs the commands of a page of the manual, with loopback addresses for its hosts. */
 import { strictEqual } from "node:assert";
 import { cpSync } from "node:fs";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { readPage } from "../../lint/readme_examples.ts";
 import { dustCommand, freePort, type Outcome } from "../../support/process.ts";
 

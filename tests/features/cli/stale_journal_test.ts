@@ -1,6 +1,6 @@
 /** No database is saved beside a journal of an older one, and none is restored without its own. */
 import { deepStrictEqual, match, rejects } from "node:assert/strict";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { eventually, get, mustExecute } from "../../support/cluster.ts";
 import { dustCommand, startNode } from "../../support/process.ts";

@@ -4,7 +4,7 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { compareSync, hashSync } from "bcryptjs";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { dustCommand, newDustCommand, type Outcome } from "../../support/process.ts";
 import { findMissingProgram } from "../../support/toolchains.ts";

@@ -4,7 +4,10 @@ import { createClient as overSocket } from "@libsql/client/ws";
 import { deepStrictEqual, doesNotMatch, match, ok, rejects, strictEqual } from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { methodPermissionsOf, REQUIRED_PERMISSIONS } from "../../../src/api/http/permissions.ts";
+import {
+  methodPermissionsOf,
+  REQUIRED_PERMISSIONS,
+} from "../../../src/api/http/shared/permissions.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { Subscriber } from "../../support/subscriber.ts";
 import { ENDLESS, limitsQueue, limitsStatements } from "./limit_steps.ts";

@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { execFileSync, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { Encrypter, generateX25519Identity, identityToRecipient } from "age-encryption";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { dust, dustCommand, startNode } from "../../support/process.ts";
 import { rowsAfterAutoRestore, rowsInCluster, rowsInTar } from "./backup_files.ts";

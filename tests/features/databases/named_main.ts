@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { INITIAL_SETTINGS } from "../../../src/base/named_database.ts";
+import { INITIAL_SETTINGS } from "../../../src/base/names/named_database.ts";
 import { serve } from "../../../src/cli/serve.ts";
 import { OWN_READ, ownRequest, ownResults } from "../../../src/command/hrana/own_statements.ts";
 import { decodeBody } from "../../../src/command/request.ts";

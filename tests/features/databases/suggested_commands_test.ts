@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:assert/strict";
 import { Encrypter, generateX25519Identity, identityToRecipient } from "age-encryption";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { rowsOf } from "../../../src/state_machine/testing/loads.ts";
 import { dustCommand } from "../../support/process.ts";

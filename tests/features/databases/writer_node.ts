@@ -13,7 +13,7 @@ import {
   findCatalog,
   removeOutdated,
   writeCatalog,
-} from "../../../src/state_machine/shared/catalog/saved_catalogs.ts";
+} from "../../../src/state_machine/catalog/saved_catalogs.ts";
 import {
   type ConnectionBudget,
   SMALLEST_BUDGET,

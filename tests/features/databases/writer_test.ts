@@ -1,7 +1,7 @@
 /** Several databases on one writer. */
 import { deepStrictEqual, match, ok, strictEqual, throws } from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { logIndex } from "../../../src/base/ids.ts";
+import { logIndex } from "../../../src/base/names/ids.ts";
 import { fileBytes } from "../../../src/base/os/files/deno_disk_space.ts";
 import { EPOCH_MS, type TestWriterOptions } from "../../../src/state_machine/testing/fixtures.ts";
 import { rowsOf } from "../../../src/state_machine/testing/loads.ts";

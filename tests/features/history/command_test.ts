@@ -7,7 +7,7 @@ import { Buffer } from "node:buffer";
 import { cpSync } from "node:fs";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { generateX25519Identity, identityToRecipient } from "age-encryption";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";

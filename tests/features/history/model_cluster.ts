@@ -10,9 +10,9 @@ import {
   NotFoundError,
   type SaveOptions,
 } from "../../../src/services/backup/storage.ts";
-import { assertDefined } from "../../../src/base/assert.ts";
-import { crc32c } from "../../../src/base/crc32c.ts";
-import { type LogIndex, logIndex, term } from "../../../src/base/ids.ts";
+import { assertDefined } from "../../../src/base/errors/assert.ts";
+import { crc32c } from "../../../src/base/checksums/crc32c.ts";
+import { type LogIndex, logIndex, term } from "../../../src/base/names/ids.ts";
 import { encodeCommand } from "../../../src/command/command_encoder.ts";
 import { stagedName } from "../../../src/command/load_name.ts";
 import { clusterHistories } from "../../../src/services/history/cluster_history.ts";

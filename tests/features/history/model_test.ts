@@ -5,7 +5,7 @@
  * TEST_HISTORY_SEEDS sets the number of seeds.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { messageOf } from "../../../src/base/errors.ts";
+import { messageOf } from "../../../src/base/errors/errors.ts";
 import { testSeed } from "../../../src/base/testing/seed.ts";
 import { isPastEnd, type RestorePlan } from "../../../src/services/history/restore_plan.ts";
 import { A, B, link } from "../../../src/services/history/testing/named_files.ts";

@@ -9,7 +9,7 @@ import {
   strictEqual,
 } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { crc32c } from "../../../src/base/crc32c.ts";
+import { crc32c } from "../../../src/base/checksums/crc32c.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import {
   execute,

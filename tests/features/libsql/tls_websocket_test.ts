@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { serverOptions } from "../../../src/api/http/testing/server_options.ts";
 import { startHttpServer } from "../../../src/api/http/server/server.ts";
-import type { ServerSocket } from "../../../src/api/http/server/websocket.ts";
+import type { ServerSocket } from "../../../src/api/http/shared/websocket.ts";
 import { makeTestCertificate } from "../../../src/base/os/testing/test_certificate.ts";
 
 const HANDSHAKE = "GET / HTTP/1.1\r\nHost: dust\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +

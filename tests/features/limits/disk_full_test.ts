@@ -13,7 +13,7 @@ import {
   strictEqual,
   throws,
 } from "node:assert/strict";
-import { logIndex } from "../../../src/base/ids.ts";
+import { logIndex } from "../../../src/base/names/ids.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { spaceOf } from "../../../src/base/os/files/deno_disk_space.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";

@@ -2,7 +2,7 @@
  * Worker thread for ticker.ts: sends a point read every 20 ms until told to stop. A separate thread
  * ensures that it measures the server's stalls, not those of a test that builds large bodies.
  */
-import { runInBackground } from "../../../src/base/background.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
 import type { TickerFigures } from "./ticker.ts";
 
 const PERIOD_MS = 20;

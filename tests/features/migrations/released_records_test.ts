@@ -1,6 +1,6 @@
 /** Folders that release 0.4.0 has applied: no flag is needed, and no file runs again. */
 import { match, strictEqual } from "node:assert";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { NodeProject } from "../orms/node_project.ts";
 import { hasCommit, OtherBuild } from "../../support/builds.ts";

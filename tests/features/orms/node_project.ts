@@ -1,6 +1,6 @@
 /** A Node.js project in a temporary folder, and the cluster that its programs use. */
 import { match, rejects, strictEqual } from "node:assert";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import {

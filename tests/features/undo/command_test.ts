@@ -3,7 +3,7 @@ import { deepStrictEqual, doesNotMatch, match, ok, strictEqual } from "node:asse
 import { Buffer } from "node:buffer";
 import { readdirSync } from "node:fs";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { testUnless } from "../../../src/base/testing/skip.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import {

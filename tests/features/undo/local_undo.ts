@@ -1,6 +1,6 @@
 /** Plans and runs an undo on SQLite files, without a node. */
 import { deepStrictEqual } from "node:assert/strict";
-import { assertDefined } from "../../../src/base/assert.ts";
+import { assertDefined } from "../../../src/base/errors/assert.ts";
 import { undoneRangeOf } from "../../../src/services/history/undo_mark.ts";
 import { firstKeyword, firstTokens } from "../../../src/base/sql_text/statements.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
@@ -9,7 +9,7 @@ import { SqlText } from "../../../src/sqlite/sql_text.ts";
 import { StatementCache } from "../../../src/sqlite/statement_cache.ts";
 import { TemporaryFolder, testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
 import { ChangeRecorder } from "../../../src/state_machine/writer/entries/change_recorder.ts";
-import { DML_KEYWORDS } from "../../../src/state_machine/shared/sql/sql_keyword.ts";
+import { DML_KEYWORDS } from "../../../src/state_machine/sql/sql_keyword.ts";
 import { parseColumnValue } from "../../../src/tools/undo/column_values.ts";
 import type { ScriptStages } from "../../../src/tools/undo/plan/applied_review.ts";
 import { planUndo, type UndoJob, type UndoPlan } from "../../../src/tools/undo/plan/undo_plan.ts";

@@ -1,7 +1,7 @@
 /** Three nodes as in docs/production.md, and one of their databases as an operator and an application see it. */
 import { doesNotMatch, strictEqual } from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { shellWord } from "../../../src/base/shell_word.ts";
+import { shellWord } from "../../../src/base/messages/shell_word.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";
 import { eventually, STEADY_LEADER, TestCluster } from "../../support/cluster.ts";
 import { dustCommand, freePort, isReady, sleep } from "../../support/process.ts";

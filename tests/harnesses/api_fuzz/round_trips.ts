@@ -3,7 +3,7 @@
  * any node. A case does not depend on earlier cases.
  */
 import { isDeepStrictEqual } from "node:util";
-import { quoteName } from "../../../src/base/quote_name.ts";
+import { quoteName } from "../../../src/base/names/quote_name.ts";
 import type { SeededRandom } from "../raft_chaos/random.ts";
 import { HRANA_PROTOCOLS } from "./hrana_protocols.ts";
 import { RQLITE_PROTOCOLS } from "./rqlite_protocols.ts";

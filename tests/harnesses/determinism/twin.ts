@@ -3,7 +3,7 @@
  * to a fresh database in batches of the given size and prints the outcome as one line of JSON. The
  * time zone and CPU features come from the process's environment.
  */
-import { entryChainText } from "../../../src/base/entry_chain.ts";
+import { entryChainText } from "../../../src/base/checksums/entry_chain.ts";
 import { Real } from "../../../src/command/value.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import { TemporaryFolder } from "../../../src/sqlite/testing/fixtures.ts";

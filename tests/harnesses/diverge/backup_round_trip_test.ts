@@ -3,8 +3,8 @@
  * same answers, as a file and as SQL. `DUST_BACKUP_SEEDS=200` tries more seeds.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex, term } from "../../../src/base/ids.ts";
-import { quoteName } from "../../../src/base/quote_name.ts";
+import { logIndex, term } from "../../../src/base/names/ids.ts";
+import { quoteName } from "../../../src/base/names/quote_name.ts";
 import { runOnThread } from "../../../src/base/os/deno_worker_thread.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { SqliteError } from "../../../src/sqlite/errors.ts";

@@ -5,7 +5,7 @@
  * numbers are excluded.
  */
 import { createHash } from "node:crypto";
-import { OperatingError } from "../../../src/base/errors.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { setSwitches } from "../../../src/sqlite/settings.ts";
 import type { Statement } from "../../../src/sqlite/statement.ts";

@@ -3,14 +3,14 @@
  * the product's rule. The others get its decisions before, during or after their own run of a write,
  * and `run` for a write that was long only for them.
  */
-import { logIndex } from "../../../src/base/ids.ts";
+import { logIndex } from "../../../src/base/names/ids.ts";
 import type { Blocked, Decision } from "../../../src/node/ports/apply.ts";
 import { decide, runOf } from "../../../src/node/loop/apply/decision_rule.ts";
 import type {
   LongWriteReport,
   Signal,
   Supervisor,
-} from "../../../src/state_machine/shared/channels/supervisor.ts";
+} from "../../../src/state_machine/channels/supervisor.ts";
 import type { LongWrites } from "./job.ts";
 
 /** When a follower learns a decision, relative to its own run of the write. */

@@ -2,7 +2,7 @@
  * Runs a generated entry as an interactive transaction (F2) on the leader, one statement at a time.
  * The entry that results is what all replicas then apply.
  */
-import { isCode } from "../../../src/base/errors.ts";
+import { isCode } from "../../../src/base/errors/errors.ts";
 import { encodeCommand, stampCommand } from "../../../src/command/command_encoder.ts";
 import { HeldRowids } from "../../../src/node/member/lock/held_rowids.ts";
 import { WriteTransaction } from "../../../src/node/requests/transaction/write_transaction.ts";

@@ -3,7 +3,7 @@
  * in file location, sync mode, batch size, whether results are awaited, actions between batches,
  * and process environment.
  */
-import type { Synchronous } from "../../../src/state_machine/shared/channels/writer_messages.ts";
+import type { Synchronous } from "../../../src/state_machine/channels/writer_messages.ts";
 import type { Arrival } from "./decisions.ts";
 
 /** The configuration of one replica. Probabilities are per batch. */

@@ -9,9 +9,9 @@ const BATCHES = "src/state_machine/writer/entries/batch_runner.ts";
 const WRITES = "src/state_machine/writer/entries/client_write.ts";
 const ENTRIES = "src/state_machine/writer/entries/entry_runner.ts";
 const STATEMENTS = "src/state_machine/writer/entries/statement_runner.ts";
-const SETTINGS = "src/state_machine/shared/sql/connection_settings.ts";
+const SETTINGS = "src/state_machine/sql/connection_settings.ts";
 const TRANSACTION = "src/state_machine/writer/open_transaction.ts";
-const VIEWS = "src/state_machine/shared/sql/view_cache.ts";
+const VIEWS = "src/state_machine/sql/view_cache.ts";
 const POLICY = "src/state_machine/shared/determinism/sql_policy.ts";
 
 const CHANCE_AND_TIME: readonly PlantedBug[] = [
@@ -192,12 +192,12 @@ const POLICIES: readonly PlantedBug[] = [
     replace: '  backup.finish();\n  target.exec("VACUUM");\n',
   }),
   bug("kept_statements_of_the_schema", "results do not depend on what is kept (rule Q5)", {
-    in: "src/state_machine/shared/sql/sql_session.ts",
+    in: "src/state_machine/sql/sql_session.ts",
     find: "    if (!prepared.isCached) return prepared;\n",
     replace: "    if (prepared !== undefined) return prepared;\n",
   }),
   bug("explain_is_not_compiled_anew", "results do not depend on what is kept (rule Q5)", {
-    in: "src/state_machine/shared/sql/sql_session.ts",
+    in: "src/state_machine/sql/sql_session.ts",
     find: "    else if (statement.explain === 0 && !isReadersPragma) return prepared;\n",
     replace: "    else return prepared;\n",
   }),

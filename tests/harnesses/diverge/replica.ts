@@ -8,7 +8,7 @@ import { SqliteError } from "../../../src/sqlite/errors.ts";
 import { checkpoint } from "../../../src/sqlite/wal.ts";
 import { checkDatabase } from "../../../src/state_machine/jobs/files/database_check.ts";
 import { BUSY_TIMEOUT_MS } from "../../../src/state_machine/shared/limits.ts";
-import type { SqlSession } from "../../../src/state_machine/shared/sql/sql_session.ts";
+import type { SqlSession } from "../../../src/state_machine/sql/sql_session.ts";
 import { openReader } from "../../../src/state_machine/readers/reader.ts";
 import { copyState, createStateFile } from "../../../src/state_machine/jobs/files/state_file.ts";
 import {

@@ -4,9 +4,9 @@
  * JSON. Time zone, locale and CPU features are those of the process. SQLite's own clock, which no
  * write may see, is set to another year.
  */
-import { entryChainText } from "../../../src/base/entry_chain.ts";
-import { logIndex, term } from "../../../src/base/ids.ts";
-import { linesOf } from "../../../src/base/text_lines.ts";
+import { entryChainText } from "../../../src/base/checksums/entry_chain.ts";
+import { logIndex, term } from "../../../src/base/names/ids.ts";
+import { linesOf } from "../../../src/base/formats/text_lines.ts";
 import type { ApplyEntry, EntryResult } from "../../../src/node/ports/apply.ts";
 import { ClockVfs } from "../../../src/sqlite/hooks/clock_vfs.ts";
 import { cString } from "../../../src/sqlite/library.ts";

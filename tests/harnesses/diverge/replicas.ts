@@ -3,7 +3,7 @@
  * checkpoint at which their states differ, a state machine error, or a write that one replica could
  * have aborted and another applied without a decision.
  */
-import { assertDefined } from "../../../src/base/assert.ts";
+import { assertDefined } from "../../../src/base/errors/assert.ts";
 import type { Checkpoint, Job, Report } from "./job.ts";
 import { type Manner, MANNERS } from "./manners.ts";
 

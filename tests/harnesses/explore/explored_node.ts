@@ -3,8 +3,8 @@
  * crash loses exactly the pending writes. Applying is immediate and durable, and follows the log:
  * apply after fsync (D1).
  */
-import { assert } from "../../../src/base/assert.ts";
-import { logIndex, type NodeId, type Term, term } from "../../../src/base/ids.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { logIndex, type NodeId, type Term, term } from "../../../src/base/names/ids.ts";
 import { decodeConfChange } from "../../../src/raft/membership/conf_change.ts";
 import { productionConfig, type RaftConfig } from "../../../src/raft/config.ts";
 import { MemoryStorage } from "../../../src/raft/testing/memory_storage.ts";

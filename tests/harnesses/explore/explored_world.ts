@@ -4,8 +4,8 @@
  * time, and budgets for terms, entries, crashes, duplications, reads and membership changes. The
  * invariants are checked after each step.
  */
-import { assert } from "../../../src/base/assert.ts";
-import { logIndex, type NodeId, nodeId } from "../../../src/base/ids.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { logIndex, type NodeId, nodeId } from "../../../src/base/names/ids.ts";
 import { assertRaft } from "../../../src/raft/assert_raft.ts";
 import { votersOnly } from "../../../src/raft/membership/configuration.ts";
 import type { Message } from "../../../src/raft/message.ts";

@@ -5,7 +5,7 @@
  * data. Also fails every operation in turn with EIO or ENOSPC.
  */
 import { ok, rejects, strictEqual } from "node:assert/strict";
-import { FatalError, OperatingError } from "../../../src/base/errors.ts";
+import { FatalError, OperatingError } from "../../../src/base/errors/errors.ts";
 import { type LogOptions, SegmentedLog } from "../../../src/log/segmented_log.ts";
 import { SimEntropy } from "../sim/sim_entropy.ts";
 import { type SimChoice, SimFileSystem, type SimOperation } from "../sim/sim_file_system.ts";

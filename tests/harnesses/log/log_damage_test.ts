@@ -10,7 +10,7 @@ import { readFrame } from "../../../src/log/format/frame.ts";
 import { FrameWriter, planFrames } from "../../../src/log/format/frame_writer.ts";
 import { decodeRecords, type LogRecord } from "../../../src/log/format/record.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";
-import { logIndex, nodeId, term } from "../../../src/base/ids.ts";
+import { logIndex, nodeId, term } from "../../../src/base/names/ids.ts";
 import { SimFileSystem } from "../sim/sim_file_system.ts";
 import {
   applyStep,

@@ -4,7 +4,7 @@
  * cuts. With the arguments `writer DIRECTORY`, this file is that child process.
  */
 import { ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../../src/base/ids.ts";
+import { logIndex, nodeId, term } from "../../../src/base/names/ids.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";
 import type { LogEntry } from "../../../src/node/ports/log.ts";
 import { DenoFileSystem } from "../../../src/base/os/files/deno_file_system.ts";

@@ -6,9 +6,13 @@
  * snapshot records, resets, purging and reopening.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { crc32c } from "../../../src/base/crc32c.ts";
-import { entryChainText, nextEntryChain, startEntryChain } from "../../../src/base/entry_chain.ts";
-import { logIndex, nodeId, term } from "../../../src/base/ids.ts";
+import { crc32c } from "../../../src/base/checksums/crc32c.ts";
+import {
+  entryChainText,
+  nextEntryChain,
+  startEntryChain,
+} from "../../../src/base/checksums/entry_chain.ts";
+import { logIndex, nodeId, term } from "../../../src/base/names/ids.ts";
 import { type LogOptions, SegmentedLog } from "../../../src/log/segmented_log.ts";
 import type { HardState, LogEntry, SnapshotPoint } from "../../../src/node/ports/log.ts";
 import type { FileSystem } from "../../../src/base/os/files/file_system.ts";

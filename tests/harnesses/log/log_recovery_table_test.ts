@@ -3,7 +3,7 @@
  * group of frames and an unsynced last group, of whose sectors any subset may be on disk.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../../src/base/ids.ts";
+import { logIndex, nodeId, term } from "../../../src/base/names/ids.ts";
 import { LogDamageError } from "../../../src/log/damage.ts";
 import { frameStart } from "../../../src/log/format/frame.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";

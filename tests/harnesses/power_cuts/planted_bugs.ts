@@ -2,7 +2,7 @@
 import { bug, type PlantedBug } from "../sim/planted/planted_bug.ts";
 
 const LOAD_FILES = "src/state_machine/main/load/load_files.ts";
-const CATALOGS = "src/state_machine/shared/catalog/saved_catalogs.ts";
+const CATALOGS = "src/state_machine/catalog/saved_catalogs.ts";
 const NAMED = "--only=databases";
 const INSTALL = "src/state_machine/jobs/load/install_worker.ts";
 
@@ -149,7 +149,7 @@ const ROWS = [
     "stale_wal",
     "D10",
     TRANSFERS,
-    "src/state_machine/shared/catalog/staged_catalog.ts",
+    "src/state_machine/catalog/staged_catalog.ts",
     "files.has(name.slice(0, -4))",
     "false",
   ],

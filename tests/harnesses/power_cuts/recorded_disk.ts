@@ -8,7 +8,7 @@
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { basename, dirname, relative } from "node:path";
-import { PROGRESS_FILE_NAME } from "../../../src/state_machine/shared/channels/progress_file.ts";
+import { PROGRESS_FILE_NAME } from "../../../src/state_machine/channels/progress_file.ts";
 import type { SimChoice } from "../sim/sim_file_system.ts";
 import { SimInode } from "../sim/sim_inode.ts";
 

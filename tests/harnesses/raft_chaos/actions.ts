@@ -2,8 +2,8 @@
  * The weighted random actions of a chaos run, and the fault-free phase afterwards, in which the
  * cluster must recover: elect a leader, finish every configuration change, and converge.
  */
-import { assert } from "../../../src/base/assert.ts";
-import { nodeId } from "../../../src/base/ids.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { nodeId } from "../../../src/base/names/ids.ts";
 import type { ConfChange, ConfChangeSingle } from "../../../src/raft/membership/conf_change.ts";
 import { allMembers, isJoint } from "../../../src/raft/membership/configuration.ts";
 import { configurationText } from "../../../src/raft/testing/trace_text.ts";

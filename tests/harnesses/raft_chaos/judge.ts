@@ -3,8 +3,8 @@
  * term, a single history of applied entries, every leader holds all earlier commits, and reads see
  * everything committed before they were requested.
  */
-import { assert } from "../../../src/base/assert.ts";
-import type { LogIndex, NodeId, Term } from "../../../src/base/ids.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import type { LogIndex, NodeId, Term } from "../../../src/base/names/ids.ts";
 import type { Raft } from "../../../src/raft/raft.ts";
 import type { Entry, ReadContext, ReadState } from "../../../src/raft/types.ts";
 import { entryLabel } from "./machine.ts";

@@ -2,8 +2,8 @@
  * The durable state of one node in the chaos test, which is all that survives a crash: the synced
  * part of the log, and a toy state machine that commits each entry together with its index.
  */
-import { assert, assertDefined } from "../../../src/base/assert.ts";
-import { type LogIndex, logIndex } from "../../../src/base/ids.ts";
+import { assert, assertDefined } from "../../../src/base/errors/assert.ts";
+import { type LogIndex, logIndex } from "../../../src/base/names/ids.ts";
 import { EMPTY_CONFIGURATION } from "../../../src/raft/membership/configuration.ts";
 import { MemoryStorage } from "../../../src/raft/testing/memory_storage.ts";
 import type { StorageAppend } from "../../../src/raft/ready.ts";

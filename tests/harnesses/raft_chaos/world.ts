@@ -3,8 +3,8 @@
  * reordered, storage lags, nodes crash between any two steps and lose unsynced data, in-memory
  * states are lost, and logs are compacted. One seed determines a run, which the judge checks.
  */
-import { assert } from "../../../src/base/assert.ts";
-import { logIndex, type NodeId, nodeId, term } from "../../../src/base/ids.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { logIndex, type NodeId, nodeId, term } from "../../../src/base/names/ids.ts";
 import { assertRaft } from "../../../src/raft/assert_raft.ts";
 import { decodeConfChange } from "../../../src/raft/membership/conf_change.ts";
 import { productionConfig, type RaftConfig } from "../../../src/raft/config.ts";

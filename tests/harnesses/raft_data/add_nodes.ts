@@ -2,7 +2,7 @@
  * The `add-nodes` command: its options and the initial settings of scenario nodes (the files'
  * README, section 2). These settings enable fewer Raft features than Dust uses in production.
  */
-import { nodeId } from "../../../src/base/ids.ts";
+import { nodeId } from "../../../src/base/names/ids.ts";
 import type { RaftConfig } from "../../../src/raft/config.ts";
 import { ascending, EMPTY_CONFIGURATION } from "../../../src/raft/membership/configuration.ts";
 import type { ConfState } from "../../../src/raft/types.ts";

@@ -2,7 +2,7 @@
  * Runs configuration change files, which test how changes affect a configuration and its members'
  * progress (the files' README, section 11). Each file has one configuration.
  */
-import { logIndex } from "../../../src/base/ids.ts";
+import { logIndex } from "../../../src/base/names/ids.ts";
 import {
   applySimpleChange,
   type ChangeOutcome,

@@ -1,7 +1,7 @@
 /**
  * Parses configuration changes in the scenario files' notation, such as `v3 l4 r1 u2`.
  */
-import { nodeId } from "../../../src/base/ids.ts";
+import { nodeId } from "../../../src/base/names/ids.ts";
 import type {
   ConfChange,
   ConfChangeSingle,

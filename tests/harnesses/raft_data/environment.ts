@@ -2,7 +2,7 @@
  * The environment of one interaction file: nodes, in-flight messages, and a single output buffer
  * that receives everything in order, including Raft traces (the files' README, sections 2 and 3).
  */
-import { logIndex, type NodeId, nodeId, term } from "../../../src/base/ids.ts";
+import { logIndex, type NodeId, nodeId, term } from "../../../src/base/names/ids.ts";
 import type { RaftConfig } from "../../../src/raft/config.ts";
 import { EMPTY_CONFIGURATION } from "../../../src/raft/membership/configuration.ts";
 import { MemoryStorage } from "../../../src/raft/testing/memory_storage.ts";

@@ -2,7 +2,7 @@
  * Runs interaction files: one function per command, and the assembly of its output (the files'
  * README, sections 3 and 4).
  */
-import { logIndex, nodeId } from "../../../src/base/ids.ts";
+import { logIndex, nodeId } from "../../../src/base/names/ids.ts";
 import type { ProposeOutcome } from "../../../src/raft/replication/proposal.ts";
 import { progressText } from "../../../src/raft/replication/progress.ts";
 import { addNodes, ELECTION_TICKS } from "./add_nodes.ts";

@@ -2,7 +2,7 @@
  * Runs quorum files, which test the commit index and vote result of majority and joint quorums (the
  * files' README, section 10). The cases are independent.
  */
-import { type NodeId, nodeId } from "../../../src/base/ids.ts";
+import { type NodeId, nodeId } from "../../../src/base/names/ids.ts";
 import { ascending } from "../../../src/raft/membership/configuration.ts";
 import {
   jointIndex,

@@ -16,9 +16,9 @@ const TESTS = [
   "src/state_machine/jobs/integrity/state_digest_test.ts",
   "src/state_machine/jobs/load/file_rewrite_test.ts",
   "src/state_machine/main/state_machine_transaction_test.ts",
-  "src/state_machine/shared/sql/connection_settings_test.ts",
-  "src/state_machine/shared/sql/setting_isolation_test.ts",
-  "src/state_machine/shared/system_tables/cdc_store_test.ts",
+  "src/state_machine/sql/connection_settings_test.ts",
+  "src/state_machine/sql/setting_isolation_test.ts",
+  "src/state_machine/system_tables/cdc_store_test.ts",
 ];
 
 const runtime = findSanitizerRuntime();

@@ -4,8 +4,8 @@
  * write must never be applied, `unknown` allows either outcome, and a read must see all previously
  * acknowledged writes.
  */
-import { OperatingError } from "../../../src/base/errors.ts";
-import { runInBackground } from "../../../src/base/background.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
 import { encodeCommand } from "../../../src/command/command_encoder.ts";
 import { applyVersionAt } from "../../../src/command/feature_level.ts";
 import type { QueryRequest } from "../../../src/command/request.ts";

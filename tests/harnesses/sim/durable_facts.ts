@@ -4,7 +4,7 @@
  * Invariant: entries at or below `durableUpTo` were durable when they were last written.
  */
 import type { HardState, LogEntry, LogPort, SnapshotPoint } from "../../../src/node/ports/log.ts";
-import { logIndex, nodeId, term } from "../../../src/base/ids.ts";
+import { logIndex, nodeId, term } from "../../../src/base/names/ids.ts";
 
 /** The record for one machine. It outlives the machine's processes. */
 export class DurableFacts {

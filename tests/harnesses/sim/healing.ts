@@ -4,8 +4,8 @@
  * must converge. A cluster that is safe only because it makes no progress fails here.
  */
 import { checkSerialRun, SERIAL_TABLES } from "../../support/serial_run.ts";
-import { runInBackground } from "../../../src/base/background.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
 import { allMembers, isJoint } from "../../../src/raft/membership/configuration.ts";
 import type { Clients } from "./clients.ts";
 import { OpenDatabases } from "./databases/open_databases.ts";

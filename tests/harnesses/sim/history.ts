@@ -7,7 +7,7 @@ import { decodeConfiguration } from "../../../src/raft/membership/configuration.
 import type { ConfState } from "../../../src/raft/types.ts";
 import { FLAG, OFFSET } from "../../../src/command/command_format.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
 import { decodeModelCommand, loadOf, type ModelState } from "./model_state.ts";
 import type { AppliedHere, Outcome } from "./state_host.ts";
 

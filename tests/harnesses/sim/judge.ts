@@ -6,7 +6,7 @@
  * run.
  * Committed entries and client responses are checked in history.ts.
  */
-import { type LogIndex, logIndex, type NodeId } from "../../../src/base/ids.ts";
+import { type LogIndex, logIndex, type NodeId } from "../../../src/base/names/ids.ts";
 import type { HardState, LogEntry, LogPort } from "../../../src/node/ports/log.ts";
 import { assertRaft } from "../../../src/raft/assert_raft.ts";
 import { isJoint } from "../../../src/raft/membership/configuration.ts";

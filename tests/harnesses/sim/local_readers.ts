@@ -2,8 +2,8 @@
  * Clients of nodes with `--local-reads` (E8). A read without a level must see all that was acknowledged or
  * read through its node, and every write that is older than the limit.
  */
-import { runInBackground } from "../../../src/base/background.ts";
-import { OperatingError } from "../../../src/base/errors.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import type { ReadLevel } from "../../../src/command/request.ts";
 import type { Chance } from "./chance.ts";
 import { emptyCommand, READ } from "./clients.ts";

@@ -3,9 +3,9 @@
  * cut, and the judge's record of what is durable. A machine outlives its processes.
  */
 import type { SyncedWals } from "./databases/synced_wals.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
-import { logIndex, term } from "../../../src/base/ids.ts";
-import { parseEntryChain, startEntryChain } from "../../../src/base/entry_chain.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
+import { logIndex, term } from "../../../src/base/names/ids.ts";
+import { parseEntryChain, startEntryChain } from "../../../src/base/checksums/entry_chain.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";
 import type { Impairment } from "../../../src/node/member/health/impairment.ts";
 import { encodeConfiguration } from "../../../src/raft/membership/configuration.ts";

@@ -3,8 +3,8 @@
  * consecutive complete states; the last complete one is current. Disk mode appends a state for every
  * batch. RAM mode keeps the state in memory, which survives a process crash but not a power cut.
  */
-import { assert, assertDefined } from "../../../src/base/assert.ts";
-import { FatalError, OperatingError } from "../../../src/base/errors.ts";
+import { assert, assertDefined } from "../../../src/base/errors/assert.ts";
+import { FatalError, OperatingError } from "../../../src/base/errors/errors.ts";
 import type {
   ApplyEntry,
   Blocked,
@@ -15,7 +15,7 @@ import type {
 import type { StateDigest } from "../../../src/node/ports/integrity.ts";
 import type { File } from "../../../src/base/os/files/file_system.ts";
 import type { PendingWrite } from "../../../src/state_machine/main/writes/pending_write.ts";
-import type { WriterRequest } from "../../../src/state_machine/shared/channels/writer_messages.ts";
+import type { WriterRequest } from "../../../src/state_machine/channels/writer_messages.ts";
 import { planRun, type Run, runLongWrite, timeoutMsOf } from "./model_long_write.ts";
 import {
   applyEntry,

@@ -3,7 +3,7 @@
  * Like the writer thread, a run reports when it is long, abortable and finished, and then holds its
  * transaction until it gets a signal.
  */
-import type { LogIndex } from "../../../src/base/ids.ts";
+import type { LogIndex } from "../../../src/base/names/ids.ts";
 import type { Shortage } from "../../../src/node/ports/apply.ts";
 import type { PendingWrite } from "../../../src/state_machine/main/writes/pending_write.ts";
 import type { Weight } from "./model_state.ts";

@@ -6,10 +6,14 @@
  * Command = real command header (command_format.ts), so that the node can stamp and classify it |
  * key u32 | id u32 | weight u8 | fails u8 | padding. Ids are never reused.
  */
-import { assert } from "../../../src/base/assert.ts";
-import { crc32c } from "../../../src/base/crc32c.ts";
-import { type EntryChain, entryChainText, nextEntryChain } from "../../../src/base/entry_chain.ts";
-import { type LogIndex, logIndex, type Term, term } from "../../../src/base/ids.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { crc32c } from "../../../src/base/checksums/crc32c.ts";
+import {
+  type EntryChain,
+  entryChainText,
+  nextEntryChain,
+} from "../../../src/base/checksums/entry_chain.ts";
+import { type LogIndex, logIndex, type Term, term } from "../../../src/base/names/ids.ts";
 import { decodeCommand } from "../../../src/command/command_decoder.ts";
 import {
   FLAG,

@@ -2,9 +2,9 @@
  * Injects faults, each kind at its own rate. Disk faults that lose data permanently affect only as
  * many voters as the cluster can tolerate; all other faults may hit any node at any time.
  */
-import type { NodeId } from "../../../src/base/ids.ts";
-import { runInBackground } from "../../../src/base/background.ts";
-import { OperatingError } from "../../../src/base/errors.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import type { ExposedNode } from "../../../src/node/testing/exposed_node.ts";
 import type { Chance } from "./chance.ts";
 import { OpenDatabases } from "./databases/open_databases.ts";

@@ -3,8 +3,8 @@
  * replacement has an empty disk and a fresh id: unique node ids (M1). Ensures that every
  * configuration keeps a quorum without the lost machines.
  */
-import { OperatingError } from "../../../src/base/errors.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
 import { CANCEL_WAIT_MS_MAX } from "../../../src/node/upkeep/runaway/decisions.ts";
 import type { ConfChange, ConfChangeSingle } from "../../../src/raft/membership/conf_change.ts";
 import { allMembers, isJoint } from "../../../src/raft/membership/configuration.ts";

@@ -4,8 +4,8 @@
  * other nodes until it gets a response. Each write must be applied once, whatever messages are
  * lost. Used only in runs with real SQLite, whose state stores the deduplication records.
  */
-import { runInBackground } from "../../../src/base/background.ts";
-import { OperatingError } from "../../../src/base/errors.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import { attachDedupId } from "../../../src/command/deduplication.ts";
 import type { Chance } from "./chance.ts";
 import type { SimProcess } from "./sim_process.ts";

@@ -2,8 +2,8 @@
  * A simulated RPC between two processes. It takes time, and returns a response only if both links
  * are up and both processes are alive.
  */
-import { OperatingError } from "../../../src/base/errors.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
 import type { SimProcess } from "./sim_process.ts";
 import type { World } from "./world.ts";
 

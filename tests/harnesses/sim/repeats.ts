@@ -5,8 +5,8 @@
 import { catchProtocolError, protocolErrorOf } from "../../../src/api/hrana/protocol/errors.ts";
 import type { Outcome, PipelineResponse } from "../../../src/api/hrana/protocol/response.ts";
 import { Caller } from "../../../src/api/hrana/stream/caller.ts";
-import { runInBackground } from "../../../src/base/background.ts";
-import { OperatingError } from "../../../src/base/errors.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import { attemptAt } from "../../../src/command/request.ts";
 import { type RandomTransaction, randomTransaction } from "../../support/serial_run.ts";
 import type { Chance } from "./chance.ts";

@@ -5,8 +5,8 @@
  * from a partition, leadership transfer is almost immediate, and failover takes seconds. Machines that
  * were removed or never admitted keep running throughout.
  */
-import { runInBackground } from "../../../src/base/background.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
 import type { ExposedNode } from "../../../src/node/testing/exposed_node.ts";
 import { SLOW_MS_MIN } from "../../../src/node/member/health/progress_watch.ts";
 import { allMembers } from "../../../src/raft/membership/configuration.ts";

@@ -3,7 +3,7 @@
  * a sick node must name its cause, and neither a sick follower nor a harmless condition may change the
  * leader.
  */
-import { runInBackground } from "../../../src/base/background.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
 import { IMPAIRMENTS } from "../../../src/node/member/health/impairment.ts";
 import type { Clients } from "./clients.ts";
 import { type Advance, commits } from "./healing.ts";

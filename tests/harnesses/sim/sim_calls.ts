@@ -3,8 +3,8 @@
  * (S6). If either process dies, or the request or response is lost, the outcome is unknown.
  */
 import { Pipelines } from "../../../src/api/hrana/routing/pipelines.ts";
-import { notLeader, OperatingError } from "../../../src/base/errors.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import { notLeader, OperatingError } from "../../../src/base/errors/errors.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
 import type { DatabaseResponse } from "../../../src/command/request.ts";
 import { RequestRouter } from "../../../src/node/requests/request_router.ts";
 import { PoisonCompaction } from "../../../src/node/upkeep/log/poison_compaction.ts";

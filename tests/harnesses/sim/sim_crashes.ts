@@ -1,5 +1,5 @@
 /** The records of the crash-loop breaker (A4b), for writes in which a planted bug of SQLite raises an error. */
-import { type LogIndex, logIndex } from "../../../src/base/ids.ts";
+import { type LogIndex, logIndex } from "../../../src/base/names/ids.ts";
 import type { PoisonState } from "../../../src/node/ports/crash_records.ts";
 import type { StateHost } from "./state_host.ts";
 

@@ -2,7 +2,7 @@
  * Deterministic randomness: the same seed gives the same values (a 32-bit counter passed through a
  * mixing function). For simulations and tests only.
  */
-import { assert } from "../../../src/base/assert.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
 import type { Entropy } from "../../../src/base/os/entropy.ts";
 
 const WORD_VALUES = 0x1_0000_0000;

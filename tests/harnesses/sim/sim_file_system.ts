@@ -8,8 +8,8 @@
  * cuts the power. After a crash the object is unusable; `afterProcessCrash` and `afterPowerCut`
  * return the file system that the next process finds.
  */
-import { assert } from "../../../src/base/assert.ts";
-import { FatalError, OperatingError } from "../../../src/base/errors.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { FatalError, OperatingError } from "../../../src/base/errors/errors.ts";
 import {
   type DirectoryLock,
   type File,

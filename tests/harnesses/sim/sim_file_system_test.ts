@@ -3,7 +3,7 @@
  * real one is tested in file_system_contract_test.ts.
  */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
-import { OperatingError } from "../../../src/base/errors.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import { SimEntropy } from "./sim_entropy.ts";
 import { SimFileSystem, type SimOutcome } from "./sim_file_system.ts";
 

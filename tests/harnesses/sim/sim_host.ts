@@ -2,8 +2,8 @@
  * What the production state machine runs on in the simulation. A generation is one file on the
  * simulated disk. Files that travel between nodes do not outlive a process, so they are in memory.
  */
-import { assertDefined } from "../../../src/base/assert.ts";
-import { FatalError } from "../../../src/base/errors.ts";
+import { assertDefined } from "../../../src/base/errors/assert.ts";
+import { FatalError } from "../../../src/base/errors/errors.ts";
 import { testLibrary, testLibraryLocation } from "../../../src/sqlite/testing/fixtures.ts";
 import type { Host, Threads } from "../../../src/state_machine/main/live/host.ts";
 import type { LiveState } from "../../../src/state_machine/main/storage/live_state.ts";

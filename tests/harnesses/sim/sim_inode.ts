@@ -4,7 +4,7 @@
  * later one.
  * Invariant: sector arrays are immutable, so copies can share them.
  */
-import { assert } from "../../../src/base/assert.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
 import type { SimChoice } from "./sim_file_system.ts";
 
 const SECTOR_BYTES = 512;

@@ -1,5 +1,5 @@
 /** The files of loads (S6) for the model. Such a file holds the id of its load, in decimal digits. */
-import { OperatingError } from "../../../src/base/errors.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import { parseStagedName } from "../../../src/command/load_name.ts";
 import type { LoadPort, ScriptOutcome, Upload } from "../../../src/node/ports/load_port.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";

@@ -6,7 +6,7 @@
  * it, and the outcome is reported to the sender.
  */
 import type { SkipPoint } from "../../../src/node/ports/snapshots.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/base/names/ids.ts";
 import type { Message, SnapshotMessage } from "../../../src/raft/message.ts";
 import type { Chance } from "./chance.ts";
 import type { Sickness } from "./machine.ts";

@@ -4,10 +4,10 @@
  * died, and everything waits while it is paused.
  */
 import { FolderHost } from "./databases/folder_host.ts";
-import { assert } from "../../../src/base/assert.ts";
-import { type LogIndex, logIndex, type NodeId } from "../../../src/base/ids.ts";
-import { FatalError, OperatingError } from "../../../src/base/errors.ts";
-import { runInBackground } from "../../../src/base/background.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { type LogIndex, logIndex, type NodeId } from "../../../src/base/names/ids.ts";
+import { FatalError, OperatingError } from "../../../src/base/errors/errors.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
 import { SegmentedLog } from "../../../src/log/segmented_log.ts";
 import { Peers } from "../../../src/node/member/peers.ts";
 import type { EntryStatus } from "../../../src/node/ports/crash_records.ts";

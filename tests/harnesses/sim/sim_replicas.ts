@@ -4,8 +4,8 @@
  * end with the process. A state diverges when its taint changes: no entry's result depends on the
  * taint, so only a digest of the whole state reveals it.
  */
-import { OperatingError } from "../../../src/base/errors.ts";
-import type { LogIndex, NodeId } from "../../../src/base/ids.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
+import type { LogIndex, NodeId } from "../../../src/base/names/ids.ts";
 import type { HealthFile } from "../../../src/node/upkeep/integrity/health_file.ts";
 import type { Peers } from "../../../src/node/member/peers.ts";
 import type { LogPort } from "../../../src/node/ports/log.ts";

@@ -1,12 +1,12 @@
 /** The snapshot of a read transaction (F2) on real SQLite, without a reader thread. */
-import { OperatingError } from "../../../src/base/errors.ts";
-import { logIndex } from "../../../src/base/ids.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
+import { logIndex } from "../../../src/base/names/ids.ts";
 import type { ParsedRequest } from "../../../src/command/request.ts";
 import type { ReadSnapshot } from "../../../src/node/ports/queries.ts";
 import { Connection } from "../../../src/sqlite/connection.ts";
 import { testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
-import { JsonWriter } from "../../../src/state_machine/shared/results/json_writer.ts";
-import { writeRows } from "../../../src/state_machine/shared/results/result_encoder.ts";
+import { JsonWriter } from "../../../src/state_machine/results/json_writer.ts";
+import { writeRows } from "../../../src/state_machine/results/result_encoder.ts";
 
 export function openSimSnapshot(path: string): ReadSnapshot {
   const connection = Connection.open(testLibrary(), { path, mode: "readonly" });

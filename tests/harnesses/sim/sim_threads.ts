@@ -2,13 +2,13 @@
  * The threads of the production state machine, in simulated time. The writer takes one message at a
  * time, and uses the same shared memory as the real one. Reads take no time.
  */
-import { runInBackground } from "../../../src/base/background.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
 import { encodeMemberTable, NO_MEMBERS } from "../../../src/command/member_table.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import type { StateDigest } from "../../../src/node/ports/integrity.ts";
 import type { QueryOutcome } from "../../../src/node/ports/queries.ts";
 import { NO_EXTENSIONS } from "../../../src/node/testing/fakes.ts";
-import { logIndex, term } from "../../../src/base/ids.ts";
+import { logIndex, term } from "../../../src/base/names/ids.ts";
 import type { Threads } from "../../../src/state_machine/main/live/host.ts";
 import { ReadGate } from "../../../src/state_machine/shared/connections/read_gate.ts";
 import type { PendingWrite } from "../../../src/state_machine/main/writes/pending_write.ts";
@@ -17,7 +17,7 @@ import {
   packResults,
   type WriterState,
   type WriterStats,
-} from "../../../src/state_machine/shared/channels/writer_messages.ts";
+} from "../../../src/state_machine/channels/writer_messages.ts";
 import type { WriterPort } from "../../../src/state_machine/main/writes/writer_thread.ts";
 import { appliedOf } from "./model_state.ts";
 import { notSimulated, type SimDatabase, type StateHost } from "./state_host.ts";

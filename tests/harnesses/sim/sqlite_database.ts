@@ -6,11 +6,11 @@
  * | the database. The state's digest is the result chain, so replicas that returned different
  * results have different digests.
  */
-import { assert } from "../../../src/base/assert.ts";
-import { crc32c } from "../../../src/base/crc32c.ts";
-import { nextEntryChain } from "../../../src/base/entry_chain.ts";
-import { FatalError } from "../../../src/base/errors.ts";
-import { logIndex, term } from "../../../src/base/ids.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
+import { crc32c } from "../../../src/base/checksums/crc32c.ts";
+import { nextEntryChain } from "../../../src/base/checksums/entry_chain.ts";
+import { FatalError } from "../../../src/base/errors/errors.ts";
+import { logIndex, term } from "../../../src/base/names/ids.ts";
 import type { ApplyEntry } from "../../../src/node/ports/apply.ts";
 import type { ReadSnapshot } from "../../../src/node/ports/queries.ts";
 import type { StepOutcome, TransactionStep } from "../../../src/node/ports/step.ts";
@@ -19,10 +19,10 @@ import { testLibrary } from "../../../src/sqlite/testing/fixtures.ts";
 import { ApplyBatch, packBatch } from "../../../src/state_machine/shared/apply_batch.ts";
 import { SOFT_LIMIT_STEPS_DEFAULT } from "../../../src/state_machine/shared/determinism/replicated_limits.ts";
 import { copyState } from "../../../src/state_machine/jobs/files/state_file.ts";
-import { createState } from "../../../src/state_machine/shared/system_tables/state_record.ts";
+import { createState } from "../../../src/state_machine/system_tables/state_record.ts";
 import { contentOf } from "../../../src/state_machine/testing/fixtures.ts";
 import { FileWriter } from "../../../src/state_machine/writer/file_writer.ts";
-import type { WriterRequest } from "../../../src/state_machine/shared/channels/writer_messages.ts";
+import type { WriterRequest } from "../../../src/state_machine/channels/writer_messages.ts";
 import { decodeState, encodeState, type ModelState } from "./model_state.ts";
 import { openSimSnapshot } from "./sim_snapshot.ts";
 import {

@@ -3,9 +3,9 @@
  * (sqlite_database.ts): their interfaces to the process and the threads, and their files.
  */
 import type { Repair } from "../../../src/node/ports/copies_port.ts";
-import type { CatalogRecord } from "../../../src/state_machine/shared/catalog/catalog.ts";
-import { OperatingError } from "../../../src/base/errors.ts";
-import type { LogIndex } from "../../../src/base/ids.ts";
+import type { CatalogRecord } from "../../../src/state_machine/catalog/catalog.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
+import type { LogIndex } from "../../../src/base/names/ids.ts";
 import type { ApplyEntry, ApplyPort, Decision } from "../../../src/node/ports/apply.ts";
 import type { StateDigest } from "../../../src/node/ports/integrity.ts";
 import type { ReadSnapshot } from "../../../src/node/ports/queries.ts";
@@ -19,7 +19,7 @@ import type {
   Repaired,
   WriterRequest,
   WriterStepOutcome,
-} from "../../../src/state_machine/shared/channels/writer_messages.ts";
+} from "../../../src/state_machine/channels/writer_messages.ts";
 import type { Chance } from "./chance.ts";
 import type { Counters } from "./counters.ts";
 import type { CrashFiles } from "./sim_crashes.ts";

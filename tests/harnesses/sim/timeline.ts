@@ -3,7 +3,7 @@
  * advances only in `step`, so a run's real duration depends on its events, not on its simulated
  * length. Time is in whole microseconds, so that sums are exact.
  */
-import { assert } from "../../../src/base/assert.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
 
 /** A scheduled event. */
 export interface Planned {

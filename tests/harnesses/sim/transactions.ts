@@ -2,9 +2,9 @@
  * In runs with real SQLite, clients that send concurrent, locked and plain transactions (F2, F6) to
  * any node that believes it is the leader. healing.ts checks them against a serial run.
  */
-import { runInBackground } from "../../../src/base/background.ts";
-import { hasReason } from "../../../src/base/error_reasons.ts";
-import { OperatingError } from "../../../src/base/errors.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
+import { hasReason } from "../../../src/base/errors/error_reasons.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import { NEW_CONNECTION } from "../../../src/command/connection_state.ts";
 import {
   decodeRecords,

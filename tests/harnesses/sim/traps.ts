@@ -3,7 +3,7 @@
  * Code can then wait only on promises that a simulated port resolves. `drainMicrotasks` runs all
  * runnable work to completion, in order, so that each event finishes before the next begins.
  */
-import { assert } from "../../../src/base/assert.ts";
+import { assert } from "../../../src/base/errors/assert.ts";
 
 interface Core {
   readonly runMicrotasks: () => void;

@@ -5,8 +5,8 @@
  *
  * An old node runs this build's code, but stops at an entry of the current level (model_database.ts).
  */
-import { runInBackground } from "../../../src/base/background.ts";
-import { OperatingError } from "../../../src/base/errors.ts";
+import { runInBackground } from "../../../src/base/async/background.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
 import { FEATURE_LEVEL } from "../../../src/command/feature_level.ts";
 import type { Chance } from "./chance.ts";
 import type { Machine } from "./machine.ts";

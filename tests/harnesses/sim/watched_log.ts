@@ -2,8 +2,8 @@
  * Wraps the real log and reports every write and every completed sync to the judge before the node
  * learns of it.
  */
-import { OperatingError } from "../../../src/base/errors.ts";
-import type { LogIndex, Term } from "../../../src/base/ids.ts";
+import { OperatingError } from "../../../src/base/errors/errors.ts";
+import type { LogIndex, Term } from "../../../src/base/names/ids.ts";
 import type { SegmentedLog } from "../../../src/log/segmented_log.ts";
 import type { HardState, LogEntry, LogPort, SnapshotPoint } from "../../../src/node/ports/log.ts";
 import type { DurableFacts } from "./durable_facts.ts";

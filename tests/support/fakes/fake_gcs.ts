@@ -5,7 +5,7 @@
  */
 import { Buffer } from "node:buffer";
 import { generateKeyPairSync, verify } from "node:crypto";
-import { crc32c } from "../../../src/base/crc32c.ts";
+import { crc32c } from "../../../src/base/checksums/crc32c.ts";
 
 const EMAIL = "backups@example.test";
 const CHUNK_UNIT_BYTES = 256 * 1024;

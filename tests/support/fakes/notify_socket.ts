@@ -2,7 +2,7 @@
  * A Unix datagram socket like the one that systemd opens for a service. python3 does the listening,
  * because Deno needs an unstable flag for it, and passes on each datagram as one line.
  */
-import { linesOf } from "../../../src/base/text_lines.ts";
+import { linesOf } from "../../../src/base/formats/text_lines.ts";
 import { findMissingProgram } from "../toolchains.ts";
 
 const LISTENER = `

@@ -2,8 +2,8 @@
  * Errors in the form that libSQL clients expect: a message, and a code for programs to match.
  * SQLite errors use SQLite's code names; the other codes describe cluster failures.
  */
-import { hasReason, PATTERNS, receivedError } from "../../../base/error_reasons.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { hasReason, PATTERNS, receivedError } from "../../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { SqlError } from "../../../command/hrana/result_records.ts";
 
 /** An error in the protocol's format. */

@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { reasonText, receivedError } from "../../../base/error_reasons.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { reasonText, receivedError } from "../../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { transactionError } from "./errors.ts";
 
 Deno.test("transactionError() returns SQLITE_BUSY only when a retry is safe", () => {

@@ -2,7 +2,7 @@
  * libSQL's first HTTP API, `POST /` with `{"statements": [...]}`. Converts its request to a Hrana
  * batch, and the batch's result to its response.
  */
-import { assert } from "../../../base/assert.ts";
+import { assert } from "../../../base/errors/assert.ts";
 import { decodeColumns, decodeRow, type JsonValue } from "../../../command/hrana/result_records.ts";
 import { joinInSlices, mapInSlices } from "../../../base/os/deno_time_slices.ts";
 import { isScript } from "../../../base/sql_text/statements.ts";

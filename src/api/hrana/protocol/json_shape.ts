@@ -3,7 +3,7 @@
  * parsing depends on the number of values, not on the text's length: 16 MB of brackets take four
  * seconds and half a gigabyte.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { whileInSlices } from "../../../base/os/deno_time_slices.ts";
 import {
   BRACE,

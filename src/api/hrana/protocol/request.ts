@@ -3,9 +3,9 @@
  * are validated later, in command/hrana/statements.ts. Unknown members are ignored, and
  * null is treated as absent.
  */
-import { OperatingError } from "../../../base/errors.ts";
-import { utf8Length } from "../../../base/text_encoding.ts";
-import { type Eventual, whenKnown } from "../../../base/when_known.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { utf8Length } from "../../../base/formats/text_encoding.ts";
+import { type Eventual, whenKnown } from "../../../base/async/when_known.ts";
 import { CHOSEN_LOCK_WAIT_MS_MAX } from "../../../command/connection_state.ts";
 import { joinInSlices, mapInSlices } from "../../../base/os/deno_time_slices.ts";
 import { assertShape } from "./json_shape.ts";

@@ -1,6 +1,6 @@
 /** What a stream answers, and its JSON. Columns and rows are JSON already. */
-import { assertDefined } from "../../../base/assert.ts";
-import { type Eventual, whenKnown } from "../../../base/when_known.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { type Eventual, whenKnown } from "../../../base/async/when_known.ts";
 import { joinInSlices } from "../../../base/os/deno_time_slices.ts";
 import type { HranaError } from "./errors.ts";
 

@@ -12,7 +12,7 @@
  * baton that was altered or comes from another cluster. The others are unguessable, and
  * end with a checkpoint from which any leader can continue the stream (checkpoint.ts).
  */
-import { crc32c } from "../../../base/crc32c.ts";
+import { crc32c } from "../../../base/checksums/crc32c.ts";
 import {
   type ConnectionState,
   connectionText,

@@ -4,7 +4,7 @@
  * Invariant: a client hears that a transaction was rolled back only once no attempt of any of its
  * requests can commit it. All attempts commit under one id, so that takes an entry in the log.
  */
-import { InterruptedError } from "../../../base/errors.ts";
+import { InterruptedError } from "../../../base/errors/errors.ts";
 import { SWITCH } from "../../../command/connection_state.ts";
 import type { Lookup } from "../../../node/ports/clients.ts";
 import { type HranaError, HranaProtocolError } from "../protocol/errors.ts";

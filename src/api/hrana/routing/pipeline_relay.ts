@@ -1,7 +1,12 @@
 /** Passes pipelines on to another node. */
-import { runInBackground } from "../../../base/background.ts";
-import { InterruptedError, isCode, notLeader, type OperatingError } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import {
+  InterruptedError,
+  isCode,
+  notLeader,
+  type OperatingError,
+} from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import type { StreamCall } from "../../../command/request.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
 import type { PipelineResponse } from "../protocol/response.ts";

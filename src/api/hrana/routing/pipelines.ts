@@ -8,7 +8,12 @@
  * leader, which continues the stream (F7).
  */
 import type { Users } from "../../auth/users.ts";
-import { InterruptedError, isCode, notLeader, OperatingError } from "../../../base/errors.ts";
+import {
+  InterruptedError,
+  isCode,
+  notLeader,
+  OperatingError,
+} from "../../../base/errors/errors.ts";
 import type { StreamCall } from "../../../command/request.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
 import type { PipelineResponse } from "../protocol/response.ts";

@@ -1,5 +1,5 @@
 /** Runs a pipeline that needs nothing but its baton, and so can run on any thread of any node. */
-import { isCode } from "../../../base/errors.ts";
+import { isCode } from "../../../base/errors/errors.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
 import { type Pipeline, readRequest, readRequests } from "../protocol/request.ts";
 import type { PipelineResponse, StreamResult } from "../protocol/response.ts";

@@ -3,9 +3,9 @@
  * transaction of one whose latest request came through a node that is lost or has given up on it,
  * and one that keeps writers waiting after the loss of any node.
  */
-import { addBounded } from "../../../base/bounded_set.ts";
-import { formatDuration } from "../../../base/duration.ts";
-import { InterruptedError, OperatingError } from "../../../base/errors.ts";
+import { addBounded } from "../../../base/collections/bounded_set.ts";
+import { formatDuration } from "../../../base/formats/duration.ts";
+import { InterruptedError, OperatingError } from "../../../base/errors/errors.ts";
 import type { StreamsPort } from "../../../node/ports/clients.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import { pagedResultBytesMax } from "../../../base/os/deno_memory.ts";

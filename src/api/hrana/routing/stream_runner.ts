@@ -1,8 +1,8 @@
 /** Runs a pipeline on this node: finds its stream or restores it, runs the requests, and makes the next baton. */
-import { runInBackground } from "../../../base/background.ts";
-import { formatDuration } from "../../../base/duration.ts";
-import { InterruptedError, notLeader, unlessFailed } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { formatDuration } from "../../../base/formats/duration.ts";
+import { InterruptedError, notLeader, unlessFailed } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import { attemptAt } from "../../../command/request.ts";
 import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts";
 import {

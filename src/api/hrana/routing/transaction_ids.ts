@@ -5,7 +5,7 @@
  * The client sends a random id with each request of the transaction, and then `abandons` with that id
  * to the node that got its last request. The two may arrive in any order.
  */
-import { addBounded } from "../../../base/bounded_set.ts";
+import { addBounded } from "../../../base/collections/bounded_set.ts";
 import type { Pipeline } from "../protocol/request.ts";
 import type { PipelineResponse } from "../protocol/response.ts";
 import { Caller } from "../stream/caller.ts";

@@ -1,6 +1,6 @@
 /** The client on whose behalf a pipeline runs. */
 import { scopedId } from "../../auth/credentials.ts";
-import { InterruptedError, OperatingError } from "../../../base/errors.ts";
+import { InterruptedError, OperatingError } from "../../../base/errors/errors.ts";
 import { writeResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { AttemptId, ReadLevel } from "../../../command/request.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";

@@ -1,6 +1,6 @@
 /** A stream's way to the database. It sends parsed statements, and turns their results into outcomes. */
-import type { OperatingError } from "../../../base/errors.ts";
-import { type Eventual, whenKnown } from "../../../base/when_known.ts";
+import type { OperatingError } from "../../../base/errors/errors.ts";
+import { type Eventual, whenKnown } from "../../../base/async/when_known.ts";
 import {
   type ConnectionState,
   STRICT_QUOTES_DECLINED,

@@ -3,8 +3,8 @@
  * with one request of Dust's own type `cursor`, so that it can be forwarded like any other. Only
  * the node that has the client streams it; a forwarded one is built in memory.
  */
-import { assert } from "../../../base/assert.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { StatementResult } from "../../../command/hrana/result_records.ts";
 import {
   type CursorEntry,

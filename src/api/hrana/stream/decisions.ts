@@ -1,5 +1,5 @@
 /** Asks the log for the outcome of a transaction, and rolls it back for all its attempts (F7). */
-import { InterruptedError, isCode, OperatingError } from "../../../base/errors.ts";
+import { InterruptedError, isCode, OperatingError } from "../../../base/errors/errors.ts";
 import type { Lookup, StreamsPort } from "../../../node/ports/clients.ts";
 import { type HranaError, HranaProtocolError } from "../protocol/errors.ts";
 import type { Caller } from "./caller.ts";

@@ -6,7 +6,7 @@ import {
 } from "../../../command/hrana/result_records.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { mainKeyword } from "../../../base/sql_text/statements.ts";
-import { PATTERNS } from "../../../base/error_reasons.ts";
+import { PATTERNS } from "../../../base/errors/error_reasons.ts";
 import { NO_STATEMENT, statementError } from "../protocol/errors.ts";
 import type { Stmt } from "../protocol/request.ts";
 import { failure, type Outcome, type StreamResult, type Success } from "../protocol/response.ts";

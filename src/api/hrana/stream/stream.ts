@@ -1,6 +1,6 @@
 /** Executes the requests of a Hrana stream. */
-import type { OperatingError } from "../../../base/errors.ts";
-import type { Eventual } from "../../../base/when_known.ts";
+import type { OperatingError } from "../../../base/errors/errors.ts";
+import type { Eventual } from "../../../base/async/when_known.ts";
 import type { ConnectionState } from "../../../command/connection_state.ts";
 import { errorOutsideTransaction } from "../../../command/parsing/open_transaction.ts";
 import { mapInSlices } from "../../../base/os/deno_time_slices.ts";

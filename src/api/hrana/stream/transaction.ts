@@ -1,12 +1,12 @@
 /** Interactive transactions over Hrana. */
-import { runInBackground } from "../../../base/background.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import {
   InterruptedError,
   isCode,
   type OperatingError,
   unlessFailed,
-} from "../../../base/errors.ts";
+} from "../../../base/errors/errors.ts";
 import {
   firstPageOf,
   type Results,

@@ -2,7 +2,7 @@
  * What it takes to continue an interactive transaction on another leader, and to answer a repeated
  * request after its commit (F7).
  */
-import { assertDefined } from "../../../base/assert.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
 import { createHash, hash } from "node:crypto";
 import {
   type ConnectionState,

@@ -1,6 +1,6 @@
 /** GET /activity and DELETE /activity/ID. Any node serves both for the whole cluster. */
-import type { AdminPort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { prettyJson } from "../response/pretty_json.ts";
 import { JSON_TYPE, type Responses } from "../response/responses.ts";
 

@@ -3,24 +3,24 @@
  * /debug/vars, /metrics, /statements, /history/flush, /licenses.
  */
 import type { Users } from "../../auth/users.ts";
-import { unreachable } from "../../../base/assert.ts";
-import { formatDuration } from "../../../base/duration.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { unreachable } from "../../../base/errors/assert.ts";
+import { formatDuration } from "../../../base/formats/duration.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts";
 import type { MemberHealth } from "../../../node/upkeep/status/member_health.ts";
 import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
 import type { MemberReport } from "../../../node/upkeep/status/cluster_view.ts";
 import { statementCosts } from "../../../base/telemetry/statement_counters.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
-import type { Counters } from "../counters.ts";
-import type { AdminPort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { Counters } from "../shared/counters.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import { goJson, goSeconds, goString, isList } from "../response/go_json.ts";
 import { historyStatus } from "../response/history_status.ts";
 import { prettyJson } from "../response/pretty_json.ts";
 import { JSON_TYPE, type Responses } from "../response/responses.ts";
-import type { WriteQueues } from "../write_queues.ts";
+import type { WriteQueues } from "../queue/write_queues.ts";
 
 /** The endpoints that run no SQL. */
 export class AdminEndpoints {

@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
 import type { MemberReport } from "../../../node/upkeep/status/cluster_view.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";

@@ -1,15 +1,15 @@
 /** The /db/backup endpoint, and /dump. */
 import type { Users } from "../../auth/users.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { databasesText } from "../../../base/named_database.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { databasesText } from "../../../base/names/named_database.ts";
 import type { Backup } from "../../../command/request.ts";
 import type { DatabasesPort } from "../../../node/ports/clients.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { resultStream } from "../response/result_stream.ts";
-import type { Counters } from "../counters.ts";
-import type { AdminPort } from "../database_port.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
-import type { Exchange } from "../exchange.ts";
+import type { Counters } from "../shared/counters.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { BACKUP_STALL_MS_MAX } from "../limits.ts";
 import type { Responses } from "../response/responses.ts";
 

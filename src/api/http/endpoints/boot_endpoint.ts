@@ -1,8 +1,8 @@
 /** The /boot endpoint. */
 import { isDatabaseFile } from "../../../command/parsing/file_head.ts";
-import type { AdminPort } from "../database_port.ts";
-import type { Counters } from "../counters.ts";
-import type { Exchange } from "../exchange.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import type { Counters } from "../shared/counters.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { fileContent } from "../request/load_content.ts";
 import type { Responses } from "../response/responses.ts";
 import type { Uploads } from "./uploads.ts";

@@ -1,12 +1,12 @@
 /** The endpoints that change the cluster. */
-import { hasReason } from "../../../base/error_reasons.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { unlessInvalidJson } from "../../../base/json_syntax.ts";
+import { hasReason } from "../../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { unlessInvalidJson } from "../../../base/formats/json_syntax.ts";
 import { type AdminRequestOptions, decodeBody } from "../../../command/request.ts";
-import type { AdminPort } from "../database_port.ts";
+import type { AdminPort } from "../shared/database_port.ts";
 import { HEAD_BYTES_MAX } from "../limits.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
-import type { ClientRequest, Exchange } from "../exchange.ts";
+import type { ClientRequest, Exchange } from "../shared/exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import { JSON_TYPE, type Responses } from "../response/responses.ts";
 

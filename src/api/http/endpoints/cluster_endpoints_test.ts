@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { ReasonError } from "../../../base/error_reasons.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { ReasonError } from "../../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { ExecuteRequest } from "../../../command/request.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
 import type { HttpApi } from "../http_api.ts";

@@ -2,11 +2,11 @@
 import { parseAuthorization } from "../../auth/credentials.ts";
 import { PERMISSIONS } from "../../auth/permission.ts";
 import type { Users } from "../../auth/users.ts";
-import { DEFAULT_NAME } from "../../../base/named_database.ts";
+import { DEFAULT_NAME } from "../../../base/names/named_database.ts";
 import { embeddedPath } from "../../../base/os/deno_embedded_files.ts";
-import type { AdminPort } from "../database_port.ts";
-import type { ClientRequest, Exchange } from "../exchange.ts";
-import { isAboutData } from "../permissions.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import type { ClientRequest, Exchange } from "../shared/exchange.ts";
+import { isAboutData } from "../shared/permissions.ts";
 import type { Responses } from "../response/responses.ts";
 
 /** The page may load only its own files and call only its own node, and must not be framed. */

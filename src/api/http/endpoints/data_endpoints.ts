@@ -3,7 +3,7 @@
  * `DataPort`. Responses are built in response/data_responses.ts. Statements are parsed behind the
  * port.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { LARGE_BODY_CHARACTERS } from "../../../base/limits.ts";
 import {
   type BodyText,
@@ -15,11 +15,11 @@ import {
 import { parseStatements } from "../../../command/parsing/statement_parser.ts";
 import type { DataPort } from "../../../node/ports/clients.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import type { Counters } from "../counters.ts";
+import type { Counters } from "../shared/counters.ts";
 import type { DataResponses } from "../response/data_responses.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
-import type { ClientRequest, Endpoint, Exchange, Routes } from "../exchange.ts";
+import type { ClientRequest, Endpoint, Exchange, Routes } from "../shared/exchange.ts";
 import { goString } from "../response/go_json.ts";
 import { writeKey } from "../request/idempotency_key.ts";
 import {
@@ -27,7 +27,7 @@ import {
   LINEARIZABLE_TIMEOUT_MS_ON_REQUEST,
   TIMEOUT_MS_DEFAULT,
 } from "../limits.ts";
-import { READ_LEVELS, type RequestOptions } from "../request/query_string.ts";
+import { READ_LEVELS, type RequestOptions } from "../shared/query_string.ts";
 import type { BodyReader, ReadBody } from "../request/request_body.ts";
 import { JSON_TYPE } from "../response/responses.ts";
 

@@ -1,8 +1,8 @@
 /** Hrana over HTTP, the protocol of libSQL clients. hrana/routing/pipelines.ts runs it. */
 import { Buffer } from "node:buffer";
 import type { Users } from "../../auth/users.ts";
-import { escapeLineBreaks } from "../../../base/json_lines.ts";
-import { assertDefined } from "../../../base/assert.ts";
+import { escapeLineBreaks } from "../../../base/formats/json_lines.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
 import { type BodyText, decodeBody } from "../../../command/request.ts";
 import {
   type CursorEntry,
@@ -12,13 +12,13 @@ import {
   type StreamResult,
 } from "../../hrana/protocol/response.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import type { Counters } from "../counters.ts";
-import type { Exchange, Routes } from "../exchange.ts";
+import type { Counters } from "../shared/counters.ts";
+import type { Exchange, Routes } from "../shared/exchange.ts";
 import { DISCONNECT_WATCH_DELAY_MS, RESPONSE_TEXT_CHARACTERS_MAX } from "../limits.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import { JSON_TYPE, type Responses, TEXT_TYPE } from "../response/responses.ts";
 import type { UnreadResponses } from "../response/result_stream.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
 import { leavesOpen } from "../../hrana/stream/control.ts";
 import { Caller, hranaLevel } from "../../hrana/stream/caller.ts";

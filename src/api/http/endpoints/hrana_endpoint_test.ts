@@ -1,6 +1,6 @@
 /** Tests the Hrana endpoint against a fake database. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { FakeDatabase } from "../testing/fake_database.ts";
 import { BODY_BYTES_MAX, DISCONNECT_WATCH_DELAY_MS, STREAM_IDLE_MS_DEFAULT } from "../limits.ts";

@@ -1,10 +1,10 @@
 /** The /db/load endpoint. */
 import { isDatabaseFile } from "../../../command/parsing/file_head.ts";
 import type { DatabaseResponse } from "../../../command/request.ts";
-import type { Counters } from "../counters.ts";
+import type { Counters } from "../shared/counters.ts";
 import type { DataResponses } from "../response/data_responses.ts";
-import type { AdminPort, DatabasePort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { AdminPort, DatabasePort } from "../shared/database_port.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { idempotencyKey } from "../request/idempotency_key.ts";
 import { loadWaitMs, TIMEOUT_MS_DEFAULT } from "../limits.ts";
 import {

@@ -1,16 +1,16 @@
 /** /v1/namespaces: libSQL's calls that manage databases, and a list. */
 import { refusal } from "../../auth/token_claims.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import {
   type DatabaseSettings,
   DEFAULT_NAME,
   INITIAL_SETTINGS,
-} from "../../../base/named_database.ts";
+} from "../../../base/names/named_database.ts";
 import { type CatalogClient, decodeBody } from "../../../command/request.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 import type { Entropy } from "../../../base/os/entropy.ts";
-import type { DatabaseAccessOptions } from "../database_access.ts";
-import type { Exchange } from "../exchange.ts";
+import type { DatabaseAccessOptions } from "../access/database_access.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { readDatabaseSettings, settingsJson } from "../request/database_settings.ts";
 import { catalogKey } from "../request/idempotency_key.ts";
 import { unknownNamespace } from "../request/namespace.ts";

@@ -1,16 +1,16 @@
 /** GET /v1/namespaces: the named databases with their settings, and with `sort` also their sizes and activity. */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import {
   DATABASE_ORDERS,
   type DatabaseOrder,
   DATABASES_MAX,
-} from "../../../base/named_database.ts";
+} from "../../../base/names/named_database.ts";
 import type { DatabasesPort } from "../../../node/ports/clients.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { databaseActivity } from "../../../base/telemetry/statement_counters.ts";
-import type { AdminPort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { settingsJson } from "../request/database_settings.ts";
 
 const PAGE_LENGTH = 1_000;

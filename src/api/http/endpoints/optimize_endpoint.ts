@@ -1,9 +1,9 @@
 /** POST /db/optimize. Only the leader serves it, as in rqlite. */
-import { OperatingError } from "../../../base/errors.ts";
-import { DEFAULT_NAME } from "../../../base/named_database.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { DEFAULT_NAME } from "../../../base/names/named_database.ts";
 import type { DatabasesPort } from "../../../node/ports/clients.ts";
-import type { AdminPort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { unknownNamespace } from "../request/namespace.ts";
 import type { Responses } from "../response/responses.ts";
 

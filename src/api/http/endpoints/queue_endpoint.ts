@@ -1,15 +1,15 @@
 /** POST /db/execute?queue: hands a write to the write queue, and by default responds at once. */
-import { notLeader, OperatingError } from "../../../base/errors.ts";
+import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
 import type { BodyText } from "../../../command/request.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import type { Counters } from "../counters.ts";
-import type { AdminPort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { Counters } from "../shared/counters.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { idempotencyKey } from "../request/idempotency_key.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import type { DataResponses } from "../response/data_responses.ts";
 import type { Responses } from "../response/responses.ts";
-import type { WriteQueues } from "../write_queues.ts";
+import type { WriteQueues } from "../queue/write_queues.ts";
 import { readStatements } from "./data_endpoints.ts";
 
 export interface QueueEndpointOptions {

@@ -2,7 +2,7 @@
  * The response to libSQL's embedded replicas and offline sync. They copy pages from the server's
  * write-ahead log, and Dust replicates statements, so it has no such log to offer.
  */
-import type { Exchange } from "../exchange.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import type { Responses } from "../response/responses.ts";
 
 const MESSAGE = "Dust does not support embedded replicas: connect with the URL alone, without a " +

@@ -1,16 +1,16 @@
 /** /db/changes and /db/live: a subscription as lines of JSON, or as server-sent events. */
 import { EXPIRED } from "../../auth/tokens.ts";
 import { accessRemoved, type Users } from "../../auth/users.ts";
-import { escapeLineBreaks } from "../../../base/json_lines.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { escapeLineBreaks } from "../../../base/formats/json_lines.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import { decodeBody, FORMAT } from "../../../command/request.ts";
 import { ExpiredIndexError, type Message } from "../../../command/subscription.ts";
 import type { DatabasesPort } from "../../../node/ports/clients.ts";
 import type { Subscription } from "../../../node/ports/subscription.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
-import type { SubscriptionsPort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { SubscriptionsPort } from "../shared/database_port.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import { JSON_TYPE, type Responses } from "../response/responses.ts";

@@ -2,10 +2,10 @@
 import { ok, strictEqual } from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
-import type { Exchange } from "../exchange.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { Responses } from "../response/responses.ts";
 import { UnreadResponses } from "../response/result_stream.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
 import {
   SubscriptionEndpoints,
   type SubscriptionEndpointsOptions,

@@ -1,19 +1,19 @@
 /** What /db/load and /boot share: the streamed body, its hand-off to the database, and refusals. */
-import { runInBackground } from "../../../base/background.ts";
-import { isCode, OperatingError } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { isCode, OperatingError } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import { unpack, type UnpackedStream } from "../../../base/os/unpacked_stream.ts";
 import type { DatabaseResponse, LoadRequest } from "../../../command/request.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
-import type { DatabasePort } from "../database_port.ts";
-import type { Exchange } from "../exchange.ts";
+import type { DatabasePort } from "../shared/database_port.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
 import { withoutLength } from "../request/body_stream.ts";
 import { marksItsEnd } from "../request/load_content.ts";
 import type { BodyReader } from "../request/request_body.ts";
 import { adminErrorResponse } from "../response/error_response.ts";
 import { type Responses, StreamedResponse } from "../response/responses.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
 import { DisconnectWatch } from "../server/disconnect_watch.ts";
 
 export type UploadedLoad = Pick<

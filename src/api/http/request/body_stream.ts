@@ -4,11 +4,11 @@
  * The timeout restarts only after each BODY_PACE_BYTES; otherwise a client could hold memory or
  * disk space for hours by sending a byte at a time.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import type { ClientRequest } from "../exchange.ts";
+import type { ClientRequest } from "../shared/exchange.ts";
 import { BODY_PACE_BYTES } from "../limits.ts";
-import type { DelayedCalls } from "../server/delayed_calls.ts";
+import type { DelayedCalls } from "../shared/delayed_calls.ts";
 
 /**
  * Deno seldom polls other sockets while one always has data. Without pauses, a fast upload would keep

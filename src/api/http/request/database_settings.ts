@@ -1,8 +1,8 @@
 /** The settings of a database in JSON, under the names of libSQL's server where it has them. */
-import { formatDuration, parseDuration } from "../../../base/duration.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { unlessInvalidJson } from "../../../base/json_syntax.ts";
-import type { DatabaseSettings } from "../../../base/named_database.ts";
+import { formatDuration, parseDuration } from "../../../base/formats/duration.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { unlessInvalidJson } from "../../../base/formats/json_syntax.ts";
+import type { DatabaseSettings } from "../../../base/names/named_database.ts";
 
 /** The leader puts the limit into 32 bits of each write. */
 const WRITE_MS_MAX = 24 * 3_600_000;

@@ -7,7 +7,7 @@ import { parseAuthorization, scopedId } from "../../auth/credentials.ts";
 import type { CatalogKey } from "../../../command/command.ts";
 import { attemptAt, type AttemptId, type ExecuteRequest } from "../../../command/request.ts";
 import { checkIdempotencyKey } from "../../../command/deduplication.ts";
-import type { ClientRequest } from "../exchange.ts";
+import type { ClientRequest } from "../shared/exchange.ts";
 
 /** Has the replicated time at which its request was first sent, in milliseconds. */
 const TIMED_KEY = /^dust-(\d{13})-./;

@@ -3,8 +3,8 @@
  * rejected, because decoding would silently replace its bytes.
  */
 import { Buffer, isUtf8 } from "node:buffer";
-import { OperatingError } from "../../../base/errors.ts";
-import { encodingOf } from "../../../base/file_text.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { encodingOf } from "../../../base/formats/file_text.ts";
 import {
   ageFormatOf,
   archiveFormatOf,

@@ -1,9 +1,9 @@
 /** How a request names its database: by the path `/d/NAME/`, a header or its host. */
 import { Buffer } from "node:buffer";
 import { type Refusal, refusal } from "../../auth/token_claims.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { ROUTE_WORDS } from "../../../base/named_database.ts";
-import type { ClientRequest } from "../exchange.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { ROUTE_WORDS } from "../../../base/names/named_database.ts";
+import type { ClientRequest } from "../shared/exchange.ts";
 
 const PREFIX = /^\/d(?:\/[^/]*|$)/;
 

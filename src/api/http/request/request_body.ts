@@ -8,7 +8,7 @@
  * A text body that is not UTF-8 is rejected: decoding it would store U+FFFD in place of the data.
  */
 import { isUtf8 } from "node:buffer";
-import { assert } from "../../../base/assert.ts";
+import { assert } from "../../../base/errors/assert.ts";
 import {
   bodyBytesAffordable,
   COPIES,
@@ -18,11 +18,11 @@ import {
   scaledLimit,
   untilRoom,
 } from "../../../base/os/deno_memory_budget.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { BodyText } from "../../../command/request.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import type { ClientRequest } from "../exchange.ts";
+import type { ClientRequest } from "../shared/exchange.ts";
 import {
   BODY_BYTES_MAX,
   BODY_IDLE_MS_MAX,

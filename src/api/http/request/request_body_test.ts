@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { DenoClock } from "../../../base/os/deno_clock.ts";
 import { scaledLimit } from "../../../base/os/deno_memory_budget.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";

@@ -1,5 +1,5 @@
 /** Streams a cursor as the body of an HTTP response. */
-import type { OperatingError } from "../../../base/errors.ts";
+import type { OperatingError } from "../../../base/errors/errors.ts";
 import { inSlice } from "../../../base/os/deno_time_slices.ts";
 import type { CursorEntry } from "../../hrana/protocol/response.ts";
 import type { UnreadResponses } from "./result_stream.ts";

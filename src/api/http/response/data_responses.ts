@@ -1,7 +1,7 @@
 /** The responses of the endpoints that run a client's SQL. */
-import { hasReason, PATTERNS } from "../../../base/error_reasons.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { describeJsonError } from "../../../base/json_syntax.ts";
+import { hasReason, PATTERNS } from "../../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { describeJsonError } from "../../../base/formats/json_syntax.ts";
 import { LARGE_BODY_CHARACTERS } from "../../../base/limits.ts";
 import {
   bodyLength,
@@ -16,11 +16,11 @@ import { parseStatements } from "../../../command/parsing/statement_parser.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { goSeconds, goString } from "./go_json.ts";
 import { resultStream, UnreadResponses } from "./result_stream.ts";
-import type { Counters } from "../counters.ts";
-import type { AdminPort } from "../database_port.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import type { Counters } from "../shared/counters.ts";
+import type { AdminPort } from "../shared/database_port.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
 import { dataErrorResponse } from "./error_response.ts";
-import type { Exchange } from "../exchange.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import {
   INDENTED_BYTES_MAX,
   RESPONSE_STALL_MS_MAX,

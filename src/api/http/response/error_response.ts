@@ -3,8 +3,8 @@
  * that has had no effect, gets status 503. A write whose outcome is unknown keeps status 200, because
  * gorqlite and rqlite-js repeat a request after an error status, and could apply it twice.
  */
-import { hasReason } from "../../../base/error_reasons.ts";
-import type { ErrorCode, OperatingError } from "../../../base/errors.ts";
+import { hasReason } from "../../../base/errors/error_reasons.ts";
+import type { ErrorCode, OperatingError } from "../../../base/errors/errors.ts";
 
 /** How an error is sent to the client. */
 export type ErrorResponse =

@@ -6,7 +6,7 @@
  * at once, or with a status, it takes 3 to 6 µs, a third of the budget for a whole request.
  */
 import type { Refusal } from "../../auth/token_claims.ts";
-import type { ClientRequest, Exchange } from "../exchange.ts";
+import type { ClientRequest, Exchange } from "../shared/exchange.ts";
 
 export const JSON_TYPE = "application/json; charset=utf-8";
 

@@ -6,10 +6,10 @@
  * disconnected, because the results hold a read transaction open. If the response ends early for
  * any reason, the results are canceled.
  */
-import { assert } from "../../../base/assert.ts";
-import { runInBackground } from "../../../base/background.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import type { DelayedCalls } from "../server/delayed_calls.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import type { DelayedCalls } from "../shared/delayed_calls.ts";
 import { INDENTED_BYTES_MAX, RESPONSE_CHUNK_CHARACTERS, UNREAD_BYTES_MAX } from "../limits.ts";
 import { PrettyPrinter } from "./pretty_json.ts";
 

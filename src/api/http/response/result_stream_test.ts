@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { resultStream, UnreadResponses } from "./result_stream.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { RESPONSE_STALL_MS_MAX, UNREAD_BYTES_MAX } from "../limits.ts";
 import { prettyJson } from "./pretty_json.ts";

@@ -11,7 +11,7 @@
  * then treats this node as the page's own server, so the page can also read responses. It sends no
  * stored password to that name, so only what is open to all clients is at risk.
  */
-import type { ClientRequest } from "../exchange.ts";
+import type { ClientRequest } from "../shared/exchange.ts";
 
 const IP_ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[\da-f:.%]+\]|)$/;
 

@@ -3,9 +3,9 @@
  * connection at a frame of 64 MiB, and otherwise delivers the message whole. socket_guard.ts makes
  * up for that.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { flushWebSocket } from "../../../base/os/deno_workarounds/deno_websocket_flush.ts";
-import type { SocketUpgrade } from "./websocket.ts";
+import type { SocketUpgrade } from "../shared/websocket.ts";
 
 /** Deno pings a silent client, and closes the socket if no pong arrives within this time. */
 const IDLE_SECONDS_MAX = 120;

@@ -6,8 +6,8 @@
  * is missed, because the signal also reports an earlier disconnect. hangup_poller.ts covers the
  * disconnects that Deno's signal does not report at all.
  */
-import type { DelayedCalls } from "./delayed_calls.ts";
-import type { Exchange } from "../exchange.ts";
+import type { DelayedCalls } from "../shared/delayed_calls.ts";
+import type { Exchange } from "../shared/exchange.ts";
 
 /** Watches one request, from construction until `end`. */
 export class DisconnectWatch {

@@ -1,6 +1,6 @@
 /** What the two HTTP servers (server.ts and nodejs_server.ts) have in common. */
 import type { Clock } from "../../../base/os/clock.ts";
-import type { Client, ClientRequest } from "../exchange.ts";
+import type { Client, ClientRequest } from "../shared/exchange.ts";
 import type { ConnectionCount } from "./connection_count.ts";
 
 /** The server's certificate and its private key, PEM. */

@@ -5,7 +5,7 @@
 import { Buffer } from "node:buffer";
 import type { IncomingMessage } from "node:http";
 import type { Writable } from "node:stream";
-import type { ClientRequest } from "../exchange.ts";
+import type { ClientRequest } from "../shared/exchange.ts";
 
 /** The body can be read only once, through `bytes` or `body`. */
 export class NodejsRequest implements ClientRequest {

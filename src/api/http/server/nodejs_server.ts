@@ -21,9 +21,9 @@ import {
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import { type AddressInfo, Server as NetServer, Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import { runInBackground } from "../../../base/background.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import { TrustedSockets } from "../../../base/os/deno_trusted_sockets.ts";
 import { HEAD_BYTES_MAX } from "../limits.ts";
 import type { HttpServer, HttpServerOptions, ServerCertificate } from "./http_server.ts";

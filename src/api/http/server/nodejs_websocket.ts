@@ -5,12 +5,12 @@ import type { Socket } from "node:net";
 // @ts-types="@types/ws"
 import { WebSocketServer } from "ws";
 import { TcpSocket } from "../../../base/os/deno_sockets.ts";
-import { asksForWebSocket, splitUrl } from "../exchange.ts";
+import { asksForWebSocket, splitUrl } from "../shared/exchange.ts";
 import { SOCKET_HELLO_BYTES_MAX } from "../limits.ts";
 import type { ServedApi } from "./http_server.ts";
 import { NodejsRequest } from "./nodejs_request.ts";
 import type { SocketGuard } from "./socket_guard.ts";
-import type { SocketUpgrade } from "./websocket.ts";
+import type { SocketUpgrade } from "../shared/websocket.ts";
 import { databasePrefix } from "../request/namespace.ts";
 
 /** After this much silence, TCP starts to probe whether the client still exists. */

@@ -6,9 +6,9 @@
  */
 /// <reference lib="deno.unstable" />
 import { Buffer } from "node:buffer";
-import { runInBackground } from "../../../base/background.ts";
-import { messageOf, OperatingError } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { messageOf, OperatingError } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import {
   deferAccepting,
   hasUnaccepted,
@@ -27,7 +27,7 @@ import { HangUpPoller } from "./hangup_poller.ts";
 import type { HttpServer, HttpServerOptions, ServerCertificate } from "./http_server.ts";
 import type { NodejsServer } from "./nodejs_server.ts";
 import { SocketGuard } from "./socket_guard.ts";
-import type { SocketUpgrade } from "./websocket.ts";
+import type { SocketUpgrade } from "../shared/websocket.ts";
 
 type Connection = Deno.TcpConn | Deno.TlsConn;
 type Listener = Deno.Listener<Connection, Deno.NetAddr>;

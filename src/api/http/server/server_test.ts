@@ -13,7 +13,7 @@ import { makeTestCertificate } from "../../../base/os/testing/test_certificate.t
 import { FakeDatabase } from "../testing/fake_database.ts";
 import { BODY_BYTES_MAX } from "../limits.ts";
 import { serverOptions } from "../testing/server_options.ts";
-import type { Client } from "../exchange.ts";
+import type { Client } from "../shared/exchange.ts";
 import { testApi } from "../testing/test_api.ts";
 import type { ConnectionCount } from "./connection_count.ts";
 import type { HttpServer, ServedApi } from "./http_server.ts";

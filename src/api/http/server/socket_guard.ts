@@ -14,7 +14,7 @@ import {
   SOCKET_HELLO_BYTES_MAX,
   UNREAD_BYTES_MAX,
 } from "../limits.ts";
-import type { ServerSocket, SocketListener, SocketUpgrade } from "./websocket.ts";
+import type { ServerSocket, SocketListener, SocketUpgrade } from "../shared/websocket.ts";
 
 /** A poll costs some microseconds per socket, so it is rarer with many. */
 const POLL = { intervalMsMin: 20, msPerSocket: 0.1 } as const;

@@ -1,7 +1,7 @@
 /**
  * A fake database for the tests of src/api/http. Records calls and returns what the test configures.
  */
-import { notLeader, OperatingError } from "../../../base/errors.ts";
+import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
 import type {
   Backup,
   Cancellation,
@@ -17,7 +17,7 @@ import type { DatabasesPort, StreamsPort } from "../../../node/ports/clients.ts"
 import type { Readiness } from "../../../node/upkeep/status/node_report.ts";
 import type { MemberReport } from "../../../node/upkeep/status/cluster_view.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
-import type { AdminPort, DatabasePort, SubscriptionsPort } from "../database_port.ts";
+import type { AdminPort, DatabasePort, SubscriptionsPort } from "../shared/database_port.ts";
 import type { ClusterActivity } from "../../../command/activity.ts";
 
 /** Each method returns the value of a public field, or rejects with it if it is an Error. */

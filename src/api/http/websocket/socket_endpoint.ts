@@ -1,11 +1,11 @@
 /** Hrana over WebSocket: accepts handshakes, and tracks the open sockets of a node. */
-import { runInBackground } from "../../../base/background.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import { hranaLevel } from "../../hrana/stream/caller.ts";
-import type { Exchange } from "../exchange.ts";
+import type { Exchange } from "../shared/exchange.ts";
 import { DISCONNECT_WATCH_DELAY_MS } from "../limits.ts";
-import { DelayedCalls } from "../server/delayed_calls.ts";
+import { DelayedCalls } from "../shared/delayed_calls.ts";
 import { JSON_ENCODING } from "../../hrana/protocol/socket_messages.ts";
 import { type SocketPeer, SocketSession, type SocketSessionOptions } from "./socket_session.ts";
 

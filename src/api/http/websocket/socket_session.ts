@@ -7,20 +7,20 @@ import { parseToken } from "../../auth/credentials.ts";
 import type { Permission } from "../../auth/permission.ts";
 import { EXPIRED } from "../../auth/tokens.ts";
 import { accessRemoved, type Origin } from "../../auth/users.ts";
-import { runInBackground } from "../../../base/background.ts";
-import { type ErrorCode, failureOf, OperatingError } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { type ErrorCode, failureOf, OperatingError } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import { protocolErrorOf, requestError } from "../../hrana/protocol/errors.ts";
 import { integerOf, protocolError, type Unchecked } from "../../hrana/protocol/request.ts";
 import type { ServerMessage, SocketEncoding } from "../../hrana/protocol/socket_messages.ts";
 import type { CallerOptions } from "../../hrana/stream/caller.ts";
 import type { Timer } from "../../../base/os/clock.ts";
 import { countLarge } from "../../../base/os/deno_memory_budget.ts";
-import { admitToDatabase, type DatabaseAccessOptions } from "../database_access.ts";
+import { admitToDatabase, type DatabaseAccessOptions } from "../access/database_access.ts";
 import { BODY_IDLE_MS_MAX, SOCKET_REQUESTS_MAX, UNREAD_BYTES_MAX } from "../limits.ts";
 import { type BodyReader, tooLarge } from "../request/request_body.ts";
 import type { UnreadResponses } from "../response/result_stream.ts";
-import type { ServerSocket, SocketListener, SocketMessage } from "../server/websocket.ts";
+import type { ServerSocket, SocketListener, SocketMessage } from "../shared/websocket.ts";
 import { SocketRequests, type SocketRequestsOptions } from "./socket_requests.ts";
 
 /** WebSocket close codes (RFC 6455), by the error that ends the session. */

@@ -1,12 +1,12 @@
 /** A stream of a WebSocket: a baton that the socket keeps for its client, and a queue of work. */
-import { assertDefined } from "../../../base/assert.ts";
-import { unlessFailed } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { unlessFailed } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import { failure, type StreamResult } from "../../hrana/protocol/response.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import { TaskQueue } from "../../../base/task_queue.ts";
-import type { Counters } from "../counters.ts";
-import type { DelayedCalls } from "../server/delayed_calls.ts";
+import { TaskQueue } from "../../../base/async/task_queue.ts";
+import type { Counters } from "../shared/counters.ts";
+import type { DelayedCalls } from "../shared/delayed_calls.ts";
 import { Caller, type CallerOptions } from "../../hrana/stream/caller.ts";
 import type { Cursor } from "../../hrana/stream/cursor.ts";
 import { type HranaError, protocolErrorOf, requestError } from "../../hrana/protocol/errors.ts";

@@ -8,7 +8,7 @@
  *
  * Remove this file when Deno frees the callbacks of a Worker that has ended.
  */
-import { assert } from "../../assert.ts";
+import { assert } from "../../errors/assert.ts";
 
 export interface Callback {
   /** @throws {AssertionError} once closed. */

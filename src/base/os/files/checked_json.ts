@@ -1,6 +1,6 @@
 /** A line of JSON with a checksum. That is one more property, so releases without checksums still read it. */
-import { crc32c } from "../../crc32c.ts";
-import { FatalError, isDiskFailure } from "../../errors.ts";
+import { crc32c } from "../../checksums/crc32c.ts";
+import { FatalError, isDiskFailure } from "../../errors/errors.ts";
 import type { FileSystem } from "./file_system.ts";
 import { readSmallFile } from "./small_file.ts";
 

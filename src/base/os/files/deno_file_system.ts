@@ -5,8 +5,8 @@
  */
 import { closeSync, openSync } from "node:fs";
 import { statfs } from "node:fs/promises";
-import { assert } from "../../assert.ts";
-import { FatalError, isOutOfSpace, messageOf, OperatingError } from "../../errors.ts";
+import { assert } from "../../errors/assert.ts";
+import { FatalError, isOutOfSpace, messageOf, OperatingError } from "../../errors/errors.ts";
 import {
   type DirectoryLock,
   type File,

@@ -1,5 +1,5 @@
 import { deepStrictEqual, rejects, strictEqual, throws } from "node:assert/strict";
-import { FatalError, OperatingError } from "../../errors.ts";
+import { FatalError, OperatingError } from "../../errors/errors.ts";
 import { DenoFileSystem } from "./deno_file_system.ts";
 import { joinPath, parentPath, pathsDownTo } from "./file_system.ts";
 

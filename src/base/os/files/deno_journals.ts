@@ -1,6 +1,6 @@
-/** Checks for journals (base/journal_files.ts) beside a database file that a user names. */
+/** Checks for journals (base/names/journal_files.ts) beside a database file that a user names. */
 import { existsSync } from "node:fs";
-import { journalPaths, staleJournalText } from "../../journal_files.ts";
+import { journalPaths, staleJournalText } from "../../names/journal_files.ts";
 
 /** @throws {Error} if a database that is saved at `path` could open as another one. */
 export function assertNoJournal(path: string): void {

@@ -1,5 +1,5 @@
 /** Worker thread that makes the system calls of a `DenoMount`. Open files are known by number. */
-import { assertDefined } from "../../assert.ts";
+import { assertDefined } from "../../errors/assert.ts";
 import { countGarbage } from "../deno_workarounds/deno_buffer_garbage.ts";
 import { serveThread } from "../deno_worker_thread.ts";
 import { forSending } from "../thread_channel.ts";

@@ -3,7 +3,7 @@
  * process crash, but not a machine restart. Each thread opens the file separately and writes only
  * its own slots.
  */
-import { isOutOfSpace } from "../../errors.ts";
+import { isOutOfSpace } from "../../errors/errors.ts";
 import { removeFile } from "./deno_plain_file.ts";
 
 /** Readers never see stale numbers: if the disk is too full for a write, the file is removed. */

@@ -5,7 +5,7 @@
  *
  * Invariant: the underlying file system is only read, listed and queried, never modified.
  */
-import { FatalError, OperatingError } from "../../errors.ts";
+import { FatalError, OperatingError } from "../../errors/errors.ts";
 import {
   type DirectoryLock,
   type File,

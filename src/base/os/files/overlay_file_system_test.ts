@@ -2,7 +2,7 @@
  * Changes made through the overlay are visible only through the overlay.
  */
 import { deepStrictEqual, ok, rejects, strictEqual, throws } from "node:assert/strict";
-import { OperatingError } from "../../errors.ts";
+import { OperatingError } from "../../errors/errors.ts";
 import { DenoFileSystem } from "./deno_file_system.ts";
 import { OverlayFileSystem } from "./overlay_file_system.ts";
 

@@ -1,6 +1,6 @@
 import { ok, rejects, strictEqual } from "node:assert/strict";
 import { SimFileSystem, SimulatedCrash } from "../../../../tests/harnesses/sim/sim_file_system.ts";
-import { OperatingError } from "../../errors.ts";
+import { OperatingError } from "../../errors/errors.ts";
 import { readSmallFile, replaceSmallFile } from "./small_file.ts";
 
 const PATH = "/data/note";

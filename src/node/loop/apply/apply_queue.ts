@@ -10,9 +10,9 @@
  * apply_state.ts has the states in which no batch is sent. In any state, a quarantine may also hold
  * entries back (V2), and so does a brief delay that forms larger batches (apply_delay.ts).
  */
-import { assert, assertDefined } from "../../../base/assert.ts";
-import { runInBackground } from "../../../base/background.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { assert, assertDefined } from "../../../base/errors/assert.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import {
   APPLY_BATCH_BYTES_MAX,
   APPLY_BATCH_ENTRIES_MAX,

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { type LogIndex, logIndex, nodeId, term } from "../../../base/ids.ts";
+import { type LogIndex, logIndex, nodeId, term } from "../../../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX, APPLY_BATCHES_IN_FLIGHT_MAX } from "../../../base/limits.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import type { StorageApply } from "../../../raft/ready.ts";

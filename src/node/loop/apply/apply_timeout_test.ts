@@ -3,7 +3,7 @@
  * queued write is rejected on time, and the write that is being synced is not.
  */
 import { deepStrictEqual } from "node:assert/strict";
-import { type LogIndex, logIndex, nodeId, term } from "../../../base/ids.ts";
+import { type LogIndex, logIndex, nodeId, term } from "../../../base/names/ids.ts";
 import { encodeExecuteBody } from "../../../command/parsing/execute_body.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { encodeConfiguration } from "../../../raft/membership/configuration.ts";

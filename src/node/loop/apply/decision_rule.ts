@@ -2,8 +2,8 @@
  * What the leader decides for a long or blocked entry, from its own run of it (long writes, A4). The
  * reason for an abort goes into the decision entry, so all replicas return the same text.
  */
-import { formatDuration } from "../../../base/duration.ts";
-import { DEFAULT_NAME, noCopyText } from "../../../base/named_database.ts";
+import { formatDuration } from "../../../base/formats/duration.ts";
+import { DEFAULT_NAME, noCopyText } from "../../../base/names/named_database.ts";
 import type { Decision, PendingEntry, Shortage } from "../../ports/apply.ts";
 
 const TIMEOUT_REASON = "execute timeout";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { logIndex } from "../../../base/ids.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import type { Blocked, LongWrite } from "../../ports/apply.ts";
 import { abortOf, decide, runOf } from "./decision_rule.ts";
 

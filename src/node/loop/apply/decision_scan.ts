@@ -7,8 +7,8 @@
  *   decision while that change waits behind the entry.
  * - An abort from the crash-loop breaker (A4b) overrides `run`.
  */
-import { isPoisonAbort } from "../../../base/error_reasons.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { isPoisonAbort } from "../../../base/errors/error_reasons.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import type { DecisionCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../../command/command_format.ts";

@@ -2,8 +2,8 @@
  * Searches the committed log for the decision on an entry (long writes, A4). A node that may not obey
  * `run`, because the entry crashes it, keeps searching for an abort that overrides it.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../../base/limits.ts";
 import type { DecisionCommand } from "../../../command/command.ts";
 import type { LogPort } from "../../ports/log.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { logIndex } from "../../../base/ids.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { CRASH_REASON } from "../../../command/command.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { decisionPayload, memoryEntry, MemoryLog, settle } from "../../testing/fakes.ts";

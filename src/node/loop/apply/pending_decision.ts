@@ -3,8 +3,8 @@
  * searches the committed log for the decision, and delivers it. The entry is always the next one to
  * be applied.
  */
-import { assertDefined } from "../../../base/assert.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import type { ApplyPort, Blocked, Decision, LongWrite, PendingEntry } from "../../ports/apply.ts";
 import type { LogPort } from "../../ports/log.ts";
 import { DecisionSearch } from "./decision_search.ts";

@@ -5,7 +5,7 @@
 import type { CheckResultCommand, CompareCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { KIND, kindByteOf } from "../../../command/command_format.ts";
-import type { LogIndex } from "../../../base/ids.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
 import type { ApplyEntry } from "../../ports/apply.ts";
 
 /** A command that starts a consistency check or records its result. */

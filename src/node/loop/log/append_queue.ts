@@ -2,9 +2,9 @@
  * Group commit. Only one write and fsync of the log is in flight at a time (no writes during fsync,
  * D6). Entries that arrive meanwhile are written together in the next one.
  */
-import { assert } from "../../../base/assert.ts";
-import { runInBackground } from "../../../base/background.ts";
-import { isCode, OperatingError } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { isCode, OperatingError } from "../../../base/errors/errors.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { Histogram } from "../../../base/telemetry/histogram.ts";
 import type { EntryTail } from "./entry_tail.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
-import { FatalError, OperatingError } from "../../../base/errors.ts";
-import { logIndex, nodeId, term } from "../../../base/ids.ts";
+import { FatalError, OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex, nodeId, term } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import type { SyncOptions } from "../../../base/os/files/file_system.ts";
 import { AppendQueue, type AppendWork } from "./append_queue.ts";

@@ -4,7 +4,7 @@
  * one. One snapshot record in the log then makes it the database, so a crash leaves one or the other.
  * A restore stages its file as a load does, and begins a new log with that record.
  */
-import { logIndex } from "../../../base/ids.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import type { HardState } from "../../../raft/types.ts";
 import type { LogPort, SnapshotPoint } from "../../ports/log.ts";
 import type { SnapshotPort } from "../../ports/snapshots.ts";

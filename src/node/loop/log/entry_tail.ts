@@ -3,8 +3,8 @@
  * the contiguous range `[from, to)`. When it exceeds its size limit, it drops all but the newest
  * entry, however large, and older entries are read from the log.
  */
-import { assert } from "../../../base/assert.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import type { LogEntry } from "../../ports/log.ts";
 
 export class EntryTail {

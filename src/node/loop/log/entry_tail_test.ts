@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual, throws } from "node:assert/strict";
-import { logIndex, term } from "../../../base/ids.ts";
+import { logIndex, term } from "../../../base/names/ids.ts";
 import { EntryTail } from "./entry_tail.ts";
 import type { LogEntry } from "../../ports/log.ts";
 

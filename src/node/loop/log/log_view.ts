@@ -8,10 +8,10 @@
  * and the peer gets a snapshot. Corruption in an unapplied entry is fatal, because this node cannot
  * continue without it.
  */
-import { assert } from "../../../base/assert.ts";
-import { FatalError } from "../../../base/errors.ts";
-import type { LogIndex, NodeId, Term } from "../../../base/ids.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
+import type { LogIndex, NodeId, Term } from "../../../base/names/ids.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX, APPLY_BATCH_ENTRIES_MAX } from "../../../base/limits.ts";
 import type { EntriesRange, EntriesResult, LogStorage } from "../../../raft/log/log_storage.ts";
 import type { Entry, SnapshotMetadata } from "../../../raft/types.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
-import { FatalError } from "../../../base/errors.ts";
-import { logIndex, nodeId, term } from "../../../base/ids.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
+import { logIndex, nodeId, term } from "../../../base/names/ids.ts";
 import type { EntriesResult } from "../../../raft/log/log_storage.ts";
 import { EntryTail } from "./entry_tail.ts";
 import { LogView } from "./log_view.ts";

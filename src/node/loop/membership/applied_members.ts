@@ -2,8 +2,8 @@
  * The voters and learners and their identities (unique node ids, M1), as of the applied index. One
  * kind of entry changes both the Raft configuration and the table of names and addresses.
  */
-import { assert } from "../../../base/assert.ts";
-import type { NodeId } from "../../../base/ids.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import {
   changeMembers,
   decodeMemberTable,

@@ -8,7 +8,7 @@
  * and writes wait until the change is applied and any joint configuration has been left. Decisions
  * never wait.
  */
-import { notLeader, OperatingError } from "../../../base/errors.ts";
+import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
 import type { ConfChange } from "../../../raft/membership/conf_change.ts";
 import type { RefusalReason } from "../../../raft/replication/proposal.ts";
 import type { Raft } from "../../../raft/raft.ts";

@@ -2,7 +2,7 @@
  * Tests which membership changes wait for earlier entries, on a leader with the real Raft core.
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../../base/names/ids.ts";
 import { encodeMemberTable } from "../../../command/member_table.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import type { ConfChange } from "../../../raft/membership/conf_change.ts";

@@ -3,7 +3,7 @@
  * that the leader had committed. Heartbeats carry the leader's commit index, because a follower
  * that is far behind cannot tell from its own log what it lacks.
  */
-import type { LogIndex } from "../../../base/ids.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
 import type { HeartbeatMessage } from "../../../raft/message.ts";
 
 interface Announcement {

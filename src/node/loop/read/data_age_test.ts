@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../../base/names/ids.ts";
 import type { HeartbeatMessage } from "../../../raft/message.ts";
 import { DataAge } from "./data_age.ts";
 

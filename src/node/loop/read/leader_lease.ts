@@ -6,8 +6,8 @@
  *
  * Invariant: no later term has a leader before the time that a quorum has echoed.
  */
-import type { NodeId } from "../../../base/ids.ts";
-import { retainKeys } from "../../../base/retain_keys.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
+import { retainKeys } from "../../../base/collections/retain_keys.ts";
 import { jointIndex, type JointVoters } from "../../../raft/membership/quorum.ts";
 
 /**

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { nodeId } from "../../../base/ids.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { votersOnly } from "../../../raft/membership/configuration.ts";
 import { LeaderLease, LEASE_MS, LEASE_MS_MAX } from "./leader_lease.ts";
 

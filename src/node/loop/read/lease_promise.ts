@@ -8,7 +8,7 @@
  * their fsyncs go on meanwhile. A vote from or for the leader that holds the promise does not wait:
  * that leader has left its term, and its lease has ended with it.
  */
-import type { NodeId, Term } from "../../../base/ids.ts";
+import type { NodeId, Term } from "../../../base/names/ids.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import type { HeartbeatMessage, Message } from "../../../raft/message.ts";
 import { NO_NODE, NO_TERM } from "../../../raft/types.ts";

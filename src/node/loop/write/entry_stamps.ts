@@ -2,7 +2,7 @@
  * Stamps each proposed entry with the replicated time (T1), a seed for deterministic `random()` (Q4)
  * and the apply version (F3). The leader chooses them once, so they are the same on every replica.
  */
-import type { LogIndex, NodeId } from "../../../base/ids.ts";
+import type { LogIndex, NodeId } from "../../../base/names/ids.ts";
 import { stampCommand } from "../../../command/command_encoder.ts";
 import {
   advancesTime,

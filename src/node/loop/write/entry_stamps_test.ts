@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId } from "../../../base/ids.ts";
+import { logIndex, nodeId } from "../../../base/names/ids.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { ELAPSED_MS_MAX } from "../../../command/command_format.ts";

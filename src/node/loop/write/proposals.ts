@@ -5,11 +5,11 @@
  * Done: the state machine returned its result. Unknown: it was proposed, but leadership was lost,
  * the deadline passed or the node stopped; it may still be applied.
  */
-import { assert } from "../../../base/assert.ts";
-import { ReasonError, receivedError } from "../../../base/error_reasons.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
-import { InFlightMap } from "../../../base/in_flight_map.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { ReasonError, receivedError } from "../../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
+import { InFlightMap } from "../../../base/collections/in_flight_map.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX } from "../../../base/limits.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { ResultFormat } from "../../../command/request.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual, throws } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { PROPOSALS_IN_FLIGHT_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX } from "../../../base/limits.ts";
 import { withDatabase } from "../../../command/database_id.ts";
 import { writePayload } from "../../testing/fakes.ts";

@@ -9,8 +9,8 @@
  * first entry. It extrapolates them with its monotonic clock, so they lag by the network latency.
  * No safety property depends on any of this.
  */
-import type { NodeId } from "../../../base/ids.ts";
-import { retainKeys } from "../../../base/retain_keys.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
+import { retainKeys } from "../../../base/collections/retain_keys.ts";
 
 /** The replicated time is set back if it is further ahead of the voters' clocks than this. */
 export const TIME_AHEAD_MS_MAX = 60_000;

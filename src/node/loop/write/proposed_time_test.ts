@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { nodeId } from "../../../base/ids.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { ProposedTime } from "./proposed_time.ts";
 
 const DAY_MS = 86_400_000;

@@ -11,8 +11,8 @@
  * The one exception is a tie-break during an upgrade (mixed_builds.ts). The leader adds it to the
  * digests as a note: an item with node id 0, which is that of no member.
  */
-import { assert } from "../../../base/assert.ts";
-import { type NodeId, nodeId } from "../../../base/ids.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { type NodeId, nodeId } from "../../../base/names/ids.ts";
 import type { MemberDigest } from "../../../command/command.ts";
 import { allMembers } from "../../../raft/membership/configuration.ts";
 import { jointVote } from "../../../raft/membership/quorum.ts";

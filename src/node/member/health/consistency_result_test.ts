@@ -3,7 +3,7 @@
  */
 import { deepStrictEqual, ok } from "node:assert/strict";
 import * as fc from "fast-check";
-import { nodeId } from "../../../base/ids.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { assertProperty } from "../../../base/testing/property.ts";
 import { allVoters, votersOnly } from "../../../raft/membership/configuration.ts";
 import type { ConfState } from "../../../raft/types.ts";

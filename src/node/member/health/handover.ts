@@ -6,7 +6,7 @@
  * Elections look only at the logs, so the winner may have much left to apply. It then hands over too.
  * So does a healthy leader for a voter with a higher priority (E9), but it never steps down for one.
  */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import { isQuorum } from "../../../raft/membership/quorum.ts";
 import type { MemberStatus } from "../../../raft/status.ts";
 import type { EventLoop } from "../../loop/event_loop.ts";

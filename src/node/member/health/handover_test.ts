@@ -2,7 +2,7 @@
  * An impaired leader (E7) among simulated members. tests/harnesses/sim/sickness.ts has the rest.
  */
 import { deepStrictEqual } from "node:assert/strict";
-import { logIndex, type NodeId, nodeId, term } from "../../../base/ids.ts";
+import { logIndex, type NodeId, nodeId, term } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { productionConfig } from "../../../raft/config.ts";
 import { encodeConfiguration, votersOnly } from "../../../raft/membership/configuration.ts";

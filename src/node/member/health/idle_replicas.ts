@@ -2,7 +2,7 @@
  * Saves the traffic of a read replica that has nothing to do (N5). The replica says so in its reports.
  * While it has all entries, it gets fewer heartbeats, and it and the voters exchange fewer reports.
  */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { ProgressReport } from "../../ports/peers.ts";

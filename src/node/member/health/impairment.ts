@@ -1,5 +1,5 @@
 /** What can be wrong with a node that is running (impaired nodes, E7), and the words for it. */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 
 interface Description {
   /** A stalled node cannot serve, and is not ready. Any other still serves what it can. */

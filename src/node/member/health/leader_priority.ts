@@ -3,8 +3,8 @@
  * it could lead well. This file finds the member to which a leader should yield; handover.ts does that.
  * Elections know nothing of priorities, so none can prevent one.
  */
-import type { NodeId } from "../../../base/ids.ts";
-import { retainKeys } from "../../../base/retain_keys.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
+import { retainKeys } from "../../../base/collections/retain_keys.ts";
 import type { Members } from "../../loop/membership/applied_members.ts";
 import type { ProgressReport } from "../../ports/peers.ts";
 import type { ProgressWatch } from "./progress_watch.ts";

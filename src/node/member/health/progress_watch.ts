@@ -5,7 +5,7 @@
  *
  * Nothing here touches a disk. handover.ts moves the leadership.
  */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { allMembers, isVoter } from "../../../raft/membership/configuration.ts";
 import { isQuorum } from "../../../raft/membership/quorum.ts";

@@ -8,7 +8,7 @@
  * to which the database came from another node; digests that this node reported at or before that
  * index no longer describe its database.
  */
-import type { LogIndex, NodeId } from "../../../base/ids.ts";
+import type { LogIndex, NodeId } from "../../../base/names/ids.ts";
 import type { ConfState } from "../../../raft/types.ts";
 import { allMembers } from "../../../raft/membership/configuration.ts";
 import type { ConsistencyResult } from "./consistency_result.ts";

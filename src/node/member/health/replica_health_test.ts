@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok } from "node:assert/strict";
-import { logIndex, nodeId } from "../../../base/ids.ts";
+import { logIndex, nodeId } from "../../../base/names/ids.ts";
 import { DenoFileSystem } from "../../../base/os/files/deno_file_system.ts";
 import { votersOnly } from "../../../raft/membership/configuration.ts";
 import type { ConsistencyResult } from "./consistency_result.ts";

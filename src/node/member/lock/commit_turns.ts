@@ -3,7 +3,7 @@
  * in the serial order only while it knows all earlier entries, so they wait for the write lock. All
  * that are waiting then share one turn with it.
  */
-import { runInBackground } from "../../../base/background.ts";
+import { runInBackground } from "../../../base/async/background.ts";
 import { leaderChanged, type LockTicket, type WriteLock } from "./write_lock.ts";
 
 export interface TurnMember<Result> {

@@ -2,7 +2,7 @@
  * The rowids that open concurrent transactions (F6) have taken on this leader. Plain writes carry
  * them into the log, and insert above them.
  */
-import { assertDefined } from "../../../base/assert.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
 import { ENTRY_SIZE_BYTES_MAX } from "../../../base/limits.ts";
 import { KIND, kindByteOf } from "../../../command/command_format.ts";
 import { ROWID_RUN_BYTES, type RowidRun, withRowidRuns } from "../../../command/rowid_runs.ts";

@@ -5,7 +5,7 @@
  * A client behind a proxy may send its next request to any member, and give up if that one is lost.
  * The leader cannot tell this from a pause, so a loss also limits the pauses of the lock's holder.
  */
-import { retainKeys } from "../../../base/retain_keys.ts";
+import { retainKeys } from "../../../base/collections/retain_keys.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import type { WriteLock } from "./write_lock.ts";
 import type { RelayLeasesPort } from "../../ports/clients.ts";

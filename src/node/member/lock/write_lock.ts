@@ -12,8 +12,8 @@
  *
  * While the lock is reserved for interrupted transactions (F7), all others wait.
  */
-import { ReasonError } from "../../../base/error_reasons.ts";
-import { InterruptedError, notLeader, OperatingError } from "../../../base/errors.ts";
+import { ReasonError } from "../../../base/errors/error_reasons.ts";
+import { InterruptedError, notLeader, OperatingError } from "../../../base/errors/errors.ts";
 
 /**
  * How long a write or a transaction waits for the lock, unless its client has chosen a time. It is less

@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { reasonText } from "../../../base/error_reasons.ts";
-import type { OperatingError } from "../../../base/errors.ts";
+import { reasonText } from "../../../base/errors/error_reasons.ts";
+import type { OperatingError } from "../../../base/errors/errors.ts";
 import { settle } from "../../testing/fakes.ts";
 import { LOCK_WAIT_MS_MAX, type LockTicket, WriteLock } from "./write_lock.ts";
 

@@ -2,7 +2,7 @@
  * Keeps the age of this node's copy across a restart, for local reads (E8). The file is overwritten in
  * place and never synced. That is safe: an earlier record is still true, and a torn one counts as none.
  */
-import { isCode } from "../../../base/errors.ts";
+import { isCode } from "../../../base/errors/errors.ts";
 import { checkedJson, readCheckedJson } from "../../../base/os/files/checked_json.ts";
 import { type File, type FileSystem, joinPath } from "../../../base/os/files/file_system.ts";
 

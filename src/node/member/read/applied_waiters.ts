@@ -2,8 +2,8 @@
  * Reads waiting for this node to apply a given index. Each has a deadline on the monotonic clock,
  * and all fail when the node stops.
  */
-import { OperatingError } from "../../../base/errors.ts";
-import type { LogIndex } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
 
 interface Wait {
   readonly index: LogIndex;

@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { settle } from "../../testing/fakes.ts";
 import { AppliedWaiters } from "./applied_waiters.ts";
 

@@ -5,9 +5,9 @@
  * The age is the time since the start of the last ReadIndex that this node has applied. Heartbeats, which
  * data_age.ts uses, would not do for a promise: they can arrive late, or from a leader that was replaced.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { failureOf } from "../../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { failureOf } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { DatabaseResponse } from "../../../command/request.ts";

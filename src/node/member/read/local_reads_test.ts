@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { notLeader } from "../../../base/errors.ts";
-import { logIndex, nodeId } from "../../../base/ids.ts";
+import { notLeader } from "../../../base/errors/errors.ts";
+import { logIndex, nodeId } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { OWN_READ } from "../../../command/hrana/own_statements.ts";
 import { NO_NODE } from "../../../raft/types.ts";

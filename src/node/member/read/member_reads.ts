@@ -2,8 +2,8 @@
  * When a read may run on this node's database, and the waits until it may. request_router.ts chooses
  * among them by the read's consistency level, and runs the query.
  */
-import { notLeader, OperatingError } from "../../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import type { QueryRequest } from "../../../command/request.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";

@@ -8,9 +8,9 @@
  * confirm it, after the round starts. So no read depends on a single message: a later round makes
  * up for a lost one.
  */
-import { assert } from "../../../base/assert.ts";
-import { notLeader, OperatingError } from "../../../base/errors.ts";
-import type { LogIndex } from "../../../base/ids.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import type { ReadContext } from "../../../raft/types.ts";
 import { EXPVAR } from "../../../base/telemetry/expvar.ts";

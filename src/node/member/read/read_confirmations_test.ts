@@ -1,7 +1,7 @@
 /** Tests which reads share a ReadIndex round, how lost rounds are retried, and how waits end. */
 import { deepStrictEqual, ok } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import {
   READ_RETRY_MS,

@@ -3,8 +3,8 @@
  * is proposed. Once this node has applied it, it has also applied every write that was acknowledged
  * before those reads arrived.
  */
-import { isCode, notLeader, OperatingError } from "../../../base/errors.ts";
-import type { LogIndex } from "../../../base/ids.ts";
+import { isCode, notLeader, OperatingError } from "../../../base/errors/errors.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import type { WriteOutcome } from "../../loop/write/proposals.ts";
 

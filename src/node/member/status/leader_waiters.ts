@@ -3,8 +3,8 @@
  * leadership change and on each tick, because a timer per request would add a tenth to the cost of
  * a forwarded write.
  */
-import type { NodeId } from "../../../base/ids.ts";
-import { InFlightMap } from "../../../base/in_flight_map.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
+import { InFlightMap } from "../../../base/collections/in_flight_map.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 

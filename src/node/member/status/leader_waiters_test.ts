@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { nodeId } from "../../../base/ids.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import { type Leadership, LeaderWaiters } from "./leader_waiters.ts";

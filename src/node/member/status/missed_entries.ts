@@ -5,9 +5,9 @@
  * already and may have nothing after it. So the node asks the leader for a read index, and is not
  * ready until it has caught up.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import type { NodeId } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import { ELECTION_TIMEOUT_MS, LEADER_SILENCE_MS_MAX } from "../../limits.ts";
 

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { nodeId } from "../../../base/ids.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { LEADER_SILENCE_MS_MAX } from "../../limits.ts";
 import { MissedEntries } from "./missed_entries.ts";
 

@@ -2,9 +2,9 @@
  * Where this node stands: who leads, how far the log is committed and applied, and whether the node
  * can serve. It decides when the node is ready, and wakes the requests that wait for a leader.
  */
-import { assertDefined } from "../../../base/assert.ts";
-import { notLeader } from "../../../base/errors.ts";
-import type { LogIndex, NodeId, Term } from "../../../base/ids.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { notLeader } from "../../../base/errors/errors.ts";
+import type { LogIndex, NodeId, Term } from "../../../base/names/ids.ts";
 import { FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MIN } from "../../../command/feature_level.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";

@@ -2,7 +2,7 @@
  * A change of the voters must not let a majority form in which no member has the file of a load or a
  * fork (S6). The log does not show who has it, so this goes by what the members report to have applied.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { ConfChange } from "../../../raft/membership/conf_change.ts";
 import { changeConfiguration } from "../../../raft/membership/configuration_changer.ts";
 import { majoritySize } from "../../../raft/membership/quorum.ts";

@@ -3,8 +3,8 @@
  * transaction has the write lock (F2) or their database is throttled (A7), and queues the rest for the
  * event loop with their deadlines.
  */
-import { notLeader, OperatingError } from "../../../base/errors.ts";
-import { type LogIndex, nodeId } from "../../../base/ids.ts";
+import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
+import { type LogIndex, nodeId } from "../../../base/names/ids.ts";
 import { LARGE_ENTRY_BYTES } from "../../../base/limits.ts";
 import type { Command } from "../../../command/command.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";

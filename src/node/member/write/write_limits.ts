@@ -2,8 +2,8 @@
  * A named database's quota and time limit, which the leader applies before it proposes a write. Sizes
  * differ between replicas, so apply could not refuse one.
  */
-import { OperatingError } from "../../../base/errors.ts";
-import { blockedText, type DatabaseSettings } from "../../../base/named_database.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { blockedText, type DatabaseSettings } from "../../../base/names/named_database.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { KIND, LITTLE_ENDIAN, OFFSET } from "../../../command/command_format.ts";
 import { CommandReader } from "../../../command/command_reader.ts";

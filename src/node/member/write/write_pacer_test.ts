@@ -1,6 +1,6 @@
 /** The leader slows costly writes while a majority lags. */
 import { ok, strictEqual } from "node:assert";
-import { logIndex } from "../../../base/ids.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { settle } from "../../testing/fakes.ts";
 import { APPLY_LAG_MS_MAX, WritePacer } from "./write_pacer.ts";

@@ -8,7 +8,7 @@
  * turn or an aborted write, it must pay the debt first, or a client that writes rarely would nearly
  * always find a slow write running.
  */
-import { notLeader, OperatingError } from "../../../base/errors.ts";
+import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
 import type { CostlyWork } from "../../ports/apply.ts";
 import { LOCK_WAIT_MS_MAX } from "../lock/write_lock.ts";
 

@@ -1,5 +1,5 @@
 import { deepStrictEqual, fail, match, ok, rejects, strictEqual } from "node:assert/strict";
-import type { OperatingError } from "../../../base/errors.ts";
+import type { OperatingError } from "../../../base/errors/errors.ts";
 import { settle } from "../../testing/fakes.ts";
 import { WriteThrottle } from "./write_throttle.ts";
 

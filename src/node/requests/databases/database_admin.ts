@@ -1,9 +1,9 @@
 /** Finds, creates, forks, configures and drops named databases, for the clients of any node. */
-import { hasReason } from "../../../base/error_reasons.ts";
-import { failureOf, OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
-import { blockedText, nameProblem, nameTakenText } from "../../../base/named_database.ts";
-import type { Eventual } from "../../../base/when_known.ts";
+import { hasReason } from "../../../base/errors/error_reasons.ts";
+import { failureOf, OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
+import { blockedText, nameProblem, nameTakenText } from "../../../base/names/named_database.ts";
+import type { Eventual } from "../../../base/async/when_known.ts";
 import type {
   CatalogCommand,
   ConfigureDatabaseCommand,

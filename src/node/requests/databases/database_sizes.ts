@@ -1,6 +1,6 @@
 /** Measures named databases on request, so that their writes need not. */
-import { assert } from "../../../base/assert.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { NamedDatabase } from "../../ports/named_databases.ts";
 import type { ReadersPort } from "../../ports/queries.ts";
 

@@ -2,9 +2,9 @@
  * A forwarded write in a call of its own, which is how a large one travels. The call lists exactly one
  * write, and its response is `[{"results": "[...]", "index": 7}]` or `[{"code": "...", "error": "..."}]`.
  */
-import { receivedError } from "../../../base/error_reasons.ts";
-import { type ErrorCode, OperatingError } from "../../../base/errors.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { receivedError } from "../../../base/errors/error_reasons.ts";
+import { type ErrorCode, OperatingError } from "../../../base/errors/errors.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import type { DatabaseResponse, ResultFormat } from "../../../command/request.ts";
 import type { WriteOutcome } from "../../loop/write/proposals.ts";
 

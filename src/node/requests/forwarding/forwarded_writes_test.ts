@@ -1,6 +1,6 @@
 import { deepStrictEqual, rejects } from "node:assert/strict";
-import { type ErrorCode, OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { type ErrorCode, OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { answerWrite, resultOfWrite } from "./forwarded_writes.ts";
 
 function answer({ code, sizes = [1] }: { code?: ErrorCode; sizes?: number[] }) {

@@ -6,8 +6,8 @@
  *
  * request_router.ts decides which requests need the leader; src/transport carries them.
  */
-import { isCode } from "../../../base/errors.ts";
-import { type LogIndex, logIndex, type NodeId } from "../../../base/ids.ts";
+import { isCode } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type NodeId } from "../../../base/names/ids.ts";
 import { LARGE_BODY_CHARACTERS, MEMORY_WAIT_MS_MAX } from "../../../base/limits.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { lockWaitMsOf } from "../../../command/command_reader.ts";

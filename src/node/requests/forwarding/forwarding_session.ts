@@ -7,8 +7,8 @@
  * Each database keeps its own, within a window of numbers. Each therefore has its own sequence, or a
  * write that waits in one would close the window of all.
  */
-import { assert } from "../../../base/assert.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { ForwardingSession as SessionName } from "../../../command/deduplication.ts";
 import type { ResultFormat } from "../../../command/request.ts";
 import { FORWARDED_WRITES_MAX } from "../../limits.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, rejects, strictEqual } from "node:assert/strict";
-import { type ErrorCode, OperatingError } from "../../../base/errors.ts";
-import { logIndex, type NodeId, nodeId } from "../../../base/ids.ts";
+import { type ErrorCode, OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex, type NodeId, nodeId } from "../../../base/names/ids.ts";
 import type { Command } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import type { DatabaseResponse } from "../../../command/request.ts";

@@ -2,9 +2,9 @@
  * The one way to have the leader do something: waits for a leader, calls it, gives up on a node that
  * is no longer the leader, and tries the next one where that is safe, all within one deadline.
  */
-import { hasReason, PATTERNS } from "../../../base/error_reasons.ts";
-import { type ErrorCode, isCode, notLeader, OperatingError } from "../../../base/errors.ts";
-import type { NodeId } from "../../../base/ids.ts";
+import { hasReason, PATTERNS } from "../../../base/errors/error_reasons.ts";
+import { type ErrorCode, isCode, notLeader, OperatingError } from "../../../base/errors/errors.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import { stallError } from "../../member/health/impairment.ts";
 import { FORWARD_TIMEOUT_MS_DEFAULT, LEADER_WAIT_MS_MAX } from "../../limits.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { notLeader, type OperatingError } from "../../../base/errors.ts";
-import { nodeId } from "../../../base/ids.ts";
+import { notLeader, type OperatingError } from "../../../base/errors/errors.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import { LeaderWaiters } from "../../member/status/leader_waiters.ts";

@@ -3,10 +3,10 @@
  * majority of the voters has it durably. Large SQL first becomes such a file: the leader runs it on
  * a copy of the database, and holds the write lock (F2) from then until the entry is proposed.
  */
-import { formatDuration } from "../../../base/duration.ts";
-import { isCode, notLeader, OperatingError } from "../../../base/errors.ts";
-import type { NodeId } from "../../../base/ids.ts";
-import { blockedText } from "../../../base/named_database.ts";
+import { formatDuration } from "../../../base/formats/duration.ts";
+import { isCode, notLeader, OperatingError } from "../../../base/errors/errors.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
+import { blockedText } from "../../../base/names/named_database.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { DEFAULT_DATABASE, withDatabase } from "../../../command/database_id.ts";
 import { parseStagedName, stagedName } from "../../../command/load_name.ts";

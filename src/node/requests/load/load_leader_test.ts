@@ -1,5 +1,5 @@
 import { deepStrictEqual, rejects, strictEqual, throws } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { asNodeParts } from "../../testing/exposed_node.ts";

@@ -5,10 +5,10 @@
  *
  * It also deletes the staged files that no entry can need any more.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { isCode, unlessFailed } from "../../../base/errors.ts";
-import type { LogIndex } from "../../../base/ids.ts";
-import { retainKeys } from "../../../base/retain_keys.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { isCode, unlessFailed } from "../../../base/errors/errors.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
+import { retainKeys } from "../../../base/collections/retain_keys.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import { parseStagedName } from "../../../command/load_name.ts";
 import { NO_NODE } from "../../../raft/types.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { notLeader, OperatingError } from "../../../base/errors.ts";
+import { notLeader, OperatingError } from "../../../base/errors/errors.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { settle } from "../../testing/fakes.ts";
 import { LoadProgress } from "./load_progress.ts";

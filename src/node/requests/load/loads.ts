@@ -5,11 +5,11 @@
  *
  * This file has the part of the client's node, and answers the calls of the others.
  */
-import { assert } from "../../../base/assert.ts";
-import { crc32c } from "../../../base/crc32c.ts";
-import { hasReason } from "../../../base/error_reasons.ts";
-import { isCode, OperatingError } from "../../../base/errors.ts";
-import { nodeId } from "../../../base/ids.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { crc32c } from "../../../base/checksums/crc32c.ts";
+import { hasReason } from "../../../base/errors/error_reasons.ts";
+import { isCode, OperatingError } from "../../../base/errors/errors.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { withKnownFormat } from "../../../command/feature_level.ts";
 import { parseStagedName } from "../../../command/load_name.ts";
 import type { DatabaseResponse, ForkRequest, LoadRequest } from "../../../command/request.ts";

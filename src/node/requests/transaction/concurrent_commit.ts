@@ -3,7 +3,7 @@
  * time and rowids there, and fails if that changes a result. A transaction that may have been
  * overtaken first runs again in a turn with the lock (commit_turns.ts).
  */
-import { hasReason, ReasonError } from "../../../base/error_reasons.ts";
+import { hasReason, ReasonError } from "../../../base/errors/error_reasons.ts";
 import { RECORDS_FORMAT } from "../../../command/hrana/result_records.ts";
 import type { WriteOutcome } from "../../loop/write/proposals.ts";
 import type { MemberWrites } from "../../member/write/member_writes.ts";

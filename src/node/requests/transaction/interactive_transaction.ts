@@ -6,9 +6,9 @@
  * A concurrent one (F6) takes the lock only when it passes its budget, or while transactions like it
  * keep conflicting.
  */
-import { assert, assertDefined } from "../../../base/assert.ts";
-import { hasReason, ReasonError } from "../../../base/error_reasons.ts";
-import { InterruptedError, isCode, OperatingError } from "../../../base/errors.ts";
+import { assert, assertDefined } from "../../../base/errors/assert.ts";
+import { hasReason, ReasonError } from "../../../base/errors/error_reasons.ts";
+import { InterruptedError, isCode, OperatingError } from "../../../base/errors/errors.ts";
 import type { Statement } from "../../../command/command.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import {

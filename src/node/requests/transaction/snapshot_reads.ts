@@ -2,8 +2,8 @@
  * The queries of an interactive transaction (F2) before its first write. They run on a snapshot, and
  * are remembered with a hash of their results, so that the writer can check them.
  */
-import { assert } from "../../../base/assert.ts";
-import { entryChainText, nextEntryChain } from "../../../base/entry_chain.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { entryChainText, nextEntryChain } from "../../../base/checksums/entry_chain.ts";
 import { TRANSACTION_RESULT_BYTES_MAX } from "../../../base/limits.ts";
 import type { Statement } from "../../../command/command.ts";
 import {

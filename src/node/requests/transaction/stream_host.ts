@@ -2,9 +2,9 @@
  * What the streams of libSQL clients need from a node: interactive transactions (F2), and a way to
  * the node that holds a stream. src/api/hrana keeps the streams themselves.
  */
-import { assertDefined } from "../../../base/assert.ts";
-import { failureOf, OperatingError } from "../../../base/errors.ts";
-import { nodeId } from "../../../base/ids.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { failureOf, OperatingError } from "../../../base/errors/errors.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import type { RequestId } from "../../../command/deduplication.ts";
 import type { DatabaseResponse, RequestClient, StreamCall } from "../../../command/request.ts";
 import type { Lookup, StreamsPort, Transaction, TransactionOptions } from "../../ports/clients.ts";

@@ -1,6 +1,6 @@
 /** One interactive transaction's use of the write lock (F2): its wait, and its time limits. */
-import { formatDuration } from "../../../base/duration.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { formatDuration } from "../../../base/formats/duration.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import type { MemberWrites } from "../../member/write/member_writes.ts";
 import { leaderChanged, type LockTicket, type WriteLock } from "../../member/lock/write_lock.ts";

@@ -7,9 +7,9 @@
  * requires that the database has not changed. Without it, queries are verified like writes, and
  * another write that changes a result is a conflict. A transaction can take the lock midway.
  */
-import { ReasonError } from "../../../base/error_reasons.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { utf8Length } from "../../../base/text_encoding.ts";
+import { ReasonError } from "../../../base/errors/error_reasons.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { utf8Length } from "../../../base/formats/text_encoding.ts";
 import type { ExecuteOptions, Replay, Statement } from "../../../command/command.ts";
 import { CommandEncoder } from "../../../command/command_encoder.ts";
 import { STATEMENT_BYTES_MIN, TIME_OF_ENTRY } from "../../../command/command_format.ts";

@@ -2,8 +2,8 @@
  * With `--cdc-config`, a new leader turns on the recording of change events before it accepts its
  * first write, whose events would otherwise be lost. If that fails, the CDC sender retries it.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { NodeObserver } from "../../member/node.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
 import type { MemberWrites } from "../../member/write/member_writes.ts";

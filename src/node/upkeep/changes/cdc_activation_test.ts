@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { notLeader } from "../../../base/errors.ts";
+import { notLeader } from "../../../base/errors/errors.ts";
 import type { Command } from "../../../command/command.ts";
 import { CdcActivation } from "./cdc_activation.ts";
 

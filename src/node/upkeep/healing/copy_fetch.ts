@@ -1,7 +1,7 @@
 /** Asks the members for a file that this node lacks, and fetches it from one (healing, V3). */
-import { assert } from "../../../base/assert.ts";
-import { OperatingError, unlessFailed } from "../../../base/errors.ts";
-import type { NodeId } from "../../../base/ids.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { OperatingError, unlessFailed } from "../../../base/errors/errors.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import { allMembers } from "../../../raft/membership/configuration.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { ReplicaHealth } from "../../member/health/replica_health.ts";

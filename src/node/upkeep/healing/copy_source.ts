@@ -1,6 +1,6 @@
 /** Answers a member that lacks the file of a database (healing, V3). */
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { DatabaseResponse } from "../../../command/request.ts";
 import type { ReplicaHealth } from "../../member/health/replica_health.ts";

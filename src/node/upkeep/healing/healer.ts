@@ -5,10 +5,10 @@
  * Apply waits for the file of a missed load or fork. In any majority, a member has either applied that
  * entry or still has its staged file (S6), so the member that is furthest ahead can always go on.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { failureOf, OperatingError } from "../../../base/errors.ts";
-import { logIndex, type NodeId } from "../../../base/ids.ts";
-import { DEFAULT_NAME } from "../../../base/named_database.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { failureOf, OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex, type NodeId } from "../../../base/names/ids.ts";
+import { DEFAULT_NAME } from "../../../base/names/named_database.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import { isQuorum } from "../../../raft/membership/quorum.ts";
 import { NO_NODE } from "../../../raft/types.ts";

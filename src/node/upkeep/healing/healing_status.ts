@@ -1,5 +1,5 @@
 /** What operators see of the databases that are damaged or missing on this node (healing, V3). */
-import { DEFAULT_NAME, noCopyText } from "../../../base/named_database.ts";
+import { DEFAULT_NAME, noCopyText } from "../../../base/names/named_database.ts";
 import type { Logger } from "../../../base/telemetry/logger.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";

@@ -6,7 +6,7 @@
  *
  * comparison.ts decides when a check begins and ends.
  */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import type { CheckPlan, RowCursor } from "../../../command/check_plan.ts";
 import type { WrittenTables } from "../../ports/named_databases.ts";
 

@@ -1,6 +1,6 @@
 /** The order of the ranges of the consistency check (V1), and what counts as verified. */
 import { deepStrictEqual, ok, strictEqual } from "node:assert";
-import { logIndex, nodeId } from "../../../base/ids.ts";
+import { logIndex, nodeId } from "../../../base/names/ids.ts";
 import type { CheckPlan } from "../../../command/check_plan.ts";
 import type { CompareCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";

@@ -6,7 +6,7 @@
  *
  * consistency_result.ts evaluates the reports; replica_watch.ts proposes entries and raises alarms.
  */
-import type { LogIndex, NodeId } from "../../../base/ids.ts";
+import type { LogIndex, NodeId } from "../../../base/names/ids.ts";
 import type { StateDigest } from "../../ports/integrity.ts";
 
 /** The pause after computing a digest, as a multiple of the time the computation took. */

@@ -1,5 +1,5 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId } from "../../../base/ids.ts";
+import { logIndex, nodeId } from "../../../base/names/ids.ts";
 import {
   COMPARE_DURATION_FACTOR,
   COMPARE_OWN_MS_MAX,

@@ -3,7 +3,7 @@
  * member can re-seed it, the node enters quarantine (V2), after any other that is there already. Otherwise
  * the intact pages stay in service, and whatever needs a damaged one fails.
  */
-import { runInBackground } from "../../../base/background.ts";
+import { runInBackground } from "../../../base/async/background.ts";
 import { NO_INDEX } from "../../../raft/types.ts";
 import type { Node, NodeObserver } from "../../member/node.ts";
 import type { DefaultDamagePort } from "../../ports/named_databases.ts";

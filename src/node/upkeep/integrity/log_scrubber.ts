@@ -10,8 +10,8 @@
  * Unapplied entries are not scrubbed. The database itself is compared between replicas
  * (replica_watch.ts).
  */
-import { runInBackground } from "../../../base/background.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import type { NodeObserver } from "../../member/node.ts";
 

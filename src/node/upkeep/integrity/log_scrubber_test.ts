@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { type LogCheck, LogScrubber, SCRUB_SLICE_MS } from "./log_scrubber.ts";
 import { settle } from "../../testing/fakes.ts";

@@ -9,7 +9,7 @@
  * check, and only one that runs the leader's build, since any other would differ again. As soon as
  * a majority agrees, the ordinary rule applies.
  */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import type { MemberDigest } from "../../../command/command.ts";
 import { allMembers, allVoters } from "../../../raft/membership/configuration.ts";
 import type { ConfState } from "../../../raft/types.ts";

@@ -1,6 +1,6 @@
 /** Tests what the leader, node 1, concludes from a consistency check (V1) during an upgrade. */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId } from "../../../base/ids.ts";
+import { logIndex, nodeId } from "../../../base/names/ids.ts";
 import type { MemberDigest } from "../../../command/command.ts";
 import { SimFileSystem } from "../../../../tests/harnesses/sim/sim_file_system.ts";
 import { votersOnly } from "../../../raft/membership/configuration.ts";

@@ -19,10 +19,10 @@
  * entries before it can campaign (durable commit index, D2). After a missed load (S6) it cannot
  * apply them, so without a leader it takes the copy from any healthy voter.
  */
-import { assert } from "../../../base/assert.ts";
-import { runInBackground } from "../../../base/background.ts";
-import { isCode, OperatingError } from "../../../base/errors.ts";
-import { type LogIndex, logIndex, type NodeId } from "../../../base/ids.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { isCode, OperatingError } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type NodeId } from "../../../base/names/ids.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import { switchDatabase, type SwitchPort } from "../../loop/log/database_switch.ts";

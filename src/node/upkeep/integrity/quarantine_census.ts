@@ -4,8 +4,8 @@
  * several disks are corrupt, nodes must ask each other which replicas are still healthy.
  * quarantine.ts acts on the result.
  */
-import { unlessFailed } from "../../../base/errors.ts";
-import type { NodeId } from "../../../base/ids.ts";
+import { unlessFailed } from "../../../base/errors/errors.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import type { ConfState } from "../../../raft/types.ts";
 
 /** Advice for the operator when no healthy replica is left to re-seed from. */

@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { nodeId } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { votersOnly } from "../../../raft/membership/configuration.ts";
 import { QuarantineCensus } from "./quarantine_census.ts";
 

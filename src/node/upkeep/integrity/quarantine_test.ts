@@ -4,8 +4,8 @@
  * in tests/harnesses/sim (`--diverge`).
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { type LogIndex, logIndex, type NodeId, nodeId, term } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type NodeId, nodeId, term } from "../../../base/names/ids.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { productionConfig } from "../../../raft/config.ts";

@@ -6,9 +6,9 @@
  * itself. quarantine.ts handles a node whose own database is wrong, and mixed_builds.ts what is
  * different during a rolling upgrade. check_planner.ts divides a large database into ranges.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { failureOf, unlessFailed } from "../../../base/errors.ts";
-import { type LogIndex, logIndex, type NodeId } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { failureOf, unlessFailed } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type NodeId } from "../../../base/names/ids.ts";
 import type { CheckPlan } from "../../../command/check_plan.ts";
 import type { CheckResultCommand, MemberDigest } from "../../../command/command.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";

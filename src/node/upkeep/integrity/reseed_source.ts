@@ -1,6 +1,6 @@
 /** Answers a quarantined member's request for a copy of this node's database (V2). */
-import { OperatingError } from "../../../base/errors.ts";
-import type { LogIndex, NodeId } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import type { LogIndex, NodeId } from "../../../base/names/ids.ts";
 import { NO_TERM } from "../../../raft/types.ts";
 import type { Peers } from "../../member/peers.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";

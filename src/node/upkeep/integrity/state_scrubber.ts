@@ -5,8 +5,8 @@
  *
  * A corrupt durable copy is replaced by a new one. damage_watch.ts deals with a corrupt live file.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { unlessFailed } from "../../../base/errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { unlessFailed } from "../../../base/errors/errors.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import type { StateScan } from "../../ports/integrity.ts";
 

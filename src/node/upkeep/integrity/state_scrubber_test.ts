@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import type { StateScan } from "../../ports/integrity.ts";
 import { RESCAN_DELAY_MS, StateScrubber } from "./state_scrubber.ts";

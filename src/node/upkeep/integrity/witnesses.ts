@@ -2,7 +2,7 @@
  * A copy is not a second witness (V4). It has whatever was wrong with its source, and an outdated page has
  * a valid checksum. The leader therefore leaves copies out of a check's result if only they make the majority.
  */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import type { MemberDigest } from "../../../command/command.ts";
 import { allVoters } from "../../../raft/membership/configuration.ts";
 import type { ConfState } from "../../../raft/types.ts";

@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { nodeId } from "../../../base/ids.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { votersOnly } from "../../../raft/membership/configuration.ts";
 import { evaluateDigests } from "../../member/health/consistency_result.ts";
 import { confirmsCopies, countedDigests } from "./witnesses.ts";

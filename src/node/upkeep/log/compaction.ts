@@ -11,9 +11,9 @@
  * mode a snapshot costs one fsync (durable applied index, D3). In both, entries that are slow to apply
  * trigger one however small they are, which bounds the replay after a power failure.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { isCode, OperatingError } from "../../../base/errors.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { isCode, OperatingError } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import type { Node, NodeObserver } from "../../member/node.ts";
 import type { HistoryPort } from "../../ports/history.ts";

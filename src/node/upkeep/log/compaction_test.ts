@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { Compaction, type CompactionPolicy, TRAILING_LOG_BYTES } from "./compaction.ts";
 import {

@@ -3,7 +3,7 @@
  * Replaying the old entries needs extension files that may no longer exist, so a new member must
  * get a snapshot instead. Afterwards old copies of those files can be deleted.
  */
-import { runInBackground } from "../../../base/background.ts";
+import { runInBackground } from "../../../base/async/background.ts";
 import type { NodeObserver } from "../../member/node.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
 

@@ -2,7 +2,7 @@
  * The startup check (D4): does the database belong to this log? This file makes the decision and
  * words the errors; the caller only acts on the result.
  */
-import { FatalError } from "../../../base/errors.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
 import type { AppliedState } from "../../ports/apply.ts";
 import type { LogPort } from "../../ports/log.ts";
 

@@ -1,5 +1,5 @@
 import { ok, rejects } from "node:assert/strict";
-import { logIndex, term } from "../../../base/ids.ts";
+import { logIndex, term } from "../../../base/names/ids.ts";
 import type { AppliedState } from "../../ports/apply.ts";
 import { assertMatchesLog, matchesLog } from "./history_check.ts";
 import { memoryEntry, MemoryLog, MemoryStateMachine } from "../../testing/fakes.ts";

@@ -3,8 +3,8 @@
  * replay, a node that joins and a node that was down then start from a snapshot, and never run the
  * entry. Only then is the record of the entry dropped.
  */
-import { runInBackground } from "../../../base/background.ts";
-import type { LogIndex } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
 import type { NodeObserver } from "../../member/node.ts";
 import type { CrashRecordsPort } from "../../ports/crash_records.ts";
 import type { LogPort } from "../../ports/log.ts";

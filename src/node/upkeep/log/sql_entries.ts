@@ -2,8 +2,8 @@
  * Finds the entries whose effect depends on the build of SQLite (replay by another build, D8). The
  * others, such as a new leader's empty entry, only change Dust's own records.
  */
-import { FatalError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { APPLY_BATCH_BYTES_MAX } from "../../../base/limits.ts";
 import { KIND, kindByteOf } from "../../../command/command_format.ts";
 import type { LogEntry, LogPort } from "../../ports/log.ts";

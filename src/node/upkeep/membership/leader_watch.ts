@@ -7,8 +7,8 @@
  * false evidence, further evidence against that process is ignored for a while. A learner has no
  * election timeout, so it also forgets a silent leader here.
  */
-import type { NodeId } from "../../../base/ids.ts";
-import { retainKeys } from "../../../base/retain_keys.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
+import { retainKeys } from "../../../base/collections/retain_keys.ts";
 import type { Clock, Timer } from "../../../base/os/clock.ts";
 import type { Entropy } from "../../../base/os/entropy.ts";
 import { allMembers, allVoters } from "../../../raft/membership/configuration.ts";

@@ -3,7 +3,7 @@
  * node 2's process is reported dead.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { logIndex, nodeId, term } from "../../../base/ids.ts";
+import { logIndex, nodeId, term } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { productionConfig } from "../../../raft/config.ts";
 import { encodeConfiguration, votersOnly } from "../../../raft/membership/configuration.ts";

@@ -12,11 +12,16 @@
  *
  * The joining node's side is in server/bootstrap/join.ts.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { ReasonError } from "../../../base/error_reasons.ts";
-import { type ErrorCode, notLeader, OperatingError, unlessFailed } from "../../../base/errors.ts";
-import { type NodeId, nodeId } from "../../../base/ids.ts";
-import { retainKeys } from "../../../base/retain_keys.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { ReasonError } from "../../../base/errors/error_reasons.ts";
+import {
+  type ErrorCode,
+  notLeader,
+  OperatingError,
+  unlessFailed,
+} from "../../../base/errors/errors.ts";
+import { type NodeId, nodeId } from "../../../base/names/ids.ts";
+import { retainKeys } from "../../../base/collections/retain_keys.ts";
 import {
   FEATURE_LEVEL,
   FEATURE_LEVEL_MIN,
@@ -38,7 +43,7 @@ import { NO_NODE } from "../../../raft/types.ts";
 import { MEMBERS_MAX } from "../../limits.ts";
 import type { Node, NodeObserver } from "../../member/node.ts";
 import { EXPVAR } from "../../../base/telemetry/expvar.ts";
-import { TaskQueue } from "../../../base/task_queue.ts";
+import { TaskQueue } from "../../../base/async/task_queue.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 
 /** The maximum number of queued membership changes; further ones are rejected. */

@@ -3,8 +3,8 @@
  * before a change was queued may no longer hold when it runs.
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { type LogIndex, logIndex, nodeId } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex, nodeId } from "../../../base/names/ids.ts";
 import {
   changeMembers,
   decodeMemberTable,

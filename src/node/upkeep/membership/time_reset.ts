@@ -5,8 +5,8 @@
  *
  * A smaller lead, as after a step by NTP, is left to proposed_time.ts, which never goes back.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { Node, NodeObserver } from "../../member/node.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";
 import { CLOCK_ERROR_MS_MAX, TIME_AHEAD_MS_MAX } from "../../loop/write/proposed_time.ts";

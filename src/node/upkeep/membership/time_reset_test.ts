@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { TICK_MS } from "../../limits.ts";
 import { TIME_AHEAD_MS_MAX } from "../../loop/write/proposed_time.ts";
 import { AGREEMENT_MS, TimeReset } from "./time_reset.ts";

@@ -11,9 +11,9 @@
  *
  * state_machine/main/writes/crash_records.ts finds the entry; decisions.ts proposes the decision.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { unlessFailed } from "../../../base/errors.ts";
-import { type LogIndex, logIndex, type NodeId } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { unlessFailed } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type NodeId } from "../../../base/names/ids.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { allVoters } from "../../../raft/membership/configuration.ts";
 import type { Node } from "../../member/node.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex, type NodeId, nodeId, term } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex, type NodeId, nodeId, term } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import { votersOnly } from "../../../raft/membership/configuration.ts";
 import { asNodeParts } from "../../testing/exposed_node.ts";

@@ -6,16 +6,16 @@
  * Related: decision_search.ts finds a decision in the log, crash_loop_breaker.ts decides whether a
  * poison entry may be aborted, and waiting_follower.ts handles a follower that gets no decision.
  */
-import { runInBackground } from "../../../base/background.ts";
+import { runInBackground } from "../../../base/async/background.ts";
 import {
   failureOf,
   FatalError,
   notLeader,
   OperatingError,
   unlessFailed,
-} from "../../../base/errors.ts";
-import type { LogIndex } from "../../../base/ids.ts";
-import { NEW_DIRECTORY_ADVICE } from "../../../base/named_database.ts";
+} from "../../../base/errors/errors.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
+import { NEW_DIRECTORY_ADVICE } from "../../../base/names/named_database.ts";
 import { CRASH_REASON } from "../../../command/command.ts";
 import type { Cancellation } from "../../../command/request.ts";
 import type { DecisionSource, LocalAction } from "../../loop/apply/pending_decision.ts";

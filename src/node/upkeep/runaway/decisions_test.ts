@@ -3,8 +3,8 @@
  * ports. The tests say when a write becomes abortable or finishes on each node.
  */
 import { deepStrictEqual, match, ok, rejects, strictEqual } from "node:assert/strict";
-import { assertDefined } from "../../../base/assert.ts";
-import { type LogIndex, logIndex, nodeId } from "../../../base/ids.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { type LogIndex, logIndex, nodeId } from "../../../base/names/ids.ts";
 import { OFFSET } from "../../../command/command_format.ts";
 import type { QueryRequest } from "../../../command/request.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";

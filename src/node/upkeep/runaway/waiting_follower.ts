@@ -6,9 +6,9 @@
  * which proposes to run an entry that it has applied. A follower for which the entry is poison
  * cannot run it, and requests a snapshot instead.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { unlessFailed } from "../../../base/errors.ts";
-import type { LogIndex } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { unlessFailed } from "../../../base/errors/errors.ts";
+import type { LogIndex } from "../../../base/names/ids.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { Node } from "../../member/node.ts";

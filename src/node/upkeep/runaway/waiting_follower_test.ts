@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex, nodeId } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex, nodeId } from "../../../base/names/ids.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import type { EntryStatus } from "../../ports/crash_records.ts";
 import { asNodeParts } from "../../testing/exposed_node.ts";

@@ -1,5 +1,5 @@
 /** Describes how far a node has come that is catching up, for its log, `dust status` and the console. */
-import { sizeText } from "../../../base/size_text.ts";
+import { sizeText } from "../../../base/messages/size_text.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { NodeObserver } from "../../member/node.ts";
 import type { NodeStatus } from "../../member/status/node_status.ts";

@@ -1,6 +1,6 @@
 /** What a node says while it catches up. */
 import { deepStrictEqual, strictEqual } from "node:assert";
-import { logIndex, nodeId } from "../../../base/ids.ts";
+import { logIndex, nodeId } from "../../../base/names/ids.ts";
 import { CatchUpProgress } from "./catch_up_progress.ts";
 
 Deno.test("CatchUpProgress names each step, and is silent about a short delay", () => {

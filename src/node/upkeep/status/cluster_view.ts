@@ -2,10 +2,10 @@
  * The cluster as one member sees it: the members, the leader, and what each reports about itself.
  * Used for status endpoints and to route requests to the leader; it makes no decisions.
  */
-import { unreachable } from "../../../base/assert.ts";
-import { ReasonError } from "../../../base/error_reasons.ts";
-import { isCode, notLeader, OperatingError } from "../../../base/errors.ts";
-import { type NodeId, nodeId } from "../../../base/ids.ts";
+import { unreachable } from "../../../base/errors/assert.ts";
+import { ReasonError } from "../../../base/errors/error_reasons.ts";
+import { isCode, notLeader, OperatingError } from "../../../base/errors/errors.ts";
+import { type NodeId, nodeId } from "../../../base/names/ids.ts";
 import type { MemberRow } from "../../../command/member_table.ts";
 import type { AdminRequestOptions, Cancellation } from "../../../command/request.ts";
 import type { Clock } from "../../../base/os/clock.ts";

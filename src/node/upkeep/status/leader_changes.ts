@@ -2,7 +2,7 @@
  * Reports each new or re-elected leader, and how long this node had no leader before.
  * leaderless_alarm.ts covers a node that stays without one.
  */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../base/names/ids.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import type { NodeObserver } from "../../member/node.ts";

@@ -1,5 +1,5 @@
 import { strictEqual } from "node:assert/strict";
-import { nodeId } from "../../../base/ids.ts";
+import { nodeId } from "../../../base/names/ids.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import {
   LEADERLESS_ALARM_MS,

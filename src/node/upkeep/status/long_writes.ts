@@ -2,9 +2,9 @@
  * Shows long writes (A4) to the operator: the one that this node is running, and how many were
  * aborted. Every replica runs a long write, so each node reports its own run.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { formatDuration } from "../../../base/duration.ts";
-import { type LogIndex, logIndex } from "../../../base/ids.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { formatDuration } from "../../../base/formats/duration.ts";
+import { type LogIndex, logIndex } from "../../../base/names/ids.ts";
 import { databaseOf } from "../../../command/database_id.ts";
 import { shortSqlOfCommand } from "../../../command/parsing/short_sql.ts";
 import type { RunningWrite } from "../../../command/request.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { assertDefined } from "../../../base/assert.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { encodeExecuteBody } from "../../../command/parsing/execute_body.ts";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
 import type { LongWrite, PendingEntry } from "../../ports/apply.ts";

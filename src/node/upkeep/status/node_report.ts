@@ -1,5 +1,5 @@
 /** Collects an open node's data for /status and /readyz; src/api/http formats it. */
-import { failureOf } from "../../../base/errors.ts";
+import { failureOf } from "../../../base/errors/errors.ts";
 import type { QueryRequest } from "../../../command/request.ts";
 import { NO_NODE } from "../../../raft/types.ts";
 import { IMPAIRMENTS } from "../../member/health/impairment.ts";

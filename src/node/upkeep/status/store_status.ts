@@ -2,8 +2,8 @@
  * Builds the `store` section of /status from the status of the node, the log and the state machine.
  * Clients, the web console and test suites depend on these names and shapes.
  */
-import { formatDuration } from "../../../base/duration.ts";
-import { sizeText } from "../../../base/size_text.ts";
+import { formatDuration } from "../../../base/formats/duration.ts";
+import { sizeText } from "../../../base/messages/size_text.ts";
 import { extensionNames } from "../../../command/extension_list.ts";
 import type { StatusTree } from "../../../base/telemetry/status_tree.ts";
 import { IMPAIRMENTS } from "../../member/health/impairment.ts";

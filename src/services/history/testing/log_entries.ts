@@ -1,5 +1,5 @@
 /** Log entries for the tests of segments. */
-import { logIndex, term } from "../../../base/ids.ts";
+import { logIndex, term } from "../../../base/names/ids.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import type { LogEntry } from "../../../node/ports/log.ts";
 

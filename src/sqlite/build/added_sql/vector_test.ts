@@ -1,6 +1,6 @@
 /** The vector functions, against libSQL's own library and on both of the library's code paths. */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { messageOf } from "../../../base/errors.ts";
+import { messageOf } from "../../../base/errors/errors.ts";
 import { testSeed } from "../../../base/testing/seed.ts";
 import type { Connection } from "../../connection.ts";
 import { openMemory, pinnedOnly, testLibrary } from "../../testing/fixtures.ts";

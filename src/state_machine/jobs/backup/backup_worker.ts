@@ -16,7 +16,7 @@ import { unlessSqlFails } from "../../../sqlite/errors.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../../sqlite/library_location.ts";
 import { isArchive, packArchive } from "../cut/archive.ts";
-import { DEFAULT_FILE } from "../../shared/catalog/cut_target.ts";
+import { DEFAULT_FILE } from "../../catalog/cut_target.ts";
 import { CATALOG_PART } from "../cut/tar_header.ts";
 import { asRefusal } from "../../shared/files/thread_errors.ts";
 import { checkDatabase } from "../files/database_check.ts";

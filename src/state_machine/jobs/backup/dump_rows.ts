@@ -4,8 +4,8 @@ import type { Connection } from "../../../sqlite/connection.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import { ValueType } from "../../../sqlite/values.ts";
 import { BACKUP_CHUNK_BYTES } from "../../shared/limits.ts";
-import { characterBytes } from "../../shared/results/json_text.ts";
-import { JsonConstant, JsonWriter, type Quoting } from "../../shared/results/json_writer.ts";
+import { characterBytes } from "../../results/json_text.ts";
+import { JsonConstant, JsonWriter, type Quoting } from "../../results/json_writer.ts";
 import { literalOf } from "../../shared/schema/sql_literal.ts";
 
 /** The query that reads the rows, and the INSERT prefix to put before their values. */

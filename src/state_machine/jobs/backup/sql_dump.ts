@@ -8,8 +8,8 @@
  * their row of the schema table. Dust's system tables are removed beforehand (user_copy.ts).
  */
 import { Buffer } from "node:buffer";
-import { OperatingError } from "../../../base/errors.ts";
-import { quoteName } from "../../../base/quote_name.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { allTokensOf, tokensOf, unquote } from "../../../base/sql_text/tokenizer.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { sqlFailureOf, SqliteError } from "../../../sqlite/errors.ts";

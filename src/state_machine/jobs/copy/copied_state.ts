@@ -1,7 +1,7 @@
 /** Describes a finished copy of the database by the content of its system tables. */
 import type { AppliedState } from "../../../node/ports/apply.ts";
-import type { CatalogRecord } from "../../shared/catalog/catalog.ts";
-import { appliedState, type readState } from "../../shared/system_tables/state_record.ts";
+import type { CatalogRecord } from "../../catalog/catalog.ts";
+import { appliedState, type readState } from "../../system_tables/state_record.ts";
 
 export type CopiedState = AppliedState & {
   readonly timeMs: number;

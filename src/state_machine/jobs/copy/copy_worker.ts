@@ -4,7 +4,7 @@
  * their fsyncs must not block the writer or a reader. A thread handles one cut, or one request at a time.
  */
 import { rmSync, truncateSync } from "node:fs";
-import { FatalError, messageOf, OperatingError } from "../../../base/errors.ts";
+import { FatalError, messageOf, OperatingError } from "../../../base/errors/errors.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import { serveThread } from "../../../base/os/deno_worker_thread.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
@@ -31,7 +31,7 @@ import {
   syncGeneration,
 } from "../../shared/files/state_folders.ts";
 import { copyState } from "../files/state_file.ts";
-import { readState } from "../../shared/system_tables/state_record.ts";
+import { readState } from "../../system_tables/state_record.ts";
 
 export type CopyRequest = { readonly library: LibraryLocation; readonly from: string } & CopyTarget;
 
@@ -143,7 +143,7 @@ function checkReceived(
   return state;
 }
 
-/** The node goes on without a named database that has arrived damaged (shared/catalog/staged_catalog.ts). */
+/** The node goes on without a named database that has arrived damaged (catalog/staged_catalog.ts). */
 function emptyIfDamaged(library: Library, path: string): void {
   try {
     openChecked(path, () => stateOf(library, path));

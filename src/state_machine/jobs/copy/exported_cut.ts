@@ -12,11 +12,11 @@ import { joinPath } from "../../../base/os/files/file_system.ts";
 import { openLibrary } from "../../../sqlite/library_location.ts";
 import { compress } from "../backup/backup_file.ts";
 import { assertBackupSpace } from "../../shared/files/backup_space.ts";
-import type { CatalogRecord } from "../../shared/catalog/catalog.ts";
-import { encodeCatalog } from "../../shared/catalog/catalog_format.ts";
+import type { CatalogRecord } from "../../catalog/catalog.ts";
+import { encodeCatalog } from "../../catalog/catalog_format.ts";
 import { databaseFile, fileNameOf } from "../../shared/files/catalog_paths.ts";
-import { readCatalog } from "../../shared/catalog/saved_catalogs.ts";
-import { stagedFolder } from "../../shared/catalog/staged_catalog.ts";
+import { readCatalog } from "../../catalog/saved_catalogs.ts";
+import { stagedFolder } from "../../catalog/staged_catalog.ts";
 import { DamagedFile, staleFileText } from "../../shared/files/file_damage.ts";
 import { assertIntact, checkDatabase } from "../files/database_check.ts";
 import { copyPages } from "../files/state_file.ts";
@@ -34,7 +34,7 @@ import {
   unpackArchive,
 } from "../cut/archive.ts";
 import type { CutJob, CutWork } from "../cut/cut_reader.ts";
-import { type CutChoice, type CutTarget, DEFAULT_FILE } from "../../shared/catalog/cut_target.ts";
+import { type CutChoice, type CutTarget, DEFAULT_FILE } from "../../catalog/cut_target.ts";
 import { CATALOG_PART } from "../cut/tar_header.ts";
 
 const STEP_PAGES = 256;

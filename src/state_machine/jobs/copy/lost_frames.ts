@@ -5,7 +5,7 @@
  * The WAL index tells how many frames were copied. A checkpoint syncs them first, so no power cut loses them.
  */
 import { closeSync, openSync, readSync } from "node:fs";
-import { isDiskFailure } from "../../../base/errors.ts";
+import { isDiskFailure } from "../../../base/errors/errors.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { readWalFile } from "../../../sqlite/wal_file.ts";
 

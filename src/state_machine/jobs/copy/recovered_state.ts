@@ -3,20 +3,20 @@
  * index and history are kept; the cluster id, configuration and members are replaced. The file must
  * not be open elsewhere.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { encodeGenesis, type Genesis } from "../../../command/genesis.ts";
 import { encodeMemberTable } from "../../../command/member_table.ts";
 import type { AppliedState } from "../../../node/ports/apply.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { findLibrary } from "../../../sqlite/loader.ts";
 import { checkpoint } from "../../../sqlite/wal.ts";
-import { stageCatalog } from "../../shared/catalog/staged_catalog.ts";
+import { stageCatalog } from "../../catalog/staged_catalog.ts";
 import { unpackGeneration } from "./exported_cut.ts";
 import { checkDatabase } from "../files/database_check.ts";
-import { recordNewCluster } from "../../shared/system_tables/cdc_store.ts";
-import { appliedState, readState } from "../../shared/system_tables/state_record.ts";
+import { recordNewCluster } from "../../system_tables/cdc_store.ts";
+import { appliedState, readState } from "../../system_tables/state_record.ts";
 import { writeCopyChecksum } from "../files/copy_checksum.ts";
-import { createMembers } from "../../shared/system_tables/member_record.ts";
+import { createMembers } from "../../system_tables/member_record.ts";
 import { adoptFile, syncGeneration } from "../../shared/files/state_folders.ts";
 
 export interface RecoveredStateOptions {

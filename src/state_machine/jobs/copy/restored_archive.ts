@@ -1,9 +1,9 @@
 /** Prepares a downloaded archive for the start of a new cluster (restore_state.ts). */
 import { renameSync, rmSync } from "node:fs";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 import { joinPath, parentPath } from "../../../base/os/files/file_system.ts";
-import { decodeCatalog, encodeCatalog } from "../../shared/catalog/catalog_format.ts";
+import { decodeCatalog, encodeCatalog } from "../../catalog/catalog_format.ts";
 import { fileNameOf } from "../../shared/files/catalog_paths.ts";
 import {
   damagedPartError,
@@ -13,7 +13,7 @@ import {
   replaceLastPart,
   unpackArchive,
 } from "../cut/archive.ts";
-import { DEFAULT_FILE } from "../../shared/catalog/cut_target.ts";
+import { DEFAULT_FILE } from "../../catalog/cut_target.ts";
 import { CATALOG_PART } from "../cut/tar_header.ts";
 import { editArchive } from "../cut/archive_edit.ts";
 

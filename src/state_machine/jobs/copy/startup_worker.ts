@@ -2,8 +2,8 @@
  * Worker thread for the steps of a start that grow with the data. The main thread must keep answering
  * meanwhile, or a service manager's watchdog would kill the node.
  */
-import { AssertionError } from "../../../base/assert.ts";
-import { FatalError } from "../../../base/errors.ts";
+import { AssertionError } from "../../../base/errors/assert.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
 import { serveThread } from "../../../base/os/deno_worker_thread.ts";
 import { type EarlierFile, prepareArchive } from "./restored_archive.ts";
 import { asRefusal } from "../../shared/files/thread_errors.ts";

@@ -5,10 +5,10 @@
  * Packing and unpacking delete what they have read, so they need spare space only for the largest part.
  */
 import { closeSync, ftruncateSync, openSync, readSync, rmSync, writeSync } from "node:fs";
-import { assert } from "../../../base/assert.ts";
-import { crc32c } from "../../../base/crc32c.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { DEFAULT_NAME } from "../../../base/named_database.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { crc32c } from "../../../base/checksums/crc32c.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { DEFAULT_NAME } from "../../../base/names/named_database.ts";
 import { isArchiveHead } from "../../../command/parsing/file_head.ts";
 import type { SkipPoint } from "../../../node/ports/snapshots.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";

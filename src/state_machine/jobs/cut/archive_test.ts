@@ -1,7 +1,7 @@
 import { deepStrictEqual, ok } from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { dirname } from "node:path";
-import { isCode } from "../../../base/errors.ts";
+import { isCode } from "../../../base/errors/errors.ts";
 import { TemporaryFolder } from "../../../sqlite/testing/fixtures.ts";
 import { findDamagedParts, listParts, packArchive, readPart, streamParts } from "./archive.ts";
 

@@ -2,8 +2,8 @@
  * Reads all databases as of one entry while the writer goes on, on a thread of its own. Each file is read
  * in a transaction that begins before its next write (cuts.ts), so only a few are open at a time.
  */
-import { assertDefined } from "../../../base/assert.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import { type LibraryLocation, openLibrary } from "../../../sqlite/library_location.ts";
@@ -13,7 +13,7 @@ import { type FileDamage, openChecked } from "../../shared/files/file_damage.ts"
 import { visitFiles, visitInSlices } from "./file_visits.ts";
 import { BUSY_TIMEOUT_MS, NAMED_READER_CACHE_KIB } from "../../shared/limits.ts";
 import { ReadGate } from "../../shared/connections/read_gate.ts";
-import { readState, type StateRecord } from "../../shared/system_tables/state_record.ts";
+import { readState, type StateRecord } from "../../system_tables/state_record.ts";
 
 /** With more files open, the write that needs another waits until one is finished. */
 const OPEN_FILES_MAX = 16;

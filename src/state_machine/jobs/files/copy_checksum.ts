@@ -21,9 +21,9 @@ import {
   rmSync,
   writeSync,
 } from "node:fs";
-import { assert } from "../../../base/assert.ts";
-import { crc32c } from "../../../base/crc32c.ts";
-import { isDiskFailure } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { crc32c } from "../../../base/checksums/crc32c.ts";
+import { isDiskFailure } from "../../../base/errors/errors.ts";
 import { joinPath } from "../../../base/os/files/file_system.ts";
 import {
   generationFolder,

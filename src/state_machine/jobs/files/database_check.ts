@@ -7,8 +7,8 @@
  * includes foreign key violations, views on dropped tables, and views that call functions allowed
  * only in reads.
  */
-import { assert } from "../../../base/assert.ts";
-import { isCode, OperatingError } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { isCode, OperatingError } from "../../../base/errors/errors.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { ResultCode, sqlFailureOf, SqliteError, unlessSqlFails } from "../../../sqlite/errors.ts";
@@ -24,15 +24,15 @@ import { DamagedFile, requireDamage } from "../../shared/files/file_damage.ts";
 import { PROGRESS_STEPS, SCAN_CACHE_KIB, SCAN_LARGE_BYTES } from "../../shared/limits.ts";
 import { SQL_LIMITS } from "../../shared/determinism/replicated_limits.ts";
 import { RandomSource } from "../../shared/determinism/random_source.ts";
-import { SYSTEM_TABLE_PREFIX } from "../../shared/sql/sql_authorizer.ts";
-import { SqlSession } from "../../shared/sql/sql_session.ts";
+import { SYSTEM_TABLE_PREFIX } from "../../sql/sql_authorizer.ts";
+import { SqlSession } from "../../sql/sql_session.ts";
 import {
   allTables,
   contentOption,
   moduleOf,
   type Table,
 } from "../../shared/schema/table_schema.ts";
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { cacheBytesFor } from "../../shared/connections/cache_size.ts";
 
 /** SQLite's checking pragmas. `quick_check` does not compare indexes with their tables. */

@@ -6,9 +6,13 @@
  * state_folders.ts chooses and syncs the folders.
  */
 import { rmSync } from "node:fs";
-import { assert } from "../../../base/assert.ts";
-import { type EntryChain, nextEntryChain, startEntryChain } from "../../../base/entry_chain.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import {
+  type EntryChain,
+  nextEntryChain,
+  startEntryChain,
+} from "../../../base/checksums/entry_chain.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { FEATURE_LEVEL_FIRST } from "../../../command/feature_level.ts";
 import { spaceOf } from "../../../base/os/files/deno_disk_space.ts";
 import { parentPath } from "../../../base/os/files/file_system.ts";
@@ -27,7 +31,7 @@ import {
   readState,
   type StateIdentity,
   type StateRecord,
-} from "../../shared/system_tables/state_record.ts";
+} from "../../system_tables/state_record.ts";
 
 /** The index and term of the genesis, which the initial state already contains. */
 const GENESIS = 1;

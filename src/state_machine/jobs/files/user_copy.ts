@@ -3,7 +3,7 @@
  * them with any other tool. The copy must not be open elsewhere, and must be discarded on failure:
  * there is no rollback.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";

@@ -2,7 +2,7 @@
  * Vector indexes in files that leave or enter Dust. Within Dust they have codes or no entries
  * (sqlite/build/added_sql/vector_index.c). A backup has no codes, which an earlier release would delete.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { unlessSqlFails } from "../../../sqlite/errors.ts";
 import { createFunction } from "../../../sqlite/hooks/functions.ts";

@@ -7,8 +7,8 @@
  * a newer digest is requested, or if the WAL has reached its size limit (D3) and the writer is
  * waiting for readers to finish.
  */
-import { assert } from "../../../base/assert.ts";
-import { isCode } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { isCode } from "../../../base/errors/errors.ts";
 import type { CheckRange } from "../../../command/check_plan.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { StateDigest } from "../../../node/ports/integrity.ts";
@@ -27,7 +27,7 @@ import { ReadGate } from "../../shared/connections/read_gate.ts";
 import { asFatal } from "../../shared/files/thread_errors.ts";
 import { unreadableDigest } from "../../shared/combined_digest.ts";
 import { type DigestedFile, digestedFile, digestFiles, WHOLE_DIGEST } from "./file_digests.ts";
-import { WantedDigest } from "../../shared/channels/wanted_digest.ts";
+import { WantedDigest } from "../../channels/wanted_digest.ts";
 
 const STATE = "SELECT applied_index, result_chain FROM sqlite_dust_state";
 

@@ -2,7 +2,7 @@
  * The digest of a list of files for the consistency check (V1), on a digest thread. Nodes of different
  * releases compare it, so the shares of a range and the way that the parts combine must not change.
  */
-import { entryChainText } from "../../../base/entry_chain.ts";
+import { entryChainText } from "../../../base/checksums/entry_chain.ts";
 import type { CheckRange, RowCursor } from "../../../command/check_plan.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { CutJob, CutWork, PinnedFile } from "../cut/cut_reader.ts";

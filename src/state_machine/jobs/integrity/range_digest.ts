@@ -2,7 +2,7 @@
  * Computes the digest of a bounded range of rows (command/check_plan.ts), by the rules of
  * state_digest.ts. Where a range ends depends only on the values, never on how they are stored.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { CheckRange, RowCursor } from "../../../command/check_plan.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import type { Connection } from "../../../sqlite/connection.ts";

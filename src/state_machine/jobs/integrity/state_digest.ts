@@ -10,7 +10,7 @@
  * as a failed check. The digest is computed in slices, so that the caller (digest_worker.ts) can
  * pause or cancel it.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { stubMissingCollations } from "../../../sqlite/hooks/collations.ts";
 import { RowDigest } from "../../../sqlite/row_digest.ts";

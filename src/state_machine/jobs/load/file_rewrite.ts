@@ -3,12 +3,12 @@
  * remains of deleted rows, which the owner of a fork could otherwise download.
  */
 import { renameSync } from "node:fs";
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import { supportsChecksums } from "../../../sqlite/page_checksums.ts";
 import { copyTrees } from "../../../sqlite/tree_copy.ts";
-import { rewrittenPath } from "../../shared/channels/prepare_messages.ts";
+import { rewrittenPath } from "../../channels/prepare_messages.ts";
 import type { WorkFile } from "./work_file.ts";
 
 /** Each page is used once. A cache that fits the processor's own halves the time outside the kernel. */

@@ -2,7 +2,7 @@ import { deepStrictEqual, ok } from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { TemporaryFolder, testLibrary } from "../../../sqlite/testing/fixtures.ts";
 import { rewriteFile } from "./file_rewrite.ts";
-import { JobControl } from "../../shared/channels/prepare_messages.ts";
+import { JobControl } from "../../channels/prepare_messages.ts";
 import { WorkFile } from "./work_file.ts";
 
 Deno.test("rewriteFile() leaves no deleted text in a fork, and changes no row", () => {

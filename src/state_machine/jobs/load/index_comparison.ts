@@ -2,7 +2,7 @@
  * Compares indexes with their table by sorting the table's keys. SQLite's `integrity_check` searches
  * each index once per row instead, which reads a page per row when the index exceeds the cache.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { hasRowDigest, RowDigest } from "../../../sqlite/row_digest.ts";
 import { StatementStatus } from "../../../sqlite/statement.ts";

@@ -3,7 +3,7 @@
  * loses nothing. An index can be wrong after a bug of SQLite, or because it was built with another
  * sin() or another version of an extension.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { ResultCode, sqlFailureOf, unlessSqlFails } from "../../../sqlite/errors.ts";
 import { dropAllModules } from "../../../sqlite/settings.ts";

@@ -4,8 +4,8 @@
  *
  * The staged file keeps its name until the log refers to the generation, so after a crash the job runs again.
  */
-import { assert } from "../../../base/assert.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import type { ApplyEntry, EntryResult } from "../../../node/ports/apply.ts";
 import { serveJob } from "../../../base/os/deno_worker_thread.ts";
 import { linkOrCopy } from "../../../base/os/files/deno_published_file.ts";
@@ -22,7 +22,7 @@ import {
   removeGeneration,
   syncGeneration,
 } from "../../shared/files/state_folders.ts";
-import { readState } from "../../shared/system_tables/state_record.ts";
+import { readState } from "../../system_tables/state_record.ts";
 import { asFatal, asRefusal } from "../../shared/files/thread_errors.ts";
 import { ApplyBatch, packBatch } from "../../shared/apply_batch.ts";
 import { applyLoadEntry, copySystemTables } from "../../writer/databases/staged_file.ts";

@@ -2,7 +2,7 @@
  * Worker thread that makes an untrusted database file (fault S32) fit to become the replicated
  * database, after running a script on it if the job has one.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { serveThread } from "../../../base/os/deno_worker_thread.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import { type LibraryLocation, openLibrary } from "../../../sqlite/library_location.ts";
@@ -13,11 +13,7 @@ import { DamagedFile } from "../../shared/files/file_damage.ts";
 import { copyState } from "../files/state_file.ts";
 import { asRefusal } from "../../shared/files/thread_errors.ts";
 import { prepareFile } from "./prepare_file.ts";
-import {
-  JobControl,
-  type PrepareJob,
-  type PrepareReply,
-} from "../../shared/channels/prepare_messages.ts";
+import { JobControl, type PrepareJob, type PrepareReply } from "../../channels/prepare_messages.ts";
 import { runScript } from "./script_runner.ts";
 import { WorkFile } from "./work_file.ts";
 

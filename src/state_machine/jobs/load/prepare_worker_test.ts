@@ -10,7 +10,7 @@ import { checkDatabase, checkStateFile } from "../files/database_check.ts";
 import { digestState } from "../integrity/state_digest.ts";
 import { changeBytes, createTestState, TestWriter } from "../../testing/fixtures.ts";
 import { prepare, restore, rowsOf, runOnState } from "../../testing/loads.ts";
-import { JobControl } from "../../shared/channels/prepare_messages.ts";
+import { JobControl } from "../../channels/prepare_messages.ts";
 
 /** An abridged SQLite shell dump of a full-text index, which writes the shadow tables directly. */
 const SHELL_DUMP = `PRAGMA foreign_keys=OFF;

@@ -1,7 +1,7 @@
 /** Splits a stream of SQL into statements in linear time, holding little more than one in memory. */
 import { Buffer } from "node:buffer";
 import { skipBlank, statementEnd } from "../../../base/sql_text/statements.ts";
-import { StatementError } from "../../shared/sql/statement_error.ts";
+import { StatementError } from "../../sql/statement_error.ts";
 
 const CHUNK_BYTES = 32 * 1024;
 

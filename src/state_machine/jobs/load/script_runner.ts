@@ -8,7 +8,7 @@
  * result is therefore checked like any untrusted file (prepare_file.ts).
  */
 import { closeSync, openSync, readSync } from "node:fs";
-import { withLine } from "../../../base/error_reasons.ts";
+import { withLine } from "../../../base/errors/error_reasons.ts";
 import { FORMAT, type ResultFormat } from "../../../command/request.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
@@ -39,19 +39,15 @@ import {
   errorResult,
   executeResult,
   NO_COUNTERS,
-} from "../../shared/results/result_encoder.ts";
-import {
-  ConnectionSettings,
-  defaultKeysRefusal,
-  isTrue,
-} from "../../shared/sql/connection_settings.ts";
+} from "../../results/result_encoder.ts";
+import { ConnectionSettings, defaultKeysRefusal, isTrue } from "../../sql/connection_settings.ts";
 import { installLocalFunctions } from "../../writer/entries/local_functions.ts";
 import { ScriptKeys } from "../../writer/entries/script_keys.ts";
-import type { Pragma } from "../../shared/sql/sql_authorizer.ts";
+import type { Pragma } from "../../sql/sql_authorizer.ts";
 import { DEFAULT_KEYS_PRAGMA, EMPTYING_PRAGMA } from "../../shared/determinism/sql_policy.ts";
-import { SqlSession, type StatementInfo } from "../../shared/sql/sql_session.ts";
-import { codeOf, StatementError } from "../../shared/sql/statement_error.ts";
-import { readState, type StateRecord } from "../../shared/system_tables/state_record.ts";
+import { SqlSession, type StatementInfo } from "../../sql/sql_session.ts";
+import { codeOf, StatementError } from "../../sql/statement_error.ts";
+import { readState, type StateRecord } from "../../system_tables/state_record.ts";
 import { runAlterColumn } from "../../writer/entries/alter_column.ts";
 import {
   foreignKeyViolation,

@@ -3,7 +3,7 @@ import { TemporaryFolder, testLibrary } from "../../../sqlite/testing/fixtures.t
 import { setMemoryLimit } from "../../../sqlite/memory_limit.ts";
 import { RandomSource } from "../../shared/determinism/random_source.ts";
 import { createTestState } from "../../testing/fixtures.ts";
-import { JobControl } from "../../shared/channels/prepare_messages.ts";
+import { JobControl } from "../../channels/prepare_messages.ts";
 import { runScript } from "./script_runner.ts";
 import { WorkFile } from "./work_file.ts";
 

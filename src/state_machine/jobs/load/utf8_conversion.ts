@@ -4,7 +4,7 @@
  * tables are copied like any others: full-text indexes store their terms as UTF-8 in every file.
  */
 import { renameSync } from "node:fs";
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";

@@ -2,7 +2,7 @@
  * The database file of a load while it is prepared. It is discarded after a failure or a crash, so
  * nothing is synced. Work on it ends when the job is stopped, and leaves disk space for the log.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { parentPath } from "../../../base/os/files/file_system.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
@@ -18,7 +18,7 @@ import {
 } from "../../shared/determinism/replicated_limits.ts";
 import { PROGRESS_STEPS } from "../../shared/limits.ts";
 import { functionRule } from "../../shared/determinism/sql_policy.ts";
-import type { JobControl } from "../../shared/channels/prepare_messages.ts";
+import type { JobControl } from "../../channels/prepare_messages.ts";
 
 /** The page cache, which also bounds how much is sorted in memory at a time. */
 const CACHE_KIB = 8 * 1024;

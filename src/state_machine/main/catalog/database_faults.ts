@@ -1,9 +1,9 @@
 /** The main thread's record of the named databases that are damaged or missing here (healing, V3). */
-import { OperatingError } from "../../../base/errors.ts";
-import { HealingError, noCopyText } from "../../../base/named_database.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { HealingError, noCopyText } from "../../../base/names/named_database.ts";
 import type { DatabaseFault } from "../../../node/ports/named_databases.ts";
 import { type FileDamage, MISSING_FILE, TRUNCATED_FILE } from "../../shared/files/file_damage.ts";
-import type { CatalogDatabase } from "../../shared/catalog/catalog.ts";
+import type { CatalogDatabase } from "../../catalog/catalog.ts";
 
 interface Fault extends DatabaseFault {
   hasNoCopy: boolean;

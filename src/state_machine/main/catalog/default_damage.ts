@@ -1,11 +1,11 @@
 /** The main thread's record of damage to the default database. node/upkeep/integrity/damage_watch.ts acts on it. */
-import { FatalError, OperatingError } from "../../../base/errors.ts";
+import { FatalError, OperatingError } from "../../../base/errors/errors.ts";
 import {
   DEFAULT_NAME,
   HealingError,
   NEW_DIRECTORY_ADVICE,
   noCopyText,
-} from "../../../base/named_database.ts";
+} from "../../../base/names/named_database.ts";
 import type { DefaultDamagePort } from "../../../node/ports/named_databases.ts";
 import type { FileDamage } from "../../shared/files/file_damage.ts";
 

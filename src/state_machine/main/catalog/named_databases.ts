@@ -3,11 +3,11 @@
  * default one as id 0. Also the part of the named databases in a snapshot.
  */
 import { rmSync, statSync } from "node:fs";
-import { assert } from "../../../base/assert.ts";
-import { entryChainText } from "../../../base/entry_chain.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex, term } from "../../../base/ids.ts";
-import { noCopyText } from "../../../base/named_database.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { entryChainText } from "../../../base/checksums/entry_chain.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex, term } from "../../../base/names/ids.ts";
+import { noCopyText } from "../../../base/names/named_database.ts";
 import { CHECKED_DATABASES_MAX } from "../../../command/check_plan.ts";
 import { DEFAULT_DATABASE, unknownDatabase } from "../../../command/database_id.ts";
 import type { AppliedState } from "../../../node/ports/apply.ts";
@@ -22,9 +22,9 @@ import type { FileDamage } from "../../shared/files/file_damage.ts";
 import type { ScannedFile } from "../../jobs/integrity/state_scan_worker.ts";
 import type { CopiedState } from "../../jobs/copy/copied_state.ts";
 import type { GenerationPlace } from "../../shared/files/state_folders.ts";
-import type { AppliedReply } from "../../shared/channels/writer_messages.ts";
-import { withOutages } from "../../shared/catalog/absent_files.ts";
-import type { CatalogDatabase, CatalogRecord } from "../../shared/catalog/catalog.ts";
+import type { AppliedReply } from "../../channels/writer_messages.ts";
+import { withOutages } from "../../catalog/absent_files.ts";
+import type { CatalogDatabase, CatalogRecord } from "../../catalog/catalog.ts";
 import {
   type DatabaseFile,
   databaseFile,
@@ -36,8 +36,8 @@ import {
   removeOutdated,
   syncDatabases,
   writeCatalog,
-} from "../../shared/catalog/saved_catalogs.ts";
-import { moveStaged, stageCatalog, stagedFolder } from "../../shared/catalog/staged_catalog.ts";
+} from "../../catalog/saved_catalogs.ts";
+import { moveStaged, stageCatalog, stagedFolder } from "../../catalog/staged_catalog.ts";
 
 export class NamedDatabases implements NamedList {
   readonly defaultDamage = new DefaultDamage();

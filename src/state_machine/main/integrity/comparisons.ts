@@ -4,8 +4,8 @@
  * newer request cancels the older. The thread starts with the first request and keeps the file open
  * until `close`.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { FatalError, OperatingError } from "../../../base/errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { FatalError, OperatingError } from "../../../base/errors/errors.ts";
 import { CHECKED_DATABASES_MAX, type CheckRange } from "../../../command/check_plan.ts";
 import type { CompareCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
@@ -21,7 +21,7 @@ import { Cut, type Cuts } from "./cuts.ts";
 import type { FileDamage } from "../../shared/files/file_damage.ts";
 import { combineDigests, type Digest } from "../../shared/combined_digest.ts";
 import type { DigestListener, DigestService } from "../../jobs/integrity/digest_worker.ts";
-import { WantedDigest } from "../../shared/channels/wanted_digest.ts";
+import { WantedDigest } from "../../channels/wanted_digest.ts";
 
 const DIGEST_WORKER = new URL("../../jobs/integrity/digest_worker.ts", import.meta.url);
 

@@ -4,7 +4,7 @@
  * truncated, or closing cancels it.
  */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { logIndex, term } from "../../../base/ids.ts";
+import { logIndex, term } from "../../../base/names/ids.ts";
 import type { Command } from "../../../command/command.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import type { ApplyEntry } from "../../../node/ports/apply.ts";

@@ -2,7 +2,7 @@
  * Holds the open database, and switches to another: for a snapshot, a load, a spill to disk or a
  * change of extensions. All other parts of the state machine pass its gate before they use the threads.
  */
-import { runInBackground } from "../../../base/background.ts";
+import { runInBackground } from "../../../base/async/background.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { parentPath } from "../../../base/os/files/file_system.ts";
 import type { NamedDatabases } from "../catalog/named_databases.ts";

@@ -6,7 +6,7 @@
  *
  * Invariant: from that line to the caller's next `await`, no such work is running.
  */
-import { runInBackground } from "../../../base/background.ts";
+import { runInBackground } from "../../../base/async/background.ts";
 
 interface Waiter {
   readonly work?: () => Promise<void>;

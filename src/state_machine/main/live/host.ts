@@ -1,6 +1,6 @@
 /** The threads and the disk of a state machine: the system's (system_host.ts), or the simulator's. */
 import type { LoadPort } from "../../../node/ports/load_port.ts";
-import type { CatalogRecord } from "../../shared/catalog/catalog.ts";
+import type { CatalogRecord } from "../../catalog/catalog.ts";
 import type { LoadedExtensions } from "../writes/extensions.ts";
 import type { FileDamage } from "../../shared/files/file_damage.ts";
 import type { Comparisons } from "../integrity/comparisons.ts";
@@ -16,9 +16,9 @@ import type { PendingWrite } from "../writes/pending_write.ts";
 import type { CopiedState } from "../../jobs/copy/copied_state.ts";
 import type { CopyRequest } from "../../jobs/copy/copy_worker.ts";
 import type { GenerationPlace } from "../../shared/files/state_folders.ts";
-import type { WriterState } from "../../shared/channels/writer_messages.ts";
+import type { WriterState } from "../../channels/writer_messages.ts";
 import type { WriterPort } from "../writes/writer_thread.ts";
-import type { CatalogChange } from "../../shared/catalog/catalog.ts";
+import type { CatalogChange } from "../../catalog/catalog.ts";
 
 /** The functions on files are those of shared/files/state_folders.ts. */
 export interface Host {

@@ -4,18 +4,18 @@
  *
  * Not here: the position in the log, and when the database is replaced (applier.ts, current_database.ts).
  */
-import { assertDefined } from "../../../base/assert.ts";
-import { runInBackground } from "../../../base/background.ts";
-import { FatalError, isCode, OperatingError } from "../../../base/errors.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { FatalError, isCode, OperatingError } from "../../../base/errors/errors.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { ApplyEntry, ApplyOutcome } from "../../../node/ports/apply.ts";
 import type { NamedDatabase } from "../../../node/ports/named_databases.ts";
 import type { SkipPoint } from "../../../node/ports/snapshots.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { claim, COPIES, release } from "../../../base/os/deno_memory_budget.ts";
-import type { CatalogRecord } from "../../shared/catalog/catalog.ts";
+import type { CatalogRecord } from "../../catalog/catalog.ts";
 import type { NamedDatabases } from "../catalog/named_databases.ts";
-import type { CutTarget, ExportedCut } from "../../shared/catalog/cut_target.ts";
+import type { CutTarget, ExportedCut } from "../../catalog/cut_target.ts";
 import { Cut, Cuts } from "../integrity/cuts.ts";
 import type { ExportJob } from "../../jobs/copy/exported_cut.ts";
 import { DamagedFile, damageIn, staleFileText } from "../../shared/files/file_damage.ts";
@@ -30,7 +30,7 @@ import { COPY_WORKER } from "../storage/copy_thread.ts";
 import type { CopyTarget } from "../../jobs/copy/copy_worker.ts";
 import { asRefusal } from "../../shared/files/thread_errors.ts";
 import { isLarge, packBatch, packLargeEntry } from "../../shared/apply_batch.ts";
-import type { AppliedReply } from "../../shared/channels/writer_messages.ts";
+import type { AppliedReply } from "../../channels/writer_messages.ts";
 
 const LONG_WRITE_WAIT_MS = 5_000;
 

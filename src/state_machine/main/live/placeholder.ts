@@ -3,13 +3,13 @@
  * stores entries, until it is re-seeded (V2). Nothing reads it or is applied to it. The damaged files stay as they
  * are, so the next start makes a new one.
  */
-import { parseEntryChain } from "../../../base/entry_chain.ts";
+import { parseEntryChain } from "../../../base/checksums/entry_chain.ts";
 import { FEATURE_LEVEL_FIRST } from "../../../command/feature_level.ts";
 import type { SnapshotPoint } from "../../../node/ports/log.ts";
 import { joinPath } from "../../../base/os/files/file_system.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import type { Library } from "../../../sqlite/library.ts";
-import { createState, firstRecord, readState } from "../../shared/system_tables/state_record.ts";
+import { createState, firstRecord, readState } from "../../system_tables/state_record.ts";
 import { livePath, makeFolder, makeIncomingFolder } from "../../shared/files/state_folders.ts";
 
 /** It has the position and the voters of the log's snapshot, but no member table. @returns its path. */

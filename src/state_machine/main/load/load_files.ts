@@ -8,8 +8,8 @@
  * folder is empty once the file has become a named database.
  */
 import { existsSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
-import { assertDefined } from "../../../base/assert.ts";
-import { isCode, OperatingError } from "../../../base/errors.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { isCode, OperatingError } from "../../../base/errors/errors.ts";
 import { parseStagedName } from "../../../command/load_name.ts";
 import type {
   Installed,
@@ -25,7 +25,7 @@ import { ReusedThread } from "../../../base/os/deno_reused_thread.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { DenoFileSystem } from "../../../base/os/files/deno_file_system.ts";
 import { joinPath } from "../../../base/os/files/file_system.ts";
-import { pulledStream } from "../../../base/pulled_stream.ts";
+import { pulledStream } from "../../../base/async/pulled_stream.ts";
 import { SharedThread } from "../../../base/os/deno_shared_thread.ts";
 import { databaseStream } from "../../shared/files/database_stream.ts";
 import type { LiveState } from "../storage/live_state.ts";
@@ -44,7 +44,7 @@ import {
   type PrepareJob,
   type PrepareReply,
   rewrittenPath,
-} from "../../shared/channels/prepare_messages.ts";
+} from "../../channels/prepare_messages.ts";
 import type { Logger } from "../../../base/telemetry/logger.ts";
 import type { PrepareService } from "../../jobs/load/prepare_worker.ts";
 import { assertLoadSpace, writeUpload } from "./upload_file.ts";

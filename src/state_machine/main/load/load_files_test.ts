@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, ok, rejects, strictEqual, throws } from "node:assert/strict";
 import { readdirSync } from "node:fs";
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { encodeCommand } from "../../../command/command_encoder.ts";
 import type { ApplyEntry } from "../../../node/ports/apply.ts";
 import { Connection } from "../../../sqlite/connection.ts";

@@ -1,7 +1,7 @@
 /** The two threads that turn a file into the database, for a load or a restore. */
 import { runOnThread } from "../../../base/os/deno_worker_thread.ts";
 import type { install, InstallJob, InstallReply } from "../../jobs/load/install_worker.ts";
-import type { PrepareJob, PrepareReply } from "../../shared/channels/prepare_messages.ts";
+import type { PrepareJob, PrepareReply } from "../../channels/prepare_messages.ts";
 import type { Logger } from "../../../base/telemetry/logger.ts";
 import type { prepare } from "../../jobs/load/prepare_worker.ts";
 

@@ -1,5 +1,5 @@
 /** Writes an upload to disk in constant memory, and leaves space for the log and the database. */
-import { isCode, OperatingError } from "../../../base/errors.ts";
+import { isCode, OperatingError } from "../../../base/errors/errors.ts";
 import type { LoadControl } from "../../../node/ports/load_port.ts";
 import { countGarbage } from "../../../base/os/deno_workarounds/deno_buffer_garbage.ts";
 import { DenoFileSystem } from "../../../base/os/files/deno_file_system.ts";

@@ -3,13 +3,13 @@
  * or streaming. It is settled exactly once. Later replies are ignored, because a query may be given
  * to a second reader when the first is busy with a long query.
  */
-import type { OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import type { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { isTransferred, type RequestBody } from "../../../command/request.ts";
 import type { QueryOutcome } from "../../../node/ports/queries.ts";
 import type { DatabaseFile } from "../../shared/files/catalog_paths.ts";
 import { STREAM_PART_BYTES } from "../../shared/limits.ts";
-import { creditsOf } from "../../shared/channels/reader_messages.ts";
+import { creditsOf } from "../../channels/reader_messages.ts";
 
 /** Callbacks from a streamed result to the reader pool. */
 export interface StreamHost {

@@ -1,6 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { PendingQuery } from "./pending_query.ts";
-import { creditsOf } from "../../shared/channels/reader_messages.ts";
+import { creditsOf } from "../../channels/reader_messages.ts";
 
 Deno.test("PendingQuery.piece() returns exactly the credits that a chunk cost, however it is split", async () => {
   for (const length of [0, 1, 65_535, 300_000, 1_000_000]) {

@@ -2,7 +2,7 @@
  * The snapshots of read transactions (F2). Each is a connection on a reader thread,
  * whose SQLite read transaction stays open between its queries.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { QueryOutcome, ReadSnapshot, SnapshotQuery } from "../../../node/ports/queries.ts";
 import type { Clock } from "../../../base/os/clock.ts";

@@ -15,17 +15,17 @@
  *
  * The queries of a read transaction cannot move, so the threads that hold snapshots run nothing else.
  */
-import { assert } from "../../../base/assert.ts";
+import { assert } from "../../../base/errors/assert.ts";
 import {
   countLarge,
   hasRoom,
   scaledLimit,
   threadsAffordable,
 } from "../../../base/os/deno_memory_budget.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { InFlightMap } from "../../../base/in_flight_map.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
-import { unpackError } from "../../../base/packed_error.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { InFlightMap } from "../../../base/collections/in_flight_map.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
+import { unpackError } from "../../../base/errors/packed_error.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import {
   bodyLength,
@@ -71,7 +71,7 @@ import {
   type ReaderResults,
   type ResultPiece,
   STOP,
-} from "../../shared/channels/reader_messages.ts";
+} from "../../channels/reader_messages.ts";
 import { type ReaderSetup, ReaderThread } from "./reader_thread.ts";
 
 const CLOSE_POLL_MS = 2;

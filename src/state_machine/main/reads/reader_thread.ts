@@ -2,7 +2,7 @@
  * The main thread's handle for one reader thread: its Worker, the shared memory, its unfinished
  * batches, and the connection address that is used to interrupt its query (Q12).
  */
-import { runInBackground } from "../../../base/background.ts";
+import { runInBackground } from "../../../base/async/background.ts";
 import { isTransferred } from "../../../command/request.ts";
 import { WorkerThread } from "../../../base/os/deno_worker_thread.ts";
 import { interruptConnection } from "../../../sqlite/connection.ts";
@@ -18,7 +18,7 @@ import {
   type QueryFields,
   type ReaderListener,
   type ReaderService,
-} from "../../shared/channels/reader_messages.ts";
+} from "../../channels/reader_messages.ts";
 
 /** Settings shared by all reader threads. */
 export interface ReaderSetup {

@@ -2,9 +2,9 @@
  * Runs short reads on the calling thread's own connection, under strict time limits, because its
  * other work waits meanwhile. short_reads.ts decides which reads come here, and when.
  */
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
-import { requestFailure } from "../../../base/internal_errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
+import { requestFailure } from "../../../base/errors/internal_errors.ts";
 import type { Statement } from "../../../command/command.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import { encodeExecuteBody } from "../../../command/parsing/execute_body.ts";
@@ -28,8 +28,8 @@ import {
   UNCACHED_READS_MS,
 } from "../../shared/limits.ts";
 import type { LiveState } from "../storage/live_state.ts";
-import { JsonWriter } from "../../shared/results/json_writer.ts";
-import type { SqlSession } from "../../shared/sql/sql_session.ts";
+import { JsonWriter } from "../../results/json_writer.ts";
+import type { SqlSession } from "../../sql/sql_session.ts";
 import { readFailure } from "../../shared/files/thread_errors.ts";
 import { QueryRunner, QueryStopped } from "../../readers/query_runner.ts";
 import { ReadGate } from "../../shared/connections/read_gate.ts";

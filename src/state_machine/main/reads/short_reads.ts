@@ -4,8 +4,8 @@
  * in one read transaction for each database. Running each on arrival, between requests, takes twice as
  * long. The caller restarts a read that turns out to be long on a reader thread.
  */
-import { runInBackground } from "../../../base/background.ts";
-import { OperatingError } from "../../../base/errors.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { NO_EXTENSIONS } from "../../../command/extension_list.ts";
 import { bodyLength, type QueryRequest } from "../../../command/request.ts";
 import type { ShortReadOutcome } from "../../../node/ports/queries.ts";

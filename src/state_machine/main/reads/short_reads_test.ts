@@ -4,8 +4,8 @@
  */
 import { deepStrictEqual, ok, rejects, strictEqual } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { testUnless } from "../../../base/testing/skip.ts";
 import { NO_EXTENSIONS } from "../../../command/extension_list.ts";
 import { encodeExecuteBody } from "../../../command/parsing/execute_body.ts";

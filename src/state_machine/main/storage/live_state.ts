@@ -5,8 +5,8 @@
 import type { FolderLock } from "../../../base/os/files/deno_folder_lock.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import type { LibraryLocation } from "../../../sqlite/library_location.ts";
-import type { CatalogRecord, ReplayScope } from "../../shared/catalog/catalog.ts";
-import type { StateRecord } from "../../shared/system_tables/state_record.ts";
+import type { CatalogRecord, ReplayScope } from "../../catalog/catalog.ts";
+import type { StateRecord } from "../../system_tables/state_record.ts";
 
 /** A live file that is ready to be opened by the threads. */
 export interface LiveState {

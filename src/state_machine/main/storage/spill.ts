@@ -13,7 +13,7 @@
  * open_state.ts copies the file, and state_machine.ts switches to the copy.
  */
 import { copyFile } from "node:fs/promises";
-import { isCode } from "../../../base/errors.ts";
+import { isCode } from "../../../base/errors/errors.ts";
 import type { ApplyOutcome } from "../../../node/ports/apply.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { fileBytes, freeBytesOf, spaceOf } from "../../../base/os/files/deno_disk_space.ts";

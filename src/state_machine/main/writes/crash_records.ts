@@ -8,8 +8,8 @@
  *
  * An entry in which SQLite raises an unexpected error is poison at once, and the process goes on.
  */
-import { EXIT_BUG } from "../../../base/errors.ts";
-import { type LogIndex, logIndex, type Term } from "../../../base/ids.ts";
+import { EXIT_BUG } from "../../../base/errors/errors.ts";
+import { type LogIndex, logIndex, type Term } from "../../../base/names/ids.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import type { CrashRecordsPort, PoisonState } from "../../../node/ports/crash_records.ts";
 import type { LogEntry } from "../../../node/ports/log.ts";
@@ -26,7 +26,7 @@ import {
   type ProcessNotes,
   ProgressFile,
   type WriterProgress,
-} from "../../shared/channels/progress_file.ts";
+} from "../../channels/progress_file.ts";
 
 /** How much of an entry's SQL is logged. Parameters never are. */
 const LOGGED_SQL_LENGTH_MAX = 500;

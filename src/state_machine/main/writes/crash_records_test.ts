@@ -1,14 +1,14 @@
 import { deepStrictEqual, match, ok } from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { AssertionError } from "../../../base/assert.ts";
-import { FatalError } from "../../../base/errors.ts";
-import { logIndex, term } from "../../../base/ids.ts";
+import { AssertionError } from "../../../base/errors/assert.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
+import { logIndex, term } from "../../../base/names/ids.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import { TemporaryFolder, testLibrary } from "../../../sqlite/testing/fixtures.ts";
 import { sqliteFailed } from "../../shared/files/thread_errors.ts";
 import { CrashRecords } from "./crash_records.ts";
-import { ProgressFile, ProgressWriter } from "../../shared/channels/progress_file.ts";
+import { ProgressFile, ProgressWriter } from "../../channels/progress_file.ts";
 import { entry, testLogger } from "../../testing/fixtures.ts";
 import { writerFailure } from "../../writer/writer_failure.ts";
 

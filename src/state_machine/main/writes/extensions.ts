@@ -11,8 +11,8 @@
  */
 import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
-import { FatalError, isDiskFailure, OperatingError } from "../../../base/errors.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { FatalError, isDiskFailure, OperatingError } from "../../../base/errors/errors.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { KIND, kindByteOf } from "../../../command/command_format.ts";
 import { type Extension, parseExtensions } from "../../../command/extension_list.ts";
 import type { UsedExtensions } from "../../../node/ports/apply.ts";
@@ -26,8 +26,8 @@ import type { Library } from "../../../sqlite/library.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";
 import type { ExtensionJob, rebuildIndexes } from "../../jobs/extension_worker.ts";
 import { isDiskFull } from "../../shared/files/disk_full.ts";
-import { NO_RUN, ProgressWriter } from "../../shared/channels/progress_file.ts";
-import { readState, type StateRecord } from "../../shared/system_tables/state_record.ts";
+import { NO_RUN, ProgressWriter } from "../../channels/progress_file.ts";
+import { readState, type StateRecord } from "../../system_tables/state_record.ts";
 
 /** The extensions in use, with the outcome of a pending change if there was one. */
 export interface LoadedExtensions extends UsedExtensions {

@@ -3,7 +3,7 @@
  * is applied (long writes, A4). The writer holds a decision only in memory, so it is sent again to
  * the writer that replaces it after a spill.
  */
-import { logIndex } from "../../../base/ids.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import type {
   CostlyWork,
   Decision,
@@ -12,10 +12,10 @@ import type {
   PendingWritePort,
 } from "../../../node/ports/apply.ts";
 import type { Clock } from "../../../base/os/clock.ts";
-import { CommitHold } from "../../shared/channels/commit_hold.ts";
-import type { AppliedReply } from "../../shared/channels/writer_messages.ts";
+import { CommitHold } from "../../channels/commit_hold.ts";
+import type { AppliedReply } from "../../channels/writer_messages.ts";
 import type { WriterPort } from "./writer_thread.ts";
-import { type LongWriteReport, SharedSignal } from "../../shared/channels/supervisor.ts";
+import { type LongWriteReport, SharedSignal } from "../../channels/supervisor.ts";
 
 /** One per state machine. */
 export class PendingWrite implements PendingWritePort {

@@ -1,13 +1,9 @@
 import { ok } from "node:assert";
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
-import {
-  type AppliedReply,
-  packResults,
-  readPlainReply,
-} from "../../shared/channels/writer_messages.ts";
+import { type AppliedReply, packResults, readPlainReply } from "../../channels/writer_messages.ts";
 import { PendingWrite } from "./pending_write.ts";
-import type { LongWriteReport } from "../../shared/channels/supervisor.ts";
+import type { LongWriteReport } from "../../channels/supervisor.ts";
 
 const NOW = { waitMs: 0 };
 

@@ -4,22 +4,22 @@
  * A writer failure ends the process, because a dead worker keeps its locks (Q11): `onFatal` is
  * called, and pending requests never settle.
  */
-import { assert } from "../../../base/assert.ts";
-import { runInBackground } from "../../../base/background.ts";
-import { FatalError } from "../../../base/errors.ts";
-import { InFlightMap } from "../../../base/in_flight_map.ts";
-import { unpackError } from "../../../base/packed_error.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { runInBackground } from "../../../base/async/background.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
+import { InFlightMap } from "../../../base/collections/in_flight_map.ts";
+import { unpackError } from "../../../base/errors/packed_error.ts";
 import type { Repair } from "../../../node/ports/copies_port.ts";
 import type { CostlyWork, WriterActivity } from "../../../node/ports/apply.ts";
 import type { TransactionStep } from "../../../node/ports/step.ts";
 import type { Clock } from "../../../base/os/clock.ts";
 import { SystemClock } from "../../../base/os/deno_system_clock.ts";
 import { endWorker, startWorker } from "../../../base/os/deno_thread_life.ts";
-import type { LongWriteReport } from "../../shared/channels/supervisor.ts";
-import type { Watchdog } from "../../shared/channels/watchdog.ts";
-import type { WriterNotice } from "../../shared/channels/writer_notice.ts";
-import { packSteps } from "../../shared/channels/step_batch.ts";
-import { WriterMailbox } from "../../shared/channels/writer_mailbox.ts";
+import type { LongWriteReport } from "../../channels/supervisor.ts";
+import type { Watchdog } from "../../channels/watchdog.ts";
+import type { WriterNotice } from "../../channels/writer_notice.ts";
+import { packSteps } from "../../channels/step_batch.ts";
+import { WriterMailbox } from "../../channels/writer_mailbox.ts";
 import {
   type AppliedReply,
   type BatchReply,
@@ -31,7 +31,7 @@ import {
   type WriterRequest,
   type WriterStats,
   type WriterStepOutcome,
-} from "../../shared/channels/writer_messages.ts";
+} from "../../channels/writer_messages.ts";
 
 /** A writer that uses less CPU time between two polls has been blocked nearly all the time. */
 const WORKING_CPU_MS_MIN = 1;

@@ -1,8 +1,8 @@
 import { deepStrictEqual } from "node:assert/strict";
 import { FakeClock } from "../../../base/os/testing/fake_clock.ts";
-import { Watchdog, WriterHeartbeat } from "../../shared/channels/watchdog.ts";
-import { WriterMailbox } from "../../shared/channels/writer_mailbox.ts";
-import { readPlainReply, type WriterRequest } from "../../shared/channels/writer_messages.ts";
+import { Watchdog, WriterHeartbeat } from "../../channels/watchdog.ts";
+import { WriterMailbox } from "../../channels/writer_mailbox.ts";
+import { readPlainReply, type WriterRequest } from "../../channels/writer_messages.ts";
 import { WriterThread } from "./writer_thread.ts";
 
 const PLAIN = '[7,1,"","",0,[]]\n';
@@ -50,7 +50,7 @@ class TestWriterThread implements Disposable {
       ...shared,
       clock: new FakeClock(),
     });
-    const module = new URL("../../shared/channels/writer_mailbox.ts", import.meta.url).href;
+    const module = new URL("../../channels/writer_mailbox.ts", import.meta.url).href;
     const source = `import { WriterMailbox } from ${JSON.stringify(module)};
       self.onmessage = ({ data: { memory, answered } }) => {
         const mailbox = new WriterMailbox(memory);

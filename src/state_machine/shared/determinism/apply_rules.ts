@@ -7,7 +7,7 @@
  * feature level (command/feature_level.ts). apply_rules_test.ts fails if a limit or the policy
  * changes in any other way.
  */
-import { assertDefined } from "../../../base/assert.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
 
 /**
  * When a write is long (A4). Past a `decision` threshold, a replica does not commit it without a
@@ -23,7 +23,7 @@ export interface LongWriteThresholds {
 
 export interface ApplyRules {
   readonly version: number;
-  /** Whether pragmas such as `recursive_triggers` can be turned on (shared/sql/connection_settings.ts). */
+  /** Whether pragmas such as `recursive_triggers` can be turned on (sql/connection_settings.ts). */
   readonly hasSwitches: boolean;
   /** Whether a write may create temporary objects, which end with its entry. */
   readonly hasTemporaryObjects?: true;
@@ -42,7 +42,7 @@ export interface ApplyRules {
   readonly sharesRowid?: boolean;
   /** Whether a loaded script can defer its foreign keys to its end (writer/entries/script_keys.ts). */
   readonly defersScriptKeys?: true;
-  /** Whether stored change events tell of schema changes and loads (shared/system_tables/cdc_store.ts). */
+  /** Whether stored change events tell of schema changes and loads (system_tables/cdc_store.ts). */
   readonly marksChangeKinds?: true;
   /** Whether a transaction's digest has the counters of a write with RETURNING, besides its rows. */
   readonly verifiesCounters?: true;
@@ -50,7 +50,7 @@ export interface ApplyRules {
   readonly marksVacuum?: true;
   /** Whether stored change events name the tables that a change of the schema has reshaped. */
   readonly marksReshapes?: true;
-  /** Whether `strict_quotes` resets the cached views (shared/sql/view_cache.ts), and spares VACUUM. */
+  /** Whether `strict_quotes` resets the cached views (sql/view_cache.ts), and spares VACUUM. */
   readonly isolatesQuotes?: true;
   /** Whether new vector indexes store codes, and take the parameter `search`. */
   readonly hasVectorCodes?: true;

@@ -58,7 +58,7 @@ const REFUSED_ARGUMENT_COUNTS: Readonly<Record<string, readonly number[]>> = {
   sqlite_version: [0],
 };
 
-/** Names of all overridden functions. shared/sql/connection_settings.ts overrides the counters,
+/** Names of all overridden functions. sql/connection_settings.ts overrides the counters,
  * among them `last_insert_rowid()`, whose values it leaves as they are. */
 export const OVERRIDDEN_FUNCTIONS: readonly string[] = [
   ...Object.keys(MATHEMATICS),

@@ -3,7 +3,7 @@
  * inputs. Most of them are V8's, so the build fingerprint (Q16) includes this instead of V8's
  * version. It is a sample: the consistency check (V1) finds the differences that it misses.
  */
-import { crc32c } from "../../../base/crc32c.ts";
+import { crc32c } from "../../../base/checksums/crc32c.ts";
 import { arctangent2 } from "./arctangent.ts";
 import { power } from "./arithmetic.ts";
 import { MATHEMATICS } from "./deterministic_functions.ts";

@@ -2,7 +2,7 @@
  * Limits that affect the result of an entry: a statement must fail on every node or on none.
  *
  * They are constants, never flags. Configurable values belong in the replicated settings
- * (shared/system_tables/state_record.ts). All apply versions share them, unless apply_rules.ts replaces one.
+ * (system_tables/state_record.ts). All apply versions share them, unless apply_rules.ts replaces one.
  */
 
 /** The default of the replicated setting `soft_limit_steps`; see apply_rules.ts. */

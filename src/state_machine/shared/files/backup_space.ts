@@ -2,7 +2,7 @@
  * Free-space checks for backups. A backup must leave enough space for the log and the database: if
  * it filled the disk, writes would be refused.
  */
-import { OperatingError } from "../../../base/errors.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
 import { spaceOf } from "../../../base/os/files/deno_disk_space.ts";
 import { BACKUP_RESERVE_BYTES, BACKUP_RESERVE_SHARE } from "../limits.ts";
 

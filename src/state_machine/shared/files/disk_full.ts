@@ -1,7 +1,7 @@
 /**
  * Classification of out-of-space errors.
  */
-import { isOutOfSpace, OperatingError } from "../../../base/errors.ts";
+import { isOutOfSpace, OperatingError } from "../../../base/errors/errors.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 
 /** Recognizes disk-full errors from SQLite, from the operating system and from Dust itself. */

@@ -1,5 +1,5 @@
 /** Tells the damage of one database's file (healing, V3) from the failures of a statement or a node. */
-import { FatalError, messageOf } from "../../../base/errors.ts";
+import { FatalError, messageOf } from "../../../base/errors/errors.ts";
 import { fileExists } from "../../../base/os/files/deno_plain_file.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import type { DatabaseFile } from "./catalog_paths.ts";

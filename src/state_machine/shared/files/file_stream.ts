@@ -3,7 +3,7 @@
  * consumed. However the stream ends, the file is closed first and then `onEnd` is called, which may
  * delete it.
  */
-import { isDiskFailure, OperatingError } from "../../../base/errors.ts";
+import { isDiskFailure, OperatingError } from "../../../base/errors/errors.ts";
 import { countGarbage } from "../../../base/os/deno_workarounds/deno_buffer_garbage.ts";
 import type { File } from "../../../base/os/files/file_system.ts";
 import { DenoFileSystem } from "../../../base/os/files/deno_file_system.ts";

@@ -4,7 +4,7 @@
  * everything that would free space; a ballast file is then deleted to let it through, and recreated
  * once there is space again. Never opens a database file (SQLite owns its files, S1).
  */
-import { FatalError } from "../../../base/errors.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
 import {
   fileBytes,
   type FileSystemSpace,

@@ -8,12 +8,12 @@
  *   DATA_DIR/state/GENERATION/checksum    RAM mode: checksum of that copy (copy_checksum.ts)
  *   DATA_DIR/state/GENERATION/ballast     disk mode: space reserved for a checkpoint
  *                                         (shared/files/free_space_guard.ts)
- *   DATA_DIR/state/GENERATION/databases/  what came with it (shared/catalog/staged_catalog.ts)
+ *   DATA_DIR/state/GENERATION/databases/  what came with it (catalog/staged_catalog.ts)
  *   RAM_DIR/dust-HASH/db.sqlite           RAM mode: the live file (ram_folders.ts)
  *   RAM_DIR/dust-HASH/identity            its owner; node-local identity (S4) is never replicated
  *   DATA_DIR/state/age                    how old the copy is, for local reads (node/member/read/age_file.ts)
  *   DATA_DIR/state/progress               entries that the writer is running
- *                                         (shared/channels/progress_file.ts)
+ *                                         (channels/progress_file.ts)
  *   DATA_DIR/state/poison                 entries that crashed or hung this node
  *                                         (main/writes/poison_file.ts)
  *   DATA_DIR/state/live/db.sqlite         RAM mode without tmpfs: rebuilt at each startup
@@ -39,7 +39,7 @@ import {
 import fs from "node:fs/promises";
 import { dirname } from "node:path";
 import { getuid } from "node:process";
-import { FatalError, isDiskFailure, OperatingError } from "../../../base/errors.ts";
+import { FatalError, isDiskFailure, OperatingError } from "../../../base/errors/errors.ts";
 import { syncPath } from "../../../base/os/files/deno_published_file.ts";
 import { joinPath } from "../../../base/os/files/file_system.ts";
 import { isDiskFull } from "./disk_full.ts";

@@ -1,5 +1,5 @@
 /** What a failure means for the node, depending on the work in which it occurred. */
-import { FatalError, messageOf, OperatingError } from "../../../base/errors.ts";
+import { FatalError, messageOf, OperatingError } from "../../../base/errors/errors.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import { isDiskFull } from "./disk_full.ts";
 

@@ -5,7 +5,7 @@
  * schema, because it compiles every view. Views can be nested deeply enough to overflow the stack,
  * or refer to each other so often that compiling them takes hours.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { sqlFailureOf } from "../../../sqlite/errors.ts";
 

@@ -1,5 +1,5 @@
 /** The users' objects in a schema, and the difference between two schemas. */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { unlessSqlFails } from "../../../sqlite/errors.ts";
 import {

@@ -1,5 +1,5 @@
 /** What the schema says about a table: its columns, and a virtual table's module and shadow tables. */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { firstTokens } from "../../../base/sql_text/statements.ts";
 import { nextToken, type Token, tokensOf, unquote } from "../../../base/sql_text/tokenizer.ts";
 import { Connection } from "../../../sqlite/connection.ts";

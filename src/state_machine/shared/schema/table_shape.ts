@@ -1,5 +1,5 @@
 /** The columns through which an undo reads and writes a table, and those that identify a row. */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { rowidName } from "./rowid_name.ts";
 import {

@@ -2,13 +2,13 @@
  * Applies the entries that change the list of databases (D9): creates, forks, loads, settings and drops. A new
  * file is published before the catalog names it. database_set.ts then moves the catalog past the entry.
  */
-import { assert, assertDefined } from "../../../base/assert.ts";
+import { assert, assertDefined } from "../../../base/errors/assert.ts";
 import {
   DATABASES_MAX,
   DEFAULT_NAME,
   healingText,
   nameTakenText,
-} from "../../../base/named_database.ts";
+} from "../../../base/names/named_database.ts";
 import type { CatalogCommand, CreateDatabaseCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
@@ -21,18 +21,18 @@ import {
   type CatalogDatabase,
   loadedAt,
   type ReplayScope,
-} from "../../shared/catalog/catalog.ts";
+} from "../../catalog/catalog.ts";
 import { databaseFile } from "../../shared/files/catalog_paths.ts";
 import { createDatabaseFile, isPublished } from "./new_files.ts";
 import { requireDamage } from "../../shared/files/file_damage.ts";
 import { applyLoadEntry, publishStaged } from "./staged_file.ts";
-import { firstRecord, type Position } from "../../shared/system_tables/state_record.ts";
+import { firstRecord, type Position } from "../../system_tables/state_record.ts";
 import type { ApplyBatch } from "../../shared/apply_batch.ts";
 import type { BatchOutcome } from "../entries/batch_runner.ts";
 import type { FileCache } from "./file_cache.ts";
 import type { FileWriter } from "../file_writer.ts";
 import { Outages } from "./outages.ts";
-import type { StagedFile } from "../../shared/channels/writer_messages.ts";
+import type { StagedFile } from "../../channels/writer_messages.ts";
 import { levelRulesOf } from "../../shared/determinism/apply_rules.ts";
 
 export interface CatalogEditorOptions {

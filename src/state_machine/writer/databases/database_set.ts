@@ -3,8 +3,8 @@
  * database, in log order, and skips the entries that a file already contains (D9). The cluster's
  * own entries go to the default database.
  */
-import { entryChainText, isSameEntryChain } from "../../../base/entry_chain.ts";
-import type { FatalError } from "../../../base/errors.ts";
+import { entryChainText, isSameEntryChain } from "../../../base/checksums/entry_chain.ts";
+import type { FatalError } from "../../../base/errors/errors.ts";
 import { changesCatalog } from "../../../command/command_format.ts";
 import { databaseOf, DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import type { Repair } from "../../../node/ports/copies_port.ts";
@@ -17,7 +17,7 @@ import {
   type CatalogDatabase,
   type CatalogRecord,
   type ReplayScope,
-} from "../../shared/catalog/catalog.ts";
+} from "../../catalog/catalog.ts";
 import { databaseFile } from "../../shared/files/catalog_paths.ts";
 import { saveFirstCatalog } from "./new_files.ts";
 import { isDiskFull } from "../../shared/files/disk_full.ts";
@@ -29,10 +29,10 @@ import {
   TRUNCATED_FILE,
 } from "../../shared/files/file_damage.ts";
 import { isSound } from "../writer_failure.ts";
-import { positionOf } from "../../shared/system_tables/state_record.ts";
+import { positionOf } from "../../system_tables/state_record.ts";
 import type { BatchOutcome, UntilDurable } from "../entries/batch_runner.ts";
 import type { ApplyBatch } from "../../shared/apply_batch.ts";
-import type { Repaired, WriterStepOutcome } from "../../shared/channels/writer_messages.ts";
+import type { Repaired, WriterStepOutcome } from "../../channels/writer_messages.ts";
 import type { FileWriter } from "../file_writer.ts";
 import { type AwaitedFile, CatalogEditor, NO_DATABASE, passedOver } from "./catalog_editor.ts";
 import type { FileCache } from "./file_cache.ts";

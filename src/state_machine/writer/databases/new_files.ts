@@ -14,11 +14,11 @@ import { parentPath } from "../../../base/os/files/file_system.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import { publishStaged } from "./staged_file.ts";
-import { closeSessions, type OpenSession } from "../../shared/system_tables/dedup_store.ts";
-import { createState } from "../../shared/system_tables/state_record.ts";
-import { removeLeftWal } from "../../shared/catalog/absent_files.ts";
-import type { CatalogRecord } from "../../shared/catalog/catalog.ts";
-import { encodeCatalog } from "../../shared/catalog/catalog_format.ts";
+import { closeSessions, type OpenSession } from "../../system_tables/dedup_store.ts";
+import { createState } from "../../system_tables/state_record.ts";
+import { removeLeftWal } from "../../catalog/absent_files.ts";
+import type { CatalogRecord } from "../../catalog/catalog.ts";
+import { encodeCatalog } from "../../catalog/catalog_format.ts";
 import { catalogPath } from "../../shared/files/catalog_paths.ts";
 
 /**

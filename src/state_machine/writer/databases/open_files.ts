@@ -1,5 +1,5 @@
 /** Opens the default database for the writer thread, and sets up how it opens the named ones. */
-import { DEFAULT_NAME } from "../../../base/named_database.ts";
+import { DEFAULT_NAME } from "../../../base/names/named_database.ts";
 import { setDatabaseBytes } from "../../../base/os/deno_memory_budget.ts";
 import { DEFAULT_DATABASE } from "../../../command/database_id.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
@@ -15,7 +15,7 @@ import {
 import { ReadGate } from "../../shared/connections/read_gate.ts";
 import { cacheBudgetBytes, cacheBytesFor } from "../../shared/connections/cache_size.ts";
 import { FreeSpaceGuard, ramStateBytesMax } from "../../shared/files/free_space_guard.ts";
-import type { WriterRequest } from "../../shared/channels/writer_messages.ts";
+import type { WriterRequest } from "../../channels/writer_messages.ts";
 import type { FileWriterOptions } from "../file_writer.ts";
 import { DatabaseSet } from "./database_set.ts";
 import { FileCache } from "./file_cache.ts";

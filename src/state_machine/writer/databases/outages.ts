@@ -6,18 +6,13 @@
  */
 import type { Repair } from "../../../node/ports/copies_port.ts";
 import { moveDurably } from "../../../base/os/files/deno_published_file.ts";
-import {
-  laterEnds,
-  removeLeftWal,
-  removeSetAside,
-  setAside,
-} from "../../shared/catalog/absent_files.ts";
+import { laterEnds, removeLeftWal, removeSetAside, setAside } from "../../catalog/absent_files.ts";
 import {
   type Catalog,
   type CatalogChange,
   type CatalogDatabase,
   loadedAt,
-} from "../../shared/catalog/catalog.ts";
+} from "../../catalog/catalog.ts";
 import { databaseFile } from "../../shared/files/catalog_paths.ts";
 import { isPublished } from "./new_files.ts";
 import { MISSING_FILE } from "../../shared/files/file_damage.ts";

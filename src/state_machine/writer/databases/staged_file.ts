@@ -2,9 +2,9 @@
  * Turns a staged file into a database (loads, S6). It is changed in place, but only by SQLite's
  * transactions, so after a crash each step simply runs again.
  */
-import { assert } from "../../../base/assert.ts";
-import { OperatingError } from "../../../base/errors.ts";
-import { quoteName } from "../../../base/quote_name.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { OperatingError } from "../../../base/errors/errors.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { EntryResult } from "../../../node/ports/apply.ts";
 import { fileBytes } from "../../../base/os/files/deno_disk_space.ts";
 import { realPath } from "../../../base/os/files/deno_plain_file.ts";
@@ -13,9 +13,9 @@ import { Connection } from "../../../sqlite/connection.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";
 import { checkpoint } from "../../../sqlite/wal.ts";
-import { removeLeftWal } from "../../shared/catalog/absent_files.ts";
+import { removeLeftWal } from "../../catalog/absent_files.ts";
 import { BUSY_TIMEOUT_MS } from "../../shared/limits.ts";
-import { SYSTEM_TABLE_PREFIX } from "../../shared/sql/sql_authorizer.ts";
+import { SYSTEM_TABLE_PREFIX } from "../../sql/sql_authorizer.ts";
 import type { ApplyBatch } from "../../shared/apply_batch.ts";
 import type { BatchOutcome, SharedState } from "../entries/batch_runner.ts";
 import { FileWriter } from "../file_writer.ts";

@@ -5,7 +5,7 @@
  *
  * The error messages are results, so they must not change.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";
 import {
@@ -13,9 +13,9 @@ import {
   bodyAt,
   type ColumnDefinition,
   findColumn,
-} from "../../shared/sql/alter_column_syntax.ts";
-import type { SqlSession } from "../../shared/sql/sql_session.ts";
-import { StatementError } from "../../shared/sql/statement_error.ts";
+} from "../../sql/alter_column_syntax.ts";
+import type { SqlSession } from "../../sql/sql_session.ts";
+import { StatementError } from "../../sql/statement_error.ts";
 import { Interruption, WHOLE_ENTRY } from "./interruption.ts";
 import { foreignKeyViolation } from "./savepoints.ts";
 import type { WriterContext } from "./writer_context.ts";

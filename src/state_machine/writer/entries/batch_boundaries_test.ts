@@ -6,7 +6,7 @@
  */
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import * as fc from "fast-check";
-import { entryChainText } from "../../../base/entry_chain.ts";
+import { entryChainText } from "../../../base/checksums/entry_chain.ts";
 import { assertProperty } from "../../../base/testing/property.ts";
 import type { ApplyEntry } from "../../../node/ports/apply.ts";
 import { TemporaryFolder } from "../../../sqlite/testing/fixtures.ts";

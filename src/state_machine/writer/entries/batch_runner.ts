@@ -18,7 +18,7 @@
  *
  * client_write.ts runs a client's write; file_writer.ts owns the connection and its files.
  */
-import { assert, unreachable } from "../../../base/assert.ts";
+import { assert, unreachable } from "../../../base/errors/assert.ts";
 import { ELAPSED_MS_MAX, KIND, UNIX_MS_MAX } from "../../../command/command_format.ts";
 import { applyVersionAt, assertLevelIsKnown } from "../../../command/feature_level.ts";
 import { decodeText } from "../../../command/command_decoder.ts";
@@ -28,7 +28,7 @@ import {
   RESULTS_DROPPED_MESSAGE,
   ResultsBudget,
 } from "../../../command/results_budget.ts";
-import { logIndex } from "../../../base/ids.ts";
+import { logIndex } from "../../../base/names/ids.ts";
 import { writeResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { Blocked, Decision, EntryResult, Shortage } from "../../../node/ports/apply.ts";
 import { widenJournal } from "../../../sqlite/page_cache.ts";
@@ -40,19 +40,15 @@ import {
   staleFileText,
 } from "../../shared/files/file_damage.ts";
 import { possibleBugIn } from "../../shared/files/thread_errors.ts";
-import type { SharedRetention } from "../../shared/system_tables/cdc_retention.ts";
+import type { SharedRetention } from "../../system_tables/cdc_retention.ts";
 import type { ApplyBatch } from "../../shared/apply_batch.ts";
-import type { CdcStore } from "../../shared/system_tables/cdc_store.ts";
+import type { CdcStore } from "../../system_tables/cdc_store.ts";
 import { ClientWrite, type WriteHost } from "./client_write.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import type { InterruptionCause } from "./interruption.ts";
-import type { InternalStatement } from "../../shared/sql/sql_session.ts";
-import type { DedupStore, OpenSession } from "../../shared/system_tables/dedup_store.ts";
-import type {
-  Position,
-  StateRecord,
-  StateWriter,
-} from "../../shared/system_tables/state_record.ts";
+import type { InternalStatement } from "../../sql/sql_session.ts";
+import type { DedupStore, OpenSession } from "../../system_tables/dedup_store.ts";
+import type { Position, StateRecord, StateWriter } from "../../system_tables/state_record.ts";
 import { causeOf } from "./statement_runner.ts";
 import type { TemporaryStorage } from "./temporary_storage.ts";
 import type { Vacuum } from "./vacuum.ts";

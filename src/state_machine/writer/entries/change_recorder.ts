@@ -3,15 +3,15 @@
  * adds the boundaries of writes and statements, the changes of the schema, and the rows that DROP TABLE,
  * DROP COLUMN, CREATE TABLE AS and VACUUM change without the hook. It has no effect on any result.
  */
-import { quoteName } from "../../../base/quote_name.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import { firstTokens } from "../../../base/sql_text/statements.ts";
 import { unquote } from "../../../base/sql_text/tokenizer.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { ChangeFile, RECORD_KIND } from "../../../sqlite/hooks/change_file.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import { EMPTYING_PRAGMA } from "../../shared/determinism/sql_policy.ts";
-import type { SqlSession, StatementInfo } from "../../shared/sql/sql_session.ts";
+import type { SqlSession, StatementInfo } from "../../sql/sql_session.ts";
 import {
   describeObject,
   objectsOf,
@@ -20,7 +20,7 @@ import {
   type SchemaObject,
   VERSION_PRAGMAS,
 } from "../../shared/schema/schema_objects.ts";
-import type { Recording } from "../../shared/catalog/catalog.ts";
+import type { Recording } from "../../catalog/catalog.ts";
 
 /**
  * Longer SQL is assumed to be data, and not a migration that copies a table or converts a column.

@@ -7,21 +7,21 @@
  * statement is known to fail. entry_runner.ts runs the statements; batch_runner.ts manages
  * transactions and rollbacks.
  */
-import { isCode } from "../../../base/errors.ts";
+import { isCode } from "../../../base/errors/errors.ts";
 import { writeResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { CommandReader } from "../../../command/command_reader.ts";
 import { FORMAT, type ResultFormat } from "../../../command/request.ts";
 import { DROPPED } from "../../../command/results_budget.ts";
 import type { Decision, EntryResult } from "../../../node/ports/apply.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
-import type { CdcStore } from "../../shared/system_tables/cdc_store.ts";
+import type { CdcStore } from "../../system_tables/cdc_store.ts";
 import { undecodable } from "../../shared/apply_batch.ts";
 import type { EntryRunner } from "./entry_runner.ts";
 import { Interruption, type KnownFailure, WHOLE_ENTRY } from "./interruption.ts";
-import { errorResult, joinResults } from "../../shared/results/result_encoder.ts";
-import type { DedupStore } from "../../shared/system_tables/dedup_store.ts";
-import type { InternalStatement } from "../../shared/sql/sql_session.ts";
-import { codeOf } from "../../shared/sql/statement_error.ts";
+import { errorResult, joinResults } from "../../results/result_encoder.ts";
+import type { DedupStore } from "../../system_tables/dedup_store.ts";
+import type { InternalStatement } from "../../sql/sql_session.ts";
+import { codeOf } from "../../sql/statement_error.ts";
 import { isOutOfMemory } from "./statement_runner.ts";
 import type { RunMode } from "./write_monitor.ts";
 import { applyRulesOf } from "../../shared/determinism/apply_rules.ts";

@@ -2,10 +2,10 @@
  * `PRAGMA dust_empty`, which drops all user objects inside the caller's transaction. Entries of
  * earlier releases begin a load with it.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { sqlFailureOf } from "../../../sqlite/errors.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";
-import type { SqlSession } from "../../shared/sql/sql_session.ts";
+import type { SqlSession } from "../../sql/sql_session.ts";
 
 const VIRTUAL = "type='table' AND rootpage=0";
 

@@ -9,8 +9,8 @@
  *
  * batch_runner.ts manages transactions and restarts; statement_runner.ts runs a single statement.
  */
-import { isSameEntryChain } from "../../../base/entry_chain.ts";
-import { reasonText, withLine } from "../../../base/error_reasons.ts";
+import { isSameEntryChain } from "../../../base/checksums/entry_chain.ts";
+import { reasonText, withLine } from "../../../base/errors/error_reasons.ts";
 import { pagedResultBytesMax } from "../../../base/os/deno_memory.ts";
 import type { Replay } from "../../../command/command.ts";
 import { FLAG } from "../../../command/command_format.ts";
@@ -22,14 +22,14 @@ import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
 import { SqlText } from "../../../sqlite/sql_text.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import { emptyDatabase } from "./empty_database.ts";
-import { hranaChanges, NO_CHANGES } from "../../shared/results/hrana_result.ts";
+import { hranaChanges, NO_CHANGES } from "../../results/hrana_result.ts";
 import { ScriptKeys } from "./script_keys.ts";
 import { runAlterColumn } from "./alter_column.ts";
 import { Interruption, type KnownFailure, WHOLE_ENTRY } from "./interruption.ts";
 import { type BlockHost, RequestBlocks } from "./request_blocks.ts";
 import { temporaryNameError } from "./temporary_names.ts";
-import { defaultKeysRefusal, isTrue, substituteOf } from "../../shared/sql/connection_settings.ts";
-import { bindFromCommand, bindValues, readValues } from "../../shared/sql/parameters.ts";
+import { defaultKeysRefusal, isTrue, substituteOf } from "../../sql/connection_settings.ts";
+import { bindFromCommand, bindValues, readValues } from "../../sql/parameters.ts";
 import {
   connectionResult,
   type Counters,
@@ -38,14 +38,14 @@ import {
   executeResult,
   joinResults,
   NO_COUNTERS,
-} from "../../shared/results/result_encoder.ts";
+} from "../../results/result_encoder.ts";
 import { ResultList } from "./result_list.ts";
 import { FOREIGN_KEY_MESSAGE, UserTransaction } from "./savepoints.ts";
 import { lineOfStatement } from "./script_line.ts";
-import type { Pragma } from "../../shared/sql/sql_authorizer.ts";
-import { isVacuumInto } from "../../shared/sql/sql_keyword.ts";
+import type { Pragma } from "../../sql/sql_authorizer.ts";
+import { isVacuumInto } from "../../sql/sql_keyword.ts";
 import { DEFAULT_KEYS_PRAGMA, EMPTYING_PRAGMA } from "../../shared/determinism/sql_policy.ts";
-import type { StatementInfo } from "../../shared/sql/sql_session.ts";
+import type { StatementInfo } from "../../sql/sql_session.ts";
 import { COMMITTED } from "../../../command/deduplication.ts";
 import type { EntryResult } from "../../../node/ports/apply.ts";
 import {
@@ -54,7 +54,7 @@ import {
   type StatementOutcome,
   type StatementRunner,
 } from "./statement_runner.ts";
-import { codeOf, StatementError } from "../../shared/sql/statement_error.ts";
+import { codeOf, StatementError } from "../../sql/statement_error.ts";
 import type { WriterContext } from "./writer_context.ts";
 import { addToCounter } from "../../../base/telemetry/statement_counters.ts";
 

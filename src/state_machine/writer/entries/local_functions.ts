@@ -8,7 +8,7 @@ import { SqlFunctionError } from "../../../sqlite/errors.ts";
 import { createFunction, type ScalarFunction } from "../../../sqlite/hooks/functions.ts";
 import type { Library } from "../../../sqlite/library.ts";
 import { ValueType } from "../../../sqlite/values.ts";
-import type { SqlSession } from "../../shared/sql/sql_session.ts";
+import type { SqlSession } from "../../sql/sql_session.ts";
 import { applyRulesOf } from "../../shared/determinism/apply_rules.ts";
 
 interface BuildValues {

@@ -6,7 +6,7 @@ import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { ApplyEntry } from "../../../node/ports/apply.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { testLibrary } from "../../../sqlite/testing/fixtures.ts";
-import type { Supervisor } from "../../shared/channels/supervisor.ts";
+import type { Supervisor } from "../../channels/supervisor.ts";
 import { applyOnce, entry } from "../../testing/fixtures.ts";
 import { counting, ENDLESS_WRITE, SupervisedWriter } from "../../testing/long_writes.ts";
 import { firstStep } from "../../testing/transactions.ts";

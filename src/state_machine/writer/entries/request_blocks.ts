@@ -3,7 +3,7 @@
  * all statements at once, and so cannot react to an error. The first error therefore rolls the block
  * back, and the rest of the block does not run. The messages are replicated results (F3).
  */
-import { reasonText } from "../../../base/error_reasons.ts";
+import { reasonText } from "../../../base/errors/error_reasons.ts";
 import { type Scope, scopeAfterScript } from "../../../base/sql_text/transaction_scope.ts";
 import type { UserTransaction } from "./savepoints.ts";
 

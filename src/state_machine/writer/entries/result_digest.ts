@@ -7,8 +7,8 @@
  * Each result appends its kind and content to a buffer, and `close` folds the buffer into the
  * chain.
  */
-import { assert } from "../../../base/assert.ts";
-import { type EntryChain, nextEntryChain } from "../../../base/entry_chain.ts";
+import { assert } from "../../../base/errors/assert.ts";
+import { type EntryChain, nextEntryChain } from "../../../base/checksums/entry_chain.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import { ValueType } from "../../../sqlite/values.ts";
 

@@ -6,7 +6,7 @@ import {
   JSON_BYTES_MAX,
   KEPT_ANSWER_BYTES_MAX,
 } from "../../shared/determinism/replicated_limits.ts";
-import { errorResult, joinResults } from "../../shared/results/result_encoder.ts";
+import { errorResult, joinResults } from "../../results/result_encoder.ts";
 
 /** A UTF-16 code unit has at most so many bytes in UTF-8. */
 const UNIT_BYTES_MAX = 3;

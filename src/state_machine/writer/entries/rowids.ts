@@ -14,7 +14,7 @@
  * A reservation only avoids conflicts, and is not stored. A rowid that is taken twice fails a
  * commit.
  */
-import { FatalError } from "../../../base/errors.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
 import { NO_RUNS, type RowidRun } from "../../../command/rowid_runs.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { RowidHook } from "../../../sqlite/hooks/rowid_hook.ts";

@@ -6,15 +6,15 @@
  * inside the batch's transaction. As in SQLite, deferred foreign keys are checked when the
  * outermost level commits (batch independence, A1).
  */
-import { unreachable } from "../../../base/assert.ts";
-import { reasonText } from "../../../base/error_reasons.ts";
+import { unreachable } from "../../../base/errors/assert.ts";
+import { reasonText } from "../../../base/errors/error_reasons.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { ResultCode } from "../../../sqlite/errors.ts";
 import { hasDeferredForeignKeys } from "../../../sqlite/settings.ts";
 import { SAVEPOINTS_OPEN_MAX } from "../../shared/determinism/replicated_limits.ts";
-import type { Control } from "../../shared/sql/sql_authorizer.ts";
-import type { InternalStatement, SqlSession } from "../../shared/sql/sql_session.ts";
-import { StatementError } from "../../shared/sql/statement_error.ts";
+import type { Control } from "../../sql/sql_authorizer.ts";
+import type { InternalStatement, SqlSession } from "../../sql/sql_session.ts";
+import { StatementError } from "../../sql/statement_error.ts";
 
 /** SQLite's message for a foreign key violation (code 787). */
 export const FOREIGN_KEY_MESSAGE = reasonText("foreign_key");

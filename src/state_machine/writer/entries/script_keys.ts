@@ -4,13 +4,13 @@
  * transaction. A dump by Python just creates the child table. From then on, inserts run without keys,
  * and the keys are checked at the end. Other statements keep their keys, so that they cascade.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { tokensOf } from "../../../base/sql_text/tokenizer.ts";
 import { ResultCode, SqliteError } from "../../../sqlite/errors.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
-import { type ConnectionSettings, isTrue } from "../../shared/sql/connection_settings.ts";
-import type { SqlSession } from "../../shared/sql/sql_session.ts";
-import { StatementError } from "../../shared/sql/statement_error.ts";
+import { type ConnectionSettings, isTrue } from "../../sql/connection_settings.ts";
+import type { SqlSession } from "../../sql/sql_session.ts";
+import { StatementError } from "../../sql/statement_error.ts";
 
 const UNCHECKED_KEYWORDS: ReadonlySet<string> = new Set(["INSERT", "CREATE"]);
 

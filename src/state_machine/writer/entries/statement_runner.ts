@@ -3,7 +3,7 @@
  * batch independence, A1; long writes, A4; transaction rollback, A4c). entry_runner.ts assembles
  * the entry's result, and savepoints.ts emulates client transactions.
  */
-import { FatalError } from "../../../base/errors.ts";
+import { FatalError } from "../../../base/errors/errors.ts";
 import { countLarge, hasRoomForResults } from "../../../base/os/deno_memory_budget.ts";
 import { FORMAT, type ResultFormat } from "../../../command/request.ts";
 import { DROPPED } from "../../../command/results_budget.ts";
@@ -13,11 +13,11 @@ import type { Statement } from "../../../sqlite/statement.ts";
 import { sqliteFailed } from "../../shared/files/thread_errors.ts";
 import { Interruption, type InterruptionCause, type KnownFailure } from "./interruption.ts";
 import { ENTRY_RESULT_BYTES_MAX } from "../../shared/determinism/replicated_limits.ts";
-import { errorResult, type RowSink, writeRows } from "../../shared/results/result_encoder.ts";
+import { errorResult, type RowSink, writeRows } from "../../results/result_encoder.ts";
 import { foreignKeyViolation } from "./savepoints.ts";
-import type { Pragma } from "../../shared/sql/sql_authorizer.ts";
-import type { StatementInfo } from "../../shared/sql/sql_session.ts";
-import { codeOf, StatementError, UnencodableValueError } from "../../shared/sql/statement_error.ts";
+import type { Pragma } from "../../sql/sql_authorizer.ts";
+import type { StatementInfo } from "../../sql/sql_session.ts";
+import { codeOf, StatementError, UnencodableValueError } from "../../sql/statement_error.ts";
 import type { WriterContext } from "./writer_context.ts";
 
 export interface StatementOptions {

@@ -3,7 +3,7 @@
  * object, the client's next statement would use the permanent one instead, and a `DROP TABLE` would
  * delete real data. Such an entry must not commit.
  */
-import type { SqlSession } from "../../shared/sql/sql_session.ts";
+import type { SqlSession } from "../../sql/sql_session.ts";
 
 /** Triggers have a namespace of their own. */
 const SHARED_NAME = `SELECT t.name FROM temp.sqlite_schema t, main.sqlite_schema m

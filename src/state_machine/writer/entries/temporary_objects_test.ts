@@ -1,6 +1,6 @@
 /** Temporary tables, views, indexes and triggers last for one entry (entry isolation, Q6). */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
-import { reasonText } from "../../../base/error_reasons.ts";
+import { reasonText } from "../../../base/errors/error_reasons.ts";
 import { contentOf, entry, keepChangesEntry } from "../../testing/fixtures.ts";
 import { TestDatabase } from "../../testing/test_database.ts";
 

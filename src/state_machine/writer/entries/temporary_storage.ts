@@ -5,7 +5,7 @@
  * Results are the same either way.
  */
 import { freeBytesOf } from "../../../base/os/files/deno_disk_space.ts";
-import type { SqlSession } from "../../shared/sql/sql_session.ts";
+import type { SqlSession } from "../../sql/sql_session.ts";
 
 export interface TemporaryFolder {
   readonly path: string;

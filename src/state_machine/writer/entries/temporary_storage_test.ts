@@ -1,6 +1,6 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { TemporaryFolder, testLibrary } from "../../../sqlite/testing/fixtures.ts";
-import { UNSUPERVISED } from "../../shared/channels/supervisor.ts";
+import { UNSUPERVISED } from "../../channels/supervisor.ts";
 import { createTestState, entry } from "../../testing/fixtures.ts";
 import { ApplyBatch, packBatch } from "../../shared/apply_batch.ts";
 import type { BatchOutcome } from "./batch_runner.ts";

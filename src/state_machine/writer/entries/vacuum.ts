@@ -7,12 +7,12 @@
  * disk space would be blocked for good, because no later entry could free any. Above a certain size
  * VACUUM therefore waits for a decision, like a long write (A4), but before it starts.
  */
-import { assert } from "../../../base/assert.ts";
+import { assert } from "../../../base/errors/assert.ts";
 import type { Shortage } from "../../../node/ports/apply.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import { letVacuumAddChecksums } from "../../../sqlite/page_checksums.ts";
 import { VACUUM_BYTES, VACUUM_FACTOR } from "../../shared/determinism/replicated_limits.ts";
-import type { InternalStatement, SqlSession } from "../../shared/sql/sql_session.ts";
+import type { InternalStatement, SqlSession } from "../../sql/sql_session.ts";
 import type { TemporaryStorage } from "./temporary_storage.ts";
 import { levelRulesOf } from "../../shared/determinism/apply_rules.ts";
 

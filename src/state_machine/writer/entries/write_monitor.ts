@@ -28,8 +28,8 @@ import {
 import { FREE_BYTES_MIN, PROGRESS_STEPS } from "../../shared/limits.ts";
 import { Interruption } from "./interruption.ts";
 import type { TemporaryStorage } from "./temporary_storage.ts";
-import type { Supervisor } from "../../shared/channels/supervisor.ts";
-import { NO_ENTRY, type WriterHeartbeat } from "../../shared/channels/watchdog.ts";
+import type { Supervisor } from "../../channels/supervisor.ts";
+import { NO_ENTRY, type WriterHeartbeat } from "../../channels/watchdog.ts";
 
 const RESET = { reset: true } as const;
 const PAGE_BYTES = 4096;

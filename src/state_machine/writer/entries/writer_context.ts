@@ -10,17 +10,17 @@ import { type ApplyRules, applyRulesOf } from "../../shared/determinism/apply_ru
 import type { RandomSource } from "../../shared/determinism/random_source.ts";
 import { ResultDigest } from "./result_digest.ts";
 import type { ChangeRecorder } from "./change_recorder.ts";
-import { JsonWriter } from "../../shared/results/json_writer.ts";
+import { JsonWriter } from "../../results/json_writer.ts";
 import type { WriteMonitor } from "./write_monitor.ts";
-import { ConnectionSettings } from "../../shared/sql/connection_settings.ts";
-import { shapeOfStatement, type SqlSession } from "../../shared/sql/sql_session.ts";
-import { ReshapedTables } from "../../shared/system_tables/reshaped_tables.ts";
-import type { StateRecord } from "../../shared/system_tables/state_record.ts";
+import { ConnectionSettings } from "../../sql/connection_settings.ts";
+import { shapeOfStatement, type SqlSession } from "../../sql/sql_session.ts";
+import { ReshapedTables } from "../../system_tables/reshaped_tables.ts";
+import type { StateRecord } from "../../system_tables/state_record.ts";
 import type { Savepoints } from "./savepoints.ts";
-import { WrittenTableSet } from "../../shared/channels/written_tables.ts";
+import { WrittenTableSet } from "../../channels/written_tables.ts";
 import { Rowids } from "./rowids.ts";
 import type { SerialOrder } from "./serial_order.ts";
-import type { WriterNotice } from "../../shared/channels/writer_notice.ts";
+import type { WriterNotice } from "../../channels/writer_notice.ts";
 
 /**
  * All writers of the thread share this buffer, because each result is complete before the next

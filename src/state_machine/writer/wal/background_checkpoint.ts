@@ -1,6 +1,6 @@
 /** Runs a checkpoint on Deno's thread pool, with a connection of its own, while the writer goes on. */
-import { assert, assertDefined } from "../../../base/assert.ts";
-import { runInBackground } from "../../../base/background.ts";
+import { assert, assertDefined } from "../../../base/errors/assert.ts";
+import { runInBackground } from "../../../base/async/background.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { ResultCode } from "../../../sqlite/errors.ts";
 import { setSwitches } from "../../../sqlite/settings.ts";

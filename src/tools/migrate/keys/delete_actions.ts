@@ -1,5 +1,5 @@
 /** The ON DELETE actions of a schema, and counts of the rows that they can change. */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { unquote } from "../../../base/sql_text/tokenizer.ts";
 import { textLiteral } from "../../../state_machine/shared/schema/sql_literal.ts";
 import type { MigrationStream } from "../migration_stream.ts";

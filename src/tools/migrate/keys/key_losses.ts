@@ -4,7 +4,7 @@
  * file's own changes are left out. Rows are only counted, never compared. A loss to a DROP TABLE fails
  * the file: that is how a rebuild of a parent table empties its children.
  */
-import { plural } from "../../../base/plural.ts";
+import { plural } from "../../../base/messages/plural.ts";
 import { firstKeyword } from "../../../base/sql_text/statements.ts";
 import { unquote } from "../../../base/sql_text/tokenizer.ts";
 import type { MigrationStatement } from "../migration_script.ts";

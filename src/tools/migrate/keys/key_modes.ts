@@ -7,7 +7,7 @@
  */
 import { firstKeyword, firstTokens } from "../../../base/sql_text/statements.ts";
 import { unquote } from "../../../base/sql_text/tokenizer.ts";
-import { isTrue } from "../../../state_machine/shared/sql/connection_settings.ts";
+import { isTrue } from "../../../state_machine/sql/connection_settings.ts";
 import { ClientError } from "../../client/client_error.ts";
 import type { DatabaseState } from "../database_state.ts";
 import { type Layouts, namesOf } from "../layouts/layout_choice.ts";

@@ -1,6 +1,6 @@
 /** The reference is SQLite's check of every table, before and after each script. */
 import { deepStrictEqual, ok } from "node:assert/strict";
-import { messageOf } from "../../../base/errors.ts";
+import { messageOf } from "../../../base/errors/errors.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { openMemory } from "../../../sqlite/testing/fixtures.ts";
 import { KeyScope, type TableFilter } from "./key_scope.ts";

@@ -1,5 +1,5 @@
 /** Parses the UPDATE with which a migration converts a column in all rows. */
-import { isSameName } from "../../../base/same_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import { nameIn, namesIn, partsOf, splitAtCommas } from "./sql_parts.ts";
 
 /** The columns that get a value computed from their own, as in `SET price = 100 * price`. */

@@ -1,5 +1,5 @@
 /** Parses the INSERT ... SELECT or CREATE TABLE ... AS SELECT with which a rebuild copies a table. */
-import { isSameName } from "../../../base/same_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import { nameIn, namesIn, type Part, partsOf, splitAtCommas, withoutSchema } from "./sql_parts.ts";
 
 export interface CopyStatement {

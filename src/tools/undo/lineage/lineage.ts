@@ -1,5 +1,5 @@
 /** Relates today's tables and columns to those that the recorded writes have changed. */
-import { foldName, isSameName } from "../../../base/same_name.ts";
+import { foldName, isSameName } from "../../../base/names/same_name.ts";
 import type { ChangeRecord } from "../../../sqlite/hooks/change_records.ts";
 import type { UndoneWrites } from "../undone_writes.ts";
 import { LogicalTable, type RowLayout } from "./logical_table.ts";

@@ -1,6 +1,6 @@
 /** A table as its users know it: the same through renames and rebuilds, and so are its columns. */
-import { assertDefined } from "../../../base/assert.ts";
-import { foldName, isSameName } from "../../../base/same_name.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { foldName, isSameName } from "../../../base/names/same_name.ts";
 import type { Shape } from "../../../state_machine/shared/schema/table_shape.ts";
 import { isKeptMigration, reverses, type UndoneWrites } from "../undone_writes.ts";
 import type { StoredTable, TableVersion } from "./schema_history.ts";

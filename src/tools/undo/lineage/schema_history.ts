@@ -1,5 +1,5 @@
 /** The first pass over the recorded changes: follows each table from CREATE through ALTER to DROP. */
-import { foldName, isSameName } from "../../../base/same_name.ts";
+import { foldName, isSameName } from "../../../base/names/same_name.ts";
 import { RECORD_KIND } from "../../../sqlite/hooks/change_file.ts";
 import type { ChangeRecord } from "../../../sqlite/hooks/change_records.ts";
 import type {
@@ -7,7 +7,7 @@ import type {
   SchemaNote,
   SchemaObject,
 } from "../../../state_machine/shared/schema/schema_objects.ts";
-import type { AssignedColumn } from "../../../state_machine/shared/sql/sql_authorizer.ts";
+import type { AssignedColumn } from "../../../state_machine/sql/sql_authorizer.ts";
 import { isDeliberate, rangeOf, type UndoneWrites } from "../undone_writes.ts";
 import { convertedColumns } from "./conversion_statement.ts";
 import { parseCopy } from "./copy_statement.ts";

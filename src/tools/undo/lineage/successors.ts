@@ -1,6 +1,6 @@
 /** Decides which new table continues a dropped one. */
-import { assertDefined } from "../../../base/assert.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import { reverses, type UndoneWrites } from "../undone_writes.ts";
 import type { Moment, StoredTable, TableVersion } from "./schema_history.ts";
 

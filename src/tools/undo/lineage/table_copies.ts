@@ -1,5 +1,5 @@
 /** Follows columns through the statements that copy a table, also by way of a third or temporary one. */
-import { isSameName } from "../../../base/same_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import type { CopyStatement } from "./copy_statement.ts";
 
 export interface ColumnOrigin {

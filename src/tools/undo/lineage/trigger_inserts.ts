@@ -1,6 +1,6 @@
 /** Parses the INSERT statements with which a trigger fills another table. */
-import { isSameName } from "../../../base/same_name.ts";
-import { DML_KEYWORDS } from "../../../state_machine/shared/sql/sql_keyword.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
+import { DML_KEYWORDS } from "../../../state_machine/sql/sql_keyword.ts";
 import { nameIn, type Part, partsOf, splitAtCommas } from "./sql_parts.ts";
 
 export interface TriggerInsert {

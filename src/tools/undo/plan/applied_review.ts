@@ -2,7 +2,7 @@
  * Finds out what a script has done after other writes overtook it. It is compared with a new plan for the
  * state on which it ran.
  */
-import { assertDefined } from "../../../base/assert.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { LATE_CONFLICT } from "./late_conflicts.ts";
 import { type RowText, rowTexts } from "./row_texts.ts";

@@ -2,8 +2,8 @@
  * Virtual tables with rows of their own, which triggers fill from a source table. Their rows are undone like
  * any others, but must agree with their source afterward: a search finds each row that returns, and no other.
  */
-import { quoteName } from "../../../base/quote_name.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import { tokensOf } from "../../../base/sql_text/tokenizer.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { sqlFailureOf } from "../../../sqlite/errors.ts";

@@ -3,8 +3,8 @@
  * only at the rows that it changes: `PRAGMA foreign_key_check` would read whole tables while other
  * writes wait. A row that had no parent before the write needs none after the undo.
  */
-import { quoteName } from "../../../base/quote_name.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import {
   allTables,

@@ -2,7 +2,7 @@
  * The name of a column such as `author_id`, `created_by` or `owner` does not tell its table. Such a column
  * counts as a reference to each table that has its values as keys, and may have reused one or will lose one.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { definitionIn, type LogicalColumn, type LogicalTable } from "../lineage/logical_table.ts";
 import { type ForeignKey, hasColumn } from "./foreign_keys.ts";

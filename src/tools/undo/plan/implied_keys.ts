@@ -3,8 +3,8 @@
  * table such as `users` or `app_user` is taken for one, but only to keep it off another row with that id.
  * It needs no parent, unless a later write has given it one. If the table has no column for its ids, the reference means its rowid.
  */
-import { quoteName } from "../../../base/quote_name.ts";
-import { foldName } from "../../../base/same_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
+import { foldName } from "../../../base/names/same_name.ts";
 import type { LogicalTable } from "../lineage/logical_table.ts";
 import { type ForeignKey, hasColumn } from "./foreign_keys.ts";
 import { guessedKeys, type Likeness } from "./guessed_keys.ts";

@@ -2,7 +2,7 @@
  * The part of the script that deals with the writes between its plan and its run. It sees only values, so
  * applied_review.ts checks its outcome afterward. What it misses fails the script's checks.
  */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { tokensOf } from "../../../base/sql_text/tokenizer.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { uniqueKeys } from "../../../state_machine/shared/schema/table_shape.ts";

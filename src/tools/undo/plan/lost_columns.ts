@@ -1,10 +1,10 @@
 /** Adds the columns again that bad writes have dropped. Their values return as updates. */
-import { assertDefined } from "../../../base/assert.ts";
-import { quoteName } from "../../../base/quote_name.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { sqlFailureOf } from "../../../sqlite/errors.ts";
 import { columnsOf, moduleOf } from "../../../state_machine/shared/schema/table_schema.ts";
-import { findColumn } from "../../../state_machine/shared/sql/alter_column_syntax.ts";
+import { findColumn } from "../../../state_machine/sql/alter_column_syntax.ts";
 import { setOption } from "../column_values.ts";
 import type { LogicalColumn, LogicalTable } from "../lineage/logical_table.ts";
 import { refusal, wrongOption } from "../undone_writes.ts";

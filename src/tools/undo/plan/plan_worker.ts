@@ -1,5 +1,5 @@
 /** Plans an undo on a thread, so that the command shows its progress and Ctrl-C ends it. */
-import { messageOf, OperatingError } from "../../../base/errors.ts";
+import { messageOf, OperatingError } from "../../../base/errors/errors.ts";
 import { serveJob } from "../../../base/os/deno_worker_thread.ts";
 import { SqliteError } from "../../../sqlite/errors.ts";
 import { type LibraryLocation, openLibrary } from "../../../sqlite/library_location.ts";

@@ -1,5 +1,5 @@
 /** The rebuilds of tables among the bad writes. An undo brings back their rows and values, and keeps their schema. */
-import { isSameName } from "../../../base/same_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { bindStored } from "../../../sqlite/hooks/change_records.ts";
 import type { Statement } from "../../../sqlite/statement.ts";

@@ -7,8 +7,8 @@
  *   since   the write that gave the row this value; 0 for before the recording
  *   lost    for 'old', the bad write that took the value away
  */
-import { quoteName } from "../../../base/quote_name.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import { bindStored, STORED_NULL } from "../../../sqlite/hooks/change_records.ts";
 import type { Statement } from "../../../sqlite/statement.ts";
 import type { BindValue } from "../../../sqlite/values.ts";

@@ -1,6 +1,6 @@
 /** Puts recorded rows into the stage of today's table, and gives values to the columns that they lack. */
-import { assertDefined } from "../../../base/assert.ts";
-import { quoteName } from "../../../base/quote_name.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { tokensOf, unquote } from "../../../base/sql_text/tokenizer.ts";
 import { bindStored } from "../../../sqlite/hooks/change_records.ts";
 import type { Statement } from "../../../sqlite/statement.ts";

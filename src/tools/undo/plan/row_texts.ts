@@ -1,5 +1,5 @@
 /** Staged rows as SQL: for the script, and for people. */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { literalOf } from "../../../state_machine/shared/schema/sql_literal.ts";
 import { type Action, ACTIONS, type Field, type TableChange } from "./table_change.ts";

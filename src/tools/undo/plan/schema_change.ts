@@ -1,6 +1,6 @@
 /** The part of an undo that concerns the schema: dropped tables, triggers and AUTOINCREMENT. */
-import { quoteName } from "../../../base/quote_name.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { sqlFailureOf } from "../../../sqlite/errors.ts";
 import { dumpSettings, terminated } from "../../../state_machine/jobs/backup/sql_dump.ts";

@@ -1,5 +1,5 @@
 /** The file with the rows that an undo leaves out: for each a comment, and the statement that undoes it anyway. */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { textLiteral } from "../../../state_machine/shared/schema/sql_literal.ts";
 import { escapeControls, sanitizeText } from "../../../base/telemetry/log_text.ts";

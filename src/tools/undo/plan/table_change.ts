@@ -8,8 +8,8 @@
  *
  * In all SQL of this folder, `s` is a row of the stage and `t` a row of the table.
  */
-import { quoteName } from "../../../base/quote_name.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { textLiteral } from "../../../state_machine/shared/schema/sql_literal.ts";
 import type { Shape } from "../../../state_machine/shared/schema/table_shape.ts";

@@ -1,5 +1,5 @@
 /** Which tables an undo changes: those of `--table`, or all but the records of a migration. */
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { TOOL_TABLE } from "../../migrate/database_state.ts";
 import { LAYOUTS } from "../../migrate/layouts/layouts.ts";
 import { RECORDS } from "../../migrate/migration_records.ts";

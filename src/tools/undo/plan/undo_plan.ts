@@ -7,7 +7,7 @@
  */
 import { Buffer } from "node:buffer";
 import { closeSync, openSync, writeFileSync } from "node:fs";
-import { quoteName } from "../../../base/quote_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
 import { undoComment } from "../../../services/history/undo_mark.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import type { Library } from "../../../sqlite/library.ts";

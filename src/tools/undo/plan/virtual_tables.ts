@@ -2,8 +2,8 @@
  * Shadow tables are never reversed, because later writes merge their pages. A virtual table that
  * stores its rows is undone through them, like any table. This file is about the other ones.
  */
-import { quoteName } from "../../../base/quote_name.ts";
-import { isSameName } from "../../../base/same_name.ts";
+import { quoteName } from "../../../base/names/quote_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import { tokensOf, unquote } from "../../../base/sql_text/tokenizer.ts";
 import type { Connection } from "../../../sqlite/connection.ts";
 import { fillStatement, isInSync } from "../../../state_machine/jobs/backup/sql_dump.ts";
@@ -22,7 +22,7 @@ import {
   type SchemaObject,
   storesRows,
 } from "../../../state_machine/shared/schema/schema_objects.ts";
-import { DML_KEYWORDS } from "../../../state_machine/shared/sql/sql_keyword.ts";
+import { DML_KEYWORDS } from "../../../state_machine/sql/sql_keyword.ts";
 import { isKeptMigration, refusal } from "../undone_writes.ts";
 import type { PlanContext } from "./plan_context.ts";
 import type { Around } from "./reversal.ts";

@@ -2,7 +2,7 @@
  * The temporary database in which row events are sorted by row, so that their number does not matter for
  * memory. An event's id is its position among the records. A row's id is that of its first event.
  */
-import { assertDefined } from "../../../base/assert.ts";
+import { assertDefined } from "../../../base/errors/assert.ts";
 import type { UndoneRange } from "../../../services/history/undo_mark.ts";
 import { Connection } from "../../../sqlite/connection.ts";
 import { RECORD_KIND } from "../../../sqlite/hooks/change_file.ts";

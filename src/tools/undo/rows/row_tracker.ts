@@ -8,7 +8,7 @@
  * - An undo brings it back.
  */
 import { createHash } from "node:crypto";
-import { isSameName } from "../../../base/same_name.ts";
+import { isSameName } from "../../../base/names/same_name.ts";
 import type { UndoneRange } from "../../../services/history/undo_mark.ts";
 import { RECORD_KIND } from "../../../sqlite/hooks/change_file.ts";
 import {
@@ -19,7 +19,7 @@ import {
   untypedText,
 } from "../../../sqlite/hooks/change_records.ts";
 import { namesWithRows } from "../../../state_machine/shared/schema/schema_objects.ts";
-import type { AssignedColumn } from "../../../state_machine/shared/sql/sql_authorizer.ts";
+import type { AssignedColumn } from "../../../state_machine/sql/sql_authorizer.ts";
 import type { Lineage } from "../lineage/lineage.ts";
 import {
   definitionIn,

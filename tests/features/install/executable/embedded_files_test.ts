@@ -8,7 +8,7 @@ import { dirname, join } from "node:path";
 import { compileArguments } from "../../../../scripts/compile.ts";
 import { findParts, PROJECT } from "../../../../scripts/executable/parts.ts";
 import { smokeRun } from "../../../../scripts/executable/smoke_run.ts";
-import { shellWord } from "../../../../src/base/shell_word.ts";
+import { shellWord } from "../../../../src/base/messages/shell_word.ts";
 import { TemporaryFolder } from "../../../../src/sqlite/testing/fixtures.ts";
 
 const PACKAGES = ".deno_compile_node_modules/";

@@ -1,7 +1,7 @@
 /** The packages for arm64, whose build runs every part of the executable under emulation. */
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { emulatorFor } from "../../../../scripts/executable/target.ts";
-import { shellWord } from "../../../../src/base/shell_word.ts";
+import { shellWord } from "../../../../src/base/messages/shell_word.ts";
 import { testUnless } from "../../../../src/base/testing/skip.ts";
 import { DUST_VERSION } from "../../../../src/config/version.ts";
 import { MANNERS } from "../../../harnesses/diverge/manners.ts";

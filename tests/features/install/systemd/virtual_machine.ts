@@ -9,7 +9,7 @@ import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { PROJECT } from "../../../../scripts/executable/parts.ts";
-import { shellWord } from "../../../../src/base/shell_word.ts";
+import { shellWord } from "../../../../src/base/messages/shell_word.ts";
 import { succeed } from "../packaging/installed.ts";
 import { eventually } from "../../../support/cluster.ts";
 import { allowTimeForEmulation } from "../../../support/node_logs.ts";

@@ -2,8 +2,8 @@
  * Checks healing (V3) on a connected majority: every database takes a write. One that may have no good
  * copy there must instead be refused by its name, and take a restore.
  */
-import { runInBackground } from "../../../../src/base/background.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import { runInBackground } from "../../../../src/base/async/background.ts";
+import type { NodeId } from "../../../../src/base/names/ids.ts";
 import { allMembers } from "../../../../src/raft/membership/configuration.ts";
 import type { Advance } from "../healing.ts";
 import type { SimProcess } from "../sim_process.ts";

@@ -1,12 +1,12 @@
 /** Damages the files of named databases, on different nodes, and takes one voter away for good. */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import type { NodeId } from "../../../../src/base/names/ids.ts";
 import { Connection } from "../../../../src/sqlite/connection.ts";
 import { testLibrary } from "../../../../src/sqlite/testing/fixtures.ts";
 import type { Chance } from "../chance.ts";
 import type { World } from "../world.ts";
 import { OpenDatabases } from "./open_databases.ts";
-import { runInBackground } from "../../../../src/base/background.ts";
+import { runInBackground } from "../../../../src/base/async/background.ts";
 import type { Tenants } from "./tenants.ts";
 
 const LOAD_MS = 400;

@@ -3,7 +3,7 @@
  * loads, in a real folder. The log stays on the simulated disk.
  */
 import { copyFileSync, existsSync, renameSync, rmSync } from "node:fs";
-import { assert } from "../../../../src/base/assert.ts";
+import { assert } from "../../../../src/base/errors/assert.ts";
 import type { ApplyEntry } from "../../../../src/node/ports/apply.ts";
 import { Connection } from "../../../../src/sqlite/connection.ts";
 import type { Host } from "../../../../src/state_machine/main/live/host.ts";
@@ -21,11 +21,11 @@ import type { FolderOwner } from "./folder_calls.ts";
 import { OpenDatabases, rowsIn, type Surroundings } from "./open_databases.ts";
 import { testLibrary, testLibraryLocation } from "../../../../src/sqlite/testing/fixtures.ts";
 import { copyOnThread } from "../../../../src/state_machine/main/storage/copy_thread.ts";
-import { moveStaged } from "../../../../src/state_machine/shared/catalog/staged_catalog.ts";
-import { findCatalog } from "../../../../src/state_machine/shared/catalog/saved_catalogs.ts";
+import { moveStaged } from "../../../../src/state_machine/catalog/staged_catalog.ts";
+import { findCatalog } from "../../../../src/state_machine/catalog/saved_catalogs.ts";
 import { databasesFolder } from "../../../../src/state_machine/shared/files/catalog_paths.ts";
-import { readState } from "../../../../src/state_machine/shared/system_tables/state_record.ts";
-import { parseEntryChain } from "../../../../src/base/entry_chain.ts";
+import { readState } from "../../../../src/state_machine/system_tables/state_record.ts";
+import { parseEntryChain } from "../../../../src/base/checksums/entry_chain.ts";
 
 /** One per process. */
 export class FolderHost implements FolderOwner {

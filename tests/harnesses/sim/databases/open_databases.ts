@@ -1,8 +1,8 @@
 /** The production databases of the writer thread, with two open files, checked against the reference. */
-import { assert } from "../../../../src/base/assert.ts";
-import { crc32c } from "../../../../src/base/crc32c.ts";
-import { nextEntryChain } from "../../../../src/base/entry_chain.ts";
-import { logIndex, term } from "../../../../src/base/ids.ts";
+import { assert } from "../../../../src/base/errors/assert.ts";
+import { crc32c } from "../../../../src/base/checksums/crc32c.ts";
+import { nextEntryChain } from "../../../../src/base/checksums/entry_chain.ts";
+import { logIndex, term } from "../../../../src/base/names/ids.ts";
 import type { Repair } from "../../../../src/node/ports/copies_port.ts";
 import type { ApplyEntry } from "../../../../src/node/ports/apply.ts";
 import type { StateDigest } from "../../../../src/node/ports/integrity.ts";
@@ -12,7 +12,7 @@ import { Connection } from "../../../../src/sqlite/connection.ts";
 import { SqliteError } from "../../../../src/sqlite/errors.ts";
 import { setSwitches } from "../../../../src/sqlite/settings.ts";
 import { testLibrary } from "../../../../src/sqlite/testing/fixtures.ts";
-import type { CatalogRecord } from "../../../../src/state_machine/shared/catalog/catalog.ts";
+import type { CatalogRecord } from "../../../../src/state_machine/catalog/catalog.ts";
 import {
   databaseFile,
   databasesFolder,
@@ -26,7 +26,7 @@ import type {
   Repaired,
   WriterRequest,
   WriterStepOutcome,
-} from "../../../../src/state_machine/shared/channels/writer_messages.ts";
+} from "../../../../src/state_machine/channels/writer_messages.ts";
 import type { ModelState } from "../model_state.ts";
 import {
   notSimulated,

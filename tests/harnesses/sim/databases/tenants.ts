@@ -11,9 +11,9 @@ import { bodyOf } from "../transactions.ts";
 import type { World } from "../world.ts";
 import { OpenDatabases } from "./open_databases.ts";
 import { TABLE, type TenantRequest, writeOf } from "./reference.ts";
-import { notLeader, OperatingError } from "../../../../src/base/errors.ts";
-import { runInBackground } from "../../../../src/base/background.ts";
-import { INITIAL_SETTINGS } from "../../../../src/base/named_database.ts";
+import { notLeader, OperatingError } from "../../../../src/base/errors/errors.ts";
+import { runInBackground } from "../../../../src/base/async/background.ts";
+import { INITIAL_SETTINGS } from "../../../../src/base/names/named_database.ts";
 import { RECORDS_FORMAT } from "../../../../src/command/hrana/result_records.ts";
 import { contentOf } from "../../../../src/state_machine/testing/fixtures.ts";
 

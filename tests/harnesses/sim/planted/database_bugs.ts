@@ -8,7 +8,7 @@ export const DATABASE_BUGS: readonly PlantedBug[] = [
     replace: "",
   }),
   bug("old_wal_beside_a_received_file", "transfers (D10)", {
-    in: "src/state_machine/shared/catalog/staged_catalog.ts",
+    in: "src/state_machine/catalog/staged_catalog.ts",
     find: "files.has(name.slice(0, -4))",
     replace: "false",
   }),

@@ -3,7 +3,7 @@
  * detects it. Production code has no switch for it. Each edit must match exactly once, so that a
  * bug whose target code has changed is reported instead of silently skipped.
  */
-import { assert } from "../../../../src/base/assert.ts";
+import { assert } from "../../../../src/base/errors/assert.ts";
 
 const ROOT = new URL("../../../../", import.meta.url).pathname;
 

@@ -23,12 +23,12 @@ export const REPEAT_BUGS: readonly PlantedBug[] = [
     replace: "if (error !== undefined) throw",
   }),
   bug("commit_after_its_rollback", "the first entry with a request id decides (rule X3)", {
-    in: "src/state_machine/shared/system_tables/dedup_store.ts",
+    in: "src/state_machine/system_tables/dedup_store.ts",
     find: "if (reader.replay !== undefined) return DECIDED;",
     replace: "if (reader.replay !== undefined) return undefined;",
   }),
   bug("rollback_not_logged", "a late COMMIT does not undo a ROLLBACK (rule F7)", {
-    in: "src/state_machine/shared/system_tables/dedup_store.ts",
+    in: "src/state_machine/system_tables/dedup_store.ts",
     find: '    this.#rememberRequest(reader, "", keep(ownIndex, { error: note }));\n',
     replace: "",
   }),

@@ -27,7 +27,7 @@ export const SQL_BUGS: readonly PlantedBug[] = [
     replace: "this.#clock.setTimeMs(this.#timeMs ||= nowMs);",
   }),
   bug("sql_last_rowid_leaks", "nothing leaks between entries (rule Q6)", {
-    in: "src/state_machine/shared/sql/connection_settings.ts",
+    in: "src/state_machine/sql/connection_settings.ts",
     find: "    connection.setLastInsertRowid(state?.lastInsertRowid ?? sharedRowid);\n",
     replace: "",
   }),
