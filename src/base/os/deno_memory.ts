@@ -32,12 +32,12 @@ const TRIM_INTERVAL_MS = 2_000;
 /** Parameters of `mallopt`. */
 const M_TRIM_THRESHOLD = -1;
 const M_MMAP_THRESHOLD = -3;
+const M_ARENA_MAX = -8;
 
 /**
  * How much free memory may stay at the end of each of glibc's heaps, and the size above which a block
  * gets its own mapping. `malloc_trim` leaves the end of every heap but the main thread's, and glibc would
- * raise this limit to 64 MiB. With eight heaps for each core, and new threads that take turns on them, a
- * node would grow by hundreds of megabytes.
+ * raise this limit to 64 MiB.
  */
 const KEPT_BYTES_MAX = 2 * 1024 * 1024;
 
@@ -54,6 +54,8 @@ export function keepTrimmingMemory(onBug: (error: unknown) => void): void {
   for (const parameter of [M_TRIM_THRESHOLD, M_MMAP_THRESHOLD]) {
     library.symbols.mallopt(parameter, KEPT_BYTES_MAX);
   }
+  // By default there are eight heaps for each core. New threads take turns on them, and leave each fragmented.
+  library.symbols.mallopt(M_ARENA_MAX, navigator.hardwareConcurrency);
   const trim = (): void => runInBackground(library.symbols.malloc_trim(0n), onBug);
   Deno.unrefTimer(setInterval(trim, TRIM_INTERVAL_MS));
 }

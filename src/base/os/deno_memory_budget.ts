@@ -138,12 +138,18 @@ export function hasRoomForResults(length: number): boolean {
 }
 
 /** Yields while it is worth waiting for this much. @throws {OperatingError} `overloaded` */
-function* waitsFor(bytes: () => number, nowMs: () => number, startedMs: number): Generator<void> {
+function* waitsFor(
+  bytes: () => number,
+  { nowMs, startedMs, givesUp = () => true }: {
+    readonly nowMs: () => number;
+    readonly startedMs: number;
+    readonly givesUp?: () => boolean;
+  },
+): Generator<void> {
   for (let busyMs = nowMs(); !hasRoom(bytes()); yield) {
     if (reservedBytes() > 0) busyMs = nowMs();
-    if (nowMs() - busyMs >= WAIT_MS.idle || nowMs() - startedMs >= MEMORY_WAIT_MS_MAX) {
-      throw shortage(bytes());
-    }
+    const isOverdue = nowMs() - startedMs >= MEMORY_WAIT_MS_MAX;
+    if (isOverdue || nowMs() - busyMs >= WAIT_MS.idle && givesUp()) throw shortage(bytes());
   }
 }
 
@@ -171,7 +177,7 @@ export async function untilRoom(
   clock: WaitClock,
   startedMs = clock.monotonicMs(),
 ): Promise<void> {
-  for (const _ of waitsFor(() => bytes, () => clock.monotonicMs(), startedMs)) {
+  for (const _ of waitsFor(() => bytes, { nowMs: () => clock.monotonicMs(), startedMs })) {
     await clock.sleep(WAIT_MS.poll);
   }
 }
@@ -237,9 +243,10 @@ export class QueryMemory {
 
   /** Waits for more memory. What was granted before is in use by now. Never throws. */
   grant(bytes: number): boolean {
+    if (this.#refusal !== undefined) return false;
     this.#setReserved(0);
     try {
-      if (this.#refusal === undefined) this.#reserve(bytes);
+      this.#reserve(bytes);
     } catch (error) {
       this.#refusal = { error };
     }
@@ -270,12 +277,20 @@ export class QueryMemory {
       this.#setReserved(bytes);
       if (hasRoom(roomBytes - bytes)) return;
       this.#setReserved(0);
-      for (const _ of waitsFor(needed, () => performance.now(), startedMs)) {
+      const wait = { nowMs: () => performance.now(), startedMs, givesUp: this.#givesUp };
+      for (const _ of waitsFor(needed, wait)) {
         if (!this.#isWanted()) throw shortage(bytes);
         Atomics.wait(this.#sleeper, 0, 0, WAIT_MS.poll);
       }
     }
   }
+
+  /** Queries that wait for each other give up one at a time. The KiB tells the others that memory will be free. */
+  readonly #givesUp = (): boolean => {
+    if (Atomics.compareExchange(cells, CELL.reserved, 0, 1) !== 0) return false;
+    this.#reservedBytes = 1;
+    return true;
+  };
 
   #setReserved(bytes: number): void {
     if (bytes === this.#reservedBytes) return;

@@ -139,9 +139,11 @@ export class StatementCosts {
     }
   }
 
+  /** The first texts of all buckets lie together, so that a table with few shapes uses few pages. */
   #textAt(slot: number): Uint8Array {
-    const { textBytes } = this.#size;
-    return this.#texts.subarray(slot * textBytes, (slot + 1) * textBytes);
+    const { slotCount, textBytes } = this.#size;
+    const at = slot % BUCKET_SLOTS * slotCount / BUCKET_SLOTS + Math.floor(slot / BUCKET_SLOTS);
+    return this.#texts.subarray(at * textBytes, (at + 1) * textBytes);
   }
 
   #slotOf(shape: Shape, database: number): number {

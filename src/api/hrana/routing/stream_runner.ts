@@ -61,7 +61,7 @@ export class StreamRunner {
   handover: Promise<unknown> | undefined;
   readonly #options: StreamRunnerOptions;
   readonly #host: StreamsPort;
-  readonly #turns = new StreamTurns();
+  readonly #turns: StreamTurns;
   readonly #continuation: Continuation;
   readonly #atLeader: (pipeline: Pipeline, caller: Caller) => Promise<PipelineResponse>;
 
@@ -74,6 +74,7 @@ export class StreamRunner {
     this.#host = options.host;
     this.#atLeader = atLeader;
     this.registry = new StreamRegistry(options);
+    this.#turns = new StreamTurns(options);
     this.#continuation = new Continuation(options);
   }
 

@@ -9,6 +9,7 @@ import {
   healingText,
   nameTakenText,
 } from "../../../base/names/named_database.ts";
+import { statementCosts } from "../../../base/telemetry/statement_counters.ts";
 import type { CatalogCommand, CreateDatabaseCommand } from "../../../command/command.ts";
 import { decodeCommand } from "../../../command/command_decoder.ts";
 import { CommandReader } from "../../../command/command_reader.ts";
@@ -261,6 +262,7 @@ export class CatalogEditor {
     if (kind === "dropped") {
       this.#catalog.remove(database);
       this.outages.forget(database.id);
+      statementCosts(database.id).clear(database.id);
     } else this.#catalog.add(database);
     (this.#changes ??= []).push({ kind, database });
     return "[]";
